@@ -89,7 +89,7 @@ func (e *memberError) Is(target error) bool {
 }
 
 // Fields implements [wirefmt.Message].
-func (e *memberError) Fields(c *wirefmt.Cursor) {
+func (e *memberError) Fields(c *wirefmt.Coder) {
 	c.Text(&e.text, maxMemberError)
 	wirefmt.Uint(c, &e.matches)
 }

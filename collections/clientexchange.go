@@ -23,8 +23,8 @@ type exchange interface {
 	method() method
 	// request and response encode or decode the fields of the request and of the response. response must overwrite all of
 	// its fields, because it is called once per chunk.
-	request(c *wirefmt.Cursor)
-	response(c *wirefmt.Cursor)
+	request(c *wirefmt.Coder)
+	response(c *wirefmt.Coder)
 	// serve runs on a member's proxy and sets the fields of the response. A stream calls flush to send them as a
 	// chunk; the client may then change the fields of the request.
 	serve(ctx context.Context, m *member, flush func() error) error
@@ -105,7 +105,7 @@ type requestMessage struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *requestMessage) Fields(c *wirefmt.Cursor) {
+func (m *requestMessage) Fields(c *wirefmt.Coder) {
 	var number method
 	if c.Writes() {
 		number = m.x.method()
@@ -133,7 +133,7 @@ type responseMessage struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *responseMessage) Fields(c *wirefmt.Cursor) {
+func (m *responseMessage) Fields(c *wirefmt.Coder) {
 	if optionalField(c, &m.err) {
 		m.err.Fields(c)
 	} else {
@@ -142,7 +142,7 @@ func (m *responseMessage) Fields(c *wirefmt.Cursor) {
 }
 
 // optionalField encodes or decodes whether a pointer is set, and returns that. When decoding, it allocates the value.
-func optionalField[T any](c *wirefmt.Cursor, p **T) bool {
+func optionalField[T any](c *wirefmt.Coder, p **T) bool {
 	set := *p != nil
 	c.Bool(&set)
 	if !c.Writes() {

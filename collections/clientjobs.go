@@ -58,7 +58,7 @@ type jobsExchange struct {
 
 func (*jobsExchange) method() method { return methodAwaitJobs }
 
-func (x *jobsExchange) request(c *wirefmt.Cursor) {
+func (x *jobsExchange) request(c *wirefmt.Coder) {
 	wirefmt.Int(c, &x.want, claiming.MaxBatch)
 	limited, wait := !x.deadline.IsZero(), max(time.Until(x.deadline), 0)
 	c.Bool(&limited)
@@ -71,7 +71,7 @@ func (x *jobsExchange) request(c *wirefmt.Cursor) {
 	}
 }
 
-func (x *jobsExchange) response(c *wirefmt.Cursor) { wirefmt.Int(c, &x.ready, claiming.MaxBatch) }
+func (x *jobsExchange) response(c *wirefmt.Coder) { wirefmt.Int(c, &x.ready, claiming.MaxBatch) }
 
 func (x *jobsExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	if m.kind != kindQueue {
@@ -189,14 +189,14 @@ type claimExchange struct {
 
 func (*claimExchange) method() method { return methodClaim }
 
-func (x *claimExchange) request(c *wirefmt.Cursor) {
+func (x *claimExchange) request(c *wirefmt.Coder) {
 	c.Text(&x.claim.Key, maxWireText)
 	wirefmt.Uint(c, &x.claim.Token)
 	c.Bool(&x.stale)
 	c.Bool(&x.await)
 }
 
-func (x *claimExchange) response(c *wirefmt.Cursor) {
+func (x *claimExchange) response(c *wirefmt.Coder) {
 	wirefmt.Byte(c, &x.state)
 	c.Text(&x.proof, replica.ProofSize)
 }

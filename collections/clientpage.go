@@ -96,7 +96,7 @@ type pageExchange struct {
 
 func (*pageExchange) method() method { return methodPage }
 
-func (x *pageExchange) request(c *wirefmt.Cursor) {
+func (x *pageExchange) request(c *wirefmt.Coder) {
 	for _, text := range []*string{&x.from, &x.to, &x.token} {
 		c.Text(text, maxWireText)
 	}
@@ -109,7 +109,7 @@ func (x *pageExchange) request(c *wirefmt.Cursor) {
 	c.Bool(&x.stale)
 }
 
-func (x *pageExchange) response(c *wirefmt.Cursor) {
+func (x *pageExchange) response(c *wirefmt.Coder) {
 	schemaFields(c, &x.schema)
 	wirefmt.List(c, &x.rows, maxPageLimit, 1, (*replica.JobRow).Fields)
 	c.Bool(&x.more)

@@ -13,10 +13,10 @@ import (
 )
 
 // timeField encodes or decodes a time on the group's clock, which may be zero.
-func timeField(c *wirefmt.Cursor, v *int64) { wirefmt.Int(c, v, math.MaxInt64) }
+func timeField(c *wirefmt.Coder, v *int64) { wirefmt.Int(c, v, math.MaxInt64) }
 
 // schemaFields encodes or decodes a schema.
-func schemaFields(c *wirefmt.Cursor, s *replica.Schema) { s.Fields(c) }
+func schemaFields(c *wirefmt.Coder, s *replica.Schema) { s.Fields(c) }
 
 // describeExchange reads the schema and the summary of a collection.
 type describeExchange struct {
@@ -35,12 +35,12 @@ type summary struct {
 
 func (*describeExchange) method() method { return methodDescribe }
 
-func (x *describeExchange) request(c *wirefmt.Cursor) {
+func (x *describeExchange) request(c *wirefmt.Coder) {
 	c.Bool(&x.stale)
 	c.Bool(&x.withStatus)
 }
 
-func (x *describeExchange) response(c *wirefmt.Cursor) {
+func (x *describeExchange) response(c *wirefmt.Coder) {
 	schemaFields(c, &x.schema)
 	wirefmt.Int(c, &x.length, math.MaxInt)
 	wirefmt.Uint(c, &x.version)
@@ -133,14 +133,14 @@ type rowExchange struct {
 
 func (*rowExchange) method() method { return methodRow }
 
-func (x *rowExchange) request(c *wirefmt.Cursor) {
+func (x *rowExchange) request(c *wirefmt.Coder) {
 	wirefmt.Byte(c, &x.selector)
 	c.Text(&x.key, maxWireText)
 	wirefmt.Uint(c, &x.index)
 	c.Bool(&x.stale)
 }
 
-func (x *rowExchange) response(c *wirefmt.Cursor) {
+func (x *rowExchange) response(c *wirefmt.Coder) {
 	c.Bool(&x.found)
 	x.row.Fields(c)
 	c.Text(&x.typ, maxWireText)
@@ -269,12 +269,12 @@ type counterExchange struct {
 
 func (*counterExchange) method() method { return methodCounter }
 
-func (x *counterExchange) request(c *wirefmt.Cursor) {
+func (x *counterExchange) request(c *wirefmt.Coder) {
 	wirefmt.Byte(c, &x.counter)
 	c.Text(&x.name, maxWireText)
 }
 
-func (x *counterExchange) response(c *wirefmt.Cursor) {
+func (x *counterExchange) response(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &x.value)
 	c.Bool(&x.found)
 }

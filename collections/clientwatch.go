@@ -36,15 +36,15 @@ type watchedChange struct {
 
 func (*watchExchange) method() method { return methodWatch }
 
-func (x *watchExchange) request(c *wirefmt.Cursor) {
+func (x *watchExchange) request(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &x.from)
 	c.Bool(&x.sync)
 	c.Bool(&x.follow)
 }
 
-func (x *watchExchange) response(c *wirefmt.Cursor) {
+func (x *watchExchange) response(c *wirefmt.Coder) {
 	schemaFields(c, &x.schema)
-	wirefmt.List(c, &x.changes, maxChunkChanges, 1, func(w *watchedChange, c *wirefmt.Cursor) {
+	wirefmt.List(c, &x.changes, maxChunkChanges, 1, func(w *watchedChange, c *wirefmt.Coder) {
 		w.Change.Fields(c)
 		wirefmt.Uint(c, &w.resume)
 	})
@@ -153,7 +153,7 @@ type restartableWatch struct {
 	partial *partialWrite
 }
 
-func (x *restartableWatch) request(c *wirefmt.Cursor) {
+func (x *restartableWatch) request(c *wirefmt.Coder) {
 	x.partial.seen = 0
 	x.watchExchange.request(c)
 }
@@ -194,12 +194,12 @@ type exportExchange struct {
 
 func (*exportExchange) method() method { return methodExport }
 
-func (x *exportExchange) request(c *wirefmt.Cursor) {
+func (x *exportExchange) request(c *wirefmt.Coder) {
 	c.Bool(&x.stale)
 	c.Bool(&x.started)
 }
 
-func (x *exportExchange) response(c *wirefmt.Cursor) { c.Part(&x.data) }
+func (x *exportExchange) response(c *wirefmt.Coder) { c.Part(&x.data) }
 
 func (x *exportExchange) serve(ctx context.Context, m *member, flush func() error) error {
 	switch {

@@ -52,7 +52,7 @@ const maxWriteBatch = 1024
 
 func (*writeExchange) method() method { return methodWrite }
 
-func (x *writeExchange) request(c *wirefmt.Cursor) {
+func (x *writeExchange) request(c *wirefmt.Coder) {
 	if !c.Writes() {
 		x.commands = x.oneCommand[:0]
 	}
@@ -67,7 +67,7 @@ func (x *writeExchange) request(c *wirefmt.Cursor) {
 	}
 }
 
-func (x *writeExchange) response(c *wirefmt.Cursor) {
+func (x *writeExchange) response(c *wirefmt.Coder) {
 	if !c.Writes() {
 		x.resetResults()
 	}
@@ -101,7 +101,7 @@ func (x *writeExchange) resetResults() {
 }
 
 // commandField encodes or decodes a command in the format of the log.
-func commandField(c *wirefmt.Cursor, cmd *replica.Command) {
+func commandField(c *wirefmt.Coder, cmd *replica.Command) {
 	if !c.Writes() {
 		var encoded []byte
 		c.Part(&encoded)
@@ -118,7 +118,7 @@ func commandField(c *wirefmt.Cursor, cmd *replica.Command) {
 	c.Part(buf)
 }
 
-func resultFields(c *wirefmt.Cursor, r *result) {
+func resultFields(c *wirefmt.Coder, r *result) {
 	r.Result.Fields(c)
 	c.Bool(&r.Replayed)
 	wirefmt.Uint(c, &r.FirstVersion)
@@ -313,12 +313,12 @@ type recordedExchange struct {
 
 func (*recordedExchange) method() method { return methodRecorded }
 
-func (x *recordedExchange) request(c *wirefmt.Cursor) {
+func (x *recordedExchange) request(c *wirefmt.Coder) {
 	x.identity.Fields(c)
 	c.Bool(&x.stale)
 }
 
-func (x *recordedExchange) response(c *wirefmt.Cursor) {
+func (x *recordedExchange) response(c *wirefmt.Coder) {
 	if optionalField(c, &x.result) {
 		resultFields(c, x.result)
 	}
@@ -340,9 +340,9 @@ func (x *recordedExchange) serve(ctx context.Context, m *member, _ func() error)
 // turnExchange waits until a command should be sent again; see replicaView.awaitTurn.
 type turnExchange struct{ command replica.Command }
 
-func (*turnExchange) method() method              { return methodAwaitTurn }
-func (x *turnExchange) request(c *wirefmt.Cursor) { commandField(c, &x.command) }
-func (*turnExchange) response(*wirefmt.Cursor)    {}
+func (*turnExchange) method() method             { return methodAwaitTurn }
+func (x *turnExchange) request(c *wirefmt.Coder) { commandField(c, &x.command) }
+func (*turnExchange) response(*wirefmt.Coder)    {}
 
 func (x *turnExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	if m.kind.isLock() && len(x.command.Do) == 0 {

@@ -87,9 +87,9 @@ type cursorWait struct {
 	free bool
 }
 
-func (*cursorWait) method() method               { return methodCursorWait }
-func (x *cursorWait) request(c *wirefmt.Cursor)  { c.Text(&x.name, replica.MaxNameSize) }
-func (x *cursorWait) response(c *wirefmt.Cursor) { c.Bool(&x.free) }
+func (*cursorWait) method() method              { return methodCursorWait }
+func (x *cursorWait) request(c *wirefmt.Coder)  { c.Text(&x.name, replica.MaxNameSize) }
+func (x *cursorWait) response(c *wirefmt.Coder) { c.Bool(&x.free) }
 
 func (x *cursorWait) serve(ctx context.Context, m *member, _ func() error) error {
 	return m.pollLog(ctx, logPollTimeout, func() (bool, int64, error) {

@@ -37,7 +37,7 @@ type encodedStatus struct {
 	until int64
 }
 
-func (s *encodedStatus) fields(c *wirefmt.Cursor) {
+func (s *encodedStatus) fields(c *wirefmt.Coder) {
 	for _, text := range []*string{&s.Key, &s.Result, &s.LastError} {
 		c.Text(text, maxWireText)
 	}
@@ -73,12 +73,12 @@ type jobStatusExchange struct {
 
 func (*jobStatusExchange) method() method { return methodJobStatus }
 
-func (x *jobStatusExchange) request(c *wirefmt.Cursor) {
+func (x *jobStatusExchange) request(c *wirefmt.Coder) {
 	c.Text(&x.key, maxWireText)
 	c.Bool(&x.wait)
 }
 
-func (x *jobStatusExchange) response(c *wirefmt.Cursor) { x.status.fields(c) }
+func (x *jobStatusExchange) response(c *wirefmt.Coder) { x.status.fields(c) }
 
 // serve starts with a linearizable read, because the replica may still have the result of an earlier job with the key.
 func (x *jobStatusExchange) serve(ctx context.Context, m *member, _ func() error) error {
@@ -124,13 +124,13 @@ type completedExchange struct {
 
 func (*completedExchange) method() method { return methodCompletedJobs }
 
-func (x *completedExchange) request(c *wirefmt.Cursor) {
+func (x *completedExchange) request(c *wirefmt.Coder) {
 	c.Text(&x.cursor, maxWireText)
 	wirefmt.Int(c, &x.limit, maxPageLimit)
 	c.Bool(&x.stale)
 }
 
-func (x *completedExchange) response(c *wirefmt.Cursor) {
+func (x *completedExchange) response(c *wirefmt.Coder) {
 	c.Text(&x.keyType, maxWireText)
 	wirefmt.List(c, &x.jobs, maxPageLimit, 1, (*encodedStatus).fields)
 	c.Bool(&x.more)
@@ -159,10 +159,10 @@ type policyExchange struct {
 	policy replica.Policy
 }
 
-func (*policyExchange) method() method              { return methodPolicy }
-func (x *policyExchange) request(c *wirefmt.Cursor) { c.Bool(&x.stale) }
+func (*policyExchange) method() method             { return methodPolicy }
+func (x *policyExchange) request(c *wirefmt.Coder) { c.Bool(&x.stale) }
 
-func (x *policyExchange) response(c *wirefmt.Cursor) {
+func (x *policyExchange) response(c *wirefmt.Coder) {
 	x.policy.Fields(c)
 	x.policy.Results.Fields(c)
 }
@@ -187,12 +187,12 @@ type listedSchedule struct {
 	problem string
 }
 
-func (*schedulesExchange) method() method              { return methodSchedules }
-func (x *schedulesExchange) request(c *wirefmt.Cursor) { c.Bool(&x.stale) }
+func (*schedulesExchange) method() method             { return methodSchedules }
+func (x *schedulesExchange) request(c *wirefmt.Coder) { c.Bool(&x.stale) }
 
-func (x *schedulesExchange) response(c *wirefmt.Cursor) {
+func (x *schedulesExchange) response(c *wirefmt.Coder) {
 	schemaFields(c, &x.schema)
-	wirefmt.List(c, &x.schedules, replica.MaxStoredSchedules, 1, func(s *listedSchedule, c *wirefmt.Cursor) {
+	wirefmt.List(c, &x.schedules, replica.MaxStoredSchedules, 1, func(s *listedSchedule, c *wirefmt.Coder) {
 		s.StoredSchedule.Fields(c)
 		timeField(c, &s.next)
 		c.Text(&s.problem, maxWireText)

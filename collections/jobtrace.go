@@ -21,7 +21,7 @@ const jobAttempt = attribute.Key("mosaik.job.attempt")
 type jobTrace struct{ tracing.Parent }
 
 // Fields implements [wirefmt.Message].
-func (t *jobTrace) Fields(c *wirefmt.Cursor) { t.FieldsWithBaggage(c) }
+func (t *jobTrace) Fields(c *wirefmt.Coder) { t.FieldsWithBaggage(c) }
 
 // attachTrace makes the jobs that a command pushes carry the trace context of ctx, if the queue is or becomes managed.
 func (c *member) attachTrace(ctx context.Context, cmd *replica.Command) {

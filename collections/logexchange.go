@@ -15,9 +15,9 @@ import (
 // logLocate serves a logread.Locate.
 type logLocate struct{ logread.Locate }
 
-func (*logLocate) method() method               { return methodLogLocate }
-func (x *logLocate) request(c *wirefmt.Cursor)  { x.RequestFields(c) }
-func (x *logLocate) response(c *wirefmt.Cursor) { x.ResponseFields(c) }
+func (*logLocate) method() method              { return methodLogLocate }
+func (x *logLocate) request(c *wirefmt.Coder)  { x.RequestFields(c) }
+func (x *logLocate) response(c *wirefmt.Coder) { x.ResponseFields(c) }
 
 func (x *logLocate) serve(ctx context.Context, m *member, _ func() error) error {
 	if x.Position.Kind != logread.KindNext || x.Stale {
@@ -35,9 +35,9 @@ const maxReplayPause = 20 * time.Millisecond
 // logRead serves a logread.Batch. If the member has no items yet, it waits for up to logPollTimeout.
 type logRead struct{ logread.Batch }
 
-func (*logRead) method() method               { return methodLogRead }
-func (x *logRead) request(c *wirefmt.Cursor)  { x.RequestFields(c) }
-func (x *logRead) response(c *wirefmt.Cursor) { x.ResponseFields(c) }
+func (*logRead) method() method              { return methodLogRead }
+func (x *logRead) request(c *wirefmt.Coder)  { x.RequestFields(c) }
+func (x *logRead) response(c *wirefmt.Coder) { x.ResponseFields(c) }
 
 func (x *logRead) serve(ctx context.Context, m *member, _ func() error) error {
 	return m.pollLog(ctx, logPollTimeout, func() (done bool, _ int64, err error) {

@@ -179,11 +179,11 @@ type logInspect struct {
 	info  LogInfo
 }
 
-func (*logInspect) method() method              { return methodLogInspect }
-func (x *logInspect) request(c *wirefmt.Cursor) { c.Bool(&x.stale) }
+func (*logInspect) method() method             { return methodLogInspect }
+func (x *logInspect) request(c *wirefmt.Coder) { c.Bool(&x.stale) }
 
 // response sends the result as JSON, so that later releases can add fields.
-func (x *logInspect) response(c *wirefmt.Cursor) {
+func (x *logInspect) response(c *wirefmt.Coder) {
 	var text []byte
 	if c.Writes() {
 		text, _ = json.Marshal(&x.info) // a failure leaves text that the client rejects

@@ -35,7 +35,7 @@ type logAwaitJobs struct {
 
 func (*logAwaitJobs) method() method { return methodLogAwaitJobs }
 
-func (x *logAwaitJobs) request(c *wirefmt.Cursor) {
+func (x *logAwaitJobs) request(c *wirefmt.Coder) {
 	c.Text(&x.name, replica.MaxNameSize)
 	c.Text(&x.orderBy, replica.MaxNameSize)
 	wirefmt.Int(c, &x.demand, replica.MaxClaims)
@@ -46,7 +46,7 @@ func (x *logAwaitJobs) request(c *wirefmt.Cursor) {
 	}
 }
 
-func (x *logAwaitJobs) response(c *wirefmt.Cursor) {
+func (x *logAwaitJobs) response(c *wirefmt.Coder) {
 	c.Bool(&x.ready)
 	c.Bool(&x.missing)
 	if !c.Writes() {
@@ -140,16 +140,16 @@ type logFetch struct {
 
 func (*logFetch) method() method { return methodLogFetch }
 
-func (x *logFetch) request(c *wirefmt.Cursor) {
+func (x *logFetch) request(c *wirefmt.Coder) {
 	c.Text(&x.name, replica.MaxNameSize)
-	wirefmt.List(c, &x.offsets, replica.MaxClaims, 1, func(offset *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, offset) })
+	wirefmt.List(c, &x.offsets, replica.MaxClaims, 1, func(offset *uint64, c *wirefmt.Coder) { wirefmt.Uint(c, offset) })
 	wirefmt.Uint(c, &x.version)
 	wirefmt.Uint(c, &x.after)
 	c.Bool(&x.stale)
 }
 
-func (x *logFetch) response(c *wirefmt.Cursor) {
-	wirefmt.List(c, &x.items, replica.MaxClaims, 1, func(j *jobItem, c *wirefmt.Cursor) {
+func (x *logFetch) response(c *wirefmt.Coder) {
+	wirefmt.List(c, &x.items, replica.MaxClaims, 1, func(j *jobItem, c *wirefmt.Coder) {
 		wirefmt.Uint(c, &j.item.offset)
 		wirefmt.Uint(c, &j.job.Attempts)
 		c.Text(&j.job.Worker, groups.MaxCallBytes)

@@ -57,7 +57,7 @@ type claimedItem struct {
 }
 
 // Fields implements [wirefmt.Message]. It covers what all deliveries of the item share.
-func (x *claimedItem) Fields(c *wirefmt.Cursor) {
+func (x *claimedItem) Fields(c *wirefmt.Coder) {
 	c.Text(&x.log, replica.MaxSourceName)
 	c.Text(&x.group, replica.MaxNameSize)
 	wirefmt.Uint(c, &x.offset)
@@ -139,12 +139,12 @@ type logItemMark struct {
 
 func (*logItemMark) method() method { return methodLogItemMark }
 
-func (x *logItemMark) request(c *wirefmt.Cursor) {
+func (x *logItemMark) request(c *wirefmt.Coder) {
 	c.Text(&x.group, replica.MaxNameSize)
 	c.Fixed64(&x.choice)
 }
 
-func (x *logItemMark) response(c *wirefmt.Cursor) {
+func (x *logItemMark) response(c *wirefmt.Coder) {
 	c.Fixed64(&x.history)
 	x.mark.Fields(c)
 }

@@ -17,10 +17,10 @@ type logTrimPoint struct {
 	history uint64
 }
 
-func (*logTrimPoint) method() method              { return methodLogTrimPoint }
-func (x *logTrimPoint) request(c *wirefmt.Cursor) { x.Position.Fields(c) }
+func (*logTrimPoint) method() method             { return methodLogTrimPoint }
+func (x *logTrimPoint) request(c *wirefmt.Coder) { x.Position.Fields(c) }
 
-func (x *logTrimPoint) response(c *wirefmt.Cursor) {
+func (x *logTrimPoint) response(c *wirefmt.Coder) {
 	x.ResponseFields(c)
 	c.Fixed64(&x.history)
 }

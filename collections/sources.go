@@ -133,9 +133,9 @@ type sourcesExchange struct {
 
 func (*sourcesExchange) method() method { return methodSources }
 
-func (x *sourcesExchange) request(c *wirefmt.Cursor) { c.Bytes(&x.after, len(replica.RecordID{})) }
+func (x *sourcesExchange) request(c *wirefmt.Coder) { c.Bytes(&x.after, len(replica.RecordID{})) }
 
-func (x *sourcesExchange) response(c *wirefmt.Cursor) {
+func (x *sourcesExchange) response(c *wirefmt.Coder) {
 	wirefmt.List(c, &x.page, maxSourcesPage, len(replica.RecordID{}), (*replica.Source).Fields)
 }
 

@@ -93,7 +93,7 @@ func (e *outdatedProgramError) Is(target error) bool { return target == ErrSchem
 const schemaVersion = 3
 
 // Fields implements [wirefmt.Message].
-func (s *schema) Fields(c *wirefmt.Cursor) {
+func (s *schema) Fields(c *wirefmt.Coder) {
 	version, description := uint8(schemaVersion), []byte(s.description)
 	if s.untyped {
 		version = 2

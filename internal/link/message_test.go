@@ -11,7 +11,7 @@ import (
 
 type textMessage struct{ text string }
 
-func (m *textMessage) Fields(c *wirefmt.Cursor) { c.Text(&m.text, 10) }
+func (m *textMessage) Fields(c *wirefmt.Coder) { c.Text(&m.text, 10) }
 
 // Receive consumes one message and leaves the following bytes unread.
 func TestMessages(t *testing.T) {

@@ -68,7 +68,7 @@ func (p *Parent) WithBaggage(ctx context.Context) context.Context {
 }
 
 // Fields implements [wirefmt.Message] for the span context, which must be valid. A malformed trace state is dropped.
-func (p *Parent) Fields(c *wirefmt.Cursor) {
+func (p *Parent) Fields(c *wirefmt.Coder) {
 	p.spanFields(c)
 	if !c.Writes() && !p.IsValid() {
 		c.Fail("the span has no id")
@@ -76,12 +76,12 @@ func (p *Parent) Fields(c *wirefmt.Cursor) {
 }
 
 // FieldsWithBaggage encodes or decodes the span context, which may be invalid, and the baggage.
-func (p *Parent) FieldsWithBaggage(c *wirefmt.Cursor) {
+func (p *Parent) FieldsWithBaggage(c *wirefmt.Coder) {
 	p.spanFields(c)
 	c.Text(&p.Baggage, MaxBaggage)
 }
 
-func (p *Parent) spanFields(c *wirefmt.Cursor) {
+func (p *Parent) spanFields(c *wirefmt.Coder) {
 	traceID, spanID, flags, state := p.TraceID(), p.SpanID(), p.TraceFlags(), ""
 	if c.Writes() && p.TraceState().Len() > 0 {
 		state = p.TraceState().String()

@@ -17,23 +17,23 @@ type stream struct {
 	size int64 // bytes written
 
 	from  io.Reader
-	chunk []byte // the current chunk; Cursor.b is its unread suffix
+	chunk []byte // the current chunk; Coder.b is its unread suffix
 	err   error  // error of from; io.EOF and io.ErrUnexpectedEOF mean that the input is exhausted
 }
 
 // Write encodes a message in chunks, so that the encoding need not fit into memory, and returns the number of bytes
 // written. The message must use [Each] for its large lists.
 func Write(to io.Writer, m Message) (int64, error) {
-	c := &Cursor{writes: true, stream: &stream{to: to}}
+	c := &Coder{writes: true, stream: &stream{to: to}}
 	m.Fields(c)
 	c.flush()
 	return c.stream.size, c.err
 }
 
 // Read decodes the output of [Write] into m, which must be a zero value. It may read past the end of the message. If
-// the reader fails, Read returns the reader's error. The message must not use [Cursor.Part] or [Cursor.Rest].
+// the reader fails, Read returns the reader's error. The message must not use [Coder.Part] or [Coder.Rest].
 func Read(from io.Reader, m Message) error {
-	c := &Cursor{stream: &stream{from: from}}
+	c := &Coder{stream: &stream{from: from}}
 	m.Fields(c)
 	if err := c.stream.err; errors.Is(c.err, ErrMalformed) && err != nil && err != io.EOF && err != io.ErrUnexpectedEOF {
 		return err
@@ -43,7 +43,7 @@ func Read(from io.Reader, m Message) error {
 
 // Each encodes or decodes a list whose elements are not stored in a slice. When encoding, it writes the n elements of
 // all. When decoding, it passes each element to add, which must not retain the pointer.
-func Each[T any](c *Cursor, n int, all iter.Seq[T], each func(*T, *Cursor), add func(*T)) {
+func Each[T any](c *Coder, n int, all iter.Seq[T], each func(*T, *Coder), add func(*T)) {
 	n = c.Length(n, math.MaxInt, 1)
 	var x, zero T // reused for all elements, because x escapes to the heap
 	if c.writes {
@@ -69,7 +69,7 @@ func Each[T any](c *Cursor, n int, all iter.Seq[T], each func(*T, *Cursor), add 
 }
 
 // flush writes the buffered chunk.
-func (c *Cursor) flush() {
+func (c *Coder) flush() {
 	if c.err == nil {
 		var n int
 		n, c.err = c.stream.to.Write(c.b)
@@ -79,7 +79,7 @@ func (c *Cursor) flush() {
 }
 
 // fill reads from the stream until n bytes are buffered, and reports whether it succeeded.
-func (c *Cursor) fill(n int) bool {
+func (c *Coder) fill(n int) bool {
 	s := c.stream
 	if s == nil || len(c.b) >= n || s.err != nil || c.err != nil {
 		return len(c.b) >= n

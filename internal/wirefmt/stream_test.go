@@ -19,9 +19,9 @@ type names struct {
 	list  []string
 }
 
-func (m *names) Fields(c *wirefmt.Cursor) {
+func (m *names) Fields(c *wirefmt.Coder) {
 	c.Text(&m.title, 8)
-	wirefmt.Each(c, len(m.list), slices.Values(m.list), func(v *string, c *wirefmt.Cursor) { c.Text(v, 1<<20) }, func(v *string) {
+	wirefmt.Each(c, len(m.list), slices.Values(m.list), func(v *string, c *wirefmt.Coder) { c.Text(v, 1<<20) }, func(v *string) {
 		m.list = append(m.list, *v)
 		if *v == "wrong" {
 			c.Fail("a wrong name")

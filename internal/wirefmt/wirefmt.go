@@ -2,7 +2,7 @@
 //
 // The description is a method that visits the fields of a message in order:
 //
-//	func (m *Greeting) Fields(c *wirefmt.Cursor) {
+//	func (m *Greeting) Fields(c *wirefmt.Coder) {
 //		wirefmt.Uint(c, &m.Sent)
 //		c.Text(&m.Name, maxName)
 //	}
@@ -26,20 +26,20 @@ import (
 // ErrMalformed reports input that is not a valid encoding of the message.
 var ErrMalformed = errors.New("malformed message")
 
-// Message is a value that describes its fields to a [Cursor].
-type Message interface{ Fields(c *Cursor) }
+// Message is a value that describes its fields to a [Coder].
+type Message interface{ Fields(c *Coder) }
 
-// cursors avoids an allocation per message. A cursor escapes to the heap because Fields is an interface method.
-var cursors = sync.Pool{New: func() any { return new(Cursor) }}
+// coders avoids an allocation per message. A coder escapes to the heap because Fields is an interface method.
+var coders = sync.Pool{New: func() any { return new(Coder) }}
 
 // Append appends a message to dst.
 func Append(dst []byte, m Message) []byte {
-	c := cursors.Get().(*Cursor)
+	c := coders.Get().(*Coder)
 	*c = To(dst)
 	m.Fields(c)
 	dst = c.b
-	*c = Cursor{}
-	cursors.Put(c)
+	*c = Coder{}
+	coders.Put(c)
 	return dst
 }
 
@@ -54,12 +54,12 @@ func Decode(src []byte, m Message) error {
 
 // DecodeFirst decodes a prefix of src into m, which must be a zero value, and returns the remaining bytes.
 func DecodeFirst(src []byte, m Message) (rest []byte, err error) {
-	c := cursors.Get().(*Cursor)
+	c := coders.Get().(*Coder)
 	*c = From(src)
 	m.Fields(c)
 	rest, err = c.b, c.err
-	*c = Cursor{}
-	cursors.Put(c)
+	*c = Coder{}
+	coders.Put(c)
 	return rest, err
 }
 
@@ -67,28 +67,28 @@ func malformed(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrMalformed, fmt.Sprintf(format, args...))
 }
 
-// Cursor encodes or decodes a sequence of fields. The zero value decodes an empty message.
-type Cursor struct {
+// Coder encodes or decodes a sequence of fields. The zero value decodes an empty message.
+type Coder struct {
 	b      []byte // the output so far, or the remaining input
 	writes bool
 	err    error   // the first error; afterwards there is no input left
 	stream *stream // set by [Write] and [Read], in which case b is one chunk
 }
 
-// To returns a Cursor that appends to dst.
-func To(dst []byte) Cursor { return Cursor{b: dst, writes: true} }
+// To returns a Coder that appends to dst.
+func To(dst []byte) Coder { return Coder{b: dst, writes: true} }
 
-// From returns a Cursor that reads src.
-func From(src []byte) Cursor { return Cursor{b: src} }
+// From returns a Coder that reads src.
+func From(src []byte) Coder { return Coder{b: src} }
 
-// Writes reports whether the cursor encodes.
-func (c *Cursor) Writes() bool { return c.writes }
+// Writes reports whether the coder encodes.
+func (c *Coder) Writes() bool { return c.writes }
 
 // Written returns the slice passed to [To] with the encoded fields appended.
-func (c *Cursor) Written() []byte { return c.b }
+func (c *Coder) Written() []byte { return c.b }
 
 // End returns the decoding error, if any. Trailing bytes are an error.
-func (c *Cursor) End() error {
+func (c *Coder) End() error {
 	if c.err == nil && len(c.b) > 0 {
 		c.Fail("%d trailing bytes", len(c.b))
 	}
@@ -96,7 +96,7 @@ func (c *Cursor) End() error {
 }
 
 // Remaining returns the number of unread bytes.
-func (c *Cursor) Remaining() int {
+func (c *Coder) Remaining() int {
 	if c.writes {
 		return 0
 	}
@@ -104,24 +104,24 @@ func (c *Cursor) Remaining() int {
 }
 
 // Err returns the first decoding error, or nil.
-func (c *Cursor) Err() error { return c.err }
+func (c *Coder) Err() error { return c.err }
 
 // Fail stops decoding with an error that wraps [ErrMalformed], unless decoding has already failed.
-func (c *Cursor) Fail(format string, args ...any) {
+func (c *Coder) Fail(format string, args ...any) {
 	if c.err == nil && !c.writes {
 		c.FailWith(malformed(format, args...))
 	}
 }
 
 // FailWith stops decoding with err, unless decoding has already failed. It has no effect when encoding.
-func (c *Cursor) FailWith(err error) {
+func (c *Coder) FailWith(err error) {
 	if c.err == nil && !c.writes {
 		c.err, c.b = err, nil
 	}
 }
 
 // Uint encodes or decodes an unsigned integer.
-func Uint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](c *Cursor, v *T) {
+func Uint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](c *Coder, v *T) {
 	if c.writes {
 		c.b = binary.AppendUvarint(c.b, uint64(*v))
 		return
@@ -134,7 +134,7 @@ func Uint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](c *Cursor, v *T) {
 }
 
 // Int encodes or decodes an integer from 0 to limit.
-func Int[T ~int | ~int64](c *Cursor, v *T, limit T) {
+func Int[T ~int | ~int64](c *Coder, v *T, limit T) {
 	x := uint64(*v)
 	Uint(c, &x)
 	if c.writes {
@@ -148,7 +148,7 @@ func Int[T ~int | ~int64](c *Cursor, v *T, limit T) {
 }
 
 // readUvarint decodes a varint and rejects overlong encodings.
-func (c *Cursor) readUvarint() uint64 {
+func (c *Coder) readUvarint() uint64 {
 	if len(c.b) > 0 && c.b[0] < 0x80 {
 		x := uint64(c.b[0])
 		c.b = c.b[1:]
@@ -167,7 +167,7 @@ func (c *Cursor) readUvarint() uint64 {
 }
 
 // Byte encodes or decodes a single byte.
-func Byte[T ~uint8](c *Cursor, v *T) {
+func Byte[T ~uint8](c *Coder, v *T) {
 	if c.writes {
 		c.b = append(c.b, byte(*v))
 	} else if x := c.next(1); x != nil {
@@ -176,7 +176,7 @@ func Byte[T ~uint8](c *Cursor, v *T) {
 }
 
 // Fixed64 encodes or decodes an integer as eight big-endian bytes.
-func (c *Cursor) Fixed64(v *uint64) {
+func (c *Coder) Fixed64(v *uint64) {
 	if c.writes {
 		c.b = binary.BigEndian.AppendUint64(c.b, *v)
 	} else if x := c.next(8); x != nil {
@@ -185,7 +185,7 @@ func (c *Cursor) Fixed64(v *uint64) {
 }
 
 // Fixed32 encodes or decodes an integer as four big-endian bytes.
-func (c *Cursor) Fixed32(v *uint32) {
+func (c *Coder) Fixed32(v *uint32) {
 	if c.writes {
 		c.b = binary.BigEndian.AppendUint32(c.b, *v)
 	} else if x := c.next(4); x != nil {
@@ -194,7 +194,7 @@ func (c *Cursor) Fixed32(v *uint32) {
 }
 
 // Bool encodes or decodes a Boolean as the byte 0 or 1.
-func (c *Cursor) Bool(v *bool) {
+func (c *Coder) Bool(v *bool) {
 	if c.writes {
 		x := byte(0)
 		if *v {
@@ -210,7 +210,7 @@ func (c *Cursor) Bool(v *bool) {
 }
 
 // Array encodes or decodes a fixed number of bytes, such as an id.
-func (c *Cursor) Array(v []byte) {
+func (c *Coder) Array(v []byte) {
 	if c.writes {
 		c.b = append(c.b, v...)
 	} else {
@@ -219,7 +219,7 @@ func (c *Cursor) Array(v []byte) {
 }
 
 // Text encodes or decodes a string of at most limit bytes.
-func (c *Cursor) Text(v *string, limit int) {
+func (c *Coder) Text(v *string, limit int) {
 	if c.writes {
 		c.b = append(binary.AppendUvarint(c.b, uint64(len(*v))), *v...)
 		return
@@ -228,7 +228,7 @@ func (c *Cursor) Text(v *string, limit int) {
 }
 
 // Bytes encodes or decodes a byte slice of at most limit bytes. The decoded slice is a copy.
-func (c *Cursor) Bytes(v *[]byte, limit int) {
+func (c *Coder) Bytes(v *[]byte, limit int) {
 	if c.writes {
 		c.b = append(binary.AppendUvarint(c.b, uint64(len(*v))), *v...)
 		return
@@ -236,8 +236,8 @@ func (c *Cursor) Bytes(v *[]byte, limit int) {
 	*v = bytes.Clone(c.next(c.readLength(limit, 1)))
 }
 
-// Part encodes or decodes a byte slice. The decoded slice aliases the input; see [Cursor.CloneInput].
-func (c *Cursor) Part(v *[]byte) {
+// Part encodes or decodes a byte slice. The decoded slice aliases the input; see [Coder.CloneInput].
+func (c *Coder) Part(v *[]byte) {
 	if c.writes {
 		c.b = append(binary.AppendUvarint(c.b, uint64(len(*v))), *v...)
 		return
@@ -246,14 +246,14 @@ func (c *Cursor) Part(v *[]byte) {
 }
 
 // CloneInput replaces the remaining input with a copy, so that the message can retain slices of it.
-func (c *Cursor) CloneInput() {
+func (c *Coder) CloneInput() {
 	if !c.writes {
 		c.b = bytes.Clone(c.b)
 	}
 }
 
 // Rest encodes or decodes all bytes up to the end of the message. The decoded slice aliases the input.
-func (c *Cursor) Rest(v *[]byte) {
+func (c *Coder) Rest(v *[]byte) {
 	if c.writes {
 		c.b = append(c.b, *v...)
 		return
@@ -263,7 +263,7 @@ func (c *Cursor) Rest(v *[]byte) {
 
 // List encodes or decodes a list of at most limit elements. size is the minimum encoded size of an element and must not
 // be zero.
-func List[T any](c *Cursor, v *[]T, limit, size int, each func(*T, *Cursor)) {
+func List[T any](c *Coder, v *[]T, limit, size int, each func(*T, *Coder)) {
 	n := c.Length(len(*v), limit, size)
 	if !c.writes {
 		*v = nil
@@ -280,7 +280,7 @@ func List[T any](c *Cursor, v *[]T, limit, size int, each func(*T, *Cursor)) {
 }
 
 // Ascending fails decoding unless the elements of list are in strictly ascending order.
-func Ascending[T any](c *Cursor, list []T, compare func(a, b T) int) {
+func Ascending[T any](c *Coder, list []T, compare func(a, b T) int) {
 	for i := 1; i < len(list) && !c.writes; i++ {
 		if compare(list[i-1], list[i]) >= 0 {
 			c.Fail("a list is not strictly ascending")
@@ -291,7 +291,7 @@ func Ascending[T any](c *Cursor, list []T, compare func(a, b T) int) {
 
 // Length encodes or decodes the length of a list, for cases that [List] does not cover. When encoding, it writes and
 // returns n. When decoding, it returns the length after the same checks as in List.
-func (c *Cursor) Length(n, limit, size int) int {
+func (c *Coder) Length(n, limit, size int) int {
 	if c.writes {
 		c.b = binary.AppendUvarint(c.b, uint64(n))
 		return n
@@ -300,7 +300,7 @@ func (c *Cursor) Length(n, limit, size int) int {
 }
 
 // readLength decodes and validates the length of a sequence whose elements have at least size bytes.
-func (c *Cursor) readLength(limit, size int) int {
+func (c *Coder) readLength(limit, size int) int {
 	n := c.readUvarint()
 	if n > uint64(limit) || n > uint64(len(c.b)/size) && c.stream == nil {
 		c.Fail("invalid length of %d", n)
@@ -310,7 +310,7 @@ func (c *Cursor) readLength(limit, size int) int {
 }
 
 // next consumes n bytes. It fails and returns nil if the input is too short.
-func (c *Cursor) next(n int) []byte {
+func (c *Coder) next(n int) []byte {
 	if n > len(c.b) && !c.fill(n) {
 		c.Fail("truncated by %d bytes", n-len(c.b))
 		return nil

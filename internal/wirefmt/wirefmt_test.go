@@ -22,7 +22,7 @@ type allFields struct {
 	Rest   []byte
 }
 
-func (m *allFields) Fields(c *wirefmt.Cursor) {
+func (m *allFields) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &m.Small)
 	wirefmt.Uint(c, &m.Middle)
 	wirefmt.Uint(c, &m.Large)
@@ -30,7 +30,7 @@ func (m *allFields) Fields(c *wirefmt.Cursor) {
 	c.Bool(&m.Is)
 	c.Array(m.ID[:])
 	c.Text(&m.Name, 8)
-	wirefmt.List(c, &m.List, 4, 1, func(v *uint32, c *wirefmt.Cursor) { wirefmt.Uint(c, v) })
+	wirefmt.List(c, &m.List, 4, 1, func(v *uint32, c *wirefmt.Coder) { wirefmt.Uint(c, v) })
 	c.Rest(&m.Rest)
 }
 
@@ -51,9 +51,9 @@ func TestFields(t *testing.T) {
 }
 
 // messageFunc adapts a function to wirefmt.Message.
-type messageFunc func(*wirefmt.Cursor)
+type messageFunc func(*wirefmt.Coder)
 
-func (f messageFunc) Fields(c *wirefmt.Cursor) { f(c) }
+func (f messageFunc) Fields(c *wirefmt.Coder) { f(c) }
 
 func TestMalformed(t *testing.T) {
 	t.Parallel()
@@ -62,28 +62,28 @@ func TestMalformed(t *testing.T) {
 	var text string
 	var list []uint64
 	var limit int64
-	number := func(v *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, v) }
+	number := func(v *uint64, c *wirefmt.Coder) { wirefmt.Uint(c, v) }
 	for _, c := range []struct {
 		name, body string
 		read       messageFunc
 		want       string
 	}{
-		{"too large", "\x80\x02", func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "256 is too large"},
-		{"above its limit", "\x0b", func(c *wirefmt.Cursor) { wirefmt.Int(c, &limit, 10) }, "11 is too large"},
-		{"negative", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", func(c *wirefmt.Cursor) { wirefmt.Int(c, &limit, 1<<62) }, "is too large"},
-		{"out of order", "\x02\x05\x05", func(c *wirefmt.Cursor) {
+		{"too large", "\x80\x02", func(c *wirefmt.Coder) { wirefmt.Uint(c, &small) }, "256 is too large"},
+		{"above its limit", "\x0b", func(c *wirefmt.Coder) { wirefmt.Int(c, &limit, 10) }, "11 is too large"},
+		{"negative", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", func(c *wirefmt.Coder) { wirefmt.Int(c, &limit, 1<<62) }, "is too large"},
+		{"out of order", "\x02\x05\x05", func(c *wirefmt.Coder) {
 			wirefmt.List(c, &list, 2, 1, number)
 			wirefmt.Ascending(c, list, cmp.Compare[uint64])
 		}, "not strictly ascending"},
-		{"overlong", "\x81\x00", func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "longer than it needs to be"},
-		{"endless", strings.Repeat("\xff", 11), func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "truncated"},
-		{"no bool", "\x02", func(c *wirefmt.Cursor) { c.Bool(&flag) }, "neither true nor false"},
-		{"long text", "\x03abc", func(c *wirefmt.Cursor) { c.Text(&text, 2) }, "length of 3"},
-		{"announced text", "\x03ab", func(c *wirefmt.Cursor) { c.Text(&text, 99) }, "length of 3"},
-		{"long list", "\x03\x01\x01\x01", func(c *wirefmt.Cursor) { wirefmt.List(c, &list, 2, 1, number) }, "length of 3"},
-		{"announced list", "\xff\xff\x03\x01", func(c *wirefmt.Cursor) { wirefmt.List(c, &list, 1<<20, 1, number) }, "length of 65535"},
-		{"too much", "\x01\x01", func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "1 trailing bytes"},
-		{"the first error", "\x02", func(c *wirefmt.Cursor) { c.Bool(&flag); c.Text(&text, 2) }, "neither true nor false"},
+		{"overlong", "\x81\x00", func(c *wirefmt.Coder) { wirefmt.Uint(c, &small) }, "longer than it needs to be"},
+		{"endless", strings.Repeat("\xff", 11), func(c *wirefmt.Coder) { wirefmt.Uint(c, &small) }, "truncated"},
+		{"no bool", "\x02", func(c *wirefmt.Coder) { c.Bool(&flag) }, "neither true nor false"},
+		{"long text", "\x03abc", func(c *wirefmt.Coder) { c.Text(&text, 2) }, "length of 3"},
+		{"announced text", "\x03ab", func(c *wirefmt.Coder) { c.Text(&text, 99) }, "length of 3"},
+		{"long list", "\x03\x01\x01\x01", func(c *wirefmt.Coder) { wirefmt.List(c, &list, 2, 1, number) }, "length of 3"},
+		{"announced list", "\xff\xff\x03\x01", func(c *wirefmt.Coder) { wirefmt.List(c, &list, 1<<20, 1, number) }, "length of 65535"},
+		{"too much", "\x01\x01", func(c *wirefmt.Coder) { wirefmt.Uint(c, &small) }, "1 trailing bytes"},
+		{"the first error", "\x02", func(c *wirefmt.Coder) { c.Bool(&flag); c.Text(&text, 2) }, "neither true nor false"},
 	} {
 		err := wirefmt.Decode([]byte(c.body), c.read)
 		if !errors.Is(err, wirefmt.ErrMalformed) || !strings.Contains(err.Error(), c.want) {
@@ -92,7 +92,7 @@ func TestMalformed(t *testing.T) {
 	}
 }
 
-// Using a cursor directly does not allocate.
+// Using a coder directly does not allocate.
 func TestAllocations(t *testing.T) {
 	m := allFields{Large: 5}
 	buf := make([]byte, 0, 64)

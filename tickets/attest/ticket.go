@@ -84,7 +84,7 @@ func (p *Proof) Report() (report [64]byte) {
 }
 
 // boundFields encodes or decodes the fields to which the evidence is bound.
-func (p *Proof) boundFields(c *wirefmt.Cursor) {
+func (p *Proof) boundFields(c *wirefmt.Coder) {
 	c.Array(p.Network[:])
 	c.Array(p.Peer[:])
 	timeField(c, &p.Issued)
@@ -92,7 +92,7 @@ func (p *Proof) boundFields(c *wirefmt.Cursor) {
 }
 
 // timeField encodes or decodes a time as Unix milliseconds.
-func timeField(c *wirefmt.Cursor, t *time.Time) {
+func timeField(c *wirefmt.Coder, t *time.Time) {
 	const maxMillis = 1 << 48 // the year 10889
 	ms := t.UnixMilli()
 	wirefmt.Int(c, &ms, maxMillis)
@@ -105,7 +105,7 @@ func timeField(c *wirefmt.Cursor, t *time.Time) {
 type wireProof Proof
 
 // Fields implements wirefmt.Message.
-func (p *wireProof) Fields(c *wirefmt.Cursor) {
+func (p *wireProof) Fields(c *wirefmt.Coder) {
 	(*Proof)(p).boundFields(c)
 	c.Text(&p.Evidence.Kind, maxKind)
 	c.Bytes(&p.Evidence.Quote, maxUncompressedSize)

@@ -32,14 +32,14 @@ type Batch struct {
 }
 
 // RequestFields encodes or decodes the request.
-func (x *Batch) RequestFields(c *wirefmt.Cursor) {
+func (x *Batch) RequestFields(c *wirefmt.Coder) {
 	x.From.Fields(c)
 	wirefmt.Uint(c, &x.To)
 	wirefmt.Int(c, &x.MaxBytes, MaxBatch)
 }
 
 // ResponseFields encodes or decodes the response.
-func (x *Batch) ResponseFields(c *wirefmt.Cursor) {
+func (x *Batch) ResponseFields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &x.Start)
 	c.Bool(&x.Diverged)
 	c.Bytes((*[]byte)(&x.Records), MaxResponse)
@@ -47,8 +47,8 @@ func (x *Batch) ResponseFields(c *wirefmt.Cursor) {
 }
 
 // TypeListFields encodes or decodes the versions of the value type.
-func TypeListFields(c *wirefmt.Cursor, types *[]string) {
-	wirefmt.List(c, types, math.MaxUint16, 1, func(t *string, c *wirefmt.Cursor) { c.Text(t, groups.MaxCallBytes) })
+func TypeListFields(c *wirefmt.Coder, types *[]string) {
+	wirefmt.List(c, types, math.MaxUint16, 1, func(t *string, c *wirefmt.Coder) { c.Text(t, groups.MaxCallBytes) })
 }
 
 // Fill sets the response.

@@ -18,13 +18,13 @@ type Locate struct {
 }
 
 // RequestFields encodes or decodes the request.
-func (x *Locate) RequestFields(c *wirefmt.Cursor) {
+func (x *Locate) RequestFields(c *wirefmt.Coder) {
 	x.Position.Fields(c)
 	c.Bool(&x.Stale)
 }
 
 // ResponseFields encodes or decodes the response.
-func (x *Locate) ResponseFields(c *wirefmt.Cursor) {
+func (x *Locate) ResponseFields(c *wirefmt.Coder) {
 	x.At.Fields(c)
 	wirefmt.Uint(c, &x.End)
 	c.Bool(&x.Estimated)

@@ -31,7 +31,7 @@ const (
 func AtOffset(offset uint64) Position { return Position{Kind: KindOffset, Offset: max(offset, 1)} }
 
 // Fields implements [wirefmt.Message].
-func (p *Position) Fields(c *wirefmt.Cursor) {
+func (p *Position) Fields(c *wirefmt.Coder) {
 	wirefmt.Byte(c, &p.Kind)
 	if p.Kind > KindTime {
 		c.Fail("invalid kind of position %d", p.Kind)

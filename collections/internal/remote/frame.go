@@ -96,7 +96,7 @@ func (s State) forPeer(v transport.Versions) State {
 	return s
 }
 
-func (s *State) fields(c *wirefmt.Cursor) {
+func (s *State) fields(c *wirefmt.Coder) {
 	c.Bool(&s.Online)
 	reasonField(c, &s.Reason)
 	c.Bool(&s.HasData)
@@ -105,7 +105,7 @@ func (s *State) fields(c *wirefmt.Cursor) {
 }
 
 // reasonField encodes or decodes a text, which is truncated if it is too long.
-func reasonField(c *wirefmt.Cursor, reason *string) {
+func reasonField(c *wirefmt.Coder, reason *string) {
 	if c.Writes() {
 		reason = new((*reason)[:min(len(*reason), maxReason)])
 	}
@@ -119,7 +119,7 @@ type header struct {
 	call, session uint64
 }
 
-func (h *header) fields(c *wirefmt.Cursor) {
+func (h *header) fields(c *wirefmt.Coder) {
 	wirefmt.Byte(c, &h.kind)
 	wirefmt.Byte(c, &h.class)
 	if h.class >= numClasses {
@@ -161,7 +161,7 @@ type control struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *control) Fields(c *wirefmt.Cursor) {
+func (m *control) Fields(c *wirefmt.Coder) {
 	c.Array(m.nonce[:])
 	c.Array(m.group[:])
 	c.Array(m.proofs[0][:])

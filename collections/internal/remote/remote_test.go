@@ -28,7 +28,7 @@ var testAccess = groupaccess.Access{Group: id.Of("group"), Secrets: [2]id.ID{id.
 // payload is a message of bytes.
 type payload []byte
 
-func (p payload) Fields(c *wirefmt.Cursor) { c.Array(p) }
+func (p payload) Fields(c *wirefmt.Coder) { c.Array(p) }
 
 // withNodes runs a test with a member's node and a function that opens a session to it.
 func withNodes(t *testing.T, do func(t *testing.T, member *node.Node, open func() (*Session, error))) {

@@ -12,7 +12,7 @@ type BatchMark struct {
 }
 
 // batchFields reads or writes the Batch of an Identity whose Sequence is known.
-func (o *Identity) batchFields(c *wirefmt.Cursor) {
+func (o *Identity) batchFields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &o.Batch.First)
 	timeField(c, &o.Batch.Time)
 	if o.Batch.First > o.Sequence {

@@ -51,7 +51,7 @@ type formatTrailer struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (t *formatTrailer) Fields(c *wirefmt.Cursor) {
+func (t *formatTrailer) Fields(c *wirefmt.Coder) {
 	t.format.Fields(c)
 	hasIdentity := t.identity != nil
 	c.Bool(&hasIdentity)

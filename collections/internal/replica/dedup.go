@@ -66,7 +66,7 @@ type record struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (rec *record) Fields(c *wirefmt.Cursor) {
+func (rec *record) Fields(c *wirefmt.Coder) {
 	c.Array(rec.id[:])
 	wirefmt.Byte(c, &rec.mode)
 	if rec.mode == ActivateOnly || rec.mode >= numIdentityModes {
@@ -80,7 +80,7 @@ func (rec *record) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message]. It omits Replayed and FirstVersion.
-func (r *Result) Fields(c *wirefmt.Cursor) {
+func (r *Result) Fields(c *wirefmt.Coder) {
 	wirefmt.Byte(c, &r.Problem)
 	c.Bool(&r.OK)
 	c.Bool(&r.Evicted)
@@ -325,7 +325,7 @@ func (t *dedupTable) copy() *dedupTable {
 }
 
 // fields reads or writes the table in a snapshot.
-func (t *dedupTable) fields(c *wirefmt.Cursor) {
+func (t *dedupTable) fields(c *wirefmt.Coder) {
 	all := func(yield func(record) bool) {
 		t.records.Scan(func(_, encoded string) bool {
 			var rec record

@@ -66,9 +66,9 @@ func (m *expiringMap[V]) copy() expiringMap[V] {
 }
 
 // fields reads or writes the entries in key order.
-func (m *expiringMap[V]) fields(c *wirefmt.Cursor, value func(*V, *wirefmt.Cursor)) {
+func (m *expiringMap[V]) fields(c *wirefmt.Coder, value func(*V, *wirefmt.Coder)) {
 	last := ""
-	wirefmt.Each(c, m.len(), m.all(), func(e *expiringEntry[V], c *wirefmt.Cursor) {
+	wirefmt.Each(c, m.len(), m.all(), func(e *expiringEntry[V], c *wirefmt.Coder) {
 		c.Text(&e.key, maxTextSize)
 		timeField(c, &e.expires)
 		value(&e.value, c)

@@ -28,7 +28,7 @@ const (
 )
 
 // Fields implements [wirefmt.Message].
-func (f *Format) Fields(c *wirefmt.Cursor) {
+func (f *Format) Fields(c *wirefmt.Coder) {
 	wirefmt.Byte(c, f)
 	if *f < Format5 || *f > latestFormat {
 		c.Fail("unknown format %d", *f)
@@ -101,7 +101,7 @@ func (c *Command) PreferredFormat() Format {
 }
 
 // extensionFields reads or writes what a snapshot of Format5 has after the fields of earlier formats.
-func (r *Replica) extensionFields(c *wirefmt.Cursor) {
+func (r *Replica) extensionFields(c *wirefmt.Coder) {
 	r.dedup.sourceFields(c)
 	switch rows := r.rows.(type) {
 	case *Queue:

@@ -71,7 +71,7 @@ type Identity struct {
 
 // Fields implements [wirefmt.Message]. It covers what a lookup needs, which earlier releases can read unless Item or Batch is
 // set.
-func (o *Identity) Fields(c *wirefmt.Cursor) {
+func (o *Identity) Fields(c *wirefmt.Coder) {
 	mode := o.Mode
 	if o.Item != nil {
 		mode = byItem

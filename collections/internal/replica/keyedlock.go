@@ -81,7 +81,7 @@ func (r *Replica) keyFreed(key string) {
 	r.storeKeyQueue(key, e.value)
 }
 
-func (q *keyQueue) fields(c *wirefmt.Cursor) {
+func (q *keyQueue) fields(c *wirefmt.Coder) {
 	waitQueueFields(c, &q.waiters)
 	wirefmt.Uint(c, &q.lastGrant.turn)
 	wirefmt.Uint(c, &q.lastGrant.token)

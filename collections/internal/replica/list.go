@@ -110,7 +110,7 @@ func (*List) expire(*Replica, int64) {}
 
 func (l *List) frozen() rows { return &List{*l.values.Snapshot()} }
 
-func (l *List) fields(c *wirefmt.Cursor) {
+func (l *List) fields(c *wirefmt.Coder) {
 	all := func(yield func(Value) bool) {
 		for _, v := range l.values.All() {
 			if !yield(v) {

@@ -199,12 +199,12 @@ type Lookahead struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (a *Lookahead) Fields(c *wirefmt.Cursor) {
+func (a *Lookahead) Fields(c *wirefmt.Coder) {
 	c.Fixed64(&a.History)
 	wirefmt.Uint(c, &a.Floor)
 	c.Text(&a.OrderBy, MaxNameSize)
 	wirefmt.Uint(c, &a.From)
-	wirefmt.List(c, &a.Keys, MaxAdmitted, 8, func(k *uint64, c *wirefmt.Cursor) { c.Fixed64(k) })
+	wirefmt.List(c, &a.Keys, MaxAdmitted, 8, func(k *uint64, c *wirefmt.Coder) { c.Fixed64(k) })
 }
 
 // ClaimRequest asks a worker group for up to one job per lease.
@@ -219,9 +219,9 @@ type ClaimRequest struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (q *ClaimRequest) Fields(c *wirefmt.Cursor) {
+func (q *ClaimRequest) Fields(c *wirefmt.Coder) {
 	q.Lookahead.Fields(c)
-	wirefmt.List(c, &q.Leases, MaxClaims, 1, func(d *time.Duration, c *wirefmt.Cursor) { wirefmt.Int(c, d, math.MaxInt64) })
+	wirefmt.List(c, &q.Leases, MaxClaims, 1, func(d *time.Duration, c *wirefmt.Coder) { wirefmt.Int(c, d, math.MaxInt64) })
 	wirefmt.Uint(c, &q.MaxAttempts)
 	c.Bool(&q.Fresh)
 }
@@ -247,8 +247,8 @@ type Claims struct {
 type ItemClaim struct{ Offset, Token, Attempt uint64 }
 
 // Fields implements [wirefmt.Message].
-func (r *Claims) Fields(c *wirefmt.Cursor) {
-	wirefmt.List(c, &r.Jobs, MaxClaims, 3, func(j *ItemClaim, c *wirefmt.Cursor) {
+func (r *Claims) Fields(c *wirefmt.Coder) {
+	wirefmt.List(c, &r.Jobs, MaxClaims, 3, func(j *ItemClaim, c *wirefmt.Coder) {
 		wirefmt.Uint(c, &j.Offset)
 		wirefmt.Uint(c, &j.Token)
 		wirefmt.Uint(c, &j.Attempt)

@@ -11,7 +11,7 @@ import (
 const maxSegmentSize = 2 * maxPartSize
 
 // fields reads or writes a log without the content of its parts.
-func (l *Log) fields(c *wirefmt.Cursor) {
+func (l *Log) fields(c *wirefmt.Coder) {
 	wirefmt.Int(c, &l.KeepBytes, math.MaxInt64)
 	wirefmt.Int(c, &l.KeepFor, math.MaxInt64)
 	c.Bool(&l.bytesSet)
@@ -22,7 +22,7 @@ func (l *Log) fields(c *wirefmt.Cursor) {
 	timeField(c, &l.swept)
 	l.itemFields(c)
 	l.cursorFields(c)
-	wirefmt.Each(c, l.workers.Len(), l.AllWorkers(), func(w **Workers, c *wirefmt.Cursor) {
+	wirefmt.Each(c, l.workers.Len(), l.AllWorkers(), func(w **Workers, c *wirefmt.Coder) {
 		if !c.Writes() {
 			*w = newWorkers("", "", 0)
 		}
@@ -35,7 +35,7 @@ func (l *Log) fields(c *wirefmt.Cursor) {
 }
 
 // extensionFields reads or writes what Format5 adds to a log.
-func (l *Log) extensionFields(c *wirefmt.Cursor) {
+func (l *Log) extensionFields(c *wirefmt.Coder) {
 	timeField(c, &l.expiredBefore)
 	for _, name := range l.cursors.Keys() {
 		x, _ := l.cursors.Get(name)
@@ -61,7 +61,7 @@ func (l *Log) hasFormat6Fields() bool {
 }
 
 // format6Fields reads or writes what the operations of Format6 add to a log.
-func (l *Log) format6Fields(c *wirefmt.Cursor) {
+func (l *Log) format6Fields(c *wirefmt.Coder) {
 	c.Bool(&l.KeepUnread)
 	c.Bool(&l.unreadSet)
 	timeField(c, &l.rewriteAt)
@@ -78,7 +78,7 @@ func (l *Log) format6Fields(c *wirefmt.Cursor) {
 }
 
 // itemFields reads or writes the list of parts and the tail.
-func (l *Log) itemFields(c *wirefmt.Cursor) {
+func (l *Log) itemFields(c *wirefmt.Coder) {
 	first := l.segment(0).first
 	wirefmt.Uint(c, &first)
 	if !c.Writes() {
@@ -88,7 +88,7 @@ func (l *Log) itemFields(c *wirefmt.Cursor) {
 		for i := 0; i < len(l.parts) && yield(l.parts[i]); i++ {
 		}
 	}
-	wirefmt.Each(c, len(l.parts), parts, func(s *segment, c *wirefmt.Cursor) {
+	wirefmt.Each(c, len(l.parts), parts, func(s *segment, c *wirefmt.Coder) {
 		wirefmt.Uint(c, &s.next)
 		timeField(c, &s.firstTime)
 		timeField(c, &s.lastTime)
@@ -114,7 +114,7 @@ func (l *Log) itemFields(c *wirefmt.Cursor) {
 	}
 }
 
-func (l *Log) cursorFields(c *wirefmt.Cursor) {
+func (l *Log) cursorFields(c *wirefmt.Coder) {
 	type entry struct {
 		name string
 		Cursor
@@ -122,7 +122,7 @@ func (l *Log) cursorFields(c *wirefmt.Cursor) {
 	all := func(yield func(entry) bool) {
 		l.cursors.Scan(func(name string, x Cursor) bool { return yield(entry{name, x}) })
 	}
-	wirefmt.Each(c, l.cursors.Len(), all, func(e *entry, c *wirefmt.Cursor) {
+	wirefmt.Each(c, l.cursors.Len(), all, func(e *entry, c *wirefmt.Coder) {
 		c.Text(&e.name, MaxNameSize)
 		wirefmt.Uint(c, &e.Next)
 		c.Text(&e.Reader, maxTextSize)
@@ -137,7 +137,7 @@ func (l *Log) cursorFields(c *wirefmt.Cursor) {
 	})
 }
 
-func (w *Workers) fields(c *wirefmt.Cursor) {
+func (w *Workers) fields(c *wirefmt.Coder) {
 	c.Text(&w.Name, MaxNameSize)
 	c.Text(&w.OrderBy, MaxNameSize)
 	wirefmt.Uint(c, &w.Next)
@@ -151,7 +151,7 @@ func (w *Workers) fields(c *wirefmt.Cursor) {
 		w.waiting.Scan(func(k string, _ struct{}) bool { return yield(k) })
 	}
 	const waitingSize = keyHashSize + 8
-	wirefmt.Each(c, w.waiting.Len(), waiting, func(k *string, c *wirefmt.Cursor) { c.Text(k, waitingSize) }, func(k *string) {
+	wirefmt.Each(c, w.waiting.Len(), waiting, func(k *string, c *wirefmt.Coder) { c.Text(k, waitingSize) }, func(k *string) {
 		w.waiting.Set(*k, struct{}{})
 		if len(*k) != waitingSize {
 			c.Fail("invalid waiting item in %q", w.Name)

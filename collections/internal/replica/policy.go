@@ -40,7 +40,7 @@ const (
 )
 
 // Fields implements [wirefmt.Message].
-func (p *Policy) Fields(c *wirefmt.Cursor) {
+func (p *Policy) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &p.MaxAttempts)
 	wirefmt.Int(c, &p.InitialBackoff, MaxBackoff)
 	wirefmt.Int(c, &p.MaxBackoff, MaxBackoff)

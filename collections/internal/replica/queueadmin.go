@@ -80,7 +80,7 @@ func (q *Queue) retryAndCount(r *Replica, key string, res *Result) {
 }
 
 // format6Fields reads or writes what a queue of Format6 has after the fields of Format5.
-func (m *managedState) format6Fields(c *wirefmt.Cursor) {
+func (m *managedState) format6Fields(c *wirefmt.Coder) {
 	c.Bool(&m.paused)
 	m.policy.Results.Fields(c)
 	m.results.fields(c)

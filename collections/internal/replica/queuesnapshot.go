@@ -7,7 +7,7 @@ import (
 )
 
 // fields reads or writes the rows in priority order. Restore adds them as ready rows, and jobFields sets their states.
-func (q *Queue) fields(c *wirefmt.Cursor) {
+func (q *Queue) fields(c *wirefmt.Coder) {
 	all := func(yield func(queueItem) bool) {
 		for row := range q.all().ascend("") {
 			p := row.queueItem()
@@ -18,7 +18,7 @@ func (q *Queue) fields(c *wirefmt.Cursor) {
 		}
 	}
 	last := ""
-	wirefmt.Each(c, q.Len(), all, func(p *queueItem, c *wirefmt.Cursor) {
+	wirefmt.Each(c, q.Len(), all, func(p *queueItem, c *wirefmt.Coder) {
 		c.Text(&p.orderKey, maxTextSize)
 		c.Text(&p.key, maxTextSize)
 		p.Value.fields(c)
@@ -47,7 +47,7 @@ func (q *Queue) fields(c *wirefmt.Cursor) {
 }
 
 // jobFields reads or writes the job states, which follow the rows in a snapshot.
-func (q *Queue) jobFields(c *wirefmt.Cursor) {
+func (q *Queue) jobFields(c *wirefmt.Coder) {
 	type entry struct {
 		key string
 		Job
@@ -56,7 +56,7 @@ func (q *Queue) jobFields(c *wirefmt.Cursor) {
 		q.jobs.Scan(func(key string, j *Job) bool { return yield(entry{key, *j}) })
 	}
 	last := ""
-	wirefmt.Each(c, q.jobs.Len(), all, func(e *entry, c *wirefmt.Cursor) {
+	wirefmt.Each(c, q.jobs.Len(), all, func(e *entry, c *wirefmt.Coder) {
 		c.Text(&e.key, maxTextSize)
 		wirefmt.Uint(c, &e.State)
 		wirefmt.Uint(c, &e.Attempts)
@@ -84,7 +84,7 @@ func (q *Queue) jobFields(c *wirefmt.Cursor) {
 }
 
 // fields reads or writes the state of a managed queue, which precedes the rows in a snapshot.
-func (m *managedState) fields(c *wirefmt.Cursor) {
+func (m *managedState) fields(c *wirefmt.Coder) {
 	timeField(c, &m.since)
 	if m.since%millisecond != 0 {
 		c.Fail("invalid activation time")
@@ -94,11 +94,11 @@ func (m *managedState) fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &m.totals.FailedAttempts)
 	c.Text(&m.totals.LastError, MaxErrorSize)
 	timeField(c, &m.totals.LastErrorAt)
-	m.superseded.fields(c, func(s *supersededClaim, c *wirefmt.Cursor) {
+	m.superseded.fields(c, func(s *supersededClaim, c *wirefmt.Coder) {
 		wirefmt.Uint(c, &s.token)
 		c.Text(&s.proof, ProofSize)
 		timeField(c, &s.replacementDue)
 	})
-	m.completed.fields(c, func(at *int64, c *wirefmt.Cursor) { timeField(c, at) })
-	m.ticks.fields(c, func(at *int64, c *wirefmt.Cursor) { timeField(c, at) })
+	m.completed.fields(c, func(at *int64, c *wirefmt.Coder) { timeField(c, at) })
+	m.ticks.fields(c, func(at *int64, c *wirefmt.Coder) { timeField(c, at) })
 }

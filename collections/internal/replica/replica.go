@@ -43,7 +43,7 @@ type rows interface {
 	apply(r *Replica, op *operation, typ uint16, res *Result) // executes op, whose value has the type typ
 	expire(r *Replica, now int64)                             // expires everything that is due at or before now
 	frozen() rows                                             // returns an immutable copy, in constant time
-	fields(c *wirefmt.Cursor)                                 // writes the rows, or reads them into an empty structure
+	fields(c *wirefmt.Coder)                                  // writes the rows, or reads them into an empty structure
 }
 
 // Replica is the state of a collection. Apply must not be called concurrently with any method. The other

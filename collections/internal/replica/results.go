@@ -25,7 +25,7 @@ type ResultPolicy struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (p *ResultPolicy) Fields(c *wirefmt.Cursor) {
+func (p *ResultPolicy) Fields(c *wirefmt.Coder) {
 	wirefmt.Int(c, &p.TTL, math.MaxInt64)
 	wirefmt.Int(c, &p.MaxBytes, math.MaxInt64)
 }
@@ -89,9 +89,9 @@ func (s *resultStore) trim(now int64, p ResultPolicy) {
 	}
 }
 
-func (s *resultStore) fields(c *wirefmt.Cursor) {
+func (s *resultStore) fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &s.dropped)
-	s.jobs.fields(c, func(j *CompletedJob, c *wirefmt.Cursor) {
+	s.jobs.fields(c, func(j *CompletedJob, c *wirefmt.Coder) {
 		c.Text(&j.Result, MaxResultSize)
 		wirefmt.Uint(c, &j.Attempts)
 		c.Text(&j.LastError, MaxErrorSize)

@@ -38,7 +38,7 @@ type ScheduleDefinition struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (d *ScheduleDefinition) Fields(c *wirefmt.Cursor) {
+func (d *ScheduleDefinition) Fields(c *wirefmt.Coder) {
 	for _, text := range []*string{&d.Cron, &d.TimeZone, &d.Key, &d.Priority, &d.Value} {
 		c.Text(text, maxTextSize)
 	}
@@ -68,7 +68,7 @@ type StoredSchedule struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (s *StoredSchedule) Fields(c *wirefmt.Cursor) {
+func (s *StoredSchedule) Fields(c *wirefmt.Coder) {
 	c.Text(&s.Name, maxTextSize)
 	s.ScheduleDefinition.Fields(c)
 	wirefmt.Uint(c, &s.Type)

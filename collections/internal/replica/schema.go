@@ -67,14 +67,14 @@ func (s *Schema) declare(op *operation, now int64) Problem {
 }
 
 // fields reads or writes the schema in a snapshot.
-func (s *Schema) fields(c *wirefmt.Cursor) {
+func (s *Schema) fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &s.Capacity)
 	timeField(c, &s.RejectedAt)
 	for _, t := range []*string{&s.Key, &s.Priority, &s.Rejected.Key, &s.Rejected.Priority, &s.Rejected.Value} {
 		c.Text(t, maxTextSize)
 	}
 	types := s.Types
-	wirefmt.List(c, &types, maxTypes, 1, func(t *string, c *wirefmt.Cursor) { c.Text(t, maxTextSize) })
+	wirefmt.List(c, &types, maxTypes, 1, func(t *string, c *wirefmt.Coder) { c.Text(t, maxTextSize) })
 	if c.Writes() {
 		return
 	}

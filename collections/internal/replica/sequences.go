@@ -168,13 +168,13 @@ func (s *sequenceSets) copy() sequenceSets {
 }
 
 // fields reads or writes the sets in a snapshot.
-func (s *sequenceSets) fields(c *wirefmt.Cursor) {
+func (s *sequenceSets) fields(c *wirefmt.Coder) {
 	n, all := 0, func(func(sequenceRange) bool) {}
 	if s.ranges != nil {
 		n, all = s.ranges.Len(), s.ranges.Scan
 	}
 	var previous *sequenceRange
-	wirefmt.Each(c, n, all, func(r *sequenceRange, c *wirefmt.Cursor) {
+	wirefmt.Each(c, n, all, func(r *sequenceRange, c *wirefmt.Coder) {
 		c.Array(r.id[:])
 		wirefmt.Uint(c, &r.first)
 		wirefmt.Uint(c, &r.last)

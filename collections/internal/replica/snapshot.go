@@ -91,7 +91,7 @@ func (r *Replica) Restore(from io.Reader) error {
 }
 
 // Fields implements [wirefmt.Message]. It defines the snapshot format.
-func (r *Replica) Fields(c *wirefmt.Cursor) {
+func (r *Replica) Fields(c *wirefmt.Coder) {
 	r.baseFields(c)
 	if r.format != 0 && c.Err() == nil {
 		r.extensionFields(c)
@@ -99,7 +99,7 @@ func (r *Replica) Fields(c *wirefmt.Cursor) {
 }
 
 // baseFields reads or writes what all formats have.
-func (r *Replica) baseFields(c *wirefmt.Cursor) {
+func (r *Replica) baseFields(c *wirefmt.Coder) {
 	version, kind := snapshotV1, r.kind
 	q, isQueue := r.rows.(*Queue)
 	if isQueue && q.jobs.Len() > 0 || len(r.waiters) > 0 {
@@ -157,7 +157,7 @@ func (r *Replica) baseFields(c *wirefmt.Cursor) {
 }
 
 // versionFields reads or writes the version of the snapshot, and the Format and the deduplication records that precede it.
-func (r *Replica) versionFields(c *wirefmt.Cursor, version *uint8) {
+func (r *Replica) versionFields(c *wirefmt.Coder, version *uint8) {
 	first := *version
 	switch {
 	case r.format != 0:
@@ -182,12 +182,12 @@ func (r *Replica) versionFields(c *wirefmt.Cursor, version *uint8) {
 }
 
 // timeField reads or writes a time on the group's clock, which may be zero.
-func timeField(c *wirefmt.Cursor, v *int64) { wirefmt.Int(c, v, math.MaxInt64) }
+func timeField(c *wirefmt.Coder, v *int64) { wirefmt.Int(c, v, math.MaxInt64) }
 
 // maxTextSize is the maximum length of a key or a value, in bytes. A command cannot hold more.
 const maxTextSize = 2 << 20
 
-func (v *Value) fields(c *wirefmt.Cursor) {
+func (v *Value) fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &v.Type)
 	if v.Type > maxTypes {
 		c.Fail("invalid type index %d", v.Type)

@@ -51,10 +51,10 @@ type ItemMark struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *ItemMark) Fields(c *wirefmt.Cursor) {
+func (m *ItemMark) Fields(c *wirefmt.Coder) {
 	c.Fixed64(&m.History)
 	timeField(c, &m.Time)
-	wirefmt.List(c, &m.Finished, MaxFinished, 2, func(r *Range, c *wirefmt.Cursor) {
+	wirefmt.List(c, &m.Finished, MaxFinished, 2, func(r *Range, c *wirefmt.Coder) {
 		wirefmt.Uint(c, &r.First)
 		wirefmt.Uint(c, &r.Last)
 		if r.Last < r.First {
@@ -270,7 +270,7 @@ type Source struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (s *Source) Fields(c *wirefmt.Cursor) {
+func (s *Source) Fields(c *wirefmt.Coder) {
 	c.Array(s.ID[:])
 	c.Text(&s.Name, MaxSourceName)
 	wirefmt.Uint(c, &s.Last)
@@ -306,7 +306,7 @@ func (r *Replica) SourceCount() int {
 func (t *dedupTable) sourceCount() int { return t.records.Len() - t.expiring.Len() }
 
 // sourceFields reads or writes what Format5 adds to the table.
-func (t *dedupTable) sourceFields(c *wirefmt.Cursor) {
+func (t *dedupTable) sourceFields(c *wirefmt.Coder) {
 	type entry struct {
 		id RecordID
 		sourceInfo
@@ -314,7 +314,7 @@ func (t *dedupTable) sourceFields(c *wirefmt.Cursor) {
 	all := func(yield func(entry) bool) {
 		t.sources.Scan(func(id string, s sourceInfo) bool { return yield(entry{RecordID([]byte(id)), s}) })
 	}
-	wirefmt.Each(c, t.sources.Len(), all, func(e *entry, c *wirefmt.Cursor) {
+	wirefmt.Each(c, t.sources.Len(), all, func(e *entry, c *wirefmt.Coder) {
 		c.Array(e.id[:])
 		c.Text(&e.name, MaxSourceName)
 		timeField(c, &e.latest)
@@ -327,7 +327,7 @@ func (t *dedupTable) sourceFields(c *wirefmt.Cursor) {
 	items := func(yield func(item) bool) {
 		t.itemTimes.Scan(func(key string, time int64) bool { return yield(item{key, time}) })
 	}
-	wirefmt.Each(c, t.itemTimes.Len(), items, func(x *item, c *wirefmt.Cursor) {
+	wirefmt.Each(c, t.itemTimes.Len(), items, func(x *item, c *wirefmt.Coder) {
 		c.Text(&x.key, len(RecordID{})+8)
 		timeField(c, &x.time)
 	}, func(x *item) { t.itemTimes.Set(x.key, x.time) })

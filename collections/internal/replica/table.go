@@ -201,9 +201,9 @@ func (t *Table) expire(r *Replica, now int64) {
 // frozen returns an immutable copy. It marks shared nodes of the tree, so it must not be called concurrently.
 func (t *Table) frozen() rows { return &Table{t.tree.copy(), *t.due.Copy()} }
 
-func (t *Table) fields(c *wirefmt.Cursor) {
+func (t *Table) fields(c *wirefmt.Coder) {
 	last := ""
-	wirefmt.Each(c, t.tree.len, t.Range("", ""), func(r *Row, c *wirefmt.Cursor) {
+	wirefmt.Each(c, t.tree.len, t.Range("", ""), func(r *Row, c *wirefmt.Coder) {
 		c.Text(&r.Key, maxTextSize)
 		r.Value.fields(c)
 		timeField(c, &r.Expires)

@@ -239,11 +239,11 @@ func (r *Replica) removeWaiter(turn uint64) {
 }
 
 // waitQueueFields reads or writes a wait queue.
-func waitQueueFields(c *wirefmt.Cursor, waiters *[]waiter) {
-	wirefmt.List(c, waiters, maxWaiters, 3, func(w *waiter, c *wirefmt.Cursor) {
+func waitQueueFields(c *wirefmt.Coder, waiters *[]waiter) {
+	wirefmt.List(c, waiters, maxWaiters, 3, func(w *waiter, c *wirefmt.Coder) {
 		wirefmt.Uint(c, &w.turn)
 		timeField(c, &w.probedAt)
-		wirefmt.List(c, &w.deps, maxDeps+1, 1, func(key *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, key) })
+		wirefmt.List(c, &w.deps, maxDeps+1, 1, func(key *uint64, c *wirefmt.Coder) { wirefmt.Uint(c, key) })
 	})
 	wirefmt.Ascending(c, *waiters, func(a, b waiter) int { return cmp.Compare(a.turn, b.turn) })
 }

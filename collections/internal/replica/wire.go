@@ -9,7 +9,7 @@ import (
 // This file defines how parts of a replica are sent to clients.
 
 // Fields implements [wirefmt.Message].
-func (s *Schema) Fields(c *wirefmt.Cursor) {
+func (s *Schema) Fields(c *wirefmt.Coder) {
 	if !c.Writes() {
 		*s = Schema{}
 	}
@@ -17,7 +17,7 @@ func (s *Schema) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (x *Change) Fields(c *wirefmt.Cursor) {
+func (x *Change) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &x.Version)
 	wirefmt.Byte(c, &x.Kind)
 	if x.Kind > ChangeRemoved {
@@ -32,14 +32,14 @@ func (x *Change) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message]. It omits the expiry.
-func (r *Row) Fields(c *wirefmt.Cursor) {
+func (r *Row) Fields(c *wirefmt.Coder) {
 	c.Text(&r.Key, maxTextSize)
 	c.Text(&r.Priority, maxTextSize)
 	r.Value.fields(c)
 }
 
 // Fields implements [wirefmt.Message]. It omits what only the worker of a job may know.
-func (r *JobRow) Fields(c *wirefmt.Cursor) {
+func (r *JobRow) Fields(c *wirefmt.Coder) {
 	r.Row.Fields(c)
 	wirefmt.Byte(c, &r.Job.State)
 	if r.Job.State >= numJobStates {

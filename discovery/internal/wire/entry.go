@@ -194,10 +194,10 @@ const (
 )
 
 // Fields implements [wirefmt.Message].
-func (l *GroupList) Fields(c *wirefmt.Cursor) { named(c, (*[]Named)(l), MaxJoinedGroups) }
+func (l *GroupList) Fields(c *wirefmt.Coder) { named(c, (*[]Named)(l), MaxJoinedGroups) }
 
 // Fields implements [wirefmt.Message]. It covers everything after the format byte.
-func (e *Entry) Fields(c *wirefmt.Cursor) {
+func (e *Entry) Fields(c *wirefmt.Coder) {
 	c.Array(e.Network[:])
 	c.Array(e.Peer[:])
 	name(c, &e.Name)
@@ -207,12 +207,12 @@ func (e *Entry) Fields(c *wirefmt.Cursor) {
 		c.Fail("update time precedes start time")
 	}
 	c.Text(&e.Protocol, maxProtocol)
-	wirefmt.List(c, &e.Addrs, MaxAddrs, 1, func(addr *string, c *wirefmt.Cursor) { c.Text(addr, MaxAddrBytes) })
+	wirefmt.List(c, &e.Addrs, MaxAddrs, 1, func(addr *string, c *wirefmt.Coder) { c.Text(addr, MaxAddrBytes) })
 	wirefmt.Ascending(c, e.Addrs, strings.Compare)
 	for i, limit := range []int{MaxTags, MaxStreams, MaxGroups, MaxFunctions} {
 		named(c, e.named()[i], limit)
 	}
-	wirefmt.List(c, &e.Tickets, MaxTickets, id.Size+1, func(t *tickets.Ticket, c *wirefmt.Cursor) {
+	wirefmt.List(c, &e.Tickets, MaxTickets, id.Size+1, func(t *tickets.Ticket, c *wirefmt.Coder) {
 		c.Array(t.Class[:])
 		c.Bytes(&t.Data, MaxTicketBytes)
 	})

@@ -10,7 +10,7 @@ import (
 const maxTime = 1 << 50
 
 // millis encodes or decodes a time in Unix milliseconds, or a duration in milliseconds.
-func millis(c *wirefmt.Cursor, t *int64) {
+func millis(c *wirefmt.Coder, t *int64) {
 	ms := uint64(*t)
 	wirefmt.Uint(c, &ms)
 	if c.Writes() {
@@ -23,7 +23,7 @@ func millis(c *wirefmt.Cursor, t *int64) {
 }
 
 // name encodes or decodes a display name, which may be empty.
-func name(c *wirefmt.Cursor, v *string) {
+func name(c *wirefmt.Coder, v *string) {
 	c.Text(v, names.Max)
 	if !names.Valid(*v) {
 		c.Fail("name contains invalid characters")
@@ -31,8 +31,8 @@ func name(c *wirefmt.Cursor, v *string) {
 }
 
 // named encodes or decodes a list that is strictly ascending by ID.
-func named(c *wirefmt.Cursor, list *[]Named, limit int) {
-	wirefmt.List(c, list, limit, id.Size+1, func(x *Named, c *wirefmt.Cursor) {
+func named(c *wirefmt.Coder, list *[]Named, limit int) {
+	wirefmt.List(c, list, limit, id.Size+1, func(x *Named, c *wirefmt.Coder) {
 		c.Array(x.ID[:])
 		name(c, &x.Name)
 	})

@@ -74,7 +74,7 @@ func (KeepAlive) Append(dst []byte) []byte { return append(dst, frameKeepAlive) 
 func (Done) Append(dst []byte) []byte { return append(dst, frameDone) }
 
 // Fields implements [wirefmt.Message].
-func (g *Greeting) Fields(c *wirefmt.Cursor) {
+func (g *Greeting) Fields(c *wirefmt.Coder) {
 	c.Bool(&g.Isolated)
 	millis(c, &g.Clock)
 	g.Self.Fields(c)
@@ -84,13 +84,13 @@ func (g *Greeting) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (u *Updates) Fields(c *wirefmt.Cursor) {
+func (u *Updates) Fields(c *wirefmt.Coder) {
 	wirefmt.List(c, (*[]Update)(u), MaxUpdates, minUpdate, (*Update).Fields)
 }
 
 // Fields implements [wirefmt.Message].
-func (w *Wants) Fields(c *wirefmt.Cursor) {
-	wirefmt.List(c, (*[]id.PeerID)(w), MaxWants, id.Size, func(p *id.PeerID, c *wirefmt.Cursor) { c.Array(p[:]) })
+func (w *Wants) Fields(c *wirefmt.Coder) {
+	wirefmt.List(c, (*[]id.PeerID)(w), MaxWants, id.Size, func(p *id.PeerID, c *wirefmt.Coder) { c.Array(p[:]) })
 }
 
 // Decode decodes the body of a frame.

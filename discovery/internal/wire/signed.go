@@ -58,7 +58,7 @@ func SignEntry(e *Entry, key ed25519.PrivateKey) *Signed {
 func (s *Signed) Verify() error { return verify(s.Peer, domainEntry, s.Network, s.Body, &s.Sig) }
 
 // Fields implements [wirefmt.Message].
-func (s *Signed) Fields(c *wirefmt.Cursor) {
+func (s *Signed) Fields(c *wirefmt.Coder) {
 	c.Bytes(&s.Body, MaxEntryBytes)
 	c.Array(s.Sig[:])
 	if c.Writes() || c.Err() != nil {
@@ -91,7 +91,7 @@ type Heartbeat struct {
 }
 
 // signedFields encodes or decodes the fields that the signature covers.
-func (h *Heartbeat) signedFields(c *wirefmt.Cursor) {
+func (h *Heartbeat) signedFields(c *wirefmt.Coder) {
 	c.Array(h.Peer[:])
 	millis(c, &h.Start)
 	millis(c, &h.Version)
@@ -101,7 +101,7 @@ func (h *Heartbeat) signedFields(c *wirefmt.Cursor) {
 func (h *Heartbeat) body() []byte { return encodeFields(h.signedFields) }
 
 // encodeFields returns the encoding of the given fields.
-func encodeFields(fieldsOf func(*wirefmt.Cursor)) []byte {
+func encodeFields(fieldsOf func(*wirefmt.Coder)) []byte {
 	c := wirefmt.To(make([]byte, 0, id.Size+3*8))
 	fieldsOf(&c)
 	return c.Written()
@@ -118,7 +118,7 @@ func (h *Heartbeat) Verify(network id.ID) error {
 }
 
 // Fields implements [wirefmt.Message].
-func (h *Heartbeat) Fields(c *wirefmt.Cursor) {
+func (h *Heartbeat) Fields(c *wirefmt.Coder) {
 	h.signedFields(c)
 	c.Array(h.Sig[:])
 	if h.At < h.Version || h.Version < h.Start {
@@ -133,7 +133,7 @@ type Departure struct {
 	Sig       Signature
 }
 
-func (d *Departure) signedFields(c *wirefmt.Cursor) {
+func (d *Departure) signedFields(c *wirefmt.Coder) {
 	c.Array(d.Peer[:])
 	millis(c, &d.Start)
 	millis(c, &d.At)
@@ -152,7 +152,7 @@ func (d *Departure) Verify(network id.ID) error {
 }
 
 // Fields implements [wirefmt.Message].
-func (d *Departure) Fields(c *wirefmt.Cursor) {
+func (d *Departure) Fields(c *wirefmt.Coder) {
 	d.signedFields(c)
 	c.Array(d.Sig[:])
 	if d.At < d.Start {

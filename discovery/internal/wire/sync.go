@@ -60,7 +60,7 @@ type Prefixes struct{ Entries, Heartbeats []Prefix }
 func (o *Open) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameOpen), o) }
 
 // Fields implements [wirefmt.Message].
-func (o *Open) Fields(c *wirefmt.Cursor) {
+func (o *Open) Fields(c *wirefmt.Coder) {
 	c.Array(o.Salt[:])
 	millis(c, &o.Step)
 	if o.Step == 0 {
@@ -95,15 +95,15 @@ const minRow = PrefixSize + 3 + 1 + 4 + 1
 func (rs *Rows) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameRows), rs) }
 
 // Fields implements [wirefmt.Message].
-func (rs *Rows) Fields(c *wirefmt.Cursor) {
-	wirefmt.List(c, &rs.Buckets, MaxBuckets, 1, func(b *uint32, c *wirefmt.Cursor) {
+func (rs *Rows) Fields(c *wirefmt.Coder) {
+	wirefmt.List(c, &rs.Buckets, MaxBuckets, 1, func(b *uint32, c *wirefmt.Coder) {
 		wirefmt.Uint(c, b)
 		if *b >= MaxBuckets {
 			c.Fail("bucket %d out of range", *b)
 		}
 	})
 	wirefmt.Ascending(c, rs.Buckets, cmp.Compare)
-	wirefmt.List(c, &rs.Rows, MaxRows, minRow, func(row *Row, c *wirefmt.Cursor) {
+	wirefmt.List(c, &rs.Rows, MaxRows, minRow, func(row *Row, c *wirefmt.Coder) {
 		c.Array(row.Prefix[:])
 		millis(c, &row.Start)
 		millis(c, &row.Update)
@@ -118,8 +118,8 @@ func (rs *Rows) Fields(c *wirefmt.Cursor) {
 func (p *Prefixes) Append(dst []byte) []byte { return wirefmt.Append(append(dst, framePrefixes), p) }
 
 // Fields implements [wirefmt.Message].
-func (p *Prefixes) Fields(c *wirefmt.Cursor) {
+func (p *Prefixes) Fields(c *wirefmt.Coder) {
 	for _, list := range []*[]Prefix{&p.Entries, &p.Heartbeats} {
-		wirefmt.List(c, list, MaxRows, PrefixSize, func(x *Prefix, c *wirefmt.Cursor) { c.Array(x[:]) })
+		wirefmt.List(c, list, MaxRows, PrefixSize, func(x *Prefix, c *wirefmt.Coder) { c.Array(x[:]) })
 	}
 }

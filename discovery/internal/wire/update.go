@@ -68,7 +68,7 @@ const (
 const minUpdate = 1 + id.Size + 2 + len(Signature{}) + 1
 
 // Fields implements [wirefmt.Message].
-func (u *Update) Fields(c *wirefmt.Cursor) {
+func (u *Update) Fields(c *wirefmt.Coder) {
 	kind := u.kind()
 	wirefmt.Uint(c, &kind)
 	if !c.Writes() {

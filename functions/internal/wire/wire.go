@@ -128,7 +128,7 @@ const (
 )
 
 // Fields implements [wirefmt.Message].
-func (f *Frame) Fields(c *wirefmt.Cursor) {
+func (f *Frame) Fields(c *wirefmt.Coder) {
 	switch f.Kind {
 	case KindPreface:
 		version := uint64(Version)

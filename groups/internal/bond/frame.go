@@ -97,7 +97,7 @@ func (levelFrame) append(dst []byte) []byte {
 }
 
 // Fields implements [wirefmt.Message].
-func (f *helloFrame) Fields(c *wirefmt.Cursor) {
+func (f *helloFrame) Fields(c *wirefmt.Coder) {
 	c.Array(f.group[:])
 	wirefmt.Uint(c, &f.channel)
 	c.Array(f.nonce[:])
@@ -108,7 +108,7 @@ func (f *helloFrame) append(dst []byte) []byte {
 }
 
 // Fields implements [wirefmt.Message].
-func (f *proofFrame) Fields(c *wirefmt.Cursor) {
+func (f *proofFrame) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.channel)
 	c.Array(f.nonce[:])
 	c.Array(f.mac[:])
@@ -125,7 +125,7 @@ func (f *proofFrame) append(dst []byte) []byte {
 }
 
 // Fields implements [wirefmt.Message].
-func (f *closeFrame) Fields(c *wirefmt.Cursor) {
+func (f *closeFrame) Fields(c *wirefmt.Coder) {
 	c.Array(f.group[:])
 	wirefmt.Uint(c, &f.code)
 	c.Text(&f.reason, maxReason)

@@ -65,7 +65,7 @@ func (s *State) version() byte {
 }
 
 // Fields implements [wirefmt.Message]. In version 1 the ancestry is in format 1, and there is no policy.
-func (s *State) Fields(c *wirefmt.Cursor) {
+func (s *State) Fields(c *wirefmt.Coder) {
 	version := s.version()
 	wirefmt.Byte(c, &version)
 	if version < stateFormat1 || version > stateVersion {

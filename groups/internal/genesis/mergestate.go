@@ -86,7 +86,7 @@ type Entry struct {
 var errEntry = errors.New("genesis: malformed merge entry in the log")
 
 // Fields implements [wirefmt.Message]. The encoding does not include Kind.
-func (e *Entry) Fields(c *wirefmt.Cursor) {
+func (e *Entry) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &e.Attempt)
 	c.Array(e.Other[:])
 	flags := byte(0)
@@ -172,7 +172,7 @@ func (s *MergeState) Fence() bool {
 }
 
 // Fields implements [wirefmt.Message].
-func (s *MergeState) Fields(c *wirefmt.Cursor) {
+func (s *MergeState) Fields(c *wirefmt.Coder) {
 	wirefmt.Byte(c, &s.Phase)
 	if s.Phase > Fenced {
 		c.Fail("invalid phase %d", s.Phase)
@@ -187,7 +187,7 @@ func (s *MergeState) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message]. An Absorption is encoded like its log entry.
-func (a *Absorption) Fields(c *wirefmt.Cursor) {
+func (a *Absorption) Fields(c *wirefmt.Coder) {
 	e := Entry{Attempt: a.Attempt, Other: a.From, Finalized: a.Finalized, Commands: a.Commands, Lost: a.Lost}
 	lengthPrefixed(c, &e)
 	if !c.Writes() {
@@ -196,7 +196,7 @@ func (a *Absorption) Fields(c *wirefmt.Cursor) {
 }
 
 // lengthPrefixed encodes or decodes an entry with a length prefix.
-func lengthPrefixed(c *wirefmt.Cursor, e *Entry) {
+func lengthPrefixed(c *wirefmt.Coder, e *Entry) {
 	var b []byte
 	if c.Writes() {
 		b = e.Append(nil)

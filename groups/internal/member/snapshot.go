@@ -13,12 +13,12 @@ import (
 //   - the sessions, least recently used first, each with its last sequence number.
 //
 // Equal tables have equal encodings. To decode, t must be empty.
-func (t *Table) Fields(c *wirefmt.Cursor) {
+func (t *Table) Fields(c *wirefmt.Coder) {
 	var rows []*Row
 	if c.Writes() {
 		rows = t.All()
 	}
-	wirefmt.List(c, &rows, math.MaxInt, opSize+1, func(r **Row, c *wirefmt.Cursor) {
+	wirefmt.List(c, &rows, math.MaxInt, opSize+1, func(r **Row, c *wirefmt.Coder) {
 		if !c.Writes() {
 			*r = new(Row)
 		}
@@ -34,7 +34,7 @@ func (t *Table) Fields(c *wirefmt.Cursor) {
 		}
 		t.rows[op.Member.ID] = *r
 	})
-	wirefmt.List(c, &t.removed, maxRemoved, 1, func(id *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, id) })
+	wirefmt.List(c, &t.removed, maxRemoved, 1, func(id *uint64, c *wirefmt.Coder) { wirefmt.Uint(c, id) })
 	n := c.Length(t.Sessions.Len(), t.Sessions.limit, 2)
 	if c.Writes() {
 		for id, calls := range t.Sessions.All {

@@ -160,7 +160,7 @@ func (t *Table) Apply(op Op) bool {
 const opSize = 1 + 8 + id.Size + 8 + 1 + 1
 
 // Fields implements [wirefmt.Message].
-func (op *Op) Fields(c *wirefmt.Cursor) {
+func (op *Op) Fields(c *wirefmt.Coder) {
 	wirefmt.Byte(c, &op.Kind)
 	c.Fixed64(&op.Member.ID)
 	c.Array(op.Member.Peer[:])

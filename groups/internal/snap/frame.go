@@ -52,7 +52,7 @@ type PartRange struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (f *RequestFrame) Fields(c *wirefmt.Cursor) {
+func (f *RequestFrame) Fields(c *wirefmt.Coder) {
 	c.Array(f.Group[:])
 	c.Array(f.Root[:])
 	item := 0

@@ -43,7 +43,7 @@ const (
 )
 
 // Fields implements [wirefmt.Message].
-func (m *Manifest) Fields(c *wirefmt.Cursor) {
+func (m *Manifest) Fields(c *wirefmt.Coder) {
 	version := uint8(manifestVersion)
 	if len(m.Parts) > 0 {
 		version = partsManifestVersion

@@ -21,7 +21,7 @@ type PartRef struct {
 const maxPartSize = 1 << 40
 
 // Fields implements [wirefmt.Message].
-func (r *PartRef) Fields(c *wirefmt.Cursor) {
+func (r *PartRef) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &r.Key)
 	wirefmt.Int(c, &r.Size, maxPartSize)
 	c.Array(r.Hash[:])

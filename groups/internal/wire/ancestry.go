@@ -89,24 +89,24 @@ const (
 )
 
 // Fields implements [wirefmt.Message].
-func (a *Ancestry) Fields(c *wirefmt.Cursor) {
+func (a *Ancestry) Fields(c *wirefmt.Coder) {
 	a.bootstrapFields(c)
 	a.Policy.Fields(c)
 	parents(c, &a.Parents)
 }
 
-func (a *Ancestry) bootstrapFields(c *wirefmt.Cursor) {
+func (a *Ancestry) bootstrapFields(c *wirefmt.Coder) {
 	c.Array(a.HistoryID[:])
 	wirefmt.Uint(c, &a.Forced)
 	wirefmt.List(c, &a.Founders, math.MaxInt, minMemberSize, (*Member).Fields)
 }
 
-func parents(c *wirefmt.Cursor, list *[]Parent) {
+func parents(c *wirefmt.Coder, list *[]Parent) {
 	wirefmt.List(c, list, MaxParents, minParentSize, (*Parent).Fields)
 }
 
 // Fields implements [wirefmt.Message].
-func (p *Parent) Fields(c *wirefmt.Cursor) {
+func (p *Parent) Fields(c *wirefmt.Coder) {
 	c.Array(p.HistoryID[:])
 	wirefmt.Uint(c, &p.Raft)
 	wirefmt.Uint(c, &p.Last)
@@ -116,17 +116,17 @@ func (p *Parent) Fields(c *wirefmt.Cursor) {
 	c.Bool(&p.Lossy)
 }
 
-func goneList(c *wirefmt.Cursor, list *[]Gone) {
+func goneList(c *wirefmt.Coder, list *[]Gone) {
 	wirefmt.List(c, list, math.MaxInt, minGoneSize, (*Gone).Fields)
 }
 
 // Fields implements [wirefmt.Message].
-func (g *Gone) Fields(c *wirefmt.Cursor) {
+func (g *Gone) Fields(c *wirefmt.Coder) {
 	g.fieldsV1(c)
 	c.Bool(&g.Surfaced)
 }
 
-func (g *Gone) fieldsV1(c *wirefmt.Cursor) {
+func (g *Gone) fieldsV1(c *wirefmt.Coder) {
 	c.Array(g.From[:])
 	c.Array(g.Into[:])
 	wirefmt.Uint(c, &g.Round)

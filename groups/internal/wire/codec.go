@@ -120,7 +120,7 @@ func newMessage(kind byte) Message {
 }
 
 // Fields implements [wirefmt.Message]. A hello with a condition has a separate kind, and its condition is never zero.
-func (m *Hello) Fields(c *wirefmt.Cursor) {
+func (m *Hello) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &m.Seq)
 	wirefmt.Uint(c, &m.Heard)
 	c.Bool(&m.Ask)
@@ -155,7 +155,7 @@ func (m *Hello) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Join) Fields(c *wirefmt.Cursor) {
+func (m *Join) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.Member)
 	wirefmt.Uint(c, &m.Nonce)
@@ -164,25 +164,25 @@ func (m *Join) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Admitted) Fields(c *wirefmt.Cursor) {
+func (m *Admitted) Fields(c *wirefmt.Coder) {
 	m.Ancestry.Fields(c)
 	wirefmt.Uint(c, &m.Member)
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Removed) Fields(c *wirefmt.Cursor) {
+func (m *Removed) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.Member)
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Leave) Fields(c *wirefmt.Cursor) { (*Removed)(m).Fields(c) }
+func (m *Leave) Fields(c *wirefmt.Coder) { (*Removed)(m).Fields(c) }
 
 // Fields implements [wirefmt.Message].
-func (m *Left) Fields(c *wirefmt.Cursor) { (*Removed)(m).Fields(c) }
+func (m *Left) Fields(c *wirefmt.Coder) { (*Removed)(m).Fields(c) }
 
 // Fields implements [wirefmt.Message].
-func (m *Forward) Fields(c *wirefmt.Cursor) {
+func (m *Forward) Fields(c *wirefmt.Coder) {
 	c.CloneInput()
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.Member)
@@ -197,7 +197,7 @@ func (m *Forward) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (it *Item) Fields(c *wirefmt.Cursor) {
+func (it *Item) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &it.Count)
 	if it.Count == 0 {
 		c.Fail("call has no commands")
@@ -206,7 +206,7 @@ func (it *Item) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Ack) Fields(c *wirefmt.Cursor) {
+func (m *Ack) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.First)
 	wirefmt.Uint(c, &m.Calls)
@@ -214,27 +214,27 @@ func (m *Ack) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Expect) Fields(c *wirefmt.Cursor) {
+func (m *Expect) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.Next)
 	wirefmt.Uint(c, &m.Attempt)
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Read) Fields(c *wirefmt.Cursor) {
+func (m *Read) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.ID)
 }
 
 // Fields implements [wirefmt.Message].
-func (m *ReadIndex) Fields(c *wirefmt.Cursor) {
+func (m *ReadIndex) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.ID)
 	wirefmt.Uint(c, &m.Index)
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Member) Fields(c *wirefmt.Cursor) {
+func (m *Member) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &m.ID)
 	c.Array(m.Peer[:])
 	wirefmt.Uint(c, &m.Nonce)
@@ -242,7 +242,7 @@ func (m *Member) Fields(c *wirefmt.Cursor) {
 	c.Bool(&m.Durable)
 }
 
-func preference(c *wirefmt.Cursor, v *uint8) {
+func preference(c *wirefmt.Coder, v *uint8) {
 	wirefmt.Byte(c, v)
 	if *v > MaxPreference {
 		c.Fail("invalid preference %d", *v)
@@ -250,13 +250,13 @@ func preference(c *wirefmt.Cursor, v *uint8) {
 }
 
 // memberCount encodes or decodes a number of members.
-func memberCount(c *wirefmt.Cursor, v *int) { wirefmt.Int(c, v, MaxMembers) }
+func memberCount(c *wirefmt.Coder, v *int) { wirefmt.Int(c, v, MaxMembers) }
 
-func duration(c *wirefmt.Cursor, v *time.Duration, limit time.Duration) { wirefmt.Int(c, v, limit) }
+func duration(c *wirefmt.Coder, v *time.Duration, limit time.Duration) { wirefmt.Int(c, v, limit) }
 
 // groupTime encodes or decodes a group time.
-func groupTime(c *wirefmt.Cursor, v *clock.Time) { wirefmt.Int(c, v, clock.MaxTime) }
+func groupTime(c *wirefmt.Coder, v *clock.Time) { wirefmt.Int(c, v, clock.MaxTime) }
 
-func uints(c *wirefmt.Cursor, list *[]uint64) {
-	wirefmt.List(c, list, math.MaxInt, 1, func(v *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, v) })
+func uints(c *wirefmt.Coder, list *[]uint64) {
+	wirefmt.List(c, list, math.MaxInt, 1, func(v *uint64, c *wirefmt.Coder) { wirefmt.Uint(c, v) })
 }

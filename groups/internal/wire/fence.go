@@ -11,4 +11,4 @@ func (*Fence) kind() byte           { return kindFence }
 func (m *Fence) History() HistoryID { return m.HistoryID }
 
 // Fields implements [wirefmt.Message].
-func (m *Fence) Fields(c *wirefmt.Cursor) { c.Array(m.HistoryID[:]) }
+func (m *Fence) Fields(c *wirefmt.Coder) { c.Array(m.HistoryID[:]) }

@@ -27,11 +27,11 @@ func (m *Lease) History() HistoryID  { return m.HistoryID }
 func (m *Leased) History() HistoryID { return m.HistoryID }
 
 // Fields implements [wirefmt.Message].
-func (m *Lease) Fields(c *wirefmt.Cursor) {
+func (m *Lease) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.Term)
 	wirefmt.Uint(c, &m.At)
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Leased) Fields(c *wirefmt.Cursor) { (*Lease)(m).Fields(c) }
+func (m *Leased) Fields(c *wirefmt.Coder) { (*Lease)(m).Fields(c) }

@@ -181,13 +181,13 @@ func (*LogReport) kind() byte     { return kindLogReport }
 func (*Fork) kind() byte          { return kindFork }
 
 // Fields implements [wirefmt.Message].
-func (b *Ballot) Fields(c *wirefmt.Cursor) {
+func (b *Ballot) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &b.Round)
 	wirefmt.Uint(c, &b.Who)
 }
 
 // forkReason encodes or decodes the reason for a fork.
-func forkReason(c *wirefmt.Cursor, v *Reason) {
+func forkReason(c *wirefmt.Coder, v *Reason) {
 	wirefmt.Byte(c, v)
 	if *v < Proven || *v > Availability {
 		c.Fail("invalid fork reason %d", *v)
@@ -195,14 +195,14 @@ func forkReason(c *wirefmt.Cursor, v *Reason) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Prepare) Fields(c *wirefmt.Cursor) {
+func (m *Prepare) Fields(c *wirefmt.Coder) {
 	m.Ballot.Fields(c)
 	memberCount(c, &m.Expect)
 	c.Bool(&m.Seeded)
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Promise) Fields(c *wirefmt.Cursor) {
+func (m *Promise) Fields(c *wirefmt.Coder) {
 	m.Ballot.Fields(c)
 	c.Bool(&m.Refused)
 	m.Promised.Fields(c)
@@ -212,26 +212,26 @@ func (m *Promise) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Accept) Fields(c *wirefmt.Cursor) {
+func (m *Accept) Fields(c *wirefmt.Coder) {
 	m.Ballot.Fields(c)
 	memberCount(c, &m.Expect)
 	m.Value.Fields(c)
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Accepted) Fields(c *wirefmt.Cursor) {
+func (m *Accepted) Fields(c *wirefmt.Coder) {
 	m.Ballot.Fields(c)
 	c.Bool(&m.Refused)
 	m.Promised.Fields(c)
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Founded) Fields(c *wirefmt.Cursor) {
+func (m *Founded) Fields(c *wirefmt.Coder) {
 	m.Value.Fields(c)
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Absorb) Fields(c *wirefmt.Cursor) {
+func (m *Absorb) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	c.Array(m.From[:])
 	wirefmt.Uint(c, &m.Attempt)
@@ -242,7 +242,7 @@ func (m *Absorb) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Verdict) Fields(c *wirefmt.Cursor) {
+func (m *Verdict) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	c.Array(m.Of[:])
 	wirefmt.Uint(c, &m.Attempt)
@@ -256,7 +256,7 @@ func (m *Verdict) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Repropose) Fields(c *wirefmt.Cursor) {
+func (m *Repropose) Fields(c *wirefmt.Coder) {
 	c.CloneInput()
 	c.Array(m.HistoryID[:])
 	c.Array(m.From[:])
@@ -266,7 +266,7 @@ func (m *Repropose) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (rc *ReproposedCall) Fields(c *wirefmt.Cursor) {
+func (rc *ReproposedCall) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &rc.Session)
 	wirefmt.Uint(c, &rc.Number)
 	if rc.Session == 0 || rc.Number == 0 {
@@ -276,7 +276,7 @@ func (rc *ReproposedCall) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Reproposed) Fields(c *wirefmt.Cursor) {
+func (m *Reproposed) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	c.Array(m.Of[:])
 	wirefmt.Uint(c, &m.Attempt)
@@ -284,7 +284,7 @@ func (m *Reproposed) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *RecoveryRound) Fields(c *wirefmt.Cursor) {
+func (m *RecoveryRound) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.Round)
 	forkReason(c, &m.Reason)
@@ -294,13 +294,13 @@ func (m *RecoveryRound) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *RecoveryAbort) Fields(c *wirefmt.Cursor) {
+func (m *RecoveryAbort) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.Round)
 }
 
 // Fields implements [wirefmt.Message].
-func (m *LogReport) Fields(c *wirefmt.Cursor) {
+func (m *LogReport) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.Round)
 	wirefmt.Uint(c, &m.Member)
@@ -311,7 +311,7 @@ func (m *LogReport) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Fork) Fields(c *wirefmt.Cursor) {
+func (m *Fork) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.Round)
 	forkReason(c, &m.Reason)
@@ -319,13 +319,13 @@ func (m *Fork) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Farewell) Fields(c *wirefmt.Cursor) { (*Removed)(m).Fields(c) }
+func (m *Farewell) Fields(c *wirefmt.Coder) { (*Removed)(m).Fields(c) }
 
 // Fields implements [wirefmt.Message].
-func (m *Expel) Fields(c *wirefmt.Cursor) {
+func (m *Expel) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	c.Array(m.Peer[:])
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Transfer) Fields(c *wirefmt.Cursor) { (*Removed)(m).Fields(c) }
+func (m *Transfer) Fields(c *wirefmt.Coder) { (*Removed)(m).Fields(c) }

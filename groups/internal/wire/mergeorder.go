@@ -14,7 +14,7 @@ type MergeOrder struct {
 func (*MergeOrder) kind() byte { return kindMergeOrder }
 
 // Fields implements [wirefmt.Message].
-func (m *MergeOrder) Fields(c *wirefmt.Cursor) {
+func (m *MergeOrder) Fields(c *wirefmt.Coder) {
 	c.Array(m.Own[:])
 	c.Array(m.Other[:])
 }

@@ -51,7 +51,7 @@ type SetPolicy struct {
 func (*SetPolicy) kind() byte { return kindSetPolicy }
 
 // Fields implements [wirefmt.Message].
-func (m *SetPolicy) Fields(c *wirefmt.Cursor) {
+func (m *SetPolicy) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	m.Policy.Fields(c)
 }
@@ -61,7 +61,7 @@ const withTypes = 0x80
 
 // Fields implements [wirefmt.Message]. The decoder accepts valid policies and the zero value, which is the policy of an
 // empty Ancestry.
-func (p *Policy) Fields(c *wirefmt.Cursor) {
+func (p *Policy) Fields(c *wirefmt.Coder) {
 	merge := byte(p.Merge)
 	if p.Types != "" {
 		merge |= withTypes

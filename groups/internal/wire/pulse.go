@@ -21,10 +21,10 @@ func (*Pulse) kind() byte  { return kindPulse }
 func (*Pulsed) kind() byte { return kindPulsed }
 
 // Fields implements [wirefmt.Message].
-func (m *Pulse) Fields(c *wirefmt.Cursor) {
+func (m *Pulse) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &m.Member)
 	wirefmt.Uint(c, &m.Term)
 }
 
 // Fields implements [wirefmt.Message].
-func (m *Pulsed) Fields(c *wirefmt.Cursor) { wirefmt.Uint(c, &m.Term) }
+func (m *Pulsed) Fields(c *wirefmt.Coder) { wirefmt.Uint(c, &m.Term) }

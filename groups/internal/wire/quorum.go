@@ -43,7 +43,7 @@ type Absent struct {
 func (*NoMajority) kind() byte { return kindNoMajority }
 
 // Fields implements [wirefmt.Message].
-func (m *NoMajority) Fields(c *wirefmt.Cursor) {
+func (m *NoMajority) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &m.Voters)
 	wirefmt.Uint(c, &m.Here)
 	wirefmt.Byte(c, &m.Next)
@@ -54,7 +54,7 @@ func (m *NoMajority) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (a *Absent) Fields(c *wirefmt.Cursor) {
+func (a *Absent) Fields(c *wirefmt.Coder) {
 	c.Array(a.Peer[:])
 	wirefmt.Uint(c, &a.Silent)
 	c.Bool(&a.Dead)

@@ -55,7 +55,7 @@ func headerOf(x *Raft) header {
 	return h
 }
 
-func (h *header) fields(c *wirefmt.Cursor, x *Raft) {
+func (h *header) fields(c *wirefmt.Coder, x *Raft) {
 	typ := byte(h.typ)
 	wirefmt.Byte(c, &typ)
 	wirefmt.Byte(c, &h.flags)
@@ -92,7 +92,7 @@ type decodedMessage struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (x *Raft) Fields(c *wirefmt.Cursor) {
+func (x *Raft) Fields(c *wirefmt.Coder) {
 	c.Array(x.HistoryID[:])
 	var flags byte
 	if c.Writes() {
@@ -132,7 +132,7 @@ type decodedEntry struct {
 	term, index uint64
 }
 
-func (e *decodedEntry) fields(c *wirefmt.Cursor) {
+func (e *decodedEntry) fields(c *wirefmt.Coder) {
 	typ := byte(e.typ)
 	wirefmt.Byte(c, &typ)
 	wirefmt.Uint(c, &e.term)
@@ -157,7 +157,7 @@ const (
 )
 
 // entries encodes or decodes the entries of m. Their indexes are implicit and start at the index of m plus one.
-func entries(c *wirefmt.Cursor, m *raftpb.Message) {
+func entries(c *wirefmt.Coder, m *raftpb.Message) {
 	n := c.Length(len(m.Entries), maxEntries, minEntrySize)
 	if c.Writes() {
 		for _, e := range m.Entries {

@@ -9,10 +9,10 @@ import (
 // This file exports the encodings that stored records and snapshots share with messages.
 
 // GoneList encodes or decodes a list of histories that have ended.
-func GoneList(c *wirefmt.Cursor, list *[]Gone) { goneList(c, list) }
+func GoneList(c *wirefmt.Coder, list *[]Gone) { goneList(c, list) }
 
 // Conf encodes or decodes a raft configuration. Equal configurations have equal encodings.
-func Conf(c *wirefmt.Cursor, s **raftpb.ConfState) {
+func Conf(c *wirefmt.Coder, s **raftpb.ConfState) {
 	x := conf{*s}
 	x.Fields(c)
 	*s = x.ConfState

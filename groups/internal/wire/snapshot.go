@@ -22,7 +22,7 @@ type Fetching struct {
 func (*Fetching) kind() byte { return kindFetching }
 
 // Fields implements [wirefmt.Message].
-func (m *Fetching) Fields(c *wirefmt.Cursor) {
+func (m *Fetching) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.Member)
 	wirefmt.Uint(c, &m.Index)
@@ -42,7 +42,7 @@ func (m *Fetching) Fields(c *wirefmt.Cursor) {
 const maxReferenceSize = 256
 
 // snapshot encodes or decodes the snapshot of a raft message.
-func snapshot(c *wirefmt.Cursor, s **raftpb.Snapshot) {
+func snapshot(c *wirefmt.Coder, s **raftpb.Snapshot) {
 	meta := (*s).GetMetadata()
 	index, term, votes, data := meta.GetIndex(), meta.GetTerm(), conf{meta.GetConfState()}, (*s).GetData()
 	wirefmt.Uint(c, &index)
@@ -58,7 +58,7 @@ func snapshot(c *wirefmt.Cursor, s **raftpb.Snapshot) {
 type conf struct{ *raftpb.ConfState }
 
 // Fields implements [wirefmt.Message].
-func (cf *conf) Fields(c *wirefmt.Cursor) {
+func (cf *conf) Fields(c *wirefmt.Coder) {
 	s, auto := cf.ConfState, cf.GetAutoLeave()
 	if s == nil {
 		s = new(raftpb.ConfState)

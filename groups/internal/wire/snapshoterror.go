@@ -14,4 +14,4 @@ type SnapshotError struct{ Text string }
 func (*SnapshotError) kind() byte { return kindSnapshotError }
 
 // Fields implements [wirefmt.Message].
-func (m *SnapshotError) Fields(c *wirefmt.Cursor) { c.Text(&m.Text, MaxSnapshotError) }
+func (m *SnapshotError) Fields(c *wirefmt.Coder) { c.Text(&m.Text, MaxSnapshotError) }

@@ -18,7 +18,7 @@ func (*AdvanceTime) kind() byte           { return kindAdvanceTime }
 func (m *AdvanceTime) History() HistoryID { return m.HistoryID }
 
 // Fields implements [wirefmt.Message].
-func (m *AdvanceTime) Fields(c *wirefmt.Cursor) {
+func (m *AdvanceTime) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	groupTime(c, &m.To)
 }

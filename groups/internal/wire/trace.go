@@ -37,7 +37,7 @@ type tracedItem struct {
 	*Trace
 }
 
-func (it *tracedItem) Fields(c *wirefmt.Cursor) {
+func (it *tracedItem) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &it.item)
 	if !c.Writes() {
 		it.Trace = new(Trace)
@@ -46,7 +46,7 @@ func (it *tracedItem) Fields(c *wirefmt.Cursor) {
 }
 
 // traces encodes or decodes the traces of the items.
-func (m *Forward) traces(c *wirefmt.Cursor) {
+func (m *Forward) traces(c *wirefmt.Coder) {
 	var list []tracedItem
 	if c.Writes() {
 		for i := range m.Items {

@@ -51,7 +51,7 @@ func (t Types) valid() bool {
 	return count <= MaxTypes && len(t) <= MaxTypesSize
 }
 
-func types(c *wirefmt.Cursor, t *Types) {
+func types(c *wirefmt.Coder, t *Types) {
 	c.Text((*string)(t), MaxTypesSize)
 	if !t.valid() {
 		c.Fail("invalid list of types")

@@ -21,9 +21,9 @@ const (
 // addresses.
 type relayRecord struct{ id.PeerAddr }
 
-func (r *relayRecord) Fields(c *wirefmt.Cursor) {
+func (r *relayRecord) Fields(c *wirefmt.Coder) {
 	c.Array(r.ID[:])
-	wirefmt.List(c, &r.Addrs, maxRelayAddrs, 1, func(a *string, c *wirefmt.Cursor) { c.Text(a, maxRelayAddrSize) })
+	wirefmt.List(c, &r.Addrs, maxRelayAddrs, 1, func(a *string, c *wirefmt.Coder) { c.Text(a, maxRelayAddrSize) })
 }
 
 // encodeRelayRecord returns the relay record of a node, or false if the node has no relay address in the scope.

@@ -34,8 +34,8 @@ const (
 // dialBackRequest asks the server to dial the ports at the source address of the connection.
 type dialBackRequest struct{ ports []Port }
 
-func (m *dialBackRequest) Fields(c *wirefmt.Cursor) {
-	wirefmt.List(c, &m.ports, maxPorts, 2, func(p *Port, c *wirefmt.Cursor) {
+func (m *dialBackRequest) Fields(c *wirefmt.Coder) {
+	wirefmt.List(c, &m.ports, maxPorts, 2, func(p *Port, c *wirefmt.Coder) {
 		c.Bool(&p.UDP)
 		wirefmt.Uint(c, &p.Number)
 	})
@@ -47,7 +47,7 @@ type observedEndpoint struct {
 	udp  bool
 }
 
-func (m *observedEndpoint) Fields(c *wirefmt.Cursor) {
+func (m *observedEndpoint) Fields(c *wirefmt.Coder) {
 	ip, port := m.addr.Addr().As16(), m.addr.Port()
 	c.Array(ip[:])
 	wirefmt.Uint(c, &port)
@@ -67,7 +67,7 @@ func (m *observedEndpoint) Fields(c *wirefmt.Cursor) {
 // dialBackResult lists the ports at which the server reached the client.
 type dialBackResult struct{ ports []Port }
 
-func (m *dialBackResult) Fields(c *wirefmt.Cursor) { (*dialBackRequest)(m).Fields(c) }
+func (m *dialBackResult) Fields(c *wirefmt.Coder) { (*dialBackRequest)(m).Fields(c) }
 
 // queryPeers starts dial-back requests to the peers whose observations are missing or due for a refresh.
 func (m *Manager) queryPeers() {

@@ -46,8 +46,8 @@ var punchDelays = []time.Duration{0, time.Second, 5 * time.Second, 30 * time.Sec
 // offer is the only message of [HolePunchProtocol].
 type offer struct{ addrs []string }
 
-func (m *offer) Fields(c *wirefmt.Cursor) {
-	wirefmt.List(c, &m.addrs, maxOfferAddrs, 1, func(a *string, c *wirefmt.Cursor) { c.Text(a, 128) })
+func (m *offer) Fields(c *wirefmt.Coder) {
+	wirefmt.List(c, &m.addrs, maxOfferAddrs, 1, func(a *string, c *wirefmt.Coder) { c.Text(a, 128) })
 }
 
 // RelayedConn is a connection through a relay, together with the operations that hole punching needs.

@@ -17,9 +17,9 @@ type Traces struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (f *Traces) Fields(c *wirefmt.Cursor) {
+func (f *Traces) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.Channel)
-	wirefmt.List(c, &f.Items, fanout.MaxTraces, 1+tracing.MinParentSize, func(t *fanout.Trace, c *wirefmt.Cursor) {
+	wirefmt.List(c, &f.Items, fanout.MaxTraces, 1+tracing.MinParentSize, func(t *fanout.Trace, c *wirefmt.Coder) {
 		wirefmt.Int(c, &t.Item, MaxWindow)
 		if !c.Writes() {
 			t.Parent = new(tracing.Parent)

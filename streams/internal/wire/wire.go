@@ -102,7 +102,7 @@ type Schema struct {
 var AnyType = Schema{Codec: "postcard/1", Description: "string"}
 
 // Fields implements [wirefmt.Message].
-func (f *Schema) Fields(c *wirefmt.Cursor) {
+func (f *Schema) Fields(c *wirefmt.Coder) {
 	c.Text(&f.Codec, MaxCodec)
 	c.Array(f.Fingerprint[:])
 	c.Text(&f.Description, MaxDescription)
@@ -219,7 +219,7 @@ func DecodePreface(body []byte, network id.ID) error {
 func AppendPing(dst []byte) []byte { return append(dst, byte(KindPing)) }
 
 // Fields implements [wirefmt.Message].
-func (f *Subscribe) Fields(c *wirefmt.Cursor) {
+func (f *Subscribe) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.Channel)
 	c.Array(f.Stream[:])
 	c.Array(f.Fingerprint[:])
@@ -230,7 +230,7 @@ func (f *Subscribe) Fields(c *wirefmt.Cursor) {
 		c.Fixed64(&f.Epoch)
 		wirefmt.Uint(c, &f.Position)
 	}
-	wirefmt.List(c, &f.Keys, MaxKeys, 1, func(key *string, c *wirefmt.Cursor) { c.Text(key, MaxKey) })
+	wirefmt.List(c, &f.Keys, MaxKeys, 1, func(key *string, c *wirefmt.Coder) { c.Text(key, MaxKey) })
 }
 
 // Append appends the frame's body.
@@ -245,7 +245,7 @@ func (f *Subscribe) Decode(body []byte) error {
 }
 
 // Fields implements [wirefmt.Message].
-func (f *Credit) Fields(c *wirefmt.Cursor) {
+func (f *Credit) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.Channel)
 	wirefmt.Uint(c, &f.Items)
 	wirefmt.Uint(c, &f.Bytes)
@@ -266,7 +266,7 @@ func (f *Credit) Decode(body []byte) error {
 }
 
 // Fields implements [wirefmt.Message].
-func (f *Cancel) Fields(c *wirefmt.Cursor) {
+func (f *Cancel) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.Channel)
 	wirefmt.Uint(c, &f.Code)
 }
@@ -283,7 +283,7 @@ func (f *Cancel) Decode(body []byte) error {
 }
 
 // Fields implements [wirefmt.Message].
-func (f *Accept) Fields(c *wirefmt.Cursor) {
+func (f *Accept) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.Channel)
 	c.Fixed64(&f.Epoch)
 	wirefmt.Uint(c, &f.Position)
@@ -304,7 +304,7 @@ func (f *Accept) Decode(body []byte) error {
 }
 
 // Fields implements [wirefmt.Message].
-func (f *Refuse) Fields(c *wirefmt.Cursor) {
+func (f *Refuse) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.Channel)
 	wirefmt.Uint(c, &f.Code)
 	c.Text(&f.Detail, MaxDetail)
@@ -323,7 +323,7 @@ func (f *Refuse) Decode(body []byte) error {
 }
 
 // Fields implements [wirefmt.Message].
-func (f *Data) Fields(c *wirefmt.Cursor) {
+func (f *Data) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.Channel)
 	wirefmt.Uint(c, &f.Last)
 	wirefmt.Uint(c, &f.Lost)
@@ -345,7 +345,7 @@ func (f *Data) Decode(body []byte) error {
 }
 
 // Fields implements [wirefmt.Message].
-func (f *End) Fields(c *wirefmt.Cursor) {
+func (f *End) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.Channel)
 	wirefmt.Uint(c, &f.Code)
 	wirefmt.Uint(c, &f.Last)
@@ -378,7 +378,7 @@ func DecodeRetry(body []byte) (stream id.ID, err error) {
 }
 
 // Fields implements [wirefmt.Message]. It rejects an empty or oversized window.
-func (w *Window) Fields(c *wirefmt.Cursor) {
+func (w *Window) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &w.Items)
 	wirefmt.Uint(c, &w.Bytes)
 	if w.Items == 0 || w.Bytes == 0 || w.Items > MaxWindow || w.Bytes > MaxWindow {

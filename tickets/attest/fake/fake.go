@@ -42,7 +42,7 @@ type quote struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (q *quote) Fields(c *wirefmt.Cursor) {
+func (q *quote) Fields(c *wirefmt.Coder) {
 	for _, text := range []*string{&q.Kernel, &q.CommandLine, &q.Program, &q.Machine} {
 		c.Text(text, maxText)
 	}

@@ -22,7 +22,7 @@ type frame struct {
 
 const frameHeader = 1 + 8 + 8
 
-func (f *frame) Fields(c *wirefmt.Cursor) {
+func (f *frame) Fields(c *wirefmt.Coder) {
 	c.Bool(&f.fin)
 	c.Fixed64(&f.offset)
 	c.Fixed64(&f.ack)

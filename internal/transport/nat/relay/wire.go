@@ -46,7 +46,7 @@ type request struct {
 	target  id.PeerID // otherwise, the peer to which the sender wants a circuit
 }
 
-func (m *request) Fields(c *wirefmt.Cursor) {
+func (m *request) Fields(c *wirefmt.Coder) {
 	c.Bool(&m.reserve)
 	c.Array(m.target[:])
 }
@@ -56,14 +56,14 @@ type reserveResponse struct {
 	addrs []string // the multiaddrs at which peers can dial the relay
 }
 
-func (m *reserveResponse) Fields(c *wirefmt.Cursor) {
-	wirefmt.List(c, &m.addrs, maxRelayAddrs, 1, func(a *string, c *wirefmt.Cursor) { c.Text(a, maxAddrBytes) })
+func (m *reserveResponse) Fields(c *wirefmt.Coder) {
+	wirefmt.List(c, &m.addrs, maxRelayAddrs, 1, func(a *string, c *wirefmt.Coder) { c.Text(a, maxAddrBytes) })
 }
 
 // carrierHeader is the first message of [CarrierProtocol]. It names the dialer.
 type carrierHeader struct{ peer id.PeerID }
 
-func (m *carrierHeader) Fields(c *wirefmt.Cursor) { c.Array(m.peer[:]) }
+func (m *carrierHeader) Fields(c *wirefmt.Coder) { c.Array(m.peer[:]) }
 
 // attachRequest is the dialer's first message on each candidate carrier. The dialer may try several streams
 // concurrently. The stream on which it sends its first frame becomes the carrier.
@@ -74,7 +74,7 @@ type attachRequest struct {
 	proof    [sha256.Size]byte
 }
 
-func (m *attachRequest) Fields(c *wirefmt.Cursor) {
+func (m *attachRequest) Fields(c *wirefmt.Coder) {
 	c.Array(m.session[:])
 	c.Fixed64(&m.seq)
 	c.Fixed64(&m.received)
@@ -87,7 +87,7 @@ type attachResponse struct {
 	proof    [sha256.Size]byte
 }
 
-func (m *attachResponse) Fields(c *wirefmt.Cursor) {
+func (m *attachResponse) Fields(c *wirefmt.Coder) {
 	c.Fixed64(&m.received)
 	c.Array(m.proof[:])
 }
