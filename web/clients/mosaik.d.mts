@@ -333,6 +333,15 @@ export type Completion = {
     };
     separately: () => Promise<void>;
 };
+/**
+ * It has one batch in flight at a time. A
+ * claim is identified by worker, its index and its sequence number.
+ */
+export type Sender = {
+    worker: string;
+    sequences: number[];
+    sending?: Promise<void>;
+};
 export type HeldLock = {
     /**
      * a fencing token, greater than all earlier tokens: the protected resource should
@@ -570,8 +579,8 @@ export class Cell extends Collection {
 export function connect(address?: string | string[], options?: ConnectOptions): Network;
 /** A position that the log stores for one reader at a time. */
 export class Cursor extends Consumer {
-    /** @param {Transport} transport @param {string} parent @param {string} name @param {Log} log */
-    constructor(transport: Transport, parent: string, name: string, log: Log);
+    /** @param {Transport} transport @param {string} parent @param {string} name @param {Log} log @param {LockOptions} [defaults] */
+    constructor(transport: Transport, parent: string, name: string, log: Log, defaults?: LockOptions);
     /**
      * Wait for the cursor, call run while holding it, and return run's result, as Network.lock does. The next reader repeats
      * the items that were not committed.
@@ -720,11 +729,14 @@ export class Log {
     /** Permanently remove the items before a position, including unread items. @param {Position} before */
     trim(before: Position): Promise<void>;
     /**
-     * Return a cursor: a position that the log stores for one reader at a time. Options such as lease belong to its methods
-     * run and hold.
-     * @param {string} name
+     * Return a cursor: a position that the log stores for one reader at a time. lease is the default for its methods run and
+     * hold, and wait is the default for hold.
+     * @param {string} name @param {{lease?: number, wait?: number}} [options]
      */
-    cursor(name: string): Cursor;
+    cursor(name: string, { lease, wait }?: {
+        lease?: number;
+        wait?: number;
+    }): Cursor;
     /**
      * Return a worker group, whose members share the items. The first runPool, seek or setPolicy creates it.
      *

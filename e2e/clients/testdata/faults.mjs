@@ -63,6 +63,17 @@ const scenarios = {
     equal(await all(lines("301").items()), ["kept"]);
     for (const fault of ["truncated", "empty"]) await fails("unavailable", "none", "", () => lines(fault, 300).get(0));
     equal((await lines("escapes").get(0))[0], 17983200000000001n);
+
+    // The client uses the dispatcher and the fetch that a program has installed.
+    const [globals, key] = [/** @type {any} */ (globalThis), Symbol.for("undici.globalDispatcher.1")];
+    const [dispatcher, original, used] = [globals[key], fetch, new Set()];
+    globals[key] = {
+      dispatch: (/** @type {any[]} */ ...args) => used.add("dispatcher") && dispatcher.dispatch(...args),
+    };
+    await lines("307").get(0);
+    globals.fetch = (/** @type {Parameters<typeof fetch>} */ ...args) => used.add("fetch") && original(...args);
+    await fails("unavailable", "none", "", () => lines("empty", 300).get(0));
+    equal([...used], ["dispatcher", "fetch"]);
   },
 
   async outage() {
@@ -78,7 +89,7 @@ const scenarios = {
 
     const orders = net.log("orders");
     /** @param {string} name @param {(cursor: import("./mosaik.mjs").HeldCursor) => Promise<unknown>} run */
-    const hold = (name, run) => orders.cursor(name).hold(run, { lease: 1000 });
+    const hold = (name, run) => orders.cursor(name, { lease: 1000 }).hold(run);
     let started = 0;
     /** @param {string} name @param {() => Promise<void>} beforeCommit */
     const read = (name, beforeCommit) =>

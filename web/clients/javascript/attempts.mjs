@@ -409,7 +409,7 @@ export class Attempts {
 /** Return the error for a request that got no response. @param {Server} server @param {any} cause */
 export function noResponse(server, cause) {
   const advice = isUntrusted(cause) ? "; pass the CA's certificate as caFile" : "";
-  const message = `no response from ${server.url}: ${cause?.cause?.message || cause?.message}${advice}`;
+  const message = `no response from ${server.url}: ${cause?.cause?.message || cause?.message || cause?.code}${advice}`;
   return new MosaikError(0, { code: "unavailable", message }, cause);
 }
 

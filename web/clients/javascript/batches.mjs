@@ -14,24 +14,24 @@ const batchRetryDelay = 60_000; // without batches after a server has rejected o
 /**
  * @typedef {{grant: any, age: () => number}} Claimed
  * @typedef {{entry: {id: string, result?: unknown}, separately: () => Promise<void>}} Completion
+ * @typedef {{worker: string, sequences: number[], sending?: Promise<void>}} Sender It has one batch in flight at a time. A
+ *   claim is identified by worker, its index and its sequence number.
  */
 
-/** Sends one batch at a time. It claims jobs only for idle workers. */
+/** Claims jobs only for idle workers. A second batch is in flight only if the workers do not fit into one. */
 export class JobBatcher {
   backlog = 0; // the number of ready jobs that a server has reported last
   #transport;
   #path;
   #lease;
   #draining;
-  #worker = ""; // identifies each claim, together with its index and its sequence number
-  #sequences = Array(maxBatch).fill(0);
+  /** @type {Sender[]} */
+  #senders = [0, 1].map(() => ({ worker: "", sequences: Array(maxBatch).fill(0) }));
   #rejectedAt = -Infinity;
   /** @type {((claimed?: Claimed) => void)[]} */
   #waiters = [];
   /** @type {Completion[]} */
   #finished = [];
-  /** @type {Promise<void> | undefined} */
-  #sending;
 
   /** @param {Transport} transport @param {string} path @param {number} lease @param {AbortSignal} draining */
   constructor(transport, path, lease, draining) {
@@ -48,7 +48,7 @@ export class JobBatcher {
 
   /** Return a job, or undefined if the next batch has none for this worker. @returns {Promise<Claimed | undefined>} */
   take() {
-    this.#sending ??= this.#sendAll();
+    this.#start(this.#senders[0]);
     return new Promise((resolve) => this.#waiters.push(resolve));
   }
 
@@ -57,44 +57,52 @@ export class JobBatcher {
     const entry = { id: grant.id, result: grant.keeps_result ? value : undefined };
     if (!this.backlog || this.#draining.aborted || !fitsBatch(entry.result)) return separately();
     this.#finished.push({ entry, separately });
-    this.#sending ??= this.#sendAll();
+    this.#start(this.#senders[0]);
   }
 
   /** Send the remaining completions. */
   async close() {
-    await this.#sending;
+    for (const sender of this.#senders) await sender.sending; // The first one starts the second.
   }
 
-  async #sendAll() {
-    this.#worker ||= await randomKey();
+  /** @param {Sender} sender */
+  #start(sender) {
+    sender.sending ??= this.#sendAll(sender);
+  }
+
+  /** @param {Sender} sender */
+  async #sendAll(sender) {
+    sender.worker ||= await randomKey();
     const { setImmediate = setTimeout } = /** @type {any} */ (globalThis);
     for (;;) {
       await new Promise((resolve) => setImmediate(resolve)); // Workers with short jobs return in the meantime.
       const [waiters, finished] = [this.#waiters.splice(0, maxBatch), this.#finished.splice(0, maxBatch)];
       if (waiters.length + finished.length === 0) break;
+      if (this.#waiters.length > 0) this.#start(this.#senders[1]);
       const age = stopwatch();
-      const { jobs, remaining } = await this.#send(waiters.length, finished);
+      const { jobs, remaining } = await this.#send(sender, waiters.length, finished);
       waiters.forEach((resolve, i) => resolve(jobs[i] && { grant: jobs[i], age }));
       await Promise.all(remaining.map((completion) => completion.separately()));
     }
-    this.#sending = undefined;
+    sender.sending = undefined;
   }
 
   /**
    * Send one batch. Return the grants, and the completions that must be sent separately.
-   * @param {number} idle @param {Completion[]} finished @returns {Promise<{jobs: any[], remaining: Completion[]}>}
+   * @param {Sender} sender @param {number} idle @param {Completion[]} finished
+   * @returns {Promise<{jobs: any[], remaining: Completion[]}>}
    */
-  async #send(idle, finished) {
+  async #send({ worker, sequences }, idle, finished) {
     const count = this.#draining.aborted ? 0 : Math.min(idle, this.backlog);
     if (count + finished.length === 0) return { jobs: [], remaining: [] };
-    const take = Array.from({ length: count }, (_, i) => ++this.#sequences[i]);
+    const take = Array.from({ length: count }, (_, i) => ++sequences[i]);
     for (let backoff = new Backoff(), retried = false; ; retried = true) {
       try {
         const { value, repeated } = await this.#transport.send({
           method: "POST",
           path: this.#path + "/jobs/batch",
           query: { lease: this.#lease },
-          body: { worker: this.#worker, take, done: finished.map((completion) => completion.entry) },
+          body: { worker, take, done: finished.map((completion) => completion.entry) },
           delivery: "repeatable",
           signal: finished.length > 0 ? undefined : this.#draining,
           linger: withdrawTimeout,
@@ -109,7 +117,9 @@ export class JobBatcher {
           return { jobs: [], remaining: finished }; // They report the error, unless only batches are affected.
         }
         if (this.#draining.aborted) {
-          if (finished.length > 0) console.warn(`${finished.length} jobs may run again: ${e}`);
+          // Each further batch would delay the shutdown by another timeout.
+          const abandoned = finished.length > 0 ? finished.length + this.#finished.splice(0).length : 0;
+          if (abandoned > 0) console.warn(`${abandoned} jobs may run again: ${e}`);
           return { jobs: [], remaining: [] };
         }
         await sleep(backoff.delay(/** @type {Error} */ (e).message), this.#draining);

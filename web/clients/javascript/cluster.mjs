@@ -2,7 +2,7 @@
 
 import { Token } from "./credentials.mjs";
 import { invalid } from "./errors.mjs";
-import { environment, fetchClient, importBuiltin, privateCAClient } from "./platform.mjs";
+import { defaultClient, environment, importBuiltin, privateCAClient } from "./platform.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { HTTPClient } from "./platform.mjs" */
 
@@ -70,7 +70,7 @@ export class Cluster {
 
   /** @returns {Promise<HTTPClient>} */
   async client() {
-    if (!this.#caFile) return fetchClient;
+    if (!this.#caFile) return defaultClient;
     return (this.#client ??= this.#loadCA().catch((e) => {
       this.#client = undefined;
       throw invalid("caFile", `cannot load the CA certificates in ${this.#caFile}: ${e.message}`);

@@ -3,7 +3,7 @@
 import { encoded, quoted } from "./encoding.mjs";
 import { errorMessage, isMissing, isTemporary, MosaikError } from "./errors.mjs";
 import { Claim } from "./leases.mjs";
-import { maxPolls, runWorkers, Semaphore } from "./pool.mjs";
+import { PollLimit, runWorkers } from "./pool.mjs";
 import { Backoff, sleep, stopwatch } from "./timing.mjs";
 import { maxWait } from "./transport.mjs";
 /** @import { PoolOptions, Task } from "./pool.mjs" */
@@ -22,7 +22,7 @@ import { maxWait } from "./transport.mjs";
  */
 export function serveFunction(transport, name, run, options) {
   const path = "functions/" + quoted(name);
-  const polls = new Semaphore(maxPolls);
+  const polls = new PollLimit();
 
   /** @param {AbortSignal} draining @returns {Promise<Task | undefined>} */
   const take = async (draining) => {

@@ -4,7 +4,7 @@ import { JobBatcher } from "./batches.mjs";
 import { plainText } from "./encoding.mjs";
 import { invalid, MosaikError, PermanentError, Snooze } from "./errors.mjs";
 import { Claim } from "./leases.mjs";
-import { checkCount, maxPolls, runWorkers, Semaphore } from "./pool.mjs";
+import { checkCount, PollLimit, runWorkers } from "./pool.mjs";
 import { ProcessRunner } from "./processes.mjs";
 import { completeJob, completionBody, failJob, succeedJob } from "./settle.mjs";
 import { onAbort, watchdog } from "./timing.mjs";
@@ -25,7 +25,7 @@ export async function runJobs(transport, path, query, handler, options) {
   const { lease = 30_000, timeout, processes, maxJobsPerChild } = options;
   checkHandler(handler, options);
   const runner = typeof handler === "function" ? undefined : new ProcessRunner(handler, maxJobsPerChild ?? Infinity);
-  const polls = new Semaphore(maxPolls);
+  const polls = new PollLimit();
   /** @type {JobBatcher | undefined} */
   let batcher;
   const release = (/** @type {{id: string}} */ { id }) =>

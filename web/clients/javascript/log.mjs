@@ -229,12 +229,12 @@ export class Log {
   }
 
   /**
-   * Return a cursor: a position that the log stores for one reader at a time. Options such as lease belong to its methods
-   * run and hold.
-   * @param {string} name
+   * Return a cursor: a position that the log stores for one reader at a time. lease is the default for its methods run and
+   * hold, and wait is the default for hold.
+   * @param {string} name @param {{lease?: number, wait?: number}} [options]
    */
-  cursor(name) {
-    return new Cursor(this.#transport, `${this.#path}/cursors`, name, this);
+  cursor(name, { lease, wait } = {}) {
+    return new Cursor(this.#transport, `${this.#path}/cursors`, name, this, { lease, wait });
   }
 
   /**
@@ -290,10 +290,12 @@ class Consumer {
 /** A position that the log stores for one reader at a time. */
 export class Cursor extends Consumer {
   #log;
+  #defaults;
 
-  /** @param {Transport} transport @param {string} parent @param {string} name @param {Log} log */
-  constructor(transport, parent, name, log) {
+  /** @param {Transport} transport @param {string} parent @param {string} name @param {Log} log @param {LockOptions} [defaults] */
+  constructor(transport, parent, name, log, defaults = {}) {
     super(transport, parent, name);
+    this.#defaults = defaults;
     this.#log = log;
   }
 
@@ -304,8 +306,14 @@ export class Cursor extends Consumer {
    * @param {(cursor: HeldCursor) => Promise<T> | T} run @param {LockOptions} [options]
    */
   hold(run, options) {
-    return withLease(this._transport, "cursor " + this.name, this._path, {}, options, (claim, { from }) =>
-      run(heldCursor(this.#log, this.name, claim, from)),
+    const { lease = this.#defaults.lease, wait = this.#defaults.wait, signal } = options ?? {};
+    return withLease(
+      this._transport,
+      "cursor " + this.name,
+      this._path,
+      {},
+      { lease, wait, signal },
+      (claim, { from }) => run(heldCursor(this.#log, this.name, claim, from)),
     );
   }
 
@@ -322,7 +330,7 @@ export class Cursor extends Consumer {
    *
    * @param {BatchHandler} handler @param {StageOptions} [options]
    */
-  async run(handler, { batchSize = 1000, lease, signal } = {}) {
+  async run(handler, { batchSize = 1000, lease = this.#defaults.lease, signal } = {}) {
     if (!Number.isInteger(batchSize) || batchSize < 1)
       throw invalid("batchSize", "batchSize must be a positive integer");
     while (!signal?.aborted) {

@@ -16,6 +16,7 @@
  */
 
 const maxRedirects = 20; // as in fetch
+const maxUnreadParts = 16; // of a body, at which a dispatcher stops reading from the connection
 
 /** Return an environment variable, or "". @param {string} name @returns {string} */
 export const environment = (name) => /** @type {any} */ (globalThis).process?.env?.[name] ?? "";
@@ -48,7 +49,7 @@ async function fetchWrite(url, request) {
 }
 
 /** @type {HTTPClient} */
-export async function fetchClient(url, request) {
+async function fetchClient(url, request) {
   const response = await (request.method === "GET"
     ? fetch(url, { ...request, cache: "no-store" })
     : fetchWrite(url, request));
@@ -61,6 +62,94 @@ export async function fetchClient(url, request) {
 }
 
 /**
+ * Return the undici dispatcher that fetch would use, or undefined unless fetch is the original function of Node.js.
+ * A program can replace the dispatcher, for example to use a proxy.
+ */
+function fetchDispatcher() {
+  const key = Symbol.for("undici.globalDispatcher.1");
+  if (!/lazyUndici|internal\/deps\/undici/.test(String(fetch))) return undefined;
+  if (!(key in globalThis)) new Headers(); // Node.js loads undici on first use.
+  return /** @type {any} */ (globalThis)[key];
+}
+
+/**
+ * Send a request through an undici dispatcher. That takes a fraction of the CPU time of fetch, but follows no redirects.
+ * @param {any} dispatcher @param {string} url @param {HTTPRequest} request @returns {Promise<HTTPResponse>}
+ */
+function dispatch(dispatcher, url, { method, headers, body, signal }) {
+  return new Promise((resolve, reject) => {
+    /** @type {Uint8Array[]} */
+    const parts = [];
+    let [paused, complete] = [false, false];
+    /** @type {{error: unknown} | undefined} */
+    let failure;
+    /** @type {((reason: unknown) => void) | undefined} */
+    let abort;
+    let resume = () => {};
+    let wake = () => {};
+    const fail = (/** @type {unknown} */ error) => {
+      failure ??= { error };
+      reject(error);
+      wake();
+    };
+    const read = async () => {
+      while (parts.length === 0 && !complete && !failure) await new Promise((done) => (wake = () => done(undefined)));
+      if (signal.aborted) throw signal.reason;
+      if (failure && parts.length === 0) throw failure.error;
+      const part = parts.shift();
+      if (paused && parts.length === 0 && !complete && !failure) {
+        paused = false;
+        resume();
+      }
+      return part;
+    };
+    signal.addEventListener("abort", () => {
+      if (!complete) abort?.(signal.reason);
+      fail(signal.reason);
+    });
+    const { origin, pathname, search } = new URL(url);
+    const defaults = { "User-Agent": "node", "Accept-Encoding": "identity", "Cache-Control": "no-cache" };
+    dispatcher.dispatch(
+      { origin, path: pathname + search, method, headers: { ...headers, ...defaults }, body },
+      {
+        onConnect: (/** @type {(reason: unknown) => void} */ cancel) =>
+          signal.aborted ? cancel(signal.reason) : void (abort = cancel),
+        /** @param {number} status @param {any[]} fields names and values as buffers @param {() => void} resumeBody */
+        onHeaders(status, fields, resumeBody) {
+          const texts = fields.map((field) => field.toString("latin1"));
+          const header = (/** @type {string} */ name) =>
+            texts.find((_, i) => i % 2 === 1 && texts[i - 1].toLowerCase() === name) ?? "";
+          resume = resumeBody;
+          if (status >= 200) resolve({ status, header, read });
+          return true;
+        },
+        onData(/** @type {Uint8Array} */ part) {
+          wake();
+          paused = parts.push(part) >= maxUnreadParts;
+          return !paused;
+        },
+        onComplete() {
+          complete = true;
+          wake();
+        },
+        onError: fail,
+      },
+    );
+  });
+}
+
+/** Send a request with fetch or, if that makes no difference, with its dispatcher. @type {HTTPClient} */
+export async function defaultClient(url, request) {
+  const dispatcher = fetchDispatcher();
+  if (!dispatcher) return fetchClient(url, request);
+  const response = await dispatch(dispatcher, url, request);
+  const followed = request.method === "GET" ? [301, 302, 303, 307, 308] : [307, 308];
+  if (!followed.includes(response.status)) return response;
+  while (await response.read());
+  return fetchClient(url, request);
+}
+
+/**
  * Return a client for Node.js that trusts only the certificate authorities in a PEM file, which fetch cannot do.
  * @param {string} ca the contents of the file @returns {Promise<HTTPClient>}
  */
@@ -69,7 +158,7 @@ export async function privateCAClient(ca) {
   if (!ca.includes("-----BEGIN ")) throw new Error("the file has no certificate in PEM format");
   const agent = new https.Agent({ ca, keepAlive: true });
   return (url, { body, ...options }) => {
-    if (!url.startsWith("https:")) return fetchClient(url, { body, ...options });
+    if (!url.startsWith("https:")) return defaultClient(url, { body, ...options });
     return new Promise((resolve, reject) => {
       const receive = (/** @type {any} */ response) => {
         const parts = response[Symbol.asyncIterator]();

@@ -3,7 +3,7 @@
 import { invalid, MosaikError } from "./errors.mjs";
 import { onAbort, watchdog } from "./timing.mjs";
 
-export const maxPolls = 4; // idle workers that wait at the server; the others wait for their turn in this process
+const maxPolls = 4; // idle workers that wait at the server; the others wait for their turn in this process
 const maxWorkers = 1 << 16;
 
 /**
@@ -82,24 +82,24 @@ export function checkCount(name, count) {
   throw invalid(name, `${name} must be between 1 and ${maxWorkers}, not ${count}`);
 }
 
-export class Semaphore {
-  #free;
+/**
+ * Limits the polls of a pool. One slot stays free until a worker returns from its task. The result of a short task is
+ * therefore sent before the next poll, and does not compete with it for CPU time.
+ */
+export class PollLimit {
+  #free = maxPolls;
   /** @type {(() => void)[]} */
   #waiting = [];
 
-  /** @param {number} count */
-  constructor(count) {
-    this.#free = count;
-  }
-
-  /** @template T @param {() => Promise<T>} action @returns {Promise<T>} */
-  async run(action) {
-    if (this.#free-- <= 0) await new Promise((resolve) => this.#waiting.push(() => resolve(undefined)));
+  /** @template T @param {() => Promise<T>} poll @returns {Promise<T>} */
+  async run(poll) {
+    if (this.#free > 0) this.#free--;
+    else await new Promise((resolve) => this.#waiting.push(() => resolve(undefined)));
     try {
-      return await action();
+      return await poll();
     } finally {
-      this.#free++;
-      this.#waiting.shift()?.();
+      if (this.#free > 0 && this.#waiting.length > 0) this.#waiting.shift()?.();
+      else this.#free++;
     }
   }
 }

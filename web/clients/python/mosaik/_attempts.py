@@ -11,11 +11,11 @@ import dataclasses
 import enum
 import json
 import math
+import os
 import random
 import ssl
 import time
 import urllib.parse
-import uuid
 from collections.abc import Sequence
 from typing import Any
 
@@ -83,6 +83,11 @@ class MustPinError(Exception):
     """The server cannot replicate the idempotency key, and no attempt was applied."""
 
 
+def random_key() -> str:
+    """Return a new idempotency key."""
+    return os.urandom(16).hex()
+
+
 class Backoff:
     """Exponential backoff with jitter. After about a second, it logs the reason for the retries once."""
 
@@ -119,7 +124,7 @@ class Attempts:
         self._write = request.method != "GET"
         self._delivery = request.delivery if self._write else Delivery.REPEATABLE
         self._pinned = self._delivery is Delivery.PINNED
-        self._key = request.key if request.key and not self._pinned else str(uuid.uuid4())
+        self._key = request.key if request.key and not self._pinned else random_key()
         self._optional = {} if cluster.legacy else dict(request.optional)
         self._heartbeat = (request.heartbeat or self._pinned) and not cluster.legacy
         self._index = cluster.current  # of the server for the next attempt

@@ -11,6 +11,7 @@ from typing import Any
 from ._errors import Error
 
 _TEXT_PARAMETERS = ("source", "prefix", "order_by")
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 _CONVERTED_NAME = re.compile(r'[{,]"(?:-?[0-9][0-9.e+-]*|true|false|null)":')  # may come from a key that is not a str
 
 
@@ -40,7 +41,7 @@ def plain_text(value: Any) -> str:
 
 def encoded(value: Any) -> bytes:
     """Return a value as JSON. Raise TypeError or ValueError if JSON cannot represent it."""
-    text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+    text = _ENCODER.encode(value)
     if _CONVERTED_NAME.search(text):
         json.loads(text, object_pairs_hook=_check_names)
     return text.encode()

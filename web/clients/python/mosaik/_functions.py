@@ -10,7 +10,7 @@ from ._attempts import Backoff, Delivery, Request
 from ._encoding import encoded, parameters, quoted
 from ._errors import Error, error_message, is_missing, is_temporary, logger
 from ._leases import Claim
-from ._pool import MAX_POLLS, Pool, StopEvent, handler_flag
+from ._pool import PollLimit, Pool, StopEvent, handler_flag
 from ._runtime import Flag, HandlerCanceledError, Stopwatch
 from ._transport import MAX_WAIT, Transport
 
@@ -28,7 +28,7 @@ class FunctionServer:
     def __init__(self, transport: Transport, name: str, function: Callable[[Any], object]) -> None:
         self._transport, self._name, self._function = transport, name, function
         self._path = "functions/" + quoted(name)
-        self._polls = transport.runtime.semaphore(MAX_POLLS)
+        self._polls = PollLimit(transport.runtime)
 
     async def run(self, workers: int, grace_period: float, stop: StopEvent | None) -> None:
         pool = Pool(
@@ -37,7 +37,7 @@ class FunctionServer:
         await pool.run(workers, grace_period, stop)
 
     async def _take(self, draining: Flag) -> _Call | None:
-        async with self._polls():
+        async with self._polls:
             return None if draining.is_set() else await self._poll(draining)
 
     async def _poll(self, draining: Flag) -> _Call | None:

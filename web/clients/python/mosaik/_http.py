@@ -22,6 +22,7 @@ from ._runtime import process_id, select_sockets
 _MAX_HEADER_BYTES = 1 << 16
 _MAX_BODY_BYTES = 1 << 28  # of a response, or of the unread part of an event stream
 _MAX_IDLE_CONNECTIONS = 64  # per server
+_STATUS_LINE = re.compile(r"HTTP/1\.[01] [0-9]{3}")
 
 Steps = Generator[int, None, None]  # yields the selectors event that it waits for
 
@@ -76,7 +77,7 @@ class Server:
         """Return the bytes of a request. target is relative to the API's root."""
         lines = [f"{method} {self.path}{target} HTTP/1.1", f"Host: {self.authority}"]
         for name, value in headers.items():
-            if re.search(r"[\r\n\0]", value):
+            if "\r" in value or "\n" in value or "\0" in value:
                 raise ValueError(f"the header {name} contains a line break")
             lines.append(f"{name}: {value}")
         if method != "GET":
@@ -245,7 +246,7 @@ class Exchange:
         """Read the status and the headers, and return the HTTP version."""
         while True:
             first, *lines = (yield from self._read_until(b"\r\n\r\n")).split("\r\n")
-            if not re.match(r"HTTP/1\.[01] [0-9]{3}", first):
+            if not _STATUS_LINE.match(first):
                 raise ValueError(f"it starts with {first[:40]!r}")
             if (status := int(first[9:12])) >= 200:
                 fields = (line.partition(":") for line in lines)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Callable
 from ._batches import JobBatcher
 from ._errors import PermanentError, Snooze, logger
 from ._handlers import call_handler, report_failure
-from ._pool import MAX_POLLS, Pool, StopEvent, check_count, handler_flag
+from ._pool import PollLimit, Pool, StopEvent, check_count, handler_flag
 from ._processes import PoolBrokenError, ProcessRunner
 from ._runtime import AsyncFlag, Flag, HandlerCanceledError, process_id
 
@@ -63,7 +63,7 @@ class JobPool:
     def __init__(self, source: AsyncJobSource, handler: Callable[[AsyncJob], object], options: PoolOptions) -> None:
         self._source, self._handler, self._options = source, handler, options
         self._runtime = source._transport.runtime
-        self._polls = self._runtime.semaphore(MAX_POLLS)
+        self._polls = PollLimit(self._runtime)
         self._pool: Pool[AsyncJob] = Pool(
             self._runtime, self._take, self._process, lambda job: job._report(None), self._supervise
         )
@@ -86,7 +86,7 @@ class JobPool:
         if self._batcher.backlog:
             claimed = await self._batcher.take()
             return await self._source._accept(*claimed) if claimed else None
-        async with self._polls():
+        async with self._polls:
             if self._batcher.backlog or draining.is_set():
                 return None
             job = await self._source._take(math.inf, self._options.lease, draining)

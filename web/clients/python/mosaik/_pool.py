@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import collections
 import math
+import threading
 import time
 from collections.abc import Awaitable
 from typing import Callable, Generic, Protocol
@@ -10,7 +12,7 @@ from typing import Callable, Generic, Protocol
 from ._attempts import StoppedError
 from ._runtime import POLL_INTERVAL, Flag, Runtime, T
 
-MAX_POLLS = 4  # idle workers that wait at the server; the others wait for their turn in this process
+_MAX_POLLS = 4  # idle workers that wait at the server; the others wait for their turn in this process
 _MAX_WORKERS = 1 << 16
 
 
@@ -18,6 +20,33 @@ class StopEvent(Protocol):
     """A threading.Event, an asyncio.Event or a multiprocessing.Event."""
 
     def is_set(self) -> bool: ...
+
+
+class PollLimit:
+    """A context manager that limits the polls of a pool. It is safe for concurrent use.
+
+    One slot stays free until a worker returns from its task. The result of a short task is therefore sent before the
+    next poll, and does not compete with it for CPU time.
+    """
+
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime, self._lock, self._free = runtime, threading.Lock(), _MAX_POLLS
+        self._waiting: collections.deque[Flag] = collections.deque()
+
+    async def __aenter__(self) -> None:
+        with self._lock:
+            if self._free:
+                self._free -= 1
+                return
+            self._waiting.append(admitted := Flag())
+        await self._runtime.wait_flag(admitted, math.inf)
+
+    async def __aexit__(self, *_: object) -> None:
+        with self._lock:
+            if self._free and self._waiting:
+                self._waiting.popleft().set()
+            else:
+                self._free += 1
 
 
 class Pool(Generic[T]):

@@ -12,10 +12,11 @@ import asyncio
 import contextlib
 import math
 import os
+import select
 import selectors
 import threading
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Coroutine, Iterator, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Coroutine, Iterator, Mapping
 from typing import Any, Callable, TypeVar
 
 T = TypeVar("T")
@@ -121,10 +122,6 @@ class Runtime(abc.ABC):
         """Run work concurrently, and return a function that waits for it to finish."""
 
     @abc.abstractmethod
-    def semaphore(self, count: int) -> Callable[[], contextlib.AbstractAsyncContextManager[Any]]:
-        """Return a function whose context managers admit count holders at a time."""
-
-    @abc.abstractmethod
     async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
         """Run the user's code and return its result. Interrupt it when canceled is set, if that is possible."""
 
@@ -148,16 +145,6 @@ class BlockingRuntime(Runtime):
                 thread.join()
 
         return join
-
-    def semaphore(self, count: int) -> Callable[[], contextlib.AbstractAsyncContextManager[Any]]:
-        semaphore = threading.Semaphore(count)
-
-        @contextlib.asynccontextmanager
-        async def hold() -> AsyncIterator[None]:
-            with semaphore:
-                yield
-
-        return hold
 
     async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
         result = handler()
@@ -217,10 +204,6 @@ class AsyncioRuntime(Runtime):
 
         return join
 
-    def semaphore(self, count: int) -> Callable[[], contextlib.AbstractAsyncContextManager[Any]]:
-        semaphore = asyncio.Semaphore(count)
-        return lambda: semaphore
-
     async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
         awaitable = handler()
         if not isinstance(awaitable, Awaitable):
@@ -274,7 +257,12 @@ def select_sockets(wanted: Mapping[int, int], timeout: float) -> set[int]:
     if not wanted:
         time.sleep(timeout)
         return set()
-    with getattr(selectors, "PollSelector", selectors.SelectSelector)() as selector:
+    if hasattr(select, "poll"):  # A selector takes several times as long.
+        poller = select.poll()
+        for fd, events in wanted.items():
+            poller.register(fd, select.POLLIN if events == selectors.EVENT_READ else select.POLLOUT)
+        return {fd for fd, _ in poller.poll(math.ceil(max(timeout, 0) * 1000))}
+    with selectors.SelectSelector() as selector:
         for fd, events in wanted.items():
             selector.register(fd, events)
         return {key.fd for key, _ in selector.select(timeout)}

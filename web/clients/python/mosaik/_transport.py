@@ -6,11 +6,10 @@ import contextlib
 import dataclasses
 import math
 import time
-import uuid
 from collections.abc import Awaitable
 from typing import Any, Callable
 
-from ._attempts import Attempts, Backoff, Delivery, MustPinError, Request, Response
+from ._attempts import Attempts, Backoff, Delivery, MustPinError, Request, Response, random_key
 from ._cluster import Cluster
 from ._encoding import parameters
 from ._errors import Error, is_temporary
@@ -94,7 +93,7 @@ class Transport:
         a grant that was on its way is passed to release.
         """
         # All polls have the same key, so a grant to an abandoned attempt is delivered by the next poll.
-        key, age, backoff = str(uuid.uuid4()), Stopwatch(), Backoff()
+        key, age, backoff = random_key(), Stopwatch(), Backoff()
         # Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
         found = self.cluster.reached.has([path])
 
@@ -122,7 +121,7 @@ class Transport:
                 except Error as e:
                     found = found or e.code == "aborted"
                     if e.code == "aborted" and e._body.get("replicated"):  # The grant for this key has expired.
-                        key, age = str(uuid.uuid4()), Stopwatch()
+                        key, age = random_key(), Stopwatch()
                         continue
                     if time.monotonic() >= until or not (e.code == "aborted" or is_temporary(e)):
                         raise
