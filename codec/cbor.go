@@ -30,14 +30,20 @@ import (
 // encodings of a value, so do not compare received bytes. Both reject values that are nested deeper than [MaxDepth].
 // Append rejects strings that are not valid UTF-8.
 func CBOR[T any]() (Codec[T], error) {
-	c, err := checkCBOR(reflect.TypeFor[T]())
+	types, err := cborValueChecker(reflect.TypeFor[T]())
 	if err != nil {
 		return nil, err
 	}
-	if !c.checkValues {
-		return cborCodec[T]{}, nil
+	return cborCodec[T]{types}, nil
+}
+
+// cborValueChecker returns cborCodec.types for the type t.
+func cborValueChecker(t reflect.Type) (*cborChecker, error) {
+	c, err := checkCBOR(t)
+	if err != nil || !c.checkValues {
+		return nil, err
 	}
-	return cborCodec[T]{c}, nil
+	return c, nil
 }
 
 // The CBOR modes are created on first use. Creating them during package initialization would link the whole CBOR
@@ -101,10 +107,13 @@ func (cborCodec[T]) Name() string { return "cbor/1" }
 func (cborCodec[T]) Fingerprint() [32]byte { return [32]byte{} }
 
 // Append implements [Codec].
-func (c cborCodec[T]) Append(dst []byte, v *T) ([]byte, error) {
-	if c.types != nil {
-		if err := c.types.checkValue(reflect.ValueOf(v).Elem(), 0); err != nil {
-			return dst, fmt.Errorf("%w: %T: %w", ErrValue, *v, err)
+func (c cborCodec[T]) Append(dst []byte, v *T) ([]byte, error) { return appendCBOR(dst, v, c.types) }
+
+// appendCBOR appends the value that v points to.
+func appendCBOR(dst []byte, v any, types *cborChecker) ([]byte, error) {
+	if types != nil {
+		if err := types.checkValue(reflect.ValueOf(v).Elem(), 0); err != nil {
+			return dst, fmt.Errorf("%w: %T: %w", ErrValue, reflect.ValueOf(v).Elem().Interface(), err)
 		}
 	}
 	b := cborBuffers.Get().(*bytes.Buffer)
@@ -119,7 +128,7 @@ func (c cborCodec[T]) Append(dst []byte, v *T) ([]byte, error) {
 		err = errUTF8
 	}
 	if err != nil {
-		return dst, fmt.Errorf("%w: %T: %w", ErrValue, *v, err)
+		return dst, fmt.Errorf("%w: %T: %w", ErrValue, reflect.ValueOf(v).Elem().Interface(), err)
 	}
 	return append(dst, b.Bytes()...), nil
 }
@@ -159,9 +168,11 @@ func validCBORText(b []byte) bool {
 }
 
 // Decode implements [Codec].
-func (cborCodec[T]) Decode(src []byte, v *T) error {
+func (cborCodec[T]) Decode(src []byte, v *T) error { return decodeCBOR(src, v) }
+
+func decodeCBOR(src []byte, v any) error {
 	if err := unmarshalCBORFrom(src, v); err != nil {
-		return fmt.Errorf("%w: %T: %w", ErrMalformed, *v, err)
+		return fmt.Errorf("%w: %T: %w", ErrMalformed, reflect.ValueOf(v).Elem().Interface(), err)
 	}
 	return nil
 }

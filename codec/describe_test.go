@@ -8,14 +8,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/codec"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/mosaik-go/mosaik/codec"
 )
 
 // checkDescription checks the description of T.
 func checkDescription[T any](t *testing.T, want string, opts ...codec.Option) {
 	t.Helper()
-	c, err := codec.For[T](opts...)
+	c, err := codec.UntypedFor[T](opts...)
 	if err != nil {
 		t.Errorf("%T: %v", *new(T), err)
 		return

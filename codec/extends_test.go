@@ -31,7 +31,7 @@ func (note) isOrder()   {}
 
 func terms(cases ...Case[term]) Option          { return WithUnion(cases...) }
 func orders(cases ...Case[order]) Option        { return WithUnion(cases...) }
-func describeType[T any](opts ...Option) string { return Description(Must(For[T](opts...))) }
+func describeType[T any](opts ...Option) string { return MustUntyped(UntypedFor[T](opts...)).String() }
 
 func TestExtends(t *testing.T) {
 	t.Parallel()

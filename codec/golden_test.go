@@ -123,7 +123,7 @@ type everything struct {
 // golden checks that v encodes to want, and that want decodes to v.
 func golden[T any](t *testing.T, name, want string, v T, opts ...codec.Option) {
 	t.Helper()
-	c, err := codec.For[T](opts...)
+	c, err := codec.UntypedFor[T](opts...)
 	if err != nil {
 		t.Errorf("%s: %v", name, err)
 		return
@@ -151,12 +151,12 @@ func golden[T any](t *testing.T, name, want string, v T, opts ...codec.Option) {
 }
 
 // same reports whether two values are deeply equal. Top-level floats are compared by their bits, so NaN can equal NaN.
-func same[T any](a, b T) bool {
-	switch x := any(a).(type) {
+func same(a, b any) bool {
+	switch x := a.(type) {
 	case float32:
-		return math.Float32bits(x) == math.Float32bits(any(b).(float32))
+		return math.Float32bits(x) == math.Float32bits(b.(float32))
 	case float64:
-		return math.Float64bits(x) == math.Float64bits(any(b).(float64))
+		return math.Float64bits(x) == math.Float64bits(b.(float64))
 	}
 	return reflect.DeepEqual(a, b)
 }

@@ -18,7 +18,7 @@ func checkMalformed[T any](t *testing.T, raw, wantErr string, opts ...codec.Opti
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := codec.Must(codec.For[T](opts...))
+	c := codec.MustUntyped(codec.UntypedFor[T](opts...))
 	err = c.Decode(src, new(T))
 	if !errors.Is(err, codec.ErrMalformed) || !strings.Contains(err.Error(), wantErr) {
 		t.Errorf("%T from %q: %v, want an error with %q", *new(T), raw, err, wantErr)
@@ -88,7 +88,7 @@ func TestMalformed(t *testing.T) {
 // checkUnencodable checks that Append rejects v with an error that contains wantErr, and leaves the buffer unchanged.
 func checkUnencodable[T any](t *testing.T, v T, wantErr string, opts ...codec.Option) {
 	t.Helper()
-	c := codec.Must(codec.For[T](opts...))
+	c := codec.MustUntyped(codec.UntypedFor[T](opts...))
 	out, err := c.Append([]byte("head"), &v)
 	if !errors.Is(err, codec.ErrValue) || !strings.Contains(err.Error(), wantErr) || string(out) != "head" {
 		t.Errorf("%T: %q, %v; want an error with %q", v, out, err, wantErr)

@@ -219,15 +219,14 @@ func TestAcceptedTypesRoundTrip(t *testing.T) {
 // means that the codec must accept T.
 func checkBothCodecs[T any](t *testing.T, forErr, cborErr string) {
 	t.Helper()
-	plain, err := For[T]()
-	checkCodec(t, "For", plain, err, forErr)
-	tolerant, err := CBOR[T]()
-	checkCodec(t, "CBOR", tolerant, err, cborErr)
+	plain, err := UntypedFor[T]()
+	checkCodec(t, "For", reflect.TypeFor[T](), plain, err, forErr)
+	tolerant, err := untypedCBOR(reflect.TypeFor[T]())
+	checkCodec(t, "CBOR", reflect.TypeFor[T](), tolerant, err, cborErr)
 }
 
-func checkCodec[T any](t *testing.T, codecName string, c Codec[T], err error, wantErr string) {
+func checkCodec(t *testing.T, codecName string, typ reflect.Type, c *Untyped, err error, wantErr string) {
 	t.Helper()
-	typ := reflect.TypeFor[T]()
 	if wantErr != "" || err != nil {
 		if wantErr == "" || err == nil || !strings.Contains(err.Error(), wantErr) {
 			t.Errorf("%s[%v]: %v; want an error with %q", codecName, typ, err, wantErr)
@@ -236,14 +235,14 @@ func checkCodec[T any](t *testing.T, codecName string, c Codec[T], err error, wa
 	}
 	t.Run(codecName+" "+typ.String(), func(t *testing.T) {
 		rapid.Check(t, func(t *rapid.T) {
-			var v, back T
-			drawValue(t, reflect.ValueOf(&v).Elem())
-			raw, err := c.Append(nil, &v)
+			v, back := reflect.New(typ), reflect.New(typ)
+			drawValue(t, v.Elem())
+			raw, err := c.Append(nil, v.Interface())
 			if err == nil {
-				err = c.Decode(raw, &back)
+				err = c.Decode(raw, back.Interface())
 			}
-			if err != nil || !equivalent(reflect.ValueOf(&v).Elem(), reflect.ValueOf(&back).Elem()) {
-				t.Fatalf("%+v decoded as %+v, %v", v, back, err)
+			if err != nil || !equivalent(v.Elem(), back.Elem()) {
+				t.Fatalf("%+v decoded as %+v, %v", v.Elem(), back.Elem(), err)
 			}
 		})
 	})

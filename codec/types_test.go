@@ -23,7 +23,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // checkRejected checks that For rejects T with an error that contains want.
 func checkRejected[T any](t *testing.T, want string, opts ...codec.Option) {
 	t.Helper()
-	c, err := codec.For[T](opts...)
+	c, err := codec.UntypedFor[T](opts...)
 	if c != nil || !errors.Is(err, codec.ErrType) || !strings.Contains(err.Error(), want) {
 		t.Errorf("For[%T]: %v, %v; want an error with %q", *new(T), c, err, want)
 	}
@@ -209,7 +209,7 @@ type embedsGeneric[T any] struct {
 // top-level encoding.
 func roundTrip[T any](t *testing.T, v T, opts ...codec.Option) []byte {
 	t.Helper()
-	c, err := codec.For[T](opts...)
+	c, err := codec.UntypedFor[T](opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -231,7 +231,7 @@ func roundTrip[T any](t *testing.T, v T, opts ...codec.Option) []byte {
 		List   []T
 		After  uint64
 	}
-	w, err := codec.For[within](opts...)
+	w, err := codec.UntypedFor[within](opts...)
 	if err != nil {
 		t.Fatal(err)
 	}

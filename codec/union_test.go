@@ -111,7 +111,7 @@ func TestUnionValuesAreCopies(t *testing.T) {
 	if err := errors.Join(c.Decode(encode(benchSet{"a", []byte("1")}), &a), c.Decode(encode(benchSet{"b", nil}), &b)); err != nil {
 		t.Fatal(err)
 	}
-	if !same[any](a, benchSet{"a", []byte("1")}) || !same[any](b, benchSet{"b", nil}) {
+	if !same(a, benchSet{"a", []byte("1")}) || !same(b, benchSet{"b", nil}) {
 		t.Errorf("decoded %v and %v", a, b)
 	}
 }

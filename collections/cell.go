@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
@@ -13,14 +14,14 @@ import (
 type empty = struct{}
 
 // CellReader is a read-only handle to a replicated value; see [MapReader].
-type CellReader[T any] struct{ handle }
+type CellReader[T any] struct{ *handle }
 
 // Cell is a replicated value that this node reads and writes.
 type Cell[T any] struct{ CellReader[T] }
 
 // NewCell opens the cell with this name for reading and writing; see [NewMap].
 func NewCell[T any](net *mosaik.Network, name string, opts ...Option) (*Cell[T], error) {
-	c, err := open[empty, T](net, kindCell, name, false, opts)
+	c, err := open[empty, T](net, engine.KindCell, name, false, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -29,7 +30,7 @@ func NewCell[T any](net *mosaik.Network, name string, opts ...Option) (*Cell[T],
 
 // NewCellReader opens the cell with this name for reading; see [NewMapReader].
 func NewCellReader[T any](net *mosaik.Network, name string, opts ...Option) (*CellReader[T], error) {
-	c, err := open[empty, T](net, kindCell, name, true, opts)
+	c, err := open[empty, T](net, engine.KindCell, name, true, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +38,7 @@ func NewCellReader[T any](net *mosaik.Network, name string, opts ...Option) (*Ce
 }
 
 // Load returns the value. It returns false if the cell is empty.
-func (r *CellReader[T]) Load() (T, bool) { return get[empty, T](&r.handle, empty{}) }
+func (r *CellReader[T]) Load() (T, bool) { return get[empty, T](r.handle, empty{}) }
 
 // Watch returns the changes after a version; see [MapReader.Watch]. They have no Key.
 func (r CellReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
@@ -46,25 +47,25 @@ func (r CellReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[
 
 // Store sets the value. Outcome.Value is the previous value, and OK reports whether the cell had a value.
 func (c *Cell[T]) Store(ctx context.Context, v T) (Outcome[T], error) {
-	return write[T](ctx, c.handle, request{act: replica.Put, value: &v})
+	return write[T](ctx, c.handle, engine.Request{Act: replica.Put, Value: &v})
 }
 
 // StoreIfEmpty sets the value if the cell is empty. OK reports whether it did; if not, Outcome.Value is the existing
 // value.
 func (c *Cell[T]) StoreIfEmpty(ctx context.Context, v T) (Outcome[T], error) {
-	return writeIf(ctx, c.handle, nil, request{act: replica.Put, value: &v}, v)
+	return writeIf(ctx, c.handle, nil, engine.Request{Act: replica.Put, Value: &v}, v)
 }
 
 // CompareAndSwap replaces the value if it equals old. OK reports whether it did; if not, Outcome.Value is the existing
 // value, or the zero value if the cell is empty. Values are compared by their encodings.
 func (c *Cell[T]) CompareAndSwap(ctx context.Context, old, new T) (Outcome[T], error) {
-	return writeIf(ctx, c.handle, &old, request{act: replica.Edit, value: &new}, new)
+	return writeIf(ctx, c.handle, &old, engine.Request{Act: replica.Edit, Value: &new}, new)
 }
 
 // CompareAndClear removes the value if it equals old. OK reports whether it did; if not, Outcome.Value is the existing
 // value, or the zero value if the cell is empty.
 func (c *Cell[T]) CompareAndClear(ctx context.Context, old T) (Outcome[T], error) {
-	return writeIf(ctx, c.handle, &old, request{act: replica.Delete}, old)
+	return writeIf(ctx, c.handle, &old, engine.Request{Act: replica.Delete}, old)
 }
 
 // Update sets the value to the result of a function, as [Map.Update] does for a key.
@@ -74,23 +75,23 @@ func (c *Cell[T]) Update(ctx context.Context, change func(value T, ok bool) (T, 
 
 // Clear removes the value. Outcome.Value is the removed value, and OK reports whether the cell had a value.
 func (c *Cell[T]) Clear(ctx context.Context) (Outcome[T], error) {
-	return write[T](ctx, c.handle, request{act: replica.Delete})
+	return write[T](ctx, c.handle, engine.Request{Act: replica.Delete})
 }
 
 // Import adds the elements of an Export; see [Map.Import].
 func (c *Cell[T]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
-	return c.core.importLines(ctx, r)
+	return counted(c.core.ImportLines(ctx, r))
 }
 
 // OnceReader is a read-only handle to a replicated value that is set once; see [MapReader].
-type OnceReader[T any] struct{ handle }
+type OnceReader[T any] struct{ *handle }
 
 // Once is a replicated value that is set once: the first write sets it, and later writes have no effect.
 type Once[T any] struct{ OnceReader[T] }
 
 // NewOnce opens the value with this name for reading and writing; see [NewMap].
 func NewOnce[T any](net *mosaik.Network, name string, opts ...Option) (*Once[T], error) {
-	c, err := open[empty, T](net, kindOnce, name, false, opts)
+	c, err := open[empty, T](net, engine.KindOnce, name, false, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +100,7 @@ func NewOnce[T any](net *mosaik.Network, name string, opts ...Option) (*Once[T],
 
 // NewOnceReader opens the value with this name for reading; see [NewMapReader].
 func NewOnceReader[T any](net *mosaik.Network, name string, opts ...Option) (*OnceReader[T], error) {
-	c, err := open[empty, T](net, kindOnce, name, true, opts)
+	c, err := open[empty, T](net, engine.KindOnce, name, true, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +108,7 @@ func NewOnceReader[T any](net *mosaik.Network, name string, opts ...Option) (*On
 }
 
 // Load returns the value. It returns false if the value is not set.
-func (r *OnceReader[T]) Load() (T, bool) { return get[empty, T](&r.handle, empty{}) }
+func (r *OnceReader[T]) Load() (T, bool) { return get[empty, T](r.handle, empty{}) }
 
 // Watch returns the changes after a version; see [MapReader.Watch]. They have no Key.
 func (r OnceReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
@@ -131,5 +132,5 @@ func (r *OnceReader[T]) Wait(ctx context.Context) (T, error) {
 // Store sets the value unless it is already set. OK reports whether it did. Outcome.Value is the stored value in either
 // case.
 func (o *Once[T]) Store(ctx context.Context, v T) (Outcome[T], error) {
-	return writeIf(ctx, o.handle, nil, request{act: replica.Put, value: &v}, v)
+	return writeIf(ctx, o.handle, nil, engine.Request{Act: replica.Put, Value: &v}, v)
 }

@@ -7,17 +7,20 @@ import (
 	"iter"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/client"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
 // CellClient reads and writes a [Cell] without holding a replica; see [MapClient].
 type CellClient[T any] struct {
-	clientHandle
+	*clientHandle
 	writer Cell[T]
 }
 
 // NewCellClient returns a client of the cell with this name; see [NewMapClient].
 func NewCellClient[T any](net *mosaik.Network, name string, opts ...Option) (*CellClient[T], error) {
-	c, w, err := openClientHandle(net, kindCell, name, typePairOf[empty, T]{}, nil, opts)
+	c, w, err := openClientHandle(net, engine.KindCell, name, typePairOf[empty, T]{}, nil, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -26,7 +29,7 @@ func NewCellClient[T any](net *mosaik.Network, name string, opts ...Option) (*Ce
 
 // Load returns the value. It returns false if the cell is empty.
 func (c *CellClient[T]) Load(ctx context.Context) (T, bool, error) {
-	return found(fetchValue[T](ctx, c.core, rowQuery{}))
+	return found(fetchValue[T](ctx, c.core, client.RowQuery{}))
 }
 
 // Watch returns the changes after a version; see [MapClient.Watch]. They have no Key.
@@ -81,13 +84,13 @@ func (c *CellClient[T]) Import(ctx context.Context, r io.Reader) (Outcome[int], 
 
 // OnceClient reads and writes a [Once] without holding a replica; see [MapClient].
 type OnceClient[T any] struct {
-	clientHandle
+	*clientHandle
 	writer Once[T]
 }
 
 // NewOnceClient returns a client of the value with this name; see [NewMapClient].
 func NewOnceClient[T any](net *mosaik.Network, name string, opts ...Option) (*OnceClient[T], error) {
-	c, w, err := openClientHandle(net, kindOnce, name, typePairOf[empty, T]{}, nil, opts)
+	c, w, err := openClientHandle(net, engine.KindOnce, name, typePairOf[empty, T]{}, nil, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -96,15 +99,15 @@ func NewOnceClient[T any](net *mosaik.Network, name string, opts ...Option) (*On
 
 // Load returns the value. It returns false if the value is not set.
 func (o *OnceClient[T]) Load(ctx context.Context) (T, bool, error) {
-	return found(fetchValue[T](ctx, o.core, rowQuery{}))
+	return found(fetchValue[T](ctx, o.core, client.RowQuery{}))
 }
 
 // Wait blocks until the value is set and returns it. It fails if ctx is done, the client is closed, or its type is
 // incompatible with the collection.
 func (o *OnceClient[T]) Wait(ctx context.Context) (v T, err error) {
 	set := false
-	err = o.core.changes(ctx, 0, true, func(e *event) bool {
-		set = e.kind == Put && e.new.read(nil, nil, &v)
+	err = o.core.Changes(ctx, 0, true, func(e *engine.Event) bool {
+		set = e.Kind == replica.ChangePut && e.New.Read(nil, nil, &v)
 		return !set
 	})
 	if !set {

@@ -281,8 +281,8 @@ func TestQueueClientListings(t *testing.T) {
 // A member needs no Go types. Clients declare theirs through it, and see the versions of the type like replicas.
 func TestClientTypes(t *testing.T) {
 	t.Parallel()
-	type v1 struct{ A int }
-	type v2 struct{ A, B int }
+	type v1 = countOld
+	type v2 = countNew
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		ctx, client := t.Context(), net.Node(1)
 		jsonMap(t, net, 0, collections.Voter(), collections.Quota(100))
@@ -296,9 +296,9 @@ func TestClientTypes(t *testing.T) {
 		after := mustConnect[*collections.MapClient[string, v2]](t)(collections.NewMapClient[string, v2](client, "m"))
 		mustWrite[v1](t)(before.Put(ctx, "a", v1{1}))
 		expect(t, "{2 3} true")(brief(after.CompareAndSwap(ctx, "a", v2{1, 0}, v2{2, 3})))
-		expect(t, "{4} true")(brief(before.Update(ctx, "a", func(v v1, _ bool) (v1, bool) { return v1{2 * v.A}, true })))
-		expect(t, `{"A":4,"B":3} true`)(untyped.Get(ctx, `"a"`))
-		mustWrite[text](t)(untyped.Put(ctx, `"b"`, `{"A":5,"B":6}`))
+		expect(t, "{4} true")(brief(before.Update(ctx, "a", func(v v1, _ bool) (v1, bool) { return v1{2 * v.N}, true })))
+		expect(t, `{"N":4,"Extra":3} true`)(untyped.Get(ctx, `"a"`))
+		mustWrite[text](t)(untyped.Put(ctx, `"b"`, `{"N":5,"Extra":6}`))
 		expect(t, "{5 6} true")(after.Get(ctx, "b"))
 		_, err = after.Put(ctx, strings.Repeat("k", 100), v2{})
 		checkIs(t, err, collections.ErrQuotaExceeded, collections.ErrNotApplied)
@@ -315,7 +315,7 @@ func TestClientTypes(t *testing.T) {
 
 func TestClientWithGoTypesOnJSONValues(t *testing.T) {
 	t.Parallel()
-	type order struct{ N int }
+	type order = countOld
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		ctx := t.Context()
 		m := mustOpen[*collections.Map[string, any]](t)(collections.NewMap[string, any](net.Node(0), "m"))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -161,6 +162,71 @@ func TestIdleClientsDoNotCompeteForAJob(t *testing.T) {
 		}
 		workers.Wait()
 		expect(t, fmt.Sprint(2*n))(q.Version() - before)
+	})
+}
+
+// The workers of a pool share their commits, and each completion still gets its own result.
+func TestPoolCompletesAndClaimsInOneCall(t *testing.T) {
+	t.Parallel()
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
+		net.SetLinks(testnet.Link{Delay: 5 * time.Millisecond})
+		ctx, q := t.Context(), openAllJobs(t, net.Net)[0]
+		mustEnqueue(t, q, numberedJobs(200)...)
+		jobs := []*intJob{mustTake(t, q, time.Minute), mustTake(t, q, time.Minute), mustTake(t, q, time.Minute)}
+		must(q.Remove(ctx, jobs[1].Entry().Key))
+		var done sync.WaitGroup
+		for i, job := range jobs {
+			done.Go(func() { expect(t, fmt.Sprint(i == 1))(errors.Is(job.Done(ctx), collections.ErrLost)) })
+		}
+		done.Wait()
+
+		var calls atomic.Int32
+		startPool(t, q, collections.Pool{Workers: 20}, func(context.Context, *intJob) error {
+			calls.Add(1)
+			return nil
+		})
+		net.WaitFor("all completions", func() bool { return q.Status().Jobs.Completed == 199 })
+		expect(t, "197 0")(calls.Load(), q.Len())
+	})
+}
+
+// A push claims the job for the first client that waits at the same member.
+func TestPushIncludesClaim(t *testing.T) {
+	t.Parallel()
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
+		net.SetLinks(testnet.Link{Delay: 5 * time.Millisecond})
+		openAllJobs(t, net.Net)
+		ctx, c := t.Context(), connectJobs(t, net.Node(0), passive)
+		key := func(ctx context.Context, key string) context.Context { return collections.WithIdempotencyKey(ctx, key) }
+		mustWrite[int](t)(c.Clear(key(ctx, "clear")))
+		taken := make(chan string, 2)
+		for _, worker := range []string{"first", "second"} {
+			go func() {
+				job, _, err := c.TakeLease(key(ctx, worker), time.Hour, time.Minute)
+				taken <- fmt.Sprint(worker, " ", job.Entry.Key, " ", job.Enqueued.IsZero(), err)
+			}()
+			time.Sleep(time.Second)
+		}
+		for _, want := range []string{"first a false <nil>", "second b false <nil>"} {
+			mustWrite[int](t)(c.Push(ctx, 0, strings.Fields(want)[1], 0))
+			pushed := time.Now()
+			expect(t, want+" 0s")(<-taken, time.Since(pushed))
+			time.Sleep(time.Second)
+		}
+
+		// The worker gives up while the push is in flight, and repeats its call to release what it may have claimed.
+		var pushing sync.WaitGroup
+		defer pushing.Wait()
+		pushing.Go(func() {
+			time.Sleep(time.Second)
+			mustWrite[int](t)(c.Push(ctx, 0, "c", 0))
+		})
+		waiting, cancel := context.WithTimeout(ctx, time.Second+time.Millisecond)
+		defer cancel()
+		_, _, err := c.TakeLease(key(waiting, "third"), time.Hour, time.Minute)
+		expect(t, "true false")(errors.Is(err, collections.ErrOutcomeUnknown), errors.Is(err, collections.ErrNotApplied))
+		job, ok, err := c.TakeLease(key(ctx, "third"), time.Hour, 0)
+		expect(t, "c 1 true")(job.Entry.Key, job.Attempt, ok, err)
 	})
 }
 

@@ -1,13 +1,12 @@
 package collections
 
 import (
-	"cmp"
 	"context"
 	"iter"
-	"sync/atomic"
 	"time"
 
-	"github.com/mosaik-go/mosaik/collections/internal/leasing"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/eventlog"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
@@ -17,10 +16,15 @@ import (
 //
 // The log creates the cursor at [Oldest] when it is first used, and keeps it until Delete. Without [KeepUnread], a cursor does not
 // prevent retention from removing items. Its methods are safe for concurrent use.
-type Cursor[T any] struct{ *cursor }
+type Cursor[T any] struct{ cursorOps }
+
+// cursorOps provides the methods of [Cursor] that do not depend on the type of the items.
+type cursorOps struct{ cursor eventlog.Cursor }
 
 // Cursor returns a handle to the cursor with a name of 1 to 256 bytes. It does not contact the log.
-func (l logOps[T]) Cursor(name string) *Cursor[T] { return &Cursor[T]{newCursor(l.store, name)} }
+func (l logOps[T]) Cursor(name string) *Cursor[T] {
+	return &Cursor[T]{cursorOps{l.store.NewCursor(name)}}
+}
 
 // Tail waits until the caller is the cursor's active reader. Then it returns the items from the first uncommitted item on, like
 // [Log.Tail]. Items that are delivered but not committed are delivered again to the next reader.
@@ -32,7 +36,7 @@ func (l logOps[T]) Cursor(name string) *Cursor[T] { return &Cursor[T]{newCursor(
 // Every Tail reports [ErrTrimmed] until the cursor has moved past the lost items. To accept the loss, commit the item that
 // accompanies the error or a later item.
 func (c *Cursor[T]) Tail(ctx context.Context) iter.Seq2[Item[T], error] {
-	return itemsOf[T](func(yield itemFunc) { c.tail(ctx, yield) })
+	return itemsOf[T](func(yield eventlog.ItemFunc) { c.cursor.Tail(ctx, yield) })
 }
 
 // Commit stores that the item and all earlier items have been processed, so a reader may commit only every nth item. Commit
@@ -42,47 +46,16 @@ func (c *Cursor[T]) Tail(ctx context.Context) iter.Seq2[Item[T], error] {
 // Seek or a Delete. An item that no cursor has delivered is committed for the latest Tail of this handle. If there was none,
 // the commit succeeds only while the cursor has no active reader.
 func (c *Cursor[T]) Commit(ctx context.Context, item Item[T]) error {
-	return c.commit(ctx, item.reader, item.Offset)
-}
-
-// cursor is the untyped part of a [Cursor].
-type cursor struct {
-	store logStore
-	name  string
-	// invalid is the error for an invalid name, which all methods return.
-	invalid error
-	// latest is the reader of the latest Tail.
-	latest atomic.Pointer[cursorReader]
-}
-
-func newCursor(store logStore, name string) *cursor {
-	c := &cursor{store: store}
-	c.name, c.invalid = consumerName("cursor", name)
-	return c
+	return c.cursor.Commit(ctx, item.reader, item.Offset)
 }
 
 // Seek moves the cursor to a position, which may be before its current position. It creates the cursor if necessary. An active
 // reader's Tail and Commit fail with [ErrLost], and its next Tail starts at the new position.
-func (c *cursor) Seek(ctx context.Context, p Position) error {
-	if c.invalid != nil {
-		return c.invalid
-	}
-	res, err := c.store.(*logCore).seek(ctx, replica.SeekCursor, c.name, p)
-	if err == nil && res.Problem == replica.QueueFull {
-		err = errTooManyConsumers("cursor")
-	}
-	return err
-}
+func (c cursorOps) Seek(ctx context.Context, p Position) error { return c.cursor.Seek(ctx, p.at) }
 
 // Delete removes the cursor from the log, and reports whether it existed. An active reader's Tail and Commit fail with
 // [ErrLost].
-func (c *cursor) Delete(ctx context.Context) (bool, error) {
-	if c.invalid != nil {
-		return false, c.invalid
-	}
-	res, err := c.store.(*logCore).executeIdentified(ctx, replica.Op{Act: replica.DeleteCursor, Key: replica.Text(c.name)})
-	return res.OK, err
-}
+func (c cursorOps) Delete(ctx context.Context) (bool, error) { return c.cursor.Delete(ctx) }
 
 // CursorLease makes its bearer the active reader of a [Cursor]; see [Cursor.AcquireLease].
 type CursorLease struct {
@@ -99,50 +72,78 @@ type CursorLease struct {
 //
 // AcquireLease returns false if another reader stays active for the duration of wait. With [WithIdempotencyKey], a repetition
 // returns the same token and restarts the lease.
-func (c *cursor) AcquireLease(ctx context.Context, lease, wait time.Duration) (CursorLease, bool, error) {
-	identity, err := leaseIdentity(ctx, replica.AcquireCursor, replica.Text(c.name))
-	if err = cmp.Or(err, checkLease(lease)); err != nil {
-		return CursorLease{}, false, err
-	}
-	credential := leasing.ForGrant(c.store.(*logCore).coll.instance.access.Group, c.name, identity)
-	g, err := c.acquire(ctx, credential, min(lease, maxLease), max(wait, 0))
-	if g == nil {
-		return CursorLease{}, false, err
-	}
-	credential.Number = g.ref.History
-	from := AtOffset(g.offset)
-	if g.estimated {
-		from = AtTime(time.Time{}) // resolves to offset 1, like the position of the Seek
-	}
-	return CursorLease{LeaseToken(credential.Token()), g.offset, from}, true, nil
+func (c cursorOps) AcquireLease(ctx context.Context, lease, wait time.Duration) (CursorLease, bool, error) {
+	l, ok, err := c.cursor.AcquireLease(ctx, lease, wait)
+	return CursorLease{LeaseToken(l.Token), l.Offset, Position{l.From}}, ok, err
 }
 
 // ExtendLease makes the lease of AcquireLease expire after the given duration from now. It succeeds even after the lease has
 // expired, unless another reader has taken over. The error wraps [ErrLost] if the token is malformed or its reader is fenced.
-func (c *cursor) ExtendLease(ctx context.Context, token LeaseToken, lease time.Duration) error {
-	if err := checkLease(lease); err != nil {
+func (c cursorOps) ExtendLease(ctx context.Context, token LeaseToken, lease time.Duration) error {
+	if err := engine.CheckLease(lease); err != nil {
 		return err
 	}
-	return c.applyToLease(ctx, token, func(ref replica.CursorRef) replica.Op { return replica.CommitCursorOp(ref, 0, min(lease, maxLease)) })
+	return c.cursor.ApplyToLease(ctx, string(token), func(ref replica.CursorRef) replica.Op {
+		return replica.CommitCursorOp(ref, 0, min(lease, engine.MaxLease))
+	})
 }
 
 // CommitLease is [Cursor.Commit] for the item with an offset and the lease of AcquireLease. It also restarts the lease.
-func (c *cursor) CommitLease(ctx context.Context, token LeaseToken, offset uint64) error {
-	return c.applyToLease(ctx, token, func(ref replica.CursorRef) replica.Op { return replica.CommitCursorOp(ref, offset, 0) })
+func (c cursorOps) CommitLease(ctx context.Context, token LeaseToken, offset uint64) error {
+	return c.cursor.ApplyToLease(ctx, string(token), func(ref replica.CursorRef) replica.Op { return replica.CommitCursorOp(ref, offset, 0) })
 }
 
 // ReleaseLease releases the lease of AcquireLease, so that another reader can take over immediately.
-func (c *cursor) ReleaseLease(ctx context.Context, token LeaseToken) error {
-	return c.applyToLease(ctx, token, replica.ReleaseCursorOp)
+func (c cursorOps) ReleaseLease(ctx context.Context, token LeaseToken) error {
+	return c.cursor.ApplyToLease(ctx, string(token), replica.ReleaseCursorOp)
 }
 
-func (c *cursor) applyToLease(ctx context.Context, token LeaseToken, op func(replica.CursorRef) replica.Op) error {
-	credential, err := parseLeaseToken(token)
-	if err != nil {
-		return err
+// Run waits until the caller is the cursor's active reader, and calls handle with consecutive batches of items until ctx is done.
+// It commits each batch after handle has returned nil. A batch has the items that are available, up to [BatchSize] and about 1 MiB;
+// Run never waits to fill it. The handler may keep or modify the slice.
+//
+// Items are processed at least once, and may come in other batches the next time. Use [WithBatch] to write their output exactly
+// once. The handler's error decides what happens next:
+//   - After an outage of a collection or a group, such as groups.ErrOffline, [ErrOutcomeUnknown] or [ErrDiskFull], Run logs a
+//     warning and repeats the batch with backoff.
+//   - After [ErrBatchOverlap] or groups.ErrTooLarge, Run splits the batch in half and continues with the first half.
+//   - Run returns any other error, and does not commit the batch.
+//
+// If a second write with [WithBatch] for the same items was rejected, Run returns that error without a commit, whatever the
+// handler returns.
+//
+// The handler's context is canceled when ctx is done, and with the cause [ErrLost] when another reader may take over. Run then
+// ignores the handler's error. It waits while the log is offline. After a takeover, a Seek or a Delete, it waits for the cursor
+// again and continues at its position.
+//
+// Run returns nil when ctx is done. It returns [ErrTrimmed] or [ErrUndecodable] once it has committed the items before the affected
+// ones; Seek beyond them to continue. It also returns [ErrHistoryChanged], [ErrClosed] and other errors that waiting does not resolve.
+func (c *Cursor[T]) Run(ctx context.Context, handle func(context.Context, []Item[T]) error, opts ...RunOption) error {
+	return c.cursor.Run(ctx, batchSizeOf(opts), func(ctx context.Context, batch []eventlog.RawItem) (int, error) {
+		items := make([]Item[T], len(batch))
+		for i := range batch {
+			if err := itemOf(&batch[i], nil, &items[i]); err != nil {
+				return i, err
+			}
+		}
+		return 0, handle(ctx, items)
+	})
+}
+
+// RunOption configures [Cursor.Run].
+type RunOption func(*runOptions)
+
+type runOptions struct{ batchSize int }
+
+const defaultBatchSize = 1024
+
+// BatchSize limits the number of items in a batch of [Cursor.Run]. It must be positive, and the default is 1,024.
+func BatchSize(n int) RunOption { return func(o *runOptions) { o.batchSize = n } }
+
+func batchSizeOf(opts []RunOption) int {
+	o := runOptions{defaultBatchSize}
+	for _, set := range opts {
+		set(&o)
 	}
-	if credential.Key != c.name {
-		return notApplied(errInvalidLeaseToken)
-	}
-	return c.send(ctx, op(cursorRefOf(credential)))
+	return o.batchSize
 }

@@ -34,8 +34,8 @@
 // between members. A process that needs local reads and writes, but must not count toward the quorum, opens a writer with
 // [Observer]. Locks and logs have no reader.
 //
-// A writer embeds its reader, so its read methods are listed under the reader type. For example, a [Map] has
-// [MapReader.Get], [MapReader.All] and [MapReader.Watch].
+// A writer embeds its reader, so it also has the methods that are listed under the reader type. For example, a [Map]
+// has [MapReader.All] and [MapReader.Watch].
 //
 // A definition, such as [DefineMap], keeps the name, the types and the options in one place for all roles:
 //
@@ -89,6 +89,8 @@
 // of a [Pool]. A job whose handler fails is retried according to the queue's [JobPolicy]; a handler can also return
 // [Permanent] or [Snooze]. A job runs again if its worker crashes, so handlers must be idempotent.
 // [PriorityQueue.RunPeriodic] enqueues jobs on a schedule from [Cron] or [Every].
+//
+// Package [github.com/mosaik-go/mosaik/jobs] is a smaller API for queues with string keys and integer priorities.
 //
 // # Locks
 //

@@ -225,6 +225,23 @@ func ExampleNewPriorityQueue() {
 	// 1 backup [make backup]
 }
 
+func ExampleNewMapClient() {
+	ctx := context.Background()
+	server, fastBootstrap := exampleNode("example client")
+	defer server.Close()
+	stored := must(collections.NewMap[string, int](server, "stock", fastBootstrap))
+	defer stored.Close()
+
+	// A client holds no replica, so it usually runs in another process.
+	net := must(mosaik.New(ctx, "example client", mosaik.WithoutRegistry(), mosaik.WithBootstrap(server.Addr())))
+	defer net.Close()
+	stock := must(collections.NewMapClient[string, int](net, "stock"))
+	defer stock.Close()
+	must(stock.Put(ctx, "apples", 3))
+	fmt.Println(stock.Get(ctx, "apples")) // a member serves the read
+	// Output: 3 true <nil>
+}
+
 func ExampleNewLock() {
 	ctx := context.Background()
 	net, fastBootstrap := exampleNode("example lock")

@@ -6,63 +6,95 @@ import (
 	"io"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/collections/internal/client"
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 )
 
 // This file implements the functions of package clientopt that the HTTP server needs.
 
 // SetPassive implements clientopt.Passive.
-func (o *options) SetPassive() { o.passive, o.shared = true, true }
+func (o *options) SetPassive() { o.Passive, o.shared = true, true }
 
 // SetGateway implements clientopt.Gateway.
-func (o *options) SetGateway() { o.gateway = true }
+func (o *options) SetGateway() { o.Gateway = true }
 
 // NeedsReplica implements clientopt.NeedsReplica.
 func (*options) NeedsReplica(opts []Option) bool {
 	o, err := parseOptions("any", opts)
-	return err == nil && (o.votes || o.quota != nil)
+	return err == nil && (o.Votes || o.Quota != nil)
 }
 
 // OpenTyped implements clientopt.OpenTyped.
 func (*options) OpenTyped(net *mosaik.Network, kindName, name string, values clientopt.Values, opts []Option) (io.Closer, error) {
-	pairs := [...]struct{ keyed, unkeyed typePair }{
+	pairs := [...]struct{ keyed, unkeyed coding.Pair }{
 		clientopt.Strings:  {typePairOf[string, string]{}, typePairOf[empty, string]{}},
 		clientopt.Integers: {typePairOf[string, int64]{}, typePairOf[empty, int64]{}},
 		clientopt.Floats:   {typePairOf[string, float64]{}, typePairOf[empty, float64]{}},
 		clientopt.JSON:     {typePairOf[string, any]{}, typePairOf[empty, any]{}},
 	}[values]
-	for _, k := range []kind{kindMap, kindSet, kindVec, kindCell, kindOnce, kindQueue, kindLog} {
-		if k.name != kindName {
+	for _, k := range []engine.Kind{engine.KindMap, engine.KindSet, engine.KindVec, engine.KindCell, engine.KindOnce, engine.KindQueue, engine.KindLog} {
+		if k.Name != kindName {
 			continue
 		}
-		pair, priorityPair := pairs.unkeyed, typePair(nil)
+		pair, priorityPair := pairs.unkeyed, coding.Pair(nil)
 		switch {
-		case !k.valued:
+		case !k.Valued:
 			pair = typePairOf[string, empty]{}
-		case k.prioritized:
+		case k.Prioritized:
 			pair, priorityPair = pairs.keyed, typePairOf[int, empty]{}
-		case k.keyed:
+		case k.Keyed:
 			pair = pairs.keyed
 		}
 		h, _, err := openClientHandle(net, k, name, pair, priorityPair, opts)
 		return h, err
 	}
-	return clientHandle{}, fmt.Errorf("collections: a %s has no types to declare", kindName)
+	return nil, fmt.Errorf("collections: a %s has no types to declare", kindName)
 }
 
-// Skip implements clientopt.Skip with a command whose checks contradict each other.
-func (cl *client) Skip(ctx context.Context) (clientopt.Outcome, error) {
-	const key = "\xff\xff\xff\xff" // unlikely to exist, so that the recorded result has no value
-	res, version, err := cl.applyIdentified(ctx, replica.Command{If: []replica.Check{{Key: key, Value: new(replica.Text)}, {Key: key}}})
+// clientAdmin implements the interfaces of package clientopt for a client with JSON values.
+type clientAdmin struct {
+	core   client.Handle
+	leases jobqueue.Leaser
+}
+
+// Skip implements clientopt.Skipper.
+func (a *clientAdmin) Skip(ctx context.Context) (clientopt.Outcome, error) {
+	var value JSON
+	out, err := a.core.Skip(ctx, &value)
+	return clientopt.Outcome{Applied: out.OK, Value: string(value), Evicted: out.Evicted, Version: uint64(out.Version)}, err
+}
+
+// ReadyJobs implements clientopt.JobBatcher.
+func (a *clientAdmin) ReadyJobs() int { return a.leases.ReadyCount() }
+
+// RunJobBatch implements clientopt.JobBatcher.
+func (a *clientAdmin) RunJobBatch(ctx context.Context, b clientopt.JobBatch) (out clientopt.JobBatchResult[LeasedJob[JSON, JSON, JSON]], err error) {
+	out.Done, out.Ready, err = a.leases.RunBatch(ctx, b, func(x *engine.Row, lease jobqueue.LeasedJob) bool {
+		var j LeasedJob[JSON, JSON, JSON]
+		ok := j.decode(x, lease)
+		if ok {
+			out.Jobs = append(out.Jobs, j)
+		}
+		return ok
+	})
+	return out, err
+}
+
+// adminHandle hides the name of the embedded field.
+type adminHandle = collectionadmin.Handle
+
+// GroupID implements collectionadmin.GroupID.
+func (*options) GroupID(kindName, name string, opts []Option) (id.ID, error) {
+	o, err := parseOptions(name, opts)
 	if err != nil {
-		return clientopt.Outcome{}, err
+		return id.ID{}, err
 	}
-	first := clientopt.Outcome{Applied: res.Problem == replica.None || res.Problem == replica.Duplicate, Version: uint64(version), Evicted: res.Evicted}
-	if first.Applied {
-		var value JSON
-		cl.decodeResult(res, &value)
-		first.Value = string(value)
-	}
-	return first, nil
+	access, err := groupaccess.Of(o.Key, engine.Kind{Name: kindName}.Signature(), o.Groups)
+	return access.Group, err
 }

@@ -5,6 +5,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/member"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -23,7 +25,8 @@ func TestHandleNumberCollision(t *testing.T) {
 			return l
 		}
 		holder, other := open(), open()
-		other.lock.(*lock).turns.handle = holder.lock.(*lock).turns.handle
+		base := func(l *Lock) *engine.Collection { return l.local.(member.Opened).Base() }
+		base(other).Turns.Handle = base(holder).Turns.Handle
 		lease, err := holder.Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)

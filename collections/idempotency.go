@@ -2,41 +2,39 @@ package collections
 
 import (
 	"context"
-	"errors"
-	"fmt"
+	"encoding/hex"
+	"iter"
 	"sync/atomic"
+	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/fingerprint"
 )
 
 // MaxIdempotencyKey is the maximum length of an idempotency key and of the name of a source, in bytes.
 const MaxIdempotencyKey = 1024
 
+const _ = uint(engine.MaxIdentityName-MaxIdempotencyKey) + uint(MaxIdempotencyKey-engine.MaxIdentityName) // the limits must be equal
+
 var (
 	// ErrKeyReused reports that an idempotency key was already used for a different write to the same collection. It
 	// wraps [ErrNotApplied].
-	ErrKeyReused = fmt.Errorf("%w: the idempotency key was used for a different request", ErrNotApplied)
+	ErrKeyReused = fault.ErrKeyReused
 
 	// ErrResultDropped reports that a write was applied by an earlier attempt with the same idempotency key, and that the
 	// collection has dropped its result to save memory. The write was not applied again.
-	ErrResultDropped = errors.New("collections: an earlier attempt applied the write, and its result is no longer available")
+	ErrResultDropped = fault.ErrResultDropped
 
 	// ErrSequenceForgotten reports that a collection cannot tell whether it has accepted a sequence number, because the source
 	// has had too many gaps since. An earlier write with that number may have been applied. This one was not, so the error wraps
 	// [ErrNotApplied]. Retrying does not help.
-	ErrSequenceForgotten = fmt.Errorf("%w: the collection no longer knows whether it has accepted this sequence number", ErrNotApplied)
+	ErrSequenceForgotten = fault.ErrSequenceForgotten
 
 	// ErrSequenceMissing reports that a collection lacks the previous write of [WithSequenceAfter], for example because it was
 	// restored from a backup or created again. The producer should continue after LastSequence. The error wraps [ErrNotApplied].
-	ErrSequenceMissing = fmt.Errorf("%w: the collection does not have the previous write of the source", ErrNotApplied)
-
-	errTooManyKeys = fmt.Errorf("%w: the collection has recorded %d idempotency keys within %v",
-		groups.ErrOverloaded, replica.MaxRecords, replica.MinRecordTTL)
-	errTooManySources = fmt.Errorf("%w: the collection has reached its limit of %d sources; delete those whose producers have finished",
-		ErrNotApplied, replica.MaxSources)
-	errTooManyGaps = fmt.Errorf("%w: the collection tracks too many items of worker groups; delete the sources that are not in use", groups.ErrOverloaded)
+	ErrSequenceMissing = fault.ErrSequenceMissing
 )
 
 // WithIdempotencyKey returns a context with which a write takes effect at most once. If the write is repeated with the
@@ -55,7 +53,7 @@ var (
 // The first such write activates deduplication in the collection, permanently, and makes a queue managed. See
 // docs/idempotency.md.
 func WithIdempotencyKey(ctx context.Context, key string) context.Context {
-	return context.WithValue(ctx, writeIDKey{}, &writeID{mode: replica.ByKey, name: key})
+	return engine.WithWriteID(ctx, replica.ByKey, key, 0, 0)
 }
 
 // WithSequence returns a context with which a write or a transaction takes effect at most once, without a time limit.
@@ -79,135 +77,72 @@ func WithSequence(ctx context.Context, source string, sequence uint64) context.C
 // number previous from the source. Zero means no condition. A sequential producer passes the number of its previous write, so
 // that it leaves no gap if the collection loses its latest writes, and can always continue after LastSequence.
 func WithSequenceAfter(ctx context.Context, source string, previous, sequence uint64) context.Context {
-	return context.WithValue(ctx, writeIDKey{}, &writeID{mode: replica.BySource, name: source, sequence: sequence, after: previous})
+	return engine.WithWriteID(ctx, replica.BySource, source, previous, sequence)
 }
 
 // DetectDuplicate returns a context for one write, and a function that reports whether that write was a duplicate. It provides
 // [Outcome].Duplicate for the writes that return no Outcome, such as Append and Tx.
 func DetectDuplicate(ctx context.Context) (_ context.Context, duplicate func() bool) {
 	detected := new(atomic.Bool)
-	return context.WithValue(ctx, duplicateKey{}, detected), detected.Load
+	return context.WithValue(ctx, engine.DuplicateKey{}, detected), detected.Load
 }
 
-// duplicateKey is the context key of the *atomic.Bool of DetectDuplicate.
-type duplicateKey struct{}
+// Source describes a source of sequence numbers; see [WithSequence] and [LogJob.ExactlyOnce].
+type Source struct {
+	// Name is the name of the source. If the collection has not stored the name, it is "#" followed by a hash.
+	Name string
+	// Last is the highest number that the collection has accepted.
+	Last uint64
+	// Time is the time of the latest accepted write, on the group's clock.
+	Time time.Time
+}
 
-// noteDuplicate records that the command with o was a repetition. A slot is not the caller's identity, so it does not count.
-func noteDuplicate(ctx context.Context, o *replica.Identity) {
-	if detected, ok := ctx.Value(duplicateKey{}).(*atomic.Bool); ok && o != nil && o.Mode != replica.BySlot {
-		detected.Store(true)
+// baseHandle provides the methods for sources, which all replicas and clients have, and the operations that are not public.
+type baseHandle struct {
+	adminHandle
+	sources engine.SourceStore
+}
+
+// LastSequence returns the highest sequence number that the collection has accepted from a source; see [WithSequence].
+// It returns false if there is none. The read is always linearizable.
+//
+//go:noinline
+func (h baseHandle) LastSequence(ctx context.Context, source string) (uint64, bool, error) {
+	return h.sources.LastSequence(ctx, source)
+}
+
+// Sources returns the sources of the collection in no particular order. It reads them linearizably, page by page, and an error
+// ends the sequence.
+//
+//go:noinline
+func (h baseHandle) Sources(ctx context.Context) iter.Seq2[Source, error] {
+	return func(yield func(Source, error) bool) {
+		for after := []byte(nil); ; {
+			page, err := h.sources.SourcesAfter(ctx, after)
+			if err != nil {
+				yield(Source{}, err)
+				return
+			}
+			for _, s := range page {
+				if s.Name == "" {
+					s.Name = "#" + hex.EncodeToString(s.ID[:])
+				}
+				if !yield(Source{s.Name, s.Last, engine.TimeOrZero(s.Time)}, nil) {
+					return
+				}
+			}
+			if len(page) < exchange.MaxSourcesPage {
+				return
+			}
+			after = page[len(page)-1].ID[:]
+		}
 	}
 }
 
-// writeID is the identity that the caller has given to a write.
-type writeID struct {
-	mode     replica.IdentityMode
-	name     string
-	sequence uint64
-	// after, item and batch are the fields of replica.Identity.
-	after uint64
-	item  *replica.ItemMark
-	batch *replica.BatchMark
-	// fingerprint replaces the digest of the request, unless it is nil; see package fingerprint.
-	fingerprint *uint64
-	// tentative sets replica.Identity.Tentative; see fingerprint.Tentative.
-	tentative bool
-}
-
-// writeIDKey is the context key of a *writeID or a writeIDFunc.
-type writeIDKey struct{}
-
-// writeIDFunc determines the identity of a write when the write starts.
-type writeIDFunc func(context.Context) (*writeID, error)
-
-// writeIDOf returns the identity of the write that has the context ctx, or nil if it has none.
-func writeIDOf(ctx context.Context) (id *writeID, err error) {
-	switch v := ctx.Value(writeIDKey{}).(type) {
-	case *writeID:
-		id, err = v, v.checkName()
-	case writeIDFunc:
-		id, err = v(ctx)
-	}
-	if id == nil || err != nil {
-		return nil, err
-	}
-	if hash, ok := fingerprint.From(ctx); ok {
-		id = new(*id)
-		id.fingerprint, id.tentative = &hash, fingerprint.IsTentative(ctx)
-	}
-	return id, nil
-}
-
-func (id *writeID) checkName() error {
-	if len(id.name) > 0 && len(id.name) <= MaxIdempotencyKey {
-		return nil
-	}
-	what := "an idempotency key"
-	if id.mode == replica.BySource {
-		what = "the name of a source"
-	}
-	return notApplied(fmt.Errorf("%s must have 1 to %d bytes, not %d", what, MaxIdempotencyKey, len(id.name)))
-}
-
-// maxStepSuffix limits what identity appends to the name of a source, in bytes.
-const maxStepSuffix = 32
-
-// identity returns the replica.Identity for a command of the write, or nil if id is nil. request describes the whole write, and
-// step numbers its commands from zero.
-func (id *writeID) identity(request *replica.Command, step uint64) *replica.Identity {
-	if id == nil {
-		return nil
-	}
-	o := &replica.Identity{Mode: id.mode, ID: replica.NewRecordID(id.mode, id.name, step), Sequence: id.sequence, Tentative: id.tentative, Batch: id.batch}
-	switch {
-	case id.mode == replica.BySource && step == 0:
-		o.Name, o.After, o.Item = id.name, id.after, id.item
-	case id.item != nil:
-		o.Name, o.Item = fmt.Sprintf("%s\x00%d", id.name, step), id.item
-	case id.mode != replica.ByKey:
-	case id.fingerprint != nil:
-		o.Digest = *id.fingerprint
-	default:
-		o.Digest = request.RequestDigest()
-	}
-	return o
-}
-
-// tentativeIdentity is like identity for the attempts of an Update of a key or, if key is nil, of a transaction.
-func (id *writeID) tentativeIdentity(key *replica.Text) *replica.Identity {
-	var request replica.Command
-	if key != nil {
-		request.If = []replica.Check{{Key: *key}}
-	}
-	o := id.identity(&request, 0)
-	if o != nil {
-		o.Tentative, o.Echo = true, key != nil
-	}
-	return o
-}
-
-// deduplicationError returns the error for a result that deduplication has produced, or nil if there is none.
-func deduplicationError(res *replica.Result) error {
-	switch res.Problem {
-	case replica.KeyReused:
-		return ErrKeyReused
-	case replica.ResultDropped:
-		return ErrResultDropped
-	case replica.TooManyRecords:
-		return errTooManyKeys
-	case replica.TooManySources:
-		return errTooManySources
-	case replica.TooManyGaps:
-		return errTooManyGaps
-	case replica.Forgotten:
-		return ErrSequenceForgotten
-	case replica.Missing:
-		return ErrSequenceMissing
-	case replica.Overlap:
-		return ErrBatchOverlap
-	case replica.Reused:
-		return errOffsetReused
-	default:
-		return nil
-	}
+// DeleteSource removes the source with a [Source.Name], and reports whether it existed. The collection then accepts each of its
+// numbers again, so delete a source only after its producer has finished.
+//
+//go:noinline
+func (h baseHandle) DeleteSource(ctx context.Context, name string) (bool, error) {
+	return h.sources.DeleteSource(ctx, name)
 }

@@ -32,7 +32,7 @@ func TestIdleMaps(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			synctest.Wait()
 			stacks := make([]byte, 1<<20)
-			return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("collections.(*maintainer).run("))
+			return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("member.(*maintainer).run("))
 		}
 		if n := goroutines(); n > 0 {
 			t.Errorf("%d goroutines for idle maps", n)

@@ -221,24 +221,21 @@ func TestReopenTypedHandleWithJSONHandleOpen(t *testing.T) {
 // Two versions of a value type work together on one node as they do on separate nodes.
 func TestTwoVersionsOfATypeOnOneNode(t *testing.T) {
 	t.Parallel()
-	type before struct{ Name string }
-	type after struct {
-		Name string
-		Age  int
-	}
+	type before = priceOld
+	type after = priceNew
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		first := mustOpen[*collections.Map[string, before]](t)(collections.NewMap[string, before](net.Node(0), "m"))
-		mustWrite[before](t)(first.Put(t.Context(), "a", before{"Ann"}))
+		mustWrite[before](t)(first.Put(t.Context(), "a", before{1}))
 		second := mustOpen[*collections.Map[string, after]](t)(collections.NewMap[string, after](net.Node(0), "m"))
-		mustWrite[after](t)(second.Put(t.Context(), "b", after{"Bob", 7}))
-		checkEntries(t, first.All(), map[string]before{"a": {"Ann"}, "b": {"Bob"}})
-		if got := maps.Collect(second.All()); !maps.Equal(got, map[string]after{"a": {Name: "Ann"}, "b": {"Bob", 7}}) {
+		mustWrite[after](t)(second.Put(t.Context(), "b", after{2, "x"}))
+		checkEntries(t, first.All(), map[string]before{"a": {1}, "b": {2}})
+		if got := maps.Collect(second.All()); !maps.Equal(got, map[string]after{"a": {Cents: 1}, "b": {2, "x"}}) {
 			t.Errorf("the later version has %v", got)
 		}
-		if v, ok := first.Get("b"); !ok || v.Name != "Bob" {
+		if v, ok := first.Get("b"); !ok || v.Cents != 2 {
 			t.Errorf("b is %v, %v", v, ok)
 		}
-		if v, ok := second.Get("a"); !ok || v.Name != "Ann" {
+		if v, ok := second.Get("a"); !ok || v.Cents != 1 {
 			t.Errorf("a is %v, %v", v, ok)
 		}
 	})

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
@@ -24,7 +27,7 @@ const maxLockKey = 4096
 // NewKeyedLock opens the keyed lock with this name. It is unrelated to a [Lock] with the same name. Set [ExpectMembers]
 // to prevent split brain; see [NewLock].
 func NewKeyedLock(net *mosaik.Network, name string, opts ...Option) (*KeyedLock, error) {
-	l, err := openLock(net, kindKeyedLock, name, typePairOf[string, holding]{}, opts)
+	l, err := openLock(net, engine.KindKeyedLock, name, typePairOf[string, holding]{}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -47,26 +50,26 @@ func (l *KeyedLock) acquireKey(ctx context.Context, key string, wait bool) (*Lea
 	if err != nil {
 		return nil, err
 	}
-	return l.lock.acquire(ctx, encoded, wait)
+	return l.acquire(ctx, encoded, wait)
 }
 
 func (l *KeyedLock) encodeLockKey(key string) (replica.Text, error) {
 	if len(key) > maxLockKey {
-		return "", notApplied(fmt.Errorf("the key has %d bytes, and the limit is %d", len(key), maxLockKey))
+		return "", fault.NotApplied(fmt.Errorf("the key has %d bytes, and the limit is %d", len(key), maxLockKey))
 	}
-	return l.lock.encodeKey(&key)
+	return l.lock.EncodeKey(&key)
 }
 
 // Holder returns the name of the node that holds a key in the local replica. It returns false if the key is free.
 func (l *KeyedLock) Holder(key string) (string, bool) {
-	h, ok := get[string, holding](&l.handle, key)
+	h, ok := get[string, holding](l.handle, key)
 	return h.Holder, ok
 }
 
 // Holders returns the held keys in order, each with the name of its holder, as of the start of the loop.
 func (l *KeyedLock) Holders() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
-		for key, h := range scan[string, holding](l.handle, keyRange{}) {
+		for key, h := range scan[string, holding](l.handle, coding.KeyRange{}) {
 			if !yield(key, h.Holder) {
 				return
 			}
@@ -75,17 +78,17 @@ func (l *KeyedLock) Holders() iter.Seq2[string, string] {
 }
 
 // RaiseToken makes later leases of all keys receive fencing tokens higher than seen; see [Lock.RaiseToken].
-func (l *KeyedLock) RaiseToken(seen uint64) { l.lock.raiseToken(seen) }
+func (l *KeyedLock) RaiseToken(seen uint64) { l.lock.RaiseToken(seen) }
 
 // ExtendLease extends a detached lease; see [Lock.ExtendLease].
 func (l *KeyedLock) ExtendLease(ctx context.Context, token LeaseToken, lease time.Duration) error {
-	return l.lock.extendDetached(ctx, token, lease)
+	return l.lock.ExtendDetached(ctx, string(token), lease)
 }
 
 // ReleaseLease releases a detached lease; see [Lock.ReleaseLease].
 func (l *KeyedLock) ReleaseLease(ctx context.Context, token LeaseToken) error {
-	return l.lock.applyToDetached(ctx, token, replica.Delete, 0)
+	return l.lock.ApplyToDetached(ctx, string(token), replica.Delete, 0)
 }
 
 // Close releases the keys that this handle holds, and closes the handle; see [Lock.Close].
-func (l *KeyedLock) Close() error { return l.lock.closeLock() }
+func (l *KeyedLock) Close() error { return l.lock.CloseLock() }

@@ -162,10 +162,7 @@ func TestTx(t *testing.T) {
 // A JSON handle reads and writes a typed collection, and a program with incompatible types can do neither.
 func TestJSONAndMismatch(t *testing.T) {
 	t.Parallel()
-	type price struct {
-		Cents int
-		From  string
-	}
+	type price = priceNew
 	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		m := mustOpen[*collections.Map[string, price]](t)(collections.NewMap[string, price](net.Node(0), "m"))
 		mustWrite[price](t)(m.Put(t.Context(), "BTC", price{100, "x"}))
@@ -184,7 +181,7 @@ func TestJSONAndMismatch(t *testing.T) {
 		if _, err := j.Put(t.Context(), `"ETH"`, `{"Cents": "many"}`); !errors.Is(err, collections.ErrNotApplied) || !strings.Contains(err.Error(), "Cents") {
 			t.Errorf("a wrong type: %v", err)
 		}
-		wrong, err := collections.NewMap[string, []bool](net.Node(2), "m")
+		wrong, err := collections.NewMap[string, string](net.Node(2), "m")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -194,7 +191,7 @@ func TestJSONAndMismatch(t *testing.T) {
 			t.Errorf("Online with another type: got %v, want ErrTypeMismatch", err)
 		}
 		t.Log(err)
-		if _, err := wrong.Put(t.Context(), "x", nil); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
+		if _, err := wrong.Put(t.Context(), "x", ""); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
 			t.Errorf("Put with another type: got %v, want ErrTypeMismatch", err)
 		}
 		var file bytes.Buffer

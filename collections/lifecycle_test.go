@@ -297,30 +297,27 @@ func TestOnceWait(t *testing.T) {
 // programs use different versions of the value type.
 func TestSeparateHistoriesMerge(t *testing.T) {
 	t.Parallel()
-	type before struct{ N int }
-	type after struct {
-		N    int
-		More string
-	}
+	type before = priceOld
+	type after = priceNew
 	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
 		net.Partition([]int{0, 1})
-		a := mustOpen[*collections.Map[int, before]](t)(collections.NewMap[int, before](net.Node(0), "m"))
-		b := mustOpen[*collections.Map[int, after]](t)(collections.NewMap[int, after](net.Node(2), "m"))
-		ra := mustOpen[*collections.MapReader[int, before]](t)(collections.NewMapReader[int, before](net.Node(1), "m"))
-		rb := mustOpen[*collections.MapReader[int, after]](t)(collections.NewMapReader[int, after](net.Node(3), "m"))
+		a := mustOpen[*collections.Map[string, before]](t)(collections.NewMap[string, before](net.Node(0), "m"))
+		b := mustOpen[*collections.Map[string, after]](t)(collections.NewMap[string, after](net.Node(2), "m"))
+		ra := mustOpen[*collections.MapReader[string, before]](t)(collections.NewMapReader[string, before](net.Node(1), "m"))
+		rb := mustOpen[*collections.MapReader[string, after]](t)(collections.NewMapReader[string, after](net.Node(3), "m"))
 		for i := range 20 {
-			mustWrite[before](t)(a.Put(t.Context(), i, before{i}))
-			mustWrite[after](t)(b.Put(t.Context(), 100+i, after{i, "x"}))
+			mustWrite[before](t)(a.Put(t.Context(), fmt.Sprint(i), before{i}))
+			mustWrite[after](t)(b.Put(t.Context(), fmt.Sprint(100+i), after{i, "x"}))
 		}
 		net.Heal()
 		net.WaitFor("the histories merge", func() bool { return a.Len() == 40 && b.Len() == 40 && ra.Len() == 40 && rb.Len() == 40 })
-		mustWrite[before](t)(a.Put(t.Context(), 1000, before{7}))
-		o := mustWrite[after](t)(b.Put(t.Context(), 1001, after{8, "y"}))
+		mustWrite[before](t)(a.Put(t.Context(), "1000", before{7}))
+		o := mustWrite[after](t)(b.Put(t.Context(), "1001", after{8, "y"}))
 		waitVersion(t, o.Version, a, b, ra, rb)
-		if x, y := maps.Collect(a.All()), maps.Collect(ra.All()); !maps.Equal(x, y) || len(x) != 42 || x[1001] != (before{8}) || x[105] != (before{5}) {
+		if x, y := maps.Collect(a.All()), maps.Collect(ra.All()); !maps.Equal(x, y) || len(x) != 42 || x["1001"] != (before{8}) || x["105"] != (before{5}) {
 			t.Errorf("the old programs have %v and %v", x, y)
 		}
-		if x, y := maps.Collect(b.All()), maps.Collect(rb.All()); !maps.Equal(x, y) || len(x) != 42 || x[1000] != (after{N: 7}) || x[105] != (after{5, "x"}) {
+		if x, y := maps.Collect(b.All()), maps.Collect(rb.All()); !maps.Equal(x, y) || len(x) != 42 || x["1000"] != (after{Cents: 7}) || x["105"] != (after{5, "x"}) {
 			t.Errorf("the new programs have %v and %v", x, y)
 		}
 	})

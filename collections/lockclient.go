@@ -6,45 +6,45 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/client"
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/locks"
 )
 
 // LockClient acquires a [Lock] without holding a replica; see [MapClient]. Its leases stay valid when the member that it
 // uses fails, and its callers keep their places in the wait queue.
 type LockClient struct {
-	clientHandle
+	*clientHandle
 	writer Lock
 }
 
 // NewLockClient returns a client of the lock with this name; see [NewMapClient]. [LeaseTime] applies to its leases.
 func NewLockClient(net *mosaik.Network, name string, opts ...Option) (*LockClient, error) {
-	h, l, err := openLockClient(net, kindLock, name, typePairOf[empty, holding]{}, opts)
+	h, l, err := openLockClient(net, engine.KindLock, name, typePairOf[empty, holding]{}, opts)
 	if err != nil {
 		return nil, err
 	}
 	return &LockClient{h, Lock{l}}, nil
 }
 
-func openLockClient(net *mosaik.Network, k kind, name string, pair typePair, opts []Option) (clientHandle, lockHandle, error) {
-	o, err := parseOptions(name, opts)
+func openLockClient(net *mosaik.Network, k engine.Kind, name string, pair coding.Pair, opts []Option) (*clientHandle, lockHandle, error) {
+	cl, o, err := connect(net, k, name, pair, nil, opts)
 	if err != nil {
-		return clientHandle{}, lockHandle{}, err
+		return nil, lockHandle{}, err
 	}
-	cl, err := openClient(net, k, &o, pair, nil)
-	if err != nil {
-		return clientHandle{}, lockHandle{}, err
-	}
-	return clientHandleOf(cl), lockHandle{lock: newLock(cl.collection, o.lease)}, nil
+	return clientHandleOf(cl, nil), lockHandle{lock: locks.New(cl.Collection, o.Lease, newHolding)}, nil
 }
 
 // Holder returns the name of the node that holds the lock. It returns false if the lock is free.
 func (l *LockClient) Holder(ctx context.Context) (string, bool, error) {
-	out, err := fetchValue[holding](ctx, l.core, rowQuery{})
+	out, err := fetchValue[holding](ctx, l.core, client.RowQuery{})
 	return out.Value.Holder, out.OK, err
 }
 
 // Watch returns the changes after a version; see [Lock.Watch] and [MapClient.Watch].
 func (l *LockClient) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, holding]] {
-	return watch[empty, holding](ctx, handle{core: l.core}, from)
+	return watch[empty, holding](ctx, &handle{core: l.core}, from)
 }
 
 // Changes returns the changes between a version and now; see [MapClient.Changes].
@@ -59,8 +59,8 @@ func (l *LockClient) Changes(ctx context.Context, from Version) iter.Seq2[Change
 // If the call is repeated with the same idempotency key (see [WithIdempotencyKey]), on any node, it returns the same token
 // and restarts the lease. It fails with [ErrLost] if that lease has expired or was released in the meantime.
 func (l *LockClient) AcquireLease(ctx context.Context, lease, wait time.Duration) (LeaseToken, bool, error) {
-	token, err := l.writer.lock.acquireLease(ctx, "", lease, wait)
-	return token, token != "", err
+	token, err := l.writer.lock.AcquireLease(ctx, "", lease, wait)
+	return LeaseToken(token), token != "", err
 }
 
 // Acquire is [Lock.Acquire].
@@ -91,13 +91,13 @@ func (l *LockClient) Close() error { return l.writer.Close() }
 
 // KeyedLockClient acquires the keys of a [KeyedLock] without holding a replica; see [LockClient].
 type KeyedLockClient struct {
-	clientHandle
+	*clientHandle
 	writer KeyedLock
 }
 
 // NewKeyedLockClient returns a client of the keyed lock with this name; see [NewLockClient].
 func NewKeyedLockClient(net *mosaik.Network, name string, opts ...Option) (*KeyedLockClient, error) {
-	h, l, err := openLockClient(net, kindKeyedLock, name, typePairOf[string, holding]{}, opts)
+	h, l, err := openLockClient(net, engine.KindKeyedLock, name, typePairOf[string, holding]{}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -106,18 +106,18 @@ func NewKeyedLockClient(net *mosaik.Network, name string, opts ...Option) (*Keye
 
 // Holder returns the name of the node that holds a key. It returns false if the key is free.
 func (l *KeyedLockClient) Holder(ctx context.Context, key string) (string, bool, error) {
-	out, err := fetchValue[holding](ctx, l.core, rowQuery{key: &key})
+	out, err := fetchValue[holding](ctx, l.core, client.RowQuery{Key: &key})
 	return out.Value.Holder, out.OK, err
 }
 
-func decodeHolder(position int, f *fetched) (KeyValue[string, string], bool) {
+func decodeHolder(position int, f *client.Fetched) (KeyValue[string, string], bool) {
 	e, ok := decodeKeyValue[string, holding](position, f)
 	return KeyValue[string, string]{e.Key, e.Value.Holder}, ok
 }
 
 // Holders returns the held keys in order, each with the name of its holder, page by page; see [MapClient.All].
 func (l *KeyedLockClient) Holders(ctx context.Context) iter.Seq2[KeyValue[string, string], error] {
-	return readAll(ctx, l.core, pageRequest{}, decodeHolder)
+	return readAll(ctx, l.core, client.PageRequest{}, decodeHolder)
 }
 
 // Page returns one page of the held keys, each with the name of its holder.
@@ -131,8 +131,8 @@ func (l *KeyedLockClient) AcquireLease(ctx context.Context, key string, lease, w
 	if err != nil {
 		return "", false, err
 	}
-	token, err := l.writer.lock.acquireLease(ctx, encoded, lease, wait)
-	return token, token != "", err
+	token, err := l.writer.lock.AcquireLease(ctx, encoded, lease, wait)
+	return LeaseToken(token), token != "", err
 }
 
 // Acquire is [KeyedLock.Acquire].

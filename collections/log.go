@@ -2,10 +2,16 @@ package collections
 
 import (
 	"context"
+	"errors"
 	"io"
 	"iter"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/eventlog"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/groups"
 )
 
@@ -17,7 +23,7 @@ import (
 // many processes. All methods are safe for concurrent use. docs/log.md describes the guarantees.
 type Log[T any] struct {
 	logOps[T]
-	replica handle
+	replica *handle
 }
 
 // NewLog opens the log with this name, and keeps a replica of it on this node. It does not wait for other nodes.
@@ -85,7 +91,7 @@ func (l *Log[T]) RemoveMember(ctx context.Context, peer mosaik.PeerID) error {
 }
 
 // logOps provides the methods of [Log] and [LogClient] that depend on the type of the items.
-type logOps[T any] struct{ logHandle }
+type logOps[T any] struct{ *logHandle }
 
 // Append appends the items atomically, at consecutive offsets, and returns once a quorum has stored them. Members with a store
 // sync them to disk first. The encoded items may total [MaxAppendBytes]; a larger call fails with groups.ErrTooLarge. Without
@@ -94,7 +100,8 @@ type logOps[T any] struct{ logHandle }
 // The error wraps [ErrNotApplied] or [ErrOutcomeUnknown]. To repeat an append safely, use AppendFrom or [WithIdempotencyKey]. See
 // also [ErrLogFull].
 func (l logOps[T]) Append(ctx context.Context, items ...T) (Span, error) {
-	return l.store.append(ctx, len(items), func(i int) any { return &items[i] })
+	span, err := l.store.Append(ctx, len(items), func(i int) any { return &items[i] })
+	return Span(span), err
 }
 
 // AppendFrom is like Append, but the log accepts each sequence number of a source only once, without a time limit; see
@@ -110,7 +117,8 @@ func (l logOps[T]) AppendFrom(ctx context.Context, source string, sequence uint6
 // A repetition of a successful call also returns false, unless it has an idempotency key or a sequence number. It then returns
 // true and the span that Append would. A call that returns false does not use up its key or number.
 func (l logOps[T]) AppendIf(ctx context.Context, next uint64, items ...T) (Span, bool, error) {
-	return l.store.appendIf(ctx, next, len(items), func(i int) any { return &items[i] })
+	span, ok, err := l.store.AppendIf(ctx, next, len(items), func(i int) any { return &items[i] })
+	return Span(span), ok, err
 }
 
 // Read returns the items from one position up to another, in order. It resolves both positions when the loop starts, and ends
@@ -121,7 +129,7 @@ func (l logOps[T]) AppendIf(ctx context.Context, next uint64, items ...T) (Span,
 // error has the offset of the last skipped item, and no value. Any other error ends the sequence, including the cause of a
 // done context.
 func (l logOps[T]) Read(ctx context.Context, from, to Position) iter.Seq2[Item[T], error] {
-	return itemsOf[T](func(yield itemFunc) { l.store.read(ctx, from, to, yield) })
+	return itemsOf[T](func(yield eventlog.ItemFunc) { l.store.Read(ctx, from.at, to.at, yield) })
 }
 
 // Tail is like Read without an end: it waits for further items until ctx is done or the handle is closed. It also waits while
@@ -129,14 +137,14 @@ func (l logOps[T]) Read(ctx context.Context, from, to Position) iter.Seq2[Item[T
 //
 // Tail resolves from when the loop starts. To fix the position of [Next] earlier, call Resolve.
 func (l logOps[T]) Tail(ctx context.Context, from Position) iter.Seq2[Item[T], error] {
-	return itemsOf[T](func(yield itemFunc) { l.store.tail(ctx, from, yield) })
+	return itemsOf[T](func(yield eventlog.ItemFunc) { l.store.Tail(ctx, from.at, yield) })
 }
 
 // itemsOf decodes the items that scan delivers.
-func itemsOf[T any](scan func(itemFunc)) iter.Seq2[Item[T], error] {
+func itemsOf[T any](scan func(eventlog.ItemFunc)) iter.Seq2[Item[T], error] {
 	return func(yield func(Item[T], error) bool) {
 		var item Item[T]
-		scan(func(raw *rawItem, err error) bool {
+		scan(func(raw *eventlog.RawItem, err error) bool {
 			err = itemOf(raw, err, &item)
 			return yield(item, err)
 		})
@@ -146,23 +154,42 @@ func itemsOf[T any](scan func(itemFunc)) iter.Seq2[Item[T], error] {
 // logHandle provides the methods of [Log] and [LogClient] that do not depend on the type of the items.
 type logHandle struct {
 	baseHandle
-	store logStore
+	store eventlog.Handle
 }
 
 // Resolve resolves a position like Read. It returns a position that no longer moves, like [Item.Resume], and the offset of the
 // item that follows it.
-func (l logHandle) Resolve(ctx context.Context, p Position) (Position, uint64, error) {
-	return l.store.resolve(ctx, p)
+//
+//go:noinline
+func (l *logHandle) Resolve(ctx context.Context, p Position) (Position, uint64, error) {
+	at, offset, err := l.store.Resolve(ctx, p.at)
+	return Position{at}, offset, err
 }
 
 // Info returns the extent and the retention of the log, and the progress of its cursors and worker groups. The read is
 // linearizable, unless ctx is from [WithStaleReads].
-func (l logHandle) Info(ctx context.Context) (LogInfo, error) { return l.store.info(ctx) }
+//
+//go:noinline
+func (l *logHandle) Info(ctx context.Context) (LogInfo, error) {
+	info, err := l.store.Info(ctx)
+	return publicLogInfo(info), err
+}
 
 // SetRetention changes the limits of the log. It accepts [KeepBytes], [KeepFor], [KeepUnread], [DiscardUnread] and
 // [InitialRetention], and leaves a setting that is not given unchanged. Items beyond the new limits are removed immediately.
-func (l logHandle) SetRetention(ctx context.Context, limits ...Option) error {
-	return l.store.setRetention(ctx, limits)
+//
+//go:noinline
+func (l *logHandle) SetRetention(ctx context.Context, limits ...Option) error {
+	name, logger := l.store.Describe()
+	o, err := parseOptions(name, limits)
+	if err == nil && o.Retention == (engine.RetentionOptions{}) {
+		err = errors.New("SetRetention needs KeepBytes or KeepFor, or KeepUnread or DiscardUnread")
+	}
+	if err != nil {
+		return fault.NotApplied(err)
+	}
+	o.warnUnlessRetention(logger)
+	return l.store.SetRetention(ctx, o.Retention)
 }
 
 // Trim permanently removes the items before a position, such as [AtOffset], [AtTime] or [Next]. It also removes unread items and
@@ -170,8 +197,75 @@ func (l logHandle) SetRetention(ctx context.Context, limits ...Option) error {
 // can still complete a job that it holds. Offsets and the sequence numbers of sources continue.
 //
 // Trim rejects an offset beyond the end of the log.
-func (l logHandle) Trim(ctx context.Context, before Position) error { return l.store.trim(ctx, before) }
+//
+//go:noinline
+func (l *logHandle) Trim(ctx context.Context, before Position) error {
+	return l.store.Trim(ctx, before.at)
+}
 
 // Close closes the handle; see [MapReader.Close]. It releases the cursors and jobs that the handle holds, so that other processes
 // take over immediately. Running reads end with [ErrClosed].
-func (l logHandle) Close() error { return l.store.close() }
+//
+//go:noinline
+func (l *logHandle) Close() error { return l.store.Close() }
+
+// LogClient uses a [Log] without keeping a replica or becoming a member. It sends its operations to a member, and moves to
+// another member if that one fails. If its own node has the log open, it uses that replica. All methods are safe for concurrent
+// use.
+type LogClient[T any] struct {
+	logOps[T]
+	client *clientHandle
+}
+
+// NewLogClient returns a client of the log with this name. It does not wait for other nodes; see [NewMapClient].
+func NewLogClient[T any](net *mosaik.Network, name string, opts ...Option) (*LogClient[T], error) {
+	log, h, err := openLogClient(net, name, typePairOf[empty, T]{}, opts)
+	if err != nil {
+		return nil, err
+	}
+	return &LogClient[T]{logOps[T]{log}, h}, nil
+}
+
+// Client is [NewLogClient].
+func (d LogDef[T]) Client(net *mosaik.Network) (*LogClient[T], error) {
+	return NewLogClient[T](net, d.name, d.opts...)
+}
+
+func openLogClient(net *mosaik.Network, name string, pair coding.Pair, opts []Option) (*logHandle, *clientHandle, error) {
+	cl, o, err := connect(net, engine.KindLog, name, pair, nil, opts)
+	if err != nil {
+		return nil, nil, err
+	}
+	h := clientHandleOf(cl, nil)
+	return &logHandle{h.baseHandle, eventlog.New(jobqueue.NewClientClaims(cl, o).Claimer, cl, o, newTrimmedError)}, h, nil
+}
+
+// Len returns the number of retained items.
+func (l *LogClient[T]) Len(ctx context.Context) (int, error) { return l.client.Len(ctx) }
+
+// Status returns the state of the log at the client's member; see [MapClient.Status].
+func (l *LogClient[T]) Status(ctx context.Context) (Status, error) { return l.client.Status(ctx) }
+
+// Declare declares the type of the items now, instead of with the first append; see [MapClient.Declare].
+func (l *LogClient[T]) Declare(ctx context.Context) error { return l.client.Declare(ctx) }
+
+// Connection returns the state of the client's connection. It does not wait.
+func (l *LogClient[T]) Connection() Connection { return l.client.Connection() }
+
+// When returns methods that wait for conditions of the client.
+func (l *LogClient[T]) When() *ClientWhen { return l.client.When() }
+
+// MaxAppendBytes limits the encoded items of one append to a [Log]. Each item also counts 1 to 3 bytes for its length.
+const MaxAppendBytes = groups.MaxCallBytes - 4096
+
+const _ = uint(eventlog.MaxAppendBytes-MaxAppendBytes) + uint(MaxAppendBytes-eventlog.MaxAppendBytes) // the limits must be equal
+
+// openLog opens a replica of a log.
+func openLog(net *mosaik.Network, name string, pair coding.Pair, opts []Option) (*logHandle, *handle, error) {
+	m, o, err := openReplica(net, engine.KindLog, name, false, pair, nil, opts)
+	if err != nil {
+		return nil, nil, err
+	}
+	h := replicaHandle(m, nil)
+	return &logHandle{h.baseHandle, eventlog.NewOnMember(m.NewClaimer(o), m, o, newTrimmedError)}, h, nil
+}

@@ -2,15 +2,11 @@ package collections
 
 import (
 	"context"
-	"encoding/base64"
-	"errors"
-	"fmt"
-	"math/rand/v2"
-	"strings"
+	"time"
 
-	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/eventlog"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 )
 
 // ExactlyOnce returns a context with which a write takes effect once for this item, this worker group and this step, however
@@ -27,7 +23,7 @@ import (
 // named "log/group/step", and each write tells it which items the group has finished, so that it needs memory only for the others.
 // A write for a finished item, as after a Seek or a restore of the log, is therefore either recognized or fails with [ErrSequenceForgotten].
 func (j *LogJob[T]) ExactlyOnce(ctx context.Context, step string) context.Context {
-	return withItem(ctx, step, j.job.identifier(j.item.Time.UnixNano()))
+	return eventlog.WithJob(ctx, step, j.held, j.item.Time)
 }
 
 // ItemIdentity identifies the item of a [LeasedItem] for exactly-once writes. It is URL-safe text that any process can use. The
@@ -36,126 +32,39 @@ type ItemIdentity string
 
 // ExactlyOnce is [LogJob.ExactlyOnce] for the item. If the identity is empty or malformed, the write fails with [ErrNotApplied].
 func (i ItemIdentity) ExactlyOnce(ctx context.Context, step string) context.Context {
-	return withItem(ctx, step, func(context.Context) (*claimedItem, error) {
-		if i == "" {
-			return nil, fmt.Errorf("collections: %w: the item has no identity, because the log's member was unavailable or runs an earlier release", ErrNotApplied)
-		}
-		item := new(claimedItem)
-		stable, mark, _ := strings.Cut(string(i), ".")
-		if !decodeText(stable, item) || !decodeText(mark, &item.mark) {
-			return nil, rejected(errors.New("the identity of the item is malformed"))
-		}
-		return item, nil
-	})
+	return eventlog.WithIdentity(ctx, step, string(i))
 }
 
-// claimedItem is an item as its worker group has delivered it.
-type claimedItem struct {
-	log, group string
-	offset     uint64
-	mark       replica.ItemMark
-}
+// ErrBatchOverlap reports that a write with [WithBatch] covers both items that the collection has accepted and items that it has
+// not, because a crashed reader had other batches. [Cursor.Run] handles it by splitting the batch; a batch of one item never
+// overlaps. The error wraps [ErrNotApplied].
+var ErrBatchOverlap = fault.ErrBatchOverlap
 
-// Fields implements [wirefmt.Message]. It covers what all deliveries of the item share.
-func (x *claimedItem) Fields(c *wirefmt.Coder) {
-	c.Text(&x.log, replica.MaxSourceName)
-	c.Text(&x.group, replica.MaxNameSize)
-	wirefmt.Uint(c, &x.offset)
-	timeField(c, &x.mark.Time)
-}
-
-func (x *claimedItem) identity() ItemIdentity {
-	encode := base64.RawURLEncoding.EncodeToString
-	return ItemIdentity(encode(wirefmt.Append(nil, x)) + "." + encode(wirefmt.Append(nil, &x.mark)))
-}
-
-// decodeText decodes one part of an identity, and reports whether it is valid.
-func decodeText(text string, m wirefmt.Message) bool {
-	encoded, err := base64.RawURLEncoding.DecodeString(text)
-	return err == nil && wirefmt.Decode(encoded, m) == nil
-}
-
-// identifiesItem reports whether ctx is the result of ExactlyOnce or WithBatch.
-func identifiesItem(ctx context.Context) bool {
-	_, ok := ctx.Value(writeIDKey{}).(writeIDFunc)
-	return ok
-}
-
-// sourceEscaper keeps the parts of a source's name apart.
-var sourceEscaper = strings.NewReplacer("%", "%25", "/", "%2F")
-
-// withItem returns a context whose write calls identify to learn its identity.
-func withItem(ctx context.Context, step string, identify func(context.Context) (*claimedItem, error)) context.Context {
-	return context.WithValue(ctx, writeIDKey{}, writeIDFunc(func(ctx context.Context) (*writeID, error) {
-		if step == "" || len(step) > replica.MaxNameSize {
-			return nil, rejected(fmt.Errorf("a step must have 1 to %d bytes, not %d", replica.MaxNameSize, len(step)))
-		}
-		item, err := identify(ctx)
-		if err != nil {
-			return nil, err
-		}
-		name := sourceEscaper.Replace(item.log) + "/" + sourceEscaper.Replace(item.group) + "/" + step
-		if len(name) > replica.MaxSourceName-maxStepSuffix {
-			return nil, rejected(errors.New("the name of the log is too long for a source"))
-		}
-		return &writeID{mode: replica.BySource, name: name, sequence: item.offset, item: &item.mark}, nil
-	}))
-}
-
-// identifier returns a function that identifies the item of a log's job. itemTime is in Unix nanoseconds. It is not
-// inlined, because generic code must not see a *claimer; see core.
+// WithBatch returns a context with which one write holds the output of all items of a batch, and takes effect once for each
+// item. It is meant for the handler of [Cursor.Run]:
 //
-//go:noinline
-func (j *job) identifier(itemTime int64) func(context.Context) (*claimedItem, error) {
-	return func(ctx context.Context) (*claimedItem, error) {
-		return identifyItem(ctx, claimerOf(j).coll, j.ref(), j.history, itemTime)
+//	_, err := words.Append(collections.WithBatch(ctx, "splitter", lines), output...)
+//
+// The write may be to any collection, and may be a transaction or a batch of up to 1 MiB. It uses all offsets from the first item
+// to the last as sequence numbers of the source; see [WithSequence]. If the collection has accepted all of them, the write is a
+// duplicate, and its result may be zero or describe an earlier batch. If it has accepted only some, the write fails with
+// [ErrBatchOverlap]. A conditional write uses up the numbers only if its condition holds.
+//
+// A source covers one write to each collection. Within one call of the handler, a second write for any of the same items fails
+// with [ErrNotApplied] and ends Run, unless the first has failed. Use one write for the batch, another source name, or a batch of
+// one item for each write. Outside of a handler, such a write is a duplicate.
+//
+// A source belongs to one input log. If that log has given an accepted offset to a later item, as after a restore, the write fails
+// with [ErrHistoryChanged].
+//
+// The write fails with [ErrNotApplied] if items is empty.
+func WithBatch[T any](ctx context.Context, source string, items []Item[T]) context.Context {
+	if len(items) == 0 {
+		return engine.WithBatch(ctx, source, 0, 0, time.Time{})
 	}
-}
-
-// identifyItem identifies an item that was claimed in a history of a log.
-func identifyItem(ctx context.Context, log *collection, claim replica.JobRef, history uint64, itemTime int64) (_ *claimedItem, err error) {
-	group, offset := replica.SplitJobKey(claim.Key)
-	x := &logItemMark{group: group, choice: rand.NewPCG(claim.Token, offset).Uint64()}
-	err = log.backend.perform(ctx, x, callStale)
-	switch {
-	case err != nil:
-		return nil, asNotApplied(err)
-	case x.history != history:
-		return nil, notApplied(fmt.Errorf("%w: the log has changed its history since the item was claimed", ErrLost))
+	last := &items[len(items)-1]
+	if last.reader != nil { // ctx need not be derived from the handler's context
+		ctx = last.reader.TrackWrites(ctx)
 	}
-	x.mark.Time = itemTime
-	return &claimedItem{log.name, group, offset, x.mark}, nil
-}
-
-// logItemMark reads the fields of a replica.ItemMark that do not depend on the item. A member that is behind only knows of fewer
-// finished items.
-type logItemMark struct {
-	group  string
-	choice uint64 // see replica.Workers.Finished
-
-	history uint64 // see replica.History.Number
-	mark    replica.ItemMark
-}
-
-func (*logItemMark) method() method { return methodLogItemMark }
-
-func (x *logItemMark) request(c *wirefmt.Coder) {
-	c.Text(&x.group, replica.MaxNameSize)
-	c.Fixed64(&x.choice)
-}
-
-func (x *logItemMark) response(c *wirefmt.Coder) {
-	c.Fixed64(&x.history)
-	x.mark.Fields(c)
-}
-
-func (x *logItemMark) serve(ctx context.Context, m *member, _ func() error) error {
-	_, err := m.viewLog(ctx, groups.Weak, func(sm *stateMachine) {
-		x.history = sm.data.History().Number()
-		x.mark = replica.ItemMark{History: x.history ^ uint64(sm.data.Created())} // distinct even if two bootstraps share a name
-		if w := sm.data.Log().Workers(x.group); w != nil {
-			x.mark.Finished = w.Finished(x.choice)
-		}
-	})
-	return err
+	return engine.WithBatch(ctx, source, items[0].Offset, last.Offset, last.Time)
 }

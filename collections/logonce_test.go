@@ -197,8 +197,8 @@ func TestExactlyOnceStepsAndConditions(t *testing.T) {
 	})
 }
 
-// A restored log gives the offsets of its lost items to new items. Their writes are not duplicates, whereas those of the items in
-// the backup are.
+// A restored log gives the offsets of its lost items to new items. Their writes are not duplicates, whereas the writes of the
+// items in the backup are.
 func TestExactlyOnceAfterARestoreOfTheLog(t *testing.T) {
 	t.Parallel()
 	withNet(t, 3, func(t *testing.T, net *testnet.Net) {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/eventlog"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/internal/input"
 )
@@ -20,12 +22,12 @@ var (
 
 	// ErrUndecodable reports an item that the handle's type cannot decode, for example because a later version of the type
 	// wrote a number that does not fit.
-	ErrUndecodable = errors.New("collections: the item cannot be decoded")
+	ErrUndecodable = fault.ErrUndecodable
 
 	// ErrHistoryChanged reports that the item that a reader received last is no longer at its offset. This happens only
 	// if a restore or a recovery has lost that item, if two histories of the log have merged, or if the log was bootstrapped
 	// again. After a restore, a read that starts beyond the end of the log also fails with it.
-	ErrHistoryChanged = errors.New("collections: the log has another history than the reader has seen")
+	ErrHistoryChanged = fault.ErrHistoryChanged
 )
 
 // TrimmedError describes the items that a reader, a cursor or a worker group has lost. It matches [ErrTrimmed].
@@ -37,6 +39,10 @@ type TrimmedError struct {
 	// Estimated reports that Lost is only an upper bound, because the reader started at a time whose offset is no longer
 	// known.
 	Estimated bool
+}
+
+func newTrimmedError(lost, oldest uint64, estimated bool) error {
+	return &TrimmedError{lost, oldest, estimated}
 }
 
 // Error implements error.
@@ -70,9 +76,9 @@ type Item[T any] struct {
 	Time  time.Time
 	Value T
 
-	trace string // encoded jobTrace of the append
+	trace string // encoded engine.jobTrace of the append
 	// reader is the reader of the cursor that delivered the item. It is nil for other items.
-	reader *cursorReader
+	reader eventlog.Reader
 }
 
 // Resume returns the position after the item. Unlike an offset, the position identifies the item, so a read from it fails
@@ -88,7 +94,7 @@ func (it Item[T]) Resume() Position {
 // TraceContext returns ctx with the trace context and baggage of the item's append, so that new spans join that trace. It
 // returns ctx unchanged if the append was not traced.
 func (it Item[T]) TraceContext(ctx context.Context) context.Context {
-	return withJobTrace(ctx, it.trace)
+	return engine.WithJobTrace(ctx, it.trace)
 }
 
 // Position is a place in a [Log], between two items. The zero value is [Oldest].
@@ -105,32 +111,10 @@ func AtOffset(offset uint64) Position { return Position{logread.AtOffset(offset)
 
 // AtTime returns the position before the first item whose [Item.Time] is at least t. If there is no such item yet, it is
 // the same as [Next].
-func AtTime(t time.Time) Position {
-	p := Position{logread.Position{Kind: logread.KindTime}}
-	switch {
-	case t.After(time.Unix(0, math.MaxInt64)):
-		p.at.Time = math.MaxInt64
-	case t.After(time.Unix(0, 0)):
-		p.at.Time = t.UnixNano()
-	}
-	return p
-}
+func AtTime(t time.Time) Position { return Position{logread.AtTime(t)} }
 
 // String returns the form that [ParsePosition] reads.
-func (p Position) String() string {
-	switch {
-	case p.at.Kind == logread.KindOldest:
-		return "oldest"
-	case p.at.Kind == logread.KindNext:
-		return "next"
-	case p.at.Kind == logread.KindTime:
-		return time.Unix(0, p.at.Time).UTC().Format(time.RFC3339Nano)
-	case p.at.Time == 0:
-		return strconv.FormatUint(p.at.Offset, 10)
-	default:
-		return fmt.Sprintf("%d@%x", p.at.Offset, p.at.Time/int64(time.Millisecond))
-	}
-}
+func (p Position) String() string { return p.at.String() }
 
 // ParsePosition parses "oldest", "next", an offset, a time in RFC 3339 format, or the text form of [Item.Resume].
 func ParsePosition(text string) (Position, error) {
@@ -163,4 +147,13 @@ func (p Position) MarshalText() ([]byte, error) { return []byte(p.String()), nil
 func (p *Position) UnmarshalText(text []byte) (err error) {
 	*p, err = ParsePosition(string(text))
 	return err
+}
+
+// itemOf decodes an item, unless err is set.
+func itemOf[T any](raw *eventlog.RawItem, err error, out *Item[T]) error {
+	*out = Item[T]{Offset: raw.Offset, Time: raw.Time, trace: raw.Trace, reader: raw.Reader}
+	if err != nil {
+		return err
+	}
+	return raw.DecodeInto(&out.Value)
 }

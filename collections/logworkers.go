@@ -6,7 +6,12 @@ import (
 	"iter"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/eventlog"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
@@ -16,20 +21,28 @@ import (
 //
 // The log creates the group when it is first used, and keeps it until Delete. A group prevents retention from removing
 // items only with [KeepUnread]. Its methods are safe for concurrent use.
-type Workers[T any] struct{ *workers }
+type Workers[T any] struct{ workersOps }
+
+// workersOps provides the methods of [Workers] that do not depend on the type of the items.
+type workersOps struct {
+	group   eventlog.Workers
+	options *workersOptions
+}
 
 // Workers returns a handle to the worker group with a name of 1 to 256 bytes. It does not contact the log.
 func (l logOps[T]) Workers(name string, opts ...WorkersOption) *Workers[T] {
-	return &Workers[T]{newWorkers(l.store, name, opts)}
+	o := new(workersOptions)
+	for _, set := range opts {
+		set(o)
+	}
+	return &Workers[T]{workersOps{l.store.NewWorkers(name, o.WorkersConfig), o}}
 }
 
 // WorkersOption configures a handle to a worker group.
 type WorkersOption func(*workersOptions)
 
 type workersOptions struct {
-	orderBy   string
-	stopsKeys bool
-	start     Position
+	eventlog.WorkersConfig
 	onTrimmed func(*TrimmedError)
 }
 
@@ -42,7 +55,7 @@ type workersOptions struct {
 // The field is stored when the group is created. A handle without the option uses the
 // stored field, and a handle with another field fails.
 func OrderBy(field string) WorkersOption {
-	return func(o *workersOptions) { o.orderBy = input.Text(field) }
+	return func(o *workersOptions) { o.OrderBy = input.Text(field) }
 }
 
 // StopAtDeadLetter makes the later items of a key wait while the key has a dead letter, until that item is retried and completed,
@@ -53,10 +66,10 @@ func OrderBy(field string) WorkersOption {
 //
 // The option is stored in the group until Delete, and applies to all of its workers. It can be added to an existing group while
 // that has no dead letters.
-func StopAtDeadLetter() WorkersOption { return func(o *workersOptions) { o.stopsKeys = true } }
+func StopAtDeadLetter() WorkersOption { return func(o *workersOptions) { o.StopsKeys = true } }
 
 // StartAt sets where a new worker group starts. The default is [Oldest]. It has no effect on an existing group.
-func StartAt(p Position) WorkersOption { return func(o *workersOptions) { o.start = p } }
+func StartAt(p Position) WorkersOption { return func(o *workersOptions) { o.Start = p.at } }
 
 // OnTrimmed makes [Workers.RunPool] call f and continue when the group has lost items, instead of returning the error. f may be
 // called concurrently.
@@ -66,7 +79,7 @@ func OnTrimmed(f func(*TrimmedError)) WorkersOption {
 
 // LogJob is an item of a [Log] that this process has claimed. Except for Item and ExactlyOnce, it has the methods of [Job].
 type LogJob[T any] struct {
-	*job
+	jobOps
 	item Item[T]
 }
 
@@ -80,15 +93,15 @@ func (j *LogJob[T]) Item() Item[T] { return j.item }
 // continues with the oldest retained item. An item that T cannot decode is not returned, and counts as a failed attempt.
 func (w *Workers[T]) Take(ctx context.Context, lease time.Duration) (*LogJob[T], error) {
 	for {
-		j, raw, err := w.take(ctx, lease)
+		j, raw, err := w.group.Take(ctx, lease)
 		if err != nil {
 			return nil, err
 		}
-		out := &LogJob[T]{job: j}
+		out := &LogJob[T]{jobOps: jobOps{j}}
 		if err = itemOf(raw, nil, &out.item); err == nil {
 			return out, nil
 		}
-		w.warnUndecodable(err)
+		w.group.WarnUndecodable(err)
 		_ = j.Fail(ctx, err) // otherwise the lease expires
 	}
 }
@@ -100,15 +113,28 @@ func (w *Workers[T]) Take(ctx context.Context, lease time.Duration) (*LogJob[T],
 // [OnTrimmed].
 func (w *Workers[T]) RunPool(ctx context.Context, pool Pool, handler func(ctx context.Context, job *LogJob[T]) error) error {
 	if handler == nil {
-		return notApplied(errors.New("the handler is nil"))
+		return fault.NotApplied(errors.New("the handler is nil"))
 	}
-	return w.runPool(ctx, pool, func(ctx context.Context, lease time.Duration) (*job, func(context.Context) error, error) {
+	return w.group.RunPool(ctx, jobqueue.Pool(pool), func(ctx context.Context, lease time.Duration) (jobqueue.Job, func(context.Context) error, error) {
 		job, err := w.Take(ctx, lease)
+		for w.handleLoss(err) {
+			job, err = w.Take(ctx, lease)
+		}
 		if err != nil {
 			return nil, nil, err
 		}
-		return job.job, func(ctx context.Context) error { return handler(ctx, job) }, nil
+		return job.held, func(ctx context.Context) error { return handler(ctx, job) }, nil
 	})
+}
+
+// handleLoss passes a loss to the function of [OnTrimmed]. It returns false if err is no loss, or if there is no such function.
+func (w workersOps) handleLoss(err error) bool {
+	loss, trimmed := errors.AsType[*TrimmedError](err)
+	if !trimmed || w.options.onTrimmed == nil {
+		return false
+	}
+	w.options.onTrimmed(loss)
+	return true
 }
 
 // LeasedItem is an item that [Workers.TakeLease] has claimed.
@@ -129,11 +155,11 @@ type LeasedItem[T any] struct {
 // TakeLease returns false if no item becomes ready within wait. If wait is zero, it makes one linearizable check. With
 // [WithIdempotencyKey], a repetition returns the same item and restarts its lease, or fails with [ErrLost] if that lease is over.
 func (w *Workers[T]) TakeLease(ctx context.Context, lease, wait time.Duration) (out LeasedItem[T], ok bool, err error) {
-	token, claimed, err := w.takeLease(ctx, lease, wait, func(raw *rawItem) error { return itemOf(raw, nil, &out.Item) })
+	token, claimed, err := w.group.TakeLease(ctx, lease, wait, func(raw *eventlog.RawItem) error { return itemOf(raw, nil, &out.Item) })
 	if claimed == nil {
 		return LeasedItem[T]{}, false, err
 	}
-	out.Token, out.Attempt, out.LastError, out.Identity = token, int(claimed.job.Attempts), claimed.job.LastError, claimed.identity
+	out.Token, out.Attempt, out.LastError, out.Identity = LeaseToken(token), int(claimed.Job.Attempts), claimed.Job.LastError, ItemIdentity(claimed.Identity)
 	return out, true, nil
 }
 
@@ -152,12 +178,12 @@ type FailedItem[T any] struct {
 // FailedJobs returns the dead letters in the order of their offsets. An error ends the sequence.
 func (w *Workers[T]) FailedJobs(ctx context.Context) iter.Seq2[FailedItem[T], error] {
 	return func(yield func(FailedItem[T], error) bool) {
-		err := w.failedJobs(ctx, func(x *jobItem) bool {
-			out := FailedItem[T]{Attempts: int(x.job.Attempts), Worker: x.job.Worker, LastError: x.job.LastError, FailedAt: timeOrZero(x.job.Since)}
-			if x.item.decode == nil {
+		err := w.group.FailedJobs(ctx, func(x *eventlog.JobItem) bool {
+			out := FailedItem[T]{Attempts: int(x.Job.Attempts), Worker: x.Job.Worker, LastError: x.Job.LastError, FailedAt: engine.TimeOrZero(x.Job.Since)}
+			if x.Item.Decode == nil {
 				out.Unavailable = ErrTrimmed
 			}
-			out.Unavailable = itemOf(&x.item, out.Unavailable, &out.Item)
+			out.Unavailable = itemOf(&x.Item, out.Unavailable, &out.Item)
 			return yield(out, nil)
 		})
 		if err != nil {
@@ -169,106 +195,57 @@ func (w *Workers[T]) FailedJobs(ctx context.Context) iter.Seq2[FailedItem[T], er
 // SetPolicy replaces the group's policy, and creates the group if necessary. The defaults differ from a queue's: an item
 // becomes a dead letter after 20 attempts, and the group keeps 10,000 dead letters. MaxFailed is at most 100,000.
 // Older dead letters are dropped, and count as [Progress].Lost; but see [StopAtDeadLetter].
-func (w *workers) SetPolicy(ctx context.Context, p JobPolicy) error {
-	resolved, err := p.resolve()
-	if err == nil && p.MaxFailed > replica.MaxOpen {
-		err = errors.New("invalid JobPolicy.MaxFailed: a worker group keeps at most 100,000 dead letters")
-	}
-	if err == nil && p.ResultTTL != 0 {
-		err = errors.New("invalid JobPolicy.ResultTTL: a worker group keeps no results")
-	}
-	if err != nil {
-		return rejected(err)
-	}
-	if _, err := w.create(ctx, w.options.start); err != nil {
-		return err
-	}
-	_, err = w.administer(ctx, replica.SetPolicyOp(resolved), 0)
-	return err
+func (w workersOps) SetPolicy(ctx context.Context, p JobPolicy) error {
+	return w.group.SetPolicy(ctx, collectionadmin.JobPolicy(p))
 }
 
 // Retry makes the dead letter or the delayed item with an offset ready, and resets its attempts. It reports whether there was
 // such an item. A dead letter of an ordered group waits for the item of its key that is currently being processed.
-func (w *workers) Retry(ctx context.Context, offset uint64) (bool, error) {
-	res, err := w.administer(ctx, replica.Op{Act: replica.Retry}, offset)
+func (w workersOps) Retry(ctx context.Context, offset uint64) (bool, error) {
+	res, err := w.group.Administer(ctx, replica.Op{Act: replica.Retry}, offset)
 	return res.OK, err
 }
 
 // RetryFailed is Retry for all dead letters. It returns their number.
-func (w *workers) RetryFailed(ctx context.Context) (int, error) {
-	res, err := w.administer(ctx, replica.Op{Act: replica.RetryFailed}, 0)
+func (w workersOps) RetryFailed(ctx context.Context) (int, error) {
+	res, err := w.group.Administer(ctx, replica.Op{Act: replica.RetryFailed}, 0)
 	return res.Count, err
 }
 
 // PurgeFailed removes all dead letters, and returns their number. The keys that they have stopped continue.
-func (w *workers) PurgeFailed(ctx context.Context) (int, error) {
-	res, err := w.administer(ctx, replica.Op{Act: replica.PurgeFailed}, 0)
+func (w workersOps) PurgeFailed(ctx context.Context) (int, error) {
+	res, err := w.group.Administer(ctx, replica.Op{Act: replica.PurgeFailed}, 0)
 	return res.Count, err
-}
-
-// administer executes an operation of queues on the group, or on its job with an offset.
-func (w *workers) administer(ctx context.Context, op replica.Op, offset uint64) (*result, error) {
-	if w.invalid != nil {
-		return new(result), w.invalid
-	}
-	op.Key = replica.Text(replica.JobKey(w.name, offset))
-	return w.store.(*logCore).executeIdentified(ctx, op)
 }
 
 // Seek makes the group continue at a position, and creates the group if necessary. It forgets the group's open items, dead
 // letters and [Progress.Lost]. Running handlers lose their jobs, but may overlap with the next handlers until they notice it.
-func (w *workers) Seek(ctx context.Context, p Position) error {
-	if _, err := w.create(ctx, p); err != nil {
-		return err
-	}
-	_, err := w.store.(*logCore).seek(ctx, replica.SeekWorkers, w.name, p)
-	return err
-}
+func (w workersOps) Seek(ctx context.Context, p Position) error { return w.group.Seek(ctx, p.at) }
 
 // Delete removes the group from the log, and reports whether it existed. Running calls of Take and RunPool fail with [ErrLost].
 // A later call creates the group again.
-func (w *workers) Delete(ctx context.Context) (bool, error) {
-	if w.invalid != nil {
-		return false, w.invalid
-	}
-	res, err := w.store.(*logCore).executeIdentified(ctx, replica.Op{Act: replica.DeleteWorkers, Key: replica.Text(w.name)})
-	if err == nil {
-		w.forget()
-	}
-	return res.OK, err
-}
+func (w workersOps) Delete(ctx context.Context) (bool, error) { return w.group.Delete(ctx) }
 
 // ExtendLease is [Job.Extend] for the lease of TakeLease or [Job.Detach]. If the token is malformed or its job is lost, the error
 // wraps [ErrLost].
-func (w *workers) ExtendLease(ctx context.Context, token LeaseToken, lease time.Duration) error {
-	if err := checkLease(lease); err != nil {
+func (w workersOps) ExtendLease(ctx context.Context, token LeaseToken, lease time.Duration) error {
+	if err := engine.CheckLease(lease); err != nil {
 		return err
 	}
-	return w.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return replica.ExtendOp(j, min(lease, maxLease)) })
+	return w.group.ApplyToLease(ctx, string(token), func(j replica.JobRef) replica.Op { return replica.ExtendOp(j, min(lease, engine.MaxLease)) })
 }
 
 // CompleteLease is [Job.Done] for a lease; see ExtendLease.
-func (w *workers) CompleteLease(ctx context.Context, token LeaseToken) error {
-	return w.applyToLease(ctx, token, replica.CompleteOp)
+func (w workersOps) CompleteLease(ctx context.Context, token LeaseToken) error {
+	return w.group.ApplyToLease(ctx, string(token), replica.CompleteOp)
 }
 
 // FailLease is [Job.Fail] for a lease; see ExtendLease.
-func (w *workers) FailLease(ctx context.Context, token LeaseToken, cause error) error {
-	return w.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return failureOp(j, cause) })
+func (w workersOps) FailLease(ctx context.Context, token LeaseToken, cause error) error {
+	return w.group.ApplyToLease(ctx, string(token), func(j replica.JobRef) replica.Op { return jobqueue.FailureOp(j, cause) })
 }
 
 // ReleaseLease is [Job.Return] for a lease; see ExtendLease.
-func (w *workers) ReleaseLease(ctx context.Context, token LeaseToken, after time.Duration) error {
-	return w.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return replica.ReleaseOp(j, max(after, 0)) })
-}
-
-func (w *workers) applyToLease(ctx context.Context, token LeaseToken, op func(replica.JobRef) replica.Op) error {
-	credential, err := parseLeaseToken(token)
-	if err != nil {
-		return err
-	}
-	if group, _ := replica.SplitJobKey(credential.Key); group != w.name {
-		return notApplied(errInvalidLeaseToken)
-	}
-	return w.store.(*logCore).claimer.applyToLease(ctx, token, op)
+func (w workersOps) ReleaseLease(ctx context.Context, token LeaseToken, after time.Duration) error {
+	return w.group.ApplyToLease(ctx, string(token), func(j replica.JobRef) replica.Op { return replica.ReleaseOp(j, max(after, 0)) })
 }

@@ -6,12 +6,14 @@ import (
 	"iter"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
 // MapReader is a read-only handle to a replicated map. Its methods are safe for concurrent use. Reads are local and do
 // not block. They may be stale; see [MapReader.Strong].
-type MapReader[K comparable, V any] struct{ handle }
+type MapReader[K comparable, V any] struct{ *handle }
 
 // Map is a replicated map that this node reads and writes.
 //
@@ -25,7 +27,7 @@ type Map[K comparable, V any] struct{ MapReader[K, V] }
 // the map is online; use [When.Online] to wait without writing. The first writer bootstraps the map, unless
 // [ExpectMembers] requires more writers.
 func NewMap[K comparable, V any](net *mosaik.Network, name string, opts ...Option) (*Map[K, V], error) {
-	c, err := open[K, V](net, kindMap, name, false, opts)
+	c, err := open[K, V](net, engine.KindMap, name, false, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +37,7 @@ func NewMap[K comparable, V any](net *mosaik.Network, name string, opts ...Optio
 // NewMapReader opens the map with this name for reading. A reader holds a full replica but has no vote, so writes do
 // not wait for it. A reader cannot bootstrap the map. It waits for the first writer and reports that in its Status.
 func NewMapReader[K comparable, V any](net *mosaik.Network, name string, opts ...Option) (*MapReader[K, V], error) {
-	c, err := open[K, V](net, kindMap, name, true, opts)
+	c, err := open[K, V](net, engine.KindMap, name, true, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -43,22 +45,22 @@ func NewMapReader[K comparable, V any](net *mosaik.Network, name string, opts ..
 }
 
 // Get returns the value of a key. It returns false if the key is missing.
-func (r *MapReader[K, V]) Get(key K) (V, bool) { return get[K, V](&r.handle, key) }
+func (r *MapReader[K, V]) Get(key K) (V, bool) { return get[K, V](r.handle, key) }
 
 // Has reports whether the map contains a key.
 func (r *MapReader[K, V]) Has(key K) bool {
-	_, ok := get[K, V](&r.handle, key)
+	_, ok := get[K, V](r.handle, key)
 	return ok
 }
 
 // All returns the entries in key order, as of the start of the loop.
-func (r *MapReader[K, V]) All() iter.Seq2[K, V] { return scan[K, V](r.handle, keyRange{}) }
+func (r *MapReader[K, V]) All() iter.Seq2[K, V] { return scan[K, V](r.handle, coding.KeyRange{}) }
 
 // Range returns the entries with from <= key < to in key order, as of the start of the loop. The bounds need not be
 // valid keys: a string bound may contain any bytes, such as "user/\xff". For string keys, an empty to means no upper
 // bound.
 func (r *MapReader[K, V]) Range(from, to K) iter.Seq2[K, V] {
-	return scan[K, V](r.handle, keyRange{from: &from, to: &to})
+	return scan[K, V](r.handle, coding.KeyRange{From: &from, To: &to})
 }
 
 // Prefix returns the entries whose key starts with p, in key order, as of the start of the loop:
@@ -67,7 +69,7 @@ func (r *MapReader[K, V]) Range(from, to K) iter.Seq2[K, V] {
 //
 // K must be a string, or a struct or array whose last element is a string. The preceding elements must match exactly.
 func (r *MapReader[K, V]) Prefix(p K) iter.Seq2[K, V] {
-	return scan[K, V](r.handle, keyRange{from: &p, prefix: true})
+	return scan[K, V](r.handle, coding.KeyRange{From: &p, Prefix: true})
 }
 
 // Keys returns the keys in order, as of the start of the loop.
@@ -99,16 +101,16 @@ func (r MapReader[K, V]) Watch(ctx context.Context, from Version) iter.Seq[Chang
 }
 
 // Get returns the value of a key from this node's replica. It returns false if the key is missing.
-func (m *Map[K, V]) Get(key K) (V, bool) { return get[K, V](&m.handle, key) }
+func (m *Map[K, V]) Get(key K) (V, bool) { return get[K, V](m.handle, key) }
 
 // Put sets the value of a key. Outcome.Value is the previous value, and OK reports whether the key existed.
 func (m *Map[K, V]) Put(ctx context.Context, key K, value V, opts ...PutOption) (Outcome[V], error) {
-	s := bufferWith[K, V](&m.handle, key) // saves three allocations
-	s.value = value
-	written, err := m.core.write(ctx, request{act: replica.Put, key: &s.key, value: &s.value, ttl: ttlOf(opts)}, &s.prev)
-	out := withValue(written, s.prev)
-	s.prev = *new(V)
-	s.clear()
+	s := bufferWith[K, V](m.handle, key) // saves three allocations
+	s.Value = value
+	written, err := m.core.Write(ctx, engine.Request{Act: replica.Put, Key: &s.Key, Value: &s.Value, TTL: ttlOf(opts)}, &s.Prev)
+	out := withValue(written, s.Prev)
+	s.Prev = *new(V)
+	s.Clear()
 	m.buffers.Put(s)
 	return out, err
 }
@@ -116,7 +118,7 @@ func (m *Map[K, V]) Put(ctx context.Context, key K, value V, opts ...PutOption) 
 // PutIfAbsent sets the value of a key if the key is missing. OK reports whether it did; if not, Outcome.Value is the
 // existing value.
 func (m *Map[K, V]) PutIfAbsent(ctx context.Context, key K, value V, opts ...PutOption) (Outcome[V], error) {
-	return writeIf(ctx, m.handle, nil, request{act: replica.Put, key: &key, value: &value, ttl: ttlOf(opts)}, value)
+	return writeIf(ctx, m.handle, nil, engine.Request{Act: replica.Put, Key: &key, Value: &value, TTL: ttlOf(opts)}, value)
 }
 
 // PutAll sets the values of many keys, in order. It writes them in batches of about 256 KiB, and each batch is atomic.
@@ -124,18 +126,18 @@ func (m *Map[K, V]) PutIfAbsent(ctx context.Context, key K, value V, opts ...Put
 // error, it counts the completed batches.
 func (m *Map[K, V]) PutAll(ctx context.Context, entries iter.Seq2[K, V], opts ...PutOption) (Outcome[int], error) {
 	ttl := ttlOf(opts)
-	return m.core.writeMany(ctx, func(yield func(request) bool) {
+	return counted(m.core.WriteMany(ctx, func(yield func(engine.Request) bool) {
 		for key, value := range entries {
-			if !yield(request{act: replica.Put, key: &key, value: &value, ttl: ttl}) {
+			if !yield(engine.Request{Act: replica.Put, Key: &key, Value: &value, TTL: ttl}) {
 				return
 			}
 		}
-	})
+	}))
 }
 
 // Delete removes a key. Outcome.Value is the removed value, and OK reports whether the key existed.
 func (m *Map[K, V]) Delete(ctx context.Context, key K) (Outcome[V], error) {
-	return write[V](ctx, m.handle, request{act: replica.Delete, key: &key})
+	return write[V](ctx, m.handle, engine.Request{Act: replica.Delete, Key: &key})
 }
 
 // DeleteMany removes keys in batches, like [Map.PutAll]. It ignores missing keys. Outcome.Value is the number of
@@ -148,9 +150,9 @@ func (m *Map[K, V]) DeleteMany(ctx context.Context, keys ...K) (Outcome[int], er
 // existing value, or the zero value if the key is missing. Values are compared by their encodings. The entry keeps its
 // expiry unless [TTL] is given.
 func (m *Map[K, V]) CompareAndSwap(ctx context.Context, key K, old, new V, opts ...PutOption) (Outcome[V], error) {
-	r := request{act: replica.Edit, key: &key, value: &new}
+	r := engine.Request{Act: replica.Edit, Key: &key, Value: &new}
 	if o := putOptionsOf(opts); o.hasTTL {
-		r.act, r.ttl = replica.Put, int64(o.ttl)
+		r.Act, r.TTL = replica.Put, int64(o.ttl)
 	}
 	return writeIf(ctx, m.handle, &old, r, new)
 }
@@ -158,7 +160,7 @@ func (m *Map[K, V]) CompareAndSwap(ctx context.Context, key K, old, new V, opts 
 // CompareAndDelete removes a key if its value equals old. OK reports whether it did; if not, Outcome.Value is the
 // existing value, or the zero value if the key is missing.
 func (m *Map[K, V]) CompareAndDelete(ctx context.Context, key K, old V) (Outcome[V], error) {
-	return writeIf(ctx, m.handle, &old, request{act: replica.Delete, key: &key}, old)
+	return writeIf(ctx, m.handle, &old, engine.Request{Act: replica.Delete, Key: &key}, old)
 }
 
 // Update atomically sets the value of a key to the result of change. The function receives the current value and
@@ -171,7 +173,7 @@ func (m *Map[K, V]) Update(ctx context.Context, key K, change func(value V, ok b
 
 // Clear removes all entries. Outcome.Value is the number of removed entries.
 func (m *Map[K, V]) Clear(ctx context.Context) (Outcome[int], error) {
-	return m.core.count(ctx, request{act: replica.Clear})
+	return counted(m.core.Count(ctx, engine.Request{Act: replica.Clear}))
 }
 
 // Import adds the elements written by Export, and replaces elements with the same key. The header and trailer lines are
@@ -179,5 +181,5 @@ func (m *Map[K, V]) Clear(ctx context.Context) (Outcome[int], error) {
 // is truncated, nothing is written and the error wraps [ErrNotApplied]. Expired elements are skipped. The elements are
 // written in batches, like [Map.PutAll]. Outcome.Value is the number of new elements.
 func (m *Map[K, V]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
-	return m.core.importLines(ctx, r)
+	return counted(m.core.ImportLines(ctx, r))
 }

@@ -6,6 +6,8 @@ import (
 	"iter"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/client"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 )
 
 // MapClient reads and writes a [Map] without holding a replica. It is not a member of the map's group, and sends each
@@ -21,7 +23,7 @@ import (
 //
 // See docs/clients.md for the manual.
 type MapClient[K comparable, V any] struct {
-	clientHandle
+	*clientHandle
 	writer Map[K, V]
 }
 
@@ -29,7 +31,7 @@ type MapClient[K comparable, V any] struct {
 // Pass the secret and the ticket validators of the members. The options that configure a replica have no effect; see
 // [Option].
 func NewMapClient[K comparable, V any](net *mosaik.Network, name string, opts ...Option) (*MapClient[K, V], error) {
-	c, w, err := openClientHandle(net, kindMap, name, typePairOf[K, V]{}, nil, opts)
+	c, w, err := openClientHandle(net, engine.KindMap, name, typePairOf[K, V]{}, nil, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -49,11 +51,11 @@ func (m *MapClient[K, V]) Has(ctx context.Context, key K) (bool, error) {
 
 // Lookup is like Get, and also returns the version that it has read.
 func (m *MapClient[K, V]) Lookup(ctx context.Context, key K) (Outcome[V], error) {
-	return fetchValue[V](ctx, m.core, rowQuery{key: &key})
+	return fetchValue[V](ctx, m.core, client.RowQuery{Key: &key})
 }
 
-func decodeKeyValue[K, V any](_ int, f *fetched) (e KeyValue[K, V], ok bool) {
-	ok = f.read(&e.Key, nil, &e.Value)
+func decodeKeyValue[K, V any](_ int, f *client.Fetched) (e KeyValue[K, V], ok bool) {
+	ok = f.Read(&e.Key, nil, &e.Value)
 	return e, ok
 }
 
@@ -65,17 +67,17 @@ func (m *MapClient[K, V]) Page(ctx context.Context, q PageQuery[K]) (Page[KeyVal
 // All returns the entries in key order. It reads them page by page, so it is not a snapshot: it returns each key that exists
 // throughout the loop exactly once, and may or may not show concurrent writes. An error ends the loop.
 func (m *MapClient[K, V]) All(ctx context.Context) iter.Seq2[KeyValue[K, V], error] {
-	return readAll(ctx, m.core, pageRequest{}, decodeKeyValue[K, V])
+	return readAll(ctx, m.core, client.PageRequest{}, decodeKeyValue[K, V])
 }
 
 // Range is like All for the entries with from <= key < to; see [MapReader.Range].
 func (m *MapClient[K, V]) Range(ctx context.Context, from, to K) iter.Seq2[KeyValue[K, V], error] {
-	return readAll(ctx, m.core, pageRequest{from: &from, to: &to}, decodeKeyValue[K, V])
+	return readAll(ctx, m.core, client.PageRequest{From: &from, To: &to}, decodeKeyValue[K, V])
 }
 
 // Prefix is like All for the entries whose key starts with p; see [MapReader.Prefix].
 func (m *MapClient[K, V]) Prefix(ctx context.Context, p K) iter.Seq2[KeyValue[K, V], error] {
-	return readAll(ctx, m.core, pageRequest{prefix: &p}, decodeKeyValue[K, V])
+	return readAll(ctx, m.core, client.PageRequest{Prefix: &p}, decodeKeyValue[K, V])
 }
 
 // Watch returns the changes after a version; see [MapReader.Watch]. The member sends them only as fast as the loop consumes

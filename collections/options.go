@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/input"
@@ -25,7 +27,7 @@ var (
 
 	// ErrTypeMismatch reports that the handle's key or value type is incompatible with the collection. The error names
 	// both types. Adding or removing struct fields is compatible; see docs/types.md.
-	ErrTypeMismatch = errors.New("collections: the collection has another type")
+	ErrTypeMismatch = fault.ErrTypeMismatch
 )
 
 // Option configures a handle. A handle logs a warning for an option that does not apply to its kind, such as [Quota] for
@@ -34,36 +36,21 @@ var (
 type Option func(*options) error
 
 type options struct {
-	name          string // normalized name
-	key           groups.Key
-	secret        bool             // key is derived from a secret
-	rotatesSecret bool             // key was set by WithChangingSecret or WithChangedSecret
-	capacity      uint64           // see Bounded; zero if not set
-	lease         time.Duration    // see LeaseTime
-	quota         *int64           // see Quota; nil if the option is not given
-	maxAttempts   uint64           // see MaxAttempts; zero: no limit
-	votes         bool             // see Voter
-	tickets       bool             // see RequireTicket
-	passive       bool             // see clientopt.Passive
-	gateway       bool             // see clientopt.Gateway
-	retention     retentionOptions // see KeepBytes and InitialRetention
-	groups        []groups.Option
-
-	rawName        string // name before normalization
-	twoSecrets     bool   // see WithChangingSecret
-	secretOptional bool   // see WithSecretOptional
-
-	scopes []*optionScope // of the given options that only some handles apply
-	shared bool           // see sharedByRoles
+	engine.Config
+	rotatesSecret  bool           // key was set by WithChangingSecret or WithChangedSecret
+	twoSecrets     bool           // see WithChangingSecret
+	secretOptional bool           // see WithSecretOptional
+	scopes         []*optionScope // of the given options that only some handles apply
+	shared         bool           // see sharedByRoles
 }
 
 func parseOptions(name string, opts []Option) (options, error) {
-	o := options{name: input.Text(name), rawName: name, lease: defaultLeaseTime}
-	o.key = groups.OpenKey("collection " + o.name).FormerlyUnnormalized(groups.OpenKey("collection " + name))
-	if o.name == "" {
+	o := options{Config: engine.Config{Name: input.Text(name), RawName: name, Lease: defaultLeaseTime}}
+	o.Key = groups.OpenKey("collection " + o.Name).FormerlyUnnormalized(groups.OpenKey("collection " + name))
+	if o.Name == "" {
 		return o, errors.New("collections: the name is empty")
 	}
-	open := o.key
+	open := o.Key
 	for i, opt := range opts {
 		if opt == nil {
 			return o, fmt.Errorf("collections: option %d is nil", i)
@@ -121,7 +108,7 @@ func changeSecret(option, old, next string, change func(old, next groups.Key) gr
 		if input.Setting(old) == "" || input.Setting(next) == "" {
 			return fmt.Errorf("collections: %s: a secret is empty", option)
 		}
-		if o.secret {
+		if o.Secret {
 			return errTwoSecrets
 		}
 		o.requireKey(change(groups.KeyFrom(old), groups.KeyFrom(next)))
@@ -132,12 +119,12 @@ func changeSecret(option, old, next string, change func(old, next groups.Key) gr
 
 // requireKey restricts the collection to nodes that know k.
 func (o *options) requireKey(k groups.Key) {
-	o.secret = true
-	key := k.Derive(o.key.String())
-	for _, before := range o.key.Former() {
+	o.Secret = true
+	key := k.Derive(o.Key.String())
+	for _, before := range o.Key.Former() {
 		key = key.FormerlyUnnormalized(k.Derive(before.String())) // the last key uses the name before normalization
 	}
-	o.key = key
+	o.Key = key
 }
 
 // RequireTicket makes this node accept only members whose ticket the validator accepts. If the option is given several
@@ -145,7 +132,7 @@ func (o *options) requireKey(k groups.Key) {
 // different collections. To change the validators of an existing collection, see [CreatedWith].
 func RequireTicket(v tickets.Validator) Option {
 	return func(o *options) error {
-		o.tickets = true
+		o.Tickets = true
 		return WithGroup(groups.RequireTicket(v))(o)
 	}
 }
@@ -171,7 +158,7 @@ func Observer() Option { return scopeObserver.of(WithGroup(groups.WithPreference
 // first writer with Go types does. Readers and clients ignore the option.
 func Voter() Option {
 	return scopeVoter.of(func(o *options) error {
-		o.votes = true
+		o.Votes = true
 		return nil
 	})
 }
@@ -179,7 +166,7 @@ func Voter() Option {
 // WithGroup passes options to the group of the collection.
 func WithGroup(opts ...groups.Option) Option {
 	return func(o *options) error {
-		o.groups = append(o.groups, opts...)
+		o.Groups = append(o.Groups, opts...)
 		return nil
 	}
 }
@@ -198,7 +185,7 @@ func Bounded(n int) Option {
 		if n < 1 {
 			return fmt.Errorf("collections: Bounded: %d is less than 1", n)
 		}
-		o.capacity = uint64(n)
+		o.Capacity = uint64(n)
 		return nil
 	})
 }
@@ -245,4 +232,83 @@ func ttlOf(opts []PutOption) int64 {
 		return 0
 	}
 	return int64(putOptionsOf(opts).ttl)
+}
+
+func keepUnread(keep bool) Option {
+	return func(o *options) error {
+		o.Retention.Unread, o.Retention.HasUnread = keep, true
+		return nil
+	}
+}
+
+// ErrQuotaExceeded reports that a write would grow a collection beyond its [Quota]. Such an error also matches
+// [ErrNotApplied].
+var ErrQuotaExceeded = fault.ErrQuotaExceeded
+
+// Quota limits the total size of a collection's encoded keys, priorities and values, in bytes. A write that would grow
+// the collection beyond the limit fails with [ErrQuotaExceeded]. Writes that do not grow it, such as deletes, are never
+// rejected. By default there is no limit.
+//
+// The quota is stored in the collection and applies to all writers, including writers without the option. The writer
+// that most recently opened the collection with the option sets the quota and logs the change, so a node that restarts
+// with an old value restores that value. Quota(0) removes the limit. Readers, clients, locks and logs ignore the option.
+//
+// Each node checks only its own writes, so concurrent writes on several nodes can exceed the limit by their size. The
+// first quota is stored once every member is reachable. Until then it applies only to this handle,
+// and the node logs a warning.
+func Quota(bytes int64) Option {
+	return scopeQuota.of(func(o *options) error {
+		if bytes < 0 {
+			return fmt.Errorf("collections: Quota: %d is negative", bytes)
+		}
+		o.Quota = &bytes
+		return nil
+	})
+}
+
+// CreatedWith names the [WithSecret] and [RequireTicket] options that the collection was created with, so that it keeps
+// its content when its secret or validators change. Without arguments, it states that the collection was created with
+// neither option. The handle's other options then determine only which nodes can join:
+//
+//	created := collections.CreatedWith(collections.WithSecret(first))
+//	collections.NewMap[string, int](net, "prices", created, collections.WithChangingSecret(second, third)) // on all nodes, then
+//	collections.NewMap[string, int](net, "prices", created, collections.WithSecret(third))
+//
+// The arguments stay the same after any number of changes, and they grant no access. Other options among them are
+// ignored. All handles on one node must have the same current secret and validators; otherwise opening fails with
+// [groups.ErrAccessMismatch]. See docs/secret-rotation.md.
+func CreatedWith(opts ...Option) Option {
+	return func(o *options) error {
+		first, err := parseOptions(o.RawName, opts)
+		if err != nil {
+			return fmt.Errorf("collections: CreatedWith: %w", err)
+		}
+		return WithGroup(groups.CreatedWith(first.Key, first.Groups...))(o)
+	}
+}
+
+// WithSecretOptional also accepts nodes without a secret, so that a secret can be added to or removed from a running
+// collection. The collection is open to all nodes of the network while any member has this option.
+//
+// To add a secret, do a rolling restart with CreatedWith(), [WithSecret] and this option, and then a second rolling
+// restart without this option. Opening fails if no secret is given, or if [WithChangingSecret] is given.
+func WithSecretOptional() Option {
+	return func(o *options) error {
+		o.secretOptional = true
+		return nil
+	}
+}
+
+// acceptOpenKey applies [WithSecretOptional]. open is the key that the collection has without a secret.
+func (o *options) acceptOpenKey(open groups.Key) error {
+	switch {
+	case !o.secretOptional:
+	case !o.Secret:
+		return errors.New("collections: WithSecretOptional needs WithSecret")
+	case o.twoSecrets:
+		return errors.New("collections: WithSecretOptional cannot be combined with WithChangingSecret: finish that change first")
+	default:
+		o.Key = o.Key.Changing(open)
+	}
+	return nil
 }

@@ -17,11 +17,11 @@ func TestKeyIsNormalized(t *testing.T) {
 		t.Fatal(err)
 	}
 	given, err := parseOptions("cafe\u0301", []Option{WithSecret("s\n")})
-	if err != nil || given.key.String() != clean.key.String() || given.name != "café" {
-		t.Errorf("%q has the key %v, want %v, %v", given.name, given.key, clean.key, err)
+	if err != nil || given.Key.String() != clean.Key.String() || given.Name != "café" {
+		t.Errorf("%q has the key %v, want %v, %v", given.Name, given.Key, clean.Key, err)
 	}
 	const before = "key 2a4c1ead72"
-	if former := given.key.Former(); !slices.ContainsFunc(former, func(k groups.Key) bool { return k.String() == before }) {
+	if former := given.Key.Former(); !slices.ContainsFunc(former, func(k groups.Key) bool { return k.String() == before }) {
 		t.Errorf("the former keys are %v, want %s", former, before)
 	}
 	for _, bad := range [][2]string{{" \n", "s"}, {"café", "\r\n"}} {
@@ -38,7 +38,7 @@ func TestTwoSecretOptions(t *testing.T) {
 	set, changing, changed := WithSecret("a"), WithChangingSecret("a", "b"), WithChangedSecret("a", "b")
 	for _, both := range [][]Option{{set, changing}, {changing, set}, {set, changed}, {changing, changed}} {
 		if o, err := parseOptions("x", both); err == nil {
-			t.Errorf("two secret options were accepted, with key %v", o.key)
+			t.Errorf("two secret options were accepted, with key %v", o.Key)
 		}
 	}
 	// allowed: the key is derived from both secrets

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 )
 
 // role is the way in which a handle uses its collection.
@@ -26,22 +28,22 @@ func replicaRole(reader bool) role {
 // optionScope describes an option that only some handles apply.
 type optionScope struct {
 	name      string
-	kinds     []kind // that apply the option; nil means all
+	kinds     []engine.Kind // that apply the option; nil means all
 	ignoredBy []role
 }
 
 var (
-	scopeBounded          = &optionScope{name: "Bounded", kinds: []kind{kindVec, kindQueue}}
-	scopeDiscardUnread    = &optionScope{name: "DiscardUnread", kinds: []kind{kindLog}}
+	scopeBounded          = &optionScope{name: "Bounded", kinds: []engine.Kind{engine.KindVec, engine.KindQueue}}
+	scopeDiscardUnread    = &optionScope{name: "DiscardUnread", kinds: []engine.Kind{engine.KindLog}}
 	scopeExpectMembers    = &optionScope{name: "ExpectMembers", ignoredBy: []role{roleClient}}
-	scopeInitialRetention = &optionScope{name: "InitialRetention", kinds: []kind{kindLog}}
-	scopeKeepBytes        = &optionScope{name: "KeepBytes", kinds: []kind{kindLog}}
-	scopeKeepFor          = &optionScope{name: "KeepFor", kinds: []kind{kindLog}}
-	scopeKeepUnread       = &optionScope{name: "KeepUnread", kinds: []kind{kindLog}}
-	scopeLeaseTime        = &optionScope{name: "LeaseTime", kinds: []kind{kindLock, kindKeyedLock, kindLog}}
-	scopeMaxAttempts      = &optionScope{name: "MaxAttempts", kinds: []kind{kindQueue, kindLog}, ignoredBy: []role{roleReader}}
+	scopeInitialRetention = &optionScope{name: "InitialRetention", kinds: []engine.Kind{engine.KindLog}}
+	scopeKeepBytes        = &optionScope{name: "KeepBytes", kinds: []engine.Kind{engine.KindLog}}
+	scopeKeepFor          = &optionScope{name: "KeepFor", kinds: []engine.Kind{engine.KindLog}}
+	scopeKeepUnread       = &optionScope{name: "KeepUnread", kinds: []engine.Kind{engine.KindLog}}
+	scopeLeaseTime        = &optionScope{name: "LeaseTime", kinds: []engine.Kind{engine.KindLock, engine.KindKeyedLock, engine.KindLog}}
+	scopeMaxAttempts      = &optionScope{name: "MaxAttempts", kinds: []engine.Kind{engine.KindQueue, engine.KindLog}, ignoredBy: []role{roleReader}}
 	scopeObserver         = &optionScope{name: "Observer", ignoredBy: []role{roleClient}}
-	scopeQuota            = &optionScope{name: "Quota", kinds: []kind{kindMap, kindSet, kindVec, kindCell, kindOnce, kindQueue}, ignoredBy: []role{roleReader, roleClient}}
+	scopeQuota            = &optionScope{name: "Quota", kinds: []engine.Kind{engine.KindMap, engine.KindSet, engine.KindVec, engine.KindCell, engine.KindOnce, engine.KindQueue}, ignoredBy: []role{roleReader, roleClient}}
 	scopeVoter            = &optionScope{name: "Voter", ignoredBy: []role{roleReader, roleClient}}
 	scopeWithStorage      = &optionScope{name: "WithStorage", ignoredBy: []role{roleClient}}
 )
@@ -64,11 +66,11 @@ func sharedByRoles(o *options) error {
 
 // warnIgnored logs one warning for each given option that a handle does not apply. Shared options may be meant for
 // another role, but never for another kind.
-func (o *options) warnIgnored(logger *slog.Logger, k kind, r role) {
+func (o *options) warnIgnored(logger *slog.Logger, k engine.Kind, r role) {
 	for _, s := range o.scopes {
 		switch {
 		case s.kinds != nil && !slices.Contains(s.kinds, k):
-			s.warn(logger, "a "+k.name)
+			s.warn(logger, "a "+k.Name)
 		case slices.Contains(s.ignoredBy, r) && !o.shared:
 			s.warn(logger, "a "+string(r))
 		}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
@@ -49,23 +50,23 @@ func TestOptionScopes(t *testing.T) {
 		t.Fatalf("the table has the options %v, and the package has %v", got, want)
 	}
 	for name, c := range cases {
-		o := options{rawName: "c"}
+		o := options{Config: engine.Config{RawName: "c"}}
 		if err := c.option(&o); err != nil {
 			t.Fatal(err)
 		}
-		for _, k := range []kind{kindMap, kindSet, kindVec, kindCell, kindOnce, kindQueue, kindLog, kindLock, kindKeyedLock} {
+		for _, k := range []engine.Kind{engine.KindMap, engine.KindSet, engine.KindVec, engine.KindCell, engine.KindOnce, engine.KindQueue, engine.KindLog, engine.KindLock, engine.KindKeyedLock} {
 			for _, r := range []role{roleWriter, roleReader, roleClient} {
 				for _, o.shared = range []bool{false, true} {
 					var want string
-					if !slices.Contains(strings.Fields(c.kinds), k.name) {
-						want = name + " does not apply to a " + k.name
+					if !slices.Contains(strings.Fields(c.kinds), k.Name) {
+						want = name + " does not apply to a " + k.Name
 					} else if strings.Contains(c.ignoredBy, string(r)) && !o.shared {
 						want = name + " does not apply to a " + string(r)
 					}
 					var log bytes.Buffer
 					o.warnIgnored(slog.New(slog.NewTextHandler(&log, nil)), k, r)
 					if got := log.String(); !strings.Contains(got, want) || strings.Count(got, "\n") != min(len(want), 1) {
-						t.Errorf("%s for the %s of a %s (shared: %v): got %q, want %q", name, r, k.name, o.shared, got, want)
+						t.Errorf("%s for the %s of a %s (shared: %v): got %q, want %q", name, r, k.Name, o.shared, got, want)
 					}
 				}
 			}

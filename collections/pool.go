@@ -1,12 +1,12 @@
 package collections
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"sync"
 	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 )
 
 // Pool configures [PriorityQueue.RunPool]. A zero field selects its default.
@@ -28,27 +28,8 @@ type Pool struct {
 	GracePeriod time.Duration
 }
 
-const (
-	defaultPoolLease   = 30 * time.Second
-	defaultGracePeriod = 25 * time.Second
-	maxPoolWorkers     = 1 << 16
-)
-
 // ErrPoolStopped is the cause with which a pool cancels the handlers that are still running after its grace period.
-var ErrPoolStopped = errors.New("collections: the worker pool has stopped")
-
-func (p Pool) resolve() (Pool, error) {
-	p.Workers, p.Lease = cmp.Or(p.Workers, 1), cmp.Or(p.Lease, defaultPoolLease)
-	p.GracePeriod = cmp.Or(p.GracePeriod, defaultGracePeriod)
-	switch {
-	case p.Workers < 0 || p.Workers > maxPoolWorkers:
-		return p, notApplied(fmt.Errorf("Pool.Workers %d is not between 1 and %d", p.Workers, maxPoolWorkers))
-	case p.Timeout < 0:
-		return p, notApplied(fmt.Errorf("Pool.Timeout %v is negative", p.Timeout))
-	default:
-		return p, checkLease(p.Lease)
-	}
-}
+var ErrPoolStopped = fault.ErrPoolStopped
 
 // RunPool processes jobs with a pool of concurrent handlers until ctx is done. It makes the queue managed; see
 // [PriorityQueue]. The pool claims jobs for all idle workers in one batch, and concurrent completions share a log entry.
@@ -73,75 +54,43 @@ func (p Pool) resolve() (Pool, error) {
 // closed.
 func (q *PriorityQueue[P, K, V]) RunPool(ctx context.Context, pool Pool, handler func(ctx context.Context, job *Job[P, K, V]) error) error {
 	if handler == nil {
-		return notApplied(errors.New("the handler is nil"))
+		return fault.NotApplied(errors.New("the handler is nil"))
 	}
-	return q.jobs.runPool(ctx, pool, q.boundTake(handler))
+	return q.jobs.RunPool(ctx, jobqueue.Pool(pool), q.boundTake(handler))
 }
 
-// takeFunc claims a job and returns it with a function that calls the user's handler for it.
-type takeFunc func(ctx context.Context, lease time.Duration) (*job, func(context.Context) error, error)
-
-func (q *PriorityQueue[P, K, V]) boundTake(handler func(context.Context, *Job[P, K, V]) error) takeFunc {
-	return func(ctx context.Context, lease time.Duration) (*job, func(context.Context) error, error) {
+func (q *PriorityQueue[P, K, V]) boundTake(handler func(context.Context, *Job[P, K, V]) error) jobqueue.TakeFunc {
+	return func(ctx context.Context, lease time.Duration) (jobqueue.Job, func(context.Context) error, error) {
 		job, err := q.Take(ctx, lease)
 		if err != nil {
 			return nil, nil, err
 		}
-		return job.job, func(ctx context.Context) error { return handler(ctx, job) }, nil
+		return job.held, func(ctx context.Context) error { return handler(ctx, job) }, nil
 	}
 }
 
-// runPool implements jobCore.
-func (c *claimer) runPool(ctx context.Context, pool Pool, take takeFunc) error {
-	pool, err := pool.resolve()
-	if err != nil {
-		return err
-	}
-	if err := c.activate(ctx); err != nil {
-		if ctx.Err() != nil {
-			return nil
-		}
-		return err
-	}
-
-	claimCtx, stopClaiming := context.WithCancel(ctx)
-	defer stopClaiming()
-	handlerCtx, stopHandlers := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer stopHandlers(nil)
-
-	var workers sync.WaitGroup
-	failure := make(chan error, 1)
-	for range pool.Workers {
-		workers.Go(func() {
-			if err := c.runWorker(claimCtx, handlerCtx, pool, take); claimCtx.Err() == nil {
-				select {
-				case failure <- err:
-				default:
-				}
-				stopClaiming()
-			}
-		})
-	}
-	<-claimCtx.Done()
-	grace := time.AfterFunc(pool.GracePeriod, func() { stopHandlers(ErrPoolStopped) })
-	defer grace.Stop()
-	workers.Wait()
-	close(failure)
-	return <-failure
-}
-
-// runWorker runs one handler at a time until take fails. It claims the next job while the result of the previous job is
-// in flight, so a worker needs one round trip per job.
-func (c *claimer) runWorker(claimCtx, handlerCtx context.Context, pool Pool, take takeFunc) error {
-	var reporting sync.WaitGroup
-	defer reporting.Wait()
-	for {
-		j, handler, err := take(claimCtx, pool.Lease)
+// Work claims one job at a time and calls do for it, until ctx is done or Take fails. It returns the error that stopped
+// it. Work does not make the queue managed.
+//
+// Work renews the job's lease until do returns, even after ctx is done. If the lease cannot be renewed in time, or the
+// queue is closed, the context of do is canceled with the cause [ErrLost] before another worker can claim the job. It is
+// also canceled with that cause when the entry is replaced or removed.
+//
+// If do returns nil, Work completes the job. If do returns an error or panics, Work logs that and the job is retried
+// with exponential backoff from 1 s to 5 min, or according to the [JobPolicy] of a managed queue; see also [Permanent],
+// [Snooze] and [MaxAttempts]. When ctx is done, Work cancels the context of do and waits for it to return; if it then
+// returns an error, the job is released immediately and the attempt does not count. If do settles the job itself, its
+// error is only logged.
+//
+// Deprecated: Use Queue.Run of package jobs or [PriorityQueue.RunPool], which run handlers concurrently and drain on
+// shutdown.
+func (q *PriorityQueue[P, K, V]) Work(ctx context.Context, lease time.Duration, do func(ctx context.Context, job *Job[P, K, V]) error) error {
+	for take := q.boundTake(do); ; {
+		j, handler, err := take(ctx, lease)
 		if err != nil {
 			return err
 		}
-		attempt := j.runHandler(handlerCtx, pool.Timeout, handler)
-		reporting.Wait()
-		reporting.Go(attempt.report)
+		report := j.RunHandler(ctx, 0, handler)
+		report()
 	}
 }

@@ -9,6 +9,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/client"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
@@ -16,14 +20,14 @@ import (
 // [MapClient]. Its workers keep their jobs when the member that it uses fails. Its first write makes the queue managed,
 // because it activates deduplication.
 type PriorityQueueClient[P cmp.Ordered, K comparable, V any] struct {
-	clientHandle
+	*clientHandle
 	writer PriorityQueue[P, K, V]
 }
 
 // NewPriorityQueueClient returns a client of the queue with this name; see [NewMapClient]. [MaxAttempts] applies to the jobs
 // that it takes, and [Bounded] applies if this client is the first to declare types.
 func NewPriorityQueueClient[P cmp.Ordered, K comparable, V any](net *mosaik.Network, name string, opts ...Option) (*PriorityQueueClient[P, K, V], error) {
-	c, w, err := openClientHandle(net, kindQueue, name, typePairOf[K, V]{}, typePairOf[P, empty]{}, opts)
+	c, w, err := openClientHandle(net, engine.KindQueue, name, typePairOf[K, V]{}, typePairOf[P, empty]{}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +36,7 @@ func NewPriorityQueueClient[P cmp.Ordered, K comparable, V any](net *mosaik.Netw
 
 // Get returns the value of a key. It returns false if the key is missing.
 func (q *PriorityQueueClient[P, K, V]) Get(ctx context.Context, key K) (V, bool, error) {
-	return found(fetchValue[V](ctx, q.core, rowQuery{key: &key}))
+	return found(fetchValue[V](ctx, q.core, client.RowQuery{Key: &key}))
 }
 
 // Has reports whether the queue contains a key.
@@ -44,86 +48,91 @@ func (q *PriorityQueueClient[P, K, V]) Has(ctx context.Context, key K) (bool, er
 // Lookup returns the entry for a key with its job state, and the version that it has read. OK reports whether the key
 // exists.
 func (q *PriorityQueueClient[P, K, V]) Lookup(ctx context.Context, key K) (Outcome[JobInfo[P, K, V]], error) {
-	return q.fetch(ctx, rowQuery{key: &key})
+	return q.fetch(ctx, client.RowQuery{Key: &key})
 }
 
-func (q *PriorityQueueClient[P, K, V]) fetch(ctx context.Context, query rowQuery) (out Outcome[JobInfo[P, K, V]], err error) {
-	f, err := q.core.fetch(ctx, query)
+func (q *PriorityQueueClient[P, K, V]) fetch(ctx context.Context, query client.RowQuery) (out Outcome[JobInfo[P, K, V]], err error) {
+	f, err := q.core.Fetch(ctx, query)
 	var e Entry[P, K, V]
-	out.Version = f.version
+	out.Version = f.Version
 	if err == nil {
-		out.OK, err = f.decode(&e.Key, &e.Priority, &e.Value)
+		out.OK, err = f.Decode(&e.Key, &e.Priority, &e.Value)
 	}
 	if out.OK {
-		out.Value = jobInfoOf(e, &f.job)
+		out.Value = jobInfoOf(e, &f.Job)
 	}
 	return out, err
 }
 
 // Min returns the oldest entry of the lowest priority. It returns false if the queue is empty.
 func (q *PriorityQueueClient[P, K, V]) Min(ctx context.Context) (Entry[P, K, V], bool, error) {
-	out, err := q.fetch(ctx, rowQuery{selector: rowMin})
+	out, err := q.fetch(ctx, client.RowQuery{Selector: exchange.RowMin})
 	return out.Value.Entry, out.OK, err
 }
 
 // Max returns the oldest entry of the highest priority. It returns false if the queue is empty.
 func (q *PriorityQueueClient[P, K, V]) Max(ctx context.Context) (Entry[P, K, V], bool, error) {
-	out, err := q.fetch(ctx, rowQuery{selector: rowMax})
+	out, err := q.fetch(ctx, client.RowQuery{Selector: exchange.RowMax})
 	return out.Value.Entry, out.OK, err
 }
 
 // Policy returns the queue's policy, with the defaults for the backoff filled in.
 func (q *PriorityQueueClient[P, K, V]) Policy(ctx context.Context) (JobPolicy, error) {
-	return q.core.policy(ctx)
+	p, err := q.core.Policy(ctx)
+	if err != nil {
+		return JobPolicy{}, err
+	}
+	return JobPolicy(jobqueue.JobPolicyOf(p)), nil
 }
 
-func (q *PriorityQueueClient[P, K, V]) decodeEntry(_ int, f *fetched) (Entry[P, K, V], bool) {
-	return q.writer.entry(&f.row)
+func (q *PriorityQueueClient[P, K, V]) decodeEntry(_ int, f *client.Fetched) (Entry[P, K, V], bool) {
+	return q.writer.entry(&f.Row)
 }
 
-func (q *PriorityQueueClient[P, K, V]) decodeJob(_ int, f *fetched) (JobInfo[P, K, V], bool) {
-	e, ok := q.writer.entry(&f.row)
-	return jobInfoOf(e, &f.job), ok
+func (q *PriorityQueueClient[P, K, V]) decodeJob(_ int, f *client.Fetched) (JobInfo[P, K, V], bool) {
+	e, ok := q.writer.entry(&f.Row)
+	return jobInfoOf(e, &f.Job), ok
 }
 
 // Page returns one page of entries with their job states.
 func (q *PriorityQueueClient[P, K, V]) Page(ctx context.Context, query JobQuery) (Page[JobInfo[P, K, V]], error) {
-	return readPage(ctx, q.core, pageRequest{JobQuery: query}, q.decodeJob)
+	r := client.PageRequest{State: (*replica.JobState)(query.State), Cursor: query.Cursor, Skip: query.Skip, Limit: query.Limit}
+	return readPage(ctx, q.core, r, q.decodeJob)
 }
 
 // Jobs returns all entries in the order in which Take considers them, page by page; see [MapClient.All].
 func (q *PriorityQueueClient[P, K, V]) Jobs(ctx context.Context) iter.Seq2[JobInfo[P, K, V], error] {
-	return readAll(ctx, q.core, pageRequest{}, q.decodeJob)
+	return readAll(ctx, q.core, client.PageRequest{}, q.decodeJob)
 }
 
 // FailedJobs returns the dead letters, page by page; see [PriorityQueueReader.FailedJobs].
 func (q *PriorityQueueClient[P, K, V]) FailedJobs(ctx context.Context) iter.Seq2[JobInfo[P, K, V], error] {
-	return readAll(ctx, q.core, pageRequest{order: failureOrder}, q.decodeJob)
+	return readAll(ctx, q.core, client.PageRequest{Order: exchange.FailureOrder}, q.decodeJob)
 }
 
 // Ascend returns the entries from the lowest priority to the highest, page by page.
 func (q *PriorityQueueClient[P, K, V]) Ascend(ctx context.Context) iter.Seq2[Entry[P, K, V], error] {
-	return readAll(ctx, q.core, pageRequest{order: ascendingOrder}, q.decodeEntry)
+	return readAll(ctx, q.core, client.PageRequest{Order: exchange.AscendingOrder}, q.decodeEntry)
 }
 
 // Descend returns the entries from the highest priority to the lowest, page by page.
 func (q *PriorityQueueClient[P, K, V]) Descend(ctx context.Context) iter.Seq2[Entry[P, K, V], error] {
-	return readAll(ctx, q.core, pageRequest{}, q.decodeEntry)
+	return readAll(ctx, q.core, client.PageRequest{}, q.decodeEntry)
 }
 
 // PushIf is like PushAfter, but pushes the entry only if its key has the value *old or, if old is nil, is missing. OK reports
 // whether it did. Outcome.Value is the value that the key had, or the zero value if it was missing.
 func (q *PriorityQueueClient[P, K, V]) PushIf(ctx context.Context, old *V, delay time.Duration, priority P, key K, value V) (Outcome[V], error) {
-	r := request{act: replica.Push, priority: &priority, key: &key, value: &value}
+	r := engine.Request{Act: replica.Push, Priority: &priority, Key: &key, Value: &value}
 	if delay > 0 {
-		r.act, r.ttl = replica.Schedule, int64(delay)
+		r.Act, r.TTL = replica.Schedule, int64(delay)
 	}
 	var expected any
 	if old != nil {
 		expected = old
 	}
 	var previous V
-	out, err := q.core.pushIf(ctx, expected, r, &previous)
+	out, err := q.core.PushIf(ctx, expected, r, &previous)
 	return withValue(out, previous), err
 }
 
@@ -136,15 +145,11 @@ func (q *PriorityQueueClient[P, K, V]) PushIf(ctx context.Context, old *V, delay
 //
 // Unlike the token from [Job.Detach], the token is no secret, so the queue need not be managed.
 func (q *PriorityQueueClient[P, K, V]) TakeLease(ctx context.Context, lease, wait time.Duration) (LeasedJob[P, K, V], bool, error) {
-	var e Entry[P, K, V]
-	j, err := q.core.takeLease(ctx, lease, wait, func(x *row) (ok bool) {
-		e, ok = q.writer.entry(x)
-		return ok
-	})
-	if j == nil {
+	var j LeasedJob[P, K, V]
+	if ok, err := q.leases.TakeLease(ctx, lease, wait, j.decode); !ok {
 		return LeasedJob[P, K, V]{}, false, err
 	}
-	return LeasedJob[P, K, V]{j.token, e, j.attempt, timeOrZero(j.origin.EnqueuedAt), j.lastError, j.keepsResult, j.origin.Trace}, true, nil
+	return j, true, nil
 }
 
 // Watch returns the changes after a version; see [MapClient.Watch]. New and Old are whole entries.

@@ -73,9 +73,9 @@ func TestRanges(t *testing.T) {
 		checkKeys(t, "a struct prefix", keysOf(events.Prefix(event{1, "a"})), event{1, "a"}, event{1, "ab"})
 		checkKeys(t, "structs before the first", keysOf(events.Range(event{}, event{})))
 
-		numbers := mustOpen[*collections.Map[float64, int]](t)(collections.NewMap[float64, int](net.Node(0), "numbers"))
+		numbers := mustOpen[*collections.Map[float64, string]](t)(collections.NewMap[float64, string](net.Node(0), "numbers"))
 		for _, k := range []float64{-1, 0, 1, 256} {
-			mustWrite[int](t)(numbers.Put(t.Context(), k, 0))
+			mustWrite[string](t)(numbers.Put(t.Context(), k, ""))
 		}
 		checkKeys(t, "numbers to zero", keysOf(numbers.Range(-2, 0)), -1)
 		checkKeys(t, "numbers to infinity", keysOf(numbers.Range(0, math.Inf(1))), 0, 1, 256)

@@ -11,15 +11,6 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Two versions of a value type during a rolling upgrade.
-type (
-	priceOld struct{ Cents int }
-	priceNew struct {
-		Cents int
-		From  string
-	}
-)
-
 // Three nodes modify the same values with every kind of write. One node runs a program that predates a field. No value
 // loses that field.
 func TestRolloutKeepsNewField(t *testing.T) {

@@ -1,14 +1,17 @@
 package collections
 
 import (
+	"context"
 	"errors"
-	"fmt"
-	"strings"
 	"time"
 
-	cron "github.com/netresearch/go-cron"
-
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/collections/internal/schedule"
 )
 
 // Schedule defines the ticks of a periodic job; see [Every] and [Cron].
@@ -18,21 +21,23 @@ type Schedule interface {
 	Next(t time.Time) time.Time
 }
 
-// minInterval is the shortest interval of [Every].
-const minInterval = 10 * time.Millisecond
+// Periodic configures [PriorityQueue.RunPeriodic].
+type Periodic struct {
+	// Name identifies the schedule within the queue, which stores the latest tick under it. It is required, and may have
+	// up to 256 bytes. A queue remembers the 4,096 names with the most recent ticks, and RunPeriodic
+	// logs a warning if its name is displaced.
+	Name string
+	// Schedule defines the ticks. It is required.
+	Schedule Schedule
+	// CatchUp limits how many overdue ticks are enqueued after a time in which no node could enqueue them. The latest
+	// ones are enqueued, oldest first, and the others are skipped with a warning. The default is 1, and the maximum is
+	// 100,000.
+	CatchUp int
+}
 
 // Every returns a schedule whose ticks are the multiples of an interval since the Unix epoch, so all nodes agree on them
 // whenever they start. [PriorityQueue.RunPeriodic] rejects an interval of less than 10 ms.
-func Every(interval time.Duration) Schedule { return intervalSchedule(interval) }
-
-type intervalSchedule time.Duration
-
-func (s intervalSchedule) Next(t time.Time) time.Time {
-	if s <= 0 {
-		return time.Time{}
-	}
-	return t.Add(time.Duration(s) - time.Duration(t.UnixNano())%time.Duration(s)).UTC()
-}
+func Every(interval time.Duration) Schedule { return schedule.Interval(interval) }
 
 // Cron parses a cron expression whose times are in the given location. The expression has five fields (minute, hour,
 // day of month, month, day of week), or is a descriptor such as @hourly or @daily. As in crontab(5), a day matches if
@@ -45,101 +50,105 @@ func (s intervalSchedule) Next(t time.Time) time.Time {
 // All processes must use the same time zone, because they would otherwise enqueue the ticks of each zone.
 // [PriorityQueue.RunPeriodic] therefore logs a warning if the location is [time.Local].
 func Cron(expression string, location *time.Location) (Schedule, error) {
-	expression = strings.Join(strings.Fields(input.Text(expression)), " ")
-	fail := func(err error) (Schedule, error) {
-		return nil, fmt.Errorf("collections: cron expression %q: %w", expression, err)
-	}
-	switch first, _, _ := strings.Cut(expression, " "); {
-	case location == nil:
-		return fail(errors.New("the location is nil; pass time.UTC or a result of time.LoadLocation"))
-	case strings.Contains(first, "TZ="):
-		return fail(errors.New("pass the time zone as the location"))
-	case first == "@every":
-		return fail(errors.New("use Every for an interval"))
-	}
-	parser := cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom)
-	parsed, err := parser.Parse(expression)
-	if err != nil {
-		return fail(err)
-	}
-	spec, ok := parsed.(*cron.SpecSchedule)
-	if !ok {
-		return fail(errors.New("the descriptor has no ticks"))
-	}
-	s := &cronSchedule{civil: *spec, location: location}
-	s.civil.Location, s.civil.MaxSearchYears = time.UTC, maxYearsBetweenTicks
-	if fields := strings.Fields(expression); len(fields) == 5 && (fields[2][0] == '*' || fields[4][0] == '*') {
-		s.civil.DowOrDom = false // the parser treats */2 as restricted
-	}
-	if s.Next(time.Now()).IsZero() {
-		return fail(errors.New("no date matches"))
-	}
-	return s, nil
+	return schedule.ParseCron(expression, location)
 }
 
-// cronSchedule computes its ticks as civil times, and converts them to its location itself. The cron library would skip
-// and add ticks around clock changes.
-type cronSchedule struct {
-	// civil runs in UTC, whose times stand for the wall clock times of location.
-	civil    cron.SpecSchedule
-	location *time.Location
-}
-
-const (
-	// allHours is the bit set of a cron expression that matches every hour.
-	allHours = 1<<24 - 1
-	// maxYearsBetweenTicks is the longest time until 29 February falls on the same day of the week again.
-	maxYearsBetweenTicks = 40
-	// maxClockChange is the largest change of a time zone's offset, which occurs when it crosses the date line.
-	maxClockChange = 24 * time.Hour
-)
-
-// Next searches the periods in which the location has a constant offset. A period also owns the times that the change
-// at its end skips, so its ticks can follow the first ticks of the next period.
-func (s *cronSchedule) Next(t time.Time) (next time.Time) {
-	for start := t.Add(-maxClockChange); next.IsZero() || start.Before(next); {
-		offset, end := s.offset(start), s.periodEnd(start)
-		after := start.Add(-time.Nanosecond)
-		if repeated := s.offset(after) - offset; repeated > 0 && s.civil.Hour&allHours != allHours {
-			after = after.Add(repeated)
-		}
-		if t.After(after) {
-			after = t
-		}
-		civil := s.civil.Next(after.UTC().Add(offset))
-		if civil.IsZero() {
-			break
-		}
-		tick := civil.Add(-offset).In(s.location)
-		inPeriod := end.IsZero() || tick.Before(end.Add(max(s.offset(end)-offset, 0)))
-		if inPeriod && (next.IsZero() || tick.Before(next)) {
-			next = tick
-		}
-		if end.IsZero() {
-			break
-		}
-		start = end
+// RunPeriodic enqueues a job at each tick of a schedule until ctx is done, and then returns nil. It makes the queue
+// managed; see [PriorityQueue].
+//
+// Run it with the same configuration in any number of processes. The queue records each tick in the same atomic write
+// as its job, so each tick is enqueued exactly once, as long as one of the processes can reach the queue. Ticks are
+// measured on the group's clock, and the first is the one after the name was first used.
+//
+// build returns the job for a tick. Several processes may call it for the same tick, so it must have no side effects.
+// Include the tick in the key to run every tick, or use a fixed key with Unique to skip ticks while the previous job is
+// unfinished.
+//
+// RunPeriodic waits while the queue is offline, full or over its quota. It returns an error if the configuration is
+// invalid, if a job cannot be encoded, if the queue cannot become managed, or if the handle is closed.
+func (q *PriorityQueue[P, K, V]) RunPeriodic(ctx context.Context, periodic Periodic, build func(tick time.Time) JobSpec[P, K, V]) error {
+	if build == nil {
+		return fault.NotApplied(errors.New("the function that builds the job is nil"))
 	}
-	return next
+	return q.jobs.RunPeriodic(ctx, schedule.Periodic{Name: periodic.Name, Schedule: periodic.Schedule, CatchUp: periodic.CatchUp}, func(tick time.Time) []jobqueue.Request {
+		return jobRequests([]JobSpec[P, K, V]{build(tick)})
+	})
 }
 
-// offset returns the offset of the location from UTC at t.
-func (s *cronSchedule) offset(t time.Time) time.Duration {
-	_, seconds := t.In(s.location).Zone()
-	return time.Duration(seconds) * time.Second
+// ScheduleSpec describes the ticks of a schedule that a queue stores; see [PriorityQueue.SetSchedule]. It has either Cron or
+// Every.
+type ScheduleSpec struct {
+	// Name identifies the schedule within the queue. It has 1 to 256 bytes of printable text without a slash.
+	Name string
+	// Cron is an expression for [Cron], and TimeZone is the IANA name of its location, such as "Europe/Berlin". The default is
+	// UTC. The members of the queue need that location; a program on a host without a time zone database imports time/tzdata.
+	Cron, TimeZone string
+	// Every is an interval for [Every]. The minimum is 10 ms.
+	Every time.Duration
+	// CatchUp is as in [Periodic].
+	CatchUp int
 }
 
-// periodEnd returns a time after t until which the offset stays constant, or the zero time if it never changes again.
-func (s *cronSchedule) periodEnd(t time.Time) time.Time {
-	_, end := t.In(s.location).ZoneBounds()
-	if !end.IsZero() && !end.After(t) { // ZoneBounds can end a leap year one day early
-		return end.Add(24 * time.Hour)
+// ScheduleInfo describes a stored schedule. Times are on the group's clock.
+type ScheduleInfo struct {
+	ScheduleSpec
+	// Job is the template of the schedule's jobs.
+	Job    JobSpec[JSON, JSON, JSON]
+	Paused bool
+	// Last is the latest tick that was enqueued, or zero. Next is the tick after it. Next is in the past while the queue has no
+	// room for the job, and zero if the schedule is paused or has an Error.
+	Last, Next time.Time
+	// Error is why the member that was asked cannot compute the ticks, such as an unknown time zone. It is usually empty.
+	Error string
+}
+
+// Validate returns the error with which SetSchedule would reject the specification, or nil.
+func (s ScheduleSpec) Validate() error {
+	_, err := schedule.Spec(s).Resolve()
+	return err
+}
+
+// SetSchedule stores a schedule in the queue, or replaces the schedule with the same name. The queue's members enqueue a job
+// from the template exactly once for each tick, so no other process has to keep running. The first tick is the one after this
+// call. Repeating the call is harmless: a schedule stays paused if it is, and loses no tick unless its timing changes.
+//
+// The key of each job is the template's key, "@" and the tick in RFC 3339 format, such as "report@2026-01-31T03:00:00Z". An
+// empty key stands for the schedule's name. A unique template keeps its key instead, so it skips the ticks at which the previous
+// job is unfinished. Keys that are not strings need a unique template.
+//
+// A template has up to 256 KiB, and a queue stores up to 1,000 schedules with 4 MiB in total.
+func (q *PriorityQueue[P, K, V]) SetSchedule(ctx context.Context, spec ScheduleSpec, template JobSpec[P, K, V]) error {
+	return q.jobs.SetSchedule(ctx, schedule.Spec(spec), jobRequests([]JobSpec[P, K, V]{template})[0])
+}
+
+// Schedules returns the stored schedules in the order of their names, from a linearizable read.
+func (q *PriorityQueue[P, K, V]) Schedules(ctx context.Context) ([]ScheduleInfo, error) {
+	return scheduleInfos(q.jobs.Schedules(ctx))
+}
+
+// scheduleInfos converts the result of jobqueue.Queue.Schedules.
+func scheduleInfos(x *exchange.ReadSchedules, err error) ([]ScheduleInfo, error) {
+	if x == nil || len(x.Schedules) == 0 {
+		return nil, err
 	}
-	return end
+	key, priority := coding.KeyAsJSON(x.Schema.Key), coding.KeyAsJSON(x.Schema.Priority)
+	infos := make([]ScheduleInfo, len(x.Schedules))
+	for i, s := range x.Schedules {
+		infos[i] = ScheduleInfo{
+			ScheduleSpec: ScheduleSpec{s.Name, s.Cron, s.TimeZone, s.Every, s.CatchUp},
+			Job:          JobSpec[JSON, JSON, JSON]{JSON(priority(s.Priority)), JSON(key(s.Key)), JSON(coding.ValueAsJSON(x.Schema.Type(s.Type), s.Value)), s.Delay, s.Unique, s.UniqueFor},
+			Paused:       s.Paused, Last: engine.TimeOrZero(s.Last), Next: engine.TimeOrZero(s.Next), Error: s.Problem,
+		}
+	}
+	return infos, nil
 }
 
-// dependsOnHost reports whether the ticks of a schedule depend on the host's time zone.
-func dependsOnHost(s Schedule) bool {
-	c, ok := s.(*cronSchedule)
-	return ok && c.location == time.Local
+// SetSchedulePaused pauses or resumes a stored schedule, and reports whether it exists. The ticks during a pause are skipped.
+func (q *PriorityQueue[P, K, V]) SetSchedulePaused(ctx context.Context, name string, paused bool) (found bool, err error) {
+	return q.jobs.ChangeSchedule(ctx, replica.PauseScheduleOp(name, paused))
+}
+
+// DeleteSchedule removes a stored schedule, and reports whether it existed. The jobs that it has enqueued stay in the queue.
+func (q *PriorityQueue[P, K, V]) DeleteSchedule(ctx context.Context, name string) (found bool, err error) {
+	return q.jobs.ChangeSchedule(ctx, replica.Op{Act: replica.DeleteSchedule, Key: replica.Text(name)})
 }

@@ -14,20 +14,21 @@ import (
 
 // mapDriver runs scripts on a Map. Entries are written as key=value.
 type mapDriver[K, V comparable] struct {
-	*collections.MapReader[K, V]
+	commonMethods
+	r *collections.MapReader[K, V]
 	w *collections.Map[K, V]
 }
 
 func openMap[K, V comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (driver, error) {
 	if reader {
 		r, err := collections.NewMapReader[K, V](net, name, opts...)
-		return mapDriver[K, V]{r, nil}, err
+		return mapDriver[K, V]{r, r, nil}, err
 	}
 	w, err := collections.NewMap[K, V](net, name, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return mapDriver[K, V]{&w.MapReader, w}, nil
+	return mapDriver[K, V]{w, &w.MapReader, w}, nil
 }
 
 func parsePairs[K, V any](args []string) iter.Seq2[K, V] {
@@ -79,9 +80,9 @@ func (d mapDriver[K, V]) exec(ctx context.Context, verb string, args []string) (
 
 func (d mapDriver[K, V]) dump() (string, error) {
 	var out []string
-	keys, values := slices.Collect(d.Keys()), slices.Collect(d.Values())
-	for k, v := range d.All() {
-		if got, ok := d.Get(k); !ok || got != v || !d.Has(k) || keys[len(out)] != k || values[len(out)] != v {
+	keys, values := slices.Collect(d.r.Keys()), slices.Collect(d.r.Values())
+	for k, v := range d.r.All() {
+		if got, ok := d.r.Get(k); !ok || got != v || !d.r.Has(k) || keys[len(out)] != k || values[len(out)] != v {
 			return "", fmt.Errorf("All yields %v=%v, but Get returns %v, %v", k, v, got, ok)
 		}
 		out = append(out, fmt.Sprintf("%v=%v", k, v))

@@ -15,20 +15,21 @@ import (
 // queueDriver runs scripts on a PriorityQueue. Entries are written as priority:key=value, from the lowest priority to
 // the highest.
 type queueDriver[P cmp.Ordered, K, V comparable] struct {
-	*collections.PriorityQueueReader[P, K, V]
+	commonMethods
+	r *collections.PriorityQueueReader[P, K, V]
 	w *collections.PriorityQueue[P, K, V]
 }
 
 func openQueue[P cmp.Ordered, K, V comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (driver, error) {
 	if reader {
 		r, err := collections.NewPriorityQueueReader[P, K, V](net, name, opts...)
-		return queueDriver[P, K, V]{r, nil}, err
+		return queueDriver[P, K, V]{r, r, nil}, err
 	}
 	w, err := collections.NewPriorityQueue[P, K, V](net, name, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return queueDriver[P, K, V]{&w.PriorityQueueReader, w}, nil
+	return queueDriver[P, K, V]{w, &w.PriorityQueueReader, w}, nil
 }
 
 func parseEntries[P cmp.Ordered, K, V comparable](args []string) (out []collections.Entry[P, K, V]) {
@@ -85,7 +86,7 @@ func (d queueDriver[P, K, V]) exec(ctx context.Context, verb string, args []stri
 }
 
 func (d queueDriver[P, K, V]) dump() (string, error) {
-	up, down := slices.Collect(d.Ascend()), slices.Collect(d.Descend())
+	up, down := slices.Collect(d.r.Ascend()), slices.Collect(d.r.Descend())
 	byPriority := func(a, b collections.Entry[P, K, V]) int { return cmp.Compare(b.Priority, a.Priority) }
 	if sorted := slices.Clone(up); !slices.Equal(down, sorted) {
 		slices.SortStableFunc(sorted, byPriority)
@@ -93,15 +94,15 @@ func (d queueDriver[P, K, V]) dump() (string, error) {
 			return "", fmt.Errorf("ascending %v, descending %v", up, down)
 		}
 	}
-	lowest, some := d.Min()
-	highest, _ := d.Max()
+	lowest, some := d.r.Min()
+	highest, _ := d.r.Max()
 	if some != (len(up) > 0) || some && (lowest != up[0] || highest != down[0]) {
 		return "", fmt.Errorf("Min is %v, Max is %v of %v", lowest, highest, up)
 	}
 	var out []string
 	for _, e := range up {
-		v, ok := d.Get(e.Key)
-		if priority, _ := d.Priority(e.Key); !ok || v != e.Value || priority != e.Priority || !d.Has(e.Key) {
+		v, ok := d.r.Get(e.Key)
+		if priority, _ := d.r.Priority(e.Key); !ok || v != e.Value || priority != e.Priority || !d.r.Has(e.Key) {
 			return "", fmt.Errorf("%v, but Get returns %v, %v and Priority returns %v", e, v, ok, priority)
 		}
 		out = append(out, fmt.Sprintf("%v:%v=%v", e.Priority, e.Key, e.Value))

@@ -12,20 +12,21 @@ import (
 
 // setDriver runs scripts on a Set.
 type setDriver[T comparable] struct {
-	*collections.SetReader[T]
+	commonMethods
+	r *collections.SetReader[T]
 	w *collections.Set[T]
 }
 
 func openSet[T comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (driver, error) {
 	if reader {
 		r, err := collections.NewSetReader[T](net, name, opts...)
-		return setDriver[T]{r, nil}, err
+		return setDriver[T]{r, r, nil}, err
 	}
 	w, err := collections.NewSet[T](net, name, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return setDriver[T]{&w.SetReader, w}, nil
+	return setDriver[T]{w, &w.SetReader, w}, nil
 }
 
 func (d setDriver[T]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
@@ -48,8 +49,8 @@ func (d setDriver[T]) exec(ctx context.Context, verb string, args []string) (str
 
 func (d setDriver[T]) dump() (string, error) {
 	var out []string
-	for v := range d.All() {
-		if !d.Has(v) {
+	for v := range d.r.All() {
+		if !d.r.Has(v) {
 			return "", fmt.Errorf("All yields %v, but Has returns false", v)
 		}
 		out = append(out, fmt.Sprint(v))

@@ -11,20 +11,21 @@ import (
 
 // vecDriver runs scripts on a Vec.
 type vecDriver[T comparable] struct {
-	*collections.VecReader[T]
+	commonMethods
+	r *collections.VecReader[T]
 	w *collections.Vec[T]
 }
 
 func openVec[T comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (driver, error) {
 	if reader {
 		r, err := collections.NewVecReader[T](net, name, opts...)
-		return vecDriver[T]{r, nil}, err
+		return vecDriver[T]{r, r, nil}, err
 	}
 	w, err := collections.NewVec[T](net, name, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return vecDriver[T]{&w.VecReader, w}, nil
+	return vecDriver[T]{w, &w.VecReader, w}, nil
 }
 
 func (d vecDriver[T]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
@@ -61,28 +62,28 @@ func (d vecDriver[T]) exec(ctx context.Context, verb string, args []string) (str
 func (d vecDriver[T]) dump() (string, error) {
 	var out []string
 	first := make(map[T]int)
-	for i, v := range d.All() {
+	for i, v := range d.r.All() {
 		if _, seen := first[v]; !seen {
 			first[v] = i
 		}
-		got, ok := d.Get(i)
+		got, ok := d.r.Get(i)
 		if !ok || got != v || i != len(out) {
 			return "", fmt.Errorf("All yields %d=%v, but Get returns %v, %v", i, v, got, ok)
 		}
 		if i < 10 { // Index is a linear search
-			if at, ok := d.Index(v); !ok || at != first[v] || !d.Contains(v) {
+			if at, ok := d.r.Index(v); !ok || at != first[v] || !d.r.Contains(v) {
 				return "", fmt.Errorf("the first %v is at %d, but Index returns %v, %v", v, first[v], at, ok)
 			}
 		}
 		out = append(out, fmt.Sprint(v))
 	}
-	front, some := d.Front()
-	back, _ := d.Back()
+	front, some := d.r.Front()
+	back, _ := d.r.Back()
 	if some != (len(out) > 0) || some && (fmt.Sprint(front) != out[0] || fmt.Sprint(back) != out[len(out)-1]) {
 		return "", fmt.Errorf("Front is %v, Back is %v of %v", front, back, out)
 	}
 	for _, i := range []int{-1, len(out), len(out) + 1} {
-		if v, ok := d.Get(i); ok {
+		if v, ok := d.r.Get(i); ok {
 			return "", fmt.Errorf("Get(%d) returns %v for a position out of range", i, v)
 		}
 	}

@@ -6,17 +6,19 @@ import (
 	"iter"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/client"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 )
 
 // SetClient reads and writes a [Set] without holding a replica; see [MapClient].
 type SetClient[T comparable] struct {
-	clientHandle
+	*clientHandle
 	writer Set[T]
 }
 
 // NewSetClient returns a client of the set with this name; see [NewMapClient].
 func NewSetClient[T comparable](net *mosaik.Network, name string, opts ...Option) (*SetClient[T], error) {
-	c, w, err := openClientHandle(net, kindSet, name, typePairOf[T, empty]{}, nil, opts)
+	c, w, err := openClientHandle(net, engine.KindSet, name, typePairOf[T, empty]{}, nil, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -31,12 +33,12 @@ func (s *SetClient[T]) Has(ctx context.Context, v T) (bool, error) {
 
 // Lookup is like Has, and also returns the version that it has read. Outcome.Value is v.
 func (s *SetClient[T]) Lookup(ctx context.Context, v T) (Outcome[T], error) {
-	f, err := s.core.fetch(ctx, rowQuery{key: &v})
-	return Outcome[T]{Value: v, OK: f.found, Version: f.version}, err
+	f, err := s.core.Fetch(ctx, client.RowQuery{Key: &v})
+	return Outcome[T]{Value: v, OK: f.Found, Version: f.Version}, err
 }
 
-func decodeElement[T any](_ int, f *fetched) (v T, ok bool) {
-	ok = f.read(&v, nil, nil)
+func decodeElement[T any](_ int, f *client.Fetched) (v T, ok bool) {
+	ok = f.Read(&v, nil, nil)
 	return v, ok
 }
 
@@ -47,17 +49,17 @@ func (s *SetClient[T]) Page(ctx context.Context, q PageQuery[T]) (Page[T], error
 
 // All returns the elements in order, page by page; see [MapClient.All].
 func (s *SetClient[T]) All(ctx context.Context) iter.Seq2[T, error] {
-	return readAll(ctx, s.core, pageRequest{}, decodeElement[T])
+	return readAll(ctx, s.core, client.PageRequest{}, decodeElement[T])
 }
 
 // Range is like All for the elements with from <= element < to; see [MapReader.Range].
 func (s *SetClient[T]) Range(ctx context.Context, from, to T) iter.Seq2[T, error] {
-	return readAll(ctx, s.core, pageRequest{from: &from, to: &to}, decodeElement[T])
+	return readAll(ctx, s.core, client.PageRequest{From: &from, To: &to}, decodeElement[T])
 }
 
 // Prefix is like All for the elements that start with p; see [MapReader.Prefix].
 func (s *SetClient[T]) Prefix(ctx context.Context, p T) iter.Seq2[T, error] {
-	return readAll(ctx, s.core, pageRequest{prefix: &p}, decodeElement[T])
+	return readAll(ctx, s.core, client.PageRequest{Prefix: &p}, decodeElement[T])
 }
 
 // Watch returns the changes after a version; see [MapClient.Watch]. Their Key is the element.

@@ -1,10 +1,9 @@
 package collections
 
 import (
-	"cmp"
-	"fmt"
+	"time"
 
-	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/groups"
 )
 
@@ -35,47 +34,119 @@ type Status struct {
 	Sources int
 }
 
-// status implements replicaCore.
-func (c *replicaView) status() Status {
-	s := c.replicaStatus()
-	if err := c.checkSchema(); err != nil {
-		s.Reason = err.Error()
+// publicStatus converts the engine's status. Its literals have no keys, so that they cannot miss a field.
+func publicStatus(s exchange.Status) Status {
+	return Status{
+		s.Name, s.Kind, s.Reader, s.Online, s.Reason, s.Version, s.Len, s.Size, s.Quota, s.Keys, s.Priorities, s.Values, s.Bound,
+		s.Refused, s.Note, JobStats(s.Jobs), publicLogInfo(s.Log), s.Group, s.Deduplicates, s.Sources,
 	}
-	return s
 }
 
-// replicaStatus returns the status without checking the handle's types.
-func (c *replicaView) replicaStatus() Status {
-	s := Status{Name: c.name, Kind: c.kind.name, Reader: c.reader, Len: c.length(), Group: c.group.Status()}
-	s.Online, s.Reason, s.Version = s.Group.Online, s.Group.Reason, s.Group.Committed
-	s.Size, s.Quota = c.instance.usage.size.Get(), c.effectiveQuota()
-	s.Deduplicates = c.instance.hasFormat(replica.FormatDeduplicated)
-	s.Sources = int(c.instance.sources.Get())
-	var schema replica.Schema
-	var overfull bool
-	c.backend.inspect(func(m *stateMachine) {
-		schema, overfull = *m.data.Schema(), m.data.Overfull()
-		if c.kind.prioritized {
-			s.Jobs = jobStatsOf(m.data.Queue(), c.now())
-		}
+func publicLogInfo(i exchange.LogInfo) LogInfo {
+	cursors := convertAll(i.Cursors, func(c exchange.CursorInfo) CursorInfo { return CursorInfo{Progress(c.Progress), c.Reader} })
+	workers := convertAll(i.Workers, func(w exchange.WorkersInfo) WorkersInfo {
+		return WorkersInfo{Progress(w.Progress), w.OrderBy, w.StopAtDeadLetter, JobPolicy(w.Policy), JobStats(w.Jobs), w.Note}
 	})
-	s.Keys, s.Priorities, s.Values, s.Bound = schema.Key, schema.Priority, schema.Types, int(schema.Capacity)
-	if !s.Online && s.Group.History == "" && c.instance.observer.Load() {
-		s.Reason = "waiting for the first writer: " + s.Reason
+	return LogInfo{i.Oldest, i.Next, i.OldestTime, i.Bytes, i.KeepBytes, i.KeepFor, i.KeepUnread, cursors, workers}
+}
+
+// convertAll converts the elements of a slice. The result is nil if there are none.
+func convertAll[From, To any](all []From, convert func(From) To) (out []To) {
+	for _, x := range all {
+		out = append(out, convert(x))
 	}
-	if len(schema.Types) > 1 && !c.group.Supports(replica.Command{V3: true}) {
-		s.Note = "the program of a member was built with an earlier version of mosaik: its writes remove fields that it does not know"
-	}
-	if c.kind == kindLog {
-		c.describeLog(&s)
-	}
-	s.Note = cmp.Or(sourcesNote(s.Sources), droppedNote(s.Jobs.Dropped), droppedResultsNote(s.Jobs.ResultsDropped), s.Note)
-	s.Refused = describeRejection(&schema)
-	if schema.Declared() && c.capacity != 0 && c.capacity != schema.Capacity {
-		s.Note = fmt.Sprintf("the %s holds %d entries, this node asked for %d", s.Kind, schema.Capacity, c.capacity)
-	}
-	if overfull {
-		s.Note = fmt.Sprintf("the limit of %d elements is not enforced while the list is larger, because v0.2 ignored it; remove elements to enable it", schema.Capacity)
-	}
-	return s
+	return out
+}
+
+// JobStats summarizes the jobs of a [PriorityQueue] in the local replica.
+type JobStats struct {
+	// Managed reports whether the queue is managed; see [PriorityQueue].
+	Managed bool
+	// Paused reports whether the queue is paused; see [PriorityQueue.SetPaused].
+	Paused bool
+
+	// Ready, Delayed, Taken and Failed count the jobs in each [JobState].
+	Ready, Delayed, Taken, Failed int
+
+	// OldestReady is how long the longest-waiting ready job has been ready, overstated by up to a second. It is zero if no
+	// job is ready. A queue that is not managed measures it from the push, or from the snapshot that this node restored.
+	OldestReady time.Duration
+
+	// The following fields cover all workers since the queue became managed.
+
+	// Completed is the number of completed jobs.
+	Completed uint64
+	// FailedAttempts is the number of attempts that ended with an error, a panic or an expired lease.
+	FailedAttempts uint64
+	// Dropped is the number of dead letters that were removed because of [JobPolicy].MaxFailed or its default.
+	Dropped uint64
+	// Results is the number of completed jobs that the queue keeps. ResultsDropped is the number that were removed before their
+	// time because of [JobPolicy].MaxResultBytes.
+	Results        int
+	ResultsDropped uint64
+	// LastError describes the latest failed attempt, and LastErrorAt is its time on the group's clock. Both are zero if no
+	// attempt has failed.
+	LastError   string
+	LastErrorAt time.Time
+}
+
+// LogInfo describes a [Log] and its consumers.
+type LogInfo struct {
+	// Oldest is the offset of the oldest retained item, and Next is the offset that the next item will get. They are equal if
+	// the log is empty.
+	Oldest, Next uint64
+	// OldestTime is the time of the oldest retained item. It is zero if the log is empty.
+	OldestTime time.Time
+	// Bytes is the size that KeepBytes limits. It includes expired items whose space has not been freed yet.
+	Bytes int64
+	// KeepBytes and KeepFor are the limits in effect. Zero means no limit.
+	KeepBytes int64
+	KeepFor   time.Duration
+	// KeepUnread reports whether [KeepUnread] is in effect.
+	KeepUnread bool
+
+	// Cursors and Workers are sorted by name.
+	Cursors []CursorInfo
+	Workers []WorkersInfo
+}
+
+// Progress describes how far a cursor or a worker group has processed a [Log].
+type Progress struct {
+	Name string
+	// Offset is the offset of the oldest item that is neither committed, completed nor a dead letter. With [StopAtDeadLetter], it
+	// can be a dead letter.
+	Offset uint64
+	// Lag is the number of such items, and LagTime is the age of the oldest one that is retained.
+	Lag     uint64
+	LagTime time.Duration
+	// RetentionUsed shows how close the consumer is to losing an item, from 0 to 1. It is the larger of two shares: of
+	// [KeepBytes] that the items from Offset on take, and of [KeepFor] that LagTime takes. Items can be lost from 0.875 on.
+	// With [KeepUnread], it is only the first share and includes dead letters, and appends can be rejected instead.
+	RetentionUsed float64
+	// Lost is the number of items that were trimmed before they were processed, and of the dead letters that a worker group has
+	// dropped. A cursor counts them until it moves past them, and a worker group until the next Seek.
+	Lost uint64
+	// Estimated reports that Lost is only an upper bound; see [TrimmedError].
+	Estimated bool
+}
+
+// CursorInfo describes a [Cursor].
+type CursorInfo struct {
+	Progress
+	// Reader is the name of the active reader's node. It is empty if there is no active reader.
+	Reader string
+}
+
+// WorkersInfo describes a worker group; see [Workers].
+type WorkersInfo struct {
+	Progress
+	// OrderBy is the field of [OrderBy]. It is empty if the group is not ordered.
+	OrderBy string
+	// StopAtDeadLetter reports whether [StopAtDeadLetter] is in effect.
+	StopAtDeadLetter bool
+	Policy           JobPolicy
+	// Jobs describes the items that the group has made available as jobs. Use Lag for the backlog.
+	Jobs JobStats
+	// Note describes why the group cannot make full progress, or is about to drop dead letters. It is usually empty.
+	Note string
 }

@@ -75,6 +75,32 @@ func TestInvalidSchedules(t *testing.T) {
 			t.Errorf("%+v was accepted", s)
 		}
 	}
+	checkNoError(t, collections.ScheduleSpec{Name: "s", Cron: "@daily", TimeZone: "utc"}.Validate())
+	for cron, want := range map[string]string{"x * * * *": `from "x"`, "* * L * *": "not supported", "* * * * 5#2": "not supported"} {
+		if err := (collections.ScheduleSpec{Name: "s", Cron: cron}).Validate(); !strings.HasSuffix(fmt.Sprint(err), want) {
+			t.Errorf("the error for %q is %v, and should end with %s", cron, err, want)
+		}
+	}
+}
+
+func TestScheduleLimits(t *testing.T) {
+	t.Parallel()
+	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
+		for _, limit := range []struct{ schedules, size int }{{1000, 0}, {16, 250_000}} {
+			ctx := t.Context()
+			q := mustOpen[*collections.PriorityQueue[int, string, int]](t)(collections.NewPriorityQueue[int, string, int](net.Node(0), fmt.Sprint(limit)))
+			set := func(i int) error {
+				return q.SetSchedule(ctx, collections.ScheduleSpec{Name: fmt.Sprint(i), Every: time.Hour}, intSpec{Key: strings.Repeat("k", limit.size)})
+			}
+			for i := range limit.schedules {
+				checkNoError(t, set(i))
+			}
+			checkIs(t, set(-1), collections.ErrNotApplied)
+			checkNoError(t, set(0))
+			expect(t, fmt.Sprint(limit.schedules, true))(len(must(q.Schedules(ctx))), must(q.DeleteSchedule(ctx, "0")))
+			checkNoError(t, set(-1))
+		}
+	})
 }
 
 func TestWaitReturnsResultOrFinalError(t *testing.T) {

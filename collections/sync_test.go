@@ -60,7 +60,7 @@ func elements(p driver) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		switch p := p.(type) {
 		case mapDriver[int, int]:
-			for k, v := range p.All() {
+			for k, v := range p.r.All() {
 				if k != v {
 					k = -1
 				}
@@ -69,15 +69,15 @@ func elements(p driver) iter.Seq[int] {
 				}
 			}
 		case setDriver[int]:
-			p.All()(yield)
+			p.r.All()(yield)
 		case vecDriver[int]:
-			for _, v := range p.All() {
+			for _, v := range p.r.All() {
 				if !yield(v) {
 					return
 				}
 			}
 		case queueDriver[int, int, int]:
-			for e := range p.Ascend() {
+			for e := range p.r.Ascend() {
 				if e.Key != e.Priority || e.Value != e.Priority {
 					e.Key = -1
 				}
@@ -265,8 +265,8 @@ func TestSyncSingle(t *testing.T) {
 		t.add(0, 1, 1)
 		t.checkConverged(1, r, t.openOnline(2, true, joinTimeout))
 		if q, ok := t.w.(queueDriver[int, int, int]); ok {
-			lowest, _ := q.Min()
-			if highest, ok := q.Max(); !ok || lowest != highest {
+			lowest, _ := q.r.Min()
+			if highest, ok := q.r.Max(); !ok || lowest != highest {
 				t.Errorf("with one entry, Min is %v, Max is %v", lowest, highest)
 			}
 		}

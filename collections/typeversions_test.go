@@ -19,6 +19,20 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
+// Versions of value types. Tests share them, because the compiler needs about half a second for each further type of a
+// collection.
+type (
+	priceOld struct{ Cents int }
+	priceNew struct {
+		Cents int
+		From  string
+	}
+	countOld    struct{ N int }
+	countNew    struct{ N, Extra int }
+	countNarrow struct{ N uint16 }
+	countWide   struct{ N uint32 }
+)
+
 // withTwoVersions opens a map on two nodes with two versions of the value type. The old program writes old under the
 // key "old", and then the new program writes new under the key "new".
 func withTwoVersions[Old, New any](t *testing.T, old Old, new New, check func(t *testing.T, before *collections.Map[string, Old], after *collections.Map[string, New])) {
@@ -51,11 +65,8 @@ func checkView[V comparable](t *testing.T, name string, m *collections.Map[strin
 
 func TestAddedField(t *testing.T) {
 	t.Parallel()
-	type before struct{ Cents int }
-	type after struct {
-		Cents int
-		From  string
-	}
+	type before = priceOld
+	type after = priceNew
 	withTwoVersions(t, before{1}, after{2, "x"}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
 		checkView(t, "old", old, map[string]before{"old": {1}, "new": {2}})
 		checkView(t, "new", new, map[string]after{"old": {1, ""}, "new": {2, "x"}})
@@ -79,11 +90,8 @@ func TestAddedField(t *testing.T) {
 
 func TestRemovedField(t *testing.T) {
 	t.Parallel()
-	type before struct {
-		Cents int
-		From  string
-	}
-	type after struct{ Cents int }
+	type before = priceNew
+	type after = priceOld
 	withTwoVersions(t, before{1, "x"}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
 		checkView(t, "old", old, map[string]before{"old": {1, "x"}, "new": {2, ""}})
 		checkView(t, "new", new, map[string]after{"old": {1}, "new": {2}})
@@ -92,8 +100,8 @@ func TestRemovedField(t *testing.T) {
 
 func TestWiderInteger(t *testing.T) {
 	t.Parallel()
-	type before struct{ N uint16 }
-	type after struct{ N uint32 }
+	type before = countNarrow
+	type after = countWide
 	withTwoVersions(t, before{1}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
 		checkView(t, "old", old, map[string]before{"old": {1}, "new": {2}})
 		checkView(t, "new", new, map[string]after{"old": {1}, "new": {2}})
@@ -154,8 +162,8 @@ func TestPopRejectsUndecodableElement(t *testing.T) {
 // The changes that an old program watches add up to what its reads return.
 func TestWatchMatchesReadsAcrossVersions(t *testing.T) {
 	t.Parallel()
-	type before struct{ N uint16 }
-	type after struct{ N uint32 }
+	type before = countNarrow
+	type after = countWide
 	withTwoVersions(t, before{1}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
 		mirror := make(map[string]before)
 		for c := range old.Watch(t.Context(), 0) {
@@ -196,7 +204,7 @@ func TestWatchMatchesReadsAcrossVersions(t *testing.T) {
 
 func TestPointerInsteadOfValue(t *testing.T) {
 	t.Parallel()
-	type before struct{ N int }
+	type before = countOld
 	type after struct{ N *int }
 	seven := 7
 	withTwoVersions(t, before{1}, after{&seven}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
@@ -212,7 +220,7 @@ func TestPointerInsteadOfValue(t *testing.T) {
 
 func TestRenamedField(t *testing.T) {
 	t.Parallel()
-	type before struct{ Cents int }
+	type before = priceOld
 	type after struct {
 		Price int `mosaik:"Cents"`
 	}
@@ -228,7 +236,7 @@ func TestIncompatibleTypesAreRejected(t *testing.T) {
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		m := intMap(t, net.Node(0), "m")
 		mustWrite[int](t)(m.Put(t.Context(), 1, 1))
-		q := mustOpen[driver](t)(openQueue[int, int, int](net.Node(0), "q", false))
+		q := mustOpen[driver](t)(openQueue[int, int, string](net.Node(0), "q", false))
 		if _, _, err := q.exec(t.Context(), "push", []string{"1:1=1"}); err != nil {
 			t.Fatal(err)
 		}
@@ -242,7 +250,7 @@ func TestIncompatibleTypesAreRejected(t *testing.T) {
 			"values":     {openMap[int, string], "m", "put 1 x", []string{"int", "string"}},
 			"keys":       {openMap[string, int], "m", "put x 1", []string{"i64", "string"}},
 			"wider keys": {openMap[int32, int], "m", "put 2 1", []string{"i64", "i32"}},
-			"priorities": {openQueue[float64, int, int], "q", "push 1.5:2=1", []string{"i64", "f64"}},
+			"priorities": {openQueue[float64, int, string], "q", "push 1.5:2=1", []string{"i64", "f64"}},
 		} {
 			h, err := c.open(net.Node(1), c.name, false)
 			if err != nil {
@@ -280,7 +288,7 @@ func TestIncompatibleTypesAreRejected(t *testing.T) {
 		if _, err := collections.NewMap[int, string](net.Node(0), "m"); !errors.Is(err, collections.ErrTypeMismatch) {
 			t.Errorf("another type on the same node: %v", err)
 		}
-		if _, err := openQueue[float64, int, int](net.Node(0), "q", false); !errors.Is(err, collections.ErrTypeMismatch) {
+		if _, err := openQueue[float64, int, string](net.Node(0), "q", false); !errors.Is(err, collections.ErrTypeMismatch) {
 			t.Errorf("other priorities on the same node: %v", err)
 		}
 	})
@@ -301,7 +309,7 @@ func (o *opaqueID) UnmarshalBinary(b []byte) error {
 // Conditional writes work on old values even if the new field's type has its own marshaling methods.
 func TestAddedFieldWithMarshaler(t *testing.T) {
 	t.Parallel()
-	type before struct{ N int }
+	type before = countOld
 	type after struct {
 		N int
 		M opaqueID
@@ -430,11 +438,8 @@ func TestMergeWithIncompatibleTypes(t *testing.T) {
 // field was added.
 func TestJSONAfterFieldWasAdded(t *testing.T) {
 	t.Parallel()
-	type before struct{ Cents int }
-	type after struct {
-		Cents int
-		From  string
-	}
+	type before = priceOld
+	type after = priceNew
 	withNet(t, 4, func(t *testing.T, net *testnet.Net) {
 		type text = collections.JSON
 		old := mustOpen[*collections.Map[string, before]](t)(collections.NewMap[string, before](net.Node(0), "m"))
@@ -485,11 +490,8 @@ func TestJSONKeyAfterSnapshot(t *testing.T) {
 // A program whose type has lost a field can import an export that contains the field.
 func TestImportOfOldValues(t *testing.T) {
 	t.Parallel()
-	type before struct {
-		Cents int
-		From  string
-	}
-	type after struct{ Cents int }
+	type before = priceNew
+	type after = priceOld
 	withTwoVersions(t, before{1, "x"}, after{2}, func(t *testing.T, _ *collections.Map[string, before], new *collections.Map[string, after]) {
 		var file bytes.Buffer
 		if err := new.Export(t.Context(), &file); err != nil {
@@ -525,8 +527,8 @@ func TestImportOfLongLine(t *testing.T) {
 // A transaction of an old program keeps the unknown fields of the elements that it removes and adds again, or fails.
 func TestTransactionNeverDropsUnknownFields(t *testing.T) {
 	t.Parallel()
-	type before struct{ N int }
-	type after struct{ N, Extra int }
+	type before = countOld
+	type after = countNew
 	withTwoVersions(t, before{1}, after{2, 0}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
 		for i := range 65 {
 			waitVersion(t, mustWrite[after](t)(new.Put(t.Context(), fmt.Sprint(i), after{i, 7})).Version, old)

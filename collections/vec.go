@@ -6,12 +6,13 @@ import (
 	"iter"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
 // VecReader is a read-only handle to a replicated list; see [MapReader]. Its changes have the position in At
 // and no Key.
-type VecReader[T any] struct{ handle }
+type VecReader[T any] struct{ *handle }
 
 // Vec is a replicated list that this node reads and writes. Positions start at zero. A position refers to the list at
 // the time the write is applied, so concurrent writes may have moved the elements since this node read them.
@@ -20,7 +21,7 @@ type Vec[T any] struct{ VecReader[T] }
 // NewVec opens the list with this name for reading and writing; see [NewMap]. With [Bounded], the list keeps only the
 // latest elements.
 func NewVec[T any](net *mosaik.Network, name string, opts ...Option) (*Vec[T], error) {
-	c, err := open[empty, T](net, kindVec, name, false, opts)
+	c, err := open[empty, T](net, engine.KindVec, name, false, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -29,7 +30,7 @@ func NewVec[T any](net *mosaik.Network, name string, opts ...Option) (*Vec[T], e
 
 // NewVecReader opens the list with this name for reading; see [NewMapReader].
 func NewVecReader[T any](net *mosaik.Network, name string, opts ...Option) (*VecReader[T], error) {
-	c, err := open[empty, T](net, kindVec, name, true, opts)
+	c, err := open[empty, T](net, engine.KindVec, name, true, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -41,8 +42,8 @@ func (r *VecReader[T]) Get(i int) (v T, ok bool) { return r.value(listIndex(i)) 
 
 // value decodes the element at an index, which may be replica.Last.
 func (r *VecReader[T]) value(i uint64) (v T, ok bool) {
-	x := r.local.at(i)
-	ok = x != nil && x.read(nil, nil, &v)
+	x := r.local.At(i)
+	ok = x != nil && x.Read(nil, nil, &v)
 	return v, ok
 }
 
@@ -55,16 +56,16 @@ func (r *VecReader[T]) Back() (v T, ok bool) { return r.value(replica.Last) }
 // All returns the positions and elements in order, as of the start of the loop.
 func (r *VecReader[T]) All() iter.Seq2[int, T] {
 	return func(yield func(int, T) bool) {
-		r.local.list(func(i int, x *row) bool {
+		r.local.List(func(i int, x *engine.Row) bool {
 			var v T
-			return !x.read(nil, nil, &v) || yield(i, v)
+			return !x.Read(nil, nil, &v) || yield(i, v)
 		})
 	}
 }
 
 // Index returns the position of the first element that equals v, or false if no element does. Elements are compared by
 // their encodings. The search is linear.
-func (r *VecReader[T]) Index(v T) (int, bool) { return r.local.position(&v) }
+func (r *VecReader[T]) Index(v T) (int, bool) { return r.local.Position(&v) }
 
 // Contains reports whether an element equals v; see [VecReader.Index].
 func (r *VecReader[T]) Contains(v T) bool {
@@ -88,7 +89,7 @@ func listIndex(i int) uint64 {
 
 // put inserts or replaces an element.
 func (v *Vec[T]) put(ctx context.Context, act replica.Action, at uint64, x T) (Outcome[T], error) {
-	return write[T](ctx, v.handle, request{act: act, index: at, value: &x})
+	return write[T](ctx, v.handle, engine.Request{Act: act, Index: at, Value: &x})
 }
 
 // PushBack adds an element at the end. OK is always true.
@@ -116,49 +117,49 @@ func (v *Vec[T]) Set(ctx context.Context, i int, x T) (Outcome[T], error) {
 // Extend appends elements in order and in batches, like [Map.PutAll]. Elements of other writers may be inserted between
 // two batches. Outcome.Value is the number of added elements.
 func (v *Vec[T]) Extend(ctx context.Context, elements ...T) (Outcome[int], error) {
-	return v.core.writeMany(ctx, func(yield func(request) bool) {
+	return counted(v.core.WriteMany(ctx, func(yield func(engine.Request) bool) {
 		for i := range elements {
-			if !yield(request{act: replica.Insert, index: replica.Last, value: &elements[i]}) {
+			if !yield(engine.Request{Act: replica.Insert, Index: replica.Last, Value: &elements[i]}) {
 				return
 			}
 		}
-	})
+	}))
 }
 
 // PopBack removes the last element and returns it in Outcome.Value. OK is false if the list is empty. If another
 // version of the program wrote an element that T cannot hold, the element stays in the list and the error wraps
 // [ErrTypeMismatch].
 func (v *Vec[T]) PopBack(ctx context.Context) (Outcome[T], error) {
-	return write[T](ctx, v.handle, request{act: replica.Remove, index: replica.Last})
+	return write[T](ctx, v.handle, engine.Request{Act: replica.Remove, Index: replica.Last})
 }
 
 // PopFront is like [Vec.PopBack] for the first element.
 func (v *Vec[T]) PopFront(ctx context.Context) (Outcome[T], error) {
-	return write[T](ctx, v.handle, request{act: replica.Remove})
+	return write[T](ctx, v.handle, engine.Request{Act: replica.Remove})
 }
 
 // Remove removes the element at a position and moves the following elements down by one. Outcome.Value is the removed
 // element. If the position is out of range, OK is false and the list does not change.
 func (v *Vec[T]) Remove(ctx context.Context, i int) (Outcome[T], error) {
-	return write[T](ctx, v.handle, request{act: replica.Remove, index: listIndex(i)})
+	return write[T](ctx, v.handle, engine.Request{Act: replica.Remove, Index: listIndex(i)})
 }
 
 // Swap exchanges two elements. If a position is out of range, OK is false and the list does not change.
 func (v *Vec[T]) Swap(ctx context.Context, i, j int) (Outcome[T], error) {
-	return write[T](ctx, v.handle, request{act: replica.Swap, index: listIndex(i), otherIndex: listIndex(j)})
+	return write[T](ctx, v.handle, engine.Request{Act: replica.Swap, Index: listIndex(i), OtherIndex: listIndex(j)})
 }
 
 // Truncate removes all elements from position n on. Outcome.Value is the number of removed elements.
 func (v *Vec[T]) Truncate(ctx context.Context, n int) (Outcome[int], error) {
-	return v.core.count(ctx, request{act: replica.Truncate, index: uint64(max(n, 0))})
+	return counted(v.core.Count(ctx, engine.Request{Act: replica.Truncate, Index: uint64(max(n, 0))}))
 }
 
 // Clear removes all elements. Outcome.Value is the number of removed elements.
 func (v *Vec[T]) Clear(ctx context.Context) (Outcome[int], error) {
-	return v.core.count(ctx, request{act: replica.Clear})
+	return counted(v.core.Count(ctx, engine.Request{Act: replica.Clear}))
 }
 
 // Import adds the elements of an Export; see [Map.Import].
 func (v *Vec[T]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
-	return v.core.importLines(ctx, r)
+	return counted(v.core.ImportLines(ctx, r))
 }

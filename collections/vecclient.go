@@ -6,19 +6,22 @@ import (
 	"iter"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/client"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
 // VecClient reads and writes a [Vec] without holding a replica; see [MapClient].
 type VecClient[T any] struct {
-	clientHandle
+	*clientHandle
 	writer Vec[T]
 }
 
 // NewVecClient returns a client of the list with this name; see [NewMapClient]. [Bounded] applies if this client is the
 // first to declare types.
 func NewVecClient[T any](net *mosaik.Network, name string, opts ...Option) (*VecClient[T], error) {
-	c, w, err := openClientHandle(net, kindVec, name, typePairOf[empty, T]{}, nil, opts)
+	c, w, err := openClientHandle(net, engine.KindVec, name, typePairOf[empty, T]{}, nil, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +30,7 @@ func NewVecClient[T any](net *mosaik.Network, name string, opts ...Option) (*Vec
 
 // Get returns the element at a position. It returns false if the position is out of range.
 func (v *VecClient[T]) Get(ctx context.Context, i int) (T, bool, error) {
-	return found(fetchValue[T](ctx, v.core, rowQuery{selector: rowByIndex, index: listIndex(i)}))
+	return found(fetchValue[T](ctx, v.core, client.RowQuery{Selector: exchange.RowByIndex, Index: listIndex(i)}))
 }
 
 // Front returns the first element. It returns false if the list is empty.
@@ -35,39 +38,39 @@ func (v *VecClient[T]) Front(ctx context.Context) (T, bool, error) { return v.Ge
 
 // Back returns the last element. It returns false if the list is empty.
 func (v *VecClient[T]) Back(ctx context.Context) (T, bool, error) {
-	return found(fetchValue[T](ctx, v.core, rowQuery{selector: rowByIndex, index: replica.Last}))
+	return found(fetchValue[T](ctx, v.core, client.RowQuery{Selector: exchange.RowByIndex, Index: replica.Last}))
 }
 
-func decodePositioned[T any](position int, f *fetched) (e KeyValue[int, T], ok bool) {
-	e.Key, ok = position, f.read(nil, nil, &e.Value)
+func decodePositioned[T any](position int, f *client.Fetched) (e KeyValue[int, T], ok bool) {
+	e.Key, ok = position, f.Read(nil, nil, &e.Value)
 	return e, ok
 }
 
 // Page returns the elements from a position on, each with its position. limit is as in [PageQuery].
 func (v *VecClient[T]) Page(ctx context.Context, from, limit int) (Page[KeyValue[int, T]], error) {
-	return readPage(ctx, v.core, pageRequest{JobQuery: JobQuery{Skip: from, Limit: limit}}, decodePositioned[T])
+	return readPage(ctx, v.core, client.PageRequest{Skip: from, Limit: limit}, decodePositioned[T])
 }
 
 // All returns the positions and elements in order. It reads them page by page, so it can skip or repeat elements that
 // concurrent writes move; use Changes from version zero for a snapshot. An error ends the loop.
 func (v *VecClient[T]) All(ctx context.Context) iter.Seq2[KeyValue[int, T], error] {
-	return readAll(ctx, v.core, pageRequest{}, decodePositioned[T])
+	return readAll(ctx, v.core, client.PageRequest{}, decodePositioned[T])
 }
 
 // CompareAndSwap replaces the element at a position if it equals old. OK reports whether it did; if not, Outcome.Value is
 // the existing element, or the zero value if the position is out of range. Any concurrent change of the list causes a retry.
 func (v *VecClient[T]) CompareAndSwap(ctx context.Context, i int, old, new T) (Outcome[T], error) {
-	return v.writeIf(ctx, old, request{act: replica.Replace, index: listIndex(i), value: &new}, new)
+	return v.writeIf(ctx, old, engine.Request{Act: replica.Replace, Index: listIndex(i), Value: &new}, new)
 }
 
 // CompareAndRemove removes the element at a position if it equals old; see [VecClient.CompareAndSwap].
 func (v *VecClient[T]) CompareAndRemove(ctx context.Context, i int, old T) (Outcome[T], error) {
-	return v.writeIf(ctx, old, request{act: replica.Remove, index: listIndex(i)}, old)
+	return v.writeIf(ctx, old, engine.Request{Act: replica.Remove, Index: listIndex(i)}, old)
 }
 
-func (v *VecClient[T]) writeIf(ctx context.Context, old T, r request, written T) (Outcome[T], error) {
+func (v *VecClient[T]) writeIf(ctx context.Context, old T, r engine.Request, written T) (Outcome[T], error) {
 	var value T
-	out, err := v.core.writeAtIf(ctx, &old, r, &value)
+	out, err := v.core.WriteAtIf(ctx, &old, r, &value)
 	if out.OK {
 		value = written
 	}

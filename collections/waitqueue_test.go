@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -187,15 +188,15 @@ func TestLargeConcurrentUpdates(t *testing.T) {
 	t.Parallel()
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		var wg sync.WaitGroup
-		var ms []*collections.Map[int, []byte]
+		var ms []*collections.Map[int, string]
 		for i := range 2 {
-			m := mustOpen[*collections.Map[int, []byte]](t)(collections.NewMap[int, []byte](net.Node(i), "m"))
+			m := mustOpen[*collections.Map[int, string]](t)(collections.NewMap[int, string](net.Node(i), "m"))
 			ms = append(ms, m)
 		}
 		for i := range 20 {
 			wg.Go(func() {
-				if _, err := ms[i%2].Update(t.Context(), 1, func(b []byte, _ bool) ([]byte, bool) {
-					return append(slices.Clone(b), make([]byte, 20<<10)...), true
+				if _, err := ms[i%2].Update(t.Context(), 1, func(b string, _ bool) (string, bool) {
+					return b + strings.Repeat("x", 20<<10), true
 				}); err != nil {
 					t.Error(err)
 				}

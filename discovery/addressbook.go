@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery/internal/overlay"
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // Timing and limits of address books.
@@ -264,11 +265,7 @@ func (b *bookWriter) requestStop(save bool) { b.stop <- save }
 
 // wait waits up to bookCloseTimeout for run to exit.
 func (b *bookWriter) wait() {
-	timer := time.NewTimer(bookCloseTimeout)
-	defer timer.Stop()
-	select {
-	case <-b.done:
-	case <-timer.C:
+	if !chans.WaitFor(bookCloseTimeout, b.done) {
 		b.d.log.Warn("the address book is still being written; closing without waiting for the disk")
 	}
 }

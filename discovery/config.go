@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -72,9 +73,7 @@ func (c Config) withDefaults() (Config, error) {
 		if *d.value < 0 {
 			return c, fmt.Errorf("discovery: %s %v must not be negative", d.name, *d.value)
 		}
-		if *d.value == 0 {
-			*d.value = d.zero
-		}
+		*d.value = cmp.Or(*d.value, d.zero)
 	}
 	for _, n := range []struct {
 		name           string
@@ -86,16 +85,12 @@ func (c Config) withDefaults() (Config, error) {
 		{"MaxPeers", &c.MaxPeers, 20_000, 1, 200_000},
 		{"EventBacklog", &c.EventBacklog, 100, 1, 1 << 20},
 	} {
-		if *n.value == 0 {
-			*n.value = n.zero
-		}
+		*n.value = cmp.Or(*n.value, n.zero)
 		if *n.value < n.min || *n.value > n.max {
 			return c, fmt.Errorf("discovery: %s %d must be between %d and %d", n.name, *n.value, n.min, n.max)
 		}
 	}
-	if c.SeekFor == 0 {
-		c.SeekFor = 7 * 24 * time.Hour
-	}
+	c.SeekFor = cmp.Or(c.SeekFor, 7*24*time.Hour)
 	switch {
 	case c.AnnounceJitter == 0:
 		c.AnnounceJitter = 0.5

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
@@ -116,12 +118,7 @@ func (c *connMonitor) onEvent(e transport.Event) {
 	c.wake()
 }
 
-func (c *connMonitor) wake() {
-	select {
-	case c.kick <- struct{}{}:
-	default:
-	}
-}
+func (c *connMonitor) wake() { chans.Signal(c.kick) }
 
 func (c *connMonitor) drain() map[PeerID]transport.Event {
 	c.mu.Lock()
@@ -137,10 +134,8 @@ func (c *connMonitor) run() {
 	defer cancel()
 	for {
 		c.d.local.adoptIncarnation()
-		select {
-		case <-c.d.loopCtx.Done():
+		if !chans.Wait(c.d.loopCtx, c.kick) {
 			return
-		case <-c.kick:
 		}
 		for p, e := range c.drainRejected() {
 			if e.Code == link.CodeBadProof {
@@ -215,9 +210,7 @@ func (c *connMonitor) redial(p PeerID, a *redial, timeout time.Duration) {
 	if err == nil || rejectedByPeer(err) {
 		return
 	}
-	select {
-	case <-grace:
-	case <-a.ctx.Done():
+	if !chans.Wait(a.ctx, grace) {
 		return
 	}
 	commit = func() {
@@ -254,9 +247,7 @@ const presumeDeadAfter = 15 * time.Second
 
 // presumeDead waits for the delay and then declares the incarnation dead if it is still lost.
 func (c *connMonitor) presumeDead(l peerInstance, delay time.Duration) {
-	select {
-	case <-time.After(delay):
-	case <-c.d.loopCtx.Done():
+	if !backoff.Sleep(c.d.loopCtx, delay) {
 		return
 	}
 	if c.d.store.isLost(l) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
@@ -39,10 +40,7 @@ func (d *Discovery) announceDeparture(ctx context.Context) {
 				d.linger(ctx, n)
 			}
 			n.w.Close(ctx)
-			select {
-			case <-n.done: // the neighbor has read everything
-			case <-ctx.Done():
-			}
+			chans.Wait(ctx, n.done) // the neighbor has read everything
 		})
 	}
 	for _, p := range d.nonNeighbors(links, minDepartureFanout-len(links)) {
@@ -66,10 +64,8 @@ func (le *localEntry) signDeparture() *wire.Departure {
 
 // linger keeps a link open for a short time, so that it can forward other departures.
 func (d *Discovery) linger(ctx context.Context, n *neighbor) {
-	timer := time.NewTimer(scale(d.cfg.DepartureWindow, lingerFraction))
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(scale(d.cfg.DepartureWindow, lingerFraction)):
 	case <-n.done:
 	case <-ctx.Done():
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"weak"
 
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
@@ -170,10 +171,7 @@ func (b *eventBus) publish(events []Event, changed bool) {
 	}
 	if changed {
 		for w := range b.watchers {
-			select {
-			case w <- struct{}{}:
-			default:
-			}
+			chans.Signal(w)
 		}
 	}
 }
@@ -206,10 +204,7 @@ func (s *subscription) push(events []Event) {
 		s.missed += extra
 		s.queue = append(s.queue[:0], s.queue[extra:]...)
 	}
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(s.wake)
 }
 
 func (s *subscription) pop() (Event, bool) {

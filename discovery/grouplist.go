@@ -6,6 +6,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
@@ -93,10 +94,7 @@ func (d *Discovery) runGroupLists() {
 			fetching[e.ID()] = true
 			d.loops.Go(func() {
 				if !d.fetchGroupList(e) {
-					select {
-					case <-time.After(groupListRetryDelay):
-					case <-d.loopCtx.Done():
-					}
+					backoff.Sleep(d.loopCtx, groupListRetryDelay)
 				}
 				finished <- e.ID()
 			})

@@ -22,12 +22,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/isolate"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
 func TestMain(m *testing.M) {
 	parallel.Tests(4)
+	tier.RelaxGC()
 	os.Exit(leak.Check(isolate.Run(m)))
 }
 

@@ -8,6 +8,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // MaxJoinedGroups is the number of groups that a node can join. Its entry holds [MaxGroups] of them, and its peers fetch
@@ -85,25 +87,15 @@ func (le *localEntry) changeGroups(what string, change func(*joinedGroups) (bool
 	if len(g.names) <= unbatchedGroups {
 		return le.updateLocked(what)
 	}
-	select {
-	case g.changed <- struct{}{}:
-	default:
-	}
+	chans.Signal(g.changed)
 	return nil
 }
 
 // runGroupChanges publishes the batched changes of the node's groups.
 func (le *localEntry) runGroupChanges() {
-	for {
-		select {
-		case <-le.d.loopCtx.Done():
+	for chans.Wait(le.d.loopCtx, le.groups.changed) {
+		if !backoff.Sleep(le.d.loopCtx, minGroupsDelay+time.Duration(len(le.d.Me().entry().Groups))*groupsDelayPerItem) {
 			return
-		case <-le.groups.changed:
-		}
-		select {
-		case <-le.d.loopCtx.Done():
-			return
-		case <-time.After(minGroupsDelay + time.Duration(len(le.d.Me().entry().Groups))*groupsDelayPerItem):
 		}
 		if err := le.update("update the groups"); err != nil && !le.d.closed() {
 			le.d.log.Warn("failed to announce this node's groups", "err", err)

@@ -8,6 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/tickets"
 )
@@ -45,12 +47,7 @@ func (le *localEntry) unlock() { <-le.sem }
 // to the wall clock do not affect it.
 func (le *localEntry) timestamp(now int64) int64 { return le.start + now - le.since }
 
-func (le *localEntry) announce() {
-	select {
-	case le.changed <- struct{}{}:
-	default:
-	}
-}
+func (le *localEntry) announce() { chans.Signal(le.changed) }
 
 // Me returns this node's entry.
 func (d *Discovery) Me() PeerEntry { return d.Catalog().Local().PeerEntry }
@@ -214,9 +211,6 @@ func (le *localEntry) adoptIncarnation() {
 // throttle sleeps until the version is at most maxVersionLead ahead of the clock.
 func (le *localEntry) throttle(version int64) {
 	if ahead := time.Duration(version-le.timestamp(le.d.store.now()))*time.Millisecond - maxVersionLead; ahead > 0 {
-		select {
-		case <-time.After(ahead):
-		case <-le.d.loopCtx.Done():
-		}
+		backoff.Sleep(le.d.loopCtx, ahead)
 	}
 }

@@ -2,8 +2,11 @@ package discovery
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // Limits for the round-trip measurements that services request.
@@ -38,21 +41,13 @@ func (na nodeAgent) Measure(peers []PeerID) {
 	rp.mu.Lock()
 	rp.wanted = append(rp.wanted[:0], peers[:min(len(peers), maxMeasurements)]...)
 	rp.mu.Unlock()
-	select {
-	case rp.kick <- struct{}{}:
-	default:
-	}
+	chans.Signal(rp.kick)
 }
 
 // runMeasurements starts measurements as they are requested.
 func (rp *rttProber) runMeasurements() {
-	for {
-		select {
-		case <-rp.d.loopCtx.Done():
-			return
-		case <-rp.kick:
-			rp.startMeasurements(time.Now())
-		}
+	for chans.Wait(rp.d.loopCtx, rp.kick) {
+		rp.startMeasurements(time.Now())
 	}
 }
 
@@ -60,11 +55,7 @@ func (rp *rttProber) runMeasurements() {
 func (rp *rttProber) startMeasurements(now time.Time) {
 	rp.mu.Lock()
 	defer rp.mu.Unlock()
-	for p, at := range rp.failed {
-		if now.Sub(at) >= measureRetryDelay {
-			delete(rp.failed, p)
-		}
-	}
+	maps.DeleteFunc(rp.failed, func(_ PeerID, at time.Time) bool { return now.Sub(at) >= measureRetryDelay })
 	for _, p := range rp.wanted {
 		if _, failed := rp.failed[p]; failed || rp.busy[p] || len(rp.busy) >= maxMeasurements || p == rp.d.self || rp.d.store.measured(p) {
 			continue

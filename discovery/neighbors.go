@@ -8,6 +8,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery/internal/overlay"
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
@@ -98,12 +100,7 @@ func newNeighborSet(d *Discovery, rng *rand.Rand) *neighborSet {
 	}
 }
 
-func (ns *neighborSet) wake() {
-	select {
-	case ns.kick <- struct{}{}:
-	default:
-	}
-}
+func (ns *neighborSet) wake() { chans.Signal(ns.kick) }
 
 // addContact adds a peer to the contacts.
 func (ns *neighborSet) addContact(a PeerAddr, from overlay.Origin) {
@@ -171,11 +168,7 @@ func (ns *neighborSet) step(now time.Time) time.Time {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	next := now.Add(keepAliveInterval)
-	sooner := func(t time.Time) {
-		if !t.IsZero() && t.Before(next) {
-			next = t
-		}
-	}
+	sooner := func(t time.Time) { next = backoff.Earlier(next, t) }
 	_, alone := ns.core.Alone()
 	due, at := ns.contacts.Due(now, ns.d.store.known, alone, maxConcurrentDials)
 	sooner(at)
@@ -228,9 +221,7 @@ func (ns *neighborSet) stepSyncs(now time.Time) (next time.Time) {
 			continue
 		}
 		if at := n.syncedAt.Add(minSyncGap); now.Before(at) {
-			if at.Before(next) {
-				next = at
-			}
+			next = backoff.Earlier(next, at)
 			continue
 		}
 		if ns.activeSyncs >= maxConcurrentSyncs {
@@ -349,9 +340,7 @@ func (ns *neighborSet) closeLink(n *neighbor) {
 		ctx, cancel := context.WithTimeout(context.Background(), linkCloseTimeout)
 		defer cancel()
 		n.w.Close(ctx)
-		select {
-		case <-n.done:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, n.done) {
 			n.stream.Abort(link.CodeSuccess)
 		}
 	})

@@ -2,8 +2,8 @@ package discovery
 
 import (
 	"sync"
-	"time"
 
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
@@ -85,9 +85,7 @@ func (e *exitWatcher) remove(l peerInstance) {
 // services may still have to read its last messages.
 func (c *connMonitor) onProcessExit(l peerInstance) {
 	c.d.host.ReportExit(l.peer, l.incarnation)
-	select {
-	case <-time.After(inboundGrace):
-	case <-c.d.loopCtx.Done():
+	if !backoff.Sleep(c.d.loopCtx, inboundGrace) {
 		return
 	}
 	if c.d.store.markLost(l.peer, l.incarnation) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 )
 
@@ -175,10 +176,7 @@ func (r *hostRegistry) notifyAddrsChanged() {
 	if r == nil {
 		return
 	}
-	select {
-	case r.addrsChanged <- struct{}{}:
-	default:
-	}
+	chans.Signal(r.addrsChanged)
 }
 
 // onAttempt reports the result of dialing a contact, which may have come from the registry.

@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -76,11 +77,7 @@ func (t *mismatchTable) forget(p PeerID) {
 }
 
 func (t *mismatchTable) expireLocked(now time.Time) {
-	for p, k := range t.peers {
-		if now.Sub(k.last) > mismatchTTL {
-			delete(t.peers, p)
-		}
-	}
+	maps.DeleteFunc(t.peers, func(_ PeerID, k *mismatch) bool { return now.Sub(k.last) > mismatchTTL })
 }
 
 // count returns the number of tracked peers. If the result is maxMismatches, there may be more.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -33,10 +34,7 @@ func newSources(d *Discovery, all []agent.Source) (out []*source) {
 // notifySources signals all sources that the node's addresses changed.
 func notifySources(all []*source) {
 	for _, s := range all {
-		select {
-		case s.addrsChanged <- struct{}{}:
-		default:
-		}
+		chans.Signal(s.addrsChanged)
 	}
 }
 

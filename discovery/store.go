@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery/internal/rtt"
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -145,12 +146,7 @@ func (s *store) scheduleFlushLocked(n urgency) {
 	}
 }
 
-func (s *store) wakeLocked() {
-	select {
-	case s.kick <- struct{}{}:
-	default:
-	}
-}
+func (s *store) wakeLocked() { chans.Signal(s.kick) }
 
 // flush publishes all pending changes.
 func (s *store) flush() {

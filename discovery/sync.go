@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
@@ -74,9 +75,7 @@ func (sy *syncer) acquireOutbound(ctx context.Context, p PeerID) (done func(), e
 			}, nil
 		}
 		sy.mu.Unlock()
-		select {
-		case <-busy:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, busy) {
 			return nil, context.Cause(ctx)
 		}
 	}
@@ -97,12 +96,10 @@ func (sy *syncer) acquireInbound(ctx context.Context, p PeerID) (done func(), ok
 		defer sy.mu.Unlock()
 		delete(sy.inbound, p)
 	}
-	timeout := time.NewTimer(syncQueueTimeout)
-	defer timeout.Stop()
 	select {
 	case sy.serving <- struct{}{}:
 		return func() { <-sy.serving; forget() }, true
-	case <-timeout.C:
+	case <-time.After(syncQueueTimeout):
 	case <-ctx.Done():
 	}
 	forget()

@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/functions/internal/engine"
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
@@ -140,23 +141,14 @@ func (o *options) encodeError(err error) *wire.Failure {
 	for _, d := range o.details {
 		b, failed := d.encode(err)
 		if failed != nil {
-			omitted = " (details omitted: " + truncate(failed.Error(), wire.MaxText/4) + ")"
+			omitted = " (details omitted: " + humanize.Truncate(failed.Error(), wire.MaxText/4) + ")"
 		} else if b != nil {
 			f.Detail, f.Details, omitted = d.digest, string(b), ""
 			break
 		}
 	}
-	f.Text = truncate(f.Text, wire.MaxText-len(omitted)) + omitted
+	f.Text = humanize.Truncate(f.Text, wire.MaxText-len(omitted)) + omitted
 	return f
-}
-
-// truncate limits text to a size in bytes. It marks a truncated text, and does not split a character.
-func truncate(text string, limit int) string {
-	const mark = " (truncated)"
-	if len(text) <= limit {
-		return text
-	}
-	return strings.ToValidUTF8(text[:limit-len(mark)], "") + mark
 }
 
 // callError is the error of a call that received no response from the function.

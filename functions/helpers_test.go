@@ -12,10 +12,12 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/testutil/isolate"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
 func TestMain(m *testing.M) {
+	tier.RelaxGC()
 	os.Exit(leak.Check(isolate.Run(m)))
 }
 

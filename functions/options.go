@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery"
@@ -118,12 +119,7 @@ func Nearest() Option {
 // Tagged restricts a caller to handlers on nodes that have all of the tags.
 func Tagged(tags ...string) Option {
 	return Require(func(p discovery.PeerInfo) bool {
-		for _, t := range tags {
-			if !p.HasTag(t) {
-				return false
-			}
-		}
-		return true
+		return !slices.ContainsFunc(tags, func(t string) bool { return !p.HasTag(t) })
 	})
 }
 

@@ -21,8 +21,7 @@ import (
 // itself, not an error that wraps it:
 //
 //   - [ErrNotBegun] declines the call. The caller retries it with another handler, or after a backoff.
-//   - [ErrOutcomeUnknown] reports that the call may have run. Callers of earlier releases receive an error with the code
-//     [Unavailable] instead.
+//   - [ErrOutcomeUnknown] reports that the call may have run.
 func ServeJSON(net *mosaik.Network, name string, fn func(ctx context.Context, request string) (string, error), opts ...Option) (*Handler, error) {
 	o, err := applyOptions(opts)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/functions/internal/engine"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // When waits for conditions of a caller. Each method returns immediately if its condition already holds. It fails if
@@ -40,9 +41,7 @@ func (w *When) wait(ctx context.Context, what string, cond func(int) bool) error
 		case cond(len(peers)):
 			return nil
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, changed) {
 			return fmt.Errorf("functions: wait until %s: %w", what, errors.Join(context.Cause(ctx), waitReasonError(w.inner)))
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/mosaik-go/mosaik/groups/internal/backup"
+	format "github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
@@ -15,7 +15,7 @@ import (
 )
 
 // ErrBadBackup indicates that the input is corrupt, truncated or not a backup. No part of the input was used.
-var ErrBadBackup = backup.ErrFormat
+var ErrBadBackup = format.ErrFormat
 
 // Backup writes the state of the group to w and returns the index of the last command in the backup. The backup
 // includes every command that was acknowledged on any member before the call. The group keeps accepting commands during
@@ -27,7 +27,7 @@ var ErrBadBackup = backup.ErrFormat
 //
 // [StartFrom] bootstraps a group from a backup. A backup contains only the state, including its [Parts], and not the
 // members, votes or keys. To save several groups at one point in time, use package groups/backup.
-func (g *Group[C, Q, R]) Backup(ctx context.Context, w io.Writer) (Index, error) {
+func (g *handle) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	const op = "groups: backup"
 	if err := g.checkUsable(ctx); err != nil {
 		return 0, notApplied(op, err)
@@ -48,8 +48,8 @@ func (g *Group[C, Q, R]) Backup(ctx context.Context, w io.Writer) (Index, error)
 }
 
 // Backup lets host.Service back up g without a handle. It behaves like [Group.Backup].
-func (i *instance[C, Q, R]) Backup(ctx context.Context, g *host.Group, w io.Writer) error {
-	_, err := (&Group[C, Q, R]{instance: i, host: g, done: make(chan struct{}), closeDone: make(chan struct{})}).Backup(ctx, w)
+func (i *instance) Backup(ctx context.Context, g *host.Group, w io.Writer) error {
+	_, err := (&handle{instance: i, host: g, done: make(chan struct{}), closeDone: make(chan struct{})}).Backup(ctx, w)
 	return err
 }
 
@@ -60,23 +60,23 @@ func writeBackup(ctx context.Context, g *host.Group, network id.ID, own schema, 
 }
 
 // backupHeader describes the state of the current history after the command with the given index.
-func backupHeader(g *host.Group, network id.ID, own schema, index Index, name id.ID) *backup.Header {
-	return &backup.Header{
+func backupHeader(g *host.Group, network id.ID, own schema, index Index, name id.ID) *format.Header {
+	return &format.Header{
 		ID: name, Network: network, Group: g.ID(), Name: g.Name(), Signature: own.signature, History: host.HistoryName(g.State().HistoryID),
 		Index: uint64(index), State: true, Commands: own.String(), Schema: own.encode(), Taken: time.Now().UTC(), Time: g.Now(),
 	}
 }
 
 // backupHeaderFunc returns the function with which package host describes a state for a backup of several groups.
-func backupHeaderFunc(network id.ID, own schema) func(*host.Group, uint64) *backup.Header {
-	return func(g *host.Group, index uint64) *backup.Header {
+func backupHeaderFunc(network id.ID, own schema) func(*host.Group, uint64) *format.Header {
+	return func(g *host.Group, index uint64) *format.Header {
 		return backupHeader(g, network, own, Index(index), id.Random())
 	}
 }
 
 // writeState writes a backup of a view and its parts, which may be nil. It deletes each part from set once it is
 // written, so that a long backup does not retain the files that the state machine deletes in the meantime.
-func writeState(ctx context.Context, h *backup.Header, view View, set *parts.Set, w io.Writer) (err error) {
+func writeState(ctx context.Context, h *format.Header, view View, set *parts.Set, w io.Writer) (err error) {
 	var refs []snap.PartRef
 	if set != nil {
 		if refs, err = set.Refs(ctx); err != nil {
@@ -84,7 +84,7 @@ func writeState(ctx context.Context, h *backup.Header, view View, set *parts.Set
 		}
 	}
 	h.Parts = len(refs)
-	out, err := backup.NewWriter(w, h)
+	out, err := format.NewWriter(w, h)
 	if err != nil {
 		return err
 	}
@@ -101,19 +101,19 @@ func writeState(ctx context.Context, h *backup.Header, view View, set *parts.Set
 }
 
 // currentView returns a view of the state that includes all commands acknowledged before the call.
-func (g *Group[C, Q, R]) currentView(ctx context.Context, op string) (view View, index Index, err error) {
+func (g *handle) currentView(ctx context.Context, op string) (view View, index Index, err error) {
 	for {
-		resets := g.adapter.resetCount()
+		resets := g.state.resetCount()
 		if err := g.awaitReadIndex(ctx, op, nil); err != nil {
 			return nil, 0, err
 		}
 		current := false
 		var failed error
 		err := g.host.RunOnApplier(ctx, func() {
-			current = g.adapter.resetCount() == resets
+			current = g.state.resetCount() == resets
 			if current { // retry if the member was reset
-				index = g.adapter.index
-				view, failed = g.adapter.View()
+				index = g.state.lastIndex()
+				view, failed = g.state.View()
 			}
 		})
 		switch {

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mosaik-go/mosaik/groups/internal/backup"
+	format "github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
@@ -53,7 +53,7 @@ var ErrStored = host.ErrNotEmpty
 // CheckBackup reads and verifies a whole backup and returns its description. The error wraps [ErrBadBackup]
 // if the backup is damaged or truncated.
 func CheckBackup(r io.Reader) (BackupInfo, error) {
-	in, err := backup.NewReader(r)
+	in, err := format.NewReader(r)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("groups: check backup: %w", err)
 	}
@@ -65,7 +65,7 @@ func CheckBackup(r io.Reader) (BackupInfo, error) {
 }
 
 // readInfo reads and verifies the rest of a backup and returns its description.
-func readInfo(in *backup.Reader) (BackupInfo, error) {
+func readInfo(in *format.Reader) (BackupInfo, error) {
 	for {
 		if _, err := in.Next(); errors.Is(err, io.EOF) {
 			break
@@ -77,7 +77,7 @@ func readInfo(in *backup.Reader) (BackupInfo, error) {
 }
 
 // infoOf describes a backup that has been read to its end.
-func infoOf(in *backup.Reader) BackupInfo {
+func infoOf(in *format.Reader) BackupInfo {
 	h := &in.Header
 	return BackupInfo{
 		Group: h.Group, Name: h.Name, Signature: h.Signature, History: h.History, Commands: h.Commands, Taken: h.Taken,
@@ -92,13 +92,13 @@ func infoOf(in *backup.Reader) BackupInfo {
 // highest term and, within that term, the highest index. BackupStore needs no state machine. It writes the commands
 // that follow the stored snapshot as commands, and a group that starts from the backup applies them.
 func BackupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Writer) (Index, error) {
-	return backupStore(ctx, store, group, w, func(*backup.Header, logstore.Log, []snap.PartRef) error { return nil })
+	return backupStore(ctx, store, group, w, func(*format.Header, logstore.Log, []snap.PartRef) error { return nil })
 }
 
 // SalvageStore is like [BackupStore], but replaces damaged and missing [Parts] with empty parts instead of failing. It
 // returns a description of each, such as "the items at offsets 410 to 819".
 func SalvageStore(ctx context.Context, store logstore.Store, group id.ID, w io.Writer) (last Index, missing []string, err error) {
-	last, err = backupStore(ctx, store, group, w, func(h *backup.Header, log logstore.Log, refs []snap.PartRef) error {
+	last, err = backupStore(ctx, store, group, w, func(h *format.Header, log logstore.Log, refs []snap.PartRef) error {
 		stored := parts.Stored(log.Images())
 		err := h.SkipDamaged(refs, func(ref snap.PartRef) (bool, error) {
 			if stored == nil || ctx.Err() != nil {
@@ -119,7 +119,7 @@ func SalvageStore(ctx context.Context, store logstore.Store, group id.ID, w io.W
 }
 
 // partFilter may modify the header and the parts of a backup before they are written.
-type partFilter func(*backup.Header, logstore.Log, []snap.PartRef) error
+type partFilter func(*format.Header, logstore.Log, []snap.PartRef) error
 
 func backupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Writer, filter partFilter) (Index, error) {
 	op := "groups: back up " + group.Short()
@@ -128,12 +128,8 @@ func backupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Wr
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", op, err)
 	}
-	err = withLog(store, group, func(log logstore.Log) error {
+	err = withOfflineLog(store, group, func(o *core.Offline, log logstore.Log) (err error) {
 		stored := StoredGroup{Group: cmp.Or(note.ID, group), Name: note.Name}
-		o, err := host.OpenOffline(log)
-		if err != nil {
-			return err
-		}
 		stored.fill(o, log)
 		if stored.Self.IsZero() {
 			return errors.New(stored.Why)
@@ -148,15 +144,15 @@ func backupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Wr
 }
 
 func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGroup, w io.Writer, filter partFilter) (last uint64, err error) {
-	var out *backup.Writer
+	var out *format.Writer
 	started := func(state io.Reader, refs []snap.PartRef, index core.Index, at clock.Time) (err error) {
-		h := &backup.Header{
+		h := &format.Header{
 			ID: id.Random(), Group: stored.Group, Name: stored.Name, History: stored.History, Index: index, State: state != nil, Commands: stored.Schema,
-			Schema: log.Schema(), Taken: time.Now().UTC(), Time: at.UTC(), Timed: true, From: []backup.Ancestor{}, Parts: len(refs),
+			Schema: log.Schema(), Taken: time.Now().UTC(), Time: at.UTC(), Timed: true, From: []format.Ancestor{}, Parts: len(refs),
 		}
 		for _, a := range stored.Lineage {
 			if a.How != MergedInto {
-				h.From = append(h.From, backup.Ancestor{History: a.History, Commands: uint64(a.Commands), How: uint8(a.How), Lossy: a.Lossy})
+				h.From = append(h.From, format.Ancestor{History: a.History, Commands: uint64(a.Commands), How: uint8(a.How), Lossy: a.Lossy})
 			}
 		}
 		if storedSchema, err := decodeSchema(h.Schema); err == nil {
@@ -166,13 +162,13 @@ func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGrou
 		if err := filter(h, log, refs); err != nil {
 			return err
 		}
-		if out, err = backup.NewWriter(w, h); err != nil || state == nil {
+		if out, err = format.NewWriter(w, h); err != nil || state == nil {
 			return err
 		}
 		if err := writeStoredParts(ctx, out, log, refs); err != nil {
 			return err
 		}
-		_, err = io.Copy(out, contextReader{ctx, state})
+		_, err = io.Copy(out, format.Cancelable(ctx, state))
 		return err
 	}
 	var types wire.Types
@@ -182,11 +178,11 @@ func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGrou
 		}
 		if it.Types != types {
 			types = it.Types
-			if err := out.WriteCall(backup.Call{First: it.First, Term: term, Time: it.Time.UTC(), Payload: []byte(types)}); err != nil {
+			if err := out.WriteCall(format.Call{First: it.First, Term: term, Time: it.Time.UTC(), Payload: []byte(types)}); err != nil {
 				return err
 			}
 		}
-		return out.WriteCall(backup.Call{First: it.First, Term: term, Count: it.Count, Time: it.Time.UTC(), Payload: it.Payload})
+		return out.WriteCall(format.Call{First: it.First, Term: term, Count: it.Count, Time: it.Time.UTC(), Payload: it.Payload})
 	}
 	if _, err := host.ReadOffline(log, started, call); err != nil {
 		return 0, err
@@ -200,7 +196,7 @@ func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGrou
 }
 
 // writeStoredParts copies the parts of a snapshot from the store to a backup.
-func writeStoredParts(ctx context.Context, out *backup.Writer, log logstore.Log, refs []snap.PartRef) error {
+func writeStoredParts(ctx context.Context, out *format.Writer, log logstore.Log, refs []snap.PartRef) error {
 	store := parts.Stored(log.Images())
 	if store == nil && len(refs) > 0 {
 		return errors.New("the snapshot has parts, but the store does not support them")
@@ -223,7 +219,7 @@ func storedBackup(log logstore.Log) (*BackupInfo, error) {
 		return nil, err
 	}
 	defer image.Close()
-	in, err := backup.NewRestoredReader(io.NewSectionReader(image, 0, image.Size()))
+	in, err := format.NewRestoredReader(io.NewSectionReader(image, 0, image.Size()))
 	if err != nil {
 		return nil, err
 	}
@@ -240,8 +236,7 @@ func DeleteStored(ctx context.Context, store logstore.Store, group id.ID) error 
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %w", op, context.Cause(ctx))
 	}
-	err := host.Forget(store, group)
-	if err != nil {
+	if err := host.Forget(store, group); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	return nil

@@ -125,7 +125,7 @@ func (g *Group[C, Q, R]) strongQuery(ctx context.Context, op string, q Q, span *
 }
 
 // queryWaitError returns the error for a query that stopped waiting for the state machine because of cause.
-func (g *Group[C, Q, R]) queryWaitError(op string, cause error) error {
+func (g *handle) queryWaitError(op string, cause error) error {
 	if end := g.host.Err(); end != nil && sentinel.IsExactly(cause, ErrClosed) {
 		cause = end
 	}
@@ -133,12 +133,12 @@ func (g *Group[C, Q, R]) queryWaitError(op string, cause error) error {
 }
 
 // awaitReadIndex waits until the state machine has applied every command that was acknowledged before the call.
-func (g *Group[C, Q, R]) awaitReadIndex(ctx context.Context, op string, span *host.Span) error {
-	r := g.pools.getRead()
+func (g *handle) awaitReadIndex(ctx context.Context, op string, span *host.Span) error {
+	r := g.getRead()
 	r.Span = span
 	reusable, err := g.host.AwaitRead(ctx, r)
 	if reusable {
-		g.pools.reads.Put(r)
+		g.reads.Put(r)
 	}
 	switch {
 	case err == nil:
@@ -151,7 +151,7 @@ func (g *Group[C, Q, R]) awaitReadIndex(ctx context.Context, op string, span *ho
 }
 
 // annotateError adds a note to a call error if the group is offline or the state machine is slow.
-func (g *Group[C, Q, R]) annotateError(err error) error {
+func (g *handle) annotateError(err error) error {
 	e, ok := err.(*callError)
 	if !ok {
 		return err

@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/isolate"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -24,6 +25,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	parallel.Tests(12)
+	tier.RelaxGC()
 	os.Exit(leak.Check(isolate.Run(m)))
 }
 

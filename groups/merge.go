@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/mosaik-go/mosaik/codec"
-	"github.com/mosaik-go/mosaik/groups/internal/backup"
+	format "github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
@@ -77,9 +77,12 @@ func MergeFunc[C any](resolve func(Divergence[C]) []C) Option {
 	}
 }
 
+// resolver is the function passed to MergeFunc, for encoded commands.
+type resolver = func([]core.Item) []core.Resolved
+
 // newResolver adapts the function passed to MergeFunc to the engine, which handles only encoded commands. It returns
 // nil if chosen is nil.
-func newResolver[C any](chosen any, c codec.Codec[C]) (func([]core.Item) []core.Resolved, error) {
+func newResolver[C any](chosen any, c codec.Codec[C]) (resolver, error) {
 	if chosen == nil {
 		return nil, nil
 	}
@@ -105,19 +108,33 @@ func newResolver[C any](chosen any, c codec.Codec[C]) (func([]core.Item) []core.
 	}, nil
 }
 
+// divergedState returns [Divergence.Snapshot].
+func (g *handle) divergedState(n *host.DivergenceRecord) io.WriterTo {
+	switch {
+	case n.State == nil:
+		return nil
+	case g.table == nil:
+		return n.State
+	}
+	return divergedBackup{n.State, func(index Index) *format.Header {
+		h := backupHeader(g.host, g.network, g.schema, index, id.Random())
+		h.History = host.HistoryName(n.From)
+		return h
+	}}
+}
+
 // fill decodes items into d. It omits commands that cannot be decoded, because they had no effect on any member.
 func (d *Divergence[C]) fill(c codec.Codec[C], items []core.Item) {
-	a := adapter[C, struct{}, struct{}]{payloads: payloadReader[C]{codec: c}}
+	payloads := payloadReader[C]{codec: c}
 	for i := range items {
 		if i == 0 {
 			d.First = Index(items[i].First)
 		}
-		before := len(a.commands)
-		if err := a.decode(&items[i]); err != nil {
-			a.commands = a.commands[:before]
+		before := len(d.Commands)
+		if err := payloads.appendCommands(&d.Commands, &items[i]); err != nil {
+			d.Commands = d.Commands[:before]
 		}
 	}
-	d.Commands = a.commands
 }
 
 // Divergences returns the commands that were not applied unchanged in the last 16 merges that this member took part in,
@@ -127,15 +144,7 @@ func (g *Group[C, Q, R]) Divergences() []Divergence[C] {
 	for _, n := range g.host.Divergences() {
 		d := Divergence[C]{From: host.HistoryName(n.From), Into: host.HistoryName(n.Into), First: 1}
 		d.fill(g.codec, n.Items)
-		if n.State != nil && g.adapter.table != nil {
-			d.Snapshot = divergedBackup{n.State, func(index Index) *backup.Header {
-				h := backupHeader(g.host, g.network, g.schema, index, id.Random())
-				h.History = d.From
-				return h
-			}}
-		} else if n.State != nil {
-			d.Snapshot = n.State
-		}
+		d.Snapshot = g.divergedState(n)
 		out = append(out, d)
 	}
 	return out
@@ -144,7 +153,7 @@ func (g *Group[C, Q, R]) Divergences() []Divergence[C] {
 // divergedBackup writes the final state of a [PartKeeper] as a backup.
 type divergedBackup struct {
 	state  *transfer.FinalState
-	header func(Index) *backup.Header
+	header func(Index) *format.Header
 }
 
 func (b divergedBackup) WriteTo(w io.Writer) (int64, error) {
@@ -182,7 +191,7 @@ func (w *countingWriter) Write(p []byte) (int, error) {
 // fails if the merge has not started within [Consensus.Patience] or 4 s, whichever is longer. Both histories need a
 // leader, and their members must support each other's commands. The error wraps [ErrNotApplied] if nothing has changed,
 // or [ErrOutcomeUnknown] if the merge may have started. It is safe to call Merge again: no command is applied twice.
-func (g *Group[C, Q, R]) Merge(ctx context.Context, history string) error {
+func (g *handle) Merge(ctx context.Context, history string) error {
 	const op = "groups: merge"
 	if err := g.checkUsable(ctx); err != nil {
 		return notApplied(op, err)

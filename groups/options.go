@@ -64,20 +64,13 @@ type Consensus struct {
 
 // withDefaults returns c with its zero fields set to their defaults.
 func (c Consensus) withDefaults() Consensus {
-	set := func(d *time.Duration, v time.Duration) {
-		if *d == 0 {
-			*d = v
-		}
-	}
-	set(&c.Heartbeat, 500*time.Millisecond)
-	set(&c.ElectionTimeout, 2*time.Second)
-	set(&c.BootstrapDelay, 3*time.Second)
-	set(&c.RemoveAfter, 10*time.Second)
-	set(&c.RemoveDurableAfter, max(5*time.Minute, c.RemoveAfter))
-	set(&c.Patience, 10*time.Second)
-	if c.MaxVoters == 0 {
-		c.MaxVoters = 5
-	}
+	c.Heartbeat = cmp.Or(c.Heartbeat, 500*time.Millisecond)
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, 2*time.Second)
+	c.BootstrapDelay = cmp.Or(c.BootstrapDelay, 3*time.Second)
+	c.RemoveAfter = cmp.Or(c.RemoveAfter, 10*time.Second)
+	c.RemoveDurableAfter = cmp.Or(c.RemoveDurableAfter, max(5*time.Minute, c.RemoveAfter))
+	c.Patience = cmp.Or(c.Patience, 10*time.Second)
+	c.MaxVoters = cmp.Or(c.MaxVoters, 5)
 	return c
 }
 

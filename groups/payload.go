@@ -231,3 +231,12 @@ func (r *commandReader[C]) read(raw []byte, cmd *C) error {
 	}
 	return err
 }
+
+// appendCommands decodes the commands of an item and appends them to *dst.
+func (r *payloadReader[C]) appendCommands(dst *[]C, it *core.Item) error {
+	w, commands := r.readerFor(it)
+	return eachCommand(commands, it.Count, func(raw []byte) error {
+		*dst = append(*dst, *new(C))
+		return w.read(raw, &(*dst)[len(*dst)-1])
+	})
+}

@@ -32,7 +32,7 @@ func policyOf(p *core.Policy) Policy {
 
 // Policy returns the shared settings, according to this member's log. It returns the zero value until the member has
 // joined.
-func (g *Group[C, Q, R]) Policy() Policy { return policyOf(&g.host.State().Policy) }
+func (g *handle) Policy() Policy { return policyOf(&g.host.State().Policy) }
 
 // Configure changes shared settings of the running group. It accepts [ExpectMembers], [MergeRepropose], [MergeSurface],
 // [MergeFunc], [AvailabilityFirst], [ConsistencyFirst], and [WithConsensus] with only MaxVoters set. Other settings
@@ -44,7 +44,7 @@ func (g *Group[C, Q, R]) Policy() Policy { return policyOf(&g.host.State().Polic
 // commands are handled as with MergeSurface.
 //
 // The error wraps [ErrNotApplied] or [ErrOutcomeUnknown].
-func (g *Group[C, Q, R]) Configure(ctx context.Context, opts ...Option) error {
+func (g *handle) Configure(ctx context.Context, opts ...Option) error {
 	const op = "groups: configure"
 	if err := g.checkUsable(ctx); err != nil {
 		return notApplied(op, err)
@@ -64,7 +64,7 @@ func (g *Group[C, Q, R]) Configure(ctx context.Context, opts ...Option) error {
 	if o.shared == 0 {
 		return notApplied(op, errors.New("no settings given"))
 	}
-	resolve, err := newResolver(o.resolve, g.codec)
+	resolve, err := g.newResolver(o.resolve)
 	if err != nil {
 		return notApplied(op, err)
 	}
@@ -105,39 +105,32 @@ func (o *options) ignoredOptions(first *options) []string {
 		out = append(out, host.FormatPolicy(w.Policy, parts))
 	}
 	for _, name := range o.local {
-		switch name {
-		case "WithName":
-			if o.name == first.name {
-				continue
-			}
-		case "WithPreference":
-			// an observer's handle also works on a voter
-			if o.preference == first.preference || o.preference == Observer {
-				continue
-			}
-			if first.preference == Observer { // the caller can use SetPreference, as package collections does
-				continue
-			}
-		case "PreferLeader":
-			if o.leaderTag == first.leaderTag {
-				continue
-			}
-		case "VoteInMemory":
-			if o.voteInMemory == first.voteInMemory {
-				continue
-			}
-		case "WithRetention":
-			if o.retention == first.retention {
-				continue
-			}
-		case "WithStorage":
-			if a, b := reflect.ValueOf(o.storage), reflect.ValueOf(first.storage); a.Comparable() && b.Comparable() && a.Equal(b) {
-				continue
-			}
-		default:
-			continue // part of the group id, or compared elsewhere
+		if o.differs(first, name) {
+			out = append(out, name)
 		}
-		out = append(out, name)
 	}
 	return out
+}
+
+// differs reports whether the named option has another value than in the first Join.
+func (o *options) differs(first *options, name string) bool {
+	switch name {
+	case "WithName":
+		return o.name != first.name
+	case "WithPreference":
+		// An observer's handle also works on a voter. On an observer, the caller can use SetPreference, as package
+		// collections does.
+		return o.preference != first.preference && o.preference != Observer && first.preference != Observer
+	case "PreferLeader":
+		return o.leaderTag != first.leaderTag
+	case "VoteInMemory":
+		return o.voteInMemory != first.voteInMemory
+	case "WithRetention":
+		return o.retention != first.retention
+	case "WithStorage":
+		a, b := reflect.ValueOf(o.storage), reflect.ValueOf(first.storage)
+		return !a.Comparable() || !b.Comparable() || !a.Equal(b)
+	default:
+		return false // part of the group id, or compared elsewhere
+	}
 }

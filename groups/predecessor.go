@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // Predecessor returns the final state of the group with the same key and an earlier state machine, which has a
@@ -100,9 +101,7 @@ func (p *predecessor) join(needed bool, net *mosaik.Network, key Key, successorI
 }
 
 func (p *predecessor) open(ctx context.Context) (io.ReadCloser, error) {
-	select {
-	case <-p.joined:
-	case <-ctx.Done():
+	if !chans.Wait(ctx, p.joined) {
 		return nil, context.Cause(ctx)
 	}
 	if p.group == nil {
@@ -125,7 +124,7 @@ const fenceTimeout = 10 * time.Second
 
 // fenceAndBackup makes the group reject further commands and returns a backup of its final state. The backup id depends
 // only on the state, so histories that start from it on different nodes have a common ancestor.
-func (g *Group[C, Q, R]) fenceAndBackup(ctx context.Context) (io.ReadCloser, error) {
+func (g *handle) fenceAndBackup(ctx context.Context) (io.ReadCloser, error) {
 	fenceCtx, cancel := context.WithTimeout(ctx, fenceTimeout)
 	err := g.host.Fence(fenceCtx)
 	cancel()

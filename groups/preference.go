@@ -79,7 +79,7 @@ func PreferenceOf(opts ...Option) Preference {
 // [PreferLeader] also applies to the new preference.
 //
 // SetPreference fails with [ErrClosed] if the handle or the group is closed. It also returns an error if p is invalid.
-func (g *Group[C, Q, R]) SetPreference(p Preference) error {
+func (g *handle) SetPreference(p Preference) error {
 	const op = "groups: set preference"
 	if p > Observer {
 		return fmt.Errorf("%s: unknown preference %d", op, p)

@@ -15,7 +15,7 @@ import (
 // LeadershipTransfer transfers leadership to a peer, which must be a reachable voter that is not far behind. It returns
 // when this member sees the peer as the leader, and fails if that takes more than about three seconds. In-flight calls
 // wait for the transfer and are not lost.
-func (g *Group[C, Q, R]) LeadershipTransfer(ctx context.Context, to PeerID) error {
+func (g *handle) LeadershipTransfer(ctx context.Context, to PeerID) error {
 	const op = "groups: transfer leadership"
 	if err := g.checkUsable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
@@ -94,7 +94,7 @@ func (p Plan) String() string {
 
 // RecoveryPlan queries the log positions of all reachable members and returns what [Group.Recover] would do. It takes
 // at most two seconds and changes nothing.
-func (g *Group[C, Q, R]) RecoveryPlan(ctx context.Context) (Plan, error) {
+func (g *handle) RecoveryPlan(ctx context.Context) (Plan, error) {
 	const op = "groups: plan recovery"
 	if err := g.checkUsable(ctx); err != nil {
 		return Plan{}, fmt.Errorf("%s: %w", op, err)
@@ -124,7 +124,7 @@ func (g *Group[C, Q, R]) RecoveryPlan(ctx context.Context) (Plan, error) {
 //
 // Recover returns once [Plan.Founder] has been instructed to continue; use [When.Online] to wait for the recovery to
 // finish. After an error nothing has changed, except that the recovery may still happen if the error came from ctx.
-func (g *Group[C, Q, R]) Recover(ctx context.Context, p Plan) error {
+func (g *handle) Recover(ctx context.Context, p Plan) error {
 	const op = "groups: recover"
 	if err := g.checkUsable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)

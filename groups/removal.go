@@ -19,7 +19,7 @@ import (
 //
 // The error wraps [ErrNotApplied], or [ErrOutcomeUnknown] if the request was sent to the leader. The leader drops such
 // a request within a second, so [Group.Members] shows the outcome soon afterwards. It is safe to retry.
-func (g *Group[C, Q, R]) RemoveMember(ctx context.Context, peer PeerID) error {
+func (g *handle) RemoveMember(ctx context.Context, peer PeerID) error {
 	op := "groups: remove member " + g.host.Names().Describe(peer)
 	if err := g.checkUsable(ctx); err != nil {
 		return notApplied(op, err)

@@ -157,7 +157,7 @@ type stagedRestore struct {
 
 // stageRestore copies a backup into a store. If group is zero, it uses the id in the backup.
 func stageRestore(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (*stagedRestore, error) {
-	in, err := format.NewReader(contextReader{ctx, r})
+	in, err := format.NewReader(format.Cancelable(ctx, r))
 	if err != nil {
 		return nil, err
 	}

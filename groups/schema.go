@@ -160,20 +160,12 @@ func (s schema) checkCompatible(theirs bond.Commands) error {
 		return nil
 	case s.description == "" || theirs.Type == "":
 		return fmt.Errorf("commands are %v here and of schema %s there", s, theirs.Fingerprint.Short())
-	case covers(s.description, theirs.Type) == nil, covers(theirs.Type, s.description) == nil:
-		return nil
-	default:
-		return errors.New("commands are of different types: " + difference(theirs.Type, s.description))
 	}
-}
-
-// difference describes why type writer cannot be read as type reader.
-func difference(writer, reader string) string {
-	c, err := codec.Compare(writer, reader)
-	if err == nil {
-		err = c.Loss()
+	missing := covers(s.description, theirs.Type)
+	if outdated, ok := missing.(*outdatedProgramError); ok && covers(theirs.Type, s.description) != nil {
+		return errors.New("commands are of different types: " + outdated.missing)
 	}
-	return trimCodecError(err)
+	return nil
 }
 
 // trimCodecError returns the message of a codec error without the prefix of its sentinel error.

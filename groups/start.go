@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/groups/internal/backup"
+	format "github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
@@ -88,7 +88,7 @@ type restorable interface {
 func initialStateLoader(newRestorable func() restorable, own schema, start *Source) func(context.Context, io.Reader) (*transfer.InitialState, error) {
 	return func(ctx context.Context, restored io.Reader) (*transfer.InitialState, error) {
 		if restored != nil {
-			in, err := backup.NewRestoredReader(contextReader{ctx, restored})
+			in, err := format.NewRestoredReader(format.Cancelable(ctx, restored))
 			if err != nil {
 				return nil, err
 			}
@@ -100,7 +100,7 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 			return nil, err
 		}
 		defer src.Close()
-		in, err := backup.NewReader(contextReader{ctx, src})
+		in, err := format.NewReader(format.Cancelable(ctx, src))
 		if err != nil {
 			return nil, err
 		}
@@ -118,7 +118,7 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 
 // readBackup restores a backup into a, applies its commands, and returns a view of the resulting state. rollsBack reports
 // whether to call a rollback.Handler.
-func readBackup(in *backup.Reader, a restorable, own schema, rollsBack bool) (*transfer.InitialState, error) {
+func readBackup(in *format.Reader, a restorable, own schema, rollsBack bool) (*transfer.InitialState, error) {
 	h := &in.Header
 	m, set := a.bind(h.Group, h.Network)
 	defer set.Release() // the view has its own references
@@ -181,7 +181,7 @@ func readBackup(in *backup.Reader, a restorable, own schema, rollsBack bool) (*t
 }
 
 // readParts adds the parts of a backup to set. The parts of a backup that RestoreStore has written are already in the store.
-func readParts(in *backup.Reader, set *parts.Set) error {
+func readParts(in *format.Reader, set *parts.Set) error {
 	if !in.Header.Increment {
 		return asBadBackup(in.ReadParts(set.Import))
 	}
@@ -196,7 +196,7 @@ func readParts(in *backup.Reader, set *parts.Set) error {
 }
 
 // checkReplay returns an error if this program's state machine must not apply the commands in a backup.
-func (s schema) checkReplay(h *backup.Header) error {
+func (s schema) checkReplay(h *format.Header) error {
 	storedSchema, err := decodeSchema(h.Schema)
 	switch {
 	case err != nil:
@@ -208,17 +208,4 @@ func (s schema) checkReplay(h *backup.Header) error {
 		return fmt.Errorf("%w: the backup has %v, but this program has %v", ErrSchemaMismatch, storedSchema, s)
 	}
 	return nil
-}
-
-// contextReader is a reader that fails once its context is done.
-type contextReader struct {
-	ctx context.Context
-	src io.Reader
-}
-
-func (r contextReader) Read(p []byte) (int, error) {
-	if r.ctx.Err() != nil {
-		return 0, context.Cause(r.ctx)
-	}
-	return r.src.Read(p)
 }

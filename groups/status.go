@@ -188,28 +188,28 @@ func lineage(absorbed []genesis.Absorption, ancestry *wire.Ancestry) (out []Ance
 // ID, Leader, IsLeader, Committed, Members and Bonds return parts of the Status at a lower cost.
 
 // Leader returns the current leader, and whether a leader is known.
-func (g *Group[C, Q, R]) Leader() (PeerID, bool) {
+func (g *handle) Leader() (PeerID, bool) {
 	l := g.host.State().Leader
 	return l, !l.IsZero()
 }
 
 // IsLeader reports whether this member is the leader.
-func (g *Group[C, Q, R]) IsLeader() bool { return isLeader(g.host.State()) }
+func (g *handle) IsLeader() bool { return isLeader(g.host.State()) }
 
 // Committed returns the index of the last command that this member has applied.
-func (g *Group[C, Q, R]) Committed() Index { return Index(g.host.Applied()) }
+func (g *handle) Committed() Index { return Index(g.host.Applied()) }
 
 // Members returns all members, including this one, sorted by peer id. It is empty until this member has joined.
-func (g *Group[C, Q, R]) Members() []Member {
+func (g *handle) Members() []Member {
 	s := g.host.State()
 	return members(g.host, s, g.host.Types().Next(s))
 }
 
 // Bonds returns the established bonds, sorted by peer id.
-func (g *Group[C, Q, R]) Bonds() []Bond { return wantBonds(g.host, g.host.State()) }
+func (g *handle) Bonds() []Bond { return wantBonds(g.host, g.host.State()) }
 
 // Status returns this member's view of the group. It also works after the group is closed.
-func (g *Group[C, Q, R]) Status() Status {
+func (g *handle) Status() Status {
 	s := g.host.State()
 	next := g.host.Types().Next(s)
 	st := Status{

@@ -23,7 +23,7 @@ import (
 // misses the leader's corrections. Unless messages are delayed, the result is at most a few milliseconds ahead. It
 // never decreases, unless the member switches to another history. A member that has not received a message since it
 // started returns the time of the last command that it has applied, or the zero time if there is none.
-func (g *Group[C, Q, R]) Time() time.Time { return g.host.Now() }
+func (g *handle) Time() time.Time { return g.host.Now() }
 
 // AdvanceTime makes a group's time that is behind jump to the wall clocks, and waits until the new time is committed. It
 // does nothing if the time is within a minute of this node's clock. The jump cannot be undone, and everything that
@@ -32,7 +32,7 @@ func (g *Group[C, Q, R]) Time() time.Time { return g.host.Now() }
 // AdvanceTime fails if the clocks of a quorum of the voters do not agree with this node's clock, if the group's time is
 // ahead, or if there is no leader for five seconds. The error wraps [ErrNotApplied] or [ErrOutcomeUnknown]. It is safe
 // to call AdvanceTime again.
-func (g *Group[C, Q, R]) AdvanceTime(ctx context.Context) error {
+func (g *handle) AdvanceTime(ctx context.Context) error {
 	const op = "groups: advance the time"
 	if err := g.checkUsable(ctx); err != nil {
 		return notApplied(op, err)

@@ -49,8 +49,8 @@ func toJSON(cmd any) string {
 }
 
 type receiptsGroup[C any] struct {
-	*groups.Group[C, struct{}, string]
-	t *testing.T
+	group *groups.Group[C, struct{}, string]
+	t     *testing.T
 }
 
 func joinReceipts[C any](t *testing.T, net *mosaik.Network, key groups.Key, opts ...groups.Option) receiptsGroup[C] {
@@ -65,7 +65,7 @@ func joinReceipts[C any](t *testing.T, net *mosaik.Network, key groups.Key, opts
 func (g receiptsGroup[C]) execute(cmd C) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	_, err := g.Execute(ctx, cmd)
+	_, err := g.group.Execute(ctx, cmd)
 	return err
 }
 
@@ -90,7 +90,7 @@ func (g receiptsGroup[C]) wantTooOld(substr string) {
 	g.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	_, err := g.Query(ctx, struct{}{}, groups.Strong)
+	_, err := g.group.Query(ctx, struct{}{}, groups.Strong)
 	wantError(g.t, err, groups.ErrSchemaMismatch, groups.ErrNotApplied)
 	if !strings.Contains(err.Error(), "older than the commands of the group") || !strings.Contains(err.Error(), substr) {
 		g.t.Errorf("the error does not name what the program lacks: %v", err)
@@ -101,7 +101,7 @@ func (g receiptsGroup[C]) wantTooOld(substr string) {
 func (g receiptsGroup[C]) wantState(count int, last C) {
 	g.t.Helper()
 	got := must(g.t, time.Minute, "query", func(ctx context.Context) (groups.Result[string], error) {
-		return g.Query(ctx, struct{}{}, groups.Strong)
+		return g.group.Query(ctx, struct{}{}, groups.Strong)
 	})
 	equal(g.t, "state", got.Value, fmt.Sprint(count, " ", toJSON(last)))
 }
@@ -150,13 +150,13 @@ func (c typeChange[Old, New]) test(t *testing.T, name string) {
 			now.wantState(count, c.asNew)
 
 			// Start the new program on the old program's log.
-			now.Close()
-			old.Close()
+			now.group.Close()
+			old.group.Close()
 			now = joinReceipts[New](t, net.Node(0), key, append(asNew, disk)...)
 			now.wantState(count, c.asNew)
 			now.mustExecute(c.newOnly)
 			now.wantState(count+1, c.newOnly)
-			now.Close()
+			now.group.Close()
 			if c.wantErr != "" {
 				old = joinReceipts[Old](t, net.Node(0), key, append(asOld, disk)...)
 				old.wantTooOld("")
@@ -165,12 +165,12 @@ func (c typeChange[Old, New]) test(t *testing.T, name string) {
 			// Start the new program from the old program's snapshot.
 			key = groups.RandomKey()
 			old = joinReceipts[Old](t, net.Node(0), key, append(asOld, smallRetention(64), groups.BootstrapAlone())...)
-			for count = 0; !old.Status().LogCut; count++ {
+			for count = 0; !old.group.Status().LogCut; count++ {
 				old.mustExecute(c.old)
 				time.Sleep(100 * time.Millisecond)
 			}
 			now = joinReceipts[New](t, net.Node(1), key, asNew...)
-			within(t, time.Minute, "online", now.When().Online)
+			within(t, time.Minute, "online", now.group.When().Online)
 			old.mustExecute(c.old)
 			now.wantState(count+1, c.asNew)
 		})
@@ -270,14 +270,14 @@ func testRejectedChange[Old, New any](t *testing.T, name string, old Old, now Ne
 			g.mustExecute(old)
 			joinReceipts[New](t, net.Node(1), key).wantRejected(now, groups.ErrNotApplied, substr)
 			g.mustExecute(old)
-			g.Close()
+			g.group.Close()
 			if joinFails {
 				_, err := groups.Join(net.Node(0), key, func() *receipts[New] { return new(receipts[New]) }, disk)
 				wantError(t, err, groups.ErrSchemaMismatch)
 			} else {
 				other := joinReceipts[New](t, net.Node(0), key, disk)
 				other.wantTooOld(substr)
-				other.Close()
+				other.group.Close()
 			}
 			g = joinReceipts[Old](t, net.Node(0), key, disk)
 			g.wantState(2, old)

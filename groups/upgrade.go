@@ -46,7 +46,7 @@ func (g *Group[C, Q, R]) Takes(cmd C) bool { return g.Supports(cmd) }
 // awaitTypeChange waits until the command types of the log differ from types, and returns the new types. unsupported is
 // the reason why types cannot represent the commands of the call. Without WaitForUpgrade, it fails as soon as a member
 // is known to block the change.
-func (g *Group[C, Q, R]) awaitTypeChange(ctx context.Context, op string, types wire.Types, unsupported error) (wire.Types, error) {
+func (g *handle) awaitTypeChange(ctx context.Context, op string, types wire.Types, unsupported error) (wire.Types, error) {
 	waitCtx, cancel := ctx, context.CancelFunc(func() {})
 	if !g.options.waitForUpgrade {
 		waitCtx, cancel = context.WithTimeout(ctx, g.options.consensus.Patience)

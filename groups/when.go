@@ -23,7 +23,7 @@ type When struct {
 }
 
 // When returns the methods that wait for conditions of the group.
-func (g *Group[C, Q, R]) When() *When { return &When{host: g.host, self: g.self, done: g.done} }
+func (g *handle) When() *When { return &When{host: g.host, self: g.self, done: g.done} }
 
 // wait blocks until ok returns true for the group's state. what describes the condition in errors.
 func (w *When) wait(ctx context.Context, what string, ok func(*host.State) bool) (*host.State, error) {

@@ -9,11 +9,15 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/jobs"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
+func TestMain(m *testing.M) {
+	tier.RelaxGC()
+	os.Exit(leak.Check(m.Run()))
+}
 
 // must panics if err is not nil.
 func must[T any](v T, err error) T {

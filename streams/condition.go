@@ -1,6 +1,8 @@
 package streams
 
 import (
+	"slices"
+
 	"github.com/mosaik-go/mosaik/discovery"
 )
 
@@ -27,12 +29,7 @@ func AtLeast(n int) Condition { return Condition{minPeers: max(0, n), zeroMin: n
 // Tagged counts only peers that have all of the tags.
 func Tagged(tags ...string) Condition {
 	return Matching(func(p discovery.PeerInfo) bool {
-		for _, t := range tags {
-			if !p.HasTag(t) {
-				return false
-			}
-		}
-		return true
+		return !slices.ContainsFunc(tags, func(t string) bool { return !p.HasTag(t) })
 	})
 }
 
@@ -77,10 +74,5 @@ func conditionsMet(conditions []Condition, peers []discovery.PeerInfo) bool {
 }
 
 func matches(conditions []Condition, p discovery.PeerInfo) bool {
-	for _, c := range conditions {
-		if c.peer != nil && !c.peer(p) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(conditions, func(c Condition) bool { return c.peer != nil && !c.peer(p) })
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"reflect"
 	"sync"
 	"time"
 
@@ -20,7 +21,8 @@ import (
 type Consumer[T any] struct {
 	stream[T]
 	src      *engine.Source
-	zeroCopy zeroCopyDecoder[T] // set by ReuseMemory; nil if decoding copies
+	zeroCopy zeroCopyDecoder[T] // nil if the codec always copies
+	reuse    bool               // set by ReuseMemory
 	onGap    func(Gap)
 	started  time.Time
 
@@ -55,6 +57,10 @@ func consume[T any](net *mosaik.Network, s *settings) (*Consumer[T], error) {
 		return nil, err
 	}
 	_, takesAny := st.codec.(codec.FormatResolver[T])
+	zeroCopy, _ := st.codec.(zeroCopyDecoder[T])
+	// A []byte can keep the memory of its encoding. In other types, a small field could retain a large item.
+	t := reflect.TypeFor[T]()
+	isBytes := t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8
 	src, err := st.svc.Consume(engine.SourceConfig{
 		Stream:  st.id,
 		Name:    st.label,
@@ -71,19 +77,16 @@ func consume[T any](net *mosaik.Network, s *settings) (*Consumer[T], error) {
 		},
 		RemoteOnly: s.remoteOnly,
 		Nearest:    s.nearest,
+		OwnItems:   isBytes && zeroCopy != nil && !s.reuse,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("streams: consume %q: %w", st.name, publicError(err))
 	}
 	lifetime, cancel := context.WithCancel(context.Background())
-	c := &Consumer[T]{
-		stream: st, src: src, onGap: s.onGap, started: time.Now(),
+	return &Consumer[T]{
+		stream: st, src: src, zeroCopy: zeroCopy, reuse: s.reuse, onGap: s.onGap, started: time.Now(),
 		lifetime: lifetime, cancel: cancel, closed: make(chan struct{}),
-	}
-	if s.reuse {
-		c.zeroCopy, _ = st.codec.(zeroCopyDecoder[T])
-	}
-	return c, nil
+	}, nil
 }
 
 // zeroCopyDecoder is a codec that can decode values that alias the input.
@@ -191,7 +194,7 @@ func (c *Consumer[T]) next(out *T, sent **engine.Sent) (*engine.ConsumerSide, en
 	if d := cs.Decoder(); d != nil {
 		return c.convert(d.(codec.Decoder[T]), item, cs, out)
 	}
-	if c.zeroCopy != nil {
+	if c.zeroCopy != nil && (c.reuse || c.src.Owned()) {
 		err = c.zeroCopy.DecodeLent(item, &c.scratch)
 	} else {
 		err = c.codec.Decode(item, &c.scratch)

@@ -14,12 +14,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/isolate"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
 func TestMain(m *testing.M) {
 	parallel.Tests(8)
+	tier.RelaxGC()
 	os.Exit(leak.Check(isolate.Run(m)))
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
@@ -165,10 +166,8 @@ func (p *JSONProducer) bind(ctx context.Context, stale *jsonSink) (*jsonSink, er
 	if sink.IsFallback() {
 		// Replace a fallback producer as soon as it stops, because consumers of another type wait for its successor.
 		p.watchers.Go(func() {
-			select {
-			case <-sink.Stopped():
+			if chans.Wait(p.lifetime, sink.Stopped()) {
 				p.bind(p.lifetime, o)
-			case <-p.lifetime.Done():
 			}
 		})
 	}

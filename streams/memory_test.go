@@ -75,6 +75,42 @@ func TestReceivedItemsAreNotShared(t *testing.T) {
 	}
 }
 
+// A []byte that arrives alone in a frame is decoded without a copy, and still belongs to the program.
+func TestReceivedBytesAreNotShared(t *testing.T) {
+	t.Parallel()
+	net := loopback(t, "tcp", 2)
+	for _, c := range []codec.Codec[[]byte]{codec.Must(codec.For[[]byte]()), codec.Raw[[]byte](), codec.Must(codec.CBOR[[]byte]())} {
+		opts := []streams.Option{streams.WithCodec(c), streams.Named(c.Name())}
+		var consumers []*streams.Consumer[[]byte]
+		for _, i := range []int{0, 0, 1, 1} {
+			consumers = append(consumers, consume[[]byte](t, net.Node(i), opts...))
+		}
+		p := produce[[]byte](t, net.Node(0), append(opts, streams.OnlineWhen(streams.AtLeast(len(consumers))))...)
+		sizes := []int{1, 5_000, 5_000, 5_000, 30_000, 64 << 10, 64 << 10, 70_000, 64 << 10, 9_000, 9_000}
+		var kept [][]byte
+		for range 2 {
+			for _, size := range sizes {
+				send(t, p, make([]byte, size))
+			}
+			for _, in := range consumers {
+				for _, size := range sizes {
+					v, err := in.Recv(t.Context())
+					if err != nil || !bytes.Equal(v, make([]byte, size)) {
+						t.Fatalf("%s: the item of %d bytes is wrong: %v", c.Name(), size, err)
+					}
+					kept = append(kept, v)
+					copy(v, bytes.Repeat([]byte{byte(len(kept))}, size))
+				}
+			}
+		}
+		for i, v := range kept {
+			if bytes.Count(v, []byte{byte(i + 1)}) != len(v) {
+				t.Errorf("%s: item %d, of %d bytes, has changed", c.Name(), i, len(v))
+			}
+		}
+	}
+}
+
 // With ReuseMemory, the bytes of an item are valid until the next receive, which may reuse their memory.
 func TestReuseMemory(t *testing.T) {
 	t.Parallel()

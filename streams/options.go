@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -80,22 +81,14 @@ type Backoff struct {
 }
 
 func (b Backoff) withDefaults() (Backoff, error) {
-	if b.Initial == 0 {
-		b.Initial = 500 * time.Millisecond
-	}
-	if b.Multiplier == 0 {
-		b.Multiplier = 1.5
-	}
-	if b.Jitter == 0 {
-		b.Jitter = 0.5
-	}
+	b.Initial = cmp.Or(b.Initial, 500*time.Millisecond)
+	b.Multiplier = cmp.Or(b.Multiplier, 1.5)
+	b.Jitter = cmp.Or(b.Jitter, 0.5)
 	b.Jitter = max(0, b.Jitter)
 	if b.Max == 0 {
 		b.Max = max(time.Minute, b.Initial)
 	}
-	if b.GiveUp == 0 {
-		b.GiveUp = 5 * time.Minute
-	}
+	b.GiveUp = cmp.Or(b.GiveUp, 5*time.Minute)
 	switch {
 	case b.Initial < time.Millisecond:
 		return b, fmt.Errorf("streams: WithBackoff: Initial is %v, must be at least 1ms", b.Initial)
@@ -395,8 +388,8 @@ func Nearest(n int) Option {
 // the next receive, and must not be modified. Strings and all other values remain valid. Only one goroutine may receive
 // from such a consumer.
 //
-// The option is intended for large items that are fully processed before the next receive; it saves a quarter of the
-// CPU time for items of 64 KiB. The codecs of [codec.For] and [codec.Raw] support it. Other codecs copy as usual.
+// The option is intended for large items that are fully processed before the next receive; it saves up to a quarter of
+// the CPU time for items of 64 KiB. The codecs of [codec.For] and [codec.Raw] support it. Other codecs copy as usual.
 func ReuseMemory() Option {
 	return newOption("ReuseMemory", consuming, func(s *settings) error {
 		s.reuse = true
@@ -454,12 +447,5 @@ func (s *settings) onlineRule(minPeers int) engine.Online {
 }
 
 func (s *settings) limits(bytes int) fanout.Limits {
-	l := fanout.Limits{Items: DefaultBufferSize, Bytes: bytes}
-	if s.items > 0 {
-		l.Items = s.items
-	}
-	if s.bytes > 0 {
-		l.Bytes = s.bytes
-	}
-	return l
+	return fanout.Limits{Items: cmp.Or(s.items, DefaultBufferSize), Bytes: cmp.Or(s.bytes, bytes)}
 }

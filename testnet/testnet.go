@@ -39,6 +39,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -335,9 +336,7 @@ func (n *Net) syncCatalogs(ctx context.Context, i, j int) (err error) {
 		if err == nil || ctx.Err() == nil { // an earlier error is more informative than the timeout
 			err = last
 		}
-		select {
-		case <-time.After(syncRetryDelay):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, syncRetryDelay) {
 			return err
 		}
 	}

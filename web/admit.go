@@ -46,7 +46,7 @@ func rateOf(perSecond int) (rate.Limit, int) {
 // newLimiter returns the token bucket for a client that the handler accepts.
 func (l *limits) newLimiter() *rate.Limiter { return rate.NewLimiter(l.perSecond, l.burst) }
 
-// rateLimiters holds the token buckets of a server, except for those of scoped tokens.
+// rateLimiters holds the token buckets of a server, except for the buckets of scoped tokens.
 type rateLimiters struct {
 	static   *rate.Limiter   // for the static token
 	accepted addressLimiters // for clients that need no token

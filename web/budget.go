@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // memoryUse is a purpose for which a client's request holds memory.
@@ -54,10 +55,8 @@ func (b *budget) request(use memoryUse, size int) *reservation {
 // reserve is like request, but waits until the memory is available. It fails with errNoMemory at the deadline of ctx.
 func (b *budget) reserve(ctx context.Context, use memoryUse, size int) (*reservation, error) {
 	r := b.request(use, size)
-	select {
-	case <-r.granted:
+	if chans.Wait(ctx, r.granted) {
 		return r, nil
-	case <-ctx.Done():
 	}
 	r.release()
 	if ctx.Err() == context.DeadlineExceeded {
@@ -105,14 +104,7 @@ func (b *budget) grantLocked() {
 }
 
 // isGranted reports whether the memory of a request is available.
-func (r *reservation) isGranted() bool {
-	select {
-	case <-r.granted:
-		return true
-	default:
-		return false
-	}
-}
+func (r *reservation) isGranted() bool { return chans.Ready(r.granted) }
 
 // resize sets the size of a granted reservation to the memory that is in use. It may exceed the limit.
 func (r *reservation) resize(size int) {

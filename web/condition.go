@@ -156,7 +156,5 @@ func preconditionFailed(key collections.JSON, reason string) *problem {
 	if key != "" {
 		what = fmt.Sprintf("nothing was written to %.80s", key)
 	}
-	p := errorf(functions.FailedPrecondition, "%s: %s", what, reason).withStatus(http.StatusPreconditionFailed)
-	p.final = true
-	return p
+	return errorf(functions.FailedPrecondition, "%s: %s", what, reason).withStatus(http.StatusPreconditionFailed).asFinal()
 }

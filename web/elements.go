@@ -164,9 +164,7 @@ func (c *call) position() (int, error) {
 }
 
 func (c *call) positionNotFound(i int) error {
-	p := notFoundf("position", "the list %q has no position %d", c.collection.key.name, i)
-	p.final = true
-	return p
+	return notFoundf("position", "the list %q has no position %d", c.collection.key.name, i).asFinal()
 }
 
 func getElement(ctx context.Context, c *call) (response, error) {

@@ -96,6 +96,12 @@ func keyReused() *problem {
 	return invalidf(idempotencyKeyHeader, "the Idempotency-Key was used for another request").withStatus(http.StatusUnprocessableEntity)
 }
 
+// asFinal sets final.
+func (p *problem) asFinal() *problem {
+	p.final = true
+	return p
+}
+
 // withStatus overrides the HTTP status.
 func (p *problem) withStatus(status int) *problem {
 	p.status = status

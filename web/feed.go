@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // feed is a bounded buffer of recent events, encoded once for all subscribers. Events have consecutive sequence
@@ -143,10 +144,7 @@ func (w *waker) add(f *feed) {
 	w.mu.Lock()
 	w.feeds = append(w.feeds, f)
 	w.mu.Unlock()
-	select {
-	case w.ready <- struct{}{}:
-	default:
-	}
+	chans.Signal(w.ready)
 }
 
 // run processes queued feeds until stop is closed.

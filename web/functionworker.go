@@ -7,10 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/scope"
@@ -135,19 +135,10 @@ func (f *callFailure) report() (callbroker.Report, error) {
 	name := cmp.Or(f.Code, codeName(functions.Unknown))
 	for code := functions.Canceled; code <= functions.Unauthenticated; code++ {
 		if codeName(code) == name {
-			return callbroker.Report{Kind: callbroker.Failed, Code: code, Text: truncateMessage(f.Message)}, nil
+			return callbroker.Report{Kind: callbroker.Failed, Code: code, Text: humanize.Truncate(f.Message, maxErrorMessage)}, nil
 		}
 	}
 	return callbroker.Report{}, invalidf("error.code", "unknown error code %.40q; use a gRPC code, such as not_found or invalid_argument", f.Code)
-}
-
-// truncateMessage shortens a message to maxErrorMessage bytes, and marks it if it was longer.
-func truncateMessage(message string) string {
-	const mark = " (truncated)"
-	if len(message) <= maxErrorMessage {
-		return message
-	}
-	return strings.ToValidUTF8(message[:maxErrorMessage-len(mark)], "") + mark
 }
 
 // reportCall delivers a report about the call that the path names.

@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 )
@@ -166,9 +167,7 @@ func (hc *handleCache) get(ctx context.Context, k *kind, name string) (*cachedCo
 			close(cached.ready)
 		}
 	}
-	select {
-	case <-cached.ready:
-	case <-ctx.Done():
+	if !chans.Wait(ctx, cached.ready) {
 		hc.put(cached)
 		return nil, context.Cause(ctx)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
@@ -110,13 +111,11 @@ func (ic *idempotencyCache) do(ctx context.Context, c *call, free func()) (respo
 		free()
 		return response{}, keyReused()
 	case prev != nil:
-		select {
-		case <-prev.done: // Wait for the original request.
+		if chans.Wait(ctx, prev.done) { // Wait for the original request.
 			if prev.abandoned {
 				c.extendWriteDeadline()
 				return ic.do(ctx, c, free) // This client is still connected, so run the request for it.
 			}
-		case <-ctx.Done():
 		}
 		free()
 		req = prev

@@ -164,9 +164,7 @@ func grantError(err error) error {
 	if !errors.Is(err, collections.ErrLost) {
 		return err
 	}
-	p := errorf(functions.Aborted, "the lease that was granted to this Idempotency-Key has ended; use a new key")
-	p.final = true
-	return p
+	return errorf(functions.Aborted, "the lease that was granted to this Idempotency-Key has ended; use a new key").asFinal()
 }
 
 // releaseTimeout limits how long the server tries to release what it cannot deliver.
@@ -189,9 +187,7 @@ func (c *call) lockError(err error) error {
 	if !errors.Is(err, collections.ErrLost) {
 		return err
 	}
-	p := errorf(functions.Aborted, "the lock is lost: lease %.40q has expired or was released", c.pathParams["id"])
-	p.final = true
-	return p
+	return errorf(functions.Aborted, "the lock is lost: lease %.40q has expired or was released", c.pathParams["id"]).asFinal()
 }
 
 func extendLock(ctx context.Context, c *call) (response, error) {

@@ -216,9 +216,7 @@ func (c *call) cursorResponse(err error) (response, error) {
 	if !errors.Is(err, collections.ErrLost) {
 		return response{value: outcome{OK: true}}, err
 	}
-	p := errorf(functions.Aborted, "the cursor is lost: lease %.40q was released or taken over, or the cursor was moved or deleted", c.pathParams["id"])
-	p.final = true
-	return response{}, p
+	return response{}, errorf(functions.Aborted, "the cursor is lost: lease %.40q was released or taken over, or the cursor was moved or deleted", c.pathParams["id"]).asFinal()
 }
 
 func commitCursor(ctx context.Context, c *call) (response, error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/scope"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
@@ -273,9 +274,7 @@ func (s *server) dropDeleted() {
 	for {
 		changed := s.meta.Changed()
 		s.handles.drop(func(key collectionKey) bool { return s.isHidden(metastore.Key{Kind: key.kind, Name: key.name}) })
-		select {
-		case <-changed:
-		case <-s.baseCtx.Done():
+		if !chans.Wait(s.baseCtx, changed) {
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/status"
@@ -125,9 +126,7 @@ func (s *server) sweepLoop() {
 	tick := time.NewTicker(sweepInterval)
 	defer tick.Stop()
 	for closed := false; !closed; {
-		select {
-		case <-tick.C:
-		case <-s.baseCtx.Done():
+		if !chans.Wait(s.baseCtx, tick.C) {
 			closed = true
 		}
 		s.hub.sweep(closed)

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/internal/app/monitor"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // statusWatcher holds the watcher of the network's status, which starts with the handler.
@@ -52,9 +53,7 @@ func getStatus(ctx context.Context, c *call) (response, error) {
 		if state != nil {
 			return response{value: json.RawMessage(state)}, nil
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, changed) {
 			return response{}, context.Cause(ctx)
 		}
 	}
@@ -78,10 +77,7 @@ func (s *subscriber) subscribeStatus() (*subscription, error) {
 				if state != nil {
 					src.feed.publish(event{body: `"kind":"status","value":` + string(state) + `}`})
 				}
-				select {
-				case <-changed:
-				case <-src.ctx.Done():
-				}
+				chans.Wait(src.ctx, changed)
 			}
 		})
 		return nil

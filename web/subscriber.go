@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 const followPath = "api/follow"
@@ -69,12 +70,7 @@ const (
 const heartbeatComment = ": still here\n\n"
 
 // wake signals the subscriber to read its feeds. It never blocks and may be called from any goroutine.
-func (s *subscriber) wake() {
-	select {
-	case s.wakeup <- struct{}{}:
-	default:
-	}
-}
+func (s *subscriber) wake() { chans.Signal(s.wakeup) }
 
 // newSubscriber counts a call as a subscriber until end is called.
 func (c *call) newSubscriber(out http.ResponseWriter) (s *subscriber, end func(), err error) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // tailOutput sends the events of a tail from its own goroutine, so that a slow client does not block the reader of the log.
@@ -48,9 +50,7 @@ func (o *tailOutput) unsent() int {
 // awaitRoom waits until less than freeBacklog bytes are unsent. It returns false if ctx is done first.
 func (o *tailOutput) awaitRoom(ctx context.Context) bool {
 	for o.unsent() >= freeBacklog {
-		select {
-		case <-o.sent:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, o.sent) {
 			return false
 		}
 	}
@@ -93,9 +93,6 @@ func (o *tailOutput) flush(comment string) error {
 	o.mu.Lock()
 	o.writing = 0
 	o.mu.Unlock()
-	select {
-	case o.sent <- struct{}{}:
-	default:
-	}
+	chans.Signal(o.sent)
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/scope"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
@@ -202,9 +203,7 @@ func (tc *tokenCache) run(ctx context.Context) {
 				tc.mu.Unlock()
 			}
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, tick.C) {
 			return
 		}
 	}

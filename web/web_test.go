@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -22,6 +23,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	parallel.Tests(32)
+	tier.RelaxGC()
 	os.Exit(leak.Check(m.Run()))
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// addStorage gives each node a store. The store of node 1 is full, and those of the nodes 2 and 3 have found damage. Only
+// addStorage gives each node a store. The store of node 1 is full, and the stores of nodes 2 and 3 have found damage. Only
 // the last member of the first group knows of a backup.
 func (f *fakeNetwork) addStorage() {
 	for i := range f.nodes {

@@ -60,7 +60,7 @@ func newCluster(t testing.TB, n int, durable bool, set settings) *cluster {
 		c.names = workerGroupNames
 	}
 	if set.Log {
-		c.names = []string{"log"}
+		c.names = []string{"log", "bounded log"}
 	}
 	for k := range c.diverged {
 		c.diverged[k] = make(map[uint64]bool)

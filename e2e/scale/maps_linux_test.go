@@ -87,6 +87,7 @@ func measureManyMaps(b *testing.B, durable bool, count int) {
 	start = time.Now()
 	awaitLeaders(members - 1)
 	b.ReportMetric(time.Since(start).Seconds(), "failover-s")
+	time.Sleep(12 * time.Second) // the leaders wake once more, when the lost member is due for replacement
 	b.ReportMetric(idleShare(), "one-down-%core")
 	b.ReportMetric(0, "ns/op")
 }

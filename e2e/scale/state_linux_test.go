@@ -22,10 +22,10 @@ type largeMap = collections.Map[uint64, string]
 var value = strings.Repeat("v", 196)
 
 // fill writes the keys from 0 to count-1.
-func fill(ctx context.Context, m *largeMap, count uint64) {
+func fill[V any](ctx context.Context, m *collections.Map[uint64, V], count uint64, value V) {
 	const batch = 10_000
 	for first := uint64(0); first < count; first += batch {
-		must(m.PutAll(ctx, func(yield func(uint64, string) bool) {
+		must(m.PutAll(ctx, func(yield func(uint64, V) bool) {
 			for key := first; key < min(first+batch, count) && yield(key, value); key++ {
 			}
 		}))
@@ -59,7 +59,7 @@ func BenchmarkLargeMap(b *testing.B) {
 					}
 				}
 			})
-			fill(ctx, leader, count)
+			fill(ctx, leader, count, value)
 			b.ReportMetric(time.Since(start).Seconds(), "fill-s")
 			awaitIdleDisk()
 			stop()
@@ -101,14 +101,20 @@ func awaitIdleDisk() {
 }
 
 // BenchmarkLargeMapGet reads 1,000 keys, and then all keys, of a map with a million entries on one node with a store.
-func BenchmarkLargeMapGet(b *testing.B) {
+// Run it without -benchtime 1x, which would time a single read.
+func BenchmarkLargeMapGet(b *testing.B) { benchmarkGet(b, value) }
+
+// BenchmarkLargeMapGetArray is like BenchmarkLargeMapGet for values that the cache has to copy, so only some of them fit.
+func BenchmarkLargeMapGetArray(b *testing.B) { benchmarkGet(b, [196]byte{}) }
+
+func benchmarkGet[V any](b *testing.B, value V) {
 	const count = 1_000_000
 	store := must(pebble.Open(b.TempDir()))
 	b.Cleanup(func() { store.Close() })
 	net := testnet.Loopback(b, 1, testnet.Nodes(mosaik.WithStorage(store)))
 	heap := liveHeap()
-	m := must(collections.NewMap[uint64, string](net.Node(0), "m", collections.ExpectMembers(1)))
-	fill(b.Context(), m, count)
+	m := must(collections.NewMap[uint64, V](net.Node(0), "m", collections.ExpectMembers(1)))
+	fill(b.Context(), m, count, value)
 	awaitIdleDisk()
 	b.Logf("before the first read: %.0f MiB of heap", (liveHeap()-heap)/mebibyte)
 	for _, keys := range []uint64{1000, count} {

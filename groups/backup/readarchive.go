@@ -89,7 +89,7 @@ func (a *archive) verify(ctx context.Context, g *Group) error {
 	if err != nil {
 		return err
 	}
-	s, err := format.Check(contextReader{ctx, content})
+	s, err := format.Check(format.Cancelable(ctx, content))
 	if err != nil {
 		return err
 	}

@@ -176,7 +176,7 @@ func (d directory) verify(ctx context.Context, g *Group) error {
 	var named []id.ID
 	for i, file := range g.files() {
 		err := d.use(file, func(f *os.File) error {
-			s, err := format.Check(contextReader{ctx, f})
+			s, err := format.Check(format.Cancelable(ctx, f))
 			if err != nil {
 				return err
 			}

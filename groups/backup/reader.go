@@ -82,7 +82,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 func (r *Reader) Manifest() *Manifest { return r.manifest }
 
 // Next advances to the next group, and skips the unread content of the current group. It returns the groups of
-// [Manifest.Groups], then those of [Manifest.Earlier], and then [io.EOF].
+// [Manifest.Groups], then the groups of [Manifest.Earlier], and then [io.EOF].
 func (r *Reader) Next() (*Group, error) {
 	r.closeContent()
 	if len(r.pending) == 0 {
@@ -167,17 +167,4 @@ func (f File) match(size int64, hash id.ID) error {
 		return fmt.Errorf("%w: the checksum of the file differs from the manifest", ErrDamaged)
 	}
 	return nil
-}
-
-// contextReader is a reader that fails once its context is done.
-type contextReader struct {
-	ctx context.Context
-	src io.Reader
-}
-
-func (r contextReader) Read(p []byte) (int, error) {
-	if r.ctx.Err() != nil {
-		return 0, context.Cause(r.ctx)
-	}
-	return r.src.Read(p)
 }

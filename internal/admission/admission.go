@@ -79,15 +79,14 @@ type Controller struct {
 
 // record is the cached verdict on a peer.
 type record struct {
-	Verdict                      // Decision is Allowed or Denied
-	peer      discovery.PeerInfo // latest peer entry
-	version   discovery.Version  // version of the peer entry that the verdict applies to
-	revision  uint64             // revision of the validators at the start of the last check
-	checkedAt time.Time          // start of the last check
-	expires   tickets.Expiration
-	hasSpare  bool // the peer has a spare ticket, which may be valid when the current ticket expires
-	checking  bool // queued, or being checked
-	used      bool // passed to Check since the last sweep
+	Verdict                     // Decision is Allowed or Denied
+	peer     discovery.PeerInfo // latest peer entry
+	version  discovery.Version  // version of the peer entry that the verdict applies to
+	revision uint64             // revision of the validators at the start of the last check
+	expires  tickets.Expiration
+	hasSpare bool // the peer has a spare ticket, which may be valid when the current ticket expires
+	checking bool // queued, or being checked
+	used     bool // passed to Check since the last sweep
 }
 
 // New returns a controller. The controller calls start for each task that may block, possibly while the caller holds
@@ -272,7 +271,7 @@ func (c *Controller) runLocked(ctx context.Context, r *record) (changed bool) {
 	}
 	c.mu.Lock()
 	before := *r
-	r.checking, r.version, r.revision, r.checkedAt, r.expires = false, p.Version(), revision, start, expires
+	r.checking, r.version, r.revision, r.expires = false, p.Version(), revision, expires
 	r.hasSpare = c.hasSpare(p)
 	if err != nil {
 		r.Verdict = Verdict{Reason: err.Error(), Since: now, Retry: now.Add(recheckInterval)}

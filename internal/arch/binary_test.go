@@ -57,20 +57,28 @@ func TestMinimalProgramOmitsOptionalCode(t *testing.T) {
 	}
 }
 
-// A package that uses collections must not compile the B-trees of the replicas again, which takes about four seconds. The
-// comment in collections/core.go explains what makes that happen. Package web uses every kind of handle.
+// Each package that can reach the types of a replica compiles its B-trees again, which takes about four seconds. The comment in
+// collections/core.go explains what makes that happen. Package web uses every kind of handle.
 func TestHandlesDoNotExposeReplicas(t *testing.T) {
 	tier.Need(t, tier.CI, "it compiles a large package")
 	t.Parallel()
-	archive, err := exec.CommandContext(t.Context(), "go", "list", "-export", "-f", "{{.Export}}", Module+"/web").Output()
+	format := "{{.ImportPath}} {{.Export}}"
+	listing, err := exec.CommandContext(t.Context(), "go", "list", "-export", "-f", format, Module+"/web", Module+"/collections/...").Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
 	}
-	content, err := os.ReadFile(strings.TrimSpace(string(archive)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if bytes.Contains(content, []byte("github.com/tidwall/btree.(*Map[")) {
-		t.Error("package web instantiates btree.Map, so an exported name of package collections refers to the replica's types")
+	for line := range strings.Lines(string(listing)) {
+		path, archive, _ := strings.Cut(strings.TrimSpace(line), " ")
+		name, _ := strings.CutPrefix(path, Module+"/collections/internal/")
+		if name == "replica" || name == "member" {
+			continue
+		}
+		content, err := os.ReadFile(archive)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if bytes.Contains(content, []byte("github.com/tidwall/btree.(*Map[")) {
+			t.Errorf("%s instantiates btree.Map, so a name that it uses refers to the replica's types", path)
+		}
 	}
 }

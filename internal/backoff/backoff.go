@@ -6,6 +6,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // Policy describes how the delay between attempts grows with consecutive failures.
@@ -56,25 +58,22 @@ func (s *State) RecordFailure(p Policy, now time.Time) {
 }
 
 // Sleep waits for d. It returns false if ctx is done first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+func Sleep(ctx context.Context, d time.Duration) bool { return chans.Wait(ctx, time.After(d)) }
 
 // SleepOrWake waits until d has passed, wake is ready or ctx is done. It returns false if ctx is done by then.
 func SleepOrWake(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 	case <-wake:
 	case <-ctx.Done():
 	}
 	return ctx.Err() == nil
+}
+
+// Earlier returns the earlier of two due times. The zero time means that nothing is due.
+func Earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
 }

@@ -25,8 +25,21 @@ type Settings struct {
 	// KeepBytes and KeepFor replace the retention of a log, unless they are nil. Zero removes a limit.
 	KeepBytes *int64
 	KeepFor   *time.Duration
-	// Policy is a collections.JobPolicy that replaces the policy of a queue, or nil.
-	Policy any
+	// Policy replaces the policy of a queue, unless it is nil.
+	Policy *JobPolicy
+}
+
+// JobPolicy mirrors collections.JobPolicy, which documents the fields.
+type JobPolicy struct {
+	MaxAttempts    int
+	Backoff        time.Duration
+	MaxBackoff     time.Duration
+	Multiplier     float64
+	Jitter         float64
+	FailedTTL      time.Duration
+	MaxFailed      int
+	ResultTTL      time.Duration
+	MaxResultBytes int64
 }
 
 // Handle is embedded in all handles of package collections. It gives access to their backends without an exported method.

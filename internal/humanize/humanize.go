@@ -67,3 +67,12 @@ func Duration(d time.Duration) string {
 	}
 	return "0s"
 }
+
+// Truncate limits text to a size in bytes. It marks a truncated text, and does not split a character.
+func Truncate(text string, limit int) string {
+	const mark = " (truncated)"
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit-len(mark)], "") + mark
+}

@@ -28,6 +28,8 @@ type Reader struct {
 	buf    []byte
 	r, w   int  // unread bytes are buf[r:w]
 	full   bool // a read has filled the buffer, so a larger buffer would save reads
+
+	last, largest int // sizes of the latest and the largest frame so far, including their headers
 }
 
 // NewReader returns a reader for frames with bodies of at most maxFrame bytes. It sets no deadlines unless
@@ -67,6 +69,7 @@ func (r *Reader) Next() ([]byte, error) {
 	}
 	body := r.buf[r.r+HeaderSize : r.r+n : r.r+n]
 	r.r += n
+	r.last, r.largest = n, max(r.largest, n)
 	return body, nil
 }
 
@@ -86,7 +89,7 @@ func (r *Reader) fill(n int) error {
 		if err := r.extendDeadline(); err != nil {
 			return err
 		}
-		m, err := r.src.Read(r.buf[r.w:])
+		m, err := r.src.Read(r.buf[r.w:r.readLimit(n)])
 		r.w += m
 		r.full = r.full || r.w == len(r.buf)
 		if err != nil && r.w-r.r < n {
@@ -102,6 +105,20 @@ func (r *Reader) fill(n int) error {
 		}
 	}
 	return nil
+}
+
+// readLimit returns the offset in the buffer up to which to read when n unread bytes are needed. Large frames tend to
+// follow each other, and the bytes of such a frame that arrive with its header are copied to a larger buffer. A read
+// therefore stops at the end of a large frame, and the next read is small.
+func (r *Reader) readLimit(n int) int {
+	switch {
+	case n > maxReadBuffer:
+		return min(len(r.buf), r.r+n)
+	case n == HeaderSize && r.last > maxReadBuffer:
+		return min(len(r.buf), r.w+minReadBuffer)
+	default:
+		return len(r.buf)
+	}
 }
 
 // makeRoom ensures that there is free space after the unread bytes. Whatever length a frame declares, the buffer never
@@ -124,6 +141,9 @@ func (r *Reader) makeRoom(n int) {
 	if r.r > 0 {
 		copy(r.buf, r.buf[r.r:r.w])
 		r.r, r.w = 0, unread
+	}
+	if len(r.buf) < n && n <= r.largest { // the peer has sent a frame of this size before
+		r.resize(n)
 	}
 	if r.w < len(r.buf) && (n <= len(r.buf) || len(r.buf) >= maxReadBuffer) {
 		return // a larger frame grows the buffer once it is full

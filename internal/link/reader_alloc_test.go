@@ -14,9 +14,11 @@ import (
 type repeatReader struct {
 	frame []byte
 	at    int
+	reads int
 }
 
 func (r *repeatReader) Read(b []byte) (int, error) {
+	r.reads++
 	n := copy(b, r.frame[r.at:])
 	r.at = (r.at + n) % len(r.frame)
 	return n, nil
@@ -38,5 +40,22 @@ func TestLargeFramesShareBuffers(t *testing.T) {
 		if n := testing.AllocsPerRun(100, next); n > 1 {
 			t.Errorf("%v allocations for a frame of %d bytes", n, size)
 		}
+	}
+}
+
+// After a large frame, the next one is read into a buffer of its size, instead of being copied each time that the buffer
+// doubles.
+func TestLargeFramesAreReadInPlace(t *testing.T) {
+	t.Parallel()
+	src := &repeatReader{frame: frame(body(1 << 20))}
+	r := link.NewReader(src, 1<<20)
+	for range 2 {
+		src.reads = 0
+		if _, err := r.Next(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if src.reads != 2 {
+		t.Errorf("%d reads, want one for the header and one for the rest", src.reads)
 	}
 }

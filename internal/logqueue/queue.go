@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 const (
@@ -72,11 +74,7 @@ func (h handler) Handle(ctx context.Context, r slog.Record) error {
 	if !h.queue.add(&i) || i.handled == nil {
 		return nil
 	}
-	timer := time.NewTimer(deliveryTimeout)
-	defer timer.Stop()
-	select {
-	case <-i.handled:
-	case <-timer.C:
+	if !chans.WaitFor(deliveryTimeout, i.handled) {
 		h.queue.markSlow()
 	}
 	return nil
@@ -156,10 +154,5 @@ func (q *Queue) Flush() {
 	if empty == nil {
 		return
 	}
-	timer := time.NewTimer(flushTimeout)
-	defer timer.Stop()
-	select {
-	case <-empty:
-	case <-timer.C:
-	}
+	chans.WaitFor(flushTimeout, empty)
 }

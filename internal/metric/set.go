@@ -18,7 +18,11 @@ func (n *Number) Add(x int) { n.v.Add(int64(x)) }
 func (n *Number) Inc() { n.v.Add(1) }
 
 // Set replaces the value.
-func (n *Number) Set(x int64) { n.v.Store(x) }
+func (n *Number) Set(x int64) {
+	if n.v.Load() != x { // a store is a memory barrier, and slows down concurrent loads
+		n.v.Store(x)
+	}
+}
 
 // Get returns the value.
 func (n *Number) Get() int64 { return n.v.Load() }

@@ -90,15 +90,9 @@ func (n *Node) backup(req backupRequest, w io.Writer) error {
 		return errors.New("another backup is in progress on the node")
 	}
 	defer n.backupMu.Unlock()
-	n.mu.Lock()
-	services := n.services
-	n.mu.Unlock()
-	for _, a := range services {
-		if k, ok := a.service.(Backuper); ok {
-			return k.Backup(context.Background(), req.Group, w)
-		}
-	}
-	return errors.New("the node has no groups")
+	return withService(n, func(_ context.Context, b Backuper) error {
+		return b.Backup(context.Background(), req.Group, w) // A backup has no timeout.
+	})
 }
 
 // verifyProof reports whether a proof was created on this host by the user of this process.

@@ -140,12 +140,10 @@ func (n *Node) OpenBackupSession(ctx context.Context, peer id.PeerID) (Conn, err
 	case response.Error != "":
 		return nil, fmt.Errorf("%s: %s", n.Names.Describe(peer), response.Error)
 	}
-	timeout := time.NewTimer(ioTimeout)
-	defer timeout.Stop()
 	select {
 	case c := <-accepted:
 		return c, nil
-	case <-timeout.C:
+	case <-time.After(ioTimeout):
 		return nil, errors.New("the node has not connected to the socket")
 	}
 }

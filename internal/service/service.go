@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
@@ -74,12 +75,7 @@ func (r *Runtime) Context() context.Context { return r.ctx }
 func (r *Runtime) LoopDone() <-chan struct{} { return r.loopDone }
 
 // Wake requests a pass of the loop. It does not block, and requests that arrive before the pass starts are coalesced.
-func (r *Runtime) Wake() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
+func (r *Runtime) Wake() { chans.Signal(r.wake) }
 
 // RunCheck runs a ticket check in a background goroutine, and wakes the loop if the check reports a new verdict. It does
 // nothing once Wait has been called.

@@ -7,6 +7,8 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // Mark records the wall clock time at which an event first occurred. The zero value is unset. It is safe for concurrent
@@ -114,10 +116,5 @@ func (t *Tracer) Flush() {
 	if empty == nil {
 		return
 	}
-	timer := time.NewTimer(flushTimeout)
-	defer timer.Stop()
-	select {
-	case <-empty:
-	case <-timer.C:
-	}
+	chans.WaitFor(flushTimeout, empty)
 }

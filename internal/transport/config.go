@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"fmt"
 	"log/slog"
@@ -78,9 +79,7 @@ const (
 // ping and its response.
 func (c *Config) HeartbeatTimings() (every, dead time.Duration, err error) {
 	every, dead = c.Heartbeat, c.DeadAfter
-	if every == 0 {
-		every = DefaultHeartbeat
-	}
+	every = cmp.Or(every, DefaultHeartbeat)
 	if dead == 0 {
 		dead = max(DefaultDeadAfter, 3*every)
 	}

@@ -2,6 +2,7 @@ package jwt
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
@@ -207,9 +208,7 @@ func newKey(alg string, k any) (Key, error) {
 	if err != nil {
 		return Key{}, err
 	}
-	if out.alg == "" {
-		out.alg = defaultAlg
-	}
+	out.alg = cmp.Or(out.alg, defaultAlg)
 	if err := out.checkAlgorithm(defaultAlg); err != nil {
 		return Key{}, err
 	}

@@ -140,12 +140,7 @@ func extractJSON(text string) string {
 
 // isPrintableASCII reports whether data is ASCII text, as opposed to random bytes.
 func isPrintableASCII(data []byte) bool {
-	for _, b := range data {
-		if b < ' ' && b != '\n' && b != '\r' && b != '\t' || b > '~' {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(data, func(b byte) bool { return b < ' ' && b != '\n' && b != '\r' && b != '\t' || b > '~' })
 }
 
 var stripSeparators = strings.NewReplacer("\n", "", " ", "", "\t", "", ":", "")

@@ -2,6 +2,8 @@ package logread
 
 import (
 	"math"
+	"slices"
+	"sync"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
@@ -29,6 +31,20 @@ type Batch struct {
 	// Records may include items before Start and from the offset To on.
 	Records replica.Records
 	Types   []string
+
+	// buffer holds Records if they were read from a part, and is otherwise nil.
+	buffer *[]byte
+}
+
+// buffers holds the buffers of batches that were released.
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// release lets another batch reuse the memory of Records, which must not be used afterwards.
+func (x *Batch) release() {
+	if x.buffer != nil {
+		buffers.Put(x.buffer)
+	}
+	x.buffer, x.Records = nil, nil
 }
 
 // RequestFields encodes or decodes the request.
@@ -63,7 +79,13 @@ func (x *Batch) Fill(v *View) (err error) {
 		return err
 	}
 	if x.Start, err = v.Retained(v.Read, from, v.Now); err == nil && x.Start < min(x.To, v.Next()) {
-		x.Records, err = v.Records(v.Read, x.Start, x.To, x.MaxBytes)
+		x.Records, err = v.Records(func(key uint64, position, size int) ([]byte, error) {
+			if x.buffer == nil {
+				x.buffer = buffers.Get().(*[]byte)
+			}
+			*x.buffer = slices.Grow((*x.buffer)[:0], size)[:size]
+			return *x.buffer, v.fill(key, *x.buffer, int64(position))
+		}, x.Start, x.To, x.MaxBytes)
 	}
 	return err
 }

@@ -3,7 +3,10 @@
 package logread
 
 import (
+	"fmt"
 	"math"
+	"strconv"
+	"time"
 
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
@@ -38,4 +41,32 @@ func (p *Position) Fields(c *wirefmt.Coder) {
 	}
 	wirefmt.Uint(c, &p.Offset)
 	wirefmt.Int(c, &p.Time, math.MaxInt64)
+}
+
+// AtTime returns the position before the first item whose time is at least t.
+func AtTime(t time.Time) Position {
+	p := Position{Kind: KindTime}
+	switch {
+	case t.After(time.Unix(0, math.MaxInt64)):
+		p.Time = math.MaxInt64
+	case t.After(time.Unix(0, 0)):
+		p.Time = t.UnixNano()
+	}
+	return p
+}
+
+// String returns the text form of the position.
+func (p Position) String() string {
+	switch {
+	case p.Kind == KindOldest:
+		return "oldest"
+	case p.Kind == KindNext:
+		return "next"
+	case p.Kind == KindTime:
+		return time.Unix(0, p.Time).UTC().Format(time.RFC3339Nano)
+	case p.Time == 0:
+		return strconv.FormatUint(p.Offset, 10)
+	default:
+		return fmt.Sprintf("%d@%x", p.Offset, p.Time/int64(time.Millisecond))
+	}
 }

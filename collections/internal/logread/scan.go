@@ -18,16 +18,18 @@ type Scan struct {
 	// Estimated reports that a loss in the first batch is only an upper bound.
 	Estimated bool
 
-	batchSize int
+	// batch is the latest result of Next.
+	batch Batch
 }
 
 // Done reports whether the scan has reached its end.
 func (s *Scan) Done() bool { return s.At.Offset >= s.To }
 
-// Next returns the request for the next batch.
-func (s *Scan) Next() Batch {
-	s.batchSize = min(max(2*s.batchSize, minBatch), MaxBatch)
-	return Batch{From: s.At, To: s.To, MaxBytes: s.batchSize}
+// Next returns the request for the next batch. It invalidates the previous batch, and the records and values of its items.
+func (s *Scan) Next() *Batch {
+	s.batch.release()
+	s.batch = Batch{From: s.At, To: s.To, MaxBytes: min(max(2*s.batch.MaxBytes, minBatch), MaxBatch)}
+	return &s.batch
 }
 
 // Loss describes the items that were trimmed before a scan reached them.

@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/admission"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/handshake"
 	"github.com/mosaik-go/mosaik/internal/service"
@@ -80,7 +81,7 @@ func NewGuard(d *discovery.Discovery, access groupaccess.Access) *Guard {
 		g.admission = admission.New(admission.Policy{Validators: access.Validators}, func(check func(context.Context) bool) {
 			g.tasks.TryGo(func() {
 				if check(g.ctx) {
-					signal(g.wake)
+					chans.Signal(g.wake)
 				}
 			})
 		})
@@ -107,7 +108,7 @@ func (g *Guard) watch(peer id.PeerID, allow func(), deny func(reason string)) (s
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.peers[p] = struct{}{}
-	signal(g.wake)
+	chans.Signal(g.wake)
 	return func() { g.remove(p) }
 }
 
@@ -167,12 +168,4 @@ func earlier(a, b time.Time) time.Time {
 		return b
 	}
 	return a
-}
-
-// signal sends to a channel with capacity 1 unless a value is pending.
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }

@@ -82,7 +82,7 @@ type State struct {
 
 // RestorePoint describes the backup from which a history descends. It is zero if there is none.
 type RestorePoint struct {
-	// ID distinguishes restores, also those of the same backup.
+	// ID distinguishes restores, also two restores of the same backup.
 	ID uint64
 	// Version is the version of the last write in the backup.
 	Version uint64

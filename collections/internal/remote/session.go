@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/handshake"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
@@ -144,14 +145,7 @@ func (s *Session) updateLocked(change func(*Health)) {
 	s.config.Changed()
 }
 
-func (s *Session) isSettled() bool {
-	select {
-	case <-s.settled:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Session) isSettled() bool { return chans.Ready(s.settled) }
 
 // handleLocked handles a frame of the member.
 func (s *Session) handleLocked(kind frameKind, m *control) {
@@ -332,10 +326,8 @@ func (s *Session) send(ctx context.Context, abandon <-chan struct{}, frame func(
 	defer watcher.Wait()
 	defer cancel(nil)
 	watcher.Go(func() {
-		select {
-		case <-abandon:
+		if chans.Wait(ctx, abandon) {
 			cancel(ErrAbandoned)
-		case <-ctx.Done():
 		}
 	})
 	return s.link.writer.Append(ctx, frame)

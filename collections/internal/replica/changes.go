@@ -1,6 +1,9 @@
 package replica
 
-import "sort"
+import (
+	"sort"
+	"sync/atomic"
+)
 
 // ChangeKind is the kind of a change.
 type ChangeKind uint8
@@ -45,9 +48,10 @@ const (
 // changeLog retains the latest changes of a collection in blocks. It drops the oldest block when it exceeds its limits.
 type changeLog struct {
 	floor  uint64 // all changes after this version are available
-	blocks []block
-	len    int // number of changes in all blocks
-	size   int // memory of all blocks, in bytes
+	blocks []*block
+	spare  *block // a dropped block that is empty and can be reused, or nil
+	len    int    // number of changes in all blocks
+	size   int    // memory of all blocks, in bytes
 	// disabled is set if nothing reads the changes.
 	disabled bool
 }
@@ -55,12 +59,14 @@ type changeLog struct {
 type block struct {
 	list []Change // never reallocated, because readers share it
 	size int
+	// shared is set once a reader has received a part of list. The block is then never reused.
+	shared atomic.Bool
 }
 
 // add appends a change. The result is valid until the next call.
-func (c *changeLog) add(x Change) *Change {
+func (c *changeLog) add(x *Change) *Change {
 	b := c.last()
-	b.list = append(b.list, x)
+	b.list = append(b.list, *x)
 	size := x.size()
 	b.size, c.size, c.len = b.size+size, c.size+size, c.len+1
 	kept := &b.list[len(b.list)-1]
@@ -74,7 +80,7 @@ func (c *changeLog) add(x Change) *Change {
 func (c *changeLog) last() *block {
 	n := len(c.blocks)
 	if n > 0 {
-		if b := &c.blocks[n-1]; len(b.list) < cap(b.list) && b.size < maxBlockBytes {
+		if b := c.blocks[n-1]; len(b.list) < cap(b.list) && b.size < maxBlockBytes {
 			return b
 		}
 	}
@@ -82,18 +88,26 @@ func (c *changeLog) last() *block {
 	if n > 0 {
 		capacity = min(2*cap(c.blocks[n-1].list), maxBlockLen)
 	}
-	c.blocks = append(c.blocks, block{list: make([]Change, 0, capacity)})
-	return &c.blocks[n]
+	b := c.spare
+	if b == nil || cap(b.list) < capacity {
+		b = &block{list: make([]Change, 0, capacity)}
+	}
+	c.blocks, c.spare = append(c.blocks, b), nil
+	return b
 }
 
 // drop removes the oldest block. Changes of the same command in the next block are no longer available
 // either.
 func (c *changeLog) drop() {
-	b := &c.blocks[0]
+	b := c.blocks[0]
 	c.floor = b.list[len(b.list)-1].Version
 	c.size, c.len = c.size-b.size, c.len-len(b.list)
-	*b = block{}
+	c.blocks[0] = nil
 	c.blocks = c.blocks[1:]
+	if len(c.blocks) > 0 && !b.shared.Load() { // the last block holds the result of add
+		clear(b.list)
+		b.list, b.size, c.spare = b.list[:0], 0, b
+	}
 }
 
 // after returns the changes after a version. The caller must not modify them. It returns false if some of them were
@@ -109,6 +123,7 @@ func (c *changeLog) after(version uint64) ([]Change, bool) {
 	if first == len(c.blocks) {
 		return nil, true
 	}
+	c.blocks[first].shared.Store(true)
 	list := c.blocks[first].list
 	out := list[sort.Search(len(list), func(i int) bool { return list[i].Version > version }):len(list):len(list)]
 	for _, b := range c.blocks[first+1:] {

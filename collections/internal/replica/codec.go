@@ -120,8 +120,9 @@ func (c commandCodec) decodeGeneric(src []byte, v *Command) error {
 	if v4 {
 		src = append(src[:len(src)-1:len(src)-1], levelV3)
 	}
+	*v = Command{}
 	err := c.Codec.Decode(src, v)
-	v.V4, v.Identity, v.Format = v4, nil, 0
+	v.V4 = v4
 	return err
 }
 
@@ -181,7 +182,7 @@ func (c commandCodec) decodeBody(src []byte, v *Command) error {
 	}
 	first := texts[0].from
 	all := Text(src[first:texts[2].to])
-	do := allocOp(len(all))
+	do := append(v.Do[len(v.Do):], Op{}) // uses the capacity that Reset has kept
 	op := &do[0]
 	op.Act, op.At, op.With, op.TTL = Action(act), at, with, int64(ttl>>1)^-int64(ttl&1)
 	for i, text := range []*Text{&op.Key, &op.To, &op.Value} {
@@ -191,29 +192,14 @@ func (c commandCodec) decodeBody(src []byte, v *Command) error {
 	return nil
 }
 
-// opPool holds preallocated operations. Allocating them in batches is faster.
-var opPool = sync.Pool{New: func() any { return new([]Op) }}
-
-const (
-	opBatchSize = 16
-	// maxPooledOpSize is the size in bytes above which an operation is allocated separately, so that the rest of its
-	// batch does not keep its strings alive.
-	maxPooledOpSize = 1 << 10
-)
-
-// allocOp returns a slice with one empty operation, whose strings will total size bytes.
-func allocOp(size int) []Op {
-	if size > maxPooledOpSize {
-		return make([]Op, 1)
+// Reset empties a command. It keeps the memory of a single operation for the next Decode.
+func (c *Command) Reset() {
+	var spare []Op
+	if cap(c.Do) == 1 {
+		clear(c.Do)
+		spare = c.Do[:0]
 	}
-	s := opPool.Get().(*[]Op)
-	if len(*s) == 0 {
-		*s = make([]Op, opBatchSize)
-	}
-	op := (*s)[:1:1]
-	*s = (*s)[1:]
-	opPool.Put(s)
-	return op
+	*c = Command{Do: spare}
 }
 
 // commandReader reads the fields of a command. It sets bad if a field is missing or not in canonical form.

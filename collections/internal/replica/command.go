@@ -224,6 +224,9 @@ const (
 	WrongOffset             // the log does not end at the offset of an AppendIf
 )
 
+// TooManyConsumers means that a log has no room for a new cursor or worker group. It has the encoding of QueueFull.
+const TooManyConsumers = QueueFull
+
 // Result is the result of a command. For a command with several operations, only the counts are meaningful.
 type Result struct {
 	Problem  Problem

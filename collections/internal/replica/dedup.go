@@ -141,14 +141,14 @@ func (t *dedupTable) encode(rec *record) string {
 	return encoded
 }
 
-// put stores a record. A previous record with the same id must have been unlinked.
+// put stores a record. A previous record with the same id must have been removed, because the tree would keep its key, and with
+// it its encoding.
 func (t *dedupTable) put(rec *record) {
 	encoded := t.encode(rec)
 	id := encoded[:len(rec.id)]
-	if rec.mode == BySlot { // the key outlives this encoding; see overwrite
+	if rec.mode != ByKey { // the key outlives this encoding; see overwrite
 		id = strings.Clone(id)
 	}
-	t.records.Delete(id) // Set would keep the previous key, and with it the previous encoding
 	t.records.Set(id, encoded)
 	age := dueKey(rec.at.Time, id)
 	if rec.mode != BySource {
@@ -160,22 +160,28 @@ func (t *dedupTable) put(rec *record) {
 	}
 }
 
-// overwrite replaces the record of a busy slot without touching the indexes, so rec keeps the time of old. It returns false
-// if rec is not the latest command of a slot, or if the indexes must change.
+// overwrite replaces a record without touching the indexes, so the record of a busy slot keeps the time of old. It returns
+// false if rec is not the latest command of a slot or a source, or if the indexes must change.
 func (t *dedupTable) overwrite(old, rec *record) bool {
-	next := rec.mode == BySlot && old.mode == BySlot && rec.sequence > old.sequence
-	if !next || rec.at.Time-old.at.Time >= int64(slotTimeStep) || (old.largeSize() > 0) != (rec.largeSize() > 0) {
+	wasLarge, isLarge := old.largeSize() > 0, rec.largeSize() > 0
+	switch {
+	case rec.mode != old.mode || rec.sequence <= old.sequence:
+		return false
+	case rec.mode == BySource && !wasLarge && !isLarge: // no index has the record
+	case rec.mode == BySlot && rec.at.Time-old.at.Time < int64(slotTimeStep) && wasLarge == isLarge:
+		rec.at.Time = old.at.Time
+	default:
 		return false
 	}
-	rec.at.Time = old.at.Time
 	encoded := t.encode(rec)
 	t.records.Set(encoded[:len(rec.id)], encoded)
 	t.largeBytes += rec.largeSize() - old.largeSize()
 	return true
 }
 
-// unlink removes a record from the indexes.
-func (t *dedupTable) unlink(rec *record) {
+// remove removes a record and its index entries.
+func (t *dedupTable) remove(rec *record) {
+	t.records.Delete(string(rec.id[:]))
 	age := dueKey(rec.at.Time, string(rec.id[:]))
 	t.expiring.Delete(age)
 	if n := rec.largeSize(); n > 0 {
@@ -259,16 +265,19 @@ func (t *dedupTable) makeRoom(o *Identity, now int64) Problem {
 // add records the result of a new command.
 func (t *dedupTable) add(o *Identity, at LogPosition, res *Result) {
 	rec := record{o.ID, o.Mode, o.Sequence, o.Digest, at, *res}
+	var old record
+	known := false // a key with a record would have been a repetition
 	if o.Mode != ByKey {
 		overLimit := t.accept(o)
 		if overLimit {
 			t.limitGaps(o)
 		}
+		old, known = t.get(o.ID)
 	}
-	if old, ok := t.get(o.ID); !ok {
+	if !known {
 		t.put(&rec)
 	} else if !t.overwrite(&old, &rec) {
-		t.unlink(&old)
+		t.remove(&old)
 		if old.sequence > o.Sequence {
 			rec, rec.at.Time = old, at.Time
 		}
@@ -276,7 +285,7 @@ func (t *dedupTable) add(o *Identity, at LogPosition, res *Result) {
 	}
 	for t.largeBytes > maxLargeResults {
 		rec := t.oldest(&t.large)
-		t.unlink(&rec)
+		t.remove(&rec)
 		if rec.result.Problem == None {
 			rec.result = Result{Problem: ResultDropped}
 		} else {
@@ -294,8 +303,7 @@ func (t *dedupTable) removeOldest(writtenBy int64) bool {
 		return false
 	}
 	rec := t.oldest(&t.expiring)
-	t.unlink(&rec)
-	t.records.Delete(string(rec.id[:]))
+	t.remove(&rec)
 	if rec.mode == BySlot {
 		t.accepted.remove(rec.id)
 	}

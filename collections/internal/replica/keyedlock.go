@@ -1,19 +1,10 @@
 package replica
 
-import (
-	"time"
-
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
-)
+import "time"
 
 // A keyed lock is a table with one row per held key and a separate wait queue per key. A command with a Turn runs the
-// algorithm of waitqueue.go on the wait queue of its key, so busy keys do not affect each other.
-
-// keyQueue is the wait queue of one key. It exists while the key is held or has waiters.
-type keyQueue struct {
-	waiters   []waiter
-	lastGrant lastGrant
-}
+// algorithm of waitqueue.go on the wait queue of its key, so busy keys do not affect each other. A key has a wait
+// queue while it is held or has waiters.
 
 // abandonedQueueTTL is how long the wait queue of a free key is kept. A live waiter acquires a free key well before
 // then, so only the waiters of crashed nodes expire.
@@ -44,7 +35,7 @@ func (c *Command) lockKey() string {
 // waitersFor returns the wait queue that applies to a command.
 func (r *Replica) waitersFor(c *Command) []waiter {
 	if r.kind != KindKeyedLock {
-		return r.waiters
+		return r.waitQueue.waiters
 	}
 	e, _ := r.keyQueues.get(c.lockKey())
 	return e.value.waiters
@@ -54,15 +45,13 @@ func (r *Replica) waitersFor(c *Command) []waiter {
 func (r *Replica) executeInKeyTurn(c *Command) Result {
 	key := c.lockKey()
 	e, _ := r.keyQueues.get(key)
-	r.waiters, r.lastGrant = e.value.waiters, e.value.lastGrant
-	res := r.executeInTurn(c)
-	r.storeKeyQueue(key, keyQueue{r.waiters, r.lastGrant})
-	r.waiters, r.lastGrant = nil, lastGrant{}
+	res := r.executeInTurn(c, &e.value)
+	r.storeKeyQueue(key, e.value)
 	return res
 }
 
 // storeKeyQueue stores the wait queue of a key, or removes it if the key is unused.
-func (r *Replica) storeKeyQueue(key string, q keyQueue) {
+func (r *Replica) storeKeyQueue(key string, q waitQueue) {
 	switch {
 	case r.hasRow(Text(key)):
 		r.keyQueues.set(key, q, 0)
@@ -70,7 +59,7 @@ func (r *Replica) storeKeyQueue(key string, q keyQueue) {
 	case len(q.waiters) == 0:
 		r.keyQueues.remove(key)
 	default:
-		r.keyQueues.set(key, keyQueue{waiters: q.waiters}, r.deadline(abandonedQueueTTL))
+		r.keyQueues.set(key, waitQueue{waiters: q.waiters}, r.deadline(abandonedQueueTTL))
 	}
 	r.notify(key)
 }
@@ -79,10 +68,4 @@ func (r *Replica) storeKeyQueue(key string, q keyQueue) {
 func (r *Replica) keyFreed(key string) {
 	e, _ := r.keyQueues.get(key)
 	r.storeKeyQueue(key, e.value)
-}
-
-func (q *keyQueue) fields(c *wirefmt.Coder) {
-	waitQueueFields(c, &q.waiters)
-	wirefmt.Uint(c, &q.lastGrant.turn)
-	wirefmt.Uint(c, &q.lastGrant.token)
 }

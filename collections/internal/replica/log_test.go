@@ -21,9 +21,10 @@ type memoryParts map[uint64][]byte
 func (p memoryParts) Put(key uint64, data []byte) { p[key] = data }
 func (p memoryParts) Delete(key uint64)           { delete(p, key) }
 
-func (p memoryParts) read(key uint64, buf []byte, position int64) error {
-	_, err := bytes.NewReader(p[key]).ReadAt(buf, position)
-	return err
+func (p memoryParts) read(key uint64, position, size int) ([]byte, error) {
+	buf := make([]byte, size)
+	_, err := bytes.NewReader(p[key]).ReadAt(buf, int64(position))
+	return buf, err
 }
 
 // testLog applies each command to two replicas. The second one is restored from a snapshot now and then.

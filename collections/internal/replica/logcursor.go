@@ -65,7 +65,7 @@ func (l *Log) applyCursorOp(r *Replica, op *operation, res *Result) {
 		return
 	}
 	if !exists && (l.cursors.Len() >= MaxConsumers || len(op.key) > MaxNameSize) {
-		*res = Result{Problem: QueueFull}
+		*res = Result{Problem: TooManyConsumers}
 		return
 	}
 	l.cursors.Set(strings.Clone(op.key), c)

@@ -116,7 +116,7 @@ type CursorRef struct {
 
 // AcquireCursorOp returns an operation that makes a caller the reader of a cursor, unless another reader's lease is still
 // running. A new cursor starts at the offset start. The result has the cursor's offset in Token and the [CursorRef.History]
-// in Turn, and counts a new cursor in Added. It has the problem [QueueFull] if the log has no room for a new cursor.
+// in Turn, and counts a new cursor in Added. It has the problem [TooManyConsumers] if the log has no room for a new cursor.
 func AcquireCursorOp(c CursorRef, reader string, lease time.Duration, start uint64) Op {
 	return Op{Act: AcquireCursor, Key: Text(c.Name), Value: Text(c.Proof), To: Text(reader), At: start, TTL: int64(lease)}
 }
@@ -148,7 +148,7 @@ func (o *operation) estimated() bool { return o.with != 0 }
 func (r *Result) Estimated() bool { return r.Evicted }
 
 // OpenWorkersOp returns an operation that creates a worker group at the offset start, unless it exists. The result has the
-// group's [Workers.OrderBy] in Key and counts a new group in Added. It has the problem [QueueFull] if the log has no room for
+// group's [Workers.OrderBy] in Key and counts a new group in Added. It has the problem [TooManyConsumers] if the log has no room for
 // a new group.
 func OpenWorkersOp(name, orderBy string, start uint64) Op {
 	return Op{Act: OpenWorkers, Key: Text(name), To: Text(orderBy), At: start}

@@ -54,8 +54,11 @@ func appendRecord(dst []byte, time int64, first, count uint64, typ uint16, trace
 
 // AppendItem appends an encoded value in the form that [AppendOp] and records use.
 func AppendItem(dst, value []byte) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(value))), value...)
+	return append(AppendItemPrefix(dst, value), value...)
 }
+
+// AppendItemPrefix appends the bytes that [AppendItem] puts before a value.
+func AppendItemPrefix(dst, value []byte) []byte { return binary.AppendUvarint(dst, uint64(len(value))) }
 
 // SingleRecord returns a record that holds only one item of r.
 func (r *Record) SingleRecord(item Item) Records {
@@ -132,10 +135,10 @@ func (b Records) Items() iter.Seq2[*Record, Item] {
 }
 
 // skipTo drops the records before the first record that satisfies found, and returns that record too.
-func (b Records) skipTo(found func(*Record) bool) (Record, Records, error) {
+func (b Records) skipTo(found func(Record) bool) (Record, Records, error) {
 	for len(b) > 0 {
 		r, rest, err := b.Cut()
-		if err != nil || found(&r) {
+		if err != nil || found(r) {
 			return r, b, err
 		}
 		b = rest

@@ -66,7 +66,7 @@ func (v *LogView) NextRewrite(read PartReader, now int64, history uint64) (_ Op,
 	if err != nil {
 		return Op{}, false, err
 	}
-	_, moved, err := stored.skipTo(func(r *Record) bool { return r.First >= part.next }) // by earlier operations
+	_, moved, err := stored.skipTo(func(r Record) bool { return r.First >= part.next }) // by earlier operations
 	if err != nil {
 		return Op{}, false, err
 	}

@@ -15,8 +15,8 @@ type segment struct {
 	start int64
 }
 
-// PartReader fills buf from a position of the part with a key.
-type PartReader func(key uint64, buf []byte, position int64) error
+// PartReader returns size bytes from a position of the part with a key.
+type PartReader func(key uint64, position, size int) ([]byte, error)
 
 // LogView holds the items of a log. A view from [Log.View] is immutable, so it can be read while Apply runs.
 type LogView struct {
@@ -83,8 +83,8 @@ func (v *LogView) segmentAt(t int64) *segment {
 func (v *LogView) blocks(read PartReader, s *segment, beyond func(indexEntry) bool, to uint64, maxBytes int) (Records, error) {
 	index := v.tailIndex
 	if s != &v.tail {
-		buf := make([]byte, s.blocks*indexEntrySize)
-		if err := read(s.first, buf, int64(s.size)); err != nil {
+		buf, err := read(s.first, s.size, s.blocks*indexEntrySize)
+		if err != nil {
 			return nil, err
 		}
 		index = parseIndex(buf)
@@ -103,8 +103,7 @@ func (v *LogView) blocks(read PartReader, s *segment, beyond func(indexEntry) bo
 	if s == &v.tail {
 		return v.tailData[start:end:end], nil
 	}
-	buf := make([]byte, end-start)
-	return buf, read(s.first, buf, int64(start))
+	return read(s.first, start, end-start)
 }
 
 // Records returns consecutive records, of which the first holds the item at the offset from. That item must be stored. The
@@ -114,7 +113,7 @@ func (v *LogView) Records(read PartReader, from, to uint64, maxBytes int) (Recor
 	if err != nil {
 		return nil, err
 	}
-	r, b, err := b.skipTo(func(r *Record) bool { return r.Next > from })
+	r, b, err := b.skipTo(func(r Record) bool { return r.Next > from })
 	if err == nil && (len(b) == 0 || r.First > from) {
 		err = ErrMalformedRecord
 	}
@@ -136,7 +135,7 @@ func (v *LogView) Search(read PartReader, t int64) (uint64, error) {
 		return s.first, err
 	}
 	next := s.first
-	_, _, err = b.skipTo(func(r *Record) bool {
+	_, _, err = b.skipTo(func(r Record) bool {
 		if r.Time < t {
 			next = r.Next
 		}

@@ -198,7 +198,7 @@ func (l *Log) applyWorkersOp(r *Replica, op *operation, res *Result) {
 	w := l.Workers(name)
 	if w == nil && op.act == OpenWorkers {
 		if l.workers.Len() >= MaxConsumers || len(name) > MaxNameSize || len(op.to) > MaxNameSize {
-			res.Problem = QueueFull
+			res.Problem = TooManyConsumers
 			return
 		}
 		w = newWorkers(name, op.to, min(max(op.offset(), l.floor), l.Next()))
@@ -428,7 +428,7 @@ func (w *Workers) administer(op *operation, res *Result) {
 	w.limitFailed()
 }
 
-// limitFailed adjusts the policy's limits on dead letters to those of the group.
+// limitFailed adjusts the policy's limits on dead letters to the group's limits.
 func (w *Workers) limitFailed() {
 	switch p := &w.Queue().managed.policy; {
 	case w.StopsKeys:

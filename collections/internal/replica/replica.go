@@ -59,16 +59,14 @@ type Replica struct {
 	// token is the highest granted fencing token.
 	token uint64
 	// step is the number of completed operations of the current command.
-	step   uint64
-	size   int64 // see Size
-	quota  int64 // see Quota
-	schema Schema
-	rows   rows
-	// waiters is the wait queue, ordered by turn. The slice is immutable, because snapshots share it.
-	waiters   []waiter
-	lastGrant lastGrant
-	// keyQueues replaces waiters and lastGrant in a keyed lock.
-	keyQueues expiringMap[keyQueue]
+	step      uint64
+	size      int64 // see Size
+	quota     int64 // see Quota
+	schema    Schema
+	rows      rows
+	waitQueue waitQueue
+	// keyQueues replaces waitQueue in a keyed lock.
+	keyQueues expiringMap[waitQueue]
 
 	// dedup is nil until the first command with an Identity or a Format.
 	dedup *dedupTable
@@ -226,7 +224,7 @@ func (r *Replica) dispatch(c *Command) Result {
 	case r.kind == KindKeyedLock:
 		return r.executeInKeyTurn(c)
 	default:
-		return r.executeInTurn(c)
+		return r.executeInTurn(c, &r.waitQueue)
 	}
 }
 
@@ -309,7 +307,7 @@ func (r *Replica) emit(c Change) {
 		r.noteRemoved(removedValue{c.Key, c.Old})
 	}
 	r.account(&c)
-	kept := r.changes.add(c)
+	kept := r.changes.add(&c)
 	if r.Sink != nil {
 		r.Sink(kept)
 	}

@@ -346,7 +346,7 @@ func TestChangeLogIsBounded(t *testing.T) {
 	var c changeLog
 	for v := uint64(1); v <= 3*maxChanges; v++ {
 		for range 1 + v%3 {
-			c.add(Change{Version: v, Kind: ChangePut})
+			c.add(&Change{Version: v, Kind: ChangePut})
 		}
 	}
 	if c.len > maxChanges || c.size > maxChangeBytes {
@@ -362,9 +362,25 @@ func TestChangeLogIsBounded(t *testing.T) {
 	if got, ok := c.after(3 * maxChanges); !ok || len(got) != 0 {
 		t.Errorf("%d changes after the last version, want 0", len(got))
 	}
-	c.add(Change{Version: 3*maxChanges + 1, New: Value{Data: strings.Repeat("x", maxChangeBytes)}})
+	c.add(&Change{Version: 3*maxChanges + 1, New: Value{Data: strings.Repeat("x", maxChangeBytes)}})
 	if got, ok := c.after(3*maxChanges + 1); !ok || len(got) != 0 || c.len != 0 {
 		t.Errorf("a change that is too large is kept: %v %d %d", ok, len(got), c.len)
+	}
+}
+
+// The changes that a reader holds stay intact while the change log reuses its blocks.
+func TestChangeLogKeepsSharedBlocks(t *testing.T) {
+	t.Parallel()
+	var c changeLog
+	var held []Change
+	for v := uint64(1); v <= 3*maxChanges; v++ {
+		c.add(&Change{Version: v, Kind: ChangePut})
+		if v == maxChanges {
+			held, _ = c.after(v - 1)
+		}
+	}
+	if len(held) != 1 || held[0].Version != maxChanges {
+		t.Errorf("the reader has %+v, want the change of version %d", held, maxChanges)
 	}
 }
 

@@ -53,7 +53,7 @@ func (r *Replica) RevokeLocks(groupTime int64, elapsed time.Duration, now int64)
 		row.Value.Data = string(value) + row.Value.Data[min(len(value), len(row.Value.Data)):]
 		t.tree.set(row.Key, pack(row.Key, cell{row.Value, row.Expires}))
 		if e, ok := r.keyQueues.get(row.Key); ok {
-			r.keyQueues.set(row.Key, keyQueue{waiters: e.value.waiters}, 0)
+			r.keyQueues.set(row.Key, waitQueue{waiters: e.value.waiters}, 0)
 		}
 	}
 }

@@ -19,7 +19,8 @@ type Frozen struct {
 func (r *Replica) Freeze() *Frozen {
 	f := &Frozen{Replica{
 		kind: r.kind, format: r.format, applied: r.applied, createdAt: r.createdAt, changed: r.changed, token: r.token,
-		size: r.size, quota: r.quota, schema: r.schema, rows: r.rows.frozen(), history: r.history, waiters: r.waiters,
+		size: r.size, quota: r.quota, schema: r.schema, rows: r.rows.frozen(), history: r.history,
+		waitQueue: waitQueue{waiters: r.waitQueue.waiters},
 	}}
 	if r.kind == KindKeyedLock {
 		f.keyQueues = r.keyQueues.copy()
@@ -102,7 +103,7 @@ func (r *Replica) Fields(c *wirefmt.Coder) {
 func (r *Replica) baseFields(c *wirefmt.Coder) {
 	version, kind := snapshotV1, r.kind
 	q, isQueue := r.rows.(*Queue)
-	if isQueue && q.jobs.Len() > 0 || len(r.waiters) > 0 {
+	if isQueue && q.jobs.Len() > 0 || len(r.waitQueue.waiters) > 0 {
 		version = snapshotV2
 	}
 	if r.quota != 0 {
@@ -144,12 +145,12 @@ func (r *Replica) baseFields(c *wirefmt.Coder) {
 	if isQueue {
 		q.jobFields(c)
 	}
-	waitQueueFields(c, &r.waiters)
+	waitQueueFields(c, &r.waitQueue.waiters)
 	if version >= snapshotV3 {
 		wirefmt.Int(c, &r.quota, math.MaxInt64)
 	}
 	if r.kind == KindKeyedLock {
-		r.keyQueues.fields(c, (*keyQueue).fields)
+		r.keyQueues.fields(c, (*waitQueue).fields)
 	}
 	if version == snapshotV7 && r.kind == KindLog {
 		r.Log().format6Fields(c)

@@ -235,8 +235,7 @@ func (t *dedupTable) deleteSources(op *operation, res *Result) {
 		if !ok || rec.mode != BySource || id == ConfigurationSource {
 			continue
 		}
-		t.unlink(&rec)
-		t.records.Delete(string(id[:]))
+		t.remove(&rec)
 		t.sources.Delete(string(id[:]))
 		t.accepted.remove(id)
 		t.forgotten.remove(id)

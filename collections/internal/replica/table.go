@@ -44,6 +44,9 @@ func (t *Table) cell(key string) (c cell, ok bool) {
 // Len returns the number of rows.
 func (t *Table) Len() int { return t.tree.len }
 
+// KeyBytes returns the total length of the keys.
+func (t *Table) KeyBytes() int64 { return t.tree.keyBytes }
+
 // Range returns the rows with from <= key < to in order. An empty to means no upper bound.
 func (t *Table) Range(from, to string) iter.Seq[Row] {
 	return func(yield func(Row) bool) {

@@ -83,6 +83,8 @@ type tree struct {
 	root  *node // nil if there are no rows
 	owner *owner
 	len   int
+	// keyBytes is the total length of the keys by which the rows are sorted.
+	keyBytes int64
 	// byOrderKey is set if the tree holds the rows of a queue and sorts them by order key.
 	byOrderKey bool
 }
@@ -106,32 +108,40 @@ type node struct {
 	// of the preceding children. keys[0] is not used for searching.
 	keys     []string
 	children []*node
+	// heads has an entry for each row of a leaf, or for each of keys[1:].
+	heads heads
 }
 
 const (
-	maxLeafSize = 64 // maximum number of rows in a leaf
-	maxChildren = 64 // maximum number of children of an inner node
+	maxLeafSize = 64          // maximum number of rows in a leaf
+	maxChildren = maxLeafSize // maximum number of children of an inner node
 )
 
-// find returns the index of the first row in a leaf whose key is at least key, and whether the keys are equal.
-func (t *tree) find(n *node, key string) (int, bool) {
-	if t.byOrderKey {
-		return slices.BinarySearchFunc(n.rows, key, func(row packed, key string) int { return strings.Compare(row.orderKey(), key) })
-	}
-	low, high := 0, len(n.rows)
-	for low < high {
-		if middle := int(uint(low+high) / 2); n.rows[middle].key() < key {
-			low = middle + 1
+// rowKeys returns the keys of a leaf, for its heads.
+func (t *tree) rowKeys(n *node) func(int) string {
+	return func(i int) string { return t.keyOf(n.rows[i]) }
+}
+
+// searchKey returns the keys of an inner node, for its heads.
+func (n *node) searchKey(i int) string { return n.keys[i+1] }
+
+// resetHeads computes the heads of the nodes from their keys.
+func (t *tree) resetHeads(nodes ...*node) {
+	for _, n := range nodes {
+		if n.children == nil {
+			n.heads.reset(len(n.rows), t.rowKeys(n))
 		} else {
-			high = middle
+			n.heads.reset(len(n.keys)-1, n.searchKey)
 		}
 	}
-	return low, low < len(n.rows) && n.rows[low].key() == key
 }
+
+// find returns the index of the first row in a leaf whose key is at least key, and whether the keys are equal.
+func (t *tree) find(n *node, key string) (int, bool) { return n.heads.search(key, t.rowKeys(n)) }
 
 // child returns the index of the child whose range contains key.
 func (n *node) child(key string) int {
-	i, found := slices.BinarySearch(n.keys[1:], key)
+	i, found := n.heads.search(key, n.searchKey)
 	if found {
 		i++
 	}
@@ -222,7 +232,7 @@ func (t *tree) lastIn(n *node, below *string) packed {
 // copy returns an independent copy, which may be read concurrently with changes of its origin.
 func (t *tree) copy() tree {
 	t.owner = new(owner)
-	return tree{root: t.root, owner: new(owner), len: t.len, byOrderKey: t.byOrderKey}
+	return tree{root: t.root, owner: new(owner), len: t.len, keyBytes: t.keyBytes, byOrderKey: t.byOrderKey}
 }
 
 // owned returns n, or a copy of it if the tree may not modify n.
@@ -235,12 +245,28 @@ func (t *tree) owned(n *node) *node {
 		return &node{owner: t.owner}
 	case n.owner == t.owner:
 		return n
+	case n.children == nil && len(n.rows) < maxLeafSize/2:
+		return &node{owner: t.owner, rows: append(make([]packed, 0, len(n.rows)+8), n.rows...), heads: n.heads}
 	case n.children == nil:
-		return &node{owner: t.owner, rows: append(make([]packed, 0, min(len(n.rows)+8, maxLeafSize)), n.rows...)}
+		leaf := t.newLeaf(n.rows...)
+		leaf.heads = n.heads
+		return leaf
 	default:
 		size := min(len(n.children)+8, maxChildren+1)
-		return &node{owner: t.owner, keys: append(make([]string, 0, size), n.keys...), children: append(make([]*node, 0, size), n.children...)}
+		keys, children := append(make([]string, 0, size), n.keys...), append(make([]*node, 0, size), n.children...)
+		return &node{owner: t.owner, keys: keys, children: children, heads: n.heads}
 	}
+}
+
+// newLeaf returns a leaf without heads that has the capacity for maxLeafSize rows. The node and its rows share one allocation,
+// which saves a TLB miss in each search.
+func (t *tree) newLeaf(rows ...packed) *node {
+	leaf := new(struct {
+		node
+		storage [maxLeafSize]packed
+	})
+	leaf.owner, leaf.rows = t.owner, append(leaf.storage[:0], rows...)
+	return &leaf.node
 }
 
 // set adds or replaces the row with a key. It returns the previous row, or an empty string if the key was missing.
@@ -249,9 +275,11 @@ func (t *tree) set(key string, row packed) (old packed) {
 	old, sibling := t.insert(t.root, key, row)
 	if sibling != nil {
 		t.root = &node{owner: t.owner, keys: []string{"", t.separator(sibling)}, children: []*node{t.root, sibling}}
+		t.resetHeads(t.root)
 	}
 	if old == "" {
 		t.len++
+		t.keyBytes += int64(len(key))
 	}
 	return old
 }
@@ -269,12 +297,14 @@ func (t *tree) insert(n *node, key string, row packed) (old packed, sibling *nod
 	}
 	n.keys, n.children = slices.Insert(n.keys, at+1, t.separator(sibling)), slices.Insert(n.children, at+1, sibling)
 	if len(n.children) <= maxChildren {
+		n.heads.insert(at, n.searchKey)
 		return old, nil
 	}
 	half := len(n.children) / 2
 	sibling = &node{owner: t.owner}
-	sibling.keys, n.keys = splitSlice(n.keys, half, maxChildren+1)
-	sibling.children, n.children = splitSlice(n.children, half, maxChildren+1)
+	sibling.keys, n.keys = splitSlice(n.keys, half)
+	sibling.children, n.children = splitSlice(n.children, half)
+	t.resetHeads(n, sibling)
 	return old, sibling
 }
 
@@ -286,25 +316,28 @@ func (t *tree) insertRow(n *node, key string, row packed) (old packed, sibling *
 	}
 	if len(n.rows) < maxLeafSize {
 		n.rows = slices.Insert(n.rows, i, row)
+		n.heads.insert(i, t.rowKeys(n))
 		return "", nil
 	}
-	sibling = &node{owner: t.owner}
 	if i == maxLeafSize { // do not split at the end, so that ascending inserts fill the leaves
-		sibling.rows = append(make([]packed, 0, 8), row)
+		sibling = t.newLeaf(row)
+		t.resetHeads(sibling)
 		return "", sibling
 	}
-	sibling.rows, n.rows = splitSlice(n.rows, maxLeafSize/2, maxLeafSize)
+	sibling = t.newLeaf(n.rows[maxLeafSize/2:]...)
+	n.rows = slices.Delete(n.rows, maxLeafSize/2, maxLeafSize)
 	if i <= maxLeafSize/2 {
 		n.rows = slices.Insert(n.rows, i, row)
 	} else {
 		sibling.rows = slices.Insert(sibling.rows, i-maxLeafSize/2, row)
 	}
+	t.resetHeads(n, sibling)
 	return "", sibling
 }
 
-// splitSlice splits s at an index. The second part is copied to a new slice with the given capacity.
-func splitSlice[T any](s []T, at, capacity int) (second, first []T) {
-	second = append(make([]T, 0, capacity), s[at:]...)
+// splitSlice splits s at an index. The second part is copied to a new slice with the capacity of an inner node.
+func splitSlice[T any](s []T, at int) (second, first []T) {
+	second = append(make([]T, 0, maxChildren+1), s[at:]...)
 	clear(s[at:])
 	return second, s[:at]
 }
@@ -325,6 +358,7 @@ func (t *tree) remove(key string) (old packed) {
 	t.root = t.owned(t.root)
 	old = t.delete(t.root, key)
 	t.len--
+	t.keyBytes -= int64(len(key))
 	for len(t.root.children) == 1 {
 		t.root = t.root.children[0]
 	}
@@ -340,6 +374,7 @@ func (t *tree) delete(n *node, key string) (old packed) {
 		i, _ := t.find(n, key)
 		old = n.rows[i]
 		n.rows = slices.Delete(n.rows, i, i+1)
+		n.heads.delete(i)
 		return old
 	}
 	at := n.child(key)
@@ -354,7 +389,7 @@ func (t *tree) merge(n *node, at int) {
 	child := n.children[at]
 	switch size := len(child.rows) + len(child.children); {
 	case size == 0:
-		n.keys, n.children = slices.Delete(n.keys, at, at+1), slices.Delete(n.children, at, at+1)
+		n.deleteChild(at)
 		return
 	case size > maxLeafSize/4 || len(n.children) == 1:
 		return
@@ -372,6 +407,15 @@ func (t *tree) merge(n *node, at int) {
 		a.keys = append(append(a.keys, n.keys[at+1]), b.keys[1:]...)
 		a.children = append(a.children, b.children...)
 	}
+	t.resetHeads(a)
 	n.children[at] = a
-	n.keys, n.children = slices.Delete(n.keys, at+1, at+2), slices.Delete(n.children, at+1, at+2)
+	n.deleteChild(at + 1)
+}
+
+// deleteChild removes a child and its separator from an inner node.
+func (n *node) deleteChild(i int) {
+	n.keys, n.children = slices.Delete(n.keys, i, i+1), slices.Delete(n.children, i, i+1)
+	if len(n.children) > 0 {
+		n.heads.delete(max(i-1, 0))
+	}
 }

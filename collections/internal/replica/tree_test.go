@@ -70,6 +70,9 @@ func TestTree(t *testing.T) {
 				}
 				return true
 			})
+			if want := len(strings.Join(all, "")); c.keyBytes != int64(want) {
+				t.Errorf("seed %d, copy %d: the keys have %d bytes, want %d", seed, i, c.keyBytes, want)
+			}
 			if !slices.Equal(got, all[at:]) || c.len != len(all) {
 				t.Errorf("seed %d, copy %d: %d rows from %q, want %d; %d in all, want %d", seed, i, len(got), from, len(all)-at, c.len, len(all))
 			}
@@ -82,6 +85,42 @@ func partsOf(p packed) (key string, c cell) {
 		key, c = p.parts()
 	}
 	return key, c
+}
+
+// The search by heads equals a binary search, also for keys that lack the common prefix, end within a head, or contain zeros.
+func TestHeads(t *testing.T) {
+	t.Parallel()
+	r := rand.New(rand.NewPCG(1, 1))
+	for range 300 {
+		prefix := strings.Repeat("p", r.IntN(2*maxPrefixLen))
+		key := func() string {
+			k := []byte(prefix)
+			if r.IntN(30) == 0 {
+				k = k[:r.IntN(len(k)+1)]
+			}
+			for range r.IntN(7) {
+				k = append(k, "\x00p\xff"[r.IntN(3)])
+			}
+			return string(k)
+		}
+		var keys []string
+		var h heads
+		keyAt := func(i int) string { return keys[i] }
+		for range 200 {
+			k := key()
+			want, exists := slices.BinarySearch(keys, k)
+			if got, found := h.search(k, keyAt); got != want || found != exists {
+				t.Fatalf("search for %q in %q returned %d, %v, want %d, %v", k, keys, got, found, want, exists)
+			}
+			if exists {
+				keys = slices.Delete(keys, want, want+1)
+				h.delete(want)
+			} else if len(keys) < maxLeafSize {
+				keys = slices.Insert(keys, want, k)
+				h.insert(want, keyAt)
+			}
+		}
+	}
 }
 
 // A tree keeps its rows in order when inner nodes are split and merged.

@@ -27,6 +27,13 @@ type waiter struct {
 	probedAt int64
 }
 
+// waitQueue orders the callers that compete for the rows of a collection, or for one key of a keyed lock.
+type waitQueue struct {
+	// waiters is ordered by turn. The slice is immutable, because snapshots share it.
+	waiters   []waiter
+	lastGrant lastGrant
+}
+
 // lastGrant is the latest grant to a caller with a Turn. Only a keyed lock stores it in snapshots. Another restored replica
 // does not know it until the next grant.
 type lastGrant struct{ turn, token uint64 }
@@ -40,7 +47,7 @@ const (
 	maxWaiters = 4096
 	// maxDeps limits the keys of a waiter. A waiter with more keys depends on all rows.
 	maxDeps = 16
-	// probeTimeout is how long a probed handle has to respond before its waiters are removed; see probeWaiters.
+	// probeTimeout is how long a probed handle has to respond before its waiters are removed; see waitQueue.probe.
 	probeTimeout = int64(400 * time.Millisecond)
 
 	// handleBits is the number of low bits of a Turn that identify the caller's handle.
@@ -137,31 +144,31 @@ func (r *Replica) WaitStatus(c *Command) (a WaitStatus) {
 	return a
 }
 
-// executeInTurn executes a command with a Turn, unless another caller must go first.
-func (r *Replica) executeInTurn(c *Command) Result {
+// executeInTurn executes a command with a Turn, unless another caller in q must go first.
+func (r *Replica) executeInTurn(c *Command, q *waitQueue) Result {
 	if len(c.Do) == 0 {
-		r.removeWaiter(c.Turn)
-		if covers(c.Turn, r.lastGrant.turn) {
-			return Result{Token: r.lastGrant.token, Turn: r.lastGrant.turn}
+		q.remove(c.Turn)
+		if covers(c.Turn, q.lastGrant.turn) {
+			return Result{Token: q.lastGrant.token, Turn: q.lastGrant.turn}
 		}
 		return Result{}
 	}
 	deps, a := c.deps(), Result{Problem: MustWait}
 	grant := len(c.Do) == 1 && c.Do[0].Act == Grant
-	if locked := grant && r.hasRow(c.Do[0].Key); !locked && !r.probeWaiters(c.Turn, deps) {
+	if locked := grant && r.hasRow(c.Do[0].Key); !locked && !q.probe(c.Turn, deps, r.applied.Time) {
 		if grant && c.Do[0].tokenFloor() < maxTokenFloor {
 			r.token = max(r.token, c.Do[0].tokenFloor())
 		}
 		a = r.execute(c)
 	}
 	if a.Token != 0 {
-		r.lastGrant = lastGrant{c.Turn, a.Token}
+		q.lastGrant = lastGrant{c.Turn, a.Token}
 	}
 	switch {
 	case a.Problem == None:
-		r.removeWaiter(c.Turn)
+		q.remove(c.Turn)
 	case a.Conflicted() && (!grant || c.Do[0].waits()):
-		r.addWaiter(waiter{turn: c.Turn, deps: deps})
+		q.add(waiter{turn: c.Turn, deps: deps})
 	}
 	return a
 }
@@ -171,19 +178,19 @@ func (r *Replica) hasRow(key Text) bool {
 	return ok
 }
 
-// probeWaiters reports whether any waiter must go before a command, and probes all such waiters. A handle responds to a
+// probe reports whether any waiter must go before a command, and probes all such waiters. A handle responds to a
 // probe with any command of one of its waiters. If it does not respond within probeTimeout, its node has probably
 // failed, and all of its waiters are removed. Any number of crashed callers therefore delays the others only once.
-func (r *Replica) probeWaiters(turn uint64, deps []uint64) bool {
+func (q *waitQueue) probe(turn uint64, deps []uint64, now int64) bool {
 	var timedOut map[uint64]bool // handles that timed out
 	blocked, probe := false, false
-	for i := range r.waiters {
-		w := &r.waiters[i]
+	for i := range q.waiters {
+		w := &q.waiters[i]
 		if !w.precedes(turn, deps) {
 			continue
 		}
 		blocked, probe = true, probe || w.probedAt == 0
-		if w.probedAt != 0 && r.applied.Time-w.probedAt >= probeTimeout {
+		if w.probedAt != 0 && now-w.probedAt >= probeTimeout {
 			if timedOut == nil {
 				timedOut = make(map[uint64]bool)
 			}
@@ -194,24 +201,24 @@ func (r *Replica) probeWaiters(turn uint64, deps []uint64) bool {
 		return blocked
 	}
 	blocked = false
-	r.waiters = slices.DeleteFunc(slices.Clone(r.waiters), func(w waiter) bool { return timedOut[handleOf(w.turn)] })
-	for i := range r.waiters {
-		w := &r.waiters[i]
+	q.waiters = slices.DeleteFunc(slices.Clone(q.waiters), func(w waiter) bool { return timedOut[handleOf(w.turn)] })
+	for i := range q.waiters {
+		w := &q.waiters[i]
 		if !w.precedes(turn, deps) {
 			continue
 		}
 		blocked = true
 		if w.probedAt == 0 {
-			w.probedAt = r.applied.Time
+			w.probedAt = now
 		}
 	}
 	return blocked
 }
 
-// addWaiter adds a caller to the wait queue or updates its entry, and clears the outstanding probes of its handle.
-func (r *Replica) addWaiter(w waiter) {
-	i, found := slices.BinarySearchFunc(r.waiters, w.turn, func(o waiter, turn uint64) int { return cmp.Compare(o.turn, turn) })
-	waiters := slices.Clone(r.waiters) // snapshots share the slice
+// add adds a caller to the wait queue or updates its entry, and clears the outstanding probes of its handle.
+func (q *waitQueue) add(w waiter) {
+	i, found := slices.BinarySearchFunc(q.waiters, w.turn, func(o waiter, turn uint64) int { return cmp.Compare(o.turn, turn) })
+	waiters := slices.Clone(q.waiters) // snapshots share the slice
 	switch {
 	case found:
 		waiters[i] = w
@@ -223,18 +230,18 @@ func (r *Replica) addWaiter(w waiter) {
 			waiters[i].probedAt = 0
 		}
 	}
-	r.waiters = waiters
+	q.waiters = waiters
 }
 
-// removeWaiter removes a caller from the wait queue. It clears all outstanding probes, because the next caller needs
+// remove removes a caller from the wait queue. It clears all outstanding probes, because the next caller needs
 // time to proceed.
-func (r *Replica) removeWaiter(turn uint64) {
-	if len(r.waiters) == 0 {
+func (q *waitQueue) remove(turn uint64) {
+	if len(q.waiters) == 0 {
 		return
 	}
-	r.waiters = slices.DeleteFunc(slices.Clone(r.waiters), func(w waiter) bool { return covers(turn, w.turn) })
-	for i := range r.waiters {
-		r.waiters[i].probedAt = 0
+	q.waiters = slices.DeleteFunc(slices.Clone(q.waiters), func(w waiter) bool { return covers(turn, w.turn) })
+	for i := range q.waiters {
+		q.waiters[i].probedAt = 0
 	}
 }
 
@@ -246,4 +253,11 @@ func waitQueueFields(c *wirefmt.Coder, waiters *[]waiter) {
 		wirefmt.List(c, &w.deps, maxDeps+1, 1, func(key *uint64, c *wirefmt.Coder) { wirefmt.Uint(c, key) })
 	})
 	wirefmt.Ascending(c, *waiters, func(a, b waiter) int { return cmp.Compare(a.turn, b.turn) })
+}
+
+// fields reads or writes the wait queue of a key, with its latest grant.
+func (q *waitQueue) fields(c *wirefmt.Coder) {
+	waitQueueFields(c, &q.waiters)
+	wirefmt.Uint(c, &q.lastGrant.turn)
+	wirefmt.Uint(c, &q.lastGrant.token)
 }

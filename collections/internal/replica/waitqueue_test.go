@@ -69,8 +69,8 @@ func TestTurnsOrderConflictingWrites(t *testing.T) {
 	s.expect(1, swap(three, "other", "1", "2"), true)
 	s.expect(2, swap(one, "k", "1", "3"), true)
 	s.expect(3, swap(two, "k", "3", "4"), true)
-	if len(s.r.waiters) != 0 {
-		t.Errorf("waiters = %v, want none", s.r.waiters)
+	if len(s.r.waitQueue.waiters) != 0 {
+		t.Errorf("waiters = %v, want none", s.r.waitQueue.waiters)
 	}
 	s.expect(4, swap(0, "k", "4", "5"), true)
 }
@@ -100,8 +100,8 @@ func TestLockWaitQueue(t *testing.T) {
 	s.expect(50_503, now, true)
 	now.Turn = three
 	s.expect(50_504, now, false)
-	if len(s.r.waiters) != 0 {
-		t.Errorf("a caller that does not wait entered the wait queue: %v", s.r.waiters)
+	if len(s.r.waitQueue.waiters) != 0 {
+		t.Errorf("a caller that does not wait entered the wait queue: %v", s.r.waitQueue.waiters)
 	}
 }
 
@@ -124,8 +124,8 @@ func TestDeadHandlesAreRemoved(t *testing.T) {
 		t.Errorf("status after responding: %+v", a)
 	}
 	s.expect(1402, last, false)
-	if len(s.r.waiters) != 2 {
-		t.Errorf("waiters = %v, want two", s.r.waiters)
+	if len(s.r.waitQueue.waiters) != 2 {
+		t.Errorf("waiters = %v, want two", s.r.waitQueue.waiters)
 	}
 	s.expect(1403, alive, true)
 	s.apply(1404, release)
@@ -144,8 +144,8 @@ func TestWaitQueueIsBounded(t *testing.T) {
 	for i := range uint64(maxWaiters + 5) {
 		apply(acquire(NewTurn(i+1, i)))
 	}
-	if len(r.waiters) != maxWaiters {
-		t.Fatal(len(r.waiters))
+	if len(r.waitQueue.waiters) != maxWaiters {
+		t.Fatal(len(r.waitQueue.waiters))
 	}
 	var state strings.Builder
 	if _, err := r.Freeze().WriteTo(&state); err != nil {

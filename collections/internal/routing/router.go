@@ -12,6 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/remote"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
@@ -56,12 +57,7 @@ func New(config Config) *Router {
 func (ro *Router) View() *View { return ro.view.Load() }
 
 // Wake makes the router choose again. It does not block.
-func (ro *Router) Wake() {
-	select {
-	case ro.wake <- struct{}{}:
-	default:
-	}
-}
+func (ro *Router) Wake() { chans.Signal(ro.wake) }
 
 // AwaitRoute waits until the client has a member that is online or, if stale is set, has data. If it has to wait and
 // *deadline is zero, it sets the deadline.

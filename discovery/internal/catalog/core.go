@@ -13,6 +13,7 @@ package catalog
 import (
 	"bytes"
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
@@ -183,15 +184,7 @@ func (c *Core) Signed() []*Record {
 
 // Unsigned returns the unsigned records, sorted by peer ID.
 func (c *Core) Unsigned() []*Record {
-	if len(c.unsigned) == 0 {
-		return nil
-	}
-	out := make([]*Record, 0, len(c.unsigned))
-	for _, r := range c.unsigned {
-		out = append(out, r)
-	}
-	slices.SortFunc(out, func(a, b *Record) int { return a.Entry.Peer.Compare(b.Entry.Peer) })
-	return out
+	return slices.SortedFunc(maps.Values(c.unsigned), func(a, b *Record) int { return a.Entry.Peer.Compare(b.Entry.Peer) })
 }
 
 // Each calls fn for every signed record and tombstone that is recent enough to gossip, including this node's record.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
@@ -79,9 +80,7 @@ func (s *Service) drain(ctx context.Context, serving []*Handler) {
 		h.drain()
 	}
 	for s.running.Load() > 0 {
-		select {
-		case <-s.idle:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, s.idle) {
 			return
 		}
 	}
@@ -90,10 +89,7 @@ func (s *Service) drain(ctx context.Context, serving []*Handler) {
 // callCompleted records that a function has returned.
 func (s *Service) callCompleted() {
 	if s.running.Add(-1) == 0 {
-		select {
-		case s.idle <- struct{}{}:
-		default:
-		}
+		chans.Signal(s.idle)
 	}
 }
 

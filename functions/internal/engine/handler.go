@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/admission"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/metric"
 )
@@ -277,9 +278,7 @@ func (h *Handler) reauthorize(ctx context.Context, caller id.PeerID) error {
 		case f.Outcome == wire.Refused:
 			return &Refusal{link.Code(f.Code), f.Text}
 		}
-		select {
-		case <-pass: // the loop runs after each ticket check
-		case <-ctx.Done():
+		if !chans.Wait(ctx, pass) { // the loop runs after each ticket check
 			return context.Cause(ctx)
 		}
 	}

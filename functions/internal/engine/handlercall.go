@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 )
@@ -187,9 +188,7 @@ func (c *credit) wait(ctx context.Context, sent uint64) error {
 		}
 		changed := c.changed
 		c.mu.Unlock()
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, changed) {
 			return context.Cause(ctx)
 		}
 	}

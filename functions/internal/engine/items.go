@@ -3,6 +3,8 @@ package engine
 import (
 	"context"
 	"sync"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // itemQueue buffers the received items of a stream.
@@ -31,10 +33,7 @@ func (q *itemQueue) put(body []byte, response string) bool {
 	}
 	q.buffered += itemSize(body)
 	q.queue = append(q.queue, item{body, response})
-	select {
-	case q.signal <- struct{}{}:
-	default:
-	}
+	chans.Signal(q.signal)
 	return true
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/admission"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
@@ -111,17 +112,11 @@ func (s *Service) reconcile() time.Time {
 	}
 	busy := s.links.Tick(now)
 	busy = s.served.KeepAlive() || busy
-	callers := make([]*Caller, 0, len(s.callers))
-	for c := range s.callers {
-		callers = append(callers, c)
-	}
+	callers := slices.Collect(maps.Keys(s.callers))
 	var next time.Time // earliest time at which an admission verdict can change
 	maintain := func(a *admission.Controller) {
-		if a == nil {
-			return
-		}
-		if due := a.Tick(now); !due.IsZero() && (next.IsZero() || due.Before(next)) {
-			next = due
+		if a != nil {
+			next = backoff.Earlier(next, a.Tick(now))
 		}
 	}
 	serving := slices.Collect(maps.Keys(s.serving))
@@ -134,8 +129,8 @@ func (s *Service) reconcile() time.Time {
 		c.update(now)
 		maintain(c.admission)
 	}
-	if busy && (next.IsZero() || next.Sub(now) > reconcileInterval) {
-		next = now.Add(reconcileInterval)
+	if busy {
+		next = backoff.Earlier(next, now.Add(reconcileInterval))
 	}
 	return next
 }

@@ -148,24 +148,19 @@ func (f *Frame) Fields(c *wirefmt.Coder) {
 	case KindBound:
 		wirefmt.Uint(c, &f.Binding)
 		c.Text(&f.Response, MaxType)
-	case KindCall:
+	case KindCall, KindTraced, KindBaggage:
 		wirefmt.Uint(c, &f.Call)
 		wirefmt.Uint(c, &f.Binding)
 		wirefmt.Uint(c, &f.Timeout)
 		wirefmt.Uint(c, &f.Size)
-		c.Rest(&f.Body)
-	case KindTraced, KindBaggage:
-		wirefmt.Uint(c, &f.Call)
-		wirefmt.Uint(c, &f.Binding)
-		wirefmt.Uint(c, &f.Timeout)
-		wirefmt.Uint(c, &f.Size)
-		if !c.Writes() {
+		if f.Kind != KindCall && !c.Writes() {
 			f.Parent = new(tracing.Parent)
 		}
-		if f.Kind == KindBaggage {
-			f.Parent.FieldsWithBaggage(c)
-		} else {
+		switch f.Kind {
+		case KindTraced:
 			f.Parent.Fields(c)
+		case KindBaggage:
+			f.Parent.FieldsWithBaggage(c)
 		}
 		c.Rest(&f.Body)
 	case KindPart:

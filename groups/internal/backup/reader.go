@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -213,3 +214,18 @@ func (r *Reader) verifyEnd(last uint64, rest []byte) error {
 
 // Last returns the index of the last command that was read.
 func (r *Reader) Last() uint64 { return r.last }
+
+// Cancelable returns a reader that fails once ctx is done.
+func Cancelable(ctx context.Context, src io.Reader) io.Reader { return contextReader{ctx, src} }
+
+type contextReader struct {
+	ctx context.Context
+	src io.Reader
+}
+
+func (r contextReader) Read(p []byte) (int, error) {
+	if r.ctx.Err() != nil {
+		return 0, context.Cause(r.ctx)
+	}
+	return r.src.Read(p)
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/admission"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
 	"github.com/mosaik-go/mosaik/internal/transport"
@@ -141,12 +142,12 @@ func (m *Mesh) Add(l GroupConfig) {
 }
 
 // Remove closes the bonds of a group and removes the group, without notifying its sink.
-func (m *Mesh) Remove(group id.ID) { m.remove(group, link.CodeShutdown, "the group was left") }
+func (m *Mesh) Remove(group id.ID) { m.remove(group, link.CodeShutdown) }
 
 // Fail is like Remove, but reports to the peers that the group has failed on this node.
-func (m *Mesh) Fail(group id.ID) { m.remove(group, link.CodeGroupFailed, "the group failed") }
+func (m *Mesh) Fail(group id.ID) { m.remove(group, link.CodeGroupFailed) }
 
-func (m *Mesh) remove(group id.ID, code link.Code, reason string) {
+func (m *Mesh) remove(group id.ID, code link.Code) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.groups[group] == nil {
@@ -159,7 +160,6 @@ func (m *Mesh) remove(group id.ID, code link.Code, reason string) {
 		delete(x.waiting, group)
 		if b := x.bonds[group]; b != nil {
 			b.isUp.Store(false)
-			b.reason = reason
 			x.setLocked(group, nil)
 			x.Control((&closeFrame{group: group, code: code}).append)
 		}
@@ -203,12 +203,7 @@ func (m *Mesh) shutdown(flush bool) {
 }
 
 // wake wakes the loop.
-func (m *Mesh) wake() {
-	select {
-	case m.wakeup <- struct{}{}:
-	default:
-	}
-}
+func (m *Mesh) wake() { chans.Signal(m.wakeup) }
 
 // loop reconciles after each change and every reconcileInterval.
 func (m *Mesh) loop() {
@@ -413,9 +408,9 @@ func (m *Mesh) bondLocked(l *localGroup, peer id.PeerID) *Bond {
 // downLocked removes a bond and notifies the sink if the bond was established.
 func (m *Mesh) downLocked(b *Bond, closed bool, reason string) {
 	m.unsettled[b.group] = struct{}{}
-	b.reason = reason
 	b.mux.setLocked(b.group.Group, nil)
 	if b.isUp.CompareAndSwap(true, false) {
+		b.reason = reason
 		b.group.Sink.Down(b, closed)
 	}
 }

@@ -67,8 +67,9 @@ func (m *Mesh) open(l *peerlink.Link) *mux {
 func (x *mux) OnClose(cause error) {
 	x.closed = true
 	closed := link.CodeOf(cause) != link.CodeTimeout && cause != peerlink.ErrReplaced
+	reason := fmt.Sprintf("the link was closed: %v", cause)
 	for _, b := range x.bonds {
-		x.mesh.downLocked(b, closed, fmt.Sprintf("the link was closed: %v", cause))
+		x.mesh.downLocked(b, closed, reason)
 	}
 	x.mesh.parked.forgetLink(x)
 }

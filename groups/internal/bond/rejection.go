@@ -93,9 +93,4 @@ func nextRejection(before *PeerRejection, peer id.PeerID, r Rejection, now time.
 }
 
 // truncateReason truncates a reason to the limit of the wire format.
-func truncateReason(reason string) string {
-	if len(reason) > maxReason {
-		return reason[:maxReason]
-	}
-	return reason
-}
+func truncateReason(reason string) string { return reason[:min(len(reason), maxReason)] }

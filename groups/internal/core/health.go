@@ -125,13 +125,23 @@ func (hm *healthMonitor) removalTimeout(row *member.Row) time.Duration {
 	return hm.cfg.VolatileRemoval
 }
 
-// absent reports whether another member has no bond, is away and is not dead yet.
+// absent reports whether another member has no bond and is not dead yet.
 func (hm *healthMonitor) absent(row *member.Row) bool {
-	if row.ID == hm.self || hm.bondedWith(row.Peer) || hm.silence(row) < hm.cfg.VolatileRemoval {
+	if row.ID == hm.self || hm.bondedWith(row.Peer) {
 		return false
 	}
 	_, dead := hm.health(row)
 	return !dead
+}
+
+// untilNextPlan returns the time until the silence of an absent member can change the plan, because the member becomes
+// away or dead. It is negative if the member has become away since the last plan.
+func (hm *healthMonitor) untilNextPlan(row *member.Row) time.Duration {
+	silence := hm.silence(row)
+	if atLastPlan := silence - (hm.now - hm.r.confChanger.lastPlan); atLastPlan < hm.cfg.VolatileRemoval {
+		return hm.cfg.VolatileRemoval - silence
+	}
+	return hm.removalTimeout(row) - silence
 }
 
 // silence returns the time since the leader last heard from a member.

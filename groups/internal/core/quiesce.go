@@ -13,9 +13,9 @@ import (
 )
 
 // A group without work is quiescent: all members that are not absent have the whole log, know that it is committed and
-// have applied it, and no member is waiting for anything. A member is absent if it has had no bond for so long that only
-// its removal is left to wait for. The only remaining task is failure detection, which does not need
-// the engine. The driver stops ticking the engine and exchanges pulses instead. A pulse is a raft heartbeat without a
+// have applied it, and no member is waiting for anything. A member is absent if it has no bond, so that the leader can
+// only wait for its return or for a timeout. The only remaining task is failure detection, which does not need the
+// engine. The driver stops ticking the engine and exchanges pulses instead. A pulse is a raft heartbeat without a
 // commit index or context, and Pulsed is its response. The driver can coalesce the pulses of all groups into one frame
 // per peer.
 //
@@ -25,8 +25,8 @@ import (
 // as pulses; see [HeartbeatState].
 //
 // The driver wakes the engine on any event, when a member has been silent for two heartbeat intervals, or when an absent
-// member is due for removal. The engine then replays the ticks since the last contact, so that elections and the leader's step-down happen at the same time
-// as they would without quiescence.
+// member is due for replacement or removal. The engine then replays the ticks since the last contact, so that elections
+// and the leader's step-down happen at the same time as they would without quiescence.
 
 // quiesceDelay is how long a member must be idle before it quiesces, or two heartbeat intervals if that is longer. It
 // exceeds stablePlanInterval and compactInterval, so that those checks run first.
@@ -63,7 +63,7 @@ func (q *quiescer) quiescence(busy bool) *Quiescence {
 	}
 	for _, row := range q.table.All() {
 		if x.IsLeader && q.r.monitor.absent(row) {
-			remaining := min(q.r.monitor.removalTimeout(row)-q.r.monitor.silence(row), maxAbsentQuiescence)
+			remaining := min(q.r.monitor.untilNextPlan(row), maxAbsentQuiescence)
 			x.wakeAt = min(cmp.Or(x.wakeAt, math.MaxInt), max(int(remaining/q.cfg.Tick), 1))
 		} else if row.ID != q.self && (x.IsLeader || row.ID == q.lead) {
 			x.Peers, x.members = append(x.Peers, row.Peer), append(x.members, row.ID)

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -126,11 +127,7 @@ func (s *snapshotSender) pending() (pending map[uint64]uint64) {
 
 // expire updates sent from raft's pending snapshots and returns the members whose snapshots have timed out.
 func (s *snapshotSender) expire(pending map[uint64]uint64) (lost []uint64) {
-	for m := range s.sent {
-		if pending[m] == 0 {
-			delete(s.sent, m)
-		}
-	}
+	maps.DeleteFunc(s.sent, func(m uint64, _ *sentSnapshot) bool { return pending[m] == 0 })
 	for m, index := range pending {
 		x := s.sent[m]
 		if x == nil || x.index != index {

@@ -243,12 +243,7 @@ func (s *snapshots) pins() (fetched, saved uint64) {
 // superseded reports whether a newer snapshot can replace snapshot i. A persistent log is compacted only up to an
 // agreed or forced snapshot, so the newest of those must be kept.
 func (s *snapshots) superseded(i int) bool {
-	for _, sn := range s.all[i+1:] {
-		if sn.written && !sn.invalid && (sn.isAgreed || sn.forced) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.all[i+1:], func(sn *snapshot) bool { return sn.written && !sn.invalid && (sn.isAgreed || sn.forced) })
 }
 
 // evictionCandidate returns the position of the snapshot to evict: the oldest, unless the log may depend on it.

@@ -2,6 +2,7 @@ package core
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
@@ -112,12 +113,7 @@ func (pm *policyManager) nextType() string {
 }
 
 func (pm *policyManager) allCanRead(readers []string, t string) bool {
-	for _, reader := range readers {
-		if reader != t && pm.cfg.Covers(reader, t) != nil {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(readers, func(reader string) bool { return reader != t && pm.cfg.Covers(reader, t) != nil })
 }
 
 // onTypesCommitted handles a committed change of the types.

@@ -150,8 +150,8 @@ func (a *applier) execute(task *applyTask) bool {
 	}
 	if !task.reset {
 		if in := task.run.Ancestry; in != a.history {
-			if err := a.guard(func() { a.machine.SetHistory(in) }); err != nil {
-				a.failStateMachine(err)
+			if err := a.supervisor.guard(func() { a.machine.SetHistory(in) }); err != nil {
+				a.supervisor.fail(err)
 				return false
 			}
 			a.history = in
@@ -164,8 +164,8 @@ func (a *applier) execute(task *applyTask) bool {
 	if task.finalState != nil {
 		task.finalState.Capture()
 	}
-	if err := a.guard(a.machine.Reset); err != nil {
-		a.failStateMachine(err)
+	if err := a.supervisor.guard(a.machine.Reset); err != nil {
+		a.supervisor.fail(err)
 		return false
 	}
 	a.progress.reset()
@@ -193,7 +193,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 		if a.traced.Load() > 0 {
 			start = time.Now()
 		}
-		failure := a.guard(func() { a.machine.Apply(part, run.Term) })
+		failure := a.supervisor.guard(func() { a.machine.Apply(part, run.Term) })
 		if !start.IsZero() {
 			traceApplied(part, start)
 		}
@@ -228,7 +228,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 			a.completeApplied(part)
 		}
 		if failure != nil {
-			a.failStateMachine(failure)
+			a.supervisor.fail(failure)
 			return false
 		}
 		a.reachMarks(user)
@@ -282,14 +282,14 @@ func (a *applier) locatePanic(failure error, items []core.Item) (before []core.I
 func (a *applier) install(in *core.Install, fetched *transfer.Prepared) bool {
 	var err error
 	if in.Saved != 0 {
-		a.restoreCall.Set(CallRestoreSaved, in.UserIndex)
+		a.supervisor.restoreCall.Set(CallRestoreSaved, in.UserIndex)
 		err = a.snapshots.Restore(in.UserIndex)
-		a.restoreCall.Done()
+		a.supervisor.restoreCall.Done()
 	} else if err = a.snapshots.Install(fetched, in.UserIndex); err == nil {
 		a.metrics.installed.Inc()
 	}
 	if err != nil {
-		a.failStateMachine(err)
+		a.supervisor.fail(err)
 		return false
 	}
 	a.progress.advance(in.UserIndex)
@@ -309,7 +309,7 @@ type applierCall struct {
 // run calls do unless the caller has stopped waiting.
 func (c *applierCall) run(g *Group) {
 	if c.claimed.CompareAndSwap(false, true) {
-		c.err = g.guard(c.do)
+		c.err = g.supervisor.guard(c.do)
 		close(c.done)
 	}
 }
@@ -325,7 +325,7 @@ func (g *Group) RunOnApplier(ctx context.Context, do func()) error {
 		return cause
 	}
 	g.applyQueue.add(applyTask{call: b})
-	g.startApplierLocked()
+	g.roles.startApplierLocked()
 	g.mu.Unlock()
 	var cause error
 	select {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // ErrUnconfirmed reports that no leader confirmed a strong read in time.
@@ -83,9 +84,7 @@ func (g *Group) Do(ctx context.Context, c *Call) (reusable bool) {
 	if ctx.Done() == nil {
 		<-c.done
 	} else {
-		select {
-		case <-c.done:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, c.done) {
 			g.cancel(c)
 			// The loop responds immediately in any state of the group.
 			<-c.done

@@ -108,7 +108,7 @@ func readSaved(ctx context.Context, m *mark, req *capture.Request, w io.Writer) 
 		return nil, err
 	case req.Op == capture.OpState:
 		out := bufio.NewWriterSize(w, 64<<10)
-		if err := transfer.WriteView(ctx, m.group.guard, m.view, out); err != nil {
+		if err := transfer.WriteView(ctx, m.group.supervisor.guard, m.view, out); err != nil {
 			return nil, err
 		}
 		return nil, out.Flush()

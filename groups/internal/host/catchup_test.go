@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // A failed fetch makes a member stuck only while the member lacks the entries that the snapshot covers. If the log has
@@ -49,7 +50,7 @@ func TestObsoleteFetchFailureIsCleared(t *testing.T) {
 				done := make(chan struct{})
 				go func() { g.Do(t.Context(), c); close(done) }()
 				start := time.Now()
-				for !isClosed(done) && time.Since(start) < time.Minute {
+				for !chans.Ready(done) && time.Since(start) < time.Minute {
 					time.Sleep(Tick)
 					tick()
 				}

@@ -13,7 +13,7 @@ func TestClockWatcherWakesIdleGroups(t *testing.T) {
 	t.Parallel()
 	flushes := 0
 	g := newTestGroup(t, &fakeEngine{before: func(*core.Output) { flushes++ }}, &sumMachine{}, GroupConfig{})
-	g.wg.Wait()
+	g.roles.wg.Wait()
 	g.state.update(func(s *State) { s.Online = true })
 	var w clockWatcher
 	now := clock.Reading{Wall: clock.Time(time.Hour)}
@@ -21,7 +21,7 @@ func TestClockWatcherWakesIdleGroups(t *testing.T) {
 		before := flushes
 		now.Monotonic, now.Wall = now.Monotonic+elapsed, now.Wall+clock.Time(elapsed+step)
 		w.check(now, func() []*Group { return []*Group{g} })
-		g.wg.Wait()
+		g.roles.wg.Wait()
 		return flushes > before
 	}
 	wakes := 0

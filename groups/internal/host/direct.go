@@ -40,7 +40,7 @@ type directReads struct {
 func (d *directReads) confirmLocked(r *Read) {
 	if r.Span != nil { // only the engine records the time of confirmation
 		d.g.mailbox.in.reads = append(d.g.mailbox.in.reads, r)
-		d.g.startLoopLocked()
+		d.g.roles.startLoopLocked()
 		return
 	}
 	d.next = append(d.next, r)
@@ -121,7 +121,7 @@ func (d *directReads) fallBackToEngineLocked() {
 	}
 	if len(d.reads)+len(d.next) > 0 {
 		d.g.mailbox.in.reads = append(append(d.g.mailbox.in.reads, d.reads...), d.next...)
-		d.g.startLoopLocked()
+		d.g.roles.startLoopLocked()
 	}
 	d.reads, d.next, d.resuming = recycle(d.reads), recycle(d.next), 0
 }

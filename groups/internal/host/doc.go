@@ -26,6 +26,7 @@
 //	*applier, *applierCall      on the applier, which owns the fields of applier
 //	*Group                      on any goroutine; methods ending in Locked require Group.mu
 //	*directReads, *idleState    like *Group
+//	*roles, *supervisor         like *Group
 //	*leaver, *groupStore        on any goroutine, unless the method states otherwise
 //	*tickGate                   on the loop and on the node's ticker
 //	*mailbox, *window           with Group.mu held
@@ -42,8 +43,9 @@
 //	group.go, leave.go          the life cycle of a group; leaving, and removing other members
 //	mailbox.go, window.go       the engine's input queue, and the limit on calls in flight
 //	loop.go, batching.go        the event loop
+//	roles.go                    the goroutines of the loop and of the applier
 //	applier.go                  the apply queue and the applier
-//	statemachine.go             the state machine interface, and detection of slow calls
+//	statemachine.go             the state machine interface, its panics and its slow calls
 //	workers.go, timer.go        the worker pool, and the timer for the engine's deadlines
 //	calls.go, direct.go         calls, strong reads and the applied index
 //	directory.go, peers.go      the catalog for the mesh, and events from the mesh

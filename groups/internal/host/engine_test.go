@@ -38,6 +38,7 @@ type fakeEngine struct {
 	user          core.Index
 	raft          uint64
 	applied       uint64
+	ticks         int
 	left          bool
 	stopped       bool
 	status        *core.Status
@@ -59,7 +60,7 @@ func (e *fakeEngine) enter() func() {
 
 func (e *fakeEngine) SetDisk(time.Duration, core.Disk)        { defer e.enter()() }
 func (e *fakeEngine) Purge(time.Duration)                     { defer e.enter()() }
-func (e *fakeEngine) Tick(time.Duration)                      { defer e.enter()() }
+func (e *fakeEngine) Tick(time.Duration)                      { defer e.enter()(); e.ticks++ }
 func (e *fakeEngine) SetClocks(clock.Reading)                 { defer e.enter()() }
 func (e *fakeEngine) LearnTime(clock.Time)                    { defer e.enter()() }
 func (e *fakeEngine) Wake(time.Duration, *core.Quiescence)    { defer e.enter()() }

@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // EventKind is the type of an [Event].
@@ -130,12 +131,7 @@ func (h *eventHub) emitLocked(ev Event) {
 	}
 }
 
-func (s *subscriber) wake() {
-	select {
-	case s.ready <- struct{}{}:
-	default:
-	}
-}
+func (s *subscriber) wake() { chans.Signal(s.ready) }
 
 // close emits the final events. Subscriptions stop once their queues are drained.
 func (h *eventHub) close(last ...Event) {

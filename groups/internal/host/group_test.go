@@ -67,7 +67,7 @@ func TestIdleGroupHasNoGoroutine(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, &fakeEngine{}, &sumMachine{}, GroupConfig{})
 	g.Do(t.Context(), newTestCall("x"))
-	g.wg.Wait() // returns only after the loop and the applier have exited
+	g.roles.wg.Wait() // returns only after the loop and the applier have exited
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.mailbox.looping || g.applyQueue.applying {

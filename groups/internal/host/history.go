@@ -149,7 +149,7 @@ func (g *Group) enqueueRequest(q *core.Request) error {
 		return g.closedErrorLocked()
 	}
 	g.mailbox.in.requests = append(g.mailbox.in.requests, q)
-	g.startLoopLocked()
+	g.roles.startLoopLocked()
 	return nil
 }
 

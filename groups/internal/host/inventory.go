@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/names"
 )
@@ -158,11 +159,7 @@ func (invs *inventories) find(store logstore.Store) *inventory {
 
 // warnOrphans waits for orphanDelay and then logs the groups in a store that this node has not joined.
 func (s *Service) warnOrphans(ctx context.Context, store logstore.Store) {
-	timer := time.NewTimer(orphanDelay)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
+	if !backoff.Sleep(ctx, orphanDelay) {
 		return
 	}
 	if orphans, _ := s.stores.orphans(store); len(orphans) > 0 {

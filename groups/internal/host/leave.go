@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
@@ -56,7 +58,7 @@ func (lv *leaver) handleOutput(out *core.Output) {
 	if out.HandingOver {
 		lv.lastHandover.Store(int64(lv.g.svc.now()))
 	}
-	if out.Left && !isClosed(lv.left) {
+	if out.Left && !chans.Ready(lv.left) {
 		lv.abandoned = out.Abandoned
 		close(lv.left)
 	}
@@ -73,7 +75,7 @@ func (lv *leaver) depart(ctx context.Context, how departure) error {
 	lv.g.leaving = true
 	lv.g.applyQueue.eager = true
 	lv.g.mailbox.in.departure = how
-	lv.g.startLoopLocked()
+	lv.g.roles.startLoopLocked()
 	lv.g.mu.Unlock()
 	done := ctx.Done()
 	for {
@@ -81,7 +83,7 @@ func (lv *leaver) depart(ctx context.Context, how departure) error {
 		case <-lv.left:
 			return lv.checkDataLoss(how)
 		case <-lv.g.done:
-			if isClosed(lv.left) {
+			if chans.Ready(lv.left) {
 				return lv.checkDataLoss(how)
 			}
 			return lv.notLeftError(how)
@@ -133,10 +135,7 @@ func (lv *leaver) checkDataLoss(how departure) error {
 
 // cancel cancels a leave request. It returns nil if the group has acknowledged the request in the meantime.
 func (lv *leaver) cancel(cause error) error {
-	lv.g.mu.Lock()
-	lv.g.mailbox.in.departure = departCancel
-	lv.g.startLoopLocked()
-	lv.g.mu.Unlock()
+	lv.g.post(func(b *batch) { b.departure = departCancel })
 	select {
 	case <-lv.left:
 		return nil
@@ -202,9 +201,7 @@ func (s *Service) claimClose(ctx context.Context, m *membership, onlyUnused bool
 			return claimed
 		}
 		s.mu.Unlock()
-		select {
-		case <-closed:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, closed) {
 			return false
 		}
 	}
@@ -287,7 +284,7 @@ func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) 
 	if keep {
 		release = g.store.closeLog
 	}
-	if isClosed(exited) {
+	if chans.Ready(exited) {
 		release()
 		s.removeMembership(m)
 		return err
@@ -399,7 +396,7 @@ func (s *Service) Kill() {
 			}
 			m.group.leaver.membershipKept = m.group.cfg.Engine.Durable
 			switch {
-			case isClosed(exited):
+			case chans.Ready(exited):
 				m.group.store.closeLog()
 				s.removeMembership(m)
 			default:
@@ -428,11 +425,7 @@ func (s *Service) startClosing() []*membership {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closing = true
-	all := make([]*membership, 0, len(s.groups))
-	for _, m := range s.groups {
-		all = append(all, m)
-	}
-	return all
+	return slices.Collect(maps.Values(s.groups))
 }
 
 const (

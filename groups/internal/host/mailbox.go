@@ -136,6 +136,8 @@ type batch struct {
 	departure  departure // requested departure; zero if none
 	fence      bool
 	stop       bool
+
+	deferredTicks int // ticks of a leader on an overloaded node; they do not start a loop
 }
 
 // peerEvent is an event on a bond, or the exit of a peer's process.
@@ -182,7 +184,7 @@ func (b *batch) reset() {
 	b.reads = recycle(b.reads)
 	b.snapshots = recycle(b.snapshots)
 	b.requests = recycle(b.requests)
-	b.listed, b.relist = nil, false
+	b.listed, b.relist, b.deferredTicks = nil, false, 0
 	b.persisted, b.persistErr, b.disk, b.purge = 0, nil, nil, false
 	b.tick, b.wake, b.departure, b.fence, b.stop = false, false, 0, false, false
 }

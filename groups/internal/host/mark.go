@@ -42,19 +42,14 @@ func placeMark(g *Group, history string, index core.Index) *mark {
 	defer g.mu.Unlock()
 	if !g.mailbox.closed {
 		g.applyQueue.add(applyTask{call: &applierCall{do: place, done: make(chan struct{})}})
-		g.startApplierLocked()
+		g.roles.startApplierLocked()
 	}
 	return m
 }
 
 // marked reports whether a mark directly precedes the command with the given index.
 func (a *applier) marked(next core.Index) bool {
-	for _, m := range a.marks {
-		if m.index+1 == next {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(a.marks, func(m *mark) bool { return m.index+1 == next })
 }
 
 // reachMarks completes the marks up to the index of the last applied command.
@@ -101,7 +96,7 @@ func (m *mark) discard() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.view != nil && m.err == nil {
-		_ = m.group.guard(m.view.Release)
+		_ = m.group.supervisor.guard(m.view.Release)
 	}
 	m.discarded, m.view = true, nil
 }

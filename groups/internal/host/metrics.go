@@ -313,11 +313,7 @@ func maxClockOffset(ms []*groupMetrics) (ahead float64, known bool) {
 
 // addCounters adds the calls, snapshots, rejections and histograms of another group. Only the caller may use m.
 func (m *groupMetrics) addCounters(other *groupMetrics) {
-	add := func(to, n *metric.Number) {
-		if x := n.Get(); x != 0 {
-			to.Set(to.Get() + x)
-		}
-	}
+	add := func(to, n *metric.Number) { to.Set(to.Get() + n.Get()) }
 	for i := range other.calls {
 		add(&m.calls[i], &other.calls[i])
 	}

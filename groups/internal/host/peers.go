@@ -130,7 +130,7 @@ func (g *Group) Receive(b *bond.Bond, msgs []wire.Message, size int) {
 		}
 	}
 	if g.mailbox.receive(b, msgs, size) {
-		g.startLoopLocked()
+		g.roles.startLoopLocked()
 	}
 }
 

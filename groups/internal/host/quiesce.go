@@ -96,7 +96,7 @@ func (g *Group) tickOrPark(turn int, mayPark bool, pulses *bond.PulseBatch) (don
 	}
 	expired, failure, cause := g.expireQueuedLocked(g.svc.now())
 	g.mailbox.in.tick = true
-	g.startLoopLocked()
+	g.roles.startLoopLocked()
 	g.mu.Unlock()
 	for _, c := range expired {
 		g.metrics.countOutcome(failure)

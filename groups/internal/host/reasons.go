@@ -34,7 +34,7 @@ func (g *Group) OfflineReason(s *State) string { return g.offlineReason(s).Text 
 // state machine calls. The code of the result identifies the root cause.
 func (g *Group) offlineReason(s *State) reason.Reason {
 	if s.Err != nil {
-		return reason.New(g.failureCode(s.Err), s.Reason)
+		return reason.New(g.supervisor.failureCode(s.Err), s.Reason)
 	}
 	if s.Online || s.Fenced || s.BootstrapBlocked {
 		return reason.New(s.Code, s.Reason) // A blocked bootstrap already names the rejected peers.
@@ -103,14 +103,8 @@ func rootCause(primary status.Code, faults []status.Code, rejected []bond.PeerRe
 	return primary
 }
 
-// failStateMachine fails the group because of an error in its state machine.
-func (g *Group) failStateMachine(cause error) {
-	g.stateMachineFailed.Store(true)
-	g.fail(cause)
-}
-
 // failureCode returns the status code for the error with which the group has stopped on this node.
-func (g *Group) failureCode(err error) status.Code {
+func (s *supervisor) failureCode(err error) status.Code {
 	_, outdated := errors.AsType[*core.OutdatedProgramError](err)
 	_, system := errors.AsType[syscall.Errno](err)
 	switch {
@@ -120,7 +114,7 @@ func (g *Group) failureCode(err error) status.Code {
 		return status.CodeStoreFailed
 	case sentinel.IsExactly(err, ErrClosed):
 		return status.CodeClosed
-	case g.stateMachineFailed.Load():
+	case s.failed.Load():
 		return status.CodeStateMachineFailed
 	default:
 		return status.CodeGroupFailed

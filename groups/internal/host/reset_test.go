@@ -68,7 +68,7 @@ func TestReset(t *testing.T) {
 		t.Errorf("old call at %d, new at %d, applied %d, %d resets, sum %d", old.First, fresh.First, g.Applied(), m.reset, m.sum)
 	}
 	g.tickOrPark(0, false, new(bond.PulseBatch))
-	g.wg.Wait()
+	g.roles.wg.Wait()
 	if e.applied != e.raft {
 		t.Errorf("the engine's applied index is %d, want %d", e.applied, e.raft)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
@@ -35,7 +36,7 @@ type scrubber struct {
 
 // run verifies the groups in passes until ctx is done.
 func (s *scrubber) run(ctx context.Context, groups func() []*Group) {
-	for delay := firstScrubDelay; sleep(ctx, delay) == nil; {
+	for delay := firstScrubDelay; backoff.Sleep(ctx, delay); {
 		start := time.Now()
 		for _, g := range groups() {
 			err := scrubGroup(ctx, g)
@@ -52,8 +53,8 @@ func (s *scrubber) run(ctx context.Context, groups func() []*Group) {
 func scrubGroup(ctx context.Context, g *Group) error {
 	pace := func(bytes int) error {
 		g.metrics.verifiedBytes.Add(bytes)
-		if err := sleep(ctx, time.Duration(max(bytes, minScrubReadBytes))*time.Second/scrubBytesPerSecond); err != nil {
-			return err
+		if !backoff.Sleep(ctx, time.Duration(max(bytes, minScrubReadBytes))*time.Second/scrubBytesPerSecond) {
+			return ctx.Err()
 		}
 		return g.Err()
 	}
@@ -77,16 +78,6 @@ func reportDamage(g *Group, what string, found int) {
 	if found > 0 {
 		g.metrics.damageFound.Add(found)
 		g.log.Warn(what+" of the group are damaged or missing on this member; check the disk", "files", found)
-	}
-}
-
-// sleep waits for d, or fails when ctx is done.
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 

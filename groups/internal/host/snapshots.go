@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,7 +24,7 @@ import (
 type transferDriver struct{ g *Group }
 
 func (d transferDriver) Now() time.Duration             { return d.g.svc.now() }
-func (d transferDriver) Guard(call func()) error        { return d.g.guard(call) }
+func (d transferDriver) Guard(call func()) error        { return d.g.supervisor.guard(call) }
 func (d transferDriver) Describe(peer id.PeerID) string { return d.g.Names().Describe(peer) }
 
 func (d transferDriver) Open(ctx context.Context, peer id.PeerID) (transport.Stream, error) {
@@ -48,9 +49,9 @@ func (d transferDriver) Notify(ev transfer.Event) {
 
 func (d transferDriver) Restoring(chunk core.Index) {
 	if chunk == 0 {
-		d.g.restoreCall.Done()
+		d.g.supervisor.restoreCall.Done()
 	} else {
-		d.g.restoreCall.Set(CallRestore, chunk)
+		d.g.supervisor.restoreCall.Set(CallRestore, chunk)
 	}
 }
 
@@ -77,12 +78,7 @@ func (s *Service) snapshotsFor(group id.ID, peer id.PeerID) *transfer.Snapshots 
 
 // bonded reports whether there is a bond to the peer.
 func (s *State) bonded(peer id.PeerID) bool {
-	for i := range s.Bonds {
-		if s.Bonds[i].Peer == peer {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.Bonds, func(b BondInfo) bool { return b.Peer == peer })
 }
 
 // handleSnapshotEvent passes an event to the engine and updates the state and the metrics.

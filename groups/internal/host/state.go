@@ -130,21 +130,10 @@ func (g *Group) Applied() core.Index { return g.progress.user.Load() }
 
 // WaitApplied blocks until the given user index is applied. It fails like WaitState.
 func (g *Group) WaitApplied(ctx context.Context, done <-chan struct{}, index core.Index) error {
-	w := g.progress.addWaiter(index)
-	if w == nil {
+	if g.Applied() >= index {
 		return nil
 	}
-	defer g.progress.removeWaiter(w)
-	select {
-	case <-w.reached:
-		return nil
-	case <-done:
-		return ErrClosed
-	case <-g.done:
-		return g.Err()
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return g.WaitIndexChange(ctx, done, index-1, nil, true)
 }
 
 // Position returns the applied user index and a channel that is closed when the state is replaced after a reset, which

@@ -35,15 +35,38 @@ type StateMachine interface {
 	Publish()
 }
 
+// supervisor watches the application's state machine. It converts its panics into errors, detects its slow calls, and
+// records whether it caused the failure of the group.
+type supervisor struct {
+	g           *Group
+	restoreCall CallTracker        // Restore call in progress; written by the fetch and by the applier
+	monitors    [2]slowCallMonitor // monitors of the applier's calls and of Restore; used only by the loop
+	failed      atomic.Bool        // set before the group fails because of an error in its state machine
+}
+
+func (s *supervisor) init(g *Group) {
+	s.g = g
+	s.monitors[0].tracker, s.monitors[1].tracker = new(CallTracker), &s.restoreCall
+	if m, ok := g.machine.(Tracked); ok {
+		s.monitors[0].tracker = m.CallTracker()
+	}
+}
+
 // guard calls application code and converts a panic into an error.
-func (g *Group) guard(call func()) (err error) {
+func (s *supervisor) guard(call func()) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
-			err = g.cfg.PanicError(v, debug.Stack())
+			err = s.g.cfg.PanicError(v, debug.Stack())
 		}
 	}()
 	call()
 	return nil
+}
+
+// fail fails the group because of an error in its state machine.
+func (s *supervisor) fail(cause error) {
+	s.failed.Store(true)
+	s.g.fail(cause)
 }
 
 // publishReset makes the new state visible to callers if they still see the state from before a reset.
@@ -141,8 +164,8 @@ func (m *slowCallMonitor) describe() string {
 func (l *loop) checkSlowCalls(now time.Duration) {
 	var all []SlowCall
 	longest := time.Duration(0)
-	for i := range l.slowMonitors {
-		slow, logged, finished := l.slowMonitors[i].sample(now)
+	for i := range l.supervisor.monitors {
+		slow, logged, finished := l.supervisor.monitors[i].sample(now)
 		if finished != nil {
 			l.log.Info("a slow state machine call has returned", "what", finished.What, "took", (now - finished.Since).Round(Tick))
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -75,12 +76,7 @@ func (k *storeKeeper) run(ctx context.Context) {
 	defer ticker.Stop()
 	var wasFull bool
 	var visitedAt time.Duration
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
+	for chans.Wait(ctx, ticker.C) {
 		if now, space := k.svc.now(), k.space(); space.Full != wasFull || now-visitedAt >= upkeepInterval {
 			wasFull, visitedAt = space.Full, now
 			k.visit(now, space)
@@ -97,7 +93,7 @@ func (k *storeKeeper) visit(now time.Duration, space logstore.Space) {
 		if s.LogLast != u.lastIndex {
 			u.lastIndex, u.idleAt = s.LogLast, now+idleAfter
 		}
-		if g.sharesBudget(space) {
+		if g.store.sharesBudget(space) {
 			sizes.add(s.LogBytes, now < u.idleAt)
 		}
 	}
@@ -105,7 +101,7 @@ func (k *storeKeeper) visit(now time.Duration, space logstore.Space) {
 	for _, g := range groups {
 		u, disk := &g.store.upkeep, core.Disk{Full: space.Full}
 		size, snapshotSize, busy := g.State().LogBytes, g.snapshots.MaxSize(), now < u.idleAt
-		if g.sharesBudget(space) {
+		if g.store.sharesBudget(space) {
 			share := idleShare
 			if busy {
 				share = busyShare
@@ -135,8 +131,8 @@ func (k *storeKeeper) visit(now time.Duration, space logstore.Space) {
 
 // sharesBudget reports whether the group's log counts toward the budget of its store. A log without snapshots cannot be
 // compacted. A log that the application has given a higher limit is exempt, unless the disk is full.
-func (g *Group) sharesBudget(space logstore.Space) bool {
-	return g.cfg.Engine.Snapshots && (g.cfg.Engine.MaxLogBytes <= logBudget || space.Full)
+func (s *groupStore) sharesBudget(space logstore.Space) bool {
+	return s.g.cfg.Engine.Snapshots && (s.g.cfg.Engine.MaxLogBytes <= logBudget || space.Full)
 }
 
 // upkeep is the keeper's state for one group. Only the keeper's goroutine uses it. Times are zero for never.

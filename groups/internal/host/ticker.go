@@ -17,12 +17,17 @@ const manyGroups = 512
 // A node that opens thousands of groups cannot bootstrap them all at once: their elections would time out while the
 // messages wait. An unjoined member measures its delays with the clock, and starts a bootstrap only on a tick. The ticker
 // therefore ticks only as many waiting members as there is room for beside the groups that are settling, which have a
-// ballot, a join request or an election in progress. While the workers are overloaded, it also skips four of five
-// ticks, except for leaders, whose followers expect heartbeats.
+// ballot, a join request or an election in progress.
+//
+// The failure of a peer wakes thousands of groups at once, and their ticks would delay the messages of the elections. An
+// overloaded node therefore skips four of five ticks. Leaders, whose followers expect heartbeats, lose no ticks, but
+// receive several at a time. For online groups this continues for a while, because their ticks would overload the node again.
 const (
 	maxSettling = 128
 	// overloadTicks is the interval in ticks at which an overloaded node ticks all groups.
 	overloadTicks = 5
+	// throttleTicks is the time in ticks after an overload during which online groups are ticked less often.
+	throttleTicks = 10
 	// minWaitingTicks ensures progress even if many groups never settle.
 	minWaitingTicks = 4
 	// settlingTimeout is how long an unjoined member counts as settling after its last request.
@@ -31,10 +36,11 @@ const (
 
 // ticker ticks the groups of a node. Only its goroutine uses the fields before mu.
 type ticker struct {
-	mesh      *bond.Mesh
-	active    []*Group       // the groups that are not parked
-	deadlines map[*Group]int // the ticks at which parked groups must be unparked
-	pulses    bond.PulseBatch
+	mesh           *bond.Mesh
+	active         []*Group       // the groups that are not parked
+	deadlines      map[*Group]int // the ticks at which parked groups must be unparked
+	pulses         bond.PulseBatch
+	throttledUntil int // number of the first tick that all online groups receive again
 
 	// waiting holds the unjoined members that are not settling, and are therefore not in active. It also holds former ones,
 	// whose tickGate.waiting is false.
@@ -78,11 +84,14 @@ func (t *ticker) tick(now time.Duration, turn int, many, overloaded bool) {
 	t.turn, t.added = turn, nil
 	t.mu.Unlock()
 	t.active = due[:0]
+	if many && overloaded {
+		t.throttledUntil = turn + throttleTicks
+	}
 	skip, settling := many && overloaded && turn%overloadTicks != 0, 0
 	for _, g := range due {
 		if unjoined := g.gate.unjoined.Load(); many && unjoined && g.gate.startWaiting(now) {
 			t.waiting = append(t.waiting, g)
-		} else if skip && g.State().Role != core.RoleLeader {
+		} else if turn < t.throttledUntil && g.gate.throttle(turn, skip) {
 			t.active = append(t.active, g)
 		} else if !g.tickOrPark(turn, many, &t.pulses) {
 			t.active = append(t.active, g)
@@ -112,14 +121,35 @@ func (t *ticker) tickWaiting(turn, budget int) {
 	}
 }
 
-// tickGate decides whether an unjoined member receives every tick or waits in ticker.waiting. The ticker and the loop
-// use it without a lock. The goroutine that resets waiting returns the group to the ticker, so that happens exactly
-// once.
+// tickGate decides whether a group receives every tick. An unjoined member may wait in ticker.waiting instead. The ticker
+// and the loop use the fields without a lock. The goroutine that resets waiting returns the group to the ticker, so that
+// happens exactly once.
 type tickGate struct {
 	g             *Group
 	unjoined      atomic.Bool  // the latest status has RoleUnjoined
 	settlingUntil atomic.Int64 // a time.Duration; see settlingTimeout
 	waiting       atomic.Bool  // the group is in ticker.waiting
+}
+
+// throttle reports whether a group of an overloaded node gets no tick now. Online groups are spread over the ticks.
+// Offline groups are all ticked together unless skipOffline is set, so that the ticker can count those that are settling.
+func (t *tickGate) throttle(turn int, skipOffline bool) bool {
+	g := t.g
+	s, turn := g.State(), turn+int(g.cfg.ID[0])
+	switch {
+	case !s.Online:
+		return skipOffline && s.Role != core.RoleLeader
+	case s.Role != core.RoleLeader:
+		return turn%overloadTicks != 0
+	}
+	stride := min(int(g.cfg.Engine.Heartbeat/Tick)/2+1, overloadTicks) // delays a heartbeat by at most half of its interval
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if turn%stride == 0 || g.idle.quiescence != nil {
+		return false
+	}
+	g.mailbox.in.deferredTicks = min(g.mailbox.in.deferredTicks+1, stride-1)
+	return true
 }
 
 // setUnjoined records whether the member is unjoined. A member that has joined receives every tick.

@@ -47,9 +47,7 @@ func PreferDurable(all []State) {
 // because an even number tolerates no more failures than the odd number below it. The exception is two members: both
 // vote, so that both hold every acknowledged command.
 func TargetVoters(n, limit int) int {
-	if n > limit {
-		n = limit
-	}
+	n = min(n, limit)
 	if n > 2 && n%2 == 0 {
 		n--
 	}

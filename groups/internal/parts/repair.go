@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 const (
@@ -25,20 +26,15 @@ func (t *Table) markDamagedLocked(f *file) {
 	}
 	f.intact = false
 	t.damaged[f] = struct{}{}
-	select {
-	case t.newDamage <- struct{}{}:
-	default:
-	}
+	chans.Signal(t.newDamage)
 	t.spawnLocked(&t.repairing, t.runRepair)
 }
 
 // runRepair repairs the damaged files until there are none. It retries with backoff.
 func (t *Table) runRepair() {
 	for backoff := minRepairBackoff; ; backoff = min(2*backoff, maxRepairBackoff) {
-		select {
-		case <-t.newDamage:
+		if chans.Ready(t.newDamage) {
 			backoff = minRepairBackoff
-		default:
 		}
 		if t.repairAll(backoff == minRepairBackoff) > 0 {
 			timer := time.NewTimer(backoff)

@@ -23,6 +23,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
@@ -198,10 +200,7 @@ func (t *Table) awaitLocked(ctx context.Context, ready func() bool) error {
 		}
 		changed := t.changed
 		t.mu.Unlock()
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		chans.Wait(ctx, changed)
 		t.mu.Lock()
 	}
 	return ErrClosed
@@ -305,10 +304,7 @@ func (t *Table) runWriter() {
 			t.mu.Unlock()
 			f, err := t.write(data)
 			if errors.Is(err, logstore.ErrNoSpace) {
-				select {
-				case <-time.After(noSpaceRetryDelay):
-				case <-t.ctx.Done():
-				}
+				backoff.Sleep(t.ctx, noSpaceRetryDelay)
 				t.mu.Lock()
 				continue
 			}

@@ -72,8 +72,7 @@ func (b *Bugs) receive(n, from *Node, m wire.Message) wire.Message {
 	msg := raft.Msg
 	switch {
 	case b.VoteTwice && msg.GetType() == raftpb.MsgVoteResp && msg.GetReject():
-		yes := false
-		msg.Reject = &yes
+		msg.Reject = new(false)
 	case b.AckUnstored && msg.GetType() == raftpb.MsgApp && len(msg.Entries) > 0 && n.w.Rng.IntN(50) == 0:
 		last := msg.Entries[len(msg.Entries)-1].GetIndex()
 		n.post(core.Envelope{To: from.Peer, Message: &wire.Raft{HistoryID: raft.HistoryID, Msg: &raftpb.Message{

@@ -192,11 +192,7 @@ func (s *Scenario) isRemoved(n *Node) bool {
 			o.Status.HistoryID != n.Status.HistoryID || o.Status.Term < n.Status.Term {
 			continue
 		}
-		listed := false
-		for _, m := range o.Status.Members {
-			listed = listed || m.ID == n.Status.Member
-		}
-		if !listed {
+		if !slices.ContainsFunc(o.Status.Members, func(m core.Member) bool { return m.ID == n.Status.Member }) {
 			return true
 		}
 	}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -77,10 +78,7 @@ type Op struct {
 }
 
 func (o *Op) String() string {
-	what := o.Call
-	if what == "" {
-		what = "read " + o.Register
-	}
+	what := cmp.Or(o.Call, "read "+o.Register)
 	return fmt.Sprintf("client %d at %v: %s", o.Client, o.Node, what)
 }
 

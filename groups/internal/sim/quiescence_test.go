@@ -198,3 +198,23 @@ func TestQuiescenceWithAbsentMember(t *testing.T) {
 		}
 	}
 }
+
+// A group quiesces soon after it has lost a member, because the ticks of thousands of such groups would delay the
+// elections of the others. It still replaces that member on time.
+func TestQuiescenceBeforeReplacement(t *testing.T) {
+	t.Parallel()
+	for _, s := range []*fixture{newFixture(t, 1, 3), durableFixture(t, 1, 4)} {
+		s.within(5*time.Second, "quiescence", s.quiescent)
+		absent := s.nodes[slices.IndexFunc(s.nodes, func(n *Node) bool { return n != s.leader() && s.isVoter(n) })]
+		s.Crash(absent, false)
+		s.Run(3 * time.Second)
+		if !s.quiescent() {
+			t.Errorf("%d members: not quiescent 3s after the crash", len(s.nodes))
+		}
+		s.Run(6 * time.Second)
+		if !s.isVoter(absent) {
+			t.Errorf("%d members: the member lost its vote within 9s, want 10s", len(s.nodes))
+		}
+		s.within(2*time.Second, "the loss of the vote", func() bool { return !s.isVoter(absent) })
+	}
+}

@@ -1,6 +1,7 @@
 package snap
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -45,20 +46,13 @@ type Limits struct {
 }
 
 func (l Limits) withDefaults() Limits {
-	set := func(d *time.Duration, v time.Duration) {
-		if *d == 0 {
-			*d = v
-		}
-	}
 	if l.Describe == nil {
 		l.Describe = id.PeerID.Short
 	}
-	if l.Window == 0 {
-		l.Window = 32
-	}
-	set(&l.RequestTimeout, 10*time.Second)
-	set(&l.Backoff, 500*time.Millisecond)
-	set(&l.StallTimeout, 30*time.Second)
+	l.Window = cmp.Or(l.Window, 32)
+	l.RequestTimeout = cmp.Or(l.RequestTimeout, 10*time.Second)
+	l.Backoff = cmp.Or(l.Backoff, 500*time.Millisecond)
+	l.StallTimeout = cmp.Or(l.StallTimeout, 30*time.Second)
 	return l
 }
 

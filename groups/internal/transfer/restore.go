@@ -27,11 +27,7 @@ func (f *fetch) restore() (feed chan []byte, restored chan error) {
 	})
 	f.wg.Go(func() {
 		err := f.pump(feed, w)
-		if err != nil {
-			w.CloseWithError(err)
-		} else {
-			w.Close()
-		}
+		w.CloseWithError(err)
 		f.driver.Restoring(f.chunksWritten) // until the state machine has read the last chunk
 		failed := <-read
 		f.driver.Restoring(0)

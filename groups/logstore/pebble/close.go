@@ -3,10 +3,12 @@ package pebble
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"runtime"
-	"time"
+	"slices"
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // stopError returns the error that explains why the store accepts no more writes.
@@ -39,10 +41,7 @@ func (s *store) watchFailure() {
 	case <-s.failed:
 	}
 	s.mu.Lock()
-	var all []*log
-	for _, l := range s.open {
-		all = append(all, l)
-	}
+	all := slices.Collect(maps.Values(s.open))
 	s.mu.Unlock()
 	for _, l := range all {
 		l.report(0, s.stopError())
@@ -107,11 +106,7 @@ func (s *store) abandon() error {
 		s.guard.waitIdle()
 		close(idle)
 	}()
-	timer := time.NewTimer(abandonTimeout)
-	defer timer.Stop()
-	select {
-	case <-idle:
-	case <-timer.C:
+	if !chans.WaitFor(abandonTimeout, idle) {
 		return fmt.Errorf("pebble: close %s: a write is stuck; the directory stays locked until the process exits: %w", s.dir, s.stopError())
 	}
 	return errors.Join(s.stopError(), s.guard.unlock())

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // Each of Pebble's compactions rewrites the live entries of a busy log, although the group deletes them seconds later.
@@ -60,7 +62,7 @@ func (c *compactionScheduler) flushed(info pebble.FlushInfo) {
 	c.flushes++
 	c.bytes += info.InputBytes
 	c.allowedAt = time.Now().Add(flushIdleDelay)
-	signal(c.wake)
+	chans.Signal(c.wake)
 }
 
 // setStalled is called when Pebble starts and stops blocking writes.
@@ -68,7 +70,7 @@ func (c *compactionScheduler) setStalled(stalled bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stalled = stalled
-	signal(c.wake)
+	chans.Signal(c.wake)
 }
 
 // setPurging is called before and after the compactions of a purge.
@@ -76,7 +78,7 @@ func (c *compactionScheduler) setPurging(purging bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.purging = purging
-	signal(c.wake)
+	chans.Signal(c.wake)
 }
 
 // delay returns the time until compactions are allowed, unless a flush changes it.
@@ -125,7 +127,7 @@ func (c *compactionScheduler) Unregister() {
 
 // TrySchedule implements pebble.CompactionScheduler. It leaves the decision to run.
 func (c *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
-	signal(c.wake)
+	chans.Signal(c.wake)
 	return false, nil
 }
 

@@ -32,6 +32,16 @@ func WithEntryFiles(entryBytes int, fileBytes int64) Option {
 // Layout returns the layout version of a store.
 func Layout(s logstore.Store) ([]byte, error) { return s.(*store).get(versionKey) }
 
+// CompactedIndex returns the index up to which the database has compacted the log of a group.
+func CompactedIndex(s logstore.Store, group id.ID) (uint64, error) {
+	v, err := s.(*store).get(fieldKey(group, baseField))
+	if err != nil || v == nil {
+		return 0, err
+	}
+	base, err := decodeBase(v)
+	return base.GetIndex(), err
+}
+
 // OpenImage opens an image of a store that is not open.
 func OpenImage(fs vfs.FS, dir string, group id.ID, index uint64) (logstore.Image, error) {
 	return newImages(&store{fs: fs, dir: dir}, group).Open(index)

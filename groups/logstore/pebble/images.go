@@ -388,6 +388,10 @@ func (im *image) ReadAt(p []byte, off int64) (int, error) {
 		number := off / imageBlockSize
 		length := min(imageBlockSize, im.size-number*imageBlockSize)
 		b := buf[:length+checksumSize]
+		inPlace := off%imageBlockSize == 0 && len(b) <= len(p)-n // the next block then overwrites the checksum
+		if inPlace {
+			b = p[n:][:len(b)]
+		}
 		if _, err := im.file.ReadAt(b, number*(imageBlockSize+checksumSize)); err != nil {
 			return n, fmt.Errorf("pebble: %s: %w", im.name, err)
 		}
@@ -395,7 +399,10 @@ func (im *image) ReadAt(p []byte, off int64) (int, error) {
 		if err != nil {
 			return n, fmt.Errorf("pebble: %s, block %d: %w", im.name, number, err)
 		}
-		k := copy(p[n:], b[off-number*imageBlockSize:])
+		k := len(b)
+		if !inPlace {
+			k = copy(p[n:], b[off%imageBlockSize:])
+		}
 		n += k
 		off += int64(k)
 	}

@@ -83,12 +83,10 @@ func (s *store) runUnlessHung(do func() error) (finished bool, err error) {
 		return true, err
 	case <-s.failed:
 	}
-	timer := time.NewTimer(hangTimeout)
-	defer timer.Stop()
 	select {
 	case err := <-done:
 		return true, err
-	case <-timer.C:
+	case <-time.After(hangTimeout):
 		return false, nil
 	}
 }

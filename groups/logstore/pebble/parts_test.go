@@ -30,7 +30,12 @@ func TestPartsAreFetchedOnlyIfMissing(t *testing.T) {
 	cl.waitFiles(2, 30, 30)
 	cl.stop(2)
 	cl.write(0, 10)
-	cl.waitCompacted(0, 1)
+	for _, i := range []int{0, 1} { // The size of the log in a status may predate these writes.
+		cl.net.WaitFor("the compaction of entries that the stopped member lacks", func() bool {
+			index, err := pebble.CompactedIndex(cl.stores[i], cl.groups[i].ID())
+			return err == nil && int(index) > len(cl.written)/testCommandSize-15
+		})
+	}
 	before := cl.metric(2, "snapshot_received_bytes_total")
 	cl.restart(2)
 	durable, volatile := cl.add(vfs.NewMem()), cl.add(nil)

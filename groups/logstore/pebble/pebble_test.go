@@ -44,6 +44,7 @@ func TestMain(m *testing.M) {
 		flag.Set("rapid.checks", "20")
 	}
 	parallel.Tests(12)
+	tier.RelaxGC()
 	os.Exit(leak.Check(m.Run()))
 }
 

@@ -13,6 +13,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // The data of a compacted entry can stay in three places for an unlimited time, and a purge removes it from each:
@@ -63,7 +65,7 @@ func (q *purgeQueue) add(group id.ID, end []byte) {
 	defer q.mu.Unlock()
 	if q.ends == nil {
 		q.ends = make(map[id.ID]string)
-		signal(q.added)
+		chans.Signal(q.added)
 	}
 	q.ends[group] = max(q.ends[group], string(end))
 }
@@ -79,14 +81,10 @@ func (q *purgeQueue) take() map[id.ID]string {
 // runPurges runs the queued purges until ctx is done.
 func (s *store) runPurges(ctx context.Context) {
 	for next := time.Now(); ; next = time.Now().Add(purgeInterval) {
-		select {
-		case <-s.purges.added:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, s.purges.added) {
 			return
 		}
-		select {
-		case <-time.After(max(purgeDelay, time.Until(next))):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, max(purgeDelay, time.Until(next))) {
 			return
 		}
 		err := s.purge(ctx, s.purges.take())
@@ -111,9 +109,7 @@ func (s *store) purge(ctx context.Context, ends map[id.ID]string) error {
 	if err != nil {
 		return err
 	}
-	select {
-	case <-flushed:
-	case <-ctx.Done():
+	if !chans.Wait(ctx, flushed) {
 		return ctx.Err()
 	}
 	for _, path := range wals {

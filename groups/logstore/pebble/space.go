@@ -11,6 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 const (
@@ -106,15 +108,7 @@ func (m *spaceMonitor) run(ctx context.Context) {
 func (m *spaceMonitor) countWritten(bytes int) {
 	total := m.written.Add(int64(bytes))
 	if total >= spaceStepBytes {
-		signal(m.wake)
-	}
-}
-
-// signal wakes the receiver of a channel with capacity one, without blocking.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		chans.Signal(m.wake)
 	}
 }
 
@@ -148,9 +142,7 @@ func (m *spaceMonitor) retry(ctx context.Context, write func() error) error {
 	m.waiting.Add(1)
 	defer m.waiting.Add(-1)
 	for m.isTemporary(err) {
-		select {
-		case <-time.After(spaceInterval):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, spaceInterval) {
 			return err
 		}
 		err = write()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
@@ -244,12 +245,7 @@ func (d *demo) idle(ctx context.Context, duration time.Duration) error {
 	return err
 }
 
-func (d *demo) notify() {
-	select {
-	case d.changed <- struct{}{}:
-	default:
-	}
-}
+func (d *demo) notify() { chans.Signal(d.changed) }
 
 func (d *demo) states() []state {
 	all := make([]state, len(d.processes))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // WorkerCommand is the first argument with which [Run] starts its own executable as a worker. The flags --network and
@@ -171,9 +172,7 @@ func (w *worker) reportStatus(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		w.sendReport(report{Kind: "status"})
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, tick.C) {
 			return
 		}
 	}

@@ -17,7 +17,7 @@ type Kind struct {
 	Replica  Opener // declares no types
 }
 
-// The kinds. The clients of Maps are of type *[MapClient], those of Sets are of type *[SetClient], and so on.
+// The kinds. The clients of Maps are of type *[MapClient], the clients of Sets are of type *[SetClient], and so on.
 var (
 	Maps       = &Kind{Name: "map", Client: clientOpenerOf(collections.NewMapClient[text, text]), Replica: openerOf(collections.NewMap[text, text])}
 	Sets       = &Kind{Name: "set", Client: clientOpenerOf(collections.NewSetClient[text]), Replica: openerOf(collections.NewSet[text])}

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // KeeperConfig configures a [Keeper].
@@ -64,10 +65,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		if v.current() {
 			k.dispatch(runCtx, v.records, &wg, fail)
 		}
-		select {
-		case <-v.changed:
-		case <-runCtx.Done():
-		}
+		chans.Wait(runCtx, v.changed)
 	}
 	wg.Wait()
 	if ctx.Err() != nil {
@@ -98,7 +96,7 @@ func (k *Keeper) dispatch(ctx context.Context, m *recordMap, wg *sync.WaitGroup,
 			w.joined = first && r.State == stateActive
 			k.workers[key], added = w, append(added, w)
 		}
-		signal(w.wake)
+		chans.Signal(w.wake)
 	}
 	k.started = true
 	k.mu.Unlock()

@@ -11,10 +11,14 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
+func TestMain(m *testing.M) {
+	tier.RelaxGC()
+	os.Exit(leak.Check(m.Run()))
+}
 
 // cluster is a simulated network whose first nodes are storage nodes that keep their state in memory.
 type cluster struct {

@@ -24,6 +24,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/service"
@@ -304,9 +305,7 @@ func (s *Store) await(ctx context.Context, ok func(*view) bool) (*view, error) {
 		if ok(v) {
 			return v, nil
 		}
-		select {
-		case <-v.changed:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, v.changed) {
 			return nil, s.unavailable()
 		}
 	}
@@ -356,7 +355,7 @@ func (s *Store) write(ctx context.Context) (*recordMap, error) {
 		}
 		s.waiting.Add(1)
 		defer s.waiting.Add(-1)
-		signal(s.demand)
+		chans.Signal(s.demand)
 		if _, err := s.await(ctx, (*view).current); err != nil {
 			return nil, fmt.Errorf(`%w; a majority of the "mosaik node" processes must be running, with this release and the same collection secret`, err)
 		}
@@ -375,13 +374,5 @@ func (s *Store) Ready() error {
 		return nil
 	default:
 		return s.unavailable()
-	}
-}
-
-// signal sends to a channel of capacity 1 without blocking.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -89,9 +90,7 @@ func (s *Store) watchForQuorum(ctx context.Context) {
 	changed, stop := s.net.Discovery().Watch()
 	defer stop()
 	for s.opts.Members > 1 && len(s.storageNodes()) <= s.opts.Members/2 {
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, changed) {
 			return
 		}
 	}

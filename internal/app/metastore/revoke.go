@@ -8,6 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 )
 
@@ -69,7 +70,7 @@ func (s *Store) Revoke(ctx context.Context, tokenID string, expires time.Time) e
 func (s *Store) RequireRevocations() {
 	if s.required.CompareAndSwap(false, true) {
 		s.waiting.Add(1)
-		signal(s.demand)
+		chans.Signal(s.demand)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
@@ -151,7 +152,7 @@ func (w *worker) mayMerge() bool {
 		return true
 	}
 	w.mergeWanted.Store(true)
-	signal(w.wake)
+	chans.Signal(w.wake)
 	return false
 }
 
@@ -270,7 +271,7 @@ func (w *worker) apply(ctx context.Context, r *record) error {
 		settings.Quota, settings.Bound = new(valueOf(settings.Quota)), new(valueOf(settings.Bound))
 	}
 	if r.PolicyChanged {
-		settings.Policy = r.Config.Policy.JobPolicy()
+		settings.Policy = new(collectionadmin.JobPolicy(r.Config.Policy.JobPolicy()))
 	}
 	if err := collectionadmin.Configure(ctx, w.replica, settings); err != nil {
 		return err

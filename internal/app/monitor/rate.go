@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"maps"
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
@@ -71,9 +72,5 @@ func (t *rateTracker) read(k counterKey, count uint64, at time.Time) float64 {
 }
 
 func (t *rateTracker) finishRound() {
-	for k, r := range t.readings {
-		if r.round != t.round {
-			delete(t.readings, k)
-		}
-	}
+	maps.DeleteFunc(t.readings, func(_ counterKey, r *reading) bool { return r.round != t.round })
 }

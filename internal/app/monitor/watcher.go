@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -62,10 +63,7 @@ func (w *Watcher) State(brief bool) (encoded []byte, changed <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if time.Since(w.lastRead) > idleAfter {
-		select {
-		case w.read <- struct{}{}:
-		default:
-		}
+		chans.Signal(w.read)
 	}
 	w.lastRead = time.Now()
 	if w.state == nil {

@@ -1,6 +1,7 @@
 package dht
 
 import (
+	"maps"
 	"math/rand/v2"
 	"net/netip"
 	"sync"
@@ -47,11 +48,7 @@ func (h *dialHistory) claim(addr netip.AddrPort, now time.Time, present func(id.
 		return false
 	}
 	if !ok && len(h.attempts) >= maxDialHistory {
-		for addr, a := range h.attempts {
-			if now.Sub(a.at) >= dialHistoryTTL {
-				delete(h.attempts, addr)
-			}
-		}
+		maps.DeleteFunc(h.attempts, func(_ netip.AddrPort, a attempt) bool { return now.Sub(a.at) >= dialHistoryTTL })
 		if len(h.attempts) >= maxDialHistory {
 			return false
 		}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 	"github.com/mosaik-go/mosaik/status"
@@ -110,10 +111,7 @@ func (s *Source) Run(ctx context.Context, node agent.Node) {
 		case <-ctx.Done():
 		case <-node.AddrsChanged():
 			for _, w := range s.workers {
-				select {
-				case w.addrsChanged <- struct{}{}:
-				default:
-				}
+				chans.Signal(w.addrsChanged)
 			}
 		}
 	}

@@ -3,6 +3,8 @@ package local
 import (
 	"context"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // pollInterval is how often a process is polled if the system does not report its exit.
@@ -27,9 +29,7 @@ func (e Entry) AwaitExit(ctx context.Context) bool {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for !e.process.exited() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, tick.C) {
 			return false
 		}
 	}

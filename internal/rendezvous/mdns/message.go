@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -95,12 +96,7 @@ func (n *nodeInfo) encodeResponse(tag string, set recordSet, ttl uint32) ([]byte
 // containsTag reports whether a packet contains any of the tags. It cheaply filters out the unrelated responses that
 // make up most traffic on a link.
 func containsTag(packet []byte, tags []string) bool {
-	for _, tag := range tags {
-		if bytes.Contains(packet, []byte(tag)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(tags, func(tag string) bool { return bytes.Contains(packet, []byte(tag)) })
 }
 
 // decode parses a packet for a node with the given tags. own holds the node's names for each tag. It returns false if
@@ -122,12 +118,7 @@ func equalNames(a, b dnsmessage.Name) bool { return bytes.Equal(a.Data[:a.Length
 
 // tagIndex returns the index of the tag whose subtype is name, or -1.
 func tagIndex(name dnsmessage.Name, tags []string) int {
-	for i, tag := range tags {
-		if string(name.Data[:name.Length]) == subtypeName(tag) {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(tags, func(tag string) bool { return string(name.Data[:name.Length]) == subtypeName(tag) })
 }
 
 // readAnswers reads the first node that a response describes. Nodes send a separate response for each tag.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // This file holds the workload of a second log, which is small and keeps unread items. All of its appends are conditional, and it
@@ -116,10 +117,7 @@ func (w *Workload) followBounded(ctx context.Context) {
 			return
 		}
 		if item.Offset%stallInterval == 0 {
-			select {
-			case <-time.After(stallTime):
-			case <-ctx.Done():
-			}
+			backoff.Sleep(ctx, stallTime)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // Entry is an item of the log.
@@ -109,13 +110,8 @@ func (w *Workload) Consume(ctx context.Context) {
 
 // repeat calls step until ctx is done, each time after a random delay of up to maxDelay.
 func repeat(ctx context.Context, maxDelay time.Duration, step func(context.Context)) {
-	for {
-		select {
-		case <-time.After(rand.N(maxDelay) + 1):
-			step(ctx)
-		case <-ctx.Done():
-			return
-		}
+	for backoff.Sleep(ctx, rand.N(maxDelay)+1) {
+		step(ctx)
 	}
 }
 

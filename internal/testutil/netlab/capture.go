@@ -10,6 +10,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // Capture records the packets that cross a host's network interface in either direction.
@@ -68,10 +70,8 @@ func (c *Capture) run() {
 			}
 			continue // drain the socket before honoring Close
 		}
-		select {
-		case <-c.stop:
+		if chans.Ready(c.stop) {
 			return
-		default:
 		}
 	}
 }

@@ -5,7 +5,6 @@ package netlab
 import (
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
@@ -27,36 +26,26 @@ func (n *Network) AddNAT(i int, symmetric bool) error {
 		return err
 	}
 	n.mu.Lock()
-	if n.routers == nil {
-		n.routers = make(map[int]*os.File)
-	}
 	n.routers[i] = router
 	outside := n.addrLocked(i)
 	n.mu.Unlock()
-	if err := inside(n.hosts[i], func() error { return ip("link set eth0 netns " + pathOf(router)) }); err != nil {
+	host := n.hosts[i]
+	if err := errors.Join(host.IP("link set eth0 netns "+router.path()), router.Sysctl("ipv4/ip_forward", "1")); err != nil {
 		return err
 	}
-	err = inside(router, func() error {
-		if err := os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o644); err != nil {
-			return err
-		}
-		return ip(
-			"link set lo up",
-			"addr add "+outside+"/24 dev eth0",
-			"link set eth0 up",
-			"route add default via "+n.subnet(i)+".1",
-			"link add lan type veth peer name eth0 netns "+pathOf(n.hosts[i]),
-			"addr add "+lanPrefix+".1/24 dev lan",
-			"link set lan up",
-		)
-	})
+	err = router.IP(
+		"link set lo up",
+		"addr add "+outside+"/24 dev eth0",
+		"link set eth0 up",
+		"route add default via "+n.subnet(i)+".1",
+		"link add lan type veth peer name eth0 netns "+host.path(),
+		"addr add "+lanPrefix+".1/24 dev lan",
+		"link set lan up",
+	)
 	if err != nil {
 		return err
 	}
-	err = inside(n.hosts[i], func() error {
-		return ip("addr add "+lanPrefix+".2/24 dev eth0", "link set eth0 up", "route add default via "+lanPrefix+".1")
-	})
-	if err != nil {
+	if err := host.IP("addr add "+lanPrefix+".2/24 dev eth0", "link set eth0 up", "route add default via "+lanPrefix+".1"); err != nil {
 		return err
 	}
 	if err := masquerade(router, symmetric); err != nil {
@@ -66,8 +55,8 @@ func (n *Network) AddNAT(i int, symmetric bool) error {
 }
 
 // masquerade makes a router translate outbound packets on eth0 and drop unsolicited inbound packets.
-func masquerade(router *os.File, symmetric bool) error {
-	nft, err := nftables.New(nftables.WithNetNSFd(int(router.Fd())))
+func masquerade(router *Namespace, symmetric bool) error {
+	nft, err := nftables.New(nftables.WithNetNSFd(int(router.file.Fd())))
 	if err != nil {
 		return err
 	}

@@ -4,22 +4,18 @@ package netlab
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
-	"runtime"
 	"strconv"
 	"strings"
 	"sync"
-
-	"golang.org/x/sys/unix"
 )
 
 // Network is a set of hosts, each in a separate namespace. The process's namespace routes between them and injects
 // faults. A nil Network stands for loopback and supports only Inside, Linked and Heal. All methods are safe for
 // concurrent use.
 type Network struct {
-	hosts []*os.File // the namespace of each host
-	first int        // number of the first host's subnet; subnets are unique within the process
+	hosts []*Namespace // the namespace of each host
+	first int          // number of the first host's subnet; subnets are unique within the process
 
 	mu      sync.Mutex
 	blocked map[[2]int]bool // blocked (from, to) pairs
@@ -27,7 +23,7 @@ type Network struct {
 	moves   []int           // number of address changes of each host
 	shaper  *shaper         // nil until Slow is called
 
-	routers map[int]*os.File // the NAT router's namespace, for hosts that have one; see AddNAT
+	routers map[int]*Namespace // the NAT router's namespace, for hosts that have one; see AddNAT
 }
 
 var subnets struct {
@@ -41,7 +37,7 @@ func New(n int) (*Network, error) {
 	first := subnets.next + 1
 	subnets.next += n
 	subnets.Unlock()
-	w := &Network{first: first, blocked: make(map[[2]int]bool), down: make(map[int]bool), moves: make([]int, n)}
+	w := &Network{first: first, blocked: make(map[[2]int]bool), down: make(map[int]bool), moves: make([]int, n), routers: make(map[int]*Namespace)}
 	for i := range n {
 		if err := w.connect(i); err != nil {
 			w.Close()
@@ -60,16 +56,14 @@ func (n *Network) connect(i int) error {
 	n.hosts = append(n.hosts, ns)
 	wire := n.device(i)
 	err = ip(
-		"link add "+wire+" type veth peer name eth0 netns "+pathOf(ns),
+		"link add "+wire+" type veth peer name eth0 netns "+ns.path(),
 		"addr add "+n.subnet(i)+".1/24 dev "+wire,
 		"link set "+wire+" up",
 	)
 	if err != nil {
 		return err
 	}
-	return n.Inside(i, func() error {
-		return ip("link set lo up", "addr add "+n.Addr(i)+"/24 dev eth0", "link set eth0 up", "route add default via "+n.subnet(i)+".1")
-	})
+	return ns.IP("link set lo up", "addr add "+n.Addr(i)+"/24 dev eth0", "link set eth0 up", "route add default via "+n.subnet(i)+".1")
 }
 
 func (n *Network) device(i int) string { return "node" + strconv.Itoa(n.first+i) }
@@ -96,9 +90,7 @@ func (n *Network) Move(i int) error {
 	if r := n.routers[i]; r != nil {
 		edge = r
 	}
-	return inside(edge, func() error {
-		return ip("addr del "+old+"/24 dev eth0", "addr add "+n.addrLocked(i)+"/24 dev eth0", "route replace default via "+n.subnet(i)+".1")
-	})
+	return edge.IP("addr del "+old+"/24 dev eth0", "addr add "+n.addrLocked(i)+"/24 dev eth0", "route replace default via "+n.subnet(i)+".1")
 }
 
 // Linked reports whether packets from one host reach another.
@@ -111,62 +103,20 @@ func (n *Network) Linked(from, to int) bool {
 	return !n.blocked[[2]int{from, to}] && !n.down[from] && !n.down[to]
 }
 
-// newNamespace creates a network namespace, which exists until the file is closed.
-func newNamespace() (*os.File, error) {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	home, err := os.Open("/proc/thread-self/ns/net")
-	if err != nil {
-		return nil, err
-	}
-	defer home.Close()
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		return nil, fmt.Errorf("create a network namespace: %w", err)
-	}
-	ns, err := os.Open("/proc/thread-self/ns/net")
-	if back := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); back != nil {
-		panic(back) // the thread must not run other goroutines in the wrong namespace
-	}
-	return ns, err
-}
-
-// pathOf returns a path by which the ip tool can open a network namespace.
-func pathOf(ns *os.File) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), ns.Fd()) }
-
 // Inside calls do in the namespace of host i. Any processes that it starts also run there.
 func (n *Network) Inside(i int, do func() error) error {
 	if n == nil {
 		return do()
 	}
-	return inside(n.hosts[i], do)
-}
-
-// inside calls do in a network namespace.
-func inside(ns *os.File, do func() error) error {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	home, err := os.Open("/proc/thread-self/ns/net")
-	if err != nil {
-		return err
-	}
-	defer home.Close()
-	if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err != nil {
-		return fmt.Errorf("enter a network namespace: %w", err)
-	}
-	defer func() {
-		if err := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); err != nil {
-			panic(err)
-		}
-	}()
-	return do()
+	return n.hosts[i].Inside(do)
 }
 
 // ip runs each command with the ip tool, and stops at the first error.
 func ip(commands ...string) error {
-	for _, c := range commands {
-		if out, err := exec.Command("ip", strings.Fields(c)...).CombinedOutput(); err != nil {
-			return fmt.Errorf("ip %s: %w: %s", c, err, out)
-		}
+	cmd := exec.Command("ip", "-batch", "-")
+	cmd.Stdin = strings.NewReader(strings.Join(commands, "\n") + "\n")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("ip %q: %w: %s", commands, err, out)
 	}
 	return nil
 }

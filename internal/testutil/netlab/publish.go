@@ -21,7 +21,7 @@ func (n *Network) Publish(i int, port uint16) error {
 	n.mu.Lock()
 	router := n.routers[i]
 	n.mu.Unlock()
-	nft, err := nftables.New(nftables.WithNetNSFd(int(router.Fd())))
+	nft, err := nftables.New(nftables.WithNetNSFd(int(router.file.Fd())))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoNAT, err)
 	}

@@ -3,6 +3,7 @@
 package proctest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // Timeout bounds each wait for the output or the exit of a child process. It is long enough for a busy host.
@@ -90,9 +93,7 @@ func TryStart(t testing.TB, cmd *exec.Cmd, opts ...Option) (*Process, error) {
 	} else if cmd.Stderr == nil {
 		cmd.Stderr = t.Output()
 	}
-	if cmd.WaitDelay == 0 {
-		cmd.WaitDelay = Timeout // A descendant may keep the output open.
-	}
+	cmd.WaitDelay = cmp.Or(cmd.WaitDelay, Timeout) // A descendant may keep the output open.
 	killWithParent(cmd)
 
 	started, reap := make(chan error), make(chan struct{})
@@ -173,9 +174,7 @@ func (p *Process) Exited() <-chan struct{} { return p.exited }
 func (p *Process) Wait() error {
 	p.t.Helper()
 	p.reap()
-	select {
-	case <-p.exited:
-	case <-time.After(Timeout):
+	if !chans.WaitFor(Timeout, p.exited) {
 		p.Kill()
 		p.t.Errorf("%v did not exit within %v; its output:\n%s", p.cmd, Timeout, p.Output())
 	}

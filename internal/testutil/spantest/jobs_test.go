@@ -49,6 +49,9 @@ func TestTraceOfJob(t *testing.T) {
 		if got := spans.Await(t, ctx, 1, net.Nodes()...); strings.Count(got, "process jobs, consumer on 1") != 3 {
 			t.Errorf("the trace is\n%s", got)
 		}
+		if got := spans.Attributes("process jobs"); !strings.Contains(got, "mosaik.job.attempt=1") {
+			t.Errorf("the span of an attempt has the attributes %s", got)
+		}
 	})
 }
 

@@ -4,9 +4,12 @@
 package tier
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime/debug"
+	"slices"
 	"testing"
 )
 
@@ -57,6 +60,18 @@ func Need(t testing.TB, tier Tier, reason string) {
 // Pick returns the value for the tier of this run, such as a number of seeds or a duration.
 func Pick[T any](standard, ci, long T) T {
 	return [...]T{Default: standard, CI: ci, Long: long}[Current()]
+}
+
+// RelaxGC trades memory for about a third of the CPU time of tests that create much short-lived garbage. Call it from
+// TestMain. It has no effect if GOGC is set, on benchmarks, and where tests need much memory: in the later tiers and under
+// the race detector.
+func RelaxGC() {
+	flag.Parse()
+	info, ok := debug.ReadBuildInfo()
+	race := ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+	if Current() == Default && !race && os.Getenv("GOGC") == "" && flag.Lookup("test.bench").Value.String() == "" {
+		debug.SetGCPercent(400)
+	}
 }
 
 // Unavailable stops a test that needs something this host lacks, such as a program or network namespaces. It skips the

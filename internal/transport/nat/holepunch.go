@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
@@ -114,10 +115,7 @@ func (hp *HolePuncher) attempt(ctx context.Context, c RelayedConn) error {
 	if err != nil {
 		return err
 	}
-	select {
-	case <-time.After(plan.delay):
-	case <-ctx.Done():
-	}
+	backoff.Sleep(ctx, plan.delay)
 	return c.DialSimultaneous(plan.addrs, plan.client, punchDialTimeout)
 }
 

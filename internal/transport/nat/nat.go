@@ -22,6 +22,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
@@ -174,10 +175,7 @@ func (m *Manager) Wake() {
 	if m == nil {
 		return
 	}
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(m.wake)
 }
 
 // Reset discards all observations and the port mapping. The host calls it when its interface addresses change, because it

@@ -2,6 +2,7 @@ package nat
 
 import (
 	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -60,11 +61,7 @@ func (obs observations) shouldQuery(p id.PeerID, now time.Time) bool {
 }
 
 func (obs observations) expire(now time.Time) {
-	for p, o := range obs {
-		if now.Sub(o.at) > observationTTL {
-			delete(obs, p)
-		}
-	}
+	maps.DeleteFunc(obs, func(_ id.PeerID, o *observation) bool { return now.Sub(o.at) > observationTTL })
 }
 
 // observedAddr sums up the observations of one IP address.

@@ -45,12 +45,17 @@ func expandAdvertised(addr string) ([]ma.Multiaddr, error) {
 	}
 	family := "dns"
 	if ip, err := netip.ParseAddr(host); err == nil {
-		family = "ip6"
-		if ip.Is4() {
-			family = "ip4"
-		}
+		family = familyOf(ip)
 	}
 	return tcpAndQUIC(family, host, port)
+}
+
+// familyOf returns the multiaddr protocol of an IP address.
+func familyOf(ip netip.Addr) string {
+	if ip.Is4() {
+		return "ip4"
+	}
+	return "ip6"
 }
 
 // tcpAndQUIC returns the TCP and QUIC multiaddrs for a host and port.
@@ -194,10 +199,7 @@ func expandWildcards(listens []ma.Multiaddr, owners map[netip.Addr]string) (out 
 			continue
 		}
 		for ip := range owners {
-			family := "ip6"
-			if ip.Is4() {
-				family = "ip4"
-			}
+			family := familyOf(ip)
 			if family != m[0].Protocol().Name {
 				continue
 			}

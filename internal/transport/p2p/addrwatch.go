@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
@@ -40,21 +42,13 @@ func (h *host) watchAddresses() {
 		checkedAt = time.Now()
 		if now := h.Addr().Addrs; !slices.Equal(now, published) {
 			published = now
-			select {
-			case h.addrsChanged <- struct{}{}:
-			default:
-			}
+			chans.Signal(h.addrsChanged)
 		}
 	}
 }
 
 // refreshAddrs makes watchAddresses check the published addresses immediately. It does not block.
-func (h *host) refreshAddrs() {
-	select {
-	case h.refresh <- struct{}{}:
-	default:
-	}
-}
+func (h *host) refreshAddrs() { chans.Signal(h.refresh) }
 
 // interfacesChanged closes the connections that a lost address has broken, without waiting for the heartbeat timeout.
 // It also restarts reachability detection.
@@ -110,11 +104,7 @@ func (h *host) connsOnLostIPs(now map[netip.Addr]bool) (out []*conn) {
 // closeSilentConns waits for one heartbeat interval, and closes the connections that have received nothing meanwhile.
 func (h *host) closeSilentConns() {
 	since := monoNow()
-	timer := time.NewTimer(h.pingInterval + heartbeatGrace)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-h.ctx.Done():
+	if !backoff.Sleep(h.ctx, h.pingInterval+heartbeatGrace) {
 		return
 	}
 	h.mu.Lock()

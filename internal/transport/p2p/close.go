@@ -5,6 +5,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/network"
 
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
@@ -53,12 +54,7 @@ func (c *conn) teardown() {
 	if reason.Code == link.CodeShutdown {
 		timeout = shutdownWait
 	}
-	timer := time.NewTimer(timeout + closeWait)
-	defer timer.Stop()
-	select {
-	case <-done:
-	case <-timer.C:
-	}
+	chans.WaitFor(timeout+closeWait, done)
 }
 
 // closeSocket closes the libp2p connection with a code, for a peer that did not receive the close frame. Over TCP,
@@ -112,11 +108,9 @@ func (c *conn) drain(reason *link.CloseError) {
 // waitControlDone waits until the reader of the control stream exits, which means that the peer has closed the
 // connection.
 func (c *conn) waitControlDone(wait time.Duration) {
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
 	select {
 	case <-c.controlDone:
-	case <-timer.C:
+	case <-time.After(wait):
 	case <-c.host.ctx.Done():
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/network"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/transport/nat"
@@ -369,9 +370,6 @@ func (c *conn) addStream() {
 func (c *conn) removeStream() {
 	c.lastUsedAt.Store(monoNow())
 	if c.streams.Add(-1) == 0 {
-		select {
-		case c.drained <- struct{}{}:
-		default:
-		}
+		chans.Signal(c.drained)
 	}
 }

@@ -11,6 +11,8 @@ import (
 	ma "github.com/multiformats/go-multiaddr"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
@@ -136,9 +138,7 @@ func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 		}
 		c = h.connOf(raw)
 		closeErr := c.closeReason()
-		select {
-		case <-c.ready:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, c.ready) {
 			return nil, ctx.Err()
 		}
 		// Use this connection, or another connection that has become usable meanwhile.
@@ -153,9 +153,7 @@ func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 		}
 		// The swarm returned a connection that is marked closed but not yet removed, or the peer rejected an
 		// incarnation that has since been raised. Dial again.
-		select {
-		case <-time.After(staleRetryDelay):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, staleRetryDelay) {
 			return nil, ctx.Err()
 		}
 	}

@@ -64,7 +64,7 @@ type host struct {
 	peers            map[id.PeerID]*peerState
 	bans             map[id.PeerID]time.Time // expiry time of each ban
 	dials            uint64                  // number of outbound connections; see conn.dialSeq
-	events           eventQueue
+	events           transport.Dispatcher
 	loggedRejections map[rejectionKey]time.Time // when each rejection was last logged
 	confirmedIPs     map[netip.Addr]bool        // local addresses at which peers have reached this host
 }
@@ -112,6 +112,7 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 		loggedRejections: make(map[rejectionKey]time.Time),
 		confirmedIPs:     make(map[netip.Addr]bool),
 	}
+	h.events.Mu = &h.mu
 	if h.advertised, err = advertisedAddrs(cfg.Advertise); err != nil {
 		return nil, fmt.Errorf("p2p: %w", err)
 	}
@@ -219,7 +220,7 @@ func (h *host) finishClosing() error {
 	err := h.stack.close()
 	h.mu.Lock()
 	h.finished = true
-	h.events.stop()
+	h.events.StopLocked()
 	h.mu.Unlock()
 	h.wg.Wait()
 	if err != nil && !errors.Is(err, context.Canceled) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/transport/transporttest"
 )
@@ -13,6 +14,7 @@ import (
 func TestMain(m *testing.M) {
 	runChild()
 	parallel.Tests(32) // The tests mostly wait for timeouts and use little CPU.
+	tier.RelaxGC()
 	os.Exit(leak.Check(m.Run()))
 }
 

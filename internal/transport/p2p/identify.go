@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -18,6 +17,7 @@ import (
 	manet "github.com/multiformats/go-multiaddr/net"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -199,11 +199,7 @@ func randomPeer() peer.ID {
 
 // identifyAddr dials one address after its delay, and returns the peer that listens there.
 func (h *host) identifyAddr(ctx context.Context, d network.AddrDelay) (id.PeerID, error) {
-	timer := time.NewTimer(d.Delay)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
+	if !backoff.Sleep(ctx, d.Delay) {
 		return id.PeerID{}, ctx.Err()
 	}
 	t := h.stack.swarm.TransportForDialing(d.Addr)

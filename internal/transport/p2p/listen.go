@@ -110,11 +110,7 @@ func expandListen(addr string) ([]listenAddr, error) {
 
 // listenOn returns the TCP and QUIC listen addresses for an IP address and port.
 func listenOn(ip netip.Addr, port int, optional bool) (out []listenAddr, err error) {
-	family := "ip6"
-	if ip.Is4() {
-		family = "ip4"
-	}
-	addrs, err := tcpAndQUIC(family, ip.String(), port)
+	addrs, err := tcpAndQUIC(familyOf(ip), ip.String(), port)
 	for _, a := range addrs {
 		out = append(out, listenAddr{addr: a, optional: optional})
 	}

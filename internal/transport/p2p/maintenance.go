@@ -2,9 +2,11 @@ package p2p
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
@@ -39,11 +41,7 @@ func (h *host) maintenanceLoop() {
 func (h *host) expireBans() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for p := range h.bans {
-		if !h.bannedLocked(p) {
-			delete(h.bans, p)
-		}
-	}
+	maps.DeleteFunc(h.bans, func(p id.PeerID, _ time.Time) bool { return !h.bannedLocked(p) })
 }
 
 // surplusIdleConns returns the idle connections beyond maxIdle. It picks the connections that have been idle longest.

@@ -148,9 +148,7 @@ func (t *circuitTransport) migrate(c *circuitConn, options []pathOption) {
 	var all sync.WaitGroup
 	for _, option := range options {
 		all.Go(func() {
-			select {
-			case <-time.After(option.delay):
-			case <-ctx.Done():
+			if !backoff.Sleep(ctx, option.delay) {
 				return
 			}
 			s, err := option.open(ctx)

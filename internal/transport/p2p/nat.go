@@ -15,6 +15,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/transport/nat"
@@ -218,9 +219,7 @@ func (c natConn) DialSimultaneous(addrs []string, client bool, timeout time.Dura
 		return dialFailure(err)
 	}
 	direct := h.connOf(raw)
-	select {
-	case <-direct.ready:
-	case <-ctx.Done():
+	if !chans.Wait(ctx, direct.ready) {
 		return ctx.Err()
 	}
 	if reason := direct.closeReason(); reason != nil {

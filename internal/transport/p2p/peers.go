@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
@@ -154,12 +155,7 @@ func (st *peerState) peerUsesAllConns() bool {
 func (h *host) resolveDuplicates(p id.PeerID) {
 	tick := time.NewTicker(duplicateGrace)
 	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-h.ctx.Done():
-			return
-		}
+	for chans.Wait(h.ctx, tick.C) {
 		h.closeConns(h.staleConns(p), link.CodeTimeout)
 		h.mu.Lock()
 		st := h.peers[p]

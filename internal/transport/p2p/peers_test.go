@@ -335,7 +335,7 @@ func TestEventsAreBounded(t *testing.T) {
 		h.emitLocked(transport.Event{Kind: transport.Rejected})
 	}
 	h.emitLocked(transport.Event{Kind: transport.Connected})
-	n := len(h.events.queue)
+	n := h.events.LenLocked()
 	h.mu.Unlock()
 	close(block)
 	if n < maxQueuedEvents || n > maxQueuedEvents+1 {

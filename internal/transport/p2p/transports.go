@@ -78,11 +78,9 @@ func (hs *handshakeTracker) wait(ctx context.Context, p peer.ID) error {
 	if w == nil {
 		return nil
 	}
-	timer := time.NewTimer(tcpHandshakeWait)
-	defer timer.Stop()
 	select {
 	case <-w.idle:
-	case <-timer.C:
+	case <-time.After(tcpHandshakeWait):
 	case <-ctx.Done():
 	}
 	return ctx.Err()
@@ -166,11 +164,7 @@ func (t *quicTransport) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (t
 // unreachable". It uses a connected socket, because the unconnected sockets of QUIC do not receive that error. Nodes
 // ignore the probes. On Windows it never returns true, because package net disables these errors for UDP sockets.
 func portClosed(ctx context.Context, to ma.Multiaddr) bool {
-	timer := time.NewTimer(portProbeDelay)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
+	if !backoff.Sleep(ctx, portProbeDelay) {
 		return false
 	}
 	network, addr, err := manet.DialArgs(to)

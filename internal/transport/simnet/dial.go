@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
@@ -39,12 +40,10 @@ func (h *host) Connect(ctx context.Context, addr id.PeerAddr) error {
 	if d == nil || err != nil {
 		return err
 	}
-	select {
-	case <-d.done:
-		return d.err
-	case <-ctx.Done():
+	if !chans.Wait(ctx, d.done) {
 		return fmt.Errorf("simnet: connect to %s: %w", addr.ID.Short(), context.Cause(ctx))
 	}
+	return d.err
 }
 
 // dial returns the attempt to wait for, or nil if the host is already connected.
@@ -57,10 +56,7 @@ func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*dial, error) {
 	for h.f.paused[h.id] && !h.closed {
 		resumed := h.resumed
 		h.f.mu.Unlock()
-		select {
-		case <-resumed:
-		case <-ctx.Done():
-		}
+		chans.Wait(ctx, resumed)
 		h.f.mu.Lock()
 		if ctx.Err() != nil {
 			break

@@ -19,6 +19,7 @@
 package simnet
 
 import (
+	"cmp"
 	"container/heap"
 	"maps"
 	"slices"
@@ -50,18 +51,10 @@ func (o Options) withDefaults() Options {
 	if o.Link == (Link{}) {
 		o.Link = Link{Delay: time.Millisecond, Jitter: time.Millisecond / 2}
 	}
-	if o.Heartbeat == 0 {
-		o.Heartbeat = 2 * time.Second
-	}
-	if o.DeadAfter == 0 {
-		o.DeadAfter = 6 * time.Second
-	}
-	if o.DialTimeout == 0 {
-		o.DialTimeout = 3 * time.Second
-	}
-	if o.Window == 0 {
-		o.Window = 256 << 10
-	}
+	o.Heartbeat = cmp.Or(o.Heartbeat, 2*time.Second)
+	o.DeadAfter = cmp.Or(o.DeadAfter, 6*time.Second)
+	o.DialTimeout = cmp.Or(o.DialTimeout, 3*time.Second)
+	o.Window = cmp.Or(o.Window, 256<<10)
 	return o
 }
 

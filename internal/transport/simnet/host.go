@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
@@ -48,7 +49,7 @@ type host struct {
 	newest   map[id.PeerID]peerIncarnation
 	banned   map[id.PeerID]time.Time
 	tags     map[id.PeerID]map[string]bool
-	events   dispatcher
+	events   transport.Dispatcher
 }
 
 var _ transport.Host = (*host)(nil)
@@ -87,6 +88,7 @@ func (f *Fabric) NewHost(cfg transport.Config) (transport.Host, error) {
 		banned:       make(map[id.PeerID]time.Time),
 		tags:         make(map[id.PeerID]map[string]bool),
 	}
+	h.events.Mu = &f.mu
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.bind(h, cfg.Listen); err != nil {
@@ -168,10 +170,7 @@ func (f *Fabric) Readdress(p id.PeerID) {
 		if err := f.bind(h, nil); err != nil {
 			panic("simnet: no free address: " + err.Error()) // there are 2^64 addresses
 		}
-		select {
-		case h.addrsChanged <- struct{}{}:
-		default:
-		}
+		chans.Signal(h.addrsChanged)
 		return
 	}
 }
@@ -423,7 +422,7 @@ func (h *host) shutdown(code link.Code) {
 	h.f.mu.Lock()
 	if !h.closed {
 		h.closed = true
-		h.events.stop()
+		h.events.StopLocked()
 		h.f.resume(h.id)
 		h.f.bindings[h.addr].host = nil
 		for _, d := range h.dials {
@@ -437,4 +436,15 @@ func (h *host) shutdown(code link.Code) {
 	}
 	h.f.mu.Unlock()
 	h.wg.Wait()
+}
+
+// Watch implements transport.Host.
+func (h *host) Watch(fn func(transport.Event)) (cancel func()) { return h.events.Watch(fn) }
+
+// emit queues an event for the watchers.
+func (h *host) emit(e transport.Event) {
+	h.events.EmitLocked(e, func(dispatch func()) bool {
+		h.wg.Go(dispatch)
+		return true
+	})
 }

@@ -26,9 +26,7 @@ func testCloseWaits(t *testing.T, f *fixture) {
 		time.Sleep(50 * time.Millisecond) // simulates a slow cleanup
 	})
 	for range 10 {
-		if _, err := f.stream(from, to, "slow").Write([]byte("x")); err != nil {
-			t.Fatal(err)
-		}
+		f.write(f.stream(from, to, "slow"), []byte("x"))
 	}
 	for range 10 {
 		receive(f, "the handlers run", started)
@@ -52,21 +50,11 @@ func testCloseWaits(t *testing.T, f *fixture) {
 
 func testCloseAnnouncesShutdown(t *testing.T, f *fixture) {
 	from, to := f.pair()
-	accepted := f.handleSilent(from, "silent")
-	s := f.stream(to, from, "silent")
-	if _, err := s.Write([]byte("x")); err != nil {
-		t.Fatal(err)
-	}
-	remote := receive(f, "the handler gets the stream", accepted)
+	_, remote := f.ends(to, from, "silent")
 	seen := f.record(from)
 	to.Close()
-	f.eventually("the shutdown is reported", func() bool {
-		return seen.has(transport.Disconnected, to.ID(), link.CodeShutdown)
-	})
-	remote.SetReadDeadline(time.Now().Add(waitTimeout))
-	if _, err := io.Copy(io.Discard, remote); err == nil || isTimeout(err) {
-		t.Errorf("read on a stream of a closed host: got %v, want an error", err)
-	}
+	f.awaitEvent("the shutdown is reported", seen, transport.Disconnected, to.ID(), link.CodeShutdown)
+	f.wantBroken("a stream of a closed host", remote)
 }
 
 // Data that a host wrote before it closed can still be read by the peer, even after the peer has seen the shutdown,
@@ -149,13 +137,8 @@ func testKill(t *testing.T, f *fixture) {
 	h, victim, bystander := f.host(), f.host(), f.host()
 	f.connect(victim, h)
 	f.connect(bystander, h)
-	accepted := f.handleSilent(h, "silent")
 	handleEcho(h, "echo")
-	s := f.stream(victim, h, "silent")
-	if _, err := s.Write([]byte("x")); err != nil {
-		t.Fatal(err)
-	}
-	remote := receive(f, "the handler gets the stream", accepted)
+	_, remote := f.ends(victim, h, "silent")
 	seen := f.record(h)
 	start := time.Now()
 	victim.Kill()
@@ -166,10 +149,7 @@ func testKill(t *testing.T, f *fixture) {
 	if seen.has(transport.Disconnected, victim.ID(), link.CodeShutdown) {
 		t.Error("a killed host announced a shutdown")
 	}
-	remote.SetReadDeadline(time.Now().Add(waitTimeout))
-	if _, err := io.Copy(io.Discard, remote); err == nil || isTimeout(err) {
-		t.Errorf("read on a stream of a dead peer: got %v, want an error", err)
-	}
+	f.wantBroken("a stream of a dead peer", remote)
 	if h.Connected(victim.ID()) {
 		t.Error("still connected to the killed host")
 	}

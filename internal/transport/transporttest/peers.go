@@ -151,17 +151,9 @@ func testForeignNetwork(t *testing.T, f *fixture) {
 	foreign := f.host(func(c *transport.Config) { c.Network = id.Random() })
 	handleEcho(h, "echo")
 	for _, d := range [][2]transport.Host{{foreign, h}, {h, foreign}} {
-		seen := [2]*recorder{f.record(d[0]), f.record(d[1])}
-		f.wantCode("connect to another network", f.dial(d[0], d[1]), link.CodeDifferentNetwork)
-		f.eventually("both sides report the rejection", func() bool {
-			return seen[0].has(transport.Rejected, d[1].ID(), link.CodeDifferentNetwork) &&
-				seen[1].has(transport.Rejected, d[0].ID(), link.CodeDifferentNetwork)
-		})
+		seen := f.wantRejected("connect to another network", d[0], d[1], link.CodeDifferentNetwork)
 		if seen[0].has(transport.Connected, d[1].ID(), 0) || seen[1].has(transport.Connected, d[0].ID(), 0) {
 			t.Error("a host of another network was reported as connected")
-		}
-		if d[0].Connected(d[1].ID()) || d[1].Connected(d[0].ID()) {
-			t.Error("hosts of different networks are connected")
 		}
 	}
 	member := f.host()
@@ -201,12 +193,7 @@ func testOtherVersions(t *testing.T, f *fixture) {
 	f.connect(withVersions(1, 2), h)
 	later := withVersions(4, 9)
 	f.connect(later, h)
-	accepted := f.handleSilent(h, "versions")
-	s := f.stream(later, h, "versions")
-	if _, err := s.Write([]byte("x")); err != nil {
-		t.Fatal(err)
-	}
-	remote := receive(f, "the stream", accepted)
+	s, remote := f.ends(later, h, "versions")
 	if got, want := [2]transport.Versions{s.PeerVersions(), remote.PeerVersions()}, [2]transport.Versions{{Min: 2, Max: 4}, {Min: 4, Max: 9}}; got != want {
 		t.Errorf("the two sides of the stream report the peer versions %v, want %v", got, want)
 	}
@@ -217,15 +204,7 @@ func testWrongSecret(t *testing.T, f *fixture) {
 	for _, secret := range []string{"wrong", ""} {
 		outsider := f.host(withSecret(secret))
 		for _, d := range [][2]transport.Host{{outsider, h}, {h, outsider}} {
-			seen := [2]*recorder{f.record(d[0]), f.record(d[1])}
-			f.wantCode("connect with secret "+secret, f.dial(d[0], d[1]), link.CodeBadProof)
-			f.eventually("both sides report the rejection", func() bool {
-				return seen[0].has(transport.Rejected, d[1].ID(), link.CodeBadProof) &&
-					seen[1].has(transport.Rejected, d[0].ID(), link.CodeBadProof)
-			})
-			if d[0].Connected(d[1].ID()) || d[1].Connected(d[0].ID()) {
-				t.Errorf("connected with secret %q", secret)
-			}
+			f.wantRejected("connect with secret "+secret, d[0], d[1], link.CodeBadProof)
 		}
 	}
 	member := f.host(withSecret("open sesame"))
@@ -276,12 +255,7 @@ func testOptionalSecret(_ *testing.T, f *fixture) {
 
 func testDisconnect(t *testing.T, f *fixture) {
 	from, to := f.pair()
-	accepted := f.handleSilent(to, "silent")
-	s := f.stream(from, to, "silent")
-	if _, err := s.Write([]byte("x")); err != nil {
-		t.Fatal(err)
-	}
-	remote := receive(f, "the handler gets the stream", accepted)
+	s, remote := f.ends(from, to, "silent")
 	seenFrom, seenTo := f.record(from), f.record(to)
 	from.Disconnect(to.ID(), link.CodeProtocolViolation)
 	f.eventually("both sides report the code", func() bool {
@@ -289,10 +263,7 @@ func testDisconnect(t *testing.T, f *fixture) {
 			seenTo.has(transport.Disconnected, from.ID(), link.CodeProtocolViolation)
 	})
 	for _, s := range []transport.Stream{s, remote} {
-		s.SetReadDeadline(time.Now().Add(waitTimeout))
-		if _, err := io.Copy(io.Discard, s); err == nil || isTimeout(err) {
-			t.Errorf("read on a stream of a closed connection: got %v, want an error", err)
-		}
+		f.wantBroken("a stream of a closed connection", s)
 	}
 	if from.Connected(to.ID()) || to.Connected(from.ID()) {
 		t.Error("still connected")
@@ -303,18 +274,13 @@ func testDisconnect(t *testing.T, f *fixture) {
 // ReportExit affects only the given incarnation.
 func testReportExit(t *testing.T, f *fixture) {
 	from, to := f.pair()
-	accepted := f.handleSilent(to, "silent")
-	s := f.stream(from, to, "silent")
-	if _, err := s.Write([]byte("x")); err != nil {
-		t.Fatal(err)
-	}
-	receive(f, "the handler gets the stream", accepted)
+	s, _ := f.ends(from, to, "silent")
 	if s.Incarnation() != to.Incarnation() {
 		t.Errorf("the stream is of incarnation %v, the peer has %v", s.Incarnation(), to.Incarnation())
 	}
 	seen := f.record(from)
 	from.ReportExit(to.ID(), to.Incarnation()-1)
-	f.eventually("the exit of an earlier incarnation is reported", func() bool { return seen.has(transport.PeerExited, to.ID(), 0) })
+	f.awaitEvent("the exit of an earlier incarnation is reported", seen, transport.PeerExited, to.ID(), 0)
 	if _, err := s.Write([]byte("x")); err != nil || !from.Connected(to.ID()) {
 		t.Errorf("the current incarnation was disconnected: %v", err)
 	}
@@ -322,9 +288,7 @@ func testReportExit(t *testing.T, f *fixture) {
 		return
 	}
 	from.ReportExit(to.ID(), to.Incarnation())
-	f.eventually("the connection is closed", func() bool {
-		return seen.has(transport.Disconnected, to.ID(), link.CodeProcessEnded)
-	})
+	f.awaitEvent("the connection is closed", seen, transport.Disconnected, to.ID(), link.CodeProcessEnded)
 	s.SetReadDeadline(time.Now().Add(waitTimeout))
 	_, err := io.Copy(io.Discard, s)
 	f.wantCode("read on a stream of the peer", err, link.CodeProcessEnded)
@@ -337,9 +301,7 @@ func testBan(t *testing.T, f *fixture) {
 	const ban = time.Second
 	start := time.Now()
 	h.Ban(bad.ID(), ban)
-	f.eventually("the banned peer learns why it was disconnected", func() bool {
-		return seen.has(transport.Disconnected, h.ID(), link.CodeBanned)
-	})
+	f.awaitEvent("the banned peer learns why it was disconnected", seen, transport.Disconnected, h.ID(), link.CodeBanned)
 	if err := h.Connect(f.ctx(), bad.Addr()); time.Since(start) < ban {
 		f.wantCode("connect to a banned peer", err, link.CodeBanned)
 	}
@@ -374,12 +336,8 @@ func testNewerIncarnation(t *testing.T, f *fixture) {
 	if err := f.dial(newer, h); err != nil {
 		t.Fatalf("connect in a new incarnation: %v", err)
 	}
-	f.eventually("the old incarnation is disconnected", func() bool {
-		return seenByOld.has(transport.Disconnected, h.ID(), link.CodeSupplanted)
-	})
-	f.eventually("the old incarnation detects the duplicate", func() bool {
-		return seenByOld.has(transport.DuplicateIdentity, old.ID(), 0)
-	})
+	f.awaitEvent("the old incarnation is disconnected", seenByOld, transport.Disconnected, h.ID(), link.CodeSupplanted)
+	f.awaitEvent("the old incarnation detects the duplicate", seenByOld, transport.DuplicateIdentity, old.ID(), 0)
 	f.eventually("the new incarnation is reported", func() bool {
 		return slices.ContainsFunc(seenByH.all(), func(e transport.Event) bool {
 			return e.Kind == transport.Connected && e.Incarnation == newer.Incarnation()
@@ -397,9 +355,7 @@ func testOlderIncarnation(t *testing.T, f *fixture) {
 	f.connect(newer, h)
 	seen, seenByH := f.record(old), f.record(h)
 	f.wantCode("connect in an old incarnation", f.dial(old, h), link.CodeSupplanted)
-	f.eventually("the old incarnation detects the duplicate", func() bool {
-		return seen.has(transport.DuplicateIdentity, old.ID(), 0)
-	})
+	f.awaitEvent("the old incarnation detects the duplicate", seen, transport.DuplicateIdentity, old.ID(), 0)
 	if seenByH.has(transport.Disconnected, newer.ID(), 0) || !h.Connected(newer.ID()) {
 		t.Error("an old incarnation disturbed the new one")
 	}
@@ -470,7 +426,7 @@ func testClockWasAhead(t *testing.T, f *fixture) {
 		} else {
 			f.eventually("connected from the other side", func() bool { return h.Connect(f.ctx(), next.Addr()) == nil })
 		}
-		f.eventually("the raise is reported", func() bool { return seen.has(transport.IncarnationRaised, next.ID(), 0) })
+		f.awaitEvent("the raise is reported", seen, transport.IncarnationRaised, next.ID(), 0)
 		if next.Incarnation() <= former.Incarnation() {
 			t.Errorf("the incarnation is %d, want more than the earlier incarnation %d", next.Incarnation(), former.Incarnation())
 		}

@@ -40,9 +40,7 @@ func testLazyOpen(t *testing.T, f *fixture) {
 	if s.Peer() != to.ID() || s.Protocol() != "p" || s.Transport() == "" {
 		t.Errorf("stream reports peer %v, protocol %q, transport %q", s.Peer(), s.Protocol(), s.Transport())
 	}
-	if _, err := s.Write([]byte("x")); err != nil {
-		t.Fatalf("write: %v", err)
-	}
+	f.write(s, []byte("x"))
 	r := receive(f, "the handler gets the stream", accepted)
 	if r.Peer() != from.ID() || r.Protocol() != "p" || r.Transport() != s.Transport() {
 		t.Errorf("accepted stream reports peer %v, protocol %q, transport %q", r.Peer(), r.Protocol(), r.Transport())
@@ -57,9 +55,7 @@ func testHalfClose(t *testing.T, f *fixture) {
 		fmt.Fprintf(s, "%d %v", len(data), err)
 	})
 	s := f.stream(from, to, "count")
-	if _, err := s.Write(make([]byte, 5000)); err != nil {
-		t.Fatalf("write: %v", err)
-	}
+	f.write(s, make([]byte, 5000))
 	if err := s.CloseWrite(); err != nil {
 		t.Fatalf("close write: %v", err)
 	}
@@ -86,9 +82,7 @@ func testGracefulStreamClose(t *testing.T, f *fixture) {
 	})
 	want := bytes.Repeat([]byte("mosaik"), 10000)
 	s := f.stream(from, to, "sink")
-	if _, err := s.Write(want); err != nil {
-		t.Fatalf("write: %v", err)
-	}
+	f.write(s, want)
 	if err := s.Close(); err != nil {
 		t.Fatalf("close: %v", err)
 	}
@@ -119,9 +113,7 @@ func testReadDeadline(t *testing.T, f *fixture) {
 	}
 	// The stream remains usable.
 	s.SetReadDeadline(time.Time{})
-	if _, err := s.Write([]byte("late")); err != nil {
-		t.Fatalf("write: %v", err)
-	}
+	f.write(s, []byte("late"))
 	s.SetReadDeadline(time.Now().Add(waitTimeout))
 	if n, err := s.Read(buf); err != nil || string(buf[:n]) != "late" {
 		t.Fatalf("read after a deadline: got %q and %v", buf[:n], err)
@@ -164,16 +156,9 @@ func (zeros) Read(p []byte) (int, error) {
 func testAbort(t *testing.T, f *fixture) {
 	from, to := f.pair()
 	for _, aborter := range []string{"opener", "handler"} {
-		protocol := "abort by " + aborter
-		accepted := f.handleSilent(to, protocol)
-		localEnd := f.stream(from, to, protocol)
-		if _, err := localEnd.Write([]byte("x")); err != nil {
-			t.Fatalf("write: %v", err)
-		}
-		remoteEnd := receive(f, "the handler gets the stream", accepted)
-		local, remote := localEnd, remoteEnd
+		local, remote := f.ends(from, to, "abort by "+aborter)
 		if aborter == "handler" {
-			local, remote = remoteEnd, localEnd
+			local, remote = remote, local
 		}
 		if err := local.Abort(link.CodeStreamTooSlow); err != nil {
 			t.Errorf("abort: %v", err)
@@ -206,12 +191,7 @@ func testAbort(t *testing.T, f *fixture) {
 
 func testAbortPending(t *testing.T, f *fixture) {
 	from, to := f.pair()
-	accepted := f.handleSilent(to, "silent")
-	s := f.stream(from, to, "silent")
-	if _, err := s.Write([]byte("x")); err != nil {
-		t.Fatal(err)
-	}
-	remote := receive(f, "the handler gets the stream", accepted)
+	s, remote := f.ends(from, to, "silent")
 	errs := make(chan error, 4)
 	go func() {
 		_, err := s.Read(make([]byte, 1))

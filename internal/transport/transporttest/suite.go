@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -95,11 +96,7 @@ type fixture struct {
 // host opens a host with a new identity.
 func (f *fixture) host(change ...func(*transport.Config)) transport.Host {
 	f.t.Helper()
-	_, key, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	cfg := transport.Config{Network: f.network, Key: key, Reach: transport.ReachHost}
+	cfg := transport.Config{Network: f.network, Key: f.newKey(), Reach: transport.ReachHost}
 	for _, c := range change {
 		c(&cfg)
 	}
@@ -199,6 +196,22 @@ func (f *fixture) handleSilent(h transport.Host, protocol string) <-chan transpo
 	return accepted
 }
 
+// ends opens a stream to a silent handler, writes a byte, and returns both ends.
+func (f *fixture) ends(from, to transport.Host, protocol string) (local, remote transport.Stream) {
+	f.t.Helper()
+	accepted := f.handleSilent(to, protocol)
+	local = f.stream(from, to, protocol)
+	f.write(local, []byte("x"))
+	return local, receive(f, "the handler gets the stream", accepted)
+}
+
+func (f *fixture) write(s transport.Stream, data []byte) {
+	f.t.Helper()
+	if _, err := s.Write(data); err != nil {
+		f.t.Fatalf("write: %v", err)
+	}
+}
+
 // echo sends text on a new stream and checks the response.
 func (f *fixture) echo(from, to transport.Host, protocol, text string) {
 	f.t.Helper()
@@ -268,6 +281,34 @@ func (f *fixture) wantCode(what string, err error, want link.Code) {
 	}
 }
 
+// wantBroken checks that reading from a stream fails.
+func (f *fixture) wantBroken(what string, s transport.Stream) {
+	f.t.Helper()
+	s.SetReadDeadline(time.Now().Add(waitTimeout))
+	if _, err := io.Copy(io.Discard, s); err == nil || isTimeout(err) {
+		f.t.Errorf("read on %s: got %v, want an error", what, err)
+	}
+}
+
+// wantRejected checks that a dial fails with a code, which both hosts report. It returns the events of both hosts.
+func (f *fixture) wantRejected(what string, from, to transport.Host, code link.Code) [2]*recorder {
+	f.t.Helper()
+	seen := [2]*recorder{f.record(from), f.record(to)}
+	f.wantCode(what, f.dial(from, to), code)
+	f.awaitEvent("the dialer reports the rejection", seen[0], transport.Rejected, to.ID(), code)
+	f.awaitEvent("the acceptor reports the rejection", seen[1], transport.Rejected, from.ID(), code)
+	if from.Connected(to.ID()) || to.Connected(from.ID()) {
+		f.t.Errorf("%s: the hosts are connected", what)
+	}
+	return seen
+}
+
+// awaitEvent waits until r has an event; see [recorder.has].
+func (f *fixture) awaitEvent(what string, r *recorder, kind transport.EventKind, peer id.PeerID, code link.Code) {
+	f.t.Helper()
+	f.eventually(what, func() bool { return r.has(kind, peer, code) })
+}
+
 // recorder collects a host's events.
 type recorder struct {
 	mu     sync.Mutex
@@ -292,10 +333,5 @@ func (r *recorder) all() []transport.Event {
 
 // has reports whether an event of the kind was recorded for the peer. Code zero matches any code.
 func (r *recorder) has(kind transport.EventKind, peer id.PeerID, code link.Code) bool {
-	for _, e := range r.all() {
-		if e.Kind == kind && e.Peer == peer && (code == 0 || e.Code == code) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.all(), func(e transport.Event) bool { return e.Kind == kind && e.Peer == peer && (code == 0 || e.Code == code) })
 }

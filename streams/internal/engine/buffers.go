@@ -15,24 +15,30 @@ const (
 
 var buffers [maxBufferBits - minBufferBits + 1]sync.Pool
 
-// copyItems copies items out of a frame. If the copy is in a pooled buffer, pooled is not nil and should be passed to
-// releaseBuffer.
-func copyItems(items []byte) (copied []byte, pooled *[]byte) {
+// itemBuffer holds encoded items.
+type itemBuffer struct {
+	items  []byte
+	pooled *[]byte // pooled buffer that contains items; nil if there is none
+	owned  bool    // the memory holds one item and has no other user; see [Source.Owned]
+}
+
+// copyItems copies items out of a frame. Unless owned is set, the copy may be in a pooled buffer, and should be released.
+func copyItems(items []byte, owned bool) itemBuffer {
 	class := bits.Len(uint(len(items)-1)) - minBufferBits
-	if class < 0 || class >= len(buffers) || len(items) < 1<<(minBufferBits-1) {
-		return bytes.Clone(items), nil
+	if owned || class < 0 || class >= len(buffers) || len(items) < 1<<(minBufferBits-1) {
+		return itemBuffer{items: bytes.Clone(items), owned: owned}
 	}
-	pooled, _ = buffers[class].Get().(*[]byte)
+	pooled, _ := buffers[class].Get().(*[]byte)
 	if pooled == nil {
 		b := make([]byte, 1<<(class+minBufferBits))
 		pooled = &b
 	}
-	return (*pooled)[:copy(*pooled, items)], pooled
+	return itemBuffer{items: (*pooled)[:copy(*pooled, items)], pooled: pooled}
 }
 
-// releaseBuffer returns a buffer from copyItems to its pool. It accepts nil.
-func releaseBuffer(pooled *[]byte) {
-	if pooled != nil {
-		buffers[bits.Len(uint(len(*pooled)))-1-minBufferBits].Put(pooled)
+// release returns the buffer to its pool, if it has one.
+func (b *itemBuffer) release() {
+	if b.pooled != nil {
+		buffers[bits.Len(uint(len(*b.pooled)))-1-minBufferBits].Put(b.pooled)
 	}
 }

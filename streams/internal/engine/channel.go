@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
@@ -63,14 +64,7 @@ func (c *Channel) Queued() int {
 func (c *Channel) Done() <-chan struct{} { return c.done }
 
 // IsOpen reports whether the channel is open.
-func (c *Channel) IsOpen() bool {
-	select {
-	case <-c.done:
-		return false
-	default:
-		return true
-	}
-}
+func (c *Channel) IsOpen() bool { return !chans.Ready(c.done) }
 
 // Uptime returns the age of the channel, and whether it is still open.
 func (c *Channel) Uptime() (time.Duration, bool) { return time.Since(c.Since), c.IsOpen() }

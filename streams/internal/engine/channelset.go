@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/discovery"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // Online is the online condition of a producer or consumer. It is called with the peers of all open channels.
@@ -50,7 +51,7 @@ func (s *channelSet) add(c *Channel) {
 
 // addAndRefresh is like add, but updates the online state before the channel becomes visible. It runs in the loop.
 func (s *channelSet) addAndRefresh(c *Channel) {
-	now := s.evaluate(peersOf(append(slices.Clip(s.list()), c)))
+	now := s.evaluate(peersOf(append(slices.Clip(s.Channels()), c)))
 	s.mu.Lock()
 	if s.closed == nil {
 		s.online.Store(now)
@@ -87,7 +88,7 @@ func (s *channelSet) refresh() {
 	if !s.dirty.Swap(false) {
 		return
 	}
-	now := s.evaluate(peersOf(s.list()))
+	now := s.evaluate(peersOf(s.Channels()))
 	s.mu.Lock()
 	now = now && s.closed == nil
 	s.mu.Unlock()
@@ -99,7 +100,7 @@ func (s *channelSet) refresh() {
 // update copies the current peer entries from the catalog into the channels.
 func (s *channelSet) update(catalog discovery.Catalog) {
 	changed := false
-	for _, c := range s.list() {
+	for _, c := range s.Channels() {
 		remote := c.Consumer
 		if remote == catalog.Local().ID() {
 			remote = c.Producer
@@ -112,7 +113,11 @@ func (s *channelSet) update(catalog discovery.Catalog) {
 	}
 }
 
-func (s *channelSet) list() []*Channel {
+// IsOnline reports whether the online condition holds.
+func (s *channelSet) IsOnline() bool { return s.online.Load() }
+
+// Channels returns the open channels.
+func (s *channelSet) Channels() []*Channel {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.channels
@@ -127,7 +132,7 @@ func peersOf(channels []*Channel) []discovery.PeerInfo {
 }
 
 // Peers returns the peers of all open channels.
-func (s *channelSet) Peers() []discovery.PeerInfo { return peersOf(s.list()) }
+func (s *channelSet) Peers() []discovery.PeerInfo { return peersOf(s.Channels()) }
 
 // WaitPeers blocks until ok returns true for the peers.
 func (s *channelSet) WaitPeers(ctx context.Context, ok func([]discovery.PeerInfo) bool) error {
@@ -150,9 +155,7 @@ func (s *channelSet) wait(ctx context.Context, ok func([]*Channel) bool) error {
 		if ok(channels) {
 			return nil
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, changed) {
 			return context.Cause(ctx)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
@@ -18,7 +19,7 @@ type client struct {
 	lastChannel uint32 // number of the most recent channel; owned by the loop
 
 	mu      sync.Mutex               // guards all following fields
-	subs    map[uint32]*consumerSide // by channel number; nil once the link is closed
+	subs    map[uint32]*ConsumerSide // by channel number; nil once the link is closed
 	retries map[id.ID]struct{}       // streams for which the peer has requested a retry
 }
 
@@ -44,7 +45,7 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 	case wire.KindPing:
 	case wire.KindAccept:
 		var a wire.Accept
-		if err := a.Decode(body); err != nil {
+		if err := wirefmt.Decode(body, &a); err != nil {
 			return link.Violation("accept: %w", err)
 		}
 		cs := c.sub(a.Channel)
@@ -59,7 +60,7 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 		c.svc.post(func() { c.svc.handleAccept(cs, a) })
 	case wire.KindRefuse:
 		var f wire.Refuse
-		if err := f.Decode(body); err != nil {
+		if err := wirefmt.Decode(body, &f); err != nil {
 			return link.Violation("refuse: %w", err)
 		}
 		if cs := c.sub(f.Channel); cs != nil {
@@ -71,7 +72,7 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 		}
 	case wire.KindEnd:
 		var e wire.End
-		if err := e.Decode(body); err != nil {
+		if err := wirefmt.Decode(body, &e); err != nil {
 			return link.Violation("end: %w", err)
 		}
 		e.Detail = names.Line(e.Detail, wire.MaxDetail)
@@ -120,18 +121,17 @@ func (c *client) handleData(f *wire.Data) error {
 	}
 	ch.items.Add(uint64(count))
 	ch.bytes.Add(uint64(payload))
-	items, pooled := copyItems(f.Items)
-	cs.src.putPooled(cs, items, pooled, count, gap, f.Last)
+	cs.src.put(cs, copyItems(f.Items, count == 1 && cs.src.cfg.OwnItems), count, gap, f.Last)
 	return nil
 }
 
-func (c *client) sub(channel uint32) *consumerSide {
+func (c *client) sub(channel uint32) *ConsumerSide {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.subs[channel]
 }
 
-func (c *client) forget(cs *consumerSide) {
+func (c *client) forget(cs *ConsumerSide) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.subs, cs.number)

@@ -43,7 +43,7 @@ type subscription struct {
 	src          *Source
 	peer         id.PeerID
 	state        subscriptionState
-	side         *consumerSide     // current attempt or open channel; nil in state subIdle
+	side         *ConsumerSide     // current attempt or open channel; nil in state subIdle
 	window       wire.Window       // window of the last accepted attempt; zero before the first
 	stateSince   time.Time         // when the subscription entered subRequesting or subOpen
 	version      discovery.Version // version of the producer's entry in the last pass
@@ -171,16 +171,12 @@ func (sub *subscription) request() wire.Subscribe {
 	return frame
 }
 
-func (s *Service) markRequesting(sub *subscription, cs *consumerSide) {
-	sub.state, sub.side, sub.stateSince = subRequesting, cs, time.Now()
-}
-
 // subscribeRemote sends a subscribe frame to a peer.
 func (s *Service) subscribeRemote(sub *subscription, c *client) {
 	frame := sub.request()
 	c.lastChannel++
 	frame.Channel = c.lastChannel
-	cs := &consumerSide{src: sub.src, peer: sub.peer, sub: sub, number: c.lastChannel, window: frame.Window, slow: sub.slow, client: c, decoder: sub.decoder}
+	cs := &ConsumerSide{src: sub.src, peer: sub.peer, sub: sub, number: c.lastChannel, window: frame.Window, slow: sub.slow, client: c, decoder: sub.decoder}
 	c.mu.Lock()
 	if c.subs == nil {
 		c.mu.Unlock()
@@ -188,7 +184,7 @@ func (s *Service) subscribeRemote(sub *subscription, c *client) {
 	}
 	c.subs[cs.number] = cs
 	c.mu.Unlock()
-	s.markRequesting(sub, cs)
+	sub.setRequesting(cs)
 	c.Control(frame.Append)
 }
 
@@ -197,14 +193,14 @@ func (s *Service) subscribeLocal(sub *subscription) {
 	frame := sub.request()
 	s.lastLocalChannel++
 	frame.Channel = s.lastLocalChannel
-	cs := &consumerSide{src: sub.src, peer: sub.peer, sub: sub, number: s.lastLocalChannel, window: frame.Window, slow: sub.slow, decoder: sub.decoder}
-	s.markRequesting(sub, cs)
+	cs := &ConsumerSide{src: sub.src, peer: sub.peer, sub: sub, number: s.lastLocalChannel, window: frame.Window, slow: sub.slow, decoder: sub.decoder}
+	sub.setRequesting(cs)
 	s.handleRequest(&request{local: cs, sub: frame, peer: s.self, since: time.Now()})
 }
 
 // handleAccept moves a subscription to the state subOpen. For a remote producer, the link's reader has already called
 // openChannel.
-func (s *Service) handleAccept(cs *consumerSide, a wire.Accept) {
+func (s *Service) handleAccept(cs *ConsumerSide, a wire.Accept) {
 	if cs.producer != nil {
 		s.openChannel(cs, a)
 	}
@@ -222,7 +218,7 @@ func (s *Service) handleAccept(cs *consumerSide, a wire.Accept) {
 
 // openChannel creates and publishes the channel of an accepted subscription, and queues a gap for any missed items. It
 // must be called before the first item arrives.
-func (s *Service) openChannel(cs *consumerSide, a wire.Accept) {
+func (s *Service) openChannel(cs *ConsumerSide, a wire.Accept) {
 	info, known := s.disc.Catalog().Get(cs.peer)
 	if !known {
 		info = discovery.PeerInfo{}
@@ -242,19 +238,19 @@ func (s *Service) openChannel(cs *consumerSide, a wire.Accept) {
 	switch {
 	case !resumed:
 	case before.epoch != a.Epoch:
-		cs.src.put(cs, nil, 0, Gap{Lost: a.Lost, Cause: Restarted}, 0)
+		cs.src.put(cs, itemBuffer{}, 0, Gap{Lost: a.Lost, Cause: Restarted}, 0)
 	case a.Lost > 0:
 		cause := Away
 		if cs.slow {
 			cause = Lagged
 		}
-		cs.src.put(cs, nil, 0, Gap{Lost: a.Lost, Exact: a.Exact, Cause: cause}, 0)
+		cs.src.put(cs, itemBuffer{}, 0, Gap{Lost: a.Lost, Exact: a.Exact, Cause: cause}, 0)
 	}
 	ch.dropped.Add(a.Lost)
 }
 
 // handleReject handles the producer's rejection of a subscription.
-func (s *Service) handleReject(cs *consumerSide, code link.Code, detail string) {
+func (s *Service) handleReject(cs *ConsumerSide, code link.Code, detail string) {
 	sub := cs.sub
 	if sub.side != cs {
 		return
@@ -293,10 +289,10 @@ func (s *Service) syncCatalog(sub *subscription) {
 }
 
 // handleEnd handles a subscription that was closed by the producer or by the loss of the link.
-func (s *Service) handleEnd(cs *consumerSide, e wire.End) {
+func (s *Service) handleEnd(cs *ConsumerSide, e wire.End) {
 	cs.closed.Store(true)
 	if e.Lost > 0 {
-		cs.src.put(cs, nil, 0, Gap{Lost: e.Lost, Exact: true, Cause: Lagged}, e.Last)
+		cs.src.put(cs, itemBuffer{}, 0, Gap{Lost: e.Lost, Exact: true, Cause: Lagged}, e.Last)
 		if ch := cs.channel.Load(); ch != nil {
 			ch.dropped.Add(e.Lost)
 		}
@@ -357,18 +353,14 @@ func (s *Service) unsubscribe(sub *subscription, code link.Code, detail string) 
 	if cs.producer != nil {
 		cs.producer.close(code, "the consumer canceled the subscription", false)
 	} else if cs.client == nil {
-		s.withdrawRequest(cs)
+		// The local request is waiting for a ticket check.
+		s.pendingRequests = slices.DeleteFunc(s.pendingRequests, func(r *request) bool { return r.local == cs })
 	}
 	s.closeChannel(cs, code, detail)
 }
 
-// withdrawRequest removes a local request that is waiting for a ticket check.
-func (s *Service) withdrawRequest(cs *consumerSide) {
-	s.pendingRequests = slices.DeleteFunc(s.pendingRequests, func(r *request) bool { return r.local == cs })
-}
-
 // closeChannel cleans up after the current attempt or channel of a subscription, regardless of which side closed it.
-func (s *Service) closeChannel(cs *consumerSide, code link.Code, detail string) {
+func (s *Service) closeChannel(cs *ConsumerSide, code link.Code, detail string) {
 	sub := cs.sub
 	if sub.state == subOpen {
 		sub.src.metrics.producers.Add(-1)
@@ -383,6 +375,10 @@ func (s *Service) closeChannel(cs *consumerSide, code link.Code, detail string) 
 }
 
 func (sub *subscription) setIdle() { sub.state, sub.side = subIdle, nil }
+
+func (sub *subscription) setRequesting(cs *ConsumerSide) {
+	sub.state, sub.side, sub.stateSince = subRequesting, cs, time.Now()
+}
 
 // unsubscribeAll cancels all subscriptions of a closed consumer.
 func (s *Service) unsubscribeAll(src *Source, code link.Code) {

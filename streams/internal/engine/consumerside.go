@@ -9,11 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// ConsumerSide identifies the subscription that delivered an item.
-type ConsumerSide = consumerSide
-
-// consumerSide is the consumer's end of one attempt to subscribe, from the request until it is rejected or closed.
-type consumerSide struct {
+// ConsumerSide is the consumer's end of one attempt to subscribe, from the request until it is rejected or closed.
+type ConsumerSide struct {
 	src      *Source
 	peer     id.PeerID
 	sub      *subscription
@@ -53,15 +50,15 @@ type consumerSide struct {
 }
 
 // Producer returns the producer's node.
-func (cs *consumerSide) Producer() id.PeerID { return cs.peer }
+func (cs *ConsumerSide) Producer() id.PeerID { return cs.peer }
 
 // Decoder returns the result of [SourceConfig.Resolve] for the items of this subscription, or nil if the items have the
 // consumer's type.
-func (cs *consumerSide) Decoder() any { return cs.decoder }
+func (cs *ConsumerSide) Decoder() any { return cs.decoder }
 
 // Skip counts an item whose value does not fit into the consumer's type. The subscription stays open. Skip must not be
 // called concurrently with Source.Next.
-func (cs *consumerSide) Skip(err error) {
+func (cs *ConsumerSide) Skip(err error) {
 	cs.src.lost++
 	cs.src.metrics.missed.Add(1)
 	if !cs.skipLogged {
@@ -73,7 +70,7 @@ func (cs *consumerSide) Skip(err error) {
 
 // Abort counts an item that cannot be decoded, and closes the subscription. Buffered items are not affected. Abort must
 // not be called concurrently with Source.Next.
-func (cs *consumerSide) Abort(err error) {
+func (cs *ConsumerSide) Abort(err error) {
 	cs.src.lost++
 	cs.src.metrics.missed.Add(1)
 	if cs.aborted {
@@ -89,7 +86,7 @@ func (cs *consumerSide) Abort(err error) {
 	})
 }
 
-// Values of consumerSide.creditShift. Each pass of the loop makes the next credit go out early, so that a blocked
+// Values of ConsumerSide.creditShift. Each pass of the loop makes the next credit go out early, so that a blocked
 // producer sees progress about once a second.
 const (
 	creditShiftDefault   = 2  // after a quarter of the window, which keeps credit frames rare
@@ -98,7 +95,7 @@ const (
 )
 
 // markConsumed counts a consumed item, and sends credit to the producer if enough has been consumed.
-func (cs *consumerSide) markConsumed(size int) {
+func (cs *ConsumerSide) markConsumed(size int) {
 	cs.consumedItems++
 	cs.consumedBytes += uint64(size)
 	shift := cs.creditShift.Load()
@@ -123,7 +120,7 @@ func (cs *consumerSide) markConsumed(size int) {
 }
 
 // Fill implements link.Source. It writes a credit frame.
-func (cs *consumerSide) Fill(out *link.Batch) (more bool) {
+func (cs *ConsumerSide) Fill(out *link.Batch) (more bool) {
 	cs.scheduled.Store(false)
 	if !cs.closed.Load() {
 		items := cs.creditItems.Load() // load the items first, so that the bytes cover at least these items
@@ -134,7 +131,7 @@ func (cs *consumerSide) Fill(out *link.Batch) (more bool) {
 
 // checkCredit counts received items, and returns an error if they exceed the granted credit. It is called by the link's
 // reader.
-func (cs *consumerSide) checkCredit(count, size int) error {
+func (cs *ConsumerSide) checkCredit(count, size int) error {
 	items := cs.receivedItems + uint64(count) - cs.creditItems.Load()
 	bytes := cs.receivedBytes + uint64(size) - cs.creditBytes.Load()
 	if items > uint64(cs.window.Items) || bytes > uint64(cs.window.Bytes)+wire.MaxItem+wire.MaxBatch {
@@ -147,24 +144,23 @@ func (cs *consumerSide) checkCredit(count, size int) error {
 
 // ready implements port for a local producer. It immediately transfers as many items as the credit allows. The caller
 // holds ps.mu.
-func (cs *consumerSide) ready(ps *producerSide) {
+func (cs *ConsumerSide) ready(ps *producerSide) {
 	for {
 		chunks, b, ok := ps.dequeueLocked()
 		if !ok {
 			break
 		}
 		for i, p := range chunks {
-			items := p.Bytes()
 			gap := Gap{}
 			if i == 0 && b.Lost > 0 {
 				gap = Gap{Lost: b.Lost, Exact: true, Cause: Lagged}
 			}
 			n := p.To - p.From
 			cs.traces = p.Run.AppendTraces(nil, p.From, p.To, 0)
-			cs.src.put(cs, items, n, gap, p.Run.Number(p.To-1))
+			cs.src.put(cs, itemBuffer{items: p.Bytes()}, n, gap, p.Run.Number(p.To-1))
 		}
 		if b.Items == 0 {
-			cs.src.put(cs, nil, 0, Gap{Lost: b.Lost, Exact: true, Cause: Lagged}, b.Last)
+			cs.src.put(cs, itemBuffer{}, 0, Gap{Lost: b.Lost, Exact: true, Cause: Lagged}, b.Last)
 		}
 		if ch := cs.channel.Load(); ch != nil {
 			ch.items.Add(uint64(b.Items))

@@ -16,7 +16,7 @@ func TestCreditIsSentEarlyAfterLoopPass(t *testing.T) {
 	t.Parallel()
 	const window = 6400
 	src := &Source{buffered: make(map[id.PeerID]fanout.Limits)}
-	cs := &consumerSide{src: src, window: wire.Window{Items: window, Bytes: 1 << 20}, client: &client{Link: &peerlink.Link{Writer: new(link.Writer)}}}
+	cs := &ConsumerSide{src: src, window: wire.Window{Items: window, Bytes: 1 << 20}, client: &client{Link: &peerlink.Link{Writer: new(link.Writer)}}}
 	cs.creditShift.Store(creditShiftDefault)
 	consumeUntilCredit := func() (n int) { // consumes items until credit is sent
 		for before := cs.creditItems.Load(); cs.creditItems.Load() == before; n++ {

@@ -101,11 +101,12 @@ func TestCopyItems(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, 100, 1 << 13, 1<<14 + 1, 1 << 20, 1<<21 + 1} {
 		items := bytes.Repeat([]byte{7}, size)
-		copied, pooled := copyItems(items)
+		buf := copyItems(items, false)
+		copied, pooled := buf.items, buf.pooled
 		items[0] = 8
 		if len(copied) != size || copied[0] != 7 || pooled != nil && len(*pooled) > 4*size {
 			t.Errorf("%d bytes: %d copied, pooled %v", size, len(copied), pooled != nil)
 		}
-		releaseBuffer(pooled)
+		buf.release()
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
@@ -85,9 +86,7 @@ func (s *Service) Join(ctx context.Context, cfg SinkConfig) (result *Sink, owner
 			return sink, sink.owner, nil
 		}
 		s.mu.Unlock()
-		select {
-		case <-sink.removed:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, sink.removed) {
 			return nil, nil, context.Cause(ctx)
 		}
 	}
@@ -122,12 +121,7 @@ func (s *Service) runFallback(sink *Sink) {
 		close(f.typeKnown)
 		s.rt.Wake() // notifies the rejected consumers
 	})
-	for {
-		select {
-		case <-f.mismatch:
-		case <-f.ctx.Done():
-			return
-		}
+	for chans.Wait(f.ctx, f.mismatch) {
 		if !backoff.Sleep(f.ctx, defaultTypeDelay) { // gives a consumer that can convert the items time to resubscribe
 			return
 		}
@@ -195,24 +189,11 @@ func (s *Service) handleSchemaMismatch(sink *Sink, r *request) {
 	if sink.schema.Codec == "" {
 		s.park(sink, r, codeSchemaMismatch)
 	}
-	select {
-	case sink.fallback.mismatch <- struct{}{}:
-	default:
-	}
+	chans.Signal(sink.fallback.mismatch)
 }
 
 // typeKnown reports whether the item type is known.
-func (s *Sink) typeKnown() bool {
-	if s.fallback == nil {
-		return true
-	}
-	select {
-	case <-s.fallback.typeKnown:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Sink) typeKnown() bool { return s.fallback == nil || chans.Ready(s.fallback.typeKnown) }
 
 // typeUnknownReason returns why a fallback producer does not know its item type, or the empty string if it does.
 func (s *Sink) typeUnknownReason() string {

@@ -25,7 +25,7 @@ func (s *Service) openLinks() *peerlink.Table[*client] {
 		Protocol: wire.Protocol,
 		Changed:  s.rt.Wake,
 		Open: func(l *peerlink.Link) *client {
-			c := &client{Link: l, svc: s, subs: make(map[uint32]*consumerSide), retries: make(map[id.ID]struct{})}
+			c := &client{Link: l, svc: s, subs: make(map[uint32]*ConsumerSide), retries: make(map[id.ID]struct{})}
 			c.Control(func(dst []byte) []byte { return wire.AppendPreface(dst, s.node.Network) })
 			s.post(func() { s.reportRTT(l.Peer) })
 			return c

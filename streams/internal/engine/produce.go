@@ -27,7 +27,7 @@ const (
 // request is a consumer's request to subscribe, as seen by the producer's node.
 type request struct {
 	server   *server       // link of a remote consumer; nil for a local consumer
-	local    *consumerSide // the consumer's end; nil for a remote consumer
+	local    *ConsumerSide // the consumer's end; nil for a remote consumer
 	sub      wire.Subscribe
 	peer     id.PeerID
 	since    time.Time
@@ -64,23 +64,18 @@ func (s *Service) decide(r *request, catalog discovery.Catalog, now time.Time) b
 	info, known := catalog.Get(r.peer)
 	if !known {
 		s.metrics.rejected.Inc()
-		s.reject(r, nil, link.CodeUnknownPeer, "the consumer's node is not in the producer's catalog")
+		s.reject(r, link.CodeUnknownPeer, "the consumer's node is not in the producer's catalog")
 		return true
 	}
-	s.mu.Lock()
-	sink := s.sinks[r.sub.Stream]
-	if sink != nil && sink.refs == 0 {
-		sink = nil
-	}
-	s.mu.Unlock()
-	if sink == nil {
+	sink, _, produced := s.Borrow(r.sub.Stream)
+	if !produced {
 		s.metrics.rejected.Inc()
-		s.reject(r, nil, link.CodeStreamNotFound, "the node does not produce the stream")
+		s.reject(r, link.CodeStreamNotFound, "the node does not produce the stream")
 		return true
 	}
 	if code, detail := sink.checkCompatible(&r.sub); code != 0 {
 		sink.metrics.rejected.Add(1)
-		s.reject(r, sink, code, detail)
+		s.reject(r, code, detail)
 		if code == codeSchemaMismatch {
 			s.handleSchemaMismatch(sink, r)
 		}
@@ -88,7 +83,7 @@ func (s *Service) decide(r *request, catalog discovery.Catalog, now time.Time) b
 	}
 	if limit := sink.cfg.MaxConsumers; limit > 0 && sink.consumers() >= limit {
 		sink.metrics.rejected.Add(1)
-		s.reject(r, sink, link.CodeStreamNoCapacity, fmt.Sprintf("the limit of %d consumers is reached", limit))
+		s.reject(r, link.CodeStreamNoCapacity, fmt.Sprintf("the limit of %d consumers is reached", limit))
 		s.park(sink, r, link.CodeStreamNoCapacity)
 		return true
 	}
@@ -101,7 +96,7 @@ func (s *Service) decide(r *request, catalog discovery.Catalog, now time.Time) b
 		fallthrough
 	case admission.Denied:
 		sink.metrics.rejected.Add(1)
-		s.reject(r, sink, link.CodeStreamNotAllowed, verdict.Reason)
+		s.reject(r, link.CodeStreamNotAllowed, verdict.Reason)
 		s.park(sink, r, link.CodeStreamNotAllowed)
 		return true
 	}
@@ -144,7 +139,7 @@ func (s *Service) accept(r *request, sink *Sink, info discovery.PeerInfo) {
 	a, ok := sink.attach(ps, r.sub.Resume, r.sub.Epoch, r.sub.Position)
 	if !ok {
 		s.removeFromLink(ps)
-		s.reject(r, sink, link.CodeStreamNotFound, "the producer is being closed")
+		s.reject(r, link.CodeStreamNotFound, "the producer is being closed")
 		return
 	}
 	a.Channel, a.Window = r.sub.Channel, window
@@ -167,7 +162,7 @@ func (s *Service) accept(r *request, sink *Sink, info discovery.PeerInfo) {
 }
 
 // reject rejects a request and records the reason.
-func (s *Service) reject(r *request, sink *Sink, code link.Code, detail string) {
+func (s *Service) reject(r *request, code link.Code, detail string) {
 	s.log.Debug("rejected a consumer", "stream", r.sub.Stream, "peer", r.peer, "reason", code.Explain(detail))
 	s.recordRefusal(r.sub.Stream, Refusal{Peer: r.peer, Code: code, Detail: detail})
 	if r.server == nil {
@@ -278,7 +273,7 @@ func (s *Service) reconcileSink(sink *Sink, catalog discovery.Catalog, plan *pas
 			switch p := ps.port.(type) {
 			case *server:
 				r.server = p
-			case *consumerSide:
+			case *ConsumerSide:
 				r.local = p
 			}
 			s.park(sink, r, link.CodeStreamNotAllowed)

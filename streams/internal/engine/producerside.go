@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
@@ -198,10 +199,7 @@ func (ps *producerSide) signalRoomLocked() {
 		return
 	}
 	ps.lastProgress = time.Now()
-	select {
-	case ps.sink.queueRoom <- struct{}{}:
-	default:
-	}
+	chans.Signal(ps.sink.queueRoom)
 }
 
 // dropOnOverflow makes the subscription drop items that do not fit, instead of blocking or disconnecting. It is used

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
@@ -41,7 +42,7 @@ func (srv *server) handle(kind wire.Kind, body []byte) error {
 	case wire.KindPing:
 	case wire.KindSubscribe:
 		var f wire.Subscribe
-		if err := f.Decode(body); err != nil {
+		if err := wirefmt.Decode(body, &f); err != nil {
 			return link.Violation("subscribe: %w", err)
 		}
 		r := &request{server: srv, sub: f, peer: srv.Peer, since: time.Now()}
@@ -70,7 +71,7 @@ func (srv *server) handle(kind wire.Kind, body []byte) error {
 		}
 	case wire.KindCancel:
 		var f wire.Cancel
-		if err := f.Decode(body); err != nil {
+		if err := wirefmt.Decode(body, &f); err != nil {
 			return link.Violation("cancel: %w", err)
 		}
 		if ps := srv.markCanceled(f.Channel); ps != nil {

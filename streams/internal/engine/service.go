@@ -14,11 +14,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/names"
@@ -146,11 +149,7 @@ type pass struct {
 }
 
 // wakeAt schedules the next pass for t at the latest. It ignores the zero time.
-func (p *pass) wakeAt(t time.Time) {
-	if !t.IsZero() && (p.next.IsZero() || t.Before(p.next)) {
-		p.next = t
-	}
-}
+func (p *pass) wakeAt(t time.Time) { p.next = backoff.Earlier(p.next, t) }
 
 // wakeSoon schedules the next pass within reconcileInterval.
 func (p *pass) wakeSoon() { p.wakeAt(p.now.Add(reconcileInterval)) }
@@ -159,13 +158,7 @@ func (p *pass) wakeSoon() { p.wakeAt(p.now.Add(reconcileInterval)) }
 func (s *Service) snapshot() (sinks []*Sink, sources []*Source) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, sink := range s.sinks {
-		sinks = append(sinks, sink)
-	}
-	for src := range s.sources {
-		sources = append(sources, src)
-	}
-	return sinks, sources
+	return slices.Collect(maps.Values(s.sinks)), slices.Collect(maps.Keys(s.sources))
 }
 
 // Produce returns this node's producer of a stream, and whether it already existed. If there is no producer, Produce
@@ -304,17 +297,8 @@ func (s *Service) ReleaseSource(src *Source) {
 	s.mu.Unlock()
 	src.stop(true)
 	s.metrics.sources.Remove(src.metrics)
-	if !exists {
-		return
-	}
-	done := make(chan struct{})
-	s.post(func() {
-		s.unsubscribeAll(src, link.CodeSuccess)
-		close(done)
-	})
-	select {
-	case <-done:
-	case <-s.rt.LoopDone():
+	if exists {
+		s.runInLoop(func() { s.unsubscribeAll(src, link.CodeSuccess) })
 	}
 }
 
@@ -329,14 +313,11 @@ func (s *Service) Close(ctx context.Context) error {
 		})
 	}
 	wg.Wait()
-	done := make(chan struct{})
-	s.post(func() {
+	s.runInLoop(func() {
 		for _, src := range sources {
 			s.unsubscribeAll(src, link.CodeShutdown)
 		}
-		close(done)
 	})
-	<-done
 	s.mu.Lock()
 	for _, l := range s.served.All() {
 		wg.Go(func() { l.Close() })

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/admission"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
@@ -29,15 +30,15 @@ type SourceConfig struct {
 	Backoff    Backoff
 	RemoteOnly bool // ignore the producer on this node
 	Nearest    int  // number of producers to receive from; zero means all
+	OwnItems   bool // an item that arrives alone in a frame gets its own memory; see [Source.Owned]
 }
 
 // batch is an element of a source's queue. It holds items, a gap, or a gap followed by items.
 type batch struct {
-	side   *consumerSide
-	items  []byte
+	itemBuffer
+	side   *ConsumerSide
 	count  int
 	gap    Gap           // the Cause is zero if there is no gap
-	pooled *[]byte       // pooled buffer that contains items; nil if there is none
 	size   fanout.Limits // what the batch counts for in Source.buffered
 	traces *batchTraces  // nil if no item is traced
 }
@@ -148,6 +149,9 @@ func (s *Source) Next() (item []byte, from *ConsumerSide, gap Gap, err error) {
 	}
 }
 
+// Owned reports whether the caller may keep and modify the item that Next has returned last.
+func (s *Source) Owned() bool { return s.current.owned }
+
 // setHasMore records whether the current batch has items left. If so, it wakes a waiting goroutine.
 func (s *Source) setHasMore(more bool) {
 	if more != s.hasMore.Load() {
@@ -165,7 +169,7 @@ func (s *Source) advance() bool {
 		s.metrics.bytes.Add(int(s.bytes - s.counted))
 		s.counted = s.bytes
 	}
-	releaseBuffer(s.current.pooled)
+	s.current.release()
 	done := s.current
 	s.current = batch{}
 	s.mu.Lock()
@@ -208,12 +212,10 @@ func (s *Source) Wait(ctx context.Context) error {
 	if s.hasMore.Load() || s.ready() {
 		return nil
 	}
-	select {
-	case <-s.wake:
-		return nil
-	case <-ctx.Done():
+	if !chans.Wait(ctx, s.wake) {
 		return context.Cause(ctx)
 	}
+	return nil
 }
 
 func (s *Source) ready() bool {
@@ -223,26 +225,16 @@ func (s *Source) ready() bool {
 }
 
 // signal wakes one waiting goroutine, which wakes the next if necessary.
-func (s *Source) signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *Source) signal() { chans.Signal(s.wake) }
 
 // put queues items, a gap, or both. It records last as the position in the producer's stream, unless last is zero. It
-// never blocks, because the window limits what can arrive.
-func (s *Source) put(cs *consumerSide, items []byte, count int, gap Gap, last uint64) {
-	s.putPooled(cs, items, nil, count, gap, last)
-}
-
-// putPooled is like put, for items in a pooled buffer. The source takes ownership of the buffer.
-func (s *Source) putPooled(cs *consumerSide, items []byte, pooled *[]byte, count int, gap Gap, last uint64) {
+// never blocks, because the window limits what can arrive. The source releases the buffer.
+func (s *Source) put(cs *ConsumerSide, buf itemBuffer, count int, gap Gap, last uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	traces := takeTraces(cs, count)
 	if count > 0 && cs.closed.Load() {
-		releaseBuffer(pooled) // the position is not advanced, so the next subscription resumes before these items
+		buf.release() // the position is not advanced, so the next subscription resumes before these items
 		return
 	}
 	if last > 0 {
@@ -265,8 +257,8 @@ func (s *Source) putPooled(cs *consumerSide, items []byte, pooled *[]byte, count
 		clear(s.queue[n:])
 		s.queue, s.head = s.queue[:n], 0
 	}
-	size := fanout.Limits{Items: max(count, 1), Bytes: len(items)}
-	s.queue = append(s.queue, batch{side: cs, items: items, count: count, gap: gap, pooled: pooled, size: size, traces: traces})
+	size := fanout.Limits{Items: max(count, 1), Bytes: len(buf.items)}
+	s.queue = append(s.queue, batch{itemBuffer: buf, side: cs, count: count, gap: gap, size: size, traces: traces})
 	buffered := s.buffered[cs.peer]
 	s.buffered[cs.peer] = fanout.Limits{Items: buffered.Items + size.Items, Bytes: buffered.Bytes + size.Bytes}
 	cs.lastBatch = s.dequeued + len(s.queue) - s.head
@@ -306,7 +298,7 @@ func (s *Source) backlogged(p id.PeerID, window wire.Window) bool {
 
 // expediteCredit makes the next credit go out early, so that the producer can distinguish a slow consumer from a
 // stalled one.
-func (s *Source) expediteCredit(cs *consumerSide) {
+func (s *Source) expediteCredit(cs *ConsumerSide) {
 	shift := uint32(creditShiftEarly)
 	if s.backlogged(cs.peer, cs.window) {
 		shift = creditShiftImmediate
@@ -355,12 +347,6 @@ func (s *Source) removeProducer(p id.PeerID) {
 			"stream", s.cfg.Name, "limit", maxDeparted)
 	}
 }
-
-// Channels returns the open channels.
-func (s *Source) Channels() []*Channel { return s.list() }
-
-// IsOnline reports whether the online condition holds.
-func (s *Source) IsOnline() bool { return s.online.Load() }
 
 // Consumed returns the number of items and bytes that Next has returned, and the number of items that it has reported
 // as gaps. It must not be called concurrently with Next.

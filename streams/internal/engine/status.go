@@ -18,10 +18,6 @@ func (s *Service) runInLoop(fn func()) {
 	select {
 	case <-done:
 	case <-s.rt.LoopDone():
-		select {
-		case <-done:
-		default: // the loop has exited without running fn
-		}
 	}
 }
 

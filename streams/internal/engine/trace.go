@@ -48,7 +48,7 @@ type batchTraces struct {
 }
 
 // takeTraces moves the pending trace contexts of cs to a batch of count items. It returns nil if there are none.
-func takeTraces(cs *consumerSide, count int) *batchTraces {
+func takeTraces(cs *ConsumerSide, count int) *batchTraces {
 	if len(cs.traces) == 0 || count == 0 {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,9 +34,7 @@ type typeSurvey struct {
 // merge returns o combined with the flags and the problem of other.
 func (ts typeSurvey) merge(other typeSurvey) typeSurvey {
 	ts.acceptsAny, ts.noResponse = ts.acceptsAny || other.acceptsAny, ts.noResponse || other.noResponse
-	if ts.problem == "" {
-		ts.problem = other.problem
-	}
+	ts.problem = cmp.Or(ts.problem, other.problem)
 	return ts
 }
 

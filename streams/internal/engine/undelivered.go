@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 	"sync"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // Undelivered reads the items that were not added to any consumer's queue. It buffers as many items as a consumer's
@@ -47,10 +49,7 @@ func (u *Undelivered) push(framed []byte) {
 		}
 	}
 	u.queue = append(u.queue, bytes.Clone(framed))
-	select {
-	case u.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(u.wake)
 }
 
 // Next blocks until an item is available and returns it with its length prefix. It returns false if ctx is done, or if
@@ -71,10 +70,7 @@ func (u *Undelivered) Next(ctx context.Context) ([]byte, bool) {
 		if closed {
 			return nil, false
 		}
-		select {
-		case <-u.wake:
-		case <-ctx.Done():
-		}
+		chans.Wait(ctx, u.wake)
 	}
 	return nil, false
 }
@@ -91,10 +87,7 @@ func (u *Undelivered) markClosed() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.closed = true
-	select {
-	case u.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(u.wake)
 }
 
 func (s *Sink) closeReaders() {

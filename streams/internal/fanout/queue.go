@@ -47,9 +47,8 @@ type span struct {
 
 // Stats holds the counters of a queue.
 type Stats struct {
-	Sent      uint64 // dequeued items
-	SentBytes uint64 // size of the dequeued items, without length prefixes
-	Dropped   uint64 // matching items that will not be sent
+	Sent    uint64 // dequeued items
+	Dropped uint64 // matching items that will not be sent
 }
 
 // NewQueue returns an empty queue with the capacity limit. window limits what may be sent but not yet consumed. keys
@@ -283,7 +282,6 @@ func (q *Queue) Dequeue(dst []Chunk, max int) ([]Chunk, Batch, bool) {
 		return dst, b, false
 	}
 	q.stats.Sent += uint64(b.Items)
-	q.stats.SentBytes += uint64(b.Payload)
 	return dst, b, true
 }
 

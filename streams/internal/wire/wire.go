@@ -238,12 +238,6 @@ func (f *Subscribe) Append(dst []byte) []byte {
 	return wirefmt.Append(append(dst, byte(KindSubscribe)), f)
 }
 
-// Decode decodes the frame's body, without the kind byte.
-func (f *Subscribe) Decode(body []byte) error {
-	*f = Subscribe{}
-	return wirefmt.Decode(body, f)
-}
-
 // Fields implements [wirefmt.Message].
 func (f *Credit) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.Channel)
@@ -276,12 +270,6 @@ func (f Cancel) Append(dst []byte) []byte {
 	return wirefmt.Append(append(dst, byte(KindCancel)), &f)
 }
 
-// Decode decodes the frame's body, without the kind byte.
-func (f *Cancel) Decode(body []byte) error {
-	*f = Cancel{}
-	return wirefmt.Decode(body, f)
-}
-
 // Fields implements [wirefmt.Message].
 func (f *Accept) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.Channel)
@@ -297,12 +285,6 @@ func (f Accept) Append(dst []byte) []byte {
 	return wirefmt.Append(append(dst, byte(KindAccept)), &f)
 }
 
-// Decode decodes the frame's body, without the kind byte.
-func (f *Accept) Decode(body []byte) error {
-	*f = Accept{}
-	return wirefmt.Decode(body, f)
-}
-
 // Fields implements [wirefmt.Message].
 func (f *Refuse) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.Channel)
@@ -314,12 +296,6 @@ func (f *Refuse) Fields(c *wirefmt.Coder) {
 func (f Refuse) Append(dst []byte) []byte {
 	f.Detail = truncateDetail(f.Detail)
 	return wirefmt.Append(append(dst, byte(KindRefuse)), &f)
-}
-
-// Decode decodes the frame's body, without the kind byte.
-func (f *Refuse) Decode(body []byte) error {
-	*f = Refuse{}
-	return wirefmt.Decode(body, f)
 }
 
 // Fields implements [wirefmt.Message].
@@ -359,12 +335,6 @@ func (f End) Append(dst []byte) []byte {
 	return wirefmt.Append(append(dst, byte(KindEnd)), &f)
 }
 
-// Decode decodes the frame's body, without the kind byte.
-func (f *End) Decode(body []byte) error {
-	*f = End{}
-	return wirefmt.Decode(body, f)
-}
-
 // AppendRetry appends a retry frame.
 func AppendRetry(dst []byte, stream id.ID) []byte {
 	return append(append(dst, byte(KindRetry)), stream[:]...)
@@ -386,9 +356,4 @@ func (w *Window) Fields(c *wirefmt.Coder) {
 	}
 }
 
-func truncateDetail(s string) string {
-	if len(s) > MaxDetail {
-		return s[:MaxDetail]
-	}
-	return s
-}
+func truncateDetail(s string) string { return s[:min(len(s), MaxDetail)] }

@@ -47,12 +47,12 @@ func TestRoundTrip(t *testing.T) {
 	roundTrip(t, KindSubscribe, &Subscribe{
 		Channel: 300, Stream: id.Of("s"), Fingerprint: id.Of("f"), Codec: "postcard/1", Window: Window{10, 20},
 		Resume: true, Epoch: 1 << 63, Position: 77, Keys: []string{"a", "b"},
-	}, func(b []byte) (any, error) { f := new(Subscribe); return f, f.Decode(b) })
+	}, func(b []byte) (any, error) { f := new(Subscribe); return f, wirefmt.Decode(b, f) })
 	roundTrip(t, KindCredit, Credit{1, 2, 1 << 60}, func(b []byte) (any, error) { var f Credit; err := f.Decode(b); return f, err })
-	roundTrip(t, KindCancel, Cancel{1, link.CodeSuccess}, func(b []byte) (any, error) { var f Cancel; err := f.Decode(b); return f, err })
-	roundTrip(t, KindAccept, Accept{9, 1, 2, 3, true, Window{1, 1}}, func(b []byte) (any, error) { var f Accept; err := f.Decode(b); return f, err })
-	roundTrip(t, KindRefuse, Refuse{9, link.CodeStreamNotFound, "why"}, func(b []byte) (any, error) { var f Refuse; err := f.Decode(b); return f, err })
-	roundTrip(t, KindEnd, End{9, link.CodeShutdown, 1, 2, "why"}, func(b []byte) (any, error) { var f End; err := f.Decode(b); return f, err })
+	roundTrip(t, KindCancel, Cancel{1, link.CodeSuccess}, func(b []byte) (any, error) { var f Cancel; err := wirefmt.Decode(b, &f); return f, err })
+	roundTrip(t, KindAccept, Accept{9, 1, 2, 3, true, Window{1, 1}}, func(b []byte) (any, error) { var f Accept; err := wirefmt.Decode(b, &f); return f, err })
+	roundTrip(t, KindRefuse, Refuse{9, link.CodeStreamNotFound, "why"}, func(b []byte) (any, error) { var f Refuse; err := wirefmt.Decode(b, &f); return f, err })
+	roundTrip(t, KindEnd, End{9, link.CodeShutdown, 1, 2, "why"}, func(b []byte) (any, error) { var f End; err := wirefmt.Decode(b, &f); return f, err })
 	of := &tracing.Parent{SpanContext: trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{2}, Remote: true})}
 	roundTrip(t, KindTraces, Traces{9, []fanout.Trace{{Item: 0, Parent: of}, {Item: 300, Parent: of}}, false}, func(b []byte) (any, error) { var f Traces; err := f.Decode(b); return f, err })
 	b := AppendRetry(nil, id.Of("s"))
@@ -102,7 +102,7 @@ func TestLimits(t *testing.T) {
 	if len(body) > MaxControl {
 		t.Errorf("the largest subscribe frame has %d bytes, more than %d", len(body), MaxControl)
 	}
-	if err := new(Subscribe).Decode(body[1:]); err != nil {
+	if err := wirefmt.Decode(body[1:], new(Subscribe)); err != nil {
 		t.Error(err)
 	}
 	for what, f := range map[string]Subscribe{
@@ -112,7 +112,7 @@ func TestLimits(t *testing.T) {
 		"no window":     {},
 		"a wide window": {Window: Window{MaxWindow + 1, 1}},
 	} {
-		if err := new(Subscribe).Decode(f.Append(nil)[1:]); !errors.Is(err, wirefmt.ErrMalformed) {
+		if err := wirefmt.Decode(f.Append(nil)[1:], new(Subscribe)); !errors.Is(err, wirefmt.ErrMalformed) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -135,22 +135,22 @@ func FuzzDecode(f *testing.F) {
 		switch Kind(kind) {
 		case KindSubscribe:
 			var f Subscribe
-			check(f.Decode(body), f.Append(nil))
+			check(wirefmt.Decode(body, &f), f.Append(nil))
 		case KindCredit:
 			var f Credit
 			check(f.Decode(body), f.Append(nil))
 		case KindCancel:
 			var f Cancel
-			check(f.Decode(body), f.Append(nil))
+			check(wirefmt.Decode(body, &f), f.Append(nil))
 		case KindAccept:
 			var f Accept
-			check(f.Decode(body), f.Append(nil))
+			check(wirefmt.Decode(body, &f), f.Append(nil))
 		case KindRefuse:
 			var f Refuse
-			check(f.Decode(body), f.Append(nil))
+			check(wirefmt.Decode(body, &f), f.Append(nil))
 		case KindEnd:
 			var f End
-			check(f.Decode(body), f.Append(nil))
+			check(wirefmt.Decode(body, &f), f.Append(nil))
 		case KindData:
 			var f Data
 			check(f.Decode(body), f.Append(nil))
@@ -170,7 +170,7 @@ func TestStringsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := Refuse{Channel: rapid.Uint32().Draw(t, "channel"), Detail: rapid.StringN(0, -1, MaxDetail).Draw(t, "detail")}
 		var got Refuse
-		if err := got.Decode(f.Append(nil)[1:]); err != nil || got != f {
+		if err := wirefmt.Decode(f.Append(nil)[1:], &got); err != nil || got != f {
 			t.Fatalf("%+v, %v, want %+v", got, err, f)
 		}
 	})

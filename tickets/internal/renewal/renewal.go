@@ -110,9 +110,7 @@ func sleepUntil(ctx context.Context, due, since time.Time) bool {
 		if !due.IsZero() {
 			delay = min(delay, due.Sub(now))
 		}
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, delay) {
 			return false
 		}
 	}

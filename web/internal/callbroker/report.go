@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/transport"
@@ -122,10 +123,7 @@ func (b *Broker) accept(secret string, r Report) bool {
 	case c == nil || c.function != r.Function:
 		return false
 	case r.Kind == Running:
-		select {
-		case c.extended <- struct{}{}:
-		default:
-		}
+		chans.Signal(c.extended)
 	case b.remove(c):
 		c.result <- r
 	default:

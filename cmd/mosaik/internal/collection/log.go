@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // LogKind describes logs. [Kinds] does not list it, because logs have other subcommands.
@@ -129,10 +130,7 @@ func tailCursor(ctx context.Context, out io.Writer, cursor *collections.Cursor[t
 	count := o.counter()
 	err := printItems(out, cursor.Tail(ctx), o.JSON, `move the cursor to %d with "mosaik log seek"`, func(item logItem) bool {
 		last.Store(&item)
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
+		chans.Signal(changed)
 		return count(item)
 	})
 	stop()

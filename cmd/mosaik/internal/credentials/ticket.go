@@ -2,6 +2,7 @@
 package credentials
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -196,9 +197,7 @@ func (f *verifyFlags) add(cmd *cobra.Command) {
 // validate returns the node that the ticket admits and the ticket's expiration, or the reason for rejecting the ticket.
 func (f *verifyFlags) validate(cmd *cobra.Command, t tickets.Ticket, token *jwt.Token) (id.PeerID, tickets.Expiration, error) {
 	text := f.peer
-	if text == "" {
-		text = token.Subject
-	}
+	text = cmp.Or(text, token.Subject)
 	peer, err := id.ParsePeerID(input.Setting(text))
 	switch {
 	case err != nil && f.peer != "":

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -47,9 +48,7 @@ func (d *daemon) announce(ctx context.Context) {
 			}
 			fmt.Fprint(d.cfg.Out, text)
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, changed) {
 			return
 		}
 	}

@@ -113,9 +113,7 @@ func maintain(ctx context.Context, ports []Port, report func(Mapping, error), fi
 			failures.RecordFailure(policy, time.Now())
 			wait = time.Until(failures.NextAttempt)
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, wait) {
 			return
 		}
 	}
@@ -187,9 +185,7 @@ func (mp *mapper) renew(ctx context.Context, g gateway) (err error) {
 	mapped := make(map[Port]uint16)
 	for _, p := range mp.ports {
 		preferred := mp.preferred[p]
-		if preferred == 0 {
-			preferred = p.Number
-		}
+		preferred = cmp.Or(preferred, p.Number)
 		var l lease
 		if l, err = g.add(ctx, p, preferred); err == nil {
 			mapped[p], mp.preferred[p] = l.external, l.external

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
@@ -277,12 +278,7 @@ func (c *Conn) failLocked(err error, code link.Code) {
 	c.notifyLost()
 }
 
-func (c *Conn) notifyLost() {
-	select {
-	case c.lost <- struct{}{}:
-	default:
-	}
-}
+func (c *Conn) notifyLost() { chans.Signal(c.lost) }
 
 // SetDeadline implements net.Conn.
 func (c *Conn) SetDeadline(t time.Time) error {

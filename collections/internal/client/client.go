@@ -1,0 +1,300 @@
+// Package client implements the backend of a handle without a replica. A [Client] sends each command and each read to a member as an
+// exchange, repeats it at another member after a failure, and deduplicates the repeated writes.
+package client
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/remote"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/collections/internal/routing"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/service"
+	"github.com/mosaik-go/mosaik/status"
+)
+
+// Client is the backend of a handle without a replica. It sends each command and each read as an exchange to a member,
+// which serves it on a proxy.
+type Client struct {
+	*engine.Collection
+	clients *Service
+	logger  *slog.Logger
+	// passive is set by clientopt.Passive.
+	passive bool
+	// ReleaseClaim releases a job that was claimed by a command with an unknown outcome. It is set for queues and logs.
+	ReleaseClaim func(replica.JobRef)
+	router       *routing.Router
+
+	// inFlight holds a value for each call in progress at another node, except for calls that wait.
+	inFlight chan struct{}
+	slots    slotPool
+	losses   engine.LossDetector
+	batcher  writeBatcher
+
+	// knownSchema is the schema of the latest response that had one. It is never nil.
+	knownSchema atomic.Pointer[replica.Schema]
+	// Deduplicates reports whether the current member deduplicates writes.
+	Deduplicates atomic.Bool
+	// prepared is set once the schema is declared and compatible with the handle's types.
+	prepared atomic.Bool
+	// lastVersion is the version of the latest response that had one.
+	lastVersion atomic.Uint64
+}
+
+// maxClientCalls limits the calls that one client has in flight. Further calls wait.
+const maxClientCalls = 1024
+
+// Open returns a client and starts its search for a member.
+func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, pair, priorityPair coding.Pair) (*Client, error) {
+	c, err := engine.New(net, k, o, pair, priorityPair, new(engine.Local))
+	if err != nil {
+		return nil, err
+	}
+	n, own := node.Of(net), c.Local
+	clients, err := ServiceOf(n)
+	if err != nil {
+		return nil, c.OpenError(err)
+	}
+	input.WarnIfNormalized(n.Logger, k.Name, o.RawName, o.Name)
+	cl := &Client{
+		Collection: c, clients: clients, passive: o.Passive, logger: c.NewLogger(),
+		inFlight: make(chan struct{}, maxClientCalls),
+	}
+	c.Backend, c.Hooks = cl, &clients.ShutdownHooks
+	cl.slots.init()
+	cl.losses.Enabled = !o.Gateway
+	cl.knownSchema.Store(new(replica.Schema))
+	c.StartLifetime(clients.ctx)
+	cl.router = routing.New(routing.Config{
+		Lifetime: c.Lifetime, Node: n, Dialer: clients.dialer, Access: &own.Access, GroupName: k.Name + " " + c.Name,
+		LocalReplica: cl.localHost, Deduplicates: &cl.Deduplicates,
+	})
+	releaseValidators := n.UseValidators(own.Access.Validators)
+	stopped := make(chan struct{})
+	if !clients.routers.TryGo(func() {
+		defer close(stopped)
+		defer releaseValidators()
+		defer clients.subscribe(cl)()
+		cl.router.Run()
+	}) {
+		c.Cancel()
+		releaseValidators()
+		return nil, c.OpenError(groups.ErrClosed)
+	}
+	c.Tasks.Go(func() { <-stopped })
+	if k == engine.KindLog {
+		own.SetFormat(replica.FormatDeduplicated)
+		cl.Deduplicates.Store(true)
+	}
+	return cl, nil
+}
+
+// localHost returns the HostedReplica of this node, or nil if the node has none that the client may use.
+func (cl *Client) localHost() routing.Replica {
+	if find := cl.clients.FindReplica.Load(); find != nil {
+		return (*find)(&cl.Local.Access)
+	}
+	return nil
+}
+
+// HostedReplica is a replica on the client's node. It serves exchanges in place, without encoding them.
+type HostedReplica interface {
+	routing.Replica
+	// Perform serves an exchange for a client whose types have a digest. flush is called for each chunk of a stream.
+	Perform(ctx context.Context, digest uint64, x exchange.Exchange, flush func() error) error
+	// Now returns the group's time in Unix nanoseconds.
+	Now() int64
+}
+
+// learnSchema records a schema that a member has sent, and adopts its types if the handle does that.
+func (cl *Client) learnSchema(s *replica.Schema) {
+	cl.knownSchema.Store(new(*s))
+	cl.Types.AdoptSchema(s)
+	cl.AdoptPriorityType(s)
+}
+
+// Prepare must be called before a read encodes or decodes anything. It fails if the handle's types are incompatible with
+// the collection.
+func (cl *Client) Prepare(ctx context.Context) error {
+	if cl.prepared.Load() {
+		return nil
+	}
+	x, err := cl.Describe(ctx, false)
+	if err != nil {
+		return err
+	}
+	if err := cl.Types.CheckSchema(&x.Schema); err != nil {
+		return fault.NotApplied(err)
+	}
+	cl.prepared.Store(x.Schema.Declared())
+	return nil
+}
+
+// PrepareWrite implements engine.Backend.
+func (cl *Client) PrepareWrite(ctx context.Context) error {
+	if cl.Declared.Load() {
+		return nil
+	}
+	return cl.Strong(ctx) // also fetches the schema
+}
+
+// The following methods implement engine.Backend.
+
+func (cl *Client) Close() error {
+	cl.RunClosers()
+	cl.StopTasks()
+	return nil
+}
+
+func (cl *Client) Declare(ctx context.Context) error { return cl.SendDeclare(ctx, cl.Strong) }
+
+func (*Client) WriteID(ctx context.Context) (*engine.WriteID, error) { return engine.WriteIDOf(ctx) }
+
+func (cl *Client) Apply(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+	return cl.ApplyInGroup(ctx, cmd, cl.execute)
+}
+
+func (cl *Client) ApplyMany(ctx context.Context, cmds ...replica.Command) ([]*exchange.Reply, error) {
+	x := &exchange.Write{Commands: cmds}
+	if err := cl.Submit(ctx, x); err != nil {
+		return nil, err
+	}
+	results := make([]*exchange.Reply, len(cmds))
+	for i := range results {
+		results[i] = &x.Results[i].Reply
+	}
+	return results, nil
+}
+
+func (*Client) Abort(error) {}
+
+func (cl *Client) AwaitTurn(ctx context.Context, cmd *replica.Command) error {
+	if err := cl.Perform(ctx, &exchange.AwaitTurn{Command: *cmd}, exchange.CallPoll); !fault.IsTransient(err) || ctx.Err() != nil {
+		return err
+	}
+	return nil // the command reports the outage
+}
+
+func (*Client) Supports(replica.Command) bool { return true } // the member checks that
+
+func (*Client) RemainingTTL(replica.Text) int64 { return 0 }
+
+func (*Client) ValuesHaveOneForm() bool { return false }
+
+func (cl *Client) AppliedTime() int64 { return cl.Now() }
+
+func (cl *Client) ReadRow(ctx context.Context, checks []replica.Check) (row exchange.Reply, free bool, err error) {
+	x := &exchange.ReadRow{Key: string(checks[0].Key), Stale: true} // the check detects an outdated row
+	err = cl.Perform(ctx, x, exchange.CallRead)
+	return x.Result(), !x.Contended, err
+}
+
+func (cl *Client) Schema() replica.Schema { return *cl.knownSchema.Load() }
+
+func (cl *Client) Version() groups.Index { return groups.Index(cl.lastVersion.Load()) }
+
+func (cl *Client) Strong(ctx context.Context) error {
+	return cl.runDescribe(ctx, new(exchange.Describe))
+}
+
+func (cl *Client) Sleep(ctx context.Context, d time.Duration) bool {
+	backoff.SleepOrWake(ctx, d, cl.Lifetime.Done())
+	return ctx.Err() == nil && cl.Lifetime.Err() == nil
+}
+
+// Service holds the state that all clients of a node share.
+type Service struct {
+	engine.ShutdownHooks
+	dialer *remote.Dialer
+	// ctx is canceled with the cause ErrClosed when the node stops.
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	routers service.TaskGroup
+	// FindReplica returns the replica that accepts a client, or nil. It is nil until the node opens a replica.
+	FindReplica atomic.Pointer[func(*groupaccess.Access) HostedReplica]
+
+	clientsMu sync.Mutex // guards clients
+	clients   map[id.ID]map[*Client]struct{}
+}
+
+// ServiceOf returns the service of a node.
+func ServiceOf(n *node.Node) (*Service, error) {
+	return node.Attach(n, "collection clients", func(n *node.Node) (*Service, error) {
+		s := &Service{dialer: remote.NewDialer(n), clients: make(map[id.ID]map[*Client]struct{})}
+		s.ctx, s.cancel = context.WithCancelCause(context.Background())
+		return s, nil
+	})
+}
+
+// subscribe makes notify wake a client's router, until the returned function is called.
+func (s *Service) subscribe(cl *Client) (unsubscribe func()) {
+	group := cl.Local.Access.Group
+	s.clientsMu.Lock()
+	defer s.clientsMu.Unlock()
+	if s.clients[group] == nil {
+		s.clients[group] = make(map[*Client]struct{})
+	}
+	s.clients[group][cl] = struct{}{}
+	return func() {
+		s.clientsMu.Lock()
+		defer s.clientsMu.Unlock()
+		delete(s.clients[group], cl)
+		if len(s.clients[group]) == 0 {
+			delete(s.clients, group)
+		}
+	}
+}
+
+// Notify informs the clients of a collection that the node's replica was opened or closed, or has changed its state.
+func (s *Service) Notify(group id.ID) {
+	s.clientsMu.Lock()
+	defer s.clientsMu.Unlock()
+	for cl := range s.clients[group] {
+		cl.router.Wake()
+	}
+}
+
+// Close implements node.Service. It first releases the locks and jobs of the clients.
+func (s *Service) Close(ctx context.Context) error {
+	defer s.Kill()
+	return s.ShutdownHooks.Close(ctx)
+}
+
+// Kill implements node.Service.
+func (s *Service) Kill() {
+	s.routers.Close()
+	s.cancel(groups.ErrClosed)
+	s.routers.Wait()
+	s.dialer.Close()
+}
+
+// Describe implements node.Service.
+func (*Service) Describe(*status.Node) {}
+
+// RetentionCommand implements eventlog.Role. A client sets only the limits that were never set.
+func (*Client) RetentionCommand(_ context.Context, r engine.RetentionOptions) (replica.Command, error) {
+	return r.Command(false), nil
+}
+
+// IsSettled reports whether a write needs no commands before it, to declare the types or to fence earlier writes.
+func (cl *Client) IsSettled() bool { return cl.Declared.Load() && !cl.slots.hasAbandoned.Load() }
+
+// MemberSpeaks reports whether the client has a member with at least a protocol version.
+func (cl *Client) MemberSpeaks(version uint8) bool {
+	r := cl.router.View().Route
+	return r != nil && (r.Local != nil || r.Session.Version() >= version)
+}

@@ -1,0 +1,205 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// Describe reads the summary of the collection with the consistency of ctx, and records its schema.
+func (cl *Client) Describe(ctx context.Context, withStatus bool) (*exchange.Summary, error) {
+	x := &exchange.Describe{Stale: exchange.IsStale(ctx), WithStatus: withStatus}
+	return &x.Summary, cl.runDescribe(ctx, x)
+}
+
+func (cl *Client) runDescribe(ctx context.Context, x *exchange.Describe) error {
+	err := cl.Perform(ctx, x, exchange.ModeOf(x.Stale))
+	if err == nil {
+		cl.learnSchema(&x.Schema)
+		cl.lastVersion.Store(uint64(x.Version))
+	}
+	return err
+}
+
+// RowQuery selects one element. key points to the caller's key, and is nil for kinds without keys.
+type RowQuery struct {
+	Selector exchange.RowSelector
+	Key      any
+	Index    uint64
+}
+
+// Fetched is an element that a client has read.
+type Fetched struct {
+	engine.Row
+	Job     replica.JobRow
+	Found   bool
+	Version groups.Index
+}
+
+// Decode is engine.Row.Read with an error. An element that the handle's types cannot hold counts as missing, as in the reads of
+// a replica.
+func (f *Fetched) Decode(key, priority, value any) (ok bool, err error) {
+	if !f.Found || f.Read(key, priority, value) {
+		return f.Found, nil
+	}
+	if value != nil {
+		if err = f.DecodeValue(value); errors.Is(err, codec.ErrLoss) {
+			err = nil
+		}
+	}
+	return false, fault.NotApplied(err)
+}
+
+// Fetch implements Handle.
+func (cl *Client) Fetch(ctx context.Context, q RowQuery) (*Fetched, error) {
+	if err := cl.Prepare(ctx); err != nil {
+		return new(Fetched), err
+	}
+	x := &exchange.ReadRow{Selector: q.Selector, Index: q.Index, Stale: exchange.IsStale(ctx)}
+	var err error
+	x.Key, err = cl.Types.EncodeKey(q.Key)
+	if cl.Types.Current.Load() == nil {
+		return &Fetched{Version: cl.Version()}, nil // a collection without types is empty
+	} else if err != nil {
+		return new(Fetched), fault.NotApplied(err)
+	}
+	if err := cl.Perform(ctx, x, exchange.ModeOf(x.Stale)); err != nil {
+		return new(Fetched), err
+	}
+	return &Fetched{cl.NewRow(x.Row.Key, x.Row.Priority, x.Row.Value.Data, x.Type), x.Row, x.Found, x.Version}, nil
+}
+
+// PageRequest is the untyped form of a PageQuery or a JobQuery. The fields of type any point to the caller's keys, or are
+// nil.
+type PageRequest struct {
+	From, After, To, Prefix any
+	Order                   exchange.QueueOrder
+	// The following fields come from a JobQuery.
+	State       *replica.JobState
+	Cursor      string
+	Skip, Limit int
+}
+
+// encodePageRequest converts a request to an exchange.
+func (cl *Client) encodePageRequest(r *PageRequest) (*exchange.ReadPage, error) {
+	if r.Limit < 0 || r.Skip < 0 {
+		return nil, fmt.Errorf("the limit %d or the position %d is negative", r.Limit, r.Skip)
+	}
+	token, err := base64.RawURLEncoding.DecodeString(r.Cursor)
+	if err != nil {
+		return nil, errors.New("the cursor is malformed")
+	}
+	x := &exchange.ReadPage{Order: r.Order, State: r.State, Token: string(token), Skip: r.Skip, Limit: min(cmp.Or(r.Limit, exchange.DefaultPageLimit), exchange.MaxPageLimit)}
+
+	if cl.Types.Current.Load() == nil { // the collection is empty
+		return x, nil
+	}
+	bound := func(key any) (encoded string) {
+		if key != nil && err == nil {
+			encoded, err = cl.Types.EncodeBound(key)
+		}
+		return encoded
+	}
+	x.From, x.To = bound(r.From), bound(r.To)
+	if x.To == coding.EncodedEmptyString && cl.Types.HasStringKeys() {
+		x.To = ""
+	}
+	if r.After != nil {
+		x.From = max(x.From, bound(r.After)+"\x00")
+	}
+	bound(r.Prefix)
+	if r.Prefix != nil && err == nil {
+		from, to, _ := cl.Types.EncodeRange(coding.KeyRange{From: r.Prefix, Prefix: true})
+		x.From = max(x.From, from)
+		if x.To == "" || to != "" && to < x.To {
+			x.To = to
+		}
+	}
+	return x, err
+}
+
+// Pages implements Handle.
+func (cl *Client) Pages(ctx context.Context, r PageRequest, add func(position int, f *Fetched) bool, next func() bool) (p Page, err error) {
+	if err := cl.Prepare(ctx); err != nil {
+		return p, err
+	}
+	x, err := cl.encodePageRequest(&r)
+	if err != nil {
+		return p, fault.NotApplied(err)
+	}
+	for x.Stale = exchange.IsStale(ctx); ; {
+		if err := cl.Perform(ctx, x, exchange.ModeOf(x.Stale)); err != nil {
+			return p, err
+		}
+		cl.learnSchema(&x.Schema)
+		if err := cl.Types.CheckSchema(&x.Schema); err != nil {
+			return p, fault.NotApplied(err)
+		}
+		for i, job := range x.Rows {
+			if !add(x.Skip+i, &Fetched{Row: cl.RowOf(&x.Schema, job.Key, job.Priority, job.Value), Job: job}) {
+				return p, nil
+			}
+		}
+		p.More, p.Version, p.Resume = x.More, x.Version, x.Resume
+		switch cl.Kind.Rows {
+		case replica.KindList:
+			x.Skip, p.Next = x.Next, x.Next
+		case replica.KindQueue:
+			p.Next, p.Cursor = p.Next+x.Next, base64.RawURLEncoding.EncodeToString([]byte(x.NextToken))
+			x.Skip, x.Token = 0, x.NextToken
+		default:
+			x.From = x.NextToken + "\x00"
+		}
+		if !x.More || !next() {
+			return p, nil
+		}
+	}
+}
+
+// CompletedJobs implements Handle. The keys of the jobs are JSON.
+func (cl *Client) CompletedJobs(ctx context.Context, cursor string, limit int) (_ []exchange.JobStatus, page Page, err error) {
+	request, err := cl.encodePageRequest(&PageRequest{Cursor: cursor, Limit: limit})
+	if err != nil {
+		return nil, page, fault.NotApplied(err)
+	}
+	x := &exchange.ReadCompleted{Cursor: request.Token, Limit: request.Limit, Stale: exchange.IsStale(ctx)}
+	if err := cl.Perform(ctx, x, exchange.ModeOf(x.Stale)); err != nil {
+		return nil, page, IgnoreEarlierMember(err)
+	}
+	toJSON := coding.KeyAsJSON(x.KeyType)
+	for i := range x.Jobs {
+		x.Jobs[i].Key = toJSON(x.Jobs[i].Key)
+	}
+	page.More, page.Cursor, page.Version = x.More, base64.RawURLEncoding.EncodeToString([]byte(x.Next)), x.Version
+	return x.Jobs, page, nil
+}
+
+// Policy implements Handle.
+func (cl *Client) Policy(ctx context.Context) (replica.Policy, error) {
+	x := &exchange.ReadPolicy{Stale: exchange.IsStale(ctx)}
+	err := cl.Perform(ctx, x, exchange.ModeOf(x.Stale))
+	if errors.Is(err, fault.ErrEarlierMember) {
+		var s *exchange.Summary
+		s, err = cl.Describe(ctx, false)
+		x.Policy = s.Policy
+	}
+	return x.Policy, err
+}
+
+// Page describes a page without its items; see the type of package collections.
+type Page struct {
+	More            bool
+	Next            int
+	Cursor          string
+	Version, Resume groups.Index
+}

@@ -1,0 +1,206 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/collections/internal/routing"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// A client gives each write a slot and a sequence number, so that it can repeat the write at another member; see
+// replica.BySlot.
+
+// usesSlots reports whether a write gets a slot. It first tries to activate deduplication, unless the client is passive.
+func (cl *Client) usesSlots(ctx context.Context) bool {
+	if !cl.passive {
+		return cl.activateDeduplication(ctx)
+	}
+	r := cl.router.View().Route
+	return cl.Deduplicates.Load() && (r == nil || r.Local == nil) // a local replica fails only with its client
+}
+
+// activationRetryDelay is the time between two attempts to activate deduplication.
+const activationRetryDelay = 5 * time.Second
+
+// activateDeduplication activates deduplication unless a member does not support it, and reports whether it is active. Only
+// the first attempt delays writes, and later attempts run in the background.
+func (cl *Client) activateDeduplication(ctx context.Context) bool {
+	if cl.Deduplicates.Load() {
+		return true
+	}
+	p := &cl.slots
+	if done := p.activation.Load(); done == nil || done.isDone() && time.Since(done.at) >= activationRetryDelay {
+		next := &activation{done: make(chan struct{}), first: done == nil || !errors.Is(done.err, groups.ErrUnsupportedByMember)}
+		if p.activation.CompareAndSwap(done, next) && !cl.Background(func() { cl.runActivation(next) }) {
+			close(next.done)
+		}
+	}
+	if a := p.activation.Load(); a.first {
+		select {
+		case <-a.done:
+		case <-ctx.Done():
+		}
+	}
+	return cl.Deduplicates.Load()
+}
+
+// activation is an attempt to activate deduplication.
+type activation struct {
+	// first is set unless the previous attempt has found a member without support.
+	first bool
+	done  chan struct{} // closed when the following fields are set
+	at    time.Time
+	err   error
+}
+
+func (a *activation) isDone() bool {
+	select {
+	case <-a.done:
+		return true
+	default:
+		return false
+	}
+}
+
+func (cl *Client) runActivation(a *activation) {
+	defer close(a.done)
+	x := &exchange.Write{Commands: []replica.Command{{Identity: &replica.Identity{Mode: replica.ActivateOnly}}}}
+	a.err = cl.Send(cl.Lifetime, x, exchange.CallWrite)
+	if errors.Is(a.err, groups.ErrUnsupportedByMember) {
+		a.at = time.Now()
+		if a.first {
+			cl.logger.Warn("the client cannot deduplicate writes yet, so a member that fails can leave their outcome unknown", "err", a.err)
+		}
+	}
+}
+
+// slotPool holds the deduplication slots of a client. A slot is a replica.Identity whose Sequence is the number of its latest
+// command. It is safe for concurrent use.
+type slotPool struct {
+	// users holds a value for each call that has slots.
+	users chan struct{}
+	// fencing holds a value while a call fences the abandoned commands.
+	fencing    chan struct{}
+	activation atomic.Pointer[activation]
+
+	// hasAbandoned reports whether abandoned is not empty. It can be read without mu.
+	hasAbandoned atomic.Bool
+	mu           sync.Mutex // guards free and abandoned
+	free         []*replica.Identity
+	// abandoned holds the slots whose latest command has an unknown outcome.
+	abandoned []abandonedSlot
+}
+
+type abandonedSlot struct {
+	identity *replica.Identity
+	isClaim  bool
+}
+
+func (p *slotPool) init() {
+	p.users, p.fencing = make(chan struct{}, maxClientCalls), make(chan struct{}, 1)
+}
+
+// assign gives each command the next sequence number of a free slot.
+func (p *slotPool) assign(commands []replica.Command) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := range commands {
+		o := &replica.Identity{Mode: replica.BySlot} // a new value, because a canceled call may still read the previous one
+		if n := len(p.free); n > 0 {
+			*o, p.free = *p.free[n-1], p.free[:n-1]
+		} else {
+			rand.Read(o.ID[:])
+		}
+		o.Sequence++
+		commands[i].Identity = o
+	}
+}
+
+func (p *slotPool) release(commands []replica.Command, outcomeUnknown bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := range commands {
+		if cmd := &commands[i]; outcomeUnknown {
+			p.abandoned = append(p.abandoned, abandonedSlot{cmd.Identity, exchange.IsClaim(cmd)})
+			p.hasAbandoned.Store(true)
+		} else {
+			p.free = append(p.free, cmd.Identity)
+		}
+	}
+}
+
+// fenceAbandoned makes sure that the commands with an unknown outcome are not applied later. It sends an empty command with
+// the slot and sequence number of each, and only the first of the two takes effect. It releases the jobs that such commands
+// have claimed.
+func (cl *Client) fenceAbandoned(ctx context.Context) error {
+	p := &cl.slots
+	if !p.hasAbandoned.Load() {
+		return nil
+	}
+	if !acquire(ctx, p.fencing, cl.Lifetime.Done()) {
+		return cl.CallError(context.Cause(cl.doneContext(ctx)), false)
+	}
+	defer func() { <-p.fencing }()
+	p.mu.Lock()
+	pending := slices.Clone(p.abandoned)
+	p.mu.Unlock()
+	for batch := range slices.Chunk(pending, maxBatchCommands) {
+		x := new(exchange.Write)
+		for _, s := range batch {
+			x.Commands = append(x.Commands, replica.Command{Identity: s.identity})
+		}
+		err := cl.Send(ctx, x, exchange.CallWrite)
+		if err != nil && !errors.Is(err, fault.ErrResultDropped) && !errors.Is(err, groups.ErrUnsupportedByMember) { // the latter: the state was lost
+			return cl.fenceError(ctx, err)
+		}
+		p.mu.Lock()
+		p.abandoned = p.abandoned[len(batch):]
+		p.hasAbandoned.Store(len(p.abandoned) > 0)
+		p.mu.Unlock()
+		p.release(x.Commands, false)
+		for i, r := range x.Results {
+			if ref := (replica.JobRef{Key: r.Key, Token: r.Token}); batch[i].isClaim && r.OK {
+				cl.ReleaseClaim(ref)
+			}
+		}
+	}
+	return nil
+}
+
+// fenceError returns the error of a write that was not sent, because the fences before it have failed with cause.
+func (cl *Client) fenceError(ctx context.Context, cause error) error {
+	switch done := cl.doneContext(ctx); {
+	case !errors.Is(cause, groups.ErrOutcomeUnknown):
+		return cause
+	case done.Err() != nil:
+		return cl.CallError(context.Cause(done), false)
+	default:
+		return cl.CallError(routing.Offline(cause), false)
+	}
+}
+
+// resolveRejection finds out whether an earlier attempt has applied the commands that a member has rejected.
+func (cl *Client) resolveRejection(ctx context.Context, x *exchange.Write, retry *rejectedRetry) error {
+	fence := new(exchange.Write)
+	for i := range x.Commands {
+		fence.Commands = append(fence.Commands, replica.Command{Identity: x.Commands[i].Identity})
+	}
+	switch err := cl.Send(ctx, fence, exchange.CallWrite); {
+	case err != nil:
+		return retry
+	case !fence.Results[0].Replayed || fence.Results[0].Problem == replica.Undecodable:
+		return retry.rejection
+	default:
+		x.Results = fence.Results
+		return nil
+	}
+}

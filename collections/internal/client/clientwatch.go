@@ -1,0 +1,97 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// Changes implements Handle.
+func (cl *Client) Changes(ctx context.Context, from groups.Index, follow bool, yield func(*engine.Event) bool) error {
+	// The request is updated after each change, so that another member can continue the stream.
+	x := &exchange.Watch{From: from, Sync: !exchange.IsStale(ctx) && (from == 0 || !follow), Follow: follow}
+	deliver := cl.EventsOf(yield)
+	var partial partialWrite
+	var mismatch error
+	each := func() bool {
+		if len(x.Changes) > 0 {
+			cl.learnSchema(&x.Schema)
+			mismatch = fault.NotApplied(cl.Types.CheckSchema(&x.Schema))
+			if mismatch != nil {
+				return false
+			}
+		}
+		for i := range x.Changes {
+			w := &x.Changes[i]
+			if partial.isRepetition(w, x.From) {
+				continue
+			}
+			x.From = w.Resume
+			if !deliver(&x.Schema, &w.Change, w.Resume) {
+				return false
+			}
+		}
+		if x.CaughtUp && partial.delivered == 0 {
+			x.From = x.Reached
+		}
+		return true
+	}
+	for {
+		err := cl.stream(ctx, &restartableWatch{x, &partial}, exchange.ReadMode(ctx), each)
+		if err == nil || !follow || ctx.Err() != nil || !cl.Sleep(ctx, engine.OfflineRetryDelay) {
+			return errors.Join(err, mismatch)
+		}
+	}
+}
+
+// partialWrite tracks the changes of a write that a stream has delivered only in part. Another member starts again at the
+// first change of that write.
+type partialWrite struct {
+	version uint64
+	// delivered counts the changes that the loop has received, and seen counts the changes of the current stream.
+	delivered, seen int
+}
+
+// isRepetition records a change and reports whether it was already delivered. from is the position before the change.
+func (p *partialWrite) isRepetition(w *exchange.WatchedChange, from groups.Index) bool {
+	if w.Kind == exchange.ChangeReset || w.Version != p.version {
+		*p = partialWrite{version: w.Version}
+	}
+	if w.Resume != from || w.Resume == exchange.ResumeWithReset { // the write is complete, or another member will start with a Reset
+		*p = partialWrite{}
+		return false
+	}
+	p.seen++
+	if p.seen <= p.delivered {
+		return true
+	}
+	p.delivered++
+	return false
+}
+
+// restartableWatch is an exchange.Watch whose partialWrite each attempt resets.
+type restartableWatch struct {
+	*exchange.Watch
+	partial *partialWrite
+}
+
+// Watch implements engine.Handle.
+func (cl *Client) Watch(ctx context.Context, from groups.Index, yield func(*engine.Event) bool) {
+	_ = cl.Changes(ctx, from, true, yield) // Connection and When report the causes
+}
+
+// Export implements engine.Handle.
+func (cl *Client) Export(ctx context.Context, w io.Writer) (writeErr error) {
+	x := &exchange.Export{Stale: exchange.IsStale(ctx)}
+	err := cl.stream(ctx, x, exchange.ModeOf(x.Stale), func() bool {
+		x.Started = true
+		_, writeErr = w.Write(x.Data)
+		return writeErr == nil
+	})
+	return errors.Join(err, writeErr)
+}

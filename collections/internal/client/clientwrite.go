@@ -1,0 +1,154 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/collections/internal/routing"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+// execute sends a command of a client whose types are declared.
+func (cl *Client) execute(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+	if cl.Kind.Prioritized {
+		cl.NoteOwnReplacement(ctx, &cmd)
+	}
+	for {
+		x := new(exchange.Write)
+		cmd.Type = cl.Types.CurrentDigest(cmd.Type)
+		x.OneCommand[0], x.Commands = cmd, x.OneCommand[:]
+		if err := cl.Submit(ctx, x); err != nil {
+			return new(exchange.Reply), 0, err
+		}
+		r := &x.Results[0]
+		if r.Problem == replica.Undecodable {
+			return new(exchange.Reply), 0, fault.NotApplied(fault.ErrCannotHold)
+		}
+		if r.Problem != replica.UnknownTypes || cl.Kind.IsLock() && cmd.Type != cl.Types.Digest() {
+			return &r.Reply, r.Version, nil
+		}
+		if err := cl.Declare(ctx); err != nil {
+			return new(exchange.Reply), 0, err
+		}
+	}
+}
+
+// Submit executes the commands of an exchange, each at most once. The commands of earlier calls that have returned are
+// applied before them or never, if the collection deduplicates writes.
+func (cl *Client) Submit(ctx context.Context, x *exchange.Write) error {
+	if err := cl.fenceAbandoned(ctx); err != nil {
+		return err
+	}
+	first := &x.Commands[0]
+	if first.Identity != nil {
+		return cl.sendIdentified(ctx, x)
+	}
+	if len(first.Do) == 0 || first.Do[0].Act == replica.Declare { // repeating these is harmless
+		return cl.Send(ctx, x, exchange.CallWrite)
+	}
+	if !cl.usesSlots(ctx) {
+		return cl.Send(ctx, x, exchange.CallWriteOnce)
+	}
+	if !acquire(ctx, cl.slots.users, cl.Lifetime.Done()) {
+		return cl.CallError(context.Cause(cl.doneContext(ctx)), false)
+	}
+	defer func() { <-cl.slots.users }()
+	cl.slots.assign(x.Commands)
+	err := cl.sendIdentified(ctx, x)
+	if retry, ok := errors.AsType[*rejectedRetry](err); ok {
+		err = cl.resolveRejection(ctx, x, retry)
+	}
+	for i := range x.Results {
+		x.Results[i].Replayed = false // the caller has made only one call
+	}
+	cl.slots.release(x.Commands, errors.Is(err, groups.ErrOutcomeUnknown))
+	return err
+}
+
+// doneContext returns ctx if it is done, and the client's lifetime otherwise.
+func (cl *Client) doneContext(ctx context.Context) context.Context {
+	if ctx.Err() != nil {
+		return ctx
+	}
+	return cl.Lifetime
+}
+
+// Send performs an exchange.Write and records the state that its response reports.
+func (cl *Client) Send(ctx context.Context, x *exchange.Write, mode exchange.CallMode) error {
+	if err := cl.Perform(ctx, x, mode); err != nil {
+		return err
+	}
+	for i := range x.Results {
+		if x.Results[i].Omitted {
+			again := &exchange.Write{Commands: []replica.Command{{Identity: x.Commands[i].Identity}}}
+			switch err := cl.Perform(ctx, again, exchange.CallWrite); {
+			case errors.Is(err, fault.ErrResultDropped):
+				x.Results[i].Problem = replica.ResultDropped
+			case err != nil:
+				return cl.CallError(err, true)
+			default:
+				x.Results[i] = again.Results[0]
+			}
+		}
+	}
+	cl.Local.SetFormat(replica.ImpliedFormat(x.Managed, x.Deduplicates))
+	if cl.Deduplicates.Load() != x.Deduplicates {
+		cl.Deduplicates.Store(x.Deduplicates)
+	}
+	cl.lastVersion.Store(uint64(x.Results[len(x.Results)-1].Version))
+	return nil
+}
+
+// PushAll implements engine.Backend. The member decides about admission.
+func (cl *Client) PushAll(ctx context.Context, pushes replica.Command) (a *exchange.Reply, full bool, version groups.Index, err error) {
+	if err := cl.EnsureDeclared(ctx); err != nil {
+		return new(exchange.Reply), false, 0, err
+	}
+	cmd := cl.Command(pushes.Do...)
+	cmd.If, cmd.Identity = pushes.If, pushes.Identity
+	a, version, err = cl.Apply(ctx, cmd)
+	return a, a.Problem == replica.QueueFull, version, err
+}
+
+// ReplicasParseJSON implements engine.Backend.
+func (cl *Client) ReplicasParseJSON(ctx context.Context) bool {
+	if !cl.passive {
+		cl.activateDeduplication(ctx)
+	}
+	return cl.Deduplicates.Load() || engine.HasWriteID(ctx)
+}
+
+// RemoveJSON implements engine.Backend.
+func (cl *Client) RemoveJSON(context.Context, replica.Op) (*exchange.Reply, groups.Index, error) {
+	return new(exchange.Reply), 0, fmt.Errorf("collections: %s %q: %w: a client with Go types can remove JSON values only if the collection deduplicates writes",
+		cl.Kind.Name, cl.Name, groups.ErrUnsupportedByMember)
+}
+
+// attemptChecked is Client.attempt with the detection of lost writes, unless the member is too old to report restore points.
+func (cl *Client) attemptChecked(ctx context.Context, r *routing.Route, x exchange.Exchange, mode exchange.CallMode, each func() bool) error {
+	w, isWrite := x.(*exchange.Write)
+	covered := func(cmd replica.Command) bool { return cl.losses.Covers(cl.Kind, &cmd) }
+	if !isWrite || !slices.ContainsFunc(w.Commands, covered) || r.Local == nil && r.Session.Version() < transport.VersionFormat6 {
+		return cl.attempt(ctx, r, x, mode, each)
+	}
+	point := r.Health().Restore
+	if err := cl.losses.Check(point); err != nil {
+		return fmt.Errorf("collections: %s %q: %w", cl.Kind.Name, cl.Name, err)
+	}
+	if err := cl.attempt(ctx, r, x, mode, each); err != nil {
+		return err
+	}
+	for i := range w.Results {
+		if res := &w.Results[i]; res.Problem == replica.None {
+			cl.losses.Acknowledge(point, res.Version)
+		}
+	}
+	return nil
+}

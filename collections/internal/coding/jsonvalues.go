@@ -1,0 +1,272 @@
+package coding
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"sync"
+
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+)
+
+// This file implements collections whose values are any JSON. To a replica, that is one more value type. A handle with
+// another Go type does not declare its type in such a collection, but converts each value to and from JSON.
+
+// canonicalJSON is the codec of JSON values. It stores their canonical form.
+type canonicalJSON struct{ codec.Codec[json.RawMessage] }
+
+func newCanonicalJSON() canonicalJSON {
+	return canonicalJSON{codec.Must(codec.JSON(jsonvalue.Codec, jsonvalue.Description))}
+}
+
+// String returns the description. It implements fmt.Stringer for codec.Description.
+func (canonicalJSON) String() string { return jsonvalue.Description }
+
+func (canonicalJSON) Append(dst []byte, v *json.RawMessage) ([]byte, error) {
+	if *v == nil {
+		return append(dst, "null"...), nil // as in encoding/json
+	}
+	return appendCanonical(dst, *v)
+}
+
+func appendCanonical(dst, text []byte) ([]byte, error) {
+	out, err := jsonvalue.Canonical(dst, text)
+	if err != nil {
+		err = fmt.Errorf("%w: %w", codec.ErrValue, err)
+	}
+	return out, err
+}
+
+// JSONCodecOf returns the codec that converts between JSON and the type typ, which is a type string.
+func JSONCodecOf(typ string) (codec.Codec[json.RawMessage], error) {
+	if typ == jsonvalue.Type {
+		return newCanonicalJSON(), nil
+	}
+	return codec.JSON(replica.SplitType(typ))
+}
+
+// AnyCoder is the coder for the value type any, which declares JSON values. It decodes numbers as json.Number.
+type AnyCoder struct{}
+
+func (AnyCoder) description() (name, text string) { return jsonvalue.Codec, jsonvalue.Description }
+
+func (AnyCoder) Append(dst []byte, v any) ([]byte, error) {
+	text, err := json.Marshal(v)
+	if err != nil {
+		return dst, fmt.Errorf("%w: %w", codec.ErrValue, err)
+	}
+	return appendCanonical(dst, text)
+}
+
+func (AnyCoder) decode(src []byte, v any) error {
+	d := json.NewDecoder(bytes.NewReader(src))
+	d.UseNumber()
+	return cannotHold(d.Decode(v))
+}
+
+func (AnyCoder) resolve(string) (func([]byte, any) error, error) {
+	return nil, codec.ErrIncompatible
+}
+
+func (AnyCoder) NewValue() any { return new(any) }
+
+// convertingCoder stores the values of a Go type as JSON. It embeds the coder of the Go type.
+type convertingCoder struct {
+	coder
+	json codec.Codec[json.RawMessage] // converts between JSON and the encoding of the Go type
+}
+
+func (convertingCoder) description() (name, text string) {
+	return jsonvalue.Codec, jsonvalue.Description
+}
+
+func (c convertingCoder) Append(dst []byte, v any) ([]byte, error) {
+	encoded, err := c.coder.Append(nil, v)
+	if err != nil {
+		return dst, err
+	}
+	var text json.RawMessage
+	if err := c.json.Decode(encoded, &text); err != nil {
+		return dst, fmt.Errorf("%w: %w", codec.ErrValue, err)
+	}
+	return appendCanonical(dst, text)
+}
+
+func (c convertingCoder) decode(src []byte, v any) error {
+	encoded, err := c.json.Append(nil, (*json.RawMessage)(&src))
+	if err == nil {
+		err = c.coder.decode(encoded, v)
+	}
+	return cannotHold(err)
+}
+
+// cannotHold returns the error for a JSON value that a Go type cannot hold, or nil if cause is nil.
+func cannotHold(cause error) error {
+	if cause == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w: %v", fault.ErrTypeMismatch, codec.ErrLoss, cause)
+}
+
+// HasJSONValues reports whether a schema declares JSON values. No other type is compatible with them.
+func HasJSONValues(s *replica.Schema) bool { return s.Declared() && s.Types[0] == jsonvalue.Type }
+
+// AdoptsInstead reports whether the latest rejected declaration is from a program that then adopted JSON values.
+func AdoptsInstead(s *replica.Schema) bool {
+	return HasJSONValues(s) && s.Rejected.Key == s.Key && s.Rejected.Priority == s.Priority
+}
+
+// adoptJSONValues makes a handle with Go types convert its values to JSON, unless its types are pinned.
+func (t *Types) adoptJSONValues() {
+	if t.Current.Load().Row.Value == jsonvalue.Type {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.Pinned.Load() {
+		return
+	}
+	var value coder = coderOf[json.RawMessage]{newCanonicalJSON()}
+	if _, raw := t.Value.(coderOf[json.RawMessage]); !raw {
+		j, err := codec.LenientJSON(t.Value.description())
+		if err != nil {
+			return // CheckSchema reports the mismatch
+		}
+		value = convertingCoder{t.Value, j}
+	}
+	_ = t.setCodecs(t.key, value, t.Current.Load().Row.Priority) // it has accepted this key before
+}
+
+// Converts reports whether the collection has JSON values and the handle's value type cannot hold all of them.
+func (t *Types) Converts() bool {
+	c := t.Current.Load()
+	if c == nil {
+		return false
+	}
+	_, ok := c.Value.(convertingCoder)
+	return ok
+}
+
+// CurrentDigest returns the digest for a command that may have been built before the handle adopted JSON values. Such a
+// command has no values, because encoding a value pins the types.
+func (t *Types) CurrentDigest(digest uint64) uint64 {
+	if digest != 0 && digest == t.ownDigest {
+		return t.Digest()
+	}
+	return digest
+}
+
+// Preserve returns the value to write instead of encoded, if the write is conditional on the stored value. For JSON
+// values, it keeps the members that the handle's type lacks. For other types, the replicas do that.
+func (t *Types) Preserve(typ, stored, encoded string) string {
+	if typ == "" || !t.Converts() {
+		return encoded
+	}
+	seen, err := t.reencode(typ, stored)
+	if err != nil || seen == stored {
+		return encoded
+	}
+	return jsonvalue.Merge(stored, seen, encoded)
+}
+
+// GoType returns the type string of the Go type that the handle converts JSON values to. It returns an empty string if
+// the handle does not convert values.
+func (t *Types) GoType() replica.Text {
+	if !t.Converts() {
+		return ""
+	}
+	return replica.Text(replica.TypeString(t.Value.description()))
+}
+
+// jsonCodec adapts a codec for json.RawMessage to a string type.
+type jsonCodec[J ~string] struct{ codec.Codec[json.RawMessage] }
+
+// String returns the description. It implements fmt.Stringer for codec.Description.
+func (c jsonCodec[J]) String() string { return codec.Description(c.Codec) }
+
+func (c jsonCodec[J]) Append(dst []byte, v *J) ([]byte, error) {
+	raw := json.RawMessage(*v) // not nil, so that an empty text is an error
+	return c.Codec.Append(dst, &raw)
+}
+
+func (c jsonCodec[J]) Decode(src []byte, v *J) error {
+	var raw json.RawMessage
+	err := c.Codec.Decode(src, &raw)
+	*v = J(raw)
+	return err
+}
+
+// Resolve implements codec.Resolver. A decoded value has the fields that it was written with.
+func (c jsonCodec[J]) Resolve(description string) (codec.Decoder[J], error) {
+	d, err := codec.JSON(c.Name(), description)
+	return jsonCodec[J]{d}, err
+}
+
+// jsonKeyTypes caches the *Types for the JSON form of each key type or priority type, by type string.
+var jsonKeyTypes sync.Map
+
+// keyTypesOf returns types that encode and decode the keys or priorities of a type string as strings with JSON.
+func keyTypesOf(typ string) *Types {
+	if t, ok := jsonKeyTypes.Load(typ); ok {
+		return t.(*Types)
+	}
+	t := &Types{key: jsonCoderOf[string]{}, Value: jsonCoderOf[string]{}, JSON: true}
+	t.AdoptSchema(&replica.Schema{Key: typ, Types: []string{typ}})
+	jsonKeyTypes.Store(typ, t)
+	return t
+}
+
+// KeyAsJSON returns a function that converts an encoded key or priority. Its result is empty if the type has no JSON form.
+func KeyAsJSON(typ string) func(encoded string) string {
+	t := keyTypesOf(typ)
+	return func(encoded string) (key string) {
+		_ = t.DecodeKey(encoded, &key)
+		return key
+	}
+}
+
+// ValueAsJSON converts an encoded value. The result is empty if the type has no JSON form.
+func ValueAsJSON(typ, encoded string) (value string) {
+	if c, err := JSONCodecOf(typ); err == nil {
+		_ = jsonCodec[string]{c}.Decode([]byte(encoded), &value)
+	}
+	return value
+}
+
+// AppendToKey appends text to an encoded key whose type is a string.
+func AppendToKey(typ, encoded, text string) (string, error) {
+	t, key := keyTypesOf(typ), ""
+	if err := t.DecodeKey(encoded, &key); err != nil {
+		return "", err
+	}
+	quoted, _ := json.Marshal(text) // cannot fail for a string
+	return t.EncodeKey(new(key[:len(key)-1] + string(quoted[1:])))
+}
+
+// jsonCoder stands for the type JSON of package collections until the collection's schema is known.
+type jsonCoder interface {
+	// forType returns a coder that encodes JSON as the type typ.
+	forType(typ string) (coder, error)
+	// text returns the JSON that v points to.
+	text(v any) string
+}
+
+type jsonCoderOf[J ~string] struct{ coderOf[J] }
+
+func (jsonCoderOf[J]) forType(typ string) (coder, error) {
+	j, err := JSONCodecOf(typ)
+	return coderOf[J]{jsonCodec[J]{j}}, err
+}
+
+func (jsonCoderOf[J]) text(v any) string { return string(*v.(*J)) }
+
+// coderForType resolves a jsonCoder. It returns other coders unchanged, such as the coder for the struct{} keys of a cell.
+func coderForType(c coder, typ string) (coder, error) {
+	if j, ok := c.(jsonCoder); ok {
+		return j.forType(typ)
+	}
+	return c, nil
+}

@@ -1,0 +1,340 @@
+// Package coding converts between the Go types of a handle and the bytes that replicas store. [Types] encodes and decodes keys and
+// values, which it receives as pointers, and adapts to the collection's schema. [PairOf] and [EntryBufferOf] are the only parts that
+// are instantiated for each pair of types.
+package coding
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"sync"
+	"sync/atomic"
+
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+)
+
+// Types encodes and decodes the keys and values of a handle, which it receives as pointers. It is safe for concurrent
+// use.
+type Types struct {
+	Pair Pair
+	// key and Value are the coders for the Go types in pair.
+	key, Value coder
+	// JSON reports whether the handle uses JSON.
+	JSON bool
+	// Current holds the codecs in use. For JSON, it is nil until the collection's schema is known. For Go types, it
+	// changes if the collection has JSON values.
+	Current atomic.Pointer[Codecs]
+	// ownDigest is the digest of the Go types. It is zero for JSON.
+	ownDigest uint64
+
+	// mu guards decoders, and writes to current and pinned.
+	mu sync.RWMutex
+	// decoders caches the decoders for other versions of the value type, by type string.
+	decoders map[string]Decoder
+	// Pinned is set once a handle has encoded a value. current does not change afterwards.
+	Pinned atomic.Bool
+}
+
+// Decoder decodes src into the zero value that v points to.
+type Decoder func(src []byte, v any) error
+
+// Codecs holds the codecs for one key type and one value type.
+type Codecs struct {
+	Key    coder
+	order  *codec.Ordering
+	Value  coder
+	decode Decoder // value.decode
+	Row    replica.RowType
+	Digest uint64 // row.Digest()
+}
+
+// Buffers holds scratch buffers for encoding and decoding.
+var Buffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// TypesOf returns the types for a pair. priorityType is the type string of a queue's priorities, and is empty for other
+// kinds.
+func TypesOf(p Pair, priorityType string) (*Types, error) {
+	t := &Types{Pair: p, decoders: make(map[string]Decoder)}
+	var err error
+	if t.key, err = p.keyCoder(); err != nil {
+		return nil, fmt.Errorf("collections: keys: %w", err)
+	}
+	if t.Value, err = p.valueCoder(); err != nil {
+		return nil, fmt.Errorf("collections: values: %w", err)
+	}
+	_, jsonKeys := t.key.(jsonCoder)
+	_, jsonValues := t.Value.(jsonCoder)
+	t.JSON = jsonKeys || jsonValues
+	if t.JSON {
+		return t, nil
+	}
+	err = t.setCodecs(t.key, t.Value, priorityType)
+	t.ownDigest = t.Digest()
+	return t, err
+}
+
+func (t *Types) setCodecs(key, value coder, priorityType string) error {
+	order, err := codec.OrderingOf(key.description())
+	if err != nil {
+		return fmt.Errorf("collections: keys: %w", err)
+	}
+	row := replica.RowType{Key: replica.TypeString(key.description()), Priority: priorityType, Value: replica.TypeString(value.description())}
+	t.Current.Store(&Codecs{Key: key, order: order, Value: value, decode: value.decode, Row: row, Digest: row.Digest()})
+	return nil
+}
+
+// Row returns the handle's row type. It returns nil for JSON and for JSON values, which other handles can adopt.
+func (t *Types) Row() *replica.RowType {
+	if t.JSON || t.Current.Load().Row.Value == jsonvalue.Type {
+		return nil
+	}
+	return &t.Current.Load().Row
+}
+
+var (
+	// ErrUndeclared reports a JSON handle to a collection without a schema.
+	ErrUndeclared = errors.New("no program has declared the types of the collection")
+
+	ErrTooManyTypes = errors.New("the collection has too many versions of its value type; export it and import it into a new collection")
+)
+
+// EncodeKey returns the ordered encoding of a key.
+func (t *Types) EncodeKey(k any) (string, error) {
+	key, _, err := t.Encode(k, nil)
+	return key, err
+}
+
+// EncodeValue returns the encoding of a value.
+func (t *Types) EncodeValue(v any) (string, error) {
+	_, value, err := t.Encode(nil, v)
+	return value, err
+}
+
+// Encode returns the encodings of a key and a value, which share one allocation. A nil argument yields an empty string.
+func (t *Types) Encode(k, v any) (key, value string, err error) {
+	if k == nil && v == nil {
+		return "", "", nil
+	}
+	c := t.Current.Load()
+	if v != nil {
+		c = t.Pin()
+	}
+	if c == nil {
+		return "", "", ErrUndeclared
+	}
+	buf := Buffers.Get().(*[]byte)
+	defer Buffers.Put(buf)
+	b, from := (*buf)[:0], 0
+	if k != nil {
+		if b, from, err = c.appendKey(b, k); err != nil {
+			return "", "", err
+		}
+	}
+	end := len(b) - from // length of the encoded key
+	if v != nil {
+		if b, err = c.Value.Append(b, v); err != nil {
+			return "", "", err
+		}
+	}
+	*buf = b
+	both := string(b[from:])
+	return both[:end], both[end:], nil
+}
+
+// appendKey appends scratch data to dst, and then the ordered encoding of a key, which starts at the index from.
+func (c *Codecs) appendKey(dst []byte, k any) (b []byte, from int, err error) {
+	if b, err = c.Key.Append(dst, k); err != nil {
+		return nil, 0, err
+	}
+	from = len(b)
+	b, err = c.order.Append(b, b[len(dst):])
+	return b, from, err
+}
+
+// EncodeKeyIn is like EncodeKey, but does not allocate. The result refers to *buf, which it overwrites.
+func (t *Types) EncodeKeyIn(buf *[]byte, k any) ([]byte, error) {
+	c := t.Current.Load()
+	if c == nil {
+		return nil, ErrUndeclared
+	}
+	b, from, err := c.appendKey((*buf)[:0], k)
+	if err != nil {
+		return nil, err
+	}
+	*buf = b
+	return b[from:], nil
+}
+
+// DecodeKey decodes the ordered encoding of a key.
+func (t *Types) DecodeKey(text string, k any) error {
+	c := t.Current.Load()
+	if c == nil {
+		return ErrUndeclared
+	}
+	buf := Buffers.Get().(*[]byte)
+	defer Buffers.Put(buf)
+	ordered := append((*buf)[:0], text...)
+	both, err := c.order.Restore(ordered, ordered)
+	if err == nil {
+		err = c.Key.decode(both[len(ordered):], k)
+	}
+	*buf = both
+	return err
+}
+
+// DecodeValue decodes a value that was written with the type typ. An empty typ means that there is no value. In that
+// case, and after an error, *v is zero.
+func (t *Types) DecodeValue(typ, data string, v any) error {
+	if typ == "" {
+		return nil
+	}
+	decode, err := t.Decoder(typ)
+	if err != nil {
+		return err
+	}
+	buf := Buffers.Get().(*[]byte)
+	defer Buffers.Put(buf)
+	*buf = append((*buf)[:0], data...)
+	if err = decode(*buf, v); err != nil {
+		SetZero(v)
+	}
+	return err
+}
+
+// SetZero sets *v to its zero value.
+func SetZero(v any) { reflect.ValueOf(v).Elem().SetZero() }
+
+// CheckValue returns the encoding that a replica.Check must contain to match a stored value. It fails if the handle
+// cannot decode the value.
+func (t *Types) CheckValue(typ, data string) (replica.Text, error) {
+	c := t.Pin()
+	if typ == "" || typ == c.Row.Value && !t.Converts() {
+		return replica.Text(data), nil
+	}
+	if err := t.DecodeValue(typ, data, c.Value.NewValue()); err != nil {
+		return "", err
+	}
+	text, err := replica.ConvertValue(typ, data, c.Row.Value)
+	return replica.Text(text), err
+}
+
+// Equals reports whether a stored value equals a value that this handle has encoded.
+func (t *Types) Equals(typ, data, encoded string) bool {
+	c := t.Current.Load()
+	switch {
+	case typ == jsonvalue.Type && t.Converts():
+		a, errA := t.reencode(typ, data)
+		b, errB := t.reencode(typ, encoded) // in a repeated check, it is a stored value
+		return errA == nil && errB == nil && a == b
+	case typ == jsonvalue.Type:
+		return jsonvalue.Equal(data, encoded) // earlier releases do not write the canonical form
+	case c == nil || typ == c.Row.Value:
+		return data == encoded
+	}
+	text, err := t.CheckValue(typ, data)
+	if err != nil || string(text) == encoded {
+		return err == nil
+	}
+	again, err := t.reencode(typ, data)
+	return err == nil && again == encoded
+}
+
+// reencode decodes a stored value into the handle's type, and encodes it again.
+func (t *Types) reencode(typ, data string) (string, error) {
+	v := t.Pin().Value.NewValue()
+	if err := t.DecodeValue(typ, data, v); err != nil {
+		return "", err
+	}
+	return t.EncodeValue(v)
+}
+
+// Decoder returns the decoder for values of a type in the schema.
+func (t *Types) Decoder(typ string) (Decoder, error) {
+	c := t.Current.Load()
+	if c == nil {
+		return nil, ErrUndeclared
+	}
+	if typ == c.Row.Value {
+		return c.decode, nil
+	}
+	t.mu.RLock()
+	d := t.decoders[typ]
+	t.mu.RUnlock()
+	if d != nil {
+		return d, nil
+	}
+	format, description := replica.SplitType(typ)
+	if own, _ := c.Value.description(); format != own {
+		return nil, fmt.Errorf("%w: values are %s, not %s", fault.ErrTypeMismatch, typ, c.Row.Value)
+	}
+	d, err := c.Value.resolve(description)
+	if err != nil {
+		return nil, fmt.Errorf("%w: values: %w", fault.ErrTypeMismatch, err)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.decoders[typ] = d // the schema bounds the number of types
+	return d, nil
+}
+
+// Digest returns the digest of the types for commands.
+func (t *Types) Digest() uint64 {
+	if c := t.Current.Load(); c != nil {
+		return c.Digest
+	}
+	return 0
+}
+
+// CheckSchema returns an error if these types are incompatible with the schema.
+func (t *Types) CheckSchema(s *replica.Schema) error {
+	c := t.Current.Load()
+	if c == nil {
+		return nil
+	}
+	if err := s.CheckTypes(c.Row); err != nil {
+		return fmt.Errorf("%w: %w", fault.ErrTypeMismatch, err)
+	}
+	return nil
+}
+
+// AdoptSchema makes a JSON handle use the latest types of the schema, and another handle use JSON values if the
+// schema has them. It does not change pinned types.
+func (t *Types) AdoptSchema(s *replica.Schema) {
+	if !t.JSON && HasJSONValues(s) {
+		t.adoptJSONValues()
+	}
+	if !t.JSON || !s.Declared() {
+		return
+	}
+	latest := replica.RowType{Key: s.Key, Priority: s.Priority, Value: s.Types[len(s.Types)-1]}
+	if c := t.Current.Load(); c != nil && c.Row == latest {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.Pinned.Load() {
+		return
+	}
+	key, err := coderForType(t.key, s.Key)
+	if err != nil {
+		return
+	}
+	value, err := coderForType(t.Value, latest.Value)
+	if err != nil {
+		return
+	}
+	_ = t.setCodecs(key, value, s.Priority)
+}
+
+// Pin returns the codecs for a write. They do not change afterwards.
+func (t *Types) Pin() *Codecs {
+	if !t.Pinned.Load() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.Pinned.Store(t.Current.Load() != nil)
+	}
+	return t.Current.Load()
+}

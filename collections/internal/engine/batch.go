@@ -1,0 +1,128 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"slices"
+
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+const (
+	// batchSize is the maximum size of the operations in one command, in bytes. A larger operation is sent alone.
+	batchSize = 256 << 10
+	// opOverhead is an upper bound on the encoded size of an operation without its strings, in bytes.
+	opOverhead = 64
+)
+
+// batch is the part of a write that one command holds.
+type batch struct {
+	ops      []replica.Op
+	identity *replica.Identity
+}
+
+// splitBatches splits the operations of a write into commands, and may reorder ops. id is the identity of the write, or
+// nil.
+func splitBatches(k Kind, ops []replica.Op, id *WriteID) (batches []batch) {
+	var first *replica.Identity
+	switch {
+	case id == nil || len(ops) == 0:
+	case id.Mode == replica.BySource: // a sequence number identifies one command
+		return []batch{{ops, id.Identity(nil, 0)}}
+	default:
+		if k.Rows == replica.KindTable { // a repetition may iterate over a Go map in another order
+			slices.SortStableFunc(ops, func(a, b replica.Op) int { return cmp.Compare(a.Key, b.Key) })
+		}
+		request := replica.Command{Do: slices.Clone(ops)}
+		for i := range request.Do { // Import derives TTLs from the current time
+			request.Do[i].TTL = 0
+		}
+		first = id.Identity(&request, 0)
+	}
+	for len(ops) > 0 {
+		n, size := 0, 0
+		for n < len(ops) && (n == 0 || size+ops[n].Size()+opOverhead <= batchSize) {
+			size += ops[n].Size() + opOverhead
+			n++
+		}
+		b := batch{ops: ops[:n]}
+		if first != nil {
+			b.identity = new(*first)
+			b.identity.ID = replica.NewRecordID(id.Mode, id.Name, uint64(len(batches)))
+		}
+		batches, ops = append(batches, b), ops[n:]
+	}
+	return batches
+}
+
+// fitsCommand reports whether the command for a single operation is within the size limit. digest is its Type.
+func fitsCommand(digest uint64, op replica.Op) bool {
+	if op.Size()+opOverhead <= groups.MaxCallBytes {
+		return true
+	}
+	cmd := replica.NewCommand(digest, op)
+	encoded, err := replica.Codec().Append(nil, &cmd)
+	return err == nil && len(encoded) <= groups.MaxCallBytes
+}
+
+// WriteMany implements Handle. If a request cannot be encoded, nothing is written.
+func (c *Collection) WriteMany(ctx context.Context, all iter.Seq[Request]) (Outcome, error) {
+	if err := c.Backend.PrepareWrite(ctx); err != nil {
+		return Outcome{}, err
+	}
+	var ops []replica.Op
+	for r := range all {
+		op, err := c.PrepareRequest(ctx, &r)
+		if err != nil {
+			return Outcome{}, err
+		}
+		ops = append(ops, op)
+	}
+	return c.writeBatches(ctx, ops)
+}
+
+// writeBatches executes operations in batches. Outcome.Value is the number of rows that the completed batches removed
+// or retried, and otherwise added. If an operation is too large for a command, nothing is written.
+func (c *Collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcome, error) {
+	id, err := c.Backend.WriteID(ctx)
+	if err != nil {
+		return Outcome{}, err
+	}
+	for _, op := range ops {
+		if !fitsCommand(c.Types.Digest(), op) {
+			return Outcome{}, fault.NotApplied(groups.ErrTooLarge)
+		}
+	}
+	batches := splitBatches(c.Kind, ops, id)
+	version, sum, evicted, duplicate := c.Backend.Version(), 0, false, false
+	for _, b := range batches {
+		var a *exchange.Reply
+		var v groups.Index
+		if act := b.ops[0].Act; act == replica.Push || act == replica.Schedule {
+			var full bool
+			if a, full, v, err = c.Backend.PushAll(ctx, replica.Command{Do: b.ops, Identity: b.identity}); full && err == nil {
+				evicted, err = true, c.Reject(fault.ErrQueueFull)
+			}
+		} else {
+			cmd := c.Command(b.ops...)
+			cmd.Identity = b.identity
+			a, v, err = c.Backend.Apply(ctx, cmd)
+		}
+		if err != nil {
+			break
+		}
+		if act := b.ops[0].Act; act == replica.Delete || act == replica.RetryJob {
+			sum += a.Count
+		} else {
+			sum += a.Added
+		}
+		version, evicted, duplicate = v, evicted || a.Evicted, a.Replayed
+	}
+	out := CountOutcome(sum, version, duplicate)
+	out.Evicted = evicted
+	return out, err
+}

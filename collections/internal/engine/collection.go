@@ -1,0 +1,250 @@
+// Package engine holds what the handles of all roles share. A [Collection] encodes requests, builds commands from them, and passes
+// the commands to its [Backend]. Packages member and client implement the backends, and packages jobqueue, locks and eventlog are
+// built on a Collection.
+//
+// No type of this package refers to the state of a replica, because each package that can reach that state compiles its B-trees
+// again.
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/service"
+	"github.com/mosaik-go/mosaik/internal/tracing"
+)
+
+// Collection is the part of an untyped handle that all roles share. It encodes requests, builds commands from them and
+// passes the commands to its backend. Fields without a note on synchronization are constant once the handle is open.
+type Collection struct {
+	Backend Backend
+	Name    string
+	Kind    Kind
+	Reader  bool
+	// Capacity is the limit requested with Bounded. Zero means that the option was not given.
+	Capacity uint64
+	Types    *coding.Types
+	// PriorityTypes encodes the priorities of a queue in the same way as keys. It is nil for other kinds.
+	PriorityTypes *coding.Types
+	Local         *Local
+	// Hooks run when the network is closed.
+	Hooks  *ShutdownHooks
+	Tracer *tracing.Tracer
+	// Declared is set once the schema is known to contain the types of this handle.
+	Declared atomic.Bool
+
+	// Lifetime is canceled with the cause ErrClosed when the handle is closed.
+	Lifetime context.Context
+	Cancel   context.CancelFunc
+	// Tasks tracks the background goroutines of the handle.
+	Tasks *service.TaskGroup
+	// Closers close what is built on the collection, while it can still execute commands.
+	Closers []func()
+	Turns   Turns
+	updates updateBatcher
+}
+
+// New returns a collection without a backend and a lifetime. The key type of priorityPair is the priority type of
+// a queue; priorityPair is nil for other kinds. own must be empty, and becomes its Local.
+func New(net *mosaik.Network, k Kind, o *Config, pair, priorityPair coding.Pair, own *Local) (*Collection, error) {
+	t, priorities, err := handleTypes(pair, priorityPair)
+	if err != nil {
+		return nil, err
+	}
+	if err := own.init(net, k, o); err != nil {
+		return nil, err
+	}
+	c := &Collection{
+		Name: o.Name, Kind: k, Capacity: o.Capacity, Types: t, PriorityTypes: priorities, Local: own,
+		Tracer: own.Node.Tracer, Tasks: new(service.TaskGroup),
+	}
+	c.Turns.Handle = rand.Uint64()
+	return c, nil
+}
+
+// StartLifetime derives the lifetime of the handle from parent.
+func (c *Collection) StartLifetime(parent context.Context) {
+	lifetime, cancel := context.WithCancelCause(parent)
+	c.Lifetime, c.Cancel = lifetime, func() { cancel(groups.ErrClosed) }
+}
+
+// RunClosers closes what is built on the collection.
+func (c *Collection) RunClosers() {
+	for _, f := range c.Closers {
+		f()
+	}
+}
+
+// StopTasks ends the lifetime and waits for the background goroutines. It reports whether this is the first call.
+func (c *Collection) StopTasks() bool {
+	first := c.Tasks.Close()
+	c.Cancel()
+	c.Tasks.Wait()
+	return first
+}
+
+// NewLogger returns a logger that names the collection.
+func (c *Collection) NewLogger() *slog.Logger {
+	return c.Local.Node.Logger.With("collection", c.Name, "kind", c.Kind.Name)
+}
+
+// OpenError adds the kind and the name to an error that prevents a handle from opening.
+func (c *Collection) OpenError(err error) error {
+	return fmt.Errorf("collections: %s %q: %w", c.Kind.Name, c.Name, err)
+}
+
+// handleTypes returns the types for the arguments of New. priorities is nil if priorityPair is.
+func handleTypes(pair, priorityPair coding.Pair) (t, priorities *coding.Types, err error) {
+	priorityType := ""
+	if priorityPair != nil {
+		if priorities, err = coding.TypesOf(priorityPair, ""); err != nil {
+			return nil, nil, err
+		}
+		if own := priorities.Current.Load(); own != nil {
+			priorityType = own.Row.Key
+		}
+	}
+	t, err = coding.TypesOf(pair, priorityType)
+	return t, priorities, err
+}
+
+// Background runs f in a goroutine that Close waits for. It returns false if the handle is closed.
+func (c *Collection) Background(f func()) bool { return c.Tasks.TryGo(f) }
+
+// ApplyInGroup implements executor.Apply for the backends whose commands reach the group. It declares the handle's types
+// if the schema does not contain them, calls execute and records the outcome.
+func (c *Collection) ApplyInGroup(ctx context.Context, cmd replica.Command, execute func(context.Context, replica.Command) (*exchange.Reply, groups.Index, error)) (res *exchange.Reply, version groups.Index, err error) {
+	if t := c.TxnOf(ctx); t != nil {
+		t.Abort(errWrongHandle)
+		err = fault.NotApplied(errWrongHandle)
+	} else if cmd.Type != 0 || !cmd.V4 && cmd.Identity == nil { // a policy can be set before any writer has declared the types
+		err = c.EnsureDeclared(ctx)
+	}
+	if err == nil {
+		res, version, err = executeReserved(ctx, c, cmd, execute)
+	} else {
+		res = new(exchange.Reply)
+	}
+	if res.Replayed {
+		NoteDuplicate(ctx, cmd.Identity)
+	}
+	if len(cmd.Do) > 0 {
+		c.Local.RecordWrite(res, err)
+	}
+	return res, version, err
+}
+
+// EnsureDeclared adds the handle's types to the schema unless it already contains them. It fails if they are
+// incompatible with the schema.
+func (c *Collection) EnsureDeclared(ctx context.Context) error {
+	if c.Declared.Load() {
+		return nil
+	}
+	if err := c.Backend.PrepareWrite(ctx); err != nil {
+		return err
+	}
+	schema := c.Backend.Schema()
+	if err := c.Types.CheckSchema(&schema); err != nil {
+		return fault.NotApplied(err)
+	}
+	if !schema.Knows(c.Types.Digest()) {
+		return c.Backend.Declare(ctx)
+	}
+	c.Declared.Store(true)
+	return nil
+}
+
+// SendDeclare executes a Declare with the handle's types. If they are incompatible with the schema, it fails and the
+// other nodes log the mismatch. refreshSchema is called once the command is applied.
+func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context.Context) error) error {
+	own := c.Types.Current.Load()
+	if own == nil {
+		return fault.NotApplied(coding.ErrUndeclared)
+	}
+	cmd := replica.Command{Do: []replica.Op{replica.DeclareOp(own.Row, c.Capacity)}}
+	results, err := c.Backend.ApplyMany(c.WithSpanName(ctx, &cmd), cmd)
+	if err == nil {
+		err = refreshSchema(ctx)
+	}
+	if err != nil && !errors.Is(err, groups.ErrNotApplied) { // the caller's write has not been sent
+		err = fmt.Errorf("%w: declaring the type: %s", groups.ErrNotApplied, err)
+	}
+	if err != nil {
+		return err
+	}
+	problem := results[0].Problem
+	c.Declared.Store(problem == replica.None)
+	switch problem {
+	case replica.TypeMismatch:
+		err := c.CheckSchema()
+		if err == nil && c.Types.Current.Load() != own { // the handle has adopted JSON values
+			return c.EnsureDeclared(ctx)
+		}
+		return fault.NotApplied(cmp.Or(err, fault.ErrTypeMismatch))
+	case replica.TooManyTypes:
+		return fault.NotApplied(coding.ErrTooManyTypes)
+	default:
+		return nil
+	}
+}
+
+// TimeOrZero converts Unix nanoseconds to a time in UTC. It converts zero to the zero time.
+func TimeOrZero(nanos int64) time.Time {
+	if nanos == 0 {
+		return time.Time{}
+	}
+	return time.Unix(0, nanos).UTC()
+}
+
+// ShutdownHooks holds the functions that run when the network is closed, before the node leaves its groups. They
+// release the locks and jobs of handles that are still open. It is safe for concurrent use.
+type ShutdownHooks struct {
+	mu    sync.Mutex
+	next  int
+	hooks map[int]func(context.Context)
+}
+
+// OnShutdown registers f to run when the network is closed, concurrently with the other hooks. f must return promptly
+// once its context is done. The returned function unregisters f.
+func (h *ShutdownHooks) OnShutdown(f func(context.Context)) (unregister func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	n := h.next
+	h.next++
+	if h.hooks == nil {
+		h.hooks = make(map[int]func(context.Context))
+	}
+	h.hooks[n] = f
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		delete(h.hooks, n)
+	}
+}
+
+// Close implements node.Service.
+func (h *ShutdownHooks) Close(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, ShutdownTimeout)
+	defer cancel()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	var wg sync.WaitGroup
+	for _, f := range h.hooks {
+		wg.Go(func() { f(ctx) })
+	}
+	wg.Wait()
+	return nil
+}

@@ -1,0 +1,364 @@
+package engine
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"time"
+
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
+)
+
+// exportHeader is the first line of an export, and exportTrailer is the last line.
+type (
+	exportHeader struct {
+		Collection string `json:"collection"` // Kind.Name
+		Name       string `json:"name"`
+		Keys       string `json:"keys,omitempty"` // key type; informational only
+		Values     string `json:"values,omitempty"`
+
+		// More lists the later versions of the value type. Import accepts values of all these types.
+		More []string `json:"more,omitempty"`
+	}
+	exportTrailer struct {
+		Elements *int `json:"elements"`
+	}
+)
+
+// exportElement is one line of an export. The kind of the collection determines which fields are present.
+type exportElement struct {
+	Priority json.RawMessage `json:"priority,omitempty"`
+	Key      json.RawMessage `json:"key,omitempty"`
+	Value    json.RawMessage `json:"value,omitempty"`
+	Expires  *time.Time      `json:"expires,omitempty"` // on the group's clock
+
+	// State is the JobState of a queue entry. It is empty for ready jobs.
+	State string `json:"state,omitempty"`
+	// Until is when a delayed job is due or a lease expires, on the group's clock.
+	Until *time.Time `json:"until,omitempty"`
+}
+
+// WriteExport writes the rows of a snapshot. jobOf returns the job of a key of a queue.
+func (c *Collection) WriteExport(ctx context.Context, w io.Writer, s *replica.Schema, rows iter.Seq[replica.Change], jobOf func(string) replica.Job) error {
+	out := bufio.NewWriter(w)
+	enc := json.NewEncoder(out)
+	enc.SetEscapeHTML(false)
+	h := exportHeader{Collection: c.Kind.Name, Name: c.Name, Keys: s.Key}
+	if s.Declared() {
+		h.Values, h.More = s.Types[0], s.Types[1:]
+	}
+	if err := enc.Encode(h); err != nil {
+		return err
+	}
+	conv, now, n := newJSONConverter(s), c.Backend.Now(), 0
+	for x := range rows {
+		if x.Expires != 0 && x.Expires <= now {
+			continue
+		}
+		e, err := conv.element(c.Kind, &x)
+		if err == nil {
+			if c.Kind.Prioritized {
+				e.setJob(jobOf(x.Key).AsOf(now))
+			}
+			err = enc.Encode(e)
+		}
+		if err == nil && n%1024 == 0 {
+			err = context.Cause(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("collections: export of %s %q: %w", c.Kind.Name, c.Name, err)
+		}
+		n++
+	}
+	if err := enc.Encode(exportTrailer{&n}); err != nil {
+		return err
+	}
+	return out.Flush()
+}
+
+// setJob records the state of a job that is not ready.
+func (e *exportElement) setJob(j replica.Job) {
+	if j.State != replica.JobReady {
+		e.State = exchange.JobStateName(j.State)
+	}
+	if j.Until != 0 {
+		e.Until = new(time.Unix(0, j.Until).UTC())
+	}
+}
+
+// restoreJob adjusts the Push of an imported element so that it restores the job state. now is the group's time.
+func (e *exportElement) restoreJob(op *replica.Op, now time.Time) error {
+	timed := e.State == "delayed" || e.State == "taken"
+	switch {
+	case e.State == "" && e.Until == nil:
+	case op.Act != replica.Push:
+		return errors.New(`"state" and "until" are allowed only in a queue`)
+	case !timed && e.State != "" && e.State != "ready" && e.State != "failed":
+		return fmt.Errorf("invalid state %q; use ready, delayed, taken or failed", e.State)
+	case timed != (e.Until != nil):
+		return errors.New(`"until" is required for the states delayed and taken, and not allowed for others`)
+	case e.State == "failed":
+		op.MarkFailed()
+	case timed && e.Until.After(now):
+		op.Act, op.TTL = replica.Schedule, int64(e.Until.Sub(now))
+	}
+	return nil
+}
+
+// ImportLines implements the Import methods of the writers.
+func (c *Collection) ImportLines(ctx context.Context, r io.Reader) (Outcome, error) {
+	if err := c.EnsureDeclared(ctx); err != nil {
+		return Outcome{}, err
+	}
+	ops, err := c.parseExport(r)
+	if err != nil {
+		return Outcome{}, fmt.Errorf("collections: import into %s %q: %w: %w", c.Kind.Name, c.Name, groups.ErrNotApplied, sentinel.Nested(err, groups.ErrNotApplied))
+	}
+	return c.writeBatches(ctx, ops)
+}
+
+// parseExport reads an export and returns the operations that add its elements.
+func (c *Collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
+	own := c.Types.Pin()
+	conv := newJSONConverter(&replica.Schema{Key: own.Row.Key, Priority: own.Row.Priority, Types: []string{own.Row.Value}})
+	lines := bufio.NewScanner(input.Reader(r))
+	maxLine := maxExportLine(own.Row.Key, own.Row.Value)
+	lines.Buffer(nil, maxLine)
+	hasHeader, hasTrailer, elements := false, false, 0
+	n, start := 1, time.Unix(0, c.Backend.Now())
+	for ; lines.Scan(); n++ {
+		line := bytes.TrimSpace(lines.Bytes())
+		if err := input.CheckUTF8(line); err != nil {
+			return nil, fmt.Errorf("line %d: %w", n, err)
+		}
+		var h exportHeader
+		var t exportTrailer
+		switch {
+		case len(line) == 0:
+			continue
+		case line[0] == '[' || string(line) == "{":
+			return nil, fmt.Errorf("line %d: expected one element per line, not an array or a multi-line object; use jq -c", n)
+		case hasTrailer:
+			return nil, fmt.Errorf("line %d: unexpected data after the trailer", n)
+		case !hasHeader && elements == 0 && json.Unmarshal(line, &h) == nil && h.Collection != "":
+			if h.Collection != c.Kind.Name {
+				return nil, fmt.Errorf("the input is an export of a %s", h.Collection)
+			}
+			hasHeader, conv.otherTypes = true, append(h.More, h.Values)
+			continue
+		case hasHeader && json.Unmarshal(line, &t) == nil && t.Elements != nil:
+			if *t.Elements != elements {
+				return nil, fmt.Errorf("the input has %d elements, but its trailer lists %d", elements, *t.Elements)
+			}
+			hasTrailer = true
+			continue
+		}
+		var e exportElement
+		dec := json.NewDecoder(bytes.NewReader(line))
+		dec.DisallowUnknownFields()
+		if err := dec.Decode(&e); err != nil {
+			return nil, fmt.Errorf("line %d: %w", n, err)
+		}
+		if dec.InputOffset() != int64(len(line)) {
+			return nil, fmt.Errorf("line %d: unexpected data after the element; put each element on a separate line", n)
+		}
+		elements++
+		op, err := conv.op(c.Kind, &e)
+		if err == nil {
+			err = e.restoreJob(&op, start)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %w", n, err)
+		}
+		switch {
+		case e.Expires == nil:
+		case op.Act != replica.Put:
+			return nil, fmt.Errorf(`line %d: "expires" is not allowed in a %s`, n, c.Kind.Name)
+		case !e.Expires.After(start) && time.Until(*e.Expires) > time.Minute:
+			return nil, fmt.Errorf("line %d: the element has expired on the group's clock, but not on this node's clock; "+
+				"correct the clock or the group's time first", n)
+		case !e.Expires.After(start):
+			continue
+		default:
+			op.TTL = int64(e.Expires.Sub(start))
+		}
+		ops = append(ops, op)
+	}
+	switch err := lines.Err(); {
+	case errors.Is(err, bufio.ErrTooLong):
+		return nil, fmt.Errorf("line %d is longer than %d MiB", n, maxLine>>20)
+	case err != nil:
+		return nil, err
+	}
+	if hasHeader && !hasTrailer {
+		return nil, errors.New("the input is truncated: the trailer is missing")
+	}
+	elapsed := c.Backend.Now() - start.UnixNano() // The input may have arrived slowly.
+	for i := range ops {
+		if ops[i].TTL > 0 {
+			ops[i].TTL = max(ops[i].TTL-max(elapsed, 0), 1)
+		}
+	}
+	return ops, nil
+}
+
+// maxExportLine returns a size in bytes that no line of an export with these types exceeds. The JSON for one encoded byte
+// can include all field names of a type, but the codec limits it to about 1 KiB.
+func maxExportLine(keyType, valueType string) int {
+	return groups.MaxCallBytes * min(32+len(keyType)+len(valueType), 1100)
+}
+
+// jsonConverter converts elements to and from JSON, using the type descriptions of a schema.
+type jsonConverter struct {
+	schema *replica.Schema
+	codecs map[string]codec.Codec[json.RawMessage]
+	// otherTypes lists the value types from the header of an import. They are tried if a value does not match the
+	// schema.
+	otherTypes []string
+}
+
+func newJSONConverter(s *replica.Schema) *jsonConverter {
+	return &jsonConverter{schema: s, codecs: make(map[string]codec.Codec[json.RawMessage])}
+}
+
+func (jc *jsonConverter) codec(typ string) (codec.Codec[json.RawMessage], error) {
+	c := jc.codecs[typ]
+	if c == nil {
+		var err error
+		if c, err = coding.JSONCodecOf(typ); err != nil {
+			return nil, err
+		}
+		jc.codecs[typ] = c
+	}
+	return c, nil
+}
+
+func (jc *jsonConverter) element(k Kind, x *replica.Change) (e exportElement, err error) {
+	if k.Keyed {
+		if e.Key, err = jc.decodeKey(jc.schema.Key, x.Key); err != nil {
+			return e, err
+		}
+	}
+	if k.Prioritized {
+		if e.Priority, err = jc.decodeKey(jc.schema.Priority, x.Priority); err != nil {
+			return e, err
+		}
+	}
+	if k.Valued {
+		c, err := jc.codec(jc.schema.Type(x.New.Type))
+		if err == nil {
+			err = c.Decode([]byte(x.New.Data), &e.Value)
+		}
+		if err != nil {
+			return e, err
+		}
+	}
+	if x.Expires != 0 {
+		at := time.Unix(0, x.Expires).UTC()
+		e.Expires = &at
+	}
+	return e, nil
+}
+
+// decodeKey converts the ordered encoding of a key or a priority to JSON.
+func (jc *jsonConverter) decodeKey(typ, ordered string) (out json.RawMessage, err error) {
+	c, err := jc.codec(typ)
+	if err != nil {
+		return nil, err
+	}
+	o, err := codec.OrderingOf(replica.SplitType(typ))
+	if err != nil {
+		return nil, err
+	}
+	b, err := o.Restore(nil, []byte(ordered))
+	if err == nil {
+		err = c.Decode(b, &out)
+	}
+	return out, err
+}
+
+// op returns the operation that adds an element.
+func (jc *jsonConverter) op(k Kind, e *exportElement) (op replica.Op, err error) {
+	for _, part := range []struct {
+		name      string
+		text      json.RawMessage
+		want      bool
+		typ       string
+		into      *replica.Text
+		decodeKey bool
+	}{
+		{"key", e.Key, k.Keyed, jc.schema.Key, &op.Key, true},
+		{"priority", e.Priority, k.Prioritized, jc.schema.Priority, &op.To, true},
+		{"value", e.Value, k.Valued, jc.schema.Types[0], &op.Value, false},
+	} {
+		if part.want != (part.text != nil) {
+			return op, fmt.Errorf("%q is missing, or not allowed in this kind of collection", part.name)
+		}
+		if part.want {
+			*part.into, err = jc.encode(part.typ, part.text, part.decodeKey)
+			if err != nil && !part.decodeKey {
+				*part.into, err = jc.convert(part.text, part.typ, err)
+			}
+			if err != nil {
+				return op, fmt.Errorf("%s: %w", part.name, err)
+			}
+		}
+	}
+	switch k.Rows {
+	case replica.KindTable:
+		op.Act = replica.Put
+	case replica.KindList:
+		op = replica.ListOp(replica.Insert, replica.Last, op.Value)
+	case replica.KindQueue:
+		op.Act = replica.Push
+	}
+	return op, nil
+}
+
+// convert encodes a value that was exported with another version of the value type. If no version matches, it returns
+// cause, the error from encoding the value as typ.
+func (jc *jsonConverter) convert(text json.RawMessage, typ string, cause error) (replica.Text, error) {
+	for _, other := range jc.otherTypes {
+		b, err := jc.encode(other, text, false)
+		if err != nil {
+			continue
+		}
+		format, from := replica.SplitType(other)
+		own, to := replica.SplitType(typ)
+		c, err := codec.Convert(format, from, to)
+		if err != nil || format != own {
+			continue
+		}
+		if as, err := c.Append(nil, []byte(b)); err == nil {
+			return replica.Text(as), nil
+		}
+	}
+	return "", cause
+}
+
+func (jc *jsonConverter) encode(typ string, text json.RawMessage, key bool) (replica.Text, error) {
+	c, err := jc.codec(typ)
+	if err != nil {
+		return "", err
+	}
+	b, err := c.Append(nil, &text)
+	if err != nil || !key {
+		return replica.Text(b), err
+	}
+	o, err := codec.OrderingOf(replica.SplitType(typ))
+	if err == nil {
+		b, err = o.Append(nil, b)
+	}
+	return replica.Text(b), err
+}

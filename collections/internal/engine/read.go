@@ -1,0 +1,194 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// Row is an encoded element.
+type Row struct {
+	coll                 any // the *Collection whose types decode the row; see Handle
+	Key, priority, value string
+	Type                 string // type string of the value
+}
+
+// RowOf builds a row and resolves the type of its value in the schema.
+func (c *Collection) RowOf(s *replica.Schema, key, priority string, value replica.Value) Row {
+	c.AdoptPriorityType(s)
+	return c.NewRow(key, priority, value.Data, s.Type(value.Type))
+}
+
+// NewRow returns a row whose value has the type string typ.
+func (c *Collection) NewRow(key, priority, value, typ string) Row {
+	return Row{c, key, priority, value, typ}
+}
+
+// DecodeValue decodes the row's value, if it has one.
+func (r *Row) DecodeValue(v any) error {
+	return r.coll.(*Collection).Types.DecodeValue(r.Type, r.value, v)
+}
+
+// Read decodes the key, priority and value into the pointers that are not nil. It returns false if the handle's types
+// cannot decode a part.
+func (r *Row) Read(key, priority, value any) bool {
+	c := r.coll.(*Collection)
+	return (key == nil || c.Types.DecodeKey(r.Key, key) == nil) &&
+		(priority == nil || c.PriorityTypes.DecodeKey(r.priority, priority) == nil) &&
+		(value == nil || c.Types.DecodeValue(r.Type, r.value, value) == nil)
+}
+
+// RunningJobKey is the context key of the *RunningJob whose handler received the context.
+type RunningJobKey struct{}
+
+// RunningJob is a job whose handler may write to the job's own queue.
+type RunningJob struct {
+	Queue *Local
+	Key   string
+	// ReplacedItself is set once the handler has started a write that may replace or remove the job.
+	ReplacedItself atomic.Bool
+}
+
+// NoteOwnReplacement records that a handler is about to replace or remove its own job. The handler is then not canceled
+// in the middle of that write.
+func (c *Collection) NoteOwnReplacement(ctx context.Context, cmd *replica.Command) {
+	j, _ := ctx.Value(RunningJobKey{}).(*RunningJob)
+	if j == nil || !j.Queue.isSame(c.Local) {
+		return
+	}
+	for i := range cmd.Do {
+		if cmd.Do[i].MayRemove(j.Key) {
+			j.ReplacedItself.Store(true)
+		}
+	}
+}
+
+// AdoptPriorityType sets the priority type of a JSON handle from the schema.
+func (c *Collection) AdoptPriorityType(s *replica.Schema) {
+	if c.PriorityTypes != nil && c.PriorityTypes.Current.Load() == nil && s.Declared() {
+		c.PriorityTypes.AdoptSchema(&replica.Schema{Key: s.Priority, Types: s.Types[:1]})
+	}
+}
+
+// settlePriorityType is AdoptPriorityType with the backend's schema.
+func (c *Collection) settlePriorityType() {
+	if c.PriorityTypes.Current.Load() == nil {
+		c.AdoptPriorityType(new(c.Backend.Schema()))
+	}
+}
+
+// encodePriority returns the ordered encoding of a priority.
+func (c *Collection) encodePriority(p any) (replica.Text, error) {
+	c.settlePriorityType()
+	text, err := c.PriorityTypes.EncodeKey(p)
+	return replica.Text(text), c.Reject(err)
+}
+
+// encodePriorityBound returns the ordered encoding of a range bound, which need not be a valid priority.
+func (c *Collection) encodePriorityBound(p any) (replica.Text, error) {
+	c.settlePriorityType()
+	text, err := c.PriorityTypes.EncodeBound(p)
+	return replica.Text(text), c.Reject(err)
+}
+
+// QueueRow is RowOf for a row of a queue.
+func (c *Collection) QueueRow(s *replica.Schema, x replica.Row) *Row {
+	r := c.RowOf(s, x.Key, x.Priority, x.Value)
+	return &r
+}
+
+// Pop implements Handle.
+func (c *Collection) Pop(ctx context.Context, act replica.Action) (*Row, Outcome, error) {
+	if err := c.Backend.PrepareWrite(ctx); err != nil {
+		return nil, Outcome{}, err
+	}
+	res, version, err := c.ApplyRemoval(ctx, replica.Op{Act: act})
+	if err != nil || !res.OK {
+		return nil, OutcomeOf(res, version), err
+	}
+	return c.ResultRow(res), OutcomeOf(res, version), nil
+}
+
+// ResultRow returns the queue row in the result of a pop or a claim.
+func (c *Collection) ResultRow(a *exchange.Reply) *Row {
+	c.settlePriorityType()
+	return new(c.NewRow(a.Key, a.Priority, a.Value.Data, a.Type))
+}
+
+// RemoveRange implements Handle. A nil bound means unbounded. If exclusive is set, entries at the bounds are kept.
+func (c *Collection) RemoveRange(ctx context.Context, from, to any, exclusive bool) (Outcome, error) {
+	if err := c.Backend.PrepareWrite(ctx); err != nil {
+		return Outcome{}, err
+	}
+	op := replica.Op{Act: replica.DeleteRange}
+	var err error
+	if from != nil {
+		if op.Key, err = c.encodePriorityBound(from); err != nil {
+			return Outcome{}, err
+		}
+		if exclusive {
+			op.Key += "\xff"
+		}
+	}
+	if to != nil {
+		if op.To, err = c.encodePriorityBound(to); err != nil {
+			return Outcome{}, err
+		}
+		if !exclusive {
+			op.To += "\x00"
+		}
+	}
+	res, version, err := c.ApplyIdentified(ctx, c.Command(op))
+	return CountOutcome(res.Count, version, res.Replayed), err
+}
+
+// Event is an encoded change.
+type Event struct {
+	Kind            replica.ChangeKind
+	At              int
+	Version, Resume groups.Index
+	New, Old        Row // typ is empty if there is no value
+}
+
+// Read decodes a change with the handle's types, which may turn a Put into a Deleted. It returns false if the change
+// cannot be represented and must be skipped.
+func (e *Event) Read(key, newValue, oldValue any) bool {
+	if e.Kind >= replica.ChangePut && e.Kind <= replica.ChangeEvicted && !e.New.Read(key, nil, nil) {
+		return false
+	}
+	before, err := e.Old.DecodeValue(oldValue), e.New.DecodeValue(newValue)
+	switch {
+	case errors.Is(err, codec.ErrLoss) && e.Kind == replica.ChangePut: // reads omit the row from now on
+		e.Kind = replica.ChangeDeleted
+		return e.Old.Type != "" && before == nil
+	case errors.Is(err, codec.ErrLoss): // keeps the positions in a list correct
+		return true
+	default:
+		return err == nil
+	}
+}
+
+// EventsOf returns a function that converts the changes of a replica and passes them to yield.
+func (c *Collection) EventsOf(yield func(*Event) bool) func(*replica.Schema, *replica.Change, groups.Index) bool {
+	var hidden *replica.Change // first of the two changes that import a failed job; see appendPush in package member
+	return func(s *replica.Schema, x *replica.Change, resume groups.Index) bool {
+		switch top := string(replica.TopPriority); {
+		case x.Priority == top:
+			hidden = x
+			return true
+		case x.OldPriority == top && hidden != nil:
+			both := *x
+			both.Old, both.OldPriority = hidden.Old, hidden.OldPriority
+			x, hidden = &both, nil
+		}
+		return yield(&Event{
+			Kind: x.Kind, At: x.Index, Version: groups.Index(x.Version), Resume: resume,
+			New: c.RowOf(s, x.Key, x.Priority, x.New), Old: c.RowOf(s, x.Key, x.OldPriority, x.Old),
+		})
+	}
+}

@@ -1,0 +1,115 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// Span attributes, from the OpenTelemetry semantic conventions for databases.
+const (
+	dbSystem     = attribute.Key("db.system.name")
+	dbCollection = attribute.Key("db.collection.name")
+	dbOperation  = attribute.Key("db.operation.name")
+	dbBatchSize  = attribute.Key("db.operation.batch.size")
+)
+
+var operationNames = map[replica.Action]string{
+	replica.Declare: "declare", replica.Put: "put", replica.Delete: "delete", replica.DeleteRange: "delete range", replica.Clear: "clear",
+	replica.Grant: "lock", replica.Insert: "insert", replica.Replace: "replace", replica.Remove: "remove", replica.Swap: "swap",
+	replica.Truncate: "truncate", replica.Push: "push", replica.PopMin: "pop min", replica.PopMax: "pop max", replica.SetPriority: "rank",
+	replica.SetValue: "revalue", replica.Schedule: "schedule", replica.Claim: "take", replica.Complete: "finish", replica.Extend: "extend",
+	replica.Release: "return", replica.Retry: "retry", replica.Add: "add", replica.Edit: "put",
+	replica.Activate: "activate", replica.Enqueue: "enqueue", replica.Fail: "fail", replica.Detach: "detach", replica.SetPolicy: "set policy",
+	replica.RetryFailed: "retry failed", replica.PurgeFailed: "purge failed", replica.RegisterSchedule: "register schedule", replica.Tick: "tick",
+	replica.Pause: "pause", replica.PurgeJobs: "purge", replica.PurgeCompleted: "purge completed", replica.RetryJob: "retry", replica.RetryDelayed: "retry delayed",
+	replica.SetSchedule: "set schedule", replica.PauseSchedule: "pause schedule", replica.DeleteSchedule: "delete schedule",
+	replica.Append: "append", replica.SetRetention: "set retention", replica.AcquireCursor: "acquire cursor", replica.CommitCursor: "commit cursor",
+	replica.ReleaseCursor: "release cursor", replica.SeekCursor: "seek cursor", replica.DeleteCursor: "delete cursor",
+	replica.OpenWorkers: "open workers", replica.ClaimItems: "take", replica.SeekWorkers: "seek workers", replica.DeleteWorkers: "delete workers",
+	replica.AppendIf: "append", replica.Trim: "trim", replica.SetKeepUnread: "set retention",
+}
+
+// operationName returns the name of a command in spans.
+func operationName(cmd *replica.Command) string {
+	if len(cmd.Do) == 0 && cmd.Identity != nil {
+		return "deduplicate"
+	}
+	if len(cmd.Do) == 0 {
+		return "leave line"
+	}
+	name := operationNames[cmd.Do[0].Act]
+	for i := range cmd.Do {
+		if operationNames[cmd.Do[i].Act] != name {
+			return "batch"
+		}
+	}
+	return name
+}
+
+// Attributes returns the span attributes of an operation.
+func (c *Collection) Attributes(operation string) []attribute.KeyValue {
+	return []attribute.KeyValue{dbSystem.String("mosaik"), dbCollection.String(c.Name), dbOperation.String(operation)}
+}
+
+// WithSpanName returns a context that names the span of a write after its operation. It returns ctx if the call is not
+// traced.
+func (c *Collection) WithSpanName(ctx context.Context, cmd *replica.Command) context.Context {
+	if !c.Tracer.Traces(ctx) {
+		return ctx
+	}
+	do := operationName(cmd)
+	attrs := c.Attributes(do)
+	if n := len(cmd.Do); n > 1 {
+		attrs = append(attrs, dbBatchSize.Int(n))
+	}
+	return tracing.WithOperation(ctx, do+" "+c.Name, attrs...)
+}
+
+// batchContext returns the context for a command that several Update calls share. The command joins the trace of the
+// first traced call. Each call also has a separate span for its duration.
+func (c *Collection) batchContext(calls []*updateCall) context.Context {
+	for _, x := range calls {
+		if c.Tracer.Traces(x.ctx) {
+			return trace.ContextWithSpan(c.Lifetime, trace.SpanFromContext(x.ctx))
+		}
+	}
+	return c.Lifetime
+}
+
+// jobTrace is the trace context that a managed queue stores with a job.
+type jobTrace struct{ tracing.Parent }
+
+// Fields implements [wirefmt.Message].
+func (t *jobTrace) Fields(c *wirefmt.Coder) { t.FieldsWithBaggage(c) }
+
+// EncodeTrace returns the trace context of ctx as a jobTrace, or an empty string if ctx has none. Baggage that does not fit
+// into replica.MaxTraceSize is dropped.
+func (c *Collection) EncodeTrace(ctx context.Context) replica.Text {
+	parent := cmp.Or(tracing.Forwarded(ctx), c.Tracer.Parent(ctx))
+	if parent == nil {
+		return ""
+	}
+	t := jobTrace{*parent}
+	encoded := wirefmt.Append(nil, &t)
+	if len(encoded) > replica.MaxTraceSize {
+		t.Baggage = ""
+		encoded = wirefmt.Append(nil, &t)
+	}
+	return replica.Text(encoded)
+}
+
+// WithJobTrace returns ctx with an encoded jobTrace, which may be empty.
+func WithJobTrace(ctx context.Context, encoded string) context.Context {
+	var t jobTrace
+	if encoded == "" || wirefmt.Decode([]byte(encoded), &t) != nil {
+		return ctx
+	}
+	return t.Context(ctx)
+}

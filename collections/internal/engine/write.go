@@ -1,0 +1,332 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// Reject is like fault.NotApplied, and also aborts the handle's transaction.
+func (c *Collection) Reject(err error) error {
+	if err != nil {
+		c.Backend.Abort(err)
+	}
+	return fault.NotApplied(err)
+}
+
+// EncodeKey returns the ordered encoding of a key, or an empty string if key is nil.
+func (c *Collection) EncodeKey(key any) (replica.Text, error) {
+	k, err := c.Types.EncodeKey(key)
+	return replica.Text(k), c.Reject(err)
+}
+
+// EncodeValue returns the encoding of a value.
+func (c *Collection) EncodeValue(value any) (replica.Text, error) {
+	v, err := c.Types.EncodeValue(value)
+	return replica.Text(v), c.Reject(err)
+}
+
+// EncodeRequest converts a request to an operation.
+func (c *Collection) EncodeRequest(r *Request) (op replica.Op, err error) {
+	switch r.Act {
+	case replica.Insert, replica.Replace, replica.Remove, replica.Truncate:
+		op = replica.ListOp(r.Act, r.Index, "")
+	case replica.Swap:
+		op = replica.SwapOp(r.Index, r.OtherIndex)
+	default:
+		op = replica.Op{Act: r.Act, TTL: r.TTL}
+	}
+	k, v, err := c.Types.Encode(r.Key, r.Value)
+	op.Key, op.Value, err = replica.Text(k), replica.Text(v), c.Reject(err)
+	if err == nil && r.Priority != nil {
+		op.To, err = c.encodePriority(r.Priority)
+	}
+	return op, err
+}
+
+// Command returns a command with the operations. The command has no effect unless the schema contains the handle's
+// types.
+func (c *Collection) Command(ops ...replica.Op) replica.Command {
+	return replica.NewCommand(c.Types.Digest(), ops...)
+}
+
+// Write implements Handle.
+func (c *Collection) Write(ctx context.Context, r Request, value any) (Outcome, error) {
+	if err := c.Backend.PrepareWrite(ctx); err != nil {
+		return Outcome{}, err
+	}
+	op, err := c.PrepareRequest(ctx, &r)
+	if err != nil {
+		return Outcome{}, err
+	}
+	if op.Act == replica.Add {
+		return c.add(ctx, op, value)
+	}
+	var res *exchange.Reply
+	var version groups.Index
+	if op.Act == replica.Remove {
+		res, version, err = c.ApplyRemoval(ctx, op)
+	} else {
+		res, version, err = c.ApplyIdentified(ctx, c.Command(op))
+	}
+	c.DecodeResult(res, value)
+	return OutcomeOf(res, version), err
+}
+
+// DecodeResult decodes the value of a result into v, unless v is nil. It leaves the zero value if the result has no
+// decodable value.
+func (c *Collection) DecodeResult(a *exchange.Reply, v any) {
+	if v != nil {
+		_ = c.Types.DecodeValue(a.Type, a.Value.Data, v)
+	}
+}
+
+// WriteIf implements Handle.
+func (c *Collection) WriteIf(ctx context.Context, old any, r Request, value any) (Outcome, error) {
+	res, version, err := c.ApplyIf(ctx, old, r)
+	if err != nil {
+		return Outcome{}, err
+	}
+	if res.Problem != replica.None {
+		c.DecodeResult(res, value)
+	}
+	out := OutcomeOf(res, version)
+	out.OK = res.Problem == replica.None || res.Problem == replica.Duplicate && IdentifiesItem(ctx)
+	return out, nil
+}
+
+// ApplyIf executes an operation if its row has the value old or, if old is nil, does not exist.
+func (c *Collection) ApplyIf(ctx context.Context, old any, r Request) (*exchange.Reply, groups.Index, error) {
+	if err := c.Backend.PrepareWrite(ctx); err != nil {
+		return nil, 0, err
+	}
+	op, err := c.PrepareRequest(ctx, &r)
+	if err != nil {
+		return nil, 0, err
+	}
+	check := replica.Check{Key: op.Key}
+	if old != nil {
+		if err := c.settleTypes(ctx, nil, old); err != nil {
+			return nil, 0, err
+		}
+		was, err := c.EncodeValue(old)
+		if err != nil {
+			return nil, 0, err
+		}
+		check.Value = &was
+	}
+	if op.Act == replica.Edit {
+		op.TTL = c.Backend.RemainingTTL(op.Key)
+	}
+	cmd := c.Command(op)
+	cmd.If = []replica.Check{check}
+	return c.applyChecked(ctx, cmd)
+}
+
+// applyChecked executes a write with checks. If a check fails only because of the form of the stored value, it repeats the
+// command; see adjustExpected.
+func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+	id, err := c.Backend.WriteID(ctx)
+	if err != nil {
+		return new(exchange.Reply), 0, err
+	}
+	cmd.Identity = id.Identity(&cmd, 0)
+	if cmd.Identity != nil && cmd.Identity.Item == nil && cmd.Identity.Batch == nil { // such a failure must not be recorded
+		cmd.Identity.Tentative = !c.Backend.ValuesHaveOneForm()
+	}
+	for given := cmd.Do; ; {
+		res, version, err := c.Backend.Apply(ctx, cmd)
+		if err != nil || res.Problem != replica.CheckFailed || res.Replayed {
+			return res, version, err
+		}
+		adjusted := slices.ContainsFunc(cmd.If, func(check replica.Check) bool {
+			return string(check.Key) == res.Key && c.adjustExpected(res, check.Value)
+		})
+		switch {
+		case adjusted:
+			cmd.Do = slices.Clone(cmd.Do)
+			for i, op := range given {
+				if string(op.Key) == res.Key && op.Value != "" {
+					cmd.Do[i].Value = replica.Text(c.Types.Preserve(res.Type, res.Value.Data, string(op.Value)))
+				}
+			}
+		case cmd.Identity != nil && cmd.Identity.Tentative:
+			cmd.Identity.Tentative = false
+		default:
+			return res, version, nil
+		}
+	}
+}
+
+// adjustExpected handles a check that failed only because the stored value was written with another version of the
+// type, or is JSON in another form. It then sets expected to the encoding that the replica compares with, and returns
+// true.
+func (c *Collection) adjustExpected(a *exchange.Reply, expected *replica.Text) bool {
+	if !a.OK || expected == nil || !c.Types.Equals(a.Type, a.Value.Data, string(*expected)) {
+		return false
+	}
+	text, err := c.Types.CheckValue(a.Type, a.Value.Data)
+	if err != nil || text == *expected {
+		return false
+	}
+	*expected = text
+	return true
+}
+
+// Count implements Handle.
+func (c *Collection) Count(ctx context.Context, r Request) (Outcome, error) {
+	if err := c.Backend.PrepareWrite(ctx); err != nil {
+		return Outcome{}, err
+	}
+	op, err := c.PrepareRequest(ctx, &r)
+	if err != nil {
+		return Outcome{}, err
+	}
+	res, version, err := c.ApplyIdentified(ctx, c.Command(op))
+	return CountOutcome(res.Count, version, res.Replayed), err
+}
+
+// CountOutcome returns the outcome of a write that has changed n rows.
+func CountOutcome(n int, version groups.Index, duplicate bool) Outcome {
+	return Outcome{Value: n, OK: n > 0, Version: version, Duplicate: duplicate}
+}
+
+// Push implements Handle.
+func (c *Collection) Push(ctx context.Context, r Request, value any) (out Outcome, err error) {
+	if err := c.Backend.PrepareWrite(ctx); err != nil {
+		return out, err
+	}
+	op, err := c.PrepareRequest(ctx, &r)
+	if err != nil {
+		return out, err
+	}
+	id, err := c.Backend.WriteID(ctx)
+	if err != nil {
+		return out, err
+	}
+	pushes := replica.Command{Do: []replica.Op{op}}
+	pushes.Identity = id.Identity(&pushes, 0)
+	a, full, version, err := c.Backend.PushAll(ctx, pushes)
+	if err != nil {
+		return out, err
+	}
+	if full {
+		return Outcome{Evicted: true}, c.Reject(fault.ErrQueueFull)
+	}
+	c.DecodeResult(a, value)
+	return Outcome{OK: a.OK, Version: version, Evicted: a.Evicted, Duplicate: a.Replayed}, nil
+}
+
+// OutcomeOf  returns the outcome of a command without its value.
+func OutcomeOf(r *exchange.Reply, version groups.Index) Outcome {
+	return Outcome{OK: r.OK, Version: version, Duplicate: r.Replayed}
+}
+
+// settleTypes finds out whether the collection has JSON values, which a handle with Go types must know before it
+// encodes its first value. It does not wait for the group if the key or the value cannot be encoded. Both may be nil.
+func (c *Collection) settleTypes(ctx context.Context, key, value any) error {
+	t := c.Types
+	if t.JSON || t.Pinned.Load() || c.Declared.Load() || c.TxnOf(ctx) != nil {
+		return nil
+	}
+	_, err := t.EncodeKey(key)
+	if err == nil && value != nil {
+		_, err = t.Value.Append(nil, value)
+	}
+	if err != nil {
+		return fault.NotApplied(err)
+	}
+	if err = c.EnsureDeclared(ctx); err != nil {
+		c.Local.RecordWrite(new(exchange.Reply), err)
+	}
+	return err
+}
+
+// PrepareRequest converts a request to an operation, after settling the types if the request has a value.
+func (c *Collection) PrepareRequest(ctx context.Context, r *Request) (replica.Op, error) {
+	if r.Value != nil {
+		if err := c.settleTypes(ctx, r.Key, r.Value); err != nil {
+			return replica.Op{}, err
+		}
+	}
+	return c.EncodeRequest(r)
+}
+
+// ApplyRemoval executes an operation that removes an element and returns it, unless the handle's type cannot hold the
+// element.
+func (c *Collection) ApplyRemoval(ctx context.Context, op replica.Op) (*exchange.Reply, groups.Index, error) {
+	if err := c.settleTypes(ctx, nil, nil); err != nil {
+		return new(exchange.Reply), 0, err
+	}
+	op.Value = c.Types.GoType()
+	if op.Value == "" || c.Backend.ReplicasParseJSON(ctx) {
+		return c.ApplyIdentified(ctx, c.Command(op))
+	}
+	return c.Backend.RemoveJSON(ctx, op)
+}
+
+// WriteAll implements Handle.
+func (c *Collection) WriteAll(ctx context.Context, conditions []Condition, requests []Request, failedKey any) (out Outcome, err error) {
+	if err := c.EnsureDeclared(ctx); err != nil {
+		return out, err
+	}
+	ops := make([]replica.Op, len(requests))
+	size := 0 // stops the encoding of a write that is too large, which may be far larger than its JSON
+	for i := range requests {
+		if ops[i], err = c.EncodeRequest(&requests[i]); err != nil {
+			return out, err
+		}
+		size += ops[i].Size()
+		if size > groups.MaxCallBytes {
+			return out, c.Reject(groups.ErrTooLarge)
+		}
+	}
+	cmd := c.Command(c.withCheckedAdds(ops)...)
+	for _, cond := range conditions {
+		key, value, err := c.Types.Encode(cond.Key, cond.Value)
+		if err != nil {
+			return out, c.Reject(err)
+		}
+		size += len(key) + len(value)
+		if size > groups.MaxCallBytes {
+			return out, c.Reject(groups.ErrTooLarge)
+		}
+		check := replica.Check{Key: replica.Text(key)}
+		if cond.Value != nil {
+			check.Value = new(replica.Text(value))
+		}
+		cmd.If = append(cmd.If, check)
+	}
+	res, version, err := c.applyChecked(ctx, cmd)
+	if err == nil {
+		err = c.sumError(res.Problem)
+	}
+	if err == nil && res.Conflicted() {
+		_ = c.Types.DecodeKey(res.Key, failedKey) // the handle has encoded this key
+	}
+	out = OutcomeOf(res, version)
+	out.OK = err == nil && !res.Conflicted()
+	return out, err
+}
+
+// withCheckedAdds makes the Add operations at the start of ops atomic, if there are any. It sorts them, so that a repetition with
+// an idempotency key is the same request.
+func (c *Collection) withCheckedAdds(ops []replica.Op) []replica.Op {
+	n, limit := 0, c.Types.GoType()
+	for ; n < len(ops) && ops[n].Act == replica.Add; n++ {
+		ops[n].To = limit
+	}
+	if n == 0 {
+		return ops
+	}
+	slices.SortFunc(ops[:n], func(a, b replica.Op) int { return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Value, b.Value)) })
+	return slices.Insert(ops, 0, replica.Op{Act: replica.CheckAdds})
+}
+
+// CheckSchema returns an error if the handle's types are incompatible with the collection.
+func (c *Collection) CheckSchema() error { return c.Types.CheckSchema(new(c.Backend.Schema())) }

@@ -1,0 +1,151 @@
+package eventlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/logread"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+)
+
+// BatchHandler decodes a batch and calls the user's handler. If it cannot decode an item, it returns the item's index instead.
+type BatchHandler func(context.Context, []RawItem) (undecodable int, err error)
+
+// stage is one call of Cursor.Run.
+type stage struct {
+	batchSize int
+	log       *Log
+	handle    BatchHandler
+}
+
+// errReaderLost ends one reader of a stage. Unlike errCursorLost, it cannot come from a handler that uses another cursor.
+var errReaderLost = errors.New("the stage has lost its cursor")
+
+// stageBackoff spaces the attempts for one batch.
+var stageBackoff = backoff.Exponential(engine.OfflineRetryDelay, time.Second)
+
+func (c *cursor) Run(ctx context.Context, batchSize int, handle BatchHandler) error {
+	s := &stage{batchSize, c.log, handle}
+
+	if s.batchSize < 1 {
+		return fmt.Errorf("collections: BatchSize: %d is not positive", s.batchSize)
+	}
+	for {
+		err := holdCursor(ctx, c, s.read)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != errReaderLost:
+			return err
+		}
+	}
+}
+
+// read processes batches until the reader stops.
+func (s *stage) read(ctx context.Context, r *cursorReader, scan *logread.Scan) (err error) {
+	var batch []RawItem
+	for err == nil {
+		var failed error
+		_, err = s.log.scanBatch(ctx, scan, true, func(item *RawItem, loss error) bool {
+			item.Reader, batch, failed = r, append(batch, *item), loss
+			if loss == nil && len(batch) == s.batchSize {
+				batch, failed = batch[:0], s.process(ctx, r, batch)
+			}
+			return failed == nil
+		})
+		switch {
+		case failed != nil:
+			err = failed
+		case err == nil && len(batch) > 0:
+			batch, err = batch[:0], s.process(ctx, r, batch)
+		}
+		clear(batch[:cap(batch)]) // an idle stage must not keep its latest items in memory
+	}
+	switch cause := context.Cause(ctx); cause {
+	case nil:
+		return err
+	case errCursorLost:
+		return errReaderLost
+	default:
+		return cause
+	}
+}
+
+// process handles and commits a batch, if necessary in parts.
+func (s *stage) process(ctx context.Context, r *cursorReader, batch []RawItem) error {
+	for attempt := 1; ; attempt++ {
+		if err := r.awaitLease(ctx); err != nil || ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		leased, stop := r.whileLeased(ctx)
+		split, err := s.handle(r.writes.Begin(leased), batch)
+		interrupted := leased.Err() != nil
+		stop()
+		secondWrite := r.writes.End()
+		if secondWrite != nil {
+			return secondWrite
+		}
+		if errors.Is(err, fault.ErrBatchOverlap) || errors.Is(err, groups.ErrTooLarge) {
+			split = len(batch) / 2
+		}
+		switch {
+		case err == nil:
+			return s.commit(ctx, r, batch[len(batch)-1].Offset)
+		case split > 0:
+			if err := s.process(ctx, r, batch[:split]); err != nil {
+				return err
+			}
+			return s.process(ctx, r, batch[split:])
+		case interrupted:
+		case !isOutage(err):
+			return err
+		default:
+			if attempt == 1 {
+				s.log.logger.Warn("a batch has failed and will be repeated", "cursor", r.cursor.name, "offset", batch[0].Offset, "err", err)
+			}
+			backoff.Sleep(ctx, stageBackoff.Delay(attempt, rand.Float64()))
+		}
+	}
+}
+
+// isOutage reports whether a handler has failed only because a collection or a group was unavailable or full.
+func isOutage(err error) bool {
+	timedOut := errors.Is(err, groups.ErrNotApplied) && errors.Is(err, context.DeadlineExceeded)
+	return fault.IsTransient(err) || timedOut || errors.Is(err, fault.ErrMemberUnreachable) || errors.Is(err, groups.ErrDiskFull) || errors.Is(err, fault.ErrLogFull)
+}
+
+// commit commits an offset, and waits through outages. Once ctx is done, it makes a last attempt, so that a stage that is
+// stopped does not leave a finished batch to its successor.
+func (s *stage) commit(ctx context.Context, r *cursorReader, offset uint64) error {
+	err := s.log.persist(ctx, func() error { return r.commit(ctx, offset) })
+	if err == nil || ctx.Err() == nil || context.Cause(ctx) == errCursorLost {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), engine.ShutdownTimeout)
+	defer cancel()
+	return r.commit(ctx, offset)
+}
+
+// whileLeased returns a context that is canceled when the reader's lease may have expired. The caller must call stop.
+func (r *cursorReader) whileLeased(ctx context.Context) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		interval := r.cursor.log.lease / 10 // timers stop while the host is suspended, but the lease does not
+		for left := r.remaining(); left > 0 && ctx.Err() == nil; left = r.remaining() {
+			backoff.Sleep(ctx, min(left, interval))
+		}
+		cancel(fault.ErrLost)
+	})
+	return ctx, func() {
+		cancel(nil)
+		watching.Wait()
+	}
+}

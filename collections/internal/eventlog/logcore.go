@@ -1,0 +1,281 @@
+package eventlog
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
+	"github.com/mosaik-go/mosaik/collections/internal/logread"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/monotime"
+)
+
+// MaxAppendBytes limits the encoded items of one append.
+const MaxAppendBytes = groups.MaxCallBytes - 4096
+
+// Log implements both Log and LogClient. It writes with commands and reads with exchanges, which a replica handle
+// serves itself.
+type Log struct {
+	coll    *engine.Collection
+	role    Role
+	claimer *jobqueue.Claimer
+	logger  *slog.Logger
+	trimmed TrimmedFunc
+	// renewals is shared by all handles of the node.
+	renewals *cursorRenewals
+	// nodeName identifies this node as the reader of a cursor.
+	nodeName string
+	clock    *monotime.Clock // measures the leases of cursors
+	// lease is the lease time of Cursor.Tail and Cursor.Run.
+	lease time.Duration
+
+	// retention holds the handle's options, and retentionStored is set once they are in effect. retentionSem serializes the
+	// attempts to store them.
+	retention       engine.RetentionOptions
+	retentionStored atomic.Bool
+	retentionSem    chan struct{}
+
+	// unregister removes the shutdown hook.
+	unregister func()
+	// mu guards readers.
+	mu sync.Mutex
+	// readers holds the active readers of cursors. It is nil once the handle is closed.
+	readers map[*cursorReader]struct{}
+}
+
+// Role is the part of a Log that differs between a member and a client.
+type Role interface {
+	// Prepare must be called before items are decoded. It fails if the handle's type is incompatible with the log.
+	Prepare(context.Context) error
+	// RetentionCommand returns the command that stores the retention of the handle's options.
+	RetentionCommand(context.Context, engine.RetentionOptions) (replica.Command, error)
+}
+
+// TrimmedFunc returns the error for lost items, which is the TrimmedError of package collections.
+type TrimmedFunc func(lost, oldest uint64, estimated bool) error
+
+// New builds a log on the collection of a claimer.
+func New(claimer *jobqueue.Claimer, role Role, o *engine.Config, trimmed TrimmedFunc) *Log {
+	c := claimer.Collection
+	l := &Log{
+		coll: c, role: role, claimer: claimer, logger: claimer.Logger, nodeName: c.Local.NodeName(),
+		trimmed: trimmed, renewals: renewalsOf(c.Local.Node), clock: monotime.New(0), lease: min(o.Lease, engine.MaxLease),
+		retention: o.Retention, retentionSem: make(chan struct{}, 1), readers: make(map[*cursorReader]struct{}),
+	}
+	l.retentionStored.Store(o.Retention == engine.RetentionOptions{})
+	l.unregister = c.Hooks.OnShutdown(l.releaseReaders)
+	return l
+}
+
+// NewOnMember is New for a member. It stores the retention of the options without waiting for the first append.
+func NewOnMember(claimer *jobqueue.Claimer, role Role, o *engine.Config, trimmed TrimmedFunc) *Log {
+	l := New(claimer, role, o, trimmed)
+	if c := l.coll; !l.retentionStored.Load() {
+		c.Background(func() { c.Retry(c.Lifetime, l.storeRetention) })
+	}
+	return l
+}
+
+// Describe implements Handle.
+func (l *Log) Describe() (string, *slog.Logger) { return l.coll.Name, l.logger }
+
+// Close implements Handle.
+func (l *Log) Close() error {
+	l.unregister()
+	ctx, cancel := context.WithTimeout(context.Background(), engine.ShutdownTimeout)
+	defer cancel()
+	l.releaseReaders(ctx)
+	return l.coll.Backend.Close()
+}
+
+// call performs an exchange at the handle's replica, or at a client's member.
+func (l *Log) call(ctx context.Context, x exchange.Exchange, mode exchange.CallMode) error {
+	return l.coll.Backend.Perform(ctx, x, mode)
+}
+
+// execute executes an operation that does not depend on the type of the items. The result is never nil.
+func (l *Log) execute(ctx context.Context, op replica.Op) (*exchange.Reply, error) {
+	res, _, err := l.coll.Backend.Apply(ctx, replica.NewCommand(0, op))
+	return res, err
+}
+
+// executeIdentified is like execute for a write that is the whole of a user's call, so that an idempotency key applies to it.
+func (l *Log) executeIdentified(ctx context.Context, op replica.Op) (*exchange.Reply, error) {
+	res, _, err := l.coll.ApplyIdentified(ctx, replica.NewCommand(0, op))
+	return res, err
+}
+
+// Append implements Handle.
+func (l *Log) Append(ctx context.Context, n int, item func(i int) any) (Span, error) {
+	span, _, err := l.appendWith(ctx, replica.AppendOp, n, item)
+	return span, err
+}
+
+// AppendIf implements Handle.
+func (l *Log) AppendIf(ctx context.Context, next uint64, n int, item func(i int) any) (Span, bool, error) {
+	return l.appendWith(ctx, func(items, trace replica.Text) replica.Op { return replica.AppendIfOp(next, items, trace) }, n, item)
+}
+
+// appendWith appends n items with the operation that op returns. It reports whether the condition of that operation has held.
+func (l *Log) appendWith(ctx context.Context, op func(items, trace replica.Text) replica.Op, n int, item func(i int) any) (Span, bool, error) {
+	id, err := engine.WriteIDOf(ctx)
+	if err == nil {
+		err = l.storeRetention(ctx)
+	}
+	if err == nil {
+		err = l.coll.Backend.PrepareWrite(ctx)
+	}
+	if err != nil {
+		return Span{}, false, err
+	}
+	items, err := l.encodeItems(n, item)
+	if err != nil {
+		return Span{}, false, err
+	}
+	cmd := l.coll.Command(op(items, ""))
+	cmd.Identity = id.Identity(&cmd, 0) // a repetition has another trace context
+	cmd.Do[0] = op(items, l.coll.EncodeTrace(ctx))
+	res, _, err := l.coll.Backend.Apply(ctx, cmd)
+	switch {
+	case err != nil || res.Problem == replica.Duplicate:
+		return Span{}, err == nil, err
+	case res.Problem == replica.None || res.Problem == replica.WrongOffset:
+		return Span{res.Token, res.Token + uint64(res.Count) - 1}, res.Problem == replica.None, nil
+	case res.Problem == replica.LogFull:
+		return Span{}, false, fault.LogFullError(l.coll.Name, &res.Result)
+	default:
+		return Span{}, false, fault.NotApplied(replica.ErrMalformedRecord)
+	}
+}
+
+// encodeItems returns the argument of replica.AppendOp.
+func (l *Log) encodeItems(n int, item func(i int) any) (_ replica.Text, err error) {
+	codecs := l.coll.Types.Pin()
+	if codecs == nil {
+		return "", fault.NotApplied(coding.ErrUndeclared)
+	}
+	value := coding.Buffers.Get().(*[]byte)
+	defer coding.Buffers.Put(value)
+	var all strings.Builder
+	var scratch [binary.MaxVarintLen64]byte
+	for i := range n {
+		if *value, err = codecs.Value.Append((*value)[:0], item(i)); err != nil {
+			return "", fault.NotApplied(fmt.Errorf("item %d of %d: %w", i+1, n, err))
+		}
+		prefix := replica.AppendItemPrefix(scratch[:0], *value)
+		size := len(prefix) + len(*value)
+		if all.Len()+size > MaxAppendBytes {
+			*value = nil // do not keep a huge buffer in the pool
+			return "", fmt.Errorf("collections: %w: item %d of %d takes the append beyond %d bytes", groups.ErrTooLarge, i+1, n, MaxAppendBytes)
+		}
+		if i == 0 { // the other items are likely to have a similar size
+			all.Grow(size * min(n, MaxAppendBytes/size))
+		}
+		all.Write(prefix)
+		all.Write(*value)
+	}
+	return replica.Text(all.String()), nil
+}
+
+// consumerName normalizes and checks the name of a cursor or a worker group.
+func consumerName(what, name string) (string, error) {
+	name = input.Text(name)
+	if name == "" || len(name) > replica.MaxNameSize || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
+		return name, fault.Rejected(fmt.Errorf("the name of a %s must be 1 to %d bytes of text on one line, not %.64q", what, replica.MaxNameSize, name))
+	}
+	return name, nil
+}
+
+// errTooManyConsumers reports the result replica.QueueFull of an operation that creates a cursor or a worker group.
+func errTooManyConsumers(what string) error {
+	return fault.Rejected(fmt.Errorf("the log has reached its limit of %d %ss; delete one that is not in use", replica.MaxConsumers, what))
+}
+
+// seek moves a cursor or a worker group to a position.
+func (l *Log) seek(ctx context.Context, act replica.Action, name string, p logread.Position) (*exchange.Reply, error) {
+	x, err := l.locateStart(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	id, err := engine.WriteIDOf(ctx)
+	if err != nil {
+		return nil, err
+	}
+	request := replica.NewCommand(0, replica.SeekOp(act, name+"\n"+p.String(), 0, false)) // a repetition may resolve p differently
+	cmd := replica.NewCommand(0, replica.SeekOp(act, name, x.At.Offset, x.Estimated))
+	cmd.Identity = id.Identity(&request, 0)
+	res, _, err := l.coll.Backend.Apply(ctx, cmd)
+	return res, err
+}
+
+// Span mirrors the type of package collections, which documents the fields.
+type Span struct{ First, Last uint64 }
+
+// storeRetention stores the limits of the handle's options, unless it has done so.
+func (l *Log) storeRetention(ctx context.Context) error {
+	if l.retentionStored.Load() {
+		return nil
+	}
+	if err := engine.Acquire(ctx, l.retentionSem); err != nil {
+		return err
+	}
+	defer func() { <-l.retentionSem }()
+	if l.retentionStored.Load() {
+		return nil
+	}
+	cmd, err := l.role.RetentionCommand(ctx, l.retention)
+	if err == nil {
+		_, _, err = l.coll.Backend.Apply(ctx, cmd)
+	}
+	l.retentionStored.Store(err == nil)
+	return fault.AsNotApplied(err)
+}
+
+// SetRetention implements Handle.
+func (l *Log) SetRetention(ctx context.Context, r engine.RetentionOptions) error {
+	if err := l.storeRetention(ctx); err != nil { // the handle's options must not take effect later
+		return err
+	}
+	_, _, err := l.coll.ApplyIdentified(ctx, r.Command(true))
+	return err
+}
+
+// Trim implements Handle.
+func (l *Log) Trim(ctx context.Context, before logread.Position) error {
+	id, err := engine.WriteIDOf(ctx)
+	if err != nil {
+		return err
+	}
+	x := &exchange.LogTrimPoint{Locate: logread.Locate{Position: before}}
+	if err := l.call(ctx, x, exchange.ModeOf(false)); err != nil {
+		return fault.AsNotApplied(err)
+	}
+	if x.Diverged {
+		return fault.NotApplied(fault.ErrHistoryChanged)
+	}
+	if err := checkNotBeyondEnd(&x.Locate); err != nil {
+		return err
+	}
+	request := replica.NewCommand(0, replica.Op{Act: replica.Trim, Key: replica.Text(before.String())}) // a repetition may resolve it differently
+	cmd := replica.NewCommand(0, replica.TrimOp(x.At.Offset, x.History))
+	cmd.Identity = id.Identity(&request, 0)
+	res, _, err := l.coll.Backend.Apply(ctx, cmd)
+	if err == nil && res.Problem == replica.CheckFailed {
+		return fault.NotApplied(fault.ErrHistoryChanged)
+	}
+	return err
+}

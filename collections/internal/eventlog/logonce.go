@@ -1,0 +1,104 @@
+package eventlog
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// claimedItem is an item as its worker group has delivered it.
+type claimedItem struct {
+	log, group string
+	offset     uint64
+	mark       replica.ItemMark
+}
+
+// Fields implements [wirefmt.Message]. It covers what all deliveries of the item share.
+func (x *claimedItem) Fields(c *wirefmt.Coder) {
+	c.Text(&x.log, replica.MaxSourceName)
+	c.Text(&x.group, replica.MaxNameSize)
+	wirefmt.Uint(c, &x.offset)
+	exchange.TimeField(c, &x.mark.Time)
+}
+
+func (x *claimedItem) identity() string {
+	encode := base64.RawURLEncoding.EncodeToString
+	return encode(wirefmt.Append(nil, x)) + "." + encode(wirefmt.Append(nil, &x.mark))
+}
+
+// decodeText decodes one part of an identity, and reports whether it is valid.
+func decodeText(text string, m wirefmt.Message) bool {
+	encoded, err := base64.RawURLEncoding.DecodeString(text)
+	return err == nil && wirefmt.Decode(encoded, m) == nil
+}
+
+// sourceEscaper keeps the parts of a source's name apart.
+var sourceEscaper = strings.NewReplacer("%", "%25", "/", "%2F")
+
+// withItem returns a context whose write calls identify to learn its identity.
+func withItem(ctx context.Context, step string, identify func(context.Context) (*claimedItem, error)) context.Context {
+	return context.WithValue(ctx, engine.WriteIDKey{}, engine.WriteIDFunc(func(ctx context.Context) (*engine.WriteID, error) {
+		if step == "" || len(step) > replica.MaxNameSize {
+			return nil, fault.Rejected(fmt.Errorf("a step must have 1 to %d bytes, not %d", replica.MaxNameSize, len(step)))
+		}
+		item, err := identify(ctx)
+		if err != nil {
+			return nil, err
+		}
+		name := sourceEscaper.Replace(item.log) + "/" + sourceEscaper.Replace(item.group) + "/" + step
+		if len(name) > replica.MaxSourceName-engine.MaxStepSuffix {
+			return nil, fault.Rejected(errors.New("the name of the log is too long for a source"))
+		}
+		return &engine.WriteID{Mode: replica.BySource, Name: name, Sequence: item.offset, Item: &item.mark}, nil
+	}))
+}
+
+// WithJob is withItem for a job from workers.Take, whose item has the given time.
+func WithJob(ctx context.Context, step string, j jobqueue.Job, itemTime time.Time) context.Context {
+	return withItem(ctx, step, func(ctx context.Context) (*claimedItem, error) {
+		log, claim := j.(*jobqueue.ClaimedJob).Collection(), j.Claim()
+		return identifyItem(ctx, log, replica.JobRef{Key: claim.Row.Key, Token: claim.Token}, claim.History, itemTime.UnixNano())
+	})
+}
+
+// WithIdentity is withItem for the result of claimedItem.identity.
+func WithIdentity(ctx context.Context, step, identity string) context.Context {
+	return withItem(ctx, step, func(context.Context) (*claimedItem, error) {
+		if identity == "" {
+			return nil, fmt.Errorf("collections: %w: the item has no identity, because the log's member was unavailable or runs an earlier release", groups.ErrNotApplied)
+		}
+		item := new(claimedItem)
+		stable, mark, _ := strings.Cut(identity, ".")
+		if !decodeText(stable, item) || !decodeText(mark, &item.mark) {
+			return nil, fault.Rejected(errors.New("the identity of the item is malformed"))
+		}
+		return item, nil
+	})
+}
+
+// identifyItem identifies an item that was claimed in a history of a log.
+func identifyItem(ctx context.Context, log *engine.Collection, claim replica.JobRef, history uint64, itemTime int64) (_ *claimedItem, err error) {
+	group, offset := replica.SplitJobKey(claim.Key)
+	x := &exchange.LogItemMark{Group: group, Choice: rand.NewPCG(claim.Token, offset).Uint64()}
+	err = log.Backend.Perform(ctx, x, exchange.CallStale)
+	switch {
+	case err != nil:
+		return nil, fault.AsNotApplied(err)
+	case x.History != history:
+		return nil, fault.NotApplied(fmt.Errorf("%w: the log has changed its history since the item was claimed", fault.ErrLost))
+	}
+	x.Mark.Time = itemTime
+	return &claimedItem{log.Name, group, offset, x.Mark}, nil
+}

@@ -1,0 +1,142 @@
+package eventlog
+
+import (
+	"context"
+	"errors"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
+	"github.com/mosaik-go/mosaik/collections/internal/logread"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+)
+
+// SetPolicy implements Workers.
+func (w *workers) SetPolicy(ctx context.Context, p collectionadmin.JobPolicy) error {
+	resolved, err := jobqueue.ResolvePolicy(p)
+	if err == nil && p.MaxFailed > replica.MaxOpen {
+		err = errors.New("invalid JobPolicy.MaxFailed: a worker group keeps at most 100,000 dead letters")
+	}
+	if err == nil && p.ResultTTL != 0 {
+		err = errors.New("invalid JobPolicy.ResultTTL: a worker group keeps no results")
+	}
+	if err != nil {
+		return fault.Rejected(err)
+	}
+	if _, err := w.create(ctx, w.options.Start); err != nil {
+		return err
+	}
+	_, err = w.Administer(ctx, replica.SetPolicyOp(resolved), 0)
+	return err
+}
+
+// Administer executes an operation of queues on the group, or on its job with an offset.
+func (w *workers) Administer(ctx context.Context, op replica.Op, offset uint64) (*exchange.Reply, error) {
+	if w.invalid != nil {
+		return new(exchange.Reply), w.invalid
+	}
+	op.Key = replica.Text(replica.JobKey(w.name, offset))
+	return w.log.executeIdentified(ctx, op)
+}
+
+// Seek implements Workers.
+func (w *workers) Seek(ctx context.Context, p logread.Position) error {
+	if _, err := w.create(ctx, p); err != nil {
+		return err
+	}
+	_, err := w.log.seek(ctx, replica.SeekWorkers, w.name, p)
+	return err
+}
+
+// Delete implements Workers.
+func (w *workers) Delete(ctx context.Context) (bool, error) {
+	if w.invalid != nil {
+		return false, w.invalid
+	}
+	res, err := w.log.executeIdentified(ctx, replica.Op{Act: replica.DeleteWorkers, Key: replica.Text(w.name)})
+	if err == nil {
+		w.forget()
+	}
+	return res.OK, err
+}
+
+func (w *workers) ApplyToLease(ctx context.Context, token string, op func(replica.JobRef) replica.Op) error {
+	credential, err := engine.ParseLeaseToken(token)
+	if err != nil {
+		return err
+	}
+	if group, _ := replica.SplitJobKey(credential.Key); group != w.name {
+		return fault.NotApplied(fault.ErrInvalidLeaseToken)
+	}
+	return w.log.claimer.ApplyToLease(ctx, token, op)
+}
+
+// JobItem is an item with the state of its job.
+type JobItem struct {
+	// Item.decode is nil if the item is trimmed.
+	Item RawItem
+	Job  replica.Job // see exchange.FetchedJob
+	// Identity is set only by TakeLease.
+	Identity string
+}
+
+// fetchJobs executes x and returns its items, prepared for decoding.
+func (l *Log) fetchJobs(ctx context.Context, x *exchange.LogFetch, mode exchange.CallMode) ([]JobItem, error) {
+	if err := l.call(ctx, x, mode); err != nil || len(x.Items) == 0 {
+		return nil, err
+	}
+	if err := l.role.Prepare(ctx); err != nil {
+		return nil, err
+	}
+	items := make([]JobItem, len(x.Items))
+	for i, fetched := range x.Items {
+		j := &items[i]
+		j.Item.Offset, j.Job = fetched.Offset, fetched.Job
+		for r, item := range fetched.Record.Items() {
+			l.describeRecord(&j.Item, r, x.Types)
+			j.Item.value = item.Value
+		}
+	}
+	return items, nil
+}
+
+// fetchClaimed returns the items of the claims of a version. It returns fewer items with an error, or if the member is behind.
+func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, version groups.Index) (items []JobItem, err error) {
+	for len(items) < len(claims) {
+		x := &exchange.LogFetch{Name: w.name, Version: version}
+		for _, c := range claims[len(items):] {
+			x.Offsets = append(x.Offsets, c.Offset)
+		}
+		fetched, err := w.log.fetchJobs(ctx, x, exchange.CallPoll)
+		if len(fetched) == 0 {
+			return items, err
+		}
+		if items == nil {
+			items = fetched
+		} else {
+			items = append(items, fetched...)
+		}
+	}
+	return items, nil
+}
+
+// FailedJobs calls yield with the dead letters until it returns false.
+func (w *workers) FailedJobs(ctx context.Context, yield func(*JobItem) bool) error {
+	for after := uint64(0); w.invalid == nil; {
+		x := &exchange.LogFetch{Name: w.name, After: after, Stale: exchange.IsStale(ctx)}
+		items, err := w.log.fetchJobs(ctx, x, exchange.ReadMode(ctx))
+		if len(items) == 0 {
+			return err
+		}
+		for i := range items {
+			after = items[i].Item.Offset
+			if !yield(&items[i]) {
+				return nil
+			}
+		}
+	}
+	return w.invalid
+}

@@ -1,0 +1,150 @@
+// Package fault holds the errors that the packages of collections share, and the functions that classify them. Each error of a
+// write says whether the write was not applied or has an unknown outcome.
+package fault
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
+)
+
+// Package collections exports and documents the following errors.
+var (
+	ErrBatchOverlap      = fmt.Errorf("%w: the collection has accepted only a part of the batch; split it", groups.ErrNotApplied)
+	ErrHistoryChanged    = errors.New("collections: the log has another history than the reader has seen")
+	ErrJobFailed         = errors.New("the job has failed")
+	ErrJobUnknown        = errors.New("the queue has no job and no result with this key")
+	ErrKeyReused         = fmt.Errorf("%w: the idempotency key was used for a different request", groups.ErrNotApplied)
+	ErrLogFull           = fmt.Errorf("%w: the log is full", groups.ErrNotApplied)
+	ErrLost              = errors.New("collections: the lease was lost")
+	ErrNotNumbers        = fmt.Errorf("%w: the values are not numbers", groups.ErrNotApplied)
+	ErrOverflow          = fmt.Errorf("%w: the sum does not fit the value type", groups.ErrNotApplied)
+	ErrPoolStopped       = errors.New("collections: the worker pool has stopped")
+	ErrQueueFull         = errors.New("the queue is full of jobs that are taken or have failed")
+	ErrQuotaExceeded     = errors.New("the quota of the collection is exceeded")
+	ErrResultDropped     = errors.New("collections: an earlier attempt applied the write, and its result is no longer available")
+	ErrSequenceForgotten = fmt.Errorf("%w: the collection no longer knows whether it has accepted this sequence number", groups.ErrNotApplied)
+	ErrSequenceMissing   = fmt.Errorf("%w: the collection does not have the previous write of the source", groups.ErrNotApplied)
+	ErrSuperseded        = fmt.Errorf("%w: the job was replaced or removed", ErrLost)
+	ErrTypeMismatch      = errors.New("collections: the collection has another type")
+	ErrUndecodable       = errors.New("collections: the item cannot be decoded")
+	ErrWritesLost        = errors.New("the collection was restored from a backup, and has lost earlier writes of this program")
+)
+
+// Errors for the limits of deduplication.
+var (
+	errTooManyKeys = fmt.Errorf("%w: the collection has recorded %d idempotency keys within %v",
+		groups.ErrOverloaded, replica.MaxRecords, replica.MinRecordTTL)
+	ErrTooManySources = fmt.Errorf("%w: the collection has reached its limit of %d sources; delete those whose producers have finished",
+		groups.ErrNotApplied, replica.MaxSources)
+	errTooManyGaps = fmt.Errorf("%w: the collection tracks too many items of worker groups; delete the sources that are not in use", groups.ErrOverloaded)
+)
+
+// ErrOffsetReused reports that a log has reused an offset that a source has accepted.
+var ErrOffsetReused = fmt.Errorf("%w: %w: the source has accepted this offset for an earlier item; continue with a new source name",
+	groups.ErrNotApplied, ErrHistoryChanged)
+
+// ErrBatchRejected makes a client send the commands of a batch separately.
+var ErrBatchRejected = errors.New("the commands must be sent separately")
+
+// ErrStopped ends a stream whose consumer has stopped.
+var ErrStopped = errors.New("the consumer has stopped")
+
+// ErrCannotHold rejects a write that would remove a value that the caller cannot decode, and so lose it.
+var ErrCannotHold = fmt.Errorf("%w: the type of this program cannot hold the element", ErrTypeMismatch)
+
+// ErrNoRoom is the ErrQueueFull of an Enqueue, which also fails if the queue is full of waiting jobs.
+var ErrNoRoom error = noRoomError{}
+
+type noRoomError struct{}
+
+func (noRoomError) Error() string        { return "the queue has no room for the jobs" }
+func (noRoomError) Is(target error) bool { return errors.Is(ErrQueueFull, target) }
+
+// DeduplicationError returns the error for a result that deduplication has produced, or nil if there is none.
+func DeduplicationError(res *replica.Result) error {
+	switch res.Problem {
+	case replica.KeyReused:
+		return ErrKeyReused
+	case replica.ResultDropped:
+		return ErrResultDropped
+	case replica.TooManyRecords:
+		return errTooManyKeys
+	case replica.TooManySources:
+		return ErrTooManySources
+	case replica.TooManyGaps:
+		return errTooManyGaps
+	case replica.Forgotten:
+		return ErrSequenceForgotten
+	case replica.Missing:
+		return ErrSequenceMissing
+	case replica.Overlap:
+		return ErrBatchOverlap
+	case replica.Reused:
+		return ErrOffsetReused
+	default:
+		return nil
+	}
+}
+
+// ErrInvalidLeaseToken reports a token that no handle has issued.
+var ErrInvalidLeaseToken = fmt.Errorf("%w: the lease token is malformed", ErrLost)
+
+// Rejected is like NotApplied for a call that would fail again, so that the HTTP API does not invite a retry.
+func Rejected(err error) error { return NotApplied(sentinel.Invalid(err)) }
+
+// LogFullError returns the error for a result with the problem replica.LogFull.
+func LogFullError(log string, res *replica.Result) error {
+	name, isWorkers, offset, isDeadLetter := res.Blocker()
+	cause := fmt.Sprintf("cursor %q has not committed offset %d", name, offset)
+	if isDeadLetter {
+		cause = fmt.Sprintf("worker group %q has a dead letter at offset %d; retry or purge it", name, offset)
+	} else if isWorkers {
+		cause = fmt.Sprintf("worker group %q has not processed offset %d", name, offset)
+	}
+	return fmt.Errorf("collections: log %q: %w: %s", log, ErrLogFull, cause)
+}
+
+// AsNotApplied converts the error of a step that precedes the caller's write. It returns nil if err is nil.
+func AsNotApplied(err error) error {
+	switch {
+	case err == nil || errors.Is(err, groups.ErrNotApplied):
+		return err
+	case errors.Is(err, groups.ErrOutcomeUnknown):
+		for _, cause := range []error{context.Canceled, context.DeadlineExceeded, groups.ErrClosed} {
+			if errors.Is(err, cause) {
+				return NotApplied(cause)
+			}
+		}
+		return fmt.Errorf("collections: %w", groups.ErrOffline)
+	default:
+		return NotApplied(err)
+	}
+}
+
+// IsTransient reports whether a write failed only because the group was unavailable.
+func IsTransient(err error) bool {
+	return !sentinel.IsExactly(err, groups.ErrClosed) &&
+		(errors.Is(err, groups.ErrOffline) || errors.Is(err, groups.ErrOverloaded) || errors.Is(err, groups.ErrOutcomeUnknown))
+}
+
+// ErrCannotDeleteSource rejects a DeleteSource of a handle that cannot send it.
+var ErrCannotDeleteSource = errors.New("a source cannot be deleted by a reader or within a transaction")
+
+// ErrMemberUnreachable reports that the release of a member is unknown.
+var ErrMemberUnreachable = errors.New("cannot be reached, so its release is unknown")
+
+// ErrEarlierMember reports that a client's member does not support an exchange.
+var ErrEarlierMember = fmt.Errorf("collections: %w: the client's member runs an earlier release; upgrade it first", groups.ErrUnsupportedByMember)
+
+// NotApplied wraps err with ErrNotApplied, for a write that was not sent. It returns nil if err is nil.
+func NotApplied(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("collections: %w: %w", groups.ErrNotApplied, sentinel.Nested(err, groups.ErrNotApplied))
+}

@@ -1,0 +1,249 @@
+package jobqueue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/tracing"
+)
+
+// unmanagedBackoff is the backoff with which PriorityQueue.Work retries the jobs of a queue that is not managed.
+var unmanagedBackoff = backoff.Policy{Initial: time.Second, Max: 5 * time.Minute, Factor: 2}
+
+// attempt is the outcome of one call of a job's handler.
+type attempt struct {
+	job *ClaimedJob
+	// ctx has the values of the handler's context and is never canceled.
+	ctx context.Context
+	// workerCtx is done when the worker is told to stop.
+	workerCtx context.Context
+	err       error
+	// claim is the state of the claim when the handler returned, as far as the worker knew.
+	claim replica.ClaimState
+	// stopped reports whether the worker had been told to stop.
+	stopped bool
+}
+
+// RunHandler implements Job.
+func (j *ClaimedJob) RunHandler(ctx context.Context, timeout time.Duration, handler func(context.Context) error) (report func()) {
+	handlerCtx, endSpan := j.startSpan(ctx)
+	a := &attempt{job: j, ctx: context.WithoutCancel(handlerCtx), workerCtx: ctx}
+	handlerCtx, cancel := context.WithCancelCause(context.WithValue(handlerCtx, engine.RunningJobKey{}, &j.running))
+	defer cancel(nil)
+	if timeout > 0 {
+		var stopTimer context.CancelFunc
+		handlerCtx, stopTimer = context.WithTimeout(handlerCtx, timeout)
+		defer stopTimer()
+		defer a.watchTimeout(timeout)()
+	}
+
+	if keeper := startLeaseKeeper(j, cancel); keeper == nil {
+		a.err = fault.ErrLost
+	} else {
+		a.err = callHandler(handlerCtx, handler)
+		a.claim = keeper.stop()
+	}
+	a.stopped = ctx.Err() != nil
+	endSpan(a.err)
+	return a.report
+}
+
+// callHandler calls handler and turns a panic into an error. The handler has its own goroutine, so that runtime.Goexit
+// cannot end the worker.
+func callHandler(ctx context.Context, handler func(context.Context) error) error {
+	result := make(chan error, 1)
+	go func() {
+		var err error
+		returned := false
+		defer func() {
+			if !returned {
+				p := &panicError{value: recover(), stack: debug.Stack()}
+				err = p
+				if p.value == nil {
+					p.value = "the handler called runtime.Goexit"
+				}
+			}
+			result <- err
+		}()
+		err = handler(ctx)
+		isPermanent(err) // an Unwrap method that panics, as on a nil pointer, must do so here
+		returned = true
+	}()
+	return <-result
+}
+
+// report settles the job according to the handler's result, and logs failures.
+func (a *attempt) report() {
+	j := a.job
+	c := j.claimer
+	p, panicked := errors.AsType[*panicError](a.err)
+	if panicked {
+		a.logger().Error("a job's handler panicked", "panic", fmt.Sprint(p.value), "stack", string(p.stack))
+	}
+	_, snoozed := errors.AsType[snoozeError](a.err)
+
+	var err error
+	switch {
+	case j.settleStarted():
+		if a.err != nil && !panicked {
+			a.logger().Warn("a job failed", "err", a.err)
+		}
+	case a.claim == replica.ClaimSuperseded: // lets the replacement start
+		if err = a.settle(j.releaseUntried); errors.Is(err, fault.ErrLost) {
+			return
+		}
+	case a.err == nil:
+		err = a.settle(j.Done)
+	case a.claim == replica.ClaimGone: // the lease has expired or will expire
+		err = a.err
+		if c.ClaimCtx.Err() == nil { // otherwise Close releases the job
+			c.Held.Remove(j.claim.Token)
+		}
+	case snoozed:
+		err = a.settle(a.fail)
+	case a.stopped && !panicked && !isPermanent(a.err):
+		err = j.releaseUntried(a.ctx)
+	default:
+		err = a.reportFailure()
+	}
+	if err != nil && !j.running.ReplacedItself.Load() {
+		a.logger().Warn("a job was lost: another worker may process it again", "err", err)
+	}
+}
+
+// settle calls send, which settles the job. While a managed queue is unavailable, settle repeats the call until the
+// lease expires or the worker is told to stop, so that a short outage does not cause the job to run again.
+func (a *attempt) settle(send func(context.Context) error) error {
+	c := a.job.claimer.Collection
+	for maybeApplied := false; ; {
+		err := send(a.ctx)
+		if maybeApplied && errors.Is(err, fault.ErrLost) { // most likely an earlier call has settled the job
+			return nil
+		}
+		maybeApplied = maybeApplied || errors.Is(err, groups.ErrOutcomeUnknown)
+		unavailable := fault.IsTransient(err) || errors.Is(err, context.DeadlineExceeded)
+		if left, _ := a.job.remaining(); !unavailable || left == 0 || !c.Local.HasFormat(replica.FormatManaged) || !c.Backend.Sleep(a.workerCtx, engine.OfflineRetryDelay) {
+			return err
+		}
+	}
+}
+
+func (a *attempt) fail(ctx context.Context) error { return a.job.Fail(ctx, a.err) }
+
+// reportFailure records a failed attempt. A queue that is not managed becomes managed only for a permanent error.
+func (a *attempt) reportFailure() error {
+	j := a.job
+	if j.claimer.Collection.Local.HasFormat(replica.FormatManaged) || isPermanent(a.err) {
+		if err := a.settle(a.fail); !errors.Is(err, groups.ErrUnsupportedByMember) {
+			x := &exchange.ReadRow{Key: j.claim.Row.Key, Stale: true}
+			if err == nil {
+				_ = j.claimer.Collection.Backend.Perform(a.ctx, x, exchange.CallRead) // only for the warning
+			}
+			a.logger().Warn("a job failed", "err", a.err, "dead_letter", x.Row.Job.State == replica.JobFailed)
+			return err
+		}
+	}
+	delay := unmanagedBackoff.Delay(j.claim.Attempt, 0)
+	a.logger().Warn("a job failed", "err", a.err, "retry", delay)
+	return j.Return(a.ctx, delay)
+}
+
+func (a *attempt) logger() *slog.Logger {
+	c := a.job.claimer.Collection
+	if c.Kind == engine.KindLog {
+		group, offset := replica.SplitJobKey(a.job.claim.Row.Key)
+		return a.job.claimer.Logger.With("workers", group, "offset", offset, "attempt", a.job.claim.Attempt)
+	}
+	key := c.Types.Current.Load().Key.NewValue()
+	a.job.claim.Row.Read(key, nil, nil)
+	return a.job.claimer.Logger.With("job", fmt.Sprint(reflect.ValueOf(key).Elem()), "attempt", a.job.claim.Attempt)
+}
+
+type permanentError struct{ error }
+
+// Permanent marks an error as permanent, unless it is nil.
+func Permanent(err error) error {
+	if err == nil {
+		return nil
+	}
+	return permanentError{err}
+}
+
+func (e permanentError) Unwrap() error { return e.error }
+
+type snoozeError struct{ delay time.Duration }
+
+// Snooze returns the error with which a handler postpones its job.
+func Snooze(delay time.Duration) error { return snoozeError{max(delay, 0)} }
+
+func (e snoozeError) Error() string { return fmt.Sprintf("job snoozed for %v", e.delay) }
+
+// panicError is the error of a handler that panicked or called runtime.Goexit.
+type panicError struct {
+	value any
+	stack []byte
+}
+
+func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }
+
+// FailureOp returns the operation that reports a handler's error.
+func FailureOp(claim replica.JobRef, err error) replica.Op {
+	if snooze, ok := errors.AsType[snoozeError](err); ok {
+		return replica.ReleaseUntriedOp(claim, snooze.delay)
+	}
+	return replica.FailOp(claim, errorMessage(err), isPermanent(err))
+}
+
+func isPermanent(err error) bool {
+	_, ok := errors.AsType[permanentError](err)
+	return ok
+}
+
+// errorMessage returns the text of err as valid UTF-8 that fits into a job's state.
+func errorMessage(err error) string {
+	const ellipsis = "..."
+	message := strings.ToValidUTF8(fmt.Sprint(err), "\uFFFD")
+	switch {
+	case err == nil || message == "":
+		return "unspecified error"
+	case len(message) > replica.MaxErrorSize:
+		return strings.ToValidUTF8(message[:replica.MaxErrorSize-len(ellipsis)], "") + ellipsis
+	default:
+		return message
+	}
+}
+
+// jobAttempt is the span attribute with the number of a job's attempt.
+const jobAttempt = attribute.Key("mosaik.job.attempt")
+
+// startSpan returns the context for the job's handler, and a function that ends the handler's span with its result.
+func (j *ClaimedJob) startSpan(ctx context.Context) (context.Context, func(error)) {
+	c := j.claimer.Collection
+	ctx = engine.WithJobTrace(ctx, j.claim.Origin.Trace)
+	if j.claim.Origin.Trace == "" || !c.Tracer.Traces(ctx) {
+		return ctx, func(error) {}
+	}
+	attributes := append(c.Attributes("process"), jobAttempt.Int(j.claim.Attempt))
+	ctx, span := c.Tracer.Start(ctx, "process "+c.Name, trace.SpanKindConsumer, trace.WithAttributes(attributes...))
+	return ctx, func(err error) {
+		if _, snoozed := errors.AsType[snoozeError](err); err != nil && !snoozed {
+			tracing.Fail(span, "job_failed", errorMessage(err))
+		}
+		span.End()
+	}
+}

@@ -1,0 +1,211 @@
+package jobqueue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+// This file takes jobs for the bearer of a lease token, in one command. Nothing in the process
+// remembers such a lease. A call with an idempotency key never releases its lease, because a repetition at another
+// member may have returned it.
+
+// LeasedJob is the untyped form of a LeasedJob.
+type LeasedJob struct {
+	Token       string
+	Attempt     int
+	Origin      replica.Origin
+	LastError   string
+	KeepsResult bool
+}
+
+// TakeLease implements Leaser.
+func (c *clientClaims) TakeLease(ctx context.Context, lease, wait time.Duration, accept AcceptFunc) (bool, error) {
+	identity, err := engine.LeaseIdentity(ctx, replica.Claim, "")
+	if err = cmp.Or(err, engine.CheckLease(lease)); err != nil {
+		return false, err
+	}
+	lease = min(lease, engine.MaxLease)
+	for deadline := time.Now().Add(min(wait, engine.MaxLease)); ; {
+		poll := &exchange.AwaitJobs{Want: 1, Deadline: deadline, Identity: identity}
+		if err := c.client.Prepare(ctx); err != nil {
+			return false, err
+		}
+		if identity != nil && identity.Mode == replica.ByKey && c.client.IsSettled() {
+			poll.Claim = new(c.claimCommand(lease, identity))
+		}
+		mode := exchange.CallRead
+		if time.Now().Before(deadline) {
+			mode = exchange.CallPoll
+		}
+		if err := c.client.Perform(ctx, poll, mode); err != nil || poll.Ready == 0 {
+			return false, err
+		}
+		x := poll.Claimed
+		if x == nil {
+			x, err = c.claimFor(ctx, lease, identity)
+		}
+		if poll.Proposed && errors.Is(err, groups.ErrNotApplied) {
+			return false, c.client.CallError(err, true)
+		}
+		if err != nil {
+			return false, err
+		}
+		c.readyAfterLease.Store(int32(x.ReadyJobs))
+		r := &x.Results[0]
+		claim := replica.JobRef{Key: r.Key, Token: r.Token}
+		switch {
+		case !r.OK && r.Replayed: // a source has used the sequence number long ago
+			return false, fault.NotApplied(fault.ErrLost)
+		case !r.OK:
+			continue
+		case r.Replayed: // the caller measures the lease from this call
+			res, _, err := c.client.Apply(ctx, c.client.Command(replica.ExtendOp(claim, lease)))
+			if err == nil && !res.OK {
+				err = fault.NotApplied(fault.ErrLost)
+			}
+			if err != nil {
+				return false, err
+			}
+		case identity == nil && ctx.Err() != nil:
+			c.ReleaseUntried(claim, 0)
+			return false, fault.NotApplied(context.Cause(ctx))
+		}
+		if c.deliver(r, accept) {
+			return true, nil
+		}
+		if identity != nil {
+			return false, fault.NotApplied(fault.ErrLost) // the key is used up
+		}
+	}
+}
+
+// claimFor sends one claim. Without an identity, it waits briefly for the response even if ctx is done, so that the caller
+// can release the job.
+func (c *clientClaims) claimFor(ctx context.Context, lease time.Duration, identity *replica.Identity) (*exchange.Write, error) {
+	if err := c.client.EnsureDeclared(ctx); err != nil {
+		return nil, err
+	}
+	if identity == nil {
+		caller := ctx
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(context.WithoutCancel(ctx))
+		defer cancel()
+		defer context.AfterFunc(caller, func() { time.AfterFunc(claimGrace, cancel) })()
+	}
+	x := &exchange.Write{Commands: []replica.Command{c.claimCommand(lease, identity)}}
+	if err := c.client.Submit(ctx, x); err != nil {
+		return nil, err
+	}
+	var err error
+	switch x.Results[0].Problem {
+	case replica.UnknownTypes:
+		err = c.client.Declare(ctx)
+	case replica.Undecodable:
+		c.skipUnreadable()
+	}
+	return x, err
+}
+
+// claimCommand returns the command that claims a job. identity may be nil.
+func (c *clientClaims) claimCommand(lease time.Duration, identity *replica.Identity) replica.Command {
+	cmd := c.client.Command(replica.ClaimOp(c.worker, lease, c.MaxAttempts))
+	cmd.Identity = identity
+	return cmd
+}
+
+// claimGrace is how long claimFor waits for a response after its context is done.
+const claimGrace = 100 * time.Millisecond
+
+// ReadyCount implements Leaser. It returns zero for a member of an earlier release, which would omit the details
+// of the jobs that a batch claims after its completions.
+func (c *clientClaims) ReadyCount() int {
+	if !c.client.MemberSpeaks(transport.VersionFormat6) {
+		return 0
+	}
+	return int(c.readyAfterLease.Load())
+}
+
+// RunBatch implements Leaser. Each claim has a slot, so that a repetition returns the same jobs. A
+// completion needs none, because its repetition only finds that the claim is lost.
+func (c *clientClaims) RunBatch(ctx context.Context, b clientopt.JobBatch, accept AcceptFunc) (done []clientopt.CompletionState, ready int, err error) {
+	if err := c.client.Prepare(ctx); err != nil {
+		return done, ready, err
+	}
+	if err := c.client.EnsureDeclared(ctx); err != nil {
+		return done, ready, err
+	}
+	x := &exchange.Write{Commands: make([]replica.Command, 0, len(b.Done)+len(b.Take))}
+	done = make([]clientopt.CompletionState, len(b.Done))
+	var sent []int // the index in b.Done of each command before the claims
+	for i, completion := range b.Done {
+		done[i] = clientopt.Rejected
+		if op, ok := c.completionOp(ctx, completion); ok {
+			x.Commands, sent = append(x.Commands, c.client.Command(op)), append(sent, i)
+		}
+	}
+	// The claims come last. Otherwise they would take over the finished jobs whose leases have expired.
+	for i, sequence := range b.Take {
+		slot := &replica.Identity{Mode: replica.BySlot, ID: replica.NewRecordID(replica.BySlot, b.Worker, uint64(i)), Sequence: sequence}
+		x.Commands = append(x.Commands, c.claimCommand(min(b.Lease, engine.MaxLease), slot))
+	}
+	if len(x.Commands) == 0 {
+		return done, ready, nil
+	}
+	if err := c.client.Send(ctx, x, exchange.CallWrite); err != nil {
+		return done, ready, err
+	}
+	for i, at := range sent {
+		switch r := &x.Results[i]; {
+		case r.Problem == replica.None && r.OK:
+			done[at] = clientopt.Completed
+		case r.Problem == replica.None || r.Problem == replica.ClaimLost:
+			done[at] = clientopt.Lost
+		}
+	}
+	delivered := 0
+	for i := range b.Take {
+		if r := &x.Results[len(sent)+i]; r.OK && c.deliver(r, accept) {
+			delivered++
+		}
+	}
+	if delivered == len(b.Take) { // otherwise TakeLease must wait, or deal with what has stopped a claim
+		ready = x.ReadyJobs
+	}
+	return done, ready, nil
+}
+
+// completionOp returns false if the token or the result is invalid.
+func (c *clientClaims) completionOp(ctx context.Context, done clientopt.Completion) (replica.Op, bool) {
+	credential, err := engine.ParseLeaseToken(done.Token)
+	if err != nil || c.verifyJobLease(ctx, credential) != nil {
+		return replica.Op{}, false
+	}
+	var result string
+	if done.Result != nil {
+		result, err = encodeResult(done.Result)
+	}
+	return replica.CompleteWithResultOp(replica.JobRef{Key: credential.Key, Token: credential.Number}, result), err == nil
+}
+
+// deliver passes the job of a successful claim to accept. If accept returns false, deliver releases the job.
+func (c *clientClaims) deliver(r *exchange.WriteResult, accept AcceptFunc) bool {
+	claim := replica.JobRef{Key: r.Key, Token: r.Token}
+	lease := LeasedJob{leasing.ForClaim(c.Collection.Local.Access.Group, claim).Token(), r.Count, r.Origin, r.LastError, r.KeepsResult()}
+	if accept(c.Collection.ResultRow(&r.Reply), lease) {
+		return true
+	}
+	c.warnUnreadable()
+	c.ReleaseUntried(claim, undecodableDelay)
+	return false
+}

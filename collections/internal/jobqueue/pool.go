@@ -1,0 +1,215 @@
+package jobqueue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/collections/internal/schedule"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+const (
+	defaultPoolLease   = 30 * time.Second
+	defaultGracePeriod = 25 * time.Second
+	maxPoolWorkers     = 1 << 16
+)
+
+func (p Pool) resolve() (Pool, error) {
+	p.Workers, p.Lease = cmp.Or(p.Workers, 1), cmp.Or(p.Lease, defaultPoolLease)
+	p.GracePeriod = cmp.Or(p.GracePeriod, defaultGracePeriod)
+	switch {
+	case p.Workers < 0 || p.Workers > maxPoolWorkers:
+		return p, fault.NotApplied(fmt.Errorf("Pool.Workers %d is not between 1 and %d", p.Workers, maxPoolWorkers))
+	case p.Timeout < 0:
+		return p, fault.NotApplied(fmt.Errorf("Pool.Timeout %v is negative", p.Timeout))
+	default:
+		return p, engine.CheckLease(p.Lease)
+	}
+}
+
+// RunPool implements Queue.
+func (c *Claimer) RunPool(ctx context.Context, pool Pool, take TakeFunc) error {
+	pool, err := pool.resolve()
+	if err != nil {
+		return err
+	}
+	if err := c.activate(ctx); err != nil {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return err
+	}
+
+	claimCtx, stopClaiming := context.WithCancel(ctx)
+	defer stopClaiming()
+	handlerCtx, stopHandlers := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer stopHandlers(nil)
+
+	var workers sync.WaitGroup
+	failure := make(chan error, 1)
+	for range pool.Workers {
+		workers.Go(func() {
+			if err := c.runWorker(claimCtx, handlerCtx, pool, take); claimCtx.Err() == nil {
+				select {
+				case failure <- err:
+				default:
+				}
+				stopClaiming()
+			}
+		})
+	}
+	<-claimCtx.Done()
+	grace := time.AfterFunc(pool.GracePeriod, func() { stopHandlers(fault.ErrPoolStopped) })
+	defer grace.Stop()
+	workers.Wait()
+	close(failure)
+	return <-failure
+}
+
+// runWorker runs one handler at a time until take fails. It claims the next job while the result of the previous job is
+// in flight, so a worker needs one round trip per job.
+func (c *Claimer) runWorker(claimCtx, handlerCtx context.Context, pool Pool, take TakeFunc) error {
+	var reporting sync.WaitGroup
+	defer reporting.Wait()
+	for {
+		j, handler, err := take(claimCtx, pool.Lease)
+		if err != nil {
+			return err
+		}
+		report := j.RunHandler(handlerCtx, pool.Timeout, handler)
+		reporting.Wait()
+		reporting.Go(report)
+	}
+}
+
+// Pool mirrors the type of package collections, which documents the fields.
+type Pool struct {
+	Workers     int
+	Lease       time.Duration
+	Timeout     time.Duration
+	GracePeriod time.Duration
+}
+
+// activate makes the queue managed. It waits while the queue is offline or a member is unreachable.
+func (c *Claimer) activate(ctx context.Context) error {
+	if c.Collection.TxnOf(ctx) != nil {
+		return c.Collection.Reject(errWorkersInTxn)
+	}
+	for warned := false; !c.Collection.Local.HasFormat(replica.FormatManaged); {
+		_, _, err := c.Collection.Backend.Apply(ctx, c.Collection.Command(replica.Op{Act: replica.Activate}))
+		switch {
+		case err == nil:
+			return nil
+		case errors.Is(err, fault.ErrMemberUnreachable):
+			if !warned {
+				c.Logger.Warn("waiting for a member before the queue becomes managed", "err", err)
+			}
+			warned = true
+		case !fault.IsTransient(err):
+			return err
+		}
+		if !c.Collection.Backend.Sleep(ctx, engine.PollInterval) && ctx.Err() != nil {
+			return fault.NotApplied(context.Cause(ctx))
+		}
+	}
+	return nil
+}
+
+// scheduler is the state of one call of RunPeriodic.
+type scheduler struct {
+	schedule.Periodic
+	claimer *Claimer
+	build   func(tick time.Time) []Request
+	// blocked is set while the queue has no room, so that only the first rejection is logged.
+	blocked bool
+	// registered is set once the queue has known the schedule.
+	registered bool
+}
+
+// RunPeriodic implements Queue.
+func (c *Claimer) RunPeriodic(ctx context.Context, p schedule.Periodic, build func(time.Time) []Request) error {
+	p, err := p.Resolve()
+	if err != nil {
+		return err
+	}
+	if schedule.DependsOnHost(p.Schedule) {
+		c.Logger.Warn("a periodic job uses time.Local, so processes in different time zones enqueue different ticks; pass a named location to Cron", "schedule", p.Name)
+	}
+	s := &scheduler{Periodic: p, claimer: c, build: build}
+	for err = c.activate(ctx); err == nil && ctx.Err() == nil; {
+		var wait time.Duration
+		if wait, err = s.step(ctx); fault.IsTransient(err) {
+			wait, err = schedule.TickRetryDelay, nil
+		}
+		if err == nil && wait > 0 && !c.Collection.Backend.Sleep(ctx, wait) {
+			err = c.Collection.Backend.Strong(ctx) // reports why the group has stopped
+		}
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// step enqueues the ticks that are due, and returns how long to wait before the next step.
+func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
+	c := s.claimer.Collection
+	lastTick := &exchange.ReadCounter{Counter: exchange.LatestTick, Name: s.Name}
+	if err := c.Backend.Perform(ctx, lastTick, exchange.CallRead); err != nil {
+		return 0, err
+	}
+	last := time.Unix(0, int64(lastTick.Value)).UTC()
+	if s.registered && !lastTick.Found {
+		s.claimer.Logger.Warn("the queue has forgotten a periodic schedule, for example because it has more than 4,096; ticks that were due are skipped", "schedule", s.Name)
+	}
+	s.registered = lastTick.Found
+	if !lastTick.Found {
+		_, _, err := c.Backend.Apply(ctx, c.Command(replica.Op{Act: replica.RegisterSchedule, Key: replica.Text(s.Name)}))
+		return 0, err
+	}
+	now := time.Unix(0, c.Backend.Now()).UTC()
+	ticks, skipped, err := schedule.DueTicks(s.Schedule, last, now, s.CatchUp)
+	if err != nil {
+		return 0, err
+	}
+	if len(ticks) == 0 {
+		if next := s.Schedule.Next(last); next.After(now) {
+			return min(next.Sub(now), time.Minute), nil // the group's clock may be corrected in the meantime
+		}
+		return time.Minute, nil
+	}
+	for i, tick := range ticks {
+		ops, err := s.claimer.appendEnqueues([]replica.Op{replica.TickOp(s.Name, tick.UnixNano())}, s.build(tick))
+		if err != nil {
+			return 0, err
+		}
+		res, _, err := c.Backend.Apply(ctx, c.Command(ops...))
+		if res.Problem == replica.QueueFull {
+			err = fault.ErrNoRoom
+		}
+		switch {
+		case errors.Is(err, fault.ErrQueueFull), errors.Is(err, fault.ErrQuotaExceeded), errors.Is(err, groups.ErrDiskFull):
+			if !s.blocked {
+				s.claimer.Logger.Warn("cannot enqueue a periodic job; retrying", "schedule", s.Name, "err", err)
+			}
+			s.blocked = true
+			return engine.PollInterval, nil
+		case err != nil:
+			return 0, err
+		case res.Problem != replica.None: // another process was faster, or the tick is not yet due
+			return schedule.TickRetryDelay, nil
+		case i == 0 && skipped:
+			s.claimer.Logger.Warn("skipped missed ticks of a periodic job", "schedule", s.Name, "after", last, "before", tick)
+		}
+		s.blocked = false
+	}
+	return 0, nil
+}

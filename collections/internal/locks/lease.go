@@ -1,0 +1,197 @@
+package locks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
+)
+
+// Lease is the lease of a key. The type Lease of package collections documents the methods.
+type Lease interface {
+	Token() uint64
+	Done() <-chan struct{}
+	Release(context.Context) error
+	Detach(ctx context.Context, lease time.Duration) (token string, err error)
+}
+
+// heldLease implements Lease.
+type heldLease struct {
+	lock *lock
+	// key is the encoded key. It is empty for a Lock.
+	key   replica.Text
+	token uint64
+	stop  context.CancelFunc
+	done  chan struct{}
+	// stopped is closed when keepAlive has returned.
+	stopped chan struct{}
+
+	// mu guards the following fields.
+	mu sync.Mutex
+	// deadline is the reading of the lock's clock until which the lock is guaranteed to be held.
+	deadline time.Duration
+	// doneClosed reports whether done is closed.
+	doneClosed bool
+	// release is the result of the command that releases the lock. It is nil until the release starts.
+	release *engine.Future
+	// reported is set once Release has returned the result of that command.
+	reported bool
+	// detached is set once Detach has stopped the renewals.
+	detached bool
+}
+
+// startLease starts renewing a lease that was granted for ttl. sentAt is the clock reading before the request was sent.
+func (l *lock) startLease(key replica.Text, token uint64, sentAt, ttl time.Duration) (Lease, error) {
+	ctx, stop := context.WithCancel(l.Lifetime)
+	lease := &heldLease{
+		lock: l, key: key, token: token, stop: stop, done: make(chan struct{}), stopped: make(chan struct{}),
+		deadline: leasing.Deadline(sentAt, ttl),
+	}
+	l.leaseMu.Lock()
+	closed := l.acquireCtx.Err() != nil || !l.Background(func() { lease.keepAlive(ctx) })
+	if !closed {
+		l.leases[lease] = struct{}{}
+		l.Local.HeldLocks.Add(1)
+	}
+	l.leaseMu.Unlock()
+	if closed { // shutdown releases the lock
+		stop()
+		return nil, fault.NotApplied(groups.ErrClosed)
+	}
+	return lease, nil
+}
+
+// remaining returns how much longer the lock is guaranteed to be held. If the deadline has passed, it closes done.
+func (ls *heldLease) remaining() time.Duration {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	now, _ := ls.lock.clock.Read()
+	if now >= ls.deadline {
+		ls.closeDoneLocked()
+	}
+	if ls.doneClosed {
+		return 0
+	}
+	return ls.deadline - now
+}
+
+func (ls *heldLease) closeDoneLocked() {
+	if !ls.doneClosed {
+		ls.doneClosed = true
+		close(ls.done)
+	}
+}
+
+// Token implements Lease.
+func (ls *heldLease) Token() uint64 { return ls.token }
+
+// Done implements Lease.
+func (ls *heldLease) Done() <-chan struct{} {
+	ls.remaining()
+	return ls.done
+}
+
+// keepAlive renews the lease until it is lost or released.
+func (ls *heldLease) keepAlive(ctx context.Context) {
+	defer close(ls.stopped)
+	defer ls.finish()
+	l := ls.lock
+	leasing.Keep(ctx, leasing.LockSchedule(l.ttl), leasing.Holder{
+		Remaining: func() (time.Duration, <-chan struct{}) { return ls.remaining(), nil },
+		Sleep:     func(ctx context.Context, d time.Duration, _ <-chan struct{}) bool { return l.Backend.Sleep(ctx, d) },
+		Renew:     ls.renew,
+	})
+}
+
+// finish closes done. It also unregisters a lost lease, which needs no release.
+func (ls *heldLease) finish() {
+	ls.mu.Lock()
+	ls.closeDoneLocked()
+	lost := ls.release == nil
+	ls.mu.Unlock()
+	if lost {
+		ls.lock.removeLease(ls)
+	}
+}
+
+func (l *lock) removeLease(lease *heldLease) {
+	l.leaseMu.Lock()
+	defer l.leaseMu.Unlock()
+	if _, held := l.leases[lease]; held {
+		delete(l.leases, lease)
+		l.Local.HeldLocks.Add(-1)
+	}
+}
+
+// renew renews the lease unless it has expired.
+func (ls *heldLease) renew(ctx context.Context) leasing.Result {
+	left := ls.remaining()
+	if left == 0 {
+		return leasing.Ended
+	}
+	ctx, cancel := context.WithTimeout(ctx, left)
+	defer cancel()
+	l := ls.lock
+	sentAt, _ := l.clock.Read()
+	switch err := l.renewToken(ctx, ls.key, ls.token, l.ttl); {
+	case sentinel.IsExactly(err, groups.ErrClosed), errors.Is(err, fault.ErrLost):
+		return leasing.Ended
+	case err != nil:
+		return leasing.Failed
+	}
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.deadline = leasing.Deadline(sentAt, l.ttl)
+	return leasing.Renewed
+}
+
+// Release implements Lease.
+func (ls *heldLease) Release(ctx context.Context) error {
+	resolved, err := ls.startRelease().Wait(ctx)
+	if !resolved {
+		cause := sentinel.Nested(context.Cause(ctx), groups.ErrOutcomeUnknown)
+		return fmt.Errorf("collections: lock %q: %w: %w", ls.lock.Name, groups.ErrOutcomeUnknown, cause)
+	}
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if err == nil && ls.reported {
+		return fmt.Errorf("collections: lock %q: %w", ls.lock.Name, fault.ErrLost)
+	}
+	ls.reported = true
+	return err
+}
+
+// startRelease stops the renewals and releases the lock in the background. A later call sends another command only if
+// the previous release failed.
+func (ls *heldLease) startRelease() *engine.Future {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if f := ls.release; f != nil {
+		if resolved, err := f.Result(); !resolved || err == nil || errors.Is(err, fault.ErrLost) {
+			return f
+		}
+	}
+	f := engine.NewFuture()
+	ls.release = f
+	ls.stop()
+	l := ls.lock
+	if !l.Background(func() {
+		<-ls.done // wait for keepAlive, so that no renewal follows the release
+		ctx, cancel := context.WithTimeout(l.Lifetime, max(l.ttl, engine.SettleTimeout))
+		defer cancel()
+		err := l.releaseToken(ctx, ls.key, ls.token)
+		l.removeLease(ls)
+		f.Resolve(err)
+	}) {
+		f.Resolve(fault.NotApplied(groups.ErrClosed))
+	}
+	return f
+}

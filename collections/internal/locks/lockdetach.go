@@ -1,0 +1,220 @@
+package locks
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// detachedHolding is the row of a lock whose lease is detached. It is a later version of the type holding, so nodes of
+// all releases can read it. Its field names are part of the schema.
+type detachedHolding struct {
+	Token  [8]byte
+	Holder string
+	Proof  [replica.ProofSize]byte // see leasing.Credential.Proof
+}
+
+var detachedCodec = sync.OnceValue(func() codec.Codec[detachedHolding] { return codec.Must(codec.For[detachedHolding]()) })
+
+// detachedType returns the lock's row type with detachedHolding as its value.
+func (l *lock) detachedType() replica.RowType {
+	t := l.Types.Current.Load().Row
+	t.Value = replica.TypeString(detachedCodec().Name(), codec.Description(detachedCodec()))
+	return t
+}
+
+// declareDetached adds detachedType to the schema.
+func (l *lock) declareDetached(ctx context.Context) error {
+	res, _, err := l.Backend.Apply(ctx, replica.Command{Do: []replica.Op{replica.DeclareOp(l.detachedType(), 0)}})
+	switch {
+	case errors.Is(err, groups.ErrOutcomeUnknown): // the caller's write has not been sent
+		return fmt.Errorf("%w: declaring the type: %s", groups.ErrOffline, err)
+	case err == nil && res.Problem != replica.None:
+		return fault.NotApplied(fault.ErrTypeMismatch)
+	default:
+		return err
+	}
+}
+
+// Detach implements Lease.
+func (ls *heldLease) Detach(ctx context.Context, lease time.Duration) (string, error) {
+	if err := engine.CheckLease(lease); err != nil {
+		return "", err
+	}
+	l := ls.lock
+	lost := fmt.Errorf("collections: lock %q: %w", l.Name, fault.ErrLost)
+	if ls.remaining() == 0 {
+		return "", lost
+	}
+	typ := l.detachedType()
+	if schema := l.Backend.Schema(); !schema.Knows(typ.Digest()) {
+		if err := l.declareDetached(ctx); err != nil {
+			return "", err
+		}
+	}
+
+	// The group applies a node's commands in order, so no renewal is applied after the command below.
+	ls.mu.Lock()
+	unavailable := ls.detached || ls.release != nil
+	ls.detached = true
+	ls.mu.Unlock()
+	if unavailable {
+		return "", lost
+	}
+	ls.stop()
+	<-ls.stopped
+
+	credential := leasing.NewCredential(string(ls.key), ls.token)
+	row := detachedHolding{Holder: l.self}
+	binary.BigEndian.PutUint64(row.Token[:], ls.token)
+	before, err := detachedCodec().Append(nil, &row)
+	if err != nil {
+		return "", fault.NotApplied(err)
+	}
+	row.Proof = credential.Proof()
+	after, err := detachedCodec().Append(nil, &row)
+	if err == nil {
+		put := replica.Op{Act: replica.Put, Key: ls.key, Value: replica.Text(after), TTL: int64(min(lease, engine.MaxLease))}
+		err = l.applyIfRow(ctx, typ.Digest(), replica.Text(before), put, nil)
+	}
+	if err != nil {
+		return "", err
+	}
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.release == nil { // Release must not free the lock any more
+		ls.release = engine.NewFuture()
+		ls.release.Resolve(lost)
+	}
+	return credential.Token(), nil
+}
+
+func (l *lock) ExtendDetached(ctx context.Context, token string, lease time.Duration) error {
+	if err := engine.CheckLease(lease); err != nil {
+		return err
+	}
+	return l.ApplyToDetached(ctx, token, replica.Put, min(lease, engine.MaxLease))
+}
+
+// ApplyToDetached verifies a token, and then renews its row with a Put or removes it with a Delete.
+func (l *lock) ApplyToDetached(ctx context.Context, token string, act replica.Action, lease time.Duration) error {
+	credential, err := engine.ParseLeaseToken(token)
+	if err != nil {
+		return err
+	}
+	op := replica.Op{Act: act, Key: replica.Text(credential.Key), TTL: int64(lease)}
+	identity, err := l.TokenIdentity(ctx, token, op)
+	if err != nil {
+		return err
+	}
+	typ := l.detachedType()
+	x := &exchange.ReadRow{Key: credential.Key}
+	err = engine.VerifyLease(func(stale bool) (bool, error) {
+		var row detachedHolding
+		x.Stale = stale
+		err := l.Backend.Perform(ctx, x, exchange.CallRead)
+		return x.Type == typ.Value && detachedCodec().Decode([]byte(x.Row.Value.Data), &row) == nil &&
+			credential.Matches(row.Proof[:]) && binary.BigEndian.Uint64(row.Token[:]) == credential.Number, err
+	})
+	if errors.Is(err, fault.ErrLost) {
+		first, _, replayErr := l.RecordedOr(ctx, identity, err)
+		if replayErr == nil && first.Problem == replica.CheckFailed {
+			return err
+		}
+		return replayErr
+	}
+	if err != nil {
+		return err
+	}
+	stored := replica.Text(x.Row.Value.Data)
+	if act == replica.Put {
+		op.Value = stored
+	}
+	if err = l.applyIfRow(ctx, typ.Digest(), stored, op, identity); errors.Is(err, fault.ErrLost) {
+		return fault.NotApplied(fault.ErrLost)
+	}
+	return err
+}
+
+// AcquireLease acquires an encoded key for the bearer of the returned token. The token is empty if the key does not become
+// available within wait.
+func (l *lock) AcquireLease(ctx context.Context, key replica.Text, lease, wait time.Duration) (string, error) {
+	identity, err := engine.LeaseIdentity(ctx, replica.Grant, key)
+	if err = cmp.Or(err, engine.CheckLease(lease)); err != nil {
+		return "", err
+	}
+	if err := l.EnsureDeclared(ctx); err != nil { // NewTurn needs the group's time
+		return "", err
+	}
+	lease = min(lease, engine.MaxLease)
+	credential := leasing.ForGrant(l.Local.Access.Group, string(key), identity)
+	row, err := detachedCodec().Append(nil, &detachedHolding{Holder: l.self, Proof: credential.Proof()})
+	if err != nil {
+		return "", fault.NotApplied(err)
+	}
+	grant := replica.GrantOp(replica.Text(row[8:]), lease, l.Local.Token.Load(), wait > 0) // the replica prepends the token
+	grant.Key = key
+	cmd := replica.NewCommand(l.detachedType().Digest(), grant)
+	cmd.Turn, cmd.Identity = l.NewTurn(), identity
+
+	res, err := l.awaitGrant(ctx, &cmd, wait)
+	if err != nil || res.Token == 0 {
+		if wait > 0 || errors.Is(err, groups.ErrOutcomeUnknown) {
+			l.AbandonTurn(engine.QueuedTurn{Turn: cmd.Turn, Key: key, KeepGrant: identity != nil})
+		}
+		return "", err
+	}
+	credential.Number = res.Token
+	l.Local.ObserveToken(res.Token)
+	if res.Replayed { // the caller measures the lease from this call
+		if err := l.ExtendDetached(engine.WithoutWriteID(ctx), credential.Token(), lease); err != nil {
+			return "", err
+		}
+	}
+	return credential.Token(), nil
+}
+
+// awaitGrant repeats a command with a Grant whenever it is its turn, until it succeeds or wait has elapsed.
+func (l *lock) awaitGrant(ctx context.Context, cmd *replica.Command, wait time.Duration) (*exchange.Reply, error) {
+	call := engine.QueuedTurn{Turn: cmd.Turn, Key: cmd.Do[0].Key, KeepGrant: true}
+	l.trackCall(call, true)
+	defer l.trackCall(call, false)
+	waiting, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	for {
+		res, _, err := l.Backend.Apply(ctx, *cmd)
+		switch {
+		case err != nil:
+			return res, err
+		case res.Problem == replica.UnknownTypes:
+			if err := l.declareDetached(ctx); err != nil {
+				return res, err
+			}
+			continue
+		case res.Token != 0 || res.Replayed || wait <= 0:
+			return res, nil
+		}
+		switch err := l.Backend.AwaitTurn(waiting, cmd); {
+		case err == nil && waiting.Err() == nil:
+		case ctx.Err() != nil || waiting.Err() == nil:
+			return res, fault.NotApplied(cmp.Or(err, context.Cause(ctx)))
+		case cmd.Identity == nil: // the strong read distinguishes a held lock from a lost quorum
+			return res, l.Backend.Strong(ctx)
+		default:
+			first, err := l.Recorded(ctx, cmd.Identity, groups.Strong)
+			return cmp.Or(first, res), err
+		}
+	}
+}

@@ -1,0 +1,105 @@
+package member
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// earlyClaim is the claim of a client that waits for a job. A push on the same proxy proposes it together with its own command,
+// so that the job is claimed without a second commit. The claim has an idempotency key, so its client can repeat it.
+type earlyClaim struct {
+	command replica.Command
+	// interrupt ends the client's wait for an offer.
+	interrupt context.CancelFunc
+	// done is closed when the push has returned. result is nil if the push has failed.
+	done   chan struct{}
+	result *exchange.Reply
+}
+
+// earlyClaims holds the early claims of a proxy. The zero value is empty. It is safe for concurrent use.
+type earlyClaims struct {
+	mu sync.Mutex
+	// next is the claim of the client that is first in the queue for offers. It may be nil.
+	next     *earlyClaim
+	inFlight []*earlyClaim
+}
+
+// register makes the next push include a claim.
+func (s *earlyClaims) register(claim *earlyClaim) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.next = claim
+}
+
+// withdraw reverses register, and reports whether a push has included the claim instead.
+func (s *earlyClaims) withdraw(claim *earlyClaim) (included bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.next == claim {
+		s.next = nil
+	}
+	return claim.done != nil
+}
+
+// revoke keeps later pushes from including the registered claim if it has an identity, which may be nil. It reports whether
+// a push is already proposing a claim with that identity.
+func (s *earlyClaims) revoke(identity *replica.Identity) (inFlight bool) {
+	matches := func(claim *earlyClaim) bool { return identity != nil && claim.command.Identity.ID == identity.ID }
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.next != nil && matches(s.next) {
+		s.next = nil
+	}
+	return slices.ContainsFunc(s.inFlight, matches)
+}
+
+// begin returns the registered claim, or nil. The caller must propose the claim and call finish.
+func (s *earlyClaims) begin() *earlyClaim {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	claim := s.next
+	if claim != nil {
+		s.next, s.inFlight, claim.done = nil, append(s.inFlight, claim), make(chan struct{})
+		claim.interrupt()
+	}
+	return claim
+}
+
+func (s *earlyClaims) finish(claim *earlyClaim) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.inFlight = slices.DeleteFunc(s.inFlight, func(other *earlyClaim) bool { return other == claim })
+	close(claim.done)
+}
+
+// propose executes a command in the group. A push includes an early claim if there is one.
+func (c *member) propose(ctx context.Context, cmd replica.Command) (groups.Result[*exchange.Reply], error) {
+	var claim *earlyClaim
+	if c.Kind.Prioritized && mayIncludeClaim(&cmd) {
+		claim = c.earlyClaims.begin()
+	}
+	if claim == nil {
+		return c.group.Execute(ctx, cmd)
+	}
+	defer c.earlyClaims.finish(claim)
+	batch, err := c.group.ExecuteMany(ctx, cmd, claim.command)
+	if err != nil {
+		return groups.Result[*exchange.Reply]{}, err
+	}
+	claim.result = batch.Values[1]
+	return groups.Result[*exchange.Reply]{Value: batch.Values[0], Index: batch.Range.First}, nil
+}
+
+// mayIncludeClaim reports whether a command only adds one ready job, and leaves room for a claim in its call.
+func mayIncludeClaim(cmd *replica.Command) bool {
+	if len(cmd.Do) != 1 || len(cmd.If) > 0 {
+		return false
+	}
+	op := &cmd.Do[0]
+	return (op.Act == replica.Push || op.Act == replica.Enqueue && op.TTL == 0) && op.Size() <= groups.MaxCallBytes/2
+}

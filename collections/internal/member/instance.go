@@ -1,0 +1,173 @@
+package member
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/remote"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/memory"
+	"github.com/mosaik-go/mosaik/internal/metric"
+)
+
+// instance is the state that all handles of one collection share on a node. It outlives the state machine, which is
+// replaced when the node installs a snapshot.
+type instance struct {
+	engine.Local
+	// secret reports whether the collection was opened with a secret.
+	secret bool
+	// tickets reports whether the collection was opened with RequireTicket.
+	tickets bool
+	// observer is set until a voting handle is opened. An observer has no vote and cannot bootstrap the collection.
+	observer atomic.Bool
+
+	metrics instanceMetrics
+	usage   usage
+	memory  memoryWatch
+	// finished has the events of replica.Replica.Finished.
+	finished engine.KeyWatchers
+	parked   parkedMaintainers
+	// sources is the number of sources in the local replica.
+	sources metric.Number
+	// formatFailedAt is when the members were last found not to support a higher format, or nil.
+	formatFailedAt atomic.Pointer[time.Time]
+	// earlierVersions has the bit 1<<v set once a peer of the earlier protocol version v has tried to connect to the group.
+	earlierVersions atomic.Uint64
+	// snapshotFormat is the format of the latest snapshot that this node took or restored.
+	snapshotFormat atomic.Uint32
+	// restorePoint describes the history of the local replica. It is nil while that is unknown.
+	restorePoint atomic.Pointer[remote.RestorePoint]
+	// pushesInFlight is the number of rows that this node is pushing to a queue.
+	pushesInFlight atomic.Int64
+	// claimSem serializes the claims of all handles; see jobqueue.memberClaims.execute.
+	claimSem chan struct{}
+
+	// hostMu guards host and servable.
+	hostMu sync.Mutex
+	// host is nil until a client needs it. servable holds the handles that it can borrow, oldest first.
+	host     *clientHost
+	servable []*member
+
+	// mu guards open, indexedTypes.handles and writes to engine.handleTypes.
+	mu sync.Mutex
+	// engine.handleTypes holds the distinct types of the open handles. It is nil until the first handle is opened.
+	handleTypes atomic.Pointer[[]*indexedTypes]
+	open        map[*member]struct{}
+}
+
+// typesOrNil dereferences a value of instance.handleTypes.
+func typesOrNil(p *[]*indexedTypes) []*indexedTypes {
+	if p == nil {
+		return nil
+	}
+	return *p
+}
+
+// addHandle registers a handle and returns the types that it must use: handles with the same Go types share one types
+// value and one index. addHandle fails if another handle on this node has incompatible types.
+func (i *instance) addHandle(handle *member, t *coding.Types) (*indexedTypes, error) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	all, own, use := typesOrNil(i.handleTypes.Load()), t.Row(), &indexedTypes{Types: t}
+	for _, v := range all {
+		if other := v.Row(); own != nil && other != nil {
+			s := replica.Schema{Key: other.Key, Priority: other.Priority, Types: []string{other.Value}}
+			if err := s.CheckTypes(*own); err != nil {
+				return nil, fmt.Errorf("%w on this node: %w", fault.ErrTypeMismatch, err)
+			}
+		}
+		if v.Pair == t.Pair && !t.JSON {
+			use = v
+		}
+	}
+	if i.open == nil {
+		i.open, i.claimSem = make(map[*member]struct{}), make(chan struct{}, 1)
+	}
+	i.open[handle] = struct{}{}
+	use.handles++
+	if use.handles == 1 {
+		all = append(slices.Clip(all), use)
+		i.handleTypes.Store(&all)
+	}
+	return use, nil
+}
+
+// removeHandle unregisters a handle. It reports whether the handle was the last user of its types, and whether it was
+// the last handle.
+func (i *instance) removeHandle(handle *member, t *indexedTypes) (unused, last bool) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	delete(i.open, handle)
+	t.handles--
+	if t.handles == 0 {
+		rest := slices.DeleteFunc(slices.Clone(typesOrNil(i.handleTypes.Load())), func(v *indexedTypes) bool { return v == t })
+		i.handleTypes.Store(&rest)
+	}
+	return t.handles == 0, len(i.open) == 0
+}
+
+// handles returns the open handles.
+func (i *instance) handles() []*member {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return slices.Collect(maps.Keys(i.open))
+}
+
+// publish copies the schema, fencing token and sizes from the replica to the instance and its handles, and
+// starts the background work that has become necessary.
+func (m *stateMachine) publish() {
+	for _, v := range typesOrNil(m.instance.handleTypes.Load()) {
+		v.AdoptSchema(m.data.Schema())
+	}
+	m.instance.SetFormat(m.data.Format())
+	if mayDrop := m.data.MayDrop(); mayDrop != m.instance.MayDrop.Load() {
+		m.instance.MayDrop.Store(mayDrop)
+	}
+	m.instance.sources.Set(int64(m.data.SourceCount()))
+	m.instance.ObserveToken(m.data.Token())
+	m.instance.metrics.elements.Set(int64(m.data.Len()))
+	m.instance.usage.size.Set(m.data.Size())
+	m.instance.usage.quota.Set(m.data.Quota())
+	m.instance.memory.observe(m.data.Size())
+	m.instance.parked.wake(m.data)
+}
+
+// memoryCheckStep is the growth of a collection, in bytes, after which the memory of the process is checked again.
+const memoryCheckStep = 1 << 20
+
+// memoryWatch warns when a growing collection brings the process near its memory limit. It is safe for concurrent use.
+type memoryWatch struct {
+	log *slog.Logger
+	// checked is the size of the collection in bytes at the latest check, or its lowest size since then.
+	checked atomic.Int64
+	// warned is the live heap in bytes at the latest warning. It is zero if the latest check found enough memory.
+	warned atomic.Uint64
+}
+
+// observe is called with the size of the collection after each command.
+func (w *memoryWatch) observe(size int64) {
+	checked := w.checked.Load()
+	if size >= checked && size < checked+memoryCheckStep {
+		return
+	}
+	w.checked.Store(size)
+	if size < checked {
+		return
+	}
+	switch u, warned := memory.Read(), w.warned.Load(); {
+	case !u.NearLimit():
+		w.warned.Store(0)
+	case u.Live > warned+warned/10:
+		w.warned.Store(u.Live)
+		w.log.Warn("a collection is growing, and the process is near its memory limit: delete elements, set a quota, or add memory",
+			"size", size, "heap", u.Live, "limit", u.Limit, "limited_by", u.Source)
+	}
+}

@@ -1,0 +1,386 @@
+// Package member implements the backends of a node that holds a replica: the member, the proxy that serves clients, and the
+// transaction. It also has the state machine, the cache of decoded values, background maintenance, status and metrics.
+//
+// It is the only package that accesses the state of a replica. Other packages see it through the interfaces that [Open] returns.
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/claiming"
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/remote"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/rollback"
+)
+
+// member is the backend of a handle whose node holds a replica.
+type member struct {
+	replicaView
+	service *nodeService
+	// offers distributes the ready jobs of a queue among the clients of a proxy.
+	offers      *claiming.Offers
+	earlyClaims earlyClaims
+	// lengthConfirmed is set once a strong read has confirmed the length of a list; see preserveOverfull.
+	lengthConfirmed atomic.Bool
+	// losses is not enabled in a proxy, whose clients have their own.
+	losses engine.LossDetector
+}
+
+// Open joins the group of a collection and starts the handle's background work. It does not wait for other nodes.
+func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pair, priorityPair coding.Pair) (Opened, error) {
+	own := &instance{secret: o.Secret, tickets: o.Tickets}
+	coll, err := engine.New(net, k, o, pair, priorityPair, &own.Local)
+	if err != nil {
+		return nil, err
+	}
+	t, logger := coll.Types, coll.NewLogger()
+	c := &member{replicaView: replicaView{Collection: coll, instance: own, pendingQuota: new(atomic.Pointer[int64])}}
+	c.Backend, c.state, c.Reader, c.losses.Enabled = c, c, reader, true
+	group := []groups.Option{groups.WithName(k.Name + " " + c.Name), groups.WithCodec(replica.Codec())}
+	votes := !reader && (t.Current.Load() != nil || o.Votes)
+	if !votes {
+		group = append(group, groups.WithPreference(groups.Observer))
+	}
+	own.observer.Store(!votes)
+	own.memory.log = logger
+	if k == engine.KindLog {
+		c.group, err = joinLog(net, o.Key, own, append(group, o.Groups...))
+	} else {
+		c.group, err = groups.Join(net, o.Key, func() *stateMachine { return newStateMachine(k, own) }, append(group, o.Groups...)...)
+	}
+	if err != nil {
+		return nil, c.OpenError(err)
+	}
+	input.WarnIfNormalized(node.Of(net).Logger, k.Name, o.RawName, c.Name)
+
+	c.inspect(func(m *stateMachine) {
+		c.instance, coll.Local = m.instance, &m.instance.Local // all handles share the instance of the first handle
+		t.AdoptSchema(m.data.Schema())
+		if c.indexed, err = c.instance.addHandle(c, t); err == nil {
+			c.Types = c.indexed.Types
+			c.Types.AdoptSchema(m.data.Schema())
+		}
+	})
+	if err == nil {
+		c.service, err = serviceOf(net)
+	}
+	if err != nil {
+		_ = c.group.Close()
+		return nil, c.OpenError(err)
+	}
+	c.service.register(c.instance, c.group.ID())
+	c.Hooks = &c.service.ShutdownHooks
+	if p := groups.PreferenceOf(o.Groups...); votes && p != groups.Observer && c.instance.observer.CompareAndSwap(true, false) {
+		_ = c.group.SetPreference(p) // fails only if the group has stopped, which later calls report
+	}
+	c.StartLifetime(context.Background())
+	if o.Quota != nil && !reader && !k.IsLock() && k != engine.KindLog {
+		c.pendingQuota.Store(o.Quota)
+		c.Tasks.Go(func() { c.storeQuota(*o.Quota, logger) })
+	}
+	c.Tasks.Go(func() {
+		err := c.group.When().Online(c.Lifetime)
+		if err == nil {
+			err = c.CheckSchema()
+		}
+		if err == nil && len(o.Key.Former()) > 0 {
+			warnLegacyName(net, c.group.ID(), k.Name+" "+c.Name, logger)
+		}
+		if errors.Is(err, fault.ErrTypeMismatch) {
+			logger.Warn("this program cannot use the collection", "err", err)
+			_ = c.Declare(c.Lifetime) // makes the other nodes log the mismatch
+		} else if !reader && (t.Current.Load() != nil || o.Votes) {
+			c.startMaintenance(logger)
+		}
+	})
+	c.startServing()
+	return c, nil
+}
+
+// Close implements engine.Backend.
+func (c *member) Close() error {
+	c.RunClosers()
+	c.stopServing()
+	first := c.StopTasks()
+	if first {
+		c.instance.parked.remove(c)
+		unused, last := c.instance.removeHandle(c, c.indexed)
+		if unused && !last {
+			c.inspect(func(m *stateMachine) {
+				m.dropIndex(func(x *index) bool { return x.types == c.Types })
+			})
+		}
+		if last {
+			c.service.unregister(c.instance, c.group.ID())
+		}
+	}
+	return c.group.Close()
+}
+
+// The following methods implement engine.Backend.
+
+func (c *member) inspect(f func(*stateMachine)) {
+	_ = c.runQuery(context.Background(), queryFunc(f), groups.Weak)
+}
+
+func (c *member) Perform(ctx context.Context, x exchange.Exchange, _ exchange.CallMode) error {
+	return serveExchange(ctx, c, x, nil)
+}
+
+func (c *member) Declare(ctx context.Context) error {
+	return c.SendDeclare(ctx, func(context.Context) error { return nil }) // the local replica has applied the command
+}
+
+func (*member) WriteID(ctx context.Context) (*engine.WriteID, error) { return engine.WriteIDOf(ctx) }
+
+func (*member) Abort(error) {}
+
+func (c *member) Apply(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+	return c.ApplyInGroup(ctx, cmd, c.executeChecked)
+}
+
+// execute checks a command against the members' releases and the quota, and proposes it. It downgrades the command if some
+// member does not support it.
+func (c *member) execute(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+	if err := c.checkSupported(ctx, &cmd); err != nil {
+		return new(exchange.Reply), 0, err
+	}
+	if err := c.preserveOverfull(ctx, &cmd); err != nil {
+		return new(exchange.Reply), 0, err
+	}
+	reserved, err := c.checkQuota(ctx, &cmd)
+	if errors.Is(err, fault.ErrQuotaExceeded) {
+		return c.RecordedOr(ctx, cmd.Identity, err)
+	}
+	if err != nil {
+		return new(exchange.Reply), 0, err
+	}
+	defer c.instance.usage.release(reserved)
+	ctx = c.WithSpanName(ctx, &cmd)
+	if c.Kind.Prioritized {
+		c.NoteOwnReplacement(ctx, &cmd)
+		c.attachTrace(ctx, &cmd)
+	}
+	for {
+		cmd.Type = c.Types.CurrentDigest(cmd.Type)
+		newer := cmd.V3 || cmd.Turn != 0
+		if newer && !c.group.Supports(replica.Command{V3: true}) {
+			if older, ok := cmd.Downgrade(); ok {
+				cmd = older
+			}
+		}
+		res, err := c.propose(ctx, cmd)
+		if newer && errors.Is(err, groups.ErrUnsupportedByMember) {
+			if older, ok := cmd.Downgrade(); ok {
+				cmd = older
+				continue
+			}
+		}
+		if errors.Is(err, groups.ErrDiskFull) {
+			return c.RecordedOr(ctx, cmd.Identity, err)
+		}
+		if err == nil {
+			err = fault.DeduplicationError(&res.Value.Result)
+		}
+		if err != nil {
+			return new(exchange.Reply), 0, err
+		}
+		if res.Value.Replayed {
+			res.Index = groups.Index(res.Value.FirstVersion)
+		}
+		switch w := res.Value; w.Problem {
+		case replica.UnknownTypes:
+			if c.Kind.IsLock() && cmd.Type != c.Types.Digest() { // a detached lease cannot exist without its type
+				return w, res.Index, nil
+			}
+		case replica.Undecodable:
+			return new(exchange.Reply), 0, fault.NotApplied(fault.ErrCannotHold)
+		case replica.LogFull: // a client of an earlier release can show an error, but does not know the problem
+			return new(exchange.Reply), 0, fault.LogFullError(c.Name, &w.Result)
+		default:
+			return w, res.Index, nil
+		}
+		if err := c.Backend.Declare(ctx); err != nil { // the group switched to a history that lacks the types
+			return new(exchange.Reply), 0, err
+		}
+	}
+}
+
+// attachTrace makes the jobs that a command pushes carry the trace context of ctx, if the queue is or becomes managed.
+func (c *member) attachTrace(ctx context.Context, cmd *replica.Command) {
+	managed := cmd.V4 || cmd.Identity != nil || c.instance.HasFormat(replica.FormatManaged)
+	if !managed || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
+		return
+	}
+	if encoded := c.EncodeTrace(ctx); encoded != "" {
+		cmd.Do, cmd.V3, cmd.V4 = append([]replica.Op{{Act: replica.SetTrace, Value: encoded}}, cmd.Do...), true, true
+	}
+}
+
+// ReplicasParseJSON implements engine.Backend.
+func (c *member) ReplicasParseJSON(ctx context.Context) bool {
+	return c.instance.HasFormat(replica.FormatDeduplicated) || engine.HasWriteID(ctx)
+}
+
+func (t *txn) ReplicasParseJSON(context.Context) bool {
+	return t.instance.HasFormat(replica.FormatDeduplicated)
+}
+
+// RemoveJSON implements engine.Backend. It checks the element in a transaction.
+func (c *member) RemoveJSON(ctx context.Context, op replica.Op) (res *exchange.Reply, version groups.Index, err error) {
+	if c.TxnOf(ctx) != nil { // apply rejects the context of a transaction
+		return c.ApplyIdentified(ctx, c.Command(op))
+	}
+	version, err = c.runTxn(ctx, func(ctx context.Context, t *txn) error {
+		res, _, _ = t.ApplyRemoval(ctx, op) // an error aborts the transaction
+		return nil
+	})
+	if err != nil {
+		return new(exchange.Reply), 0, err
+	}
+	return res, version, nil
+}
+
+func (t *txn) RemoveJSON(ctx context.Context, op replica.Op) (*exchange.Reply, groups.Index, error) {
+	res, version, err := t.Apply(ctx, t.Command(op))
+	if err == nil && res.OK && !replica.HoldsJSON(string(op.Value), res.Value.Data) {
+		return new(exchange.Reply), 0, t.Reject(fault.ErrCannotHold)
+	}
+	return res, version, err
+}
+
+// warnLegacyName logs a warning if a v0.2 node has a separate collection with the same name. v0.2 does not normalize
+// names and secrets, so it can derive a different group id from them.
+func warnLegacyName(net *mosaik.Network, group id.ID, name string, logger *slog.Logger) {
+	for p := range net.Discovery().Catalog().Peers() {
+		for _, g := range p.Groups() {
+			if g != group && input.Text(p.NameOf(g)) == name {
+				logger.Warn("a node of an earlier version has a separate collection with this name, and its elements are not visible here: "+
+					"that version does not normalize white space, quotes or accents in names and secrets", "peer", p.ID())
+				return
+			}
+		}
+	}
+}
+
+// RetentionCommand implements eventlog.Role. A member overrides the stored limits, and logs each change.
+func (c *member) RetentionCommand(ctx context.Context, r engine.RetentionOptions) (replica.Command, error) {
+	var bytesSet, ageSet bool
+	v, err := c.viewLog(ctx, groups.Strong, func(m *stateMachine) { bytesSet, ageSet = m.data.Log().RetentionSet() })
+	if err != nil {
+		return replica.Command{}, err
+	}
+	if r.HasBytes && bytesSet && r.Bytes != v.KeepBytes {
+		c.NewLogger().Warn("this node changes the size limit of a log", "from", v.KeepBytes, "to", r.Bytes)
+	}
+	if r.HasAge && ageSet && r.Age != v.KeepFor {
+		c.NewLogger().Warn("this node changes the age limit of a log", "from", v.KeepFor, "to", r.Age)
+	}
+	if r.HasUnread && !r.Unread && v.KeepUnread {
+		c.NewLogger().Warn("this node ends the protection of the unread items of a log")
+	}
+	return r.Command(true), nil
+}
+
+// proxy is the backend that executes the requests of all clients with the same types. It borrows the group and the lifetime of
+// a member. It knows only the digest of the types, so it cannot encode, decode or declare anything.
+type proxy struct{ member }
+
+func newProxy(owner *member, digest uint64) *proxy {
+	p := &proxy{member{replicaView: owner.replicaView, service: owner.service, offers: claiming.NewOffers()}}
+	p.Collection = &engine.Collection{
+		Backend: p, Name: owner.Name, Kind: owner.Kind, Types: new(coding.Types), Local: &owner.instance.Local, Tracer: owner.Tracer,
+		Lifetime: owner.Lifetime, Tasks: owner.Tasks,
+	}
+	p.Types.Current.Store(&coding.Codecs{Digest: digest})
+	p.Declared.Store(true) // the client declares its types
+	p.Turns.Handle = rand.Uint64()
+	return p
+}
+
+// errTypesUnknown is returned by a proxy where another handle would declare its types.
+var errTypesUnknown = fmt.Errorf("%w: the client must declare its types", groups.ErrNotApplied)
+
+// Declare implements engine.Backend. The client declares its types before it repeats the command.
+func (p *proxy) Declare(context.Context) error {
+	p.Declared.Store(true)
+	return errTypesUnknown
+}
+
+// PrepareWrite implements engine.Backend. It fails if the schema has turned out to lack the types.
+func (p *proxy) PrepareWrite(ctx context.Context) error {
+	if p.Declared.Load() {
+		return nil
+	}
+	return p.Declare(ctx)
+}
+
+// RolledBack implements rollback.Handler. Cursors need no change, because their leases are valid in only one history.
+func (m *stateMachine) RolledBack(b rollback.Backup) {
+	m.frozen = nil
+	if !m.kind.IsLock() {
+		m.data.RevokeClaims()
+		return
+	}
+	now, groupTime := time.Now(), int64(0)
+	if !b.GroupTime.IsZero() {
+		groupTime = b.GroupTime.UnixNano()
+	}
+	m.data.RevokeLocks(groupTime, now.Sub(b.Taken), now.UnixNano())
+}
+
+// restorePointOf returns the restore point of a history with the given ancestors, nearest first.
+func restorePointOf(history string, lineage []groups.Ancestor) remote.RestorePoint {
+	for _, a := range lineage {
+		switch a.How {
+		case groups.MergedInto:
+		case groups.BegunFrom:
+			h := fnv.New64a()
+			h.Write([]byte(history))
+			return remote.RestorePoint{ID: h.Sum64() | 1, Version: uint64(a.Commands)}
+		default:
+			history = a.History
+		}
+	}
+	return remote.RestorePoint{}
+}
+
+// executeChecked is member.execute with the detection of lost writes. A command that is waiting when the member enters the restored
+// history is applied there, and the next command reports the loss.
+func (c *member) executeChecked(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+	if !c.losses.Covers(c.Kind, &cmd) {
+		return c.execute(ctx, cmd)
+	}
+	if err := c.losses.Check(c.instance.currentRestorePoint()); err != nil {
+		return new(exchange.Reply), 0, fmt.Errorf("collections: %s %q: %w", c.Kind.Name, c.Name, err)
+	}
+	res, version, err := c.execute(ctx, cmd)
+	if err == nil && res.Problem == replica.None {
+		c.losses.Acknowledge(c.instance.currentRestorePoint(), version)
+	}
+	return res, version, err
+}
+
+func (i *instance) currentRestorePoint() (p remote.RestorePoint) {
+	if known := i.restorePoint.Load(); known != nil {
+		p = *known
+	}
+	return p
+}

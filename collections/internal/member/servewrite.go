@@ -1,0 +1,180 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/claiming"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// reserveForBatch checks that a proxy may execute commands without the steps of member.execute, and reserves
+// their growth. The caller must release the reserved bytes.
+func (c *member) reserveForBatch(cmds []replica.Command) (reserved int64, err error) {
+	growth := int64(0)
+	for i := range cmds {
+		growth += cmds[i].MaxGrowth()
+	}
+	switch quota := c.effectiveQuota(); {
+	case growth == 0:
+		return 0, nil
+	case c.Kind.Rows != replica.KindTable:
+	case quota == 0:
+		return 0, nil
+	case c.instance.usage.reserveEstimate(growth, quota):
+		return growth, nil
+	}
+	return 0, fault.NotApplied(fault.ErrBatchRejected)
+}
+
+func serveWrite(ctx context.Context, m *member, x *exchange.Write) error {
+	x.ResetResults()
+	if first := &x.Commands[0]; len(x.Commands) == 1 && len(first.Do) > 0 && !exchange.IsClaim(first) {
+		res, version, err := m.applyForClient(ctx, x.Commands[0])
+		if err != nil {
+			return err
+		}
+		x.Results[0].Reply, x.Results[0].Version = *res, version
+	} else if err := serveMany(ctx, x, m); err != nil {
+		return err
+	}
+	x.Managed = (m.Kind == engine.KindQueue || m.Kind == engine.KindLog) && m.instance.HasFormat(replica.FormatManaged)
+	x.Deduplicates = m.instance.HasFormat(replica.FormatDeduplicated)
+	if firstClaim := slices.IndexFunc(x.Commands, func(cmd replica.Command) bool { return exchange.IsClaim(&cmd) }); firstClaim >= 0 && m.Kind == engine.KindQueue {
+		describeClaims(x, m, firstClaim)
+		m.offers.Settle(len(x.Commands) - firstClaim)
+	}
+	return nil
+}
+
+// describeClaims completes the results of the claims, which start at an index, and counts the remaining jobs.
+func describeClaims(x *exchange.Write, m *member, first int) {
+	now := m.Now()
+	m.inspect(func(sm *stateMachine) {
+		for i := first; i < len(x.Results); i++ {
+			r := &x.Results[i]
+			r.Origin, r.LastError = claimedJob(sm, replica.JobRef{Key: r.Key, Token: r.Token})
+		}
+		x.ReadyJobs, _, _ = sm.data.Claimable(now, x.Commands[first].Type, claiming.MaxBatch)
+	})
+}
+
+func serveMany(ctx context.Context, x *exchange.Write, m *member) error {
+	for i := range x.Commands {
+		if err := m.checkSupported(ctx, &x.Commands[i]); err != nil {
+			return err
+		}
+	}
+	reserved, err := m.reserveForBatch(x.Commands)
+	if err != nil {
+		return err
+	}
+	defer m.instance.usage.release(reserved)
+	batch, err := m.group.ExecuteMany(ctx, x.Commands...)
+	if errors.Is(err, groups.ErrDiskFull) { // the batch may also have deletes, and repetitions of applied writes
+		return fault.NotApplied(fault.ErrBatchRejected)
+	}
+	for i, res := range batch.Values {
+		if cmd := &x.Commands[i]; len(cmd.Do) > 0 && !exchange.IsClaim(cmd) {
+			m.instance.RecordWrite(res, nil)
+		}
+		r := &x.Results[i]
+		r.Reply, r.Version = *res, batch.Range.First+groups.Index(i)
+		if res.Replayed {
+			r.Version = groups.Index(res.FirstVersion)
+		}
+		if len(x.Commands) == 1 {
+			err = fault.DeduplicationError(&res.Result)
+		}
+	}
+	return err
+}
+
+// applyForClient executes a client's command on a proxy, and adds the steps that need a replica.
+func (c *member) applyForClient(ctx context.Context, cmd replica.Command) (res *exchange.Reply, version groups.Index, err error) {
+	isPush := func(op replica.Op) bool { return op.Act == replica.Push || op.Act == replica.Schedule }
+	switch {
+	case c.Kind == engine.KindQueue && len(cmd.Do) > 0 && isPush(cmd.Do[0]):
+		var full bool
+		res, full, version, err = c.PushAll(ctx, cmd)
+		if full {
+			res = &exchange.Reply{Result: replica.Result{Problem: replica.QueueFull}}
+		}
+		if err == nil && slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.MarkedFailed() }) {
+			c.awaitFailed(ctx)
+		}
+	case c.Kind.Rows == replica.KindTable && cmd.V3 && !c.group.Supports(replica.Command{V3: true}):
+		cmd.Do = slices.Clone(cmd.Do)
+		for i := range cmd.Do {
+			if op := &cmd.Do[i]; op.Act == replica.Edit {
+				op.TTL = c.RemainingTTL(op.Key)
+			}
+		}
+		fallthrough
+	default:
+		res, version, err = c.Apply(ctx, cmd)
+	}
+	if errors.Is(err, errTypesUnknown) {
+		return &exchange.Reply{Result: replica.Result{Problem: replica.UnknownTypes}}, 0, nil
+	}
+	return res, version, err
+}
+
+func serveRecorded(ctx context.Context, m *member, x *exchange.ReadRecorded) error {
+	x.Result = nil
+	err := m.runQuery(ctx, queryFunc(func(sm *stateMachine) {
+		if first, ok := sm.data.Recorded(&x.Identity); ok {
+			x.Result = &exchange.Reply{Result: first, Type: sm.data.Schema().Type(first.Value.Type)}
+		}
+	}), consistencyOf(x.Stale))
+	if x.Result != nil {
+		return fault.DeduplicationError(&x.Result.Result)
+	}
+	return err
+}
+
+func serveTurn(ctx context.Context, m *member, x *exchange.AwaitTurn) error {
+	if m.Kind.IsLock() && len(x.Command.Do) == 0 {
+		return fault.NotApplied(errors.New("the command has no operation"))
+	}
+	ctx, stop := m.untilRecorded(ctx, x.Command.Identity)
+	defer stop()
+	if err := m.AwaitTurn(ctx, &x.Command); err != nil && context.Cause(ctx) != errRecorded {
+		return err
+	}
+	return nil
+}
+
+// errRecorded is the cause with which untilRecorded cancels its context.
+var errRecorded = errors.New("another attempt with the same identity has succeeded")
+
+// recordedPollInterval is the interval at which untilRecorded checks the replica.
+const recordedPollInterval = 200 * time.Millisecond
+
+// untilRecorded returns a context that is canceled once the local replica has a result for o, which may be nil. It ends the
+// wait of a request that a concurrent attempt at another member has completed. The caller must call stop.
+func (c *member) untilRecorded(ctx context.Context, o *replica.Identity) (_ context.Context, stop func()) {
+	if o == nil {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var polling sync.WaitGroup
+	polling.Go(func() {
+		for c.Sleep(ctx, recordedPollInterval) {
+			if res, _ := c.Recorded(ctx, o, groups.Weak); res != nil {
+				cancel(errRecorded)
+			}
+		}
+	})
+	return ctx, func() {
+		cancel(nil)
+		polling.Wait()
+	}
+}

@@ -1,0 +1,142 @@
+package member
+
+import (
+	"io"
+	"sync"
+	"sync/atomic"
+
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/inplace"
+)
+
+// stateMachine is the state machine of a collection's group. It consists of a replica and the indexes of its decoded
+// values.
+type stateMachine struct {
+	kind     engine.Kind
+	data     *replica.Replica
+	instance *instance
+	indexed  atomic.Pointer[[]*index]
+	target   coding.QueryTarget
+	// parts holds the sealed items of a log. It is nil for other kinds.
+	parts *groups.Parts
+
+	// mu guards frozen, calls of data.Freeze and writes to indexed among concurrent queries.
+	mu     sync.Mutex
+	frozen *replica.Frozen
+}
+
+func newStateMachine(k engine.Kind, i *instance) *stateMachine {
+	m := &stateMachine{kind: k, data: replica.New(k.Rows), instance: i}
+	m.target.StateMachine, m.data.Notify, m.data.Finished = m, i.Keys.Notify, i.finished.Notify
+	if k.Indexed {
+		m.data.Sink = m.updateIndexes
+	}
+	return m
+}
+
+// queryFunc adapts a function to the query interface.
+type queryFunc func(*stateMachine)
+
+func (f queryFunc) Run(t *coding.QueryTarget) {
+	m := t.StateMachine.(*stateMachine)
+	m.publish() // a handle may have been opened since the last command
+	f(m)
+}
+
+// Signature implements groups.Machine.
+func (m *stateMachine) Signature() id.ID { return m.kind.Signature() }
+
+// Apply implements groups.Machine.
+func (m *stateMachine) Apply(ctx groups.ApplyContext, c replica.Command) (out *exchange.Reply) {
+	at := replica.LogPosition{Version: uint64(ctx.Index)}
+	if !ctx.Time.IsZero() {
+		at.Time = ctx.Time.UnixNano()
+	}
+	m.apply(at, &c, &out)
+	return out
+}
+
+// ApplyInPlace implements inplace.Applier.
+func (m *stateMachine) ApplyInPlace(at inplace.Position, c *replica.Command, out **exchange.Reply) {
+	m.apply(replica.LogPosition{Version: at.Index, Time: at.Time}, c, out)
+	c.Reset()
+}
+
+// apply executes a command, and stores its result in *out unless out is nil.
+func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **exchange.Reply) {
+	m.frozen = nil // lets the garbage collector free replaced rows
+	res := m.data.Apply(at, c)
+	if out != nil {
+		*out = &exchange.Reply{Result: res, Type: m.data.Schema().Type(res.Value.Type)}
+	}
+	m.publish()
+}
+
+// Continue implements groups.Historian.
+func (m *stateMachine) Continue(history string, from []groups.Ancestor) {
+	forks := make([]replica.Fork, len(from))
+	for i, a := range from {
+		forks[i] = replica.Fork{History: a.History, Commands: uint64(a.Commands), Lossy: a.Lossy, Backup: a.How == groups.BegunFrom}
+	}
+	m.frozen = nil
+	m.data.SetHistory(replica.NewHistory(history, forks))
+	m.instance.parked.follow(m)
+	m.instance.restorePoint.Store(new(restorePointOf(history, from)))
+}
+
+// Query implements groups.Machine.
+func (m *stateMachine) Query(q coding.Query) *exchange.Reply {
+	q.Run(&m.target)
+	return nil
+}
+
+// Snapshot implements groups.Snapshotter.
+func (m *stateMachine) Snapshot() (groups.View, error) {
+	m.noteSnapshot()
+	return snapshot{m.freeze()}, nil
+}
+
+// freeze returns an immutable copy of the rows. Calls at the same version return the same copy.
+func (m *stateMachine) freeze() *replica.Frozen {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.frozen == nil || m.frozen.Applied() != m.data.Applied() {
+		m.frozen = m.data.Freeze()
+	}
+	return m.frozen
+}
+
+// clone returns a copy of the rows that the caller may modify.
+func (m *stateMachine) clone() *replica.Frozen {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.data.Freeze()
+}
+
+// snapshot adapts a frozen replica to groups.View.
+type snapshot struct{ *replica.Frozen }
+
+func (snapshot) Release() {}
+
+// Restore implements groups.Snapshotter.
+func (m *stateMachine) Restore(r io.Reader) error {
+	if err := m.data.Restore(r); err != nil {
+		return err
+	}
+	m.noteSnapshot()
+	m.publish()
+	return nil
+}
+
+// AddsData implements groups.CommandClassifier. Locks are exempt, because their holders must be able to renew them. So is the
+// metastore, whose writes delete collections, lower their limits and revoke tokens.
+func (m *stateMachine) AddsData(c replica.Command) bool {
+	exempt := m.kind.IsLock() || m.kind == engine.KindMap && m.instance.Name == collectionadmin.MetastoreName
+	return !exempt && c.AddsData()
+}

@@ -1,0 +1,97 @@
+package member
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+)
+
+// Status implements Handle.
+func (c *replicaView) Status() exchange.Status {
+	s := c.replicaStatus()
+	if err := c.CheckSchema(); err != nil {
+		s.Reason = err.Error()
+	}
+	return s
+}
+
+// replicaStatus returns the status without checking the handle's types.
+func (c *replicaView) replicaStatus() exchange.Status {
+	s := exchange.Status{Name: c.Name, Kind: c.Kind.Name, Reader: c.Reader, Len: c.Length(), Group: c.group.Status()}
+	s.Online, s.Reason, s.Version = s.Group.Online, s.Group.Reason, s.Group.Committed
+	s.Size, s.Quota = c.instance.usage.size.Get(), c.effectiveQuota()
+	s.Deduplicates = c.instance.HasFormat(replica.FormatDeduplicated)
+	s.Sources = int(c.instance.sources.Get())
+	var schema replica.Schema
+	var overfull bool
+	c.state.inspect(func(m *stateMachine) {
+		schema, overfull = *m.data.Schema(), m.data.Overfull()
+		if c.Kind.Prioritized {
+			s.Jobs = jobStatsOf(m.data.Queue(), c.Now())
+		}
+	})
+	s.Keys, s.Priorities, s.Values, s.Bound = schema.Key, schema.Priority, schema.Types, int(schema.Capacity)
+	if !s.Online && s.Group.History == "" && c.instance.observer.Load() {
+		s.Reason = "waiting for the first writer: " + s.Reason
+	}
+	if len(schema.Types) > 1 && !c.group.Supports(replica.Command{V3: true}) {
+		s.Note = "the program of a member was built with an earlier version of mosaik: its writes remove fields that it does not know"
+	}
+	if c.Kind == engine.KindLog {
+		c.describeLog(&s)
+	}
+	s.Note = cmp.Or(sourcesNote(s.Sources), droppedNote(s.Jobs.Dropped), droppedResultsNote(s.Jobs.ResultsDropped), s.Note)
+	s.Refused = describeRejection(&schema)
+	if schema.Declared() && c.Capacity != 0 && c.Capacity != schema.Capacity {
+		s.Note = fmt.Sprintf("the %s holds %d entries, this node asked for %d", s.Kind, schema.Capacity, c.Capacity)
+	}
+	if overfull {
+		s.Note = fmt.Sprintf("the limit of %d elements is not enforced while the list is larger, because v0.2 ignored it; remove elements to enable it", schema.Capacity)
+	}
+	return s
+}
+
+// jobStatsOf summarizes a queue at a time in Unix nanoseconds.
+func jobStatsOf(q *replica.Queue, now int64) exchange.JobStats {
+	states, totals := q.States(now), q.Totals()
+	s := exchange.JobStats{
+		Managed: q.Managed(), Paused: q.Paused(),
+		Ready: states[replica.JobReady], Delayed: states[replica.JobDelayed],
+		Taken: states[replica.JobTaken], Failed: states[replica.JobFailed],
+		Completed: totals.Completed, FailedAttempts: totals.FailedAttempts, Dropped: totals.Dropped,
+		LastError: totals.LastError, LastErrorAt: engine.TimeOrZero(totals.LastErrorAt),
+	}
+	s.Results, s.ResultsDropped = q.Results()
+	if since := q.OldestReady(now); since != 0 {
+		s.OldestReady = time.Duration(max(now-since, 0))
+	}
+	return s
+}
+
+// droppedNote reports the dropped dead letters of a queue. It is empty if there are none.
+func droppedNote(n uint64) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the queue has dropped %d dead letters, because it had too many", n)
+}
+
+// droppedResultsNote reports the dropped results of a queue. It is empty if there are none.
+func droppedResultsNote(n uint64) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the queue has dropped %d results before their time, because they exceeded the policy's size limit", n)
+}
+
+// sourcesNote warns of the limit on sources. It is empty while the collection has less than three quarters of them.
+func sourcesNote(n int) string {
+	if n < replica.MaxSources*3/4 {
+		return ""
+	}
+	return fmt.Sprintf("the collection has %d of at most %d sources; delete those whose producers have finished", n, replica.MaxSources)
+}

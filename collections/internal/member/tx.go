@@ -1,0 +1,328 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// Put implements Txn.
+func (t *txn) Put(r engine.Request) {
+	if op, err := t.EncodeRequest(&r); err == nil {
+		if op.Act == replica.Put && t.Types.Converts() && t.readSet[string(op.Key)] != nil {
+			row, _ := t.copy.data.Table().Get(string(op.Key))
+			op.Value = replica.Text(t.Types.Preserve(t.copy.data.Schema().Type(row.Value.Type), row.Value.Data, string(op.Value)))
+		}
+		cmd := t.Command(op)
+		t.stage(&cmd, t.Now())
+	}
+}
+
+// txn is the backend of a transaction. Its writes are applied immediately to a private copy of the collection. On commit
+// they are sent to the group as one command, on the condition that nothing the transaction has read has changed. Only
+// the goroutine that runs the transaction uses it.
+type txn struct {
+	replicaView
+	parent *member
+	base   *replica.Frozen
+	copy   *stateMachine
+	// spare is a second copy for dropsFields. It is nil if all values have one type.
+	spare *replica.Frozen
+	// readSet holds the original value of each row that the transaction depends on, or nil for a missing row; see
+	// replica.Check.
+	readSet map[string]*replica.Text
+	// readsAll is set if the transaction depends on the whole collection.
+	readsAll bool
+	// downgrade is set if some member does not support replica.Command.V3.
+	downgrade bool
+	writes    []replica.Op
+	// err is the reason why the transaction cannot commit, or nil.
+	err error
+	// onCommit holds functions to call after the commit.
+	onCommit []func()
+}
+
+var (
+	errNestedTxn   = errors.New("transactions cannot be nested")
+	errTxnFinished = errors.New("the transaction has already finished")
+)
+
+// Transact implements Handle.
+func (c *member) Transact(ctx context.Context, do TxnFunc) (groups.Index, error) {
+	return c.runTxn(ctx, func(ctx context.Context, t *txn) error {
+		return do(ctx, t, jobqueue.InTxn(t.Collection))
+	})
+}
+
+// runTxn runs do on a copy of the collection, and retries until its writes commit without a conflict.
+func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) error) (groups.Index, error) {
+	id, err := engine.WriteIDOf(ctx)
+	if err != nil {
+		return 0, err
+	}
+	identity := id.TentativeIdentity(nil)
+	if first, err := c.Recorded(ctx, identity, groups.Weak); err != nil {
+		return 0, err
+	} else if first != nil {
+		engine.NoteDuplicate(ctx, identity)
+		return groups.Index(first.FirstVersion), nil
+	}
+	var turn uint64 // zero until the transaction conflicts or finds other callers waiting
+	queued := false
+	defer func() {
+		if queued {
+			c.AbandonTurn(engine.QueuedTurn{Turn: turn})
+		}
+	}()
+	for {
+		if err := c.EnsureDeclared(ctx); err != nil {
+			return 0, err
+		}
+		t := c.beginTx()
+		if t == nil {
+			return 0, fault.NotApplied(groups.ErrClosed)
+		}
+		t.downgrade = !c.group.Supports(replica.Command{V3: true})
+		if !t.base.Schema().Knows(c.Types.Digest()) {
+			c.Declared.Store(false) // the group switched to a history that lacks the types
+			continue
+		}
+		err := do(context.WithValue(ctx, engine.TxnKey{}, t), t)
+		if err == nil {
+			err = t.err
+		}
+		t.err = errTxnFinished
+		switch {
+		case err != nil:
+			_, version, err := c.RecordedOr(ctx, identity, fault.NotApplied(err))
+			return version, err
+		case len(t.writes) > 0:
+		case identity == nil:
+			return groups.Index(t.base.Applied().Version), nil
+		default: // a repetition must not write either
+			_, version, err := c.Apply(ctx, replica.Command{Identity: identity})
+			return version, err
+		}
+		cmd := t.addConditions(c.Command(t.writes...))
+		if t.dropsFields(&cmd) {
+			_, version, err := c.RecordedOr(ctx, identity, fault.NotApplied(errDropsFields))
+			return version, err
+		}
+		if t.base.WaitStatus(&cmd).First != 0 && turn == 0 {
+			turn = c.NewTurn()
+		}
+		cmd.Turn, cmd.Identity = turn, identity
+		res, version, err := c.Apply(ctx, *t.compatible(&cmd))
+		if err == nil && !res.Conflicted() && !res.Replayed {
+			for _, f := range t.onCommit {
+				f()
+			}
+		}
+		if err != nil || !res.Conflicted() {
+			// the command may have entered the wait queue
+			queued = err != nil && (queued || turn != 0 && errors.Is(err, groups.ErrOutcomeUnknown))
+			return version, err
+		}
+		queued = turn != 0
+		if !queued {
+			turn = c.NewTurn()
+		} else if err := c.AwaitTurn(ctx, &cmd); err != nil {
+			return 0, fault.NotApplied(err)
+		}
+	}
+}
+
+// beginTx starts a transaction on the current state. It returns nil if the handle is closed.
+func (c *member) beginTx() (t *txn) {
+	c.inspect(func(m *stateMachine) {
+		base := m.freeze()
+		own := &stateMachine{kind: m.kind, instance: m.instance, data: &m.clone().Replica}
+		t = &txn{base: base, copy: own, parent: c, readSet: make(map[string]*replica.Text), readsAll: m.kind.Rows != replica.KindTable}
+		if len(base.Schema().Types) > 1 {
+			t.spare = m.clone()
+		}
+	})
+	if t == nil {
+		return nil
+	}
+	t.replicaView = c.replicaView
+	t.state = t
+	t.Collection = &engine.Collection{Backend: t, Name: c.Name, Kind: c.Kind, Types: c.Types, PriorityTypes: c.PriorityTypes, Local: &c.instance.Local}
+	t.Declared.Store(true) // runTxn checks that
+	return t
+}
+
+var errDropsFields = fmt.Errorf("the transaction removes more than %d elements and adds one of them again, "+
+	"which would lose the fields that this program does not know; use smaller transactions", replica.MaxRemoved)
+
+// dropsFields reports whether the commit would lose fields that the handle's type lacks.
+func (t *txn) dropsFields(cmd *replica.Command) bool {
+	if t.spare == nil {
+		return false
+	}
+	return t.spare.DropsFields(replica.LogPosition{Version: t.base.Applied().Version + 1, Time: t.Now()}, t.compatible(cmd))
+}
+
+// addConditions makes cmd conditional on everything that the transaction has read.
+func (t *txn) addConditions(cmd replica.Command) replica.Command {
+	if t.readsAll {
+		cmd.Since = max(t.base.Since(t.base.Changed()), 1)
+		cmd.History, cmd.V3 = t.base.History().Number(), true
+		return cmd
+	}
+	for k, v := range t.readSet {
+		cmd.If = append(cmd.If, replica.Check{Key: replica.Text(k), Value: v})
+	}
+	return cmd
+}
+
+// dependOn adds a row to the read set.
+func (t *txn) dependOn(key string, now int64) {
+	if _, known := t.readSet[key]; known || t.readsAll {
+		return
+	}
+	row, ok := t.base.Table().Get(key)
+	if !ok || row.Expires != 0 && row.Expires <= now { // Apply removes expired rows before it checks conditions
+		t.readSet[key] = nil
+		return
+	}
+	text, err := t.Types.CheckValue(t.base.Schema().Type(row.Value.Type), row.Value.Data)
+	if err != nil {
+		t.Abort(err)
+	}
+	t.readSet[key] = &text
+}
+
+// Get implements Handle. The transaction then depends on the row.
+func (t *txn) Get(a *coding.Lookup) bool {
+	s := a.Query.(coding.EntryBuffer)
+	key, _ := s.Pointers()
+	k, err := t.Types.EncodeKey(key)
+	if err != nil {
+		t.Abort(err)
+		return false
+	}
+	now := t.Now()
+	t.dependOn(k, now)
+	has, expires := t.copy.lookupRow(t.Types, s)
+	return has && (expires == 0 || expires > now)
+}
+
+// inspect implements inspector. The transaction then depends on the whole collection.
+func (t *txn) inspect(f func(*stateMachine)) {
+	t.readsAll = true
+	f(t.copy)
+}
+
+// Apply implements engine.Backend.
+func (t *txn) Apply(_ context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+	res, err := t.StageVisible(&cmd, t.Now())
+	if res.Problem == replica.Undecodable {
+		err = t.Reject(fault.ErrCannotHold)
+	}
+	return &res, 0, err
+}
+
+// Perform implements engine.Backend. Exchanges read the replica, not the copy.
+func (t *txn) Perform(ctx context.Context, x exchange.Exchange, mode exchange.CallMode) error {
+	return t.parent.Perform(ctx, x, mode)
+}
+
+// WriteID implements engine.Backend. The writes within a transaction have no identity, because its commit has one.
+func (*txn) WriteID(context.Context) (*engine.WriteID, error) { return nil, nil }
+
+func (*txn) Declare(context.Context) error { return nil }
+
+func (*txn) Close() error { return nil }
+
+// ImportLines implements engine.Handle. An import depends on the whole collection, so that its keys need no checks.
+func (t *txn) ImportLines(ctx context.Context, r io.Reader) (engine.Outcome, error) {
+	t.readsAll = true
+	return t.Collection.ImportLines(ctx, r)
+}
+
+func (t *txn) Transact(context.Context, TxnFunc) (groups.Index, error) {
+	return 0, t.Reject(errNestedTxn)
+}
+
+func (t *txn) DeleteSource(context.Context, string) (bool, error) {
+	return false, t.Reject(fault.ErrCannotDeleteSource)
+}
+
+// Abort implements engine.Backend. It keeps the transaction from committing. The first error is kept.
+func (t *txn) Abort(err error) {
+	if t.err == nil {
+		t.err = err
+	}
+}
+
+// IsOpenOn implements engine.Transaction.
+func (t *txn) IsOpenOn(l *engine.Local) bool {
+	return t.err != errTxnFinished && &t.instance.Local == l
+}
+
+// AfterCommit implements engine.Transaction.
+func (t *txn) AfterCommit(f func()) { t.onCommit = append(t.onCommit, f) }
+
+// StageVisible stages a command whose result is visible to the transaction's function, so the transaction depends on the
+// affected rows.
+func (t *txn) StageVisible(cmd *replica.Command, now int64) (exchange.Reply, error) {
+	for i := range cmd.If {
+		t.dependOn(string(cmd.If[i].Key), now)
+	}
+	for i := range cmd.Do {
+		switch cmd.Do[i].Act {
+		case replica.Put, replica.Delete:
+			t.dependOn(string(cmd.Do[i].Key), now)
+		default:
+			t.readsAll = true
+		}
+	}
+	return t.stage(cmd, now), fault.NotApplied(t.err)
+}
+
+// compatible returns the command in the form that the group will execute, so that it has the same effect on the copy as
+// on the collection.
+func (t *txn) compatible(cmd *replica.Command) *replica.Command {
+	if older, ok := cmd.Downgrade(); t.downgrade && ok {
+		return &older
+	}
+	if t.base.Overfull() { // see preserveOverfull
+		keeping := *cmd
+		keeping.V3 = false
+		return &keeping
+	}
+	return cmd
+}
+
+// stage applies a command to the copy and records its writes for the commit.
+func (t *txn) stage(cmd *replica.Command, now int64) exchange.Reply {
+	if t.err != nil {
+		return exchange.Reply{}
+	}
+	cmd.Format = cmd.NeededFormat()
+	at := replica.LogPosition{Version: t.copy.data.Applied().Version + 1, Time: now}
+	w := exchange.Reply{Result: t.copy.data.Apply(at, t.compatible(cmd))}
+	w.Type = t.copy.data.Schema().Type(w.Value.Type)
+	if w.Problem == replica.None {
+		for _, op := range cmd.Do {
+			if op.Act == replica.PopMin || op.Act == replica.PopMax { // the popped row may depend on the time
+				if !w.OK {
+					continue
+				}
+				op = replica.Op{Act: replica.Delete, Key: replica.Text(w.Key)}
+			}
+			t.writes = append(t.writes, op)
+		}
+	}
+	return w
+}

@@ -1,0 +1,189 @@
+package member
+
+import (
+	"context"
+	"errors"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// Watch implements engine.Handle.
+func (c *replicaView) Watch(ctx context.Context, from groups.Index, yield func(*engine.Event) bool) {
+	c.streamChanges(ctx, from, c.EventsOf(yield), func(groups.Index) bool { return true })
+}
+
+// Resume implements Handle.
+func (c *replicaView) Resume() groups.Index {
+	at := exchange.ResumeWithReset // returned if the handle is closed
+	c.state.inspect(func(m *stateMachine) { at = groups.Index(m.data.History().Position(m.data.Applied().Version)) })
+	return at
+}
+
+// streamChanges calls yield with the changes after a version, until yield returns false, ctx is done or the handle is
+// closed. Before it waits for further changes, it calls CaughtUp with the position that it has reached, and stops if that
+// returns false.
+func (c *replicaView) streamChanges(ctx context.Context, from groups.Index, yield func(*replica.Schema, *replica.Change, groups.Index) bool, caughtUp func(groups.Index) bool) {
+	n := &c.instance.metrics
+	n.watchers.Add(1)
+	defer n.watchers.Add(-1)
+	var last *stateMachine // state machine of the previous iteration
+	for {
+		committed := c.group.When().Committed()
+		var current *stateMachine
+		var frozen *replica.Frozen
+		var changes []replica.Change
+		var schema replica.Schema
+		var history *replica.History
+		var ahead bool
+		c.state.inspect(func(m *stateMachine) {
+			var ok bool
+			current, schema, history = m, *m.data.Schema(), m.data.History()
+			changes, ok = m.data.ChangesAfter(uint64(from))
+			ahead = ok && !m.data.Reaches(uint64(from))
+			fromStart := last == nil && from == 0
+			replaced := last != nil && last != m // the node has installed a snapshot
+			if !ok || fromStart || replaced {
+				frozen = m.freeze()
+			}
+		})
+		switch {
+		case current == nil:
+			return
+		case frozen != nil:
+			if from != 0 {
+				n.resets.Inc()
+			}
+			if !c.yieldSnapshot(frozen, from, yield) {
+				return
+			}
+			from = groups.Index(history.Position(frozen.Applied().Version))
+		default:
+			if from == 0 && len(changes) > 0 {
+				from = exchange.ResumeWithReset // resuming from zero would deliver the elements without a Reset
+			}
+			for i := range changes {
+				if i == len(changes)-1 || changes[i+1].Version != changes[i].Version {
+					from = groups.Index(history.Position(changes[i].Version))
+				}
+				if !yield(&schema, &changes[i], from) {
+					return
+				}
+			}
+		}
+		last = current
+		if !caughtUp(from) || !awaitChange(ctx, committed, ahead) {
+			return
+		}
+	}
+}
+
+// awaitChange waits until there may be new changes. It returns false if the loop must exit. If the loop is ahead of the
+// local replica, the wait is limited to engine.PollInterval, because the group may switch to a history without the loop's
+// changes, and that switch commits nothing.
+func awaitChange(ctx context.Context, committed groups.Watch, ahead bool) bool {
+	wait, cancel := ctx, func() {}
+	if ahead {
+		wait, cancel = context.WithTimeout(ctx, engine.PollInterval)
+	}
+	defer cancel()
+	_, err := committed.Changed(wait)
+	return err == nil || ahead && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded)
+}
+
+// yieldSnapshot yields the current elements, preceded by a Reset if the loop has seen earlier changes.
+func (c *replicaView) yieldSnapshot(f *replica.Frozen, from groups.Index, yield func(*replica.Schema, *replica.Change, groups.Index) bool) bool {
+	version := f.Applied().Version
+	// one element is held back, because the last has a different Resume
+	next, now := replica.Change{Kind: exchange.ChangeReset, Version: version}, c.Now()
+	for x := range f.Rows() {
+		if x.Expires != 0 && x.Expires <= now {
+			continue
+		}
+		if (next.Kind != exchange.ChangeReset || from != 0) && !yield(f.Schema(), &next, exchange.ResumeWithReset) {
+			return false
+		}
+		next, next.Version = x, version
+	}
+	return next.Kind == exchange.ChangeReset && from == 0 || yield(f.Schema(), &next, groups.Index(f.History().Position(version)))
+}
+
+func serveWatch(ctx context.Context, m *member, x *exchange.Watch, flush func() error) (err error) {
+	if x.Sync {
+		if err := m.Strong(ctx); err != nil {
+			return err
+		}
+	}
+	size, sent, finished := 0, x.From, false
+	send := func() bool {
+		err = flush()
+		clear(x.Changes)
+		x.Changes, size = x.Changes[:0], 0
+		return err == nil
+	}
+	x.Changes = nil
+	m.streamChanges(ctx, x.From, func(s *replica.Schema, change *replica.Change, resume groups.Index) bool {
+		x.Schema, x.Changes, x.CaughtUp = *s, append(x.Changes, exchange.WatchedChange{Change: *change, Resume: resume}), false
+		size += len(change.Key) + len(change.Priority) + len(change.OldPriority) + len(change.New.Data) + len(change.Old.Data)
+		return len(x.Changes) < exchange.MaxChunkChanges && size < exchange.MaxChunkBytes || send()
+	}, func(position groups.Index) bool {
+		x.CaughtUp, x.Reached = true, position
+		if (len(x.Changes) > 0 || position != sent) && !send() {
+			return false
+		}
+		sent, finished = position, !x.Follow
+		return !finished
+	})
+	if err == nil && !finished {
+		err = fault.NotApplied(groups.ErrClosed) // or ctx is done, and the client has gone
+	}
+	return err
+}
+
+func serveExport(ctx context.Context, m *member, x *exchange.Export, flush func() error) error {
+	switch {
+	case x.Started:
+		return fault.NotApplied(errors.New("the export is incomplete, because the client has lost the member that was sending it"))
+	case !x.Stale:
+		if err := m.Strong(ctx); err != nil {
+			return err
+		}
+	}
+	w := &exportWriter{x: x, flush: flush}
+	x.Data = nil
+	err := m.Export(ctx, w)
+	if err == nil {
+		err = w.send()
+	}
+	x.Data = nil
+	if errors.Is(err, fault.ErrStopped) {
+		return fault.ErrStopped
+	}
+	return err
+}
+
+// exportWriter collects the output of an export into chunks.
+type exportWriter struct {
+	x     *exchange.Export
+	flush func() error
+}
+
+func (w *exportWriter) Write(p []byte) (n int, err error) {
+	for n < len(p) && err == nil {
+		part := p[n:min(len(p), n+exchange.MaxChunkBytes-len(w.x.Data))]
+		w.x.Data, n = append(w.x.Data, part...), n+len(part)
+		if len(w.x.Data) == exchange.MaxChunkBytes {
+			err = w.send()
+		}
+	}
+	return n, err
+}
+
+func (w *exportWriter) send() error {
+	err := w.flush()
+	w.x.Data = w.x.Data[:0]
+	return err
+}
