@@ -17,13 +17,12 @@ import (
 	"runtime"
 	"runtime/pprof"
 	"slices"
-	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/report"
 )
 
@@ -74,8 +73,8 @@ func main() {
 
 	fmt.Print("Million deliveries per second (CPU ns per delivery), and the advantage of the first system in rate (in CPU).\n\n")
 	printHeader(systems, "payload x consumers")
-	for _, size := range parseInts(*sizes) {
-		for _, fan := range parseInts(*fans) {
+	for _, size := range harness.Counts(*sizes) {
+		for _, fan := range harness.Counts(*fans) {
 			printRow(fmt.Sprintf("%s x %d", formatSize(size), fan), systems, func(s system) (speed, cost float64, text string) {
 				r, err := s.rate(size, fan, *duration)
 				if err != nil {
@@ -91,7 +90,7 @@ func main() {
 		fmt.Print("\nLatency of structs, one consumer, us: p50 / p99 / max, and the advantage of the first system in p50.\n\n")
 		printHeader(systems, "items per second")
 	}
-	for _, rate := range parseInts(*rates) {
+	for _, rate := range harness.Counts(*rates) {
 		printRow(report.Thousands(float64(rate)), systems, func(s system) (speed, cost float64, text string) {
 			h := hdrhistogram.New(100, int64(time.Minute), 3)
 			if err := s.latency(rate, *duration, h); err != nil {
@@ -186,41 +185,6 @@ func formatRate(v float64) string {
 		return fmt.Sprintf("%.4f", v)
 	}
 	return fmt.Sprintf("%.2f", v)
-}
-
-func parseInts(list string) (out []int) {
-	if list == "" {
-		return nil
-	}
-	for _, text := range strings.Split(list, ",") {
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 1 {
-			log.Fatalf("%q is not a positive integer", text)
-		}
-		out = append(out, n)
-	}
-	return out
-}
-
-func cpuTime() time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		return 0
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
-// waitIdle waits up to 10 s until this process is idle. New nodes are still connecting to each other, and that work
-// must not be measured.
-func waitIdle() {
-	const interval = 100 * time.Millisecond
-	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); {
-		before := cpuTime()
-		time.Sleep(interval)
-		if cpuTime()-before < interval/20 {
-			return
-		}
-	}
 }
 
 // pace calls send perSecond times per second for the duration d.

@@ -10,6 +10,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/streams"
 )
 
@@ -111,8 +112,8 @@ func measureRate[T any](m mosaikOver, consumers int, d time.Duration, next func(
 	defer closeAll(f.nets)
 	var wg sync.WaitGroup
 	var total atomic.Int64
-	waitIdle()
-	start, cpu := time.Now(), cpuTime()
+	harness.AwaitIdle(10*time.Second, 100*time.Millisecond, 0.05) // New nodes are still connecting to each other.
+	start, cpu := time.Now(), harness.CPUTime()
 	for _, c := range f.in {
 		wg.Go(func() {
 			n := 0
@@ -134,7 +135,7 @@ func measureRate[T any](m mosaikOver, consumers int, d time.Duration, next func(
 	for _, c := range f.in {
 		c.When().Unsubscribed(ctx)
 	}
-	r := result{took: time.Since(start), cpu: cpuTime() - cpu}
+	r := result{took: time.Since(start), cpu: harness.CPUTime() - cpu}
 	closeAll(f.nets) // consumers still drain their buffers
 	wg.Wait()
 	r.deliveries = int(total.Load())

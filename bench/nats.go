@@ -10,7 +10,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/mosaik-go/mosaik/bench/certs"
+	"github.com/mosaik-go/mosaik/bench/harness"
+	"github.com/mosaik-go/mosaik/bench/natscluster"
 	"github.com/mosaik-go/mosaik/codec"
 )
 
@@ -26,67 +27,36 @@ func (n natsServer) name() string {
 
 const subject = "bench"
 
-// broker is a running server and the options for connecting to it.
-type broker struct {
-	srv  *server.Server
-	opts []nats.Option
+// start starts the server, and returns a function that opens a connection.
+func (n natsServer) start(c *harness.Cleanup) (connect func() (*nats.Conn, error), err error) {
+	return natscluster.StartOne(c, &server.Options{MaxPending: 1 << 30, MaxPayload: 8 << 20}, bool(n))
 }
-
-func (n natsServer) start() (*broker, error) {
-	opts := &server.Options{
-		Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, NoLog: true,
-		MaxPending: 1 << 30, MaxPayload: 8 << 20,
-	}
-	b := new(broker)
-	if n {
-		server, client, err := certs.SelfSigned()
-		if err != nil {
-			return nil, err
-		}
-		opts.TLSConfig, opts.TLSTimeout = server, 5
-		b.opts = append(b.opts, nats.Secure(client))
-	}
-	var err error
-	if b.srv, err = server.NewServer(opts); err != nil {
-		return nil, err
-	}
-	go b.srv.Start()
-	if !b.srv.ReadyForConnections(10 * time.Second) {
-		b.srv.Shutdown()
-		return nil, errors.New("NATS server did not start")
-	}
-	return b, nil
-}
-
-func (b *broker) stop() {
-	b.srv.Shutdown()
-	b.srv.WaitForShutdown()
-}
-
-func (b *broker) connect() (*nats.Conn, error) { return nats.Connect(b.srv.ClientURL(), b.opts...) }
 
 // subscribe opens a new connection and calls fn for each message.
-func (b *broker) subscribe(fn func([]byte)) (*nats.Conn, error) {
-	c, err := b.connect()
+func subscribe(connect func() (*nats.Conn, error), fn func([]byte)) error {
+	c, err := connect()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	sub, err := c.Subscribe(subject, func(m *nats.Msg) { fn(m.Data) })
-	if err == nil {
-		err = sub.SetPendingLimits(-1, -1)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		err = c.Flush()
-	}
-	return c, err
+	return errors.Join(sub.SetPendingLimits(-1, -1), c.Flush())
+}
+
+// publishEnd publishes the empty message that marks the end.
+func publishEnd(pub *nats.Conn) error {
+	return errors.Join(pub.Publish(subject, nil), pub.FlushTimeout(time.Minute))
 }
 
 func (n natsServer) rate(size, consumers int, d time.Duration) (result, error) {
-	b, err := n.start()
+	var c harness.Cleanup
+	defer c.Run()
+	connect, err := n.start(&c)
 	if err != nil {
 		return result{}, err
 	}
-	defer b.stop()
 	quotes := codec.Must(codec.For[quote]())
 	var total atomic.Int64
 	var ended sync.WaitGroup
@@ -94,7 +64,7 @@ func (n natsServer) rate(size, consumers int, d time.Duration) (result, error) {
 	for range consumers {
 		var v quote
 		count, over := int64(0), false
-		c, err := b.subscribe(func(data []byte) {
+		err := subscribe(connect, func(data []byte) {
 			if len(data) == 0 { // an empty message marks the end
 				if !over {
 					over = true
@@ -113,16 +83,14 @@ func (n natsServer) rate(size, consumers int, d time.Duration) (result, error) {
 		if err != nil {
 			return result{}, err
 		}
-		defer c.Close()
 	}
-	pub, err := b.connect()
+	pub, err := connect()
 	if err != nil {
 		return result{}, err
 	}
-	defer pub.Close()
 	payload := make([]byte, size)
-	waitIdle()
-	start, cpu := time.Now(), cpuTime()
+	harness.AwaitIdle(10*time.Second, 100*time.Millisecond, 0.05) // New nodes are still connecting to each other.
+	start, cpu := time.Now(), harness.CPUTime()
 	for i := uint64(0); ; i++ {
 		if i%64 == 0 && time.Since(start) > d {
 			break
@@ -136,27 +104,25 @@ func (n natsServer) rate(size, consumers int, d time.Duration) (result, error) {
 			return result{}, err
 		}
 	}
-	if err := pub.Publish(subject, nil); err != nil {
-		return result{}, err
-	}
-	if err := pub.FlushTimeout(time.Minute); err != nil {
+	if err := publishEnd(pub); err != nil {
 		return result{}, err
 	}
 	ended.Wait()
-	return result{deliveries: int(total.Load()), took: time.Since(start), cpu: cpuTime() - cpu}, nil
+	return result{deliveries: int(total.Load()), took: time.Since(start), cpu: harness.CPUTime() - cpu}, nil
 }
 
 func (n natsServer) latency(perSecond int, d time.Duration, h *hdrhistogram.Histogram) error {
-	b, err := n.start()
+	var c harness.Cleanup
+	defer c.Run()
+	connect, err := n.start(&c)
 	if err != nil {
 		return err
 	}
-	defer b.stop()
 	quotes := codec.Must(codec.For[quote]())
 	origin := time.Now()
 	done := make(chan struct{})
 	var v quote
-	c, err := b.subscribe(func(data []byte) {
+	err = subscribe(connect, func(data []byte) {
 		if len(data) == 0 {
 			close(done)
 			return
@@ -168,12 +134,10 @@ func (n natsServer) latency(perSecond int, d time.Duration, h *hdrhistogram.Hist
 	if err != nil {
 		return err
 	}
-	defer c.Close()
-	pub, err := b.connect()
+	pub, err := connect()
 	if err != nil {
 		return err
 	}
-	defer pub.Close()
 	var buf []byte
 	err = pace(perSecond, d, func() error {
 		if buf, err = quotes.Append(buf[:0], &quote{Time: int64(time.Since(origin))}); err != nil {
@@ -184,10 +148,7 @@ func (n natsServer) latency(perSecond int, d time.Duration, h *hdrhistogram.Hist
 	if err != nil {
 		return err
 	}
-	if err := pub.Publish(subject, nil); err != nil {
-		return err
-	}
-	if err := pub.FlushTimeout(time.Minute); err != nil {
+	if err := publishEnd(pub); err != nil {
 		return err
 	}
 	<-done

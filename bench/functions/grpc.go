@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/mosaik-go/mosaik/bench/certs"
+	"github.com/mosaik-go/mosaik/bench/harness"
 )
 
 // echoService is the descriptor that protoc would generate for this method:
@@ -28,32 +29,30 @@ var echoService = grpc.ServiceDesc{
 }
 
 // startGRPC starts an echo server and a client that share one connection.
-func startGRPC() (call func(string) (string, error), stop func(), err error) {
+func startGRPC(c *harness.Cleanup) (call func(string) (string, error), err error) {
 	tlsServer, tlsClient, err := certs.SelfSigned()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	srv := grpc.NewServer(grpc.Creds(credentials.NewTLS(tlsServer)))
 	srv.RegisterService(&echoService, struct{}{})
 	go srv.Serve(l)
+	c.Add(srv.Stop)
 	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(credentials.NewTLS(tlsClient)))
 	if err != nil {
-		srv.Stop()
-		return nil, nil, err
+		return nil, err
 	}
+	c.Add(func() { conn.Close() })
 	return func(s string) (string, error) {
-			// the same timeout as the other systems
-			ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-			defer cancel()
-			out := new(wrapperspb.StringValue)
-			err := conn.Invoke(ctx, "/bench.Echo/Call", wrapperspb.String(s), out)
-			return out.Value, err
-		}, func() {
-			conn.Close()
-			srv.Stop()
-		}, nil
+		// the same timeout as the other systems
+		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+		defer cancel()
+		out := new(wrapperspb.StringValue)
+		err := conn.Invoke(ctx, "/bench.Echo/Call", wrapperspb.String(s), out)
+		return out.Value, err
+	}, nil
 }

@@ -11,20 +11,18 @@ import (
 	"fmt"
 	"log"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
-	"syscall"
 	"time"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/report"
 )
 
 // system is one of the RPC systems under comparison.
 type system struct {
 	name string
-	// start sets up a client and a server. call makes one echo request, and stop shuts both sides down.
-	start func() (call func(string) (string, error), stop func(), err error)
+	// start sets up a client and a server, and registers their shutdown with c. call makes one echo request.
+	start func(c *harness.Cleanup) (call func(string) (string, error), err error)
 }
 
 // result is the outcome of one measurement.
@@ -43,11 +41,7 @@ func main() {
 	systems := []system{{"mosaik", startMosaik}, {"NATS", startNATS}, {"gRPC", startGRPC}}
 	fmt.Printf("%s; load average %s at the start; medians of %d rounds of %v.\n\n", report.Host(), report.Load(), *rounds, *duration)
 	fmt.Print("| callers | system | calls/s | p50 | p99 | CPU per call | ours: calls/s | ours: p50 | ours: CPU |\n|---|---|---|---|---|---|---|---|---|\n")
-	for _, text := range strings.Split(*callers, ",") {
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 1 {
-			log.Fatalf("-callers: %q is not a positive integer", text)
-		}
+	for _, n := range harness.Counts(*callers) {
 		all := make([][]result, len(systems))
 		for range *rounds {
 			for i, s := range systems {
@@ -73,69 +67,47 @@ func main() {
 
 // median returns the median of each field.
 func median(rs []result) result {
-	mid := func(of func(result) float64) float64 {
-		var all []float64
-		for _, r := range rs {
-			all = append(all, of(r))
-		}
-		slices.Sort(all)
-		return all[len(all)/2]
-	}
 	return result{
-		perSecond: mid(func(r result) float64 { return r.perSecond }),
-		p50:       time.Duration(mid(func(r result) float64 { return float64(r.p50) })),
-		p99:       time.Duration(mid(func(r result) float64 { return float64(r.p99) })),
-		cpu:       time.Duration(mid(func(r result) float64 { return float64(r.cpu) })),
+		perSecond: report.MedianOf(rs, func(r result) float64 { return r.perSecond }),
+		p50:       report.MedianOf(rs, func(r result) time.Duration { return r.p50 }),
+		p99:       report.MedianOf(rs, func(r result) time.Duration { return r.p99 }),
+		cpu:       report.MedianOf(rs, func(r result) time.Duration { return r.cpu }),
 	}
 }
 
 // measure runs the given number of concurrent callers against s for the duration d.
 func measure(s system, callers int, d time.Duration) (result, error) {
-	call, stop, err := s.start()
+	var c harness.Cleanup
+	defer c.Run()
+	call, err := s.start(&c)
 	if err != nil {
 		return result{}, err
 	}
-	defer stop()
 	text := strings.Repeat("x", 64)
 	for range 200 {
 		if got, err := call(text); err != nil || got != text {
 			return result{}, fmt.Errorf("echo returned %q: %w", got, err)
 		}
 	}
-	times, errs := make([][]time.Duration, callers), make([]error, callers)
-	var wg sync.WaitGroup
-	start, cpu := time.Now(), cpuTime()
-	for i := range callers {
-		wg.Go(func() {
-			for last := time.Now(); last.Sub(start) < d; {
-				_, errs[i] = call(text)
-				if errs[i] != nil {
-					return
-				}
-				now := time.Now()
-				times[i] = append(times[i], now.Sub(last))
-				last = now
+	times := make([][]time.Duration, callers)
+	start, cpu := time.Now(), harness.CPUTime()
+	err = harness.Concurrently(callers, func(i int) error {
+		for last := time.Now(); last.Sub(start) < d; {
+			if _, err := call(text); err != nil {
+				return err
 			}
-		})
-	}
-	wg.Wait()
-	took, used := time.Since(start), cpuTime()-cpu
-	for _, err := range errs {
-		if err != nil {
-			return result{}, err
+			now := time.Now()
+			times[i] = append(times[i], now.Sub(last))
+			last = now
 		}
+		return nil
+	})
+	took, used := time.Since(start), harness.CPUTime()-cpu
+	if err != nil {
+		return result{}, err
 	}
 	all := slices.Concat(times...)
 	slices.Sort(all)
 	n := len(all)
 	return result{perSecond: float64(n) / took.Seconds(), p50: all[n/2], p99: all[n*99/100], cpu: used / time.Duration(n)}, nil
-}
-
-// cpuTime returns the user and system CPU time that the process has used.
-func cpuTime() time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		return 0
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

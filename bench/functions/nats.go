@@ -7,52 +7,27 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/mosaik-go/mosaik/bench/certs"
+	"github.com/mosaik-go/mosaik/bench/harness"
+	"github.com/mosaik-go/mosaik/bench/natscluster"
 )
 
 // startNATS starts an embedded server, a responder and a requester. Each client has a separate connection.
-func startNATS() (call func(string) (string, error), stop func(), err error) {
-	tlsServer, tlsClient, err := certs.SelfSigned()
+func startNATS(c *harness.Cleanup) (call func(string) (string, error), err error) {
+	connect, err := natscluster.StartOne(c, new(server.Options), true)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	srv, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, NoLog: true, TLSConfig: tlsServer, TLSTimeout: 5})
-	if err != nil {
-		return nil, nil, err
-	}
-	go srv.Start()
-	shutdown := func() {
-		srv.Shutdown()
-		srv.WaitForShutdown()
-	}
-	if !srv.ReadyForConnections(10 * time.Second) {
-		shutdown()
-		return nil, nil, errors.New("NATS server did not start")
-	}
-	responder, err := nats.Connect(srv.ClientURL(), nats.Secure(tlsClient))
-	if err != nil {
-		shutdown()
-		return nil, nil, err
+	responder, err1 := connect()
+	requester, err2 := connect()
+	if err := errors.Join(err1, err2); err != nil {
+		return nil, err
 	}
 	_, err = responder.Subscribe("echo", func(m *nats.Msg) { m.Respond(m.Data) })
-	if err == nil {
-		err = responder.Flush()
-	}
-	requester, dialErr := nats.Connect(srv.ClientURL(), nats.Secure(tlsClient))
-	if err = errors.Join(err, dialErr); err != nil {
-		responder.Close()
-		shutdown()
-		return nil, nil, err
-	}
 	return func(s string) (string, error) {
-			m, err := requester.Request("echo", []byte(s), 30*time.Second)
-			if err != nil {
-				return "", err
-			}
-			return string(m.Data), nil
-		}, func() {
-			requester.Close()
-			responder.Close()
-			shutdown()
-		}, nil
+		m, err := requester.Request("echo", []byte(s), 30*time.Second)
+		if err != nil {
+			return "", err
+		}
+		return string(m.Data), nil
+	}, errors.Join(err, responder.Flush())
 }

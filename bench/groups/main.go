@@ -1,13 +1,13 @@
 // Command groups compares mosaik's groups with other Raft implementations: hashicorp/raft, dragonboat, etcd and NATS
 // JetStream. Each system runs three members on loopback and replicates commands of 64 bytes. Each is configured as its
 // documentation recommends, and its source file here cites that documentation. The output is a Markdown table with
-// medians and with mosaik's advantage as a ratio.
+// mean rates, median latencies, and mosaik's advantage as a ratio with its 95% confidence interval.
 //
-//	cd bench && go run ./groups [-short] [-systems etcd,nats] [-rows 'memory|reads'] [-rounds 3] [-time 1s]
+//	cd bench && go run ./groups [-short] [-systems etcd,nats] [-rows 'memory|reads'] [-rounds 10] [-time 200ms] [-failovers 1]
 //
-// Within a round, all systems run one suite before the next suite starts, so that changes in the host's speed affect
-// them equally. The members run in this process, except in the failover and memory scenarios. There, each member is a
-// separate process that links only its own system.
+// The members of each system share one process, so that a system inherits no heap and no goroutines from another. The
+// systems take turns in many short rounds of each row, because the host's speed varies by more than some of them
+// differ. In the failover and memory scenarios, each member is a separate process that links only its own system.
 package main
 
 import (
@@ -19,7 +19,6 @@ import (
 	"os"
 	"os/signal"
 	"regexp"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -39,15 +38,57 @@ type measurement struct {
 
 // suite is a set of scenarios that share a cluster setup.
 type suite struct {
-	name string
-	rows []scenario
-	run  func(ctx context.Context, system string, rows []scenario, record func(scenario, measurement, error))
+	rows   []scenario
+	rounds int
+	start  func(system string) (runner, error)
+}
+
+// runner measures the scenarios of one suite on one system.
+type runner interface {
+	// measure returns errUnsupported if the system lacks the operation.
+	measure(scenario) (measurement, error)
+	close()
+}
+
+// run measures all rows until ctx is done. It logs errors, and does not repeat a row on a system after an error.
+func (s suite) run(ctx context.Context, names []string) table {
+	runners, errs := make([]runner, len(names)), make(map[cell]error)
+	for i, system := range names {
+		r, err := s.start(system)
+		if err != nil {
+			log.Printf("%s: %v", system, err)
+			continue
+		}
+		defer r.close()
+		runners[i] = r
+	}
+	t := make(table)
+	for round := range s.rounds {
+		fmt.Fprintf(os.Stderr, "round %d of %d\n", round+1, s.rounds)
+		for _, row := range s.rows {
+			for turn := range names {
+				i := (round + turn) % len(names)
+				c := cell{row.name, names[i]}
+				if runners[i] == nil || errs[c] != nil || ctx.Err() != nil {
+					continue
+				}
+				m, err := runners[i].measure(row)
+				errs[c] = err
+				if err == nil {
+					t[c] = append(t[c], m)
+				} else if !errors.Is(err, errUnsupported) {
+					log.Printf("%s, %s: %v", c.system, c.scenario, err)
+				}
+			}
+		}
+	}
+	return t
 }
 
 // scenario is one row of the output table.
 type scenario struct {
 	name    string
-	member  int // index of the member that the callers use: 0 is the leader; see also keyLeader
+	role    role // of the member that the callers use
 	callers int
 	op      func(member, context.Context) error
 }
@@ -57,18 +98,25 @@ func main() {
 	if len(os.Args) > 3 && os.Args[1] == "member" {
 		log.Fatal(runMember(os.Args[2], os.Args[3]))
 	}
-	short := flag.Bool("short", false, "run one short round without the multi-process scenarios; takes under two minutes")
-	chosen := flag.String("systems", "hashicorp,hashicorptls,dragonboat,etcd,nats", "comma-separated systems to compare with")
+	if len(os.Args) > 4 && os.Args[1] == "cluster" {
+		if err := runCluster(os.Args[2], os.Args[3], os.Args[4]); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
+	short := flag.Bool("short", false, "run two rounds without the failover and memory scenarios; takes under two minutes")
+	chosen := flag.String("systems", "hashicorp,hashicorptls,dragonboat,etcd,nats", "comma-separated systems to compare with; may be empty")
 	rows := flag.String("rows", ".", "regular expression that selects rows by name")
-	rounds := flag.Int("rounds", 3, "number of rounds")
-	duration := flag.Duration("time", time.Second, "duration of each measurement")
+	rounds := flag.Int("rounds", 10, "number of rounds of the throughput scenarios")
+	failovers := flag.Int("failovers", 1, "number of rounds of the failover and memory scenarios")
+	duration := flag.Duration("time", 200*time.Millisecond, "duration of each measurement")
 	disk := flag.String("dir", os.TempDir(), "directory for the logs of the rows on disk")
 	flag.Parse()
 	if *short {
-		*rounds, *duration = 1, 200*time.Millisecond
+		*rounds, *failovers = 2, 0
 	}
 	names := []string{"mosaik"}
-	for name := range strings.SplitSeq(*chosen, ",") {
+	for name := range strings.FieldsFuncSeq(*chosen, func(r rune) bool { return r == ',' }) {
 		if systems[name] == nil {
 			log.Fatalf("unknown system %q", name)
 		}
@@ -78,38 +126,21 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	suites := []suite{{"memory", throughputScenarios("memory"), inProcess("", *duration)}, {"disk", throughputScenarios("disk"), inProcess(*disk, *duration)}}
-	if !*short {
-		suites = append(suites, suite{"processes", slices.Clone(processScenarios), inProcesses})
+	suites := []suite{
+		{throughputScenarios(""), *rounds, clusterStarter("", *duration)},
+		{throughputScenarios(*disk), *rounds, clusterStarter(*disk, *duration)},
+		{slices.Clone(processScenarios), *failovers, build},
 	}
 
 	fmt.Printf("%s; load average %s at the start; %d rounds of %v.\n\n", report.Host(), report.Load(), *rounds, *duration)
-	t := make(table)
 	// After an interrupt, the results so far are still printed.
 	interrupted, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()
-	for round := range *rounds {
-		for i := range suites {
-			k := &suites[i]
-			k.rows = slices.DeleteFunc(k.rows, func(r scenario) bool { return !wanted.MatchString(r.name) })
-			for _, system := range names {
-				if len(k.rows) == 0 || interrupted.Err() != nil {
-					continue
-				}
-				fmt.Fprintf(os.Stderr, "round %d of %d: %s, %s\n", round+1, *rounds, k.name, system)
-				runtime.GC()
-				k.run(context.Background(), system, k.rows, func(r scenario, f measurement, err error) {
-					if err != nil && !errors.Is(err, errUnsupported) {
-						fmt.Fprintf(os.Stderr, "%s, %s: %v\n", system, r.name, err)
-					} else if err == nil {
-						t[cell{r.name, system}] = append(t[cell{r.name, system}], f)
-					}
-				})
-			}
+	for _, s := range suites {
+		s.rows = slices.DeleteFunc(s.rows, func(r scenario) bool { return !wanted.MatchString(r.name) })
+		if len(s.rows) > 0 && s.rounds > 0 && interrupted.Err() == nil {
+			s.run(interrupted, names).print(s.rows, names)
 		}
-	}
-	for _, k := range suites {
-		t.print(k.rows, names)
 	}
 	fmt.Printf("Load average %s at the end.\n", report.Load())
 }

@@ -2,20 +2,20 @@ package main
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
-	"math/big"
-	mathrand "math/rand/v2"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/mosaik-go/mosaik/bench/certs"
+	"github.com/mosaik-go/mosaik/bench/harness"
+	"github.com/mosaik-go/mosaik/bench/server"
 )
 
 // member is one of the three members of a cluster.
@@ -59,7 +59,7 @@ var systems = make(map[string]func(context.Context, memberConfig) (member, error
 var payload = make([]byte, 64)
 
 // randomKey returns a random key for a put or a get.
-func randomKey() uint64 { return mathrand.Uint64N(10_000) }
+func randomKey() uint64 { return rand.Uint64N(10_000) }
 
 // keyless is embedded by the members of systems that have no key-value store.
 type keyless struct{}
@@ -96,7 +96,7 @@ func newConfigs(root string, durable bool) (out [3]memberConfig, err error) {
 	return out, nil
 }
 
-// cluster is three members in this process. The leader is first.
+// cluster is three members in this process.
 type cluster struct {
 	members [3]member
 	root    string
@@ -111,41 +111,31 @@ func start(ctx context.Context, system, root string, durable bool) (*cluster, er
 		return nil, err
 	}
 	t := &cluster{root: configs[0].Certs}
-	var errs [3]error
-	var wg sync.WaitGroup
-	for i := range configs {
+	err = harness.Concurrently(len(configs), func(i int) (err error) {
 		configs[i].Keys = true
-		wg.Go(func() {
-			t.members[i], errs[i] = systems[system](ctx, configs[i])
-			if errs[i] == nil {
-				errs[i] = waitReady(ctx, t.members[i])
-			}
-		})
-	}
-	wg.Wait()
-	if err := errors.Join(errs[:]...); err != nil {
+		if t.members[i], err = systems[system](ctx, configs[i]); err != nil {
+			return err
+		}
+		return waitReady(ctx, t.members[i])
+	})
+	if err != nil {
 		t.close()
 		return nil, err
-	}
-	for i, m := range t.members {
-		if m.isLeader() {
-			t.members[0], t.members[i] = m, t.members[0]
-		}
 	}
 	return t, nil
 }
 
-// keyLeader is the value of scenario.member that selects the leader of the key-value store.
-const keyLeader = -1
+// role selects the member that the callers of a scenario use.
+type role func(member) bool
 
-// target returns the member that the callers of a scenario use.
-func (c *cluster) target(r scenario) member {
-	for _, m := range c.members {
-		if k, ok := m.(keyGroup); ok && r.member == keyLeader && k.isKeyLeader() {
-			return m
-		}
+func follower(m member) bool { return !m.isLeader() }
+
+// keyLeader selects the leader of the key-value store.
+func keyLeader(m member) bool {
+	if k, ok := m.(keyGroup); ok {
+		return k.isKeyLeader()
 	}
-	return c.members[max(r.member, 0)]
+	return m.isLeader()
 }
 
 func (c *cluster) close() {
@@ -161,33 +151,19 @@ func (c *cluster) close() {
 
 // waitReady waits until a command succeeds, or is rejected because another member is the leader.
 func waitReady(ctx context.Context, m member) error {
-	for {
+	return server.Poll(ctx, func() error {
 		short, cancel := context.WithTimeout(ctx, 5*time.Second)
-		err := m.execute(short)
-		cancel()
-		if err == nil || errors.Is(err, errUnsupported) {
-			return nil
+		defer cancel()
+		if err := m.execute(short); !errors.Is(err, errUnsupported) {
+			return err
 		}
-		select {
-		case <-ctx.Done():
-			return errors.Join(ctx.Err(), err)
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
+		return nil
+	})
 }
 
 // writeCerts writes a self-signed certificate for 127.0.0.1 that serves as the CA, server and client certificate.
 func writeCerts(dir string) error {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return err
-	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour), IsCA: true, BasicConstraintsValid: true,
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, DNSNames: []string{"localhost"}, KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}
-	cert, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
+	cert, key, err := certs.New()
 	if err != nil {
 		return err
 	}

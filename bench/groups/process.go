@@ -25,26 +25,20 @@ import (
 
 var processScenarios = []scenario{{name: "resident memory of a member"}, {name: "writes after the leader was killed"}, {name: "writes after the leader was suspended"}}
 
-func inProcesses(ctx context.Context, system string, rows []scenario, record func(scenario, measurement, error)) {
-	binary, err := build(ctx, system)
-	for _, r := range rows {
-		var f measurement
-		if err == nil {
-			f, err = withProcesses(ctx, binary, system, r)
-		}
-		record(r, f, err)
-	}
-}
+// memberProgram is a runner that starts a process for each member in each measurement.
+type memberProgram struct{ binary, system string }
+
+func (p memberProgram) close() { os.Remove(p.binary) }
 
 // build compiles a program that contains only the given system, with its log in memory. Other packages would add to the
 // resident memory.
-func build(ctx context.Context, system string) (string, error) {
+func build(system string) (runner, error) {
 	binary := filepath.Join(os.TempDir(), "bench-groups-"+system)
-	out, err := exec.CommandContext(ctx, "go", "build", "-tags", "only,"+system, "-o", binary, "github.com/mosaik-go/mosaik/bench/groups").CombinedOutput()
+	out, err := exec.Command("go", "build", "-tags", "only,"+system, "-o", binary, "github.com/mosaik-go/mosaik/bench/groups").CombinedOutput()
 	if err != nil {
-		return "", fmt.Errorf("build for %s: %w: %s", system, err, out)
+		return nil, fmt.Errorf("build for %s: %w: %s", system, err, out)
 	}
-	return binary, dropPageCache(binary)
+	return memberProgram{binary, system}, dropPageCache(binary)
 }
 
 // dropPageCache evicts a file from the page cache. The kernel maps a freshly linked binary in larger chunks than a
@@ -58,15 +52,29 @@ func dropPageCache(path string) error {
 	return errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 }
 
-// child is the process of one member.
+// child is the process of one member or of a cluster.
 type child struct {
 	cmd   *exec.Cmd
 	in    io.WriteCloser
 	lines *bufio.Scanner
 }
 
-func withProcesses(ctx context.Context, binary, system string, r scenario) (f measurement, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+func startChild(ctx context.Context, binary string, args ...string) (*child, error) {
+	c := &child{cmd: exec.CommandContext(ctx, binary, args...)}
+	c.cmd.Stderr = os.Stderr
+	out, err := c.cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	c.lines = bufio.NewScanner(out)
+	if c.in, err = c.cmd.StdinPipe(); err != nil {
+		return nil, err
+	}
+	return c, c.cmd.Start()
+}
+
+func (p memberProgram) measure(r scenario) (f measurement, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	configs, err := newConfigs("", false)
 	if err != nil {
@@ -80,24 +88,15 @@ func withProcesses(ctx context.Context, binary, system string, r scenario) (f me
 			c.cmd.Wait()
 		}
 	}()
-	for _, p := range configs {
-		spec, err := json.Marshal(p)
+	for _, config := range configs {
+		spec, err := json.Marshal(config)
 		if err != nil {
 			return f, err
 		}
-		c := &child{cmd: exec.CommandContext(ctx, binary, "member", system, string(spec))}
-		c.cmd.Stderr = os.Stderr
-		out, err := c.cmd.StdoutPipe()
-		if err == nil {
-			c.in, err = c.cmd.StdinPipe()
-		}
-		if err == nil {
-			err = c.cmd.Start()
-		}
+		c, err := startChild(ctx, p.binary, "member", p.system, string(spec))
 		if err != nil {
 			return f, err
 		}
-		c.lines = bufio.NewScanner(out)
 		all = append(all, c)
 	}
 	for _, c := range all {

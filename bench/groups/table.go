@@ -1,9 +1,8 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -18,9 +17,6 @@ type table map[cell][]measurement
 
 // print writes a Markdown table that compares the first system with the others.
 func (t table) print(rows []scenario, systems []string) {
-	if len(rows) == 0 {
-		return
-	}
 	fmt.Printf("| | %s |\n|%s\n", strings.Join(systems, " | "), strings.Repeat("---|", len(systems)+1))
 	for _, r := range rows {
 		fmt.Printf("| %s |", r.name)
@@ -31,9 +27,10 @@ func (t table) print(rows []scenario, systems []string) {
 				fmt.Print(" - |")
 				continue
 			}
-			fmt.Print(" ", medians(theirs))
+			fmt.Print(" ", summarize(theirs))
 			if i > 0 && len(ours) > 0 {
-				fmt.Printf(" **%.2g**", medians(ours).advantage(medians(theirs)))
+				fmt.Printf(" **%.2g**", summarize(ours).advantage(summarize(theirs)))
+				fmt.Print(confidence(ours, theirs))
 			}
 			fmt.Print(" |")
 		}
@@ -42,22 +39,38 @@ func (t table) print(rows []scenario, systems []string) {
 	fmt.Println()
 }
 
-// medians returns the median of each field.
-func medians(all []measurement) measurement {
-	return measurement{
-		median(all, func(f measurement) float64 { return f.rate }), median(all, func(f measurement) time.Duration { return f.p50 }),
-		median(all, func(f measurement) time.Duration { return f.p99 }), median(all, func(f measurement) float64 { return f.syncs }),
-		median(all, func(f measurement) time.Duration { return f.took }), median(all, func(f measurement) float64 { return f.memory }),
+// confidence formats the 95% confidence interval of a ratio of rates, from the ratios of the single rounds. It returns an
+// empty string if there are too few rounds.
+func confidence(ours, theirs []measurement) string {
+	const minRounds, studentT = 8, 2.4 // the quantile for minRounds rounds
+	n := min(len(ours), len(theirs))
+	if n < minRounds {
+		return ""
 	}
+	var sum, squares float64
+	for i := range n {
+		ratio := math.Log(ours[i].advantage(theirs[i]))
+		sum, squares = sum+ratio, squares+ratio*ratio
+	}
+	variance := (squares - sum*sum/float64(n)) / float64(n-1)
+	return fmt.Sprintf(" ±%.0f%%", 100*studentT*math.Sqrt(variance/float64(n)))
 }
 
-func median[T cmp.Ordered](all []measurement, of func(measurement) T) T {
-	var values []T
+// summarize returns the mean rate, and the median of each other field. A median rate would omit costs that fall into only
+// some rounds, such as garbage collection and snapshots.
+func summarize(all []measurement) measurement {
+	rate := 0.0
 	for _, f := range all {
-		values = append(values, of(f))
+		rate += f.rate / float64(len(all))
 	}
-	slices.Sort(values)
-	return values[len(values)/2]
+	return measurement{
+		rate:   rate,
+		p50:    report.MedianOf(all, func(f measurement) time.Duration { return f.p50 }),
+		p99:    report.MedianOf(all, func(f measurement) time.Duration { return f.p99 }),
+		syncs:  report.MedianOf(all, func(f measurement) float64 { return f.syncs }),
+		took:   report.MedianOf(all, func(f measurement) time.Duration { return f.took }),
+		memory: report.MedianOf(all, func(f measurement) float64 { return f.memory }),
+	}
 }
 
 // advantage returns the factor by which m is better than other.

@@ -10,9 +10,10 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mosaik-go/mosaik/bench/harness"
 )
 
 // operation is a kind of request.
@@ -101,16 +102,13 @@ func measure(ctx context.Context, s system, addresses []string, r row) (float64,
 		phases = [][]string{addresses[:1], addresses[1:2], addresses[2:]}
 	}
 	var requests atomic.Int64
-	start, errs := time.Now(), make([]error, r.connections)
+	var errs []error
+	start := time.Now()
 	for _, targets := range phases {
 		phase, cancel := context.WithTimeout(ctx, *duration/time.Duration(len(phases)))
-		var callers sync.WaitGroup
-		for i := range r.connections {
-			callers.Go(func() {
-				errs[i] = errors.Join(errs[i], load(phase, s, targets[i%len(targets)], r.operation, &requests))
-			})
-		}
-		callers.Wait()
+		errs = append(errs, harness.Concurrently(r.connections, func(i int) error {
+			return load(phase, s, targets[i%len(targets)], r.operation, &requests)
+		}))
 		cancel()
 	}
 	return float64(requests.Load()) / time.Since(start).Seconds(), errors.Join(append(errs, ctx.Err())...)

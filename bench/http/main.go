@@ -17,19 +17,17 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log"
 	"os"
-	"os/exec"
-	"os/signal"
 	"path/filepath"
-	"slices"
-	"syscall"
 	"time"
 
 	"go.etcd.io/etcd/server/v3/etcdmain"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/report"
 )
 
@@ -51,40 +49,30 @@ func main() {
 		etcdmain.Main(os.Args[1:])
 		return
 	}
-	log.SetFlags(0)
-	flag.Parse()
-	if *rounds < 1 || *duration <= 0 {
-		log.Fatal("-rounds and -time must be positive")
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx)
-	stop()
-	if err != nil {
-		log.Fatal(err)
-	}
+	harness.Main(run)
 }
 
 func run(ctx context.Context) error {
-	dir, err := os.MkdirTemp("", "bench-http-")
+	if *rounds < 1 || *duration <= 0 {
+		return errors.New("-rounds and -time must be positive")
+	}
+	var c harness.Cleanup
+	defer c.Run()
+	dir, err := c.TempDir()
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
 	command := filepath.Join(dir, "mosaik")
-	build := exec.CommandContext(ctx, "go", "build", "-C", "..", "-o", command, "./cmd/mosaik")
-	if output, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("build mosaik: %w\n%s", err, output)
+	if err := harness.BuildMosaik(ctx, command); err != nil {
+		return err
 	}
 
 	fmt.Printf("%s; load average %s at the start.\n", report.Host(), report.Load())
 	systems := []system{mosaikSystem(command), etcdSystem()}
 	rates := []map[row][]float64{{}, {}}
-	for round := range *rounds {
-		for turn := range systems {
-			i := (round + turn) % len(systems) // Each round starts with a different system.
-			if err := measureAll(ctx, systems[i], dir, rates[i]); err != nil {
-				return fmt.Errorf("%s: %w", systems[i].name, err)
-			}
+	for _, i := range harness.Turns(*rounds, len(systems)) {
+		if err := measureAll(ctx, systems[i], dir, rates[i]); err != nil {
+			return fmt.Errorf("%s: %w", systems[i].name, err)
 		}
 	}
 
@@ -103,13 +91,9 @@ func measureAll(ctx context.Context, s system, parent string, rates map[row][]fl
 	if err != nil {
 		return err
 	}
-	var stops []func()
-	defer func() {
-		for _, stop := range slices.Backward(stops) {
-			stop()
-		}
-	}()
-	addresses, err := s.start(ctx, dir, func(stop func()) { stops = append(stops, stop) })
+	var c harness.Cleanup
+	defer c.Run()
+	addresses, err := s.start(ctx, dir, c.Add)
 	if err != nil {
 		return err
 	}

@@ -10,8 +10,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/server"
 )
 
@@ -41,20 +41,16 @@ func freeAddresses() (addresses []string, err error) {
 
 // startMembers starts the members concurrently, because each waits for a quorum. A member is ready when it serves probe.
 func startMembers(ctx context.Context, addresses []string, onStop func(func()), probe []byte, command func(i int) *exec.Cmd) error {
-	var started sync.WaitGroup
-	errs, stops := make([]error, members), make([]func(), members)
-	for i, address := range addresses {
-		started.Go(func() {
-			errs[i] = server.Start(ctx, command(i), nil, func(stop func()) { stops[i] = stop }, func(context.Context) error { return send(address, probe) })
-		})
-	}
-	started.Wait()
+	stops := make([]func(), members)
+	err := harness.Concurrently(members, func(i int) error {
+		return server.Start(ctx, command(i), nil, func(stop func()) { stops[i] = stop }, func(context.Context) error { return send(addresses[i], probe) })
+	})
 	for _, stop := range stops {
 		if stop != nil {
 			onStop(stop)
 		}
 	}
-	return errors.Join(errs...)
+	return err
 }
 
 // mosaikSystem runs "mosaik node" with a map of JSON values that is created at run time.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hibiken/asynq"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/server"
 )
 
@@ -29,7 +30,7 @@ type asynqQueue struct {
 	inspector *asynq.Inspector
 }
 
-func openAsynq(ctx context.Context, dir string, c *cleanup) (queue, error) {
+func openAsynq(ctx context.Context, dir string, c *harness.Cleanup) (queue, error) {
 	port, err := server.FreePort()
 	if err != nil {
 		return nil, err
@@ -39,8 +40,8 @@ func openAsynq(ctx context.Context, dir string, c *cleanup) (queue, error) {
 	cmd := exec.Command("redis-server", "-")
 	cmd.Dir, cmd.Stdin = dir, strings.NewReader(fmt.Sprintf(redisConfig, port, redis.Password))
 	a := asynqQueue{redis, asynq.NewClient(redis), asynq.NewInspector(redis)}
-	err = server.Start(ctx, cmd, nil, c.add, func(context.Context) error { return a.producer.Ping() })
-	c.add(func() {
+	err = server.Start(ctx, cmd, nil, c.Add, func(context.Context) error { return a.producer.Ping() })
+	c.Add(func() {
 		a.producer.Close()
 		a.inspector.Close()
 	})

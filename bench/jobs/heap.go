@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/report"
 )
 
@@ -29,11 +30,11 @@ func reportHeap(ctx context.Context, n int) error {
 func measureHeap(ctx context.Context, n int, onDisk bool) (size float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
 	defer cancel()
-	var c cleanup
-	defer c.run()
+	var c harness.Cleanup
+	defer c.Run()
 	var dir string
 	if onDisk {
-		if dir, err = c.tempDir(); err != nil {
+		if dir, err = c.TempDir(); err != nil {
 			return 0, err
 		}
 	}

@@ -52,12 +52,10 @@ import (
 	"flag"
 	"fmt"
 	"log"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/report"
 )
 
@@ -74,21 +72,12 @@ var (
 type system struct {
 	name string
 	// open starts the servers with their data in dir, and registers their shutdown with c, even if it fails.
-	open func(ctx context.Context, dir string, c *cleanup) (queue, error)
+	open func(ctx context.Context, dir string, c *harness.Cleanup) (queue, error)
 }
 
 var allSystems = []system{{"mosaik", openMosaik}, {"apart", openMosaikApart}, {"River", openRiver}, {"Asynq", openAsynq}}
 
-func main() {
-	log.SetFlags(0)
-	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx)
-	stop()
-	if err != nil {
-		log.Fatal(err)
-	}
-}
+func main() { harness.Main(run) }
 
 func run(ctx context.Context) error {
 	if *rounds < 1 || *jobCount < 2 || *sampleCount < 1 || *pgConns < 1 || *heapJobs < 0 {
@@ -117,17 +106,14 @@ func run(ctx context.Context) error {
 // compare runs all rounds, logs each result, and prints the medians.
 func compare(ctx context.Context, systems []system) error {
 	results := make([][]result, len(systems))
-	for round := range *rounds {
-		for turn := range systems {
-			i := (round + turn) % len(systems) // Each round starts with a different system.
-			r, err := measure(ctx, systems[i])
-			if err != nil {
-				return fmt.Errorf("%s: %w", systems[i].name, err)
-			}
-			log.Printf("round %d, %s: drain %.0f/s, end to end %.0f/s, p50 %.2f ms, p99 %.2f ms",
-				round+1, systems[i].name, r.drain, r.endToEnd, r.p50, r.p99)
-			results[i] = append(results[i], r)
+	for round, i := range harness.Turns(*rounds, len(systems)) {
+		r, err := measure(ctx, systems[i])
+		if err != nil {
+			return fmt.Errorf("%s: %w", systems[i].name, err)
 		}
+		log.Printf("round %d, %s: drain %.0f/s, end to end %.0f/s, p50 %.2f ms, p99 %.2f ms",
+			round, systems[i].name, r.drain, r.endToEnd, r.p50, r.p99)
+		results[i] = append(results[i], r)
 	}
 
 	fmt.Printf("\nMedians of %d rounds with %s jobs and %d latency samples. In parentheses is mosaik's advantage as a factor; below 1, mosaik is behind.\n\n",
@@ -162,25 +148,4 @@ func median(results []result) result {
 func percentile(values []float64, p int) float64 {
 	slices.Sort(values)
 	return values[(len(values)*p+99)/100-1]
-}
-
-// cleanup is a stack of shutdown functions.
-type cleanup []func()
-
-func (c *cleanup) add(f func()) { *c = append(*c, f) }
-
-// run calls the functions in reverse order.
-func (c *cleanup) run() {
-	for _, f := range slices.Backward(*c) {
-		f()
-	}
-}
-
-// tempDir creates a directory that run removes.
-func (c *cleanup) tempDir() (string, error) {
-	dir, err := os.MkdirTemp("", "bench-jobs-")
-	if err == nil {
-		c.add(func() { os.RemoveAll(dir) })
-	}
-	return dir, err
 }

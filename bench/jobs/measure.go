@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/server"
 )
 
@@ -67,9 +68,9 @@ type result struct {
 func measure(ctx context.Context, s system) (r result, err error) {
 	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
 	defer cancel()
-	var c cleanup
-	defer c.run()
-	dir, err := c.tempDir()
+	var c harness.Cleanup
+	defer c.Run()
+	dir, err := c.TempDir()
 	if err != nil {
 		return r, err
 	}

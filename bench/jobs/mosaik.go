@@ -4,15 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"path/filepath"
 	"strconv"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/bench/harness"
+	"github.com/mosaik-go/mosaik/bench/nodes"
 	"github.com/mosaik-go/mosaik/bench/server"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 )
 
 type (
@@ -24,19 +24,19 @@ type (
 type mosaikQueue struct{ q, producer *priorityQueue }
 
 // openMosaik runs the workers and the producers on one follower.
-func openMosaik(ctx context.Context, dir string, c *cleanup) (queue, error) {
+func openMosaik(ctx context.Context, dir string, c *harness.Cleanup) (queue, error) {
 	m, err := startCluster(ctx, dir, c)
 	m.producer = m.q
 	return m, err
 }
 
 // openMosaikApart runs the workers and the producers on different followers.
-func openMosaikApart(ctx context.Context, dir string, c *cleanup) (queue, error) {
+func openMosaikApart(ctx context.Context, dir string, c *harness.Cleanup) (queue, error) {
 	return startCluster(ctx, dir, c)
 }
 
 // startCluster starts three nodes and returns the queues of the two followers.
-func startCluster(ctx context.Context, dir string, c *cleanup) (mosaikQueue, error) {
+func startCluster(ctx context.Context, dir string, c *harness.Cleanup) (mosaikQueue, error) {
 	const replicas = 3
 	var queues []*priorityQueue
 	var peers []mosaik.PeerAddr
@@ -73,25 +73,15 @@ func startCluster(ctx context.Context, dir string, c *cleanup) (mosaikQueue, err
 }
 
 // startNode starts a node on loopback and opens the queue. If dir is empty, the node keeps the queue in memory.
-func startNode(ctx context.Context, dir string, replicas int, peers []mosaik.PeerAddr, c *cleanup) (q *priorityQueue, addr mosaik.PeerAddr, err error) {
-	opts := []mosaik.Option{mosaik.WithReach(mosaik.Host), mosaik.WithListen("/ip4/127.0.0.1/tcp/0"), mosaik.WithoutRegistry(),
-		mosaik.WithLogger(slog.New(slog.DiscardHandler))}
+func startNode(ctx context.Context, dir string, replicas int, peers []mosaik.PeerAddr, c *harness.Cleanup) (q *priorityQueue, addr mosaik.PeerAddr, err error) {
+	opts := []mosaik.Option{mosaik.WithReach(mosaik.Host), mosaik.WithListen("/ip4/127.0.0.1/tcp/0"), mosaik.WithoutRegistry()}
 	if len(peers) > 0 {
 		opts = append(opts, mosaik.WithBootstrap(peers...))
 	}
-	if dir != "" {
-		store, err := pebble.Open(dir)
-		if err != nil {
-			return nil, addr, err
-		}
-		c.add(func() { store.Close() })
-		opts = append(opts, mosaik.WithStorage(store))
-	}
-	net, err := mosaik.New(ctx, "bench jobs", opts...)
+	net, err := nodes.Start(ctx, c, "bench jobs", dir, opts...)
 	if err != nil {
 		return nil, addr, err
 	}
-	c.add(func() { net.Close() })
 	q, err = collections.NewPriorityQueue[int, int, string](net, "jobs", collections.ExpectMembers(replicas))
 	return q, net.Addr(), err
 }

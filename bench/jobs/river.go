@@ -20,6 +20,7 @@ import (
 	"github.com/riverqueue/river/riverdriver/riverpgxv5"
 	"github.com/riverqueue/river/rivermigrate"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/server"
 )
 
@@ -38,7 +39,7 @@ type riverQueue struct {
 	workerPool *pgxpool.Pool
 }
 
-func openRiver(ctx context.Context, dir string, c *cleanup) (queue, error) {
+func openRiver(ctx context.Context, dir string, c *harness.Cleanup) (queue, error) {
 	url, err := startPostgres(ctx, dir, c)
 	if err != nil {
 		return nil, err
@@ -48,7 +49,7 @@ func openRiver(ctx context.Context, dir string, c *cleanup) (queue, error) {
 		if pools[i], err = pgxpool.New(ctx, fmt.Sprintf("%s&pool_min_conns=%d&pool_max_conns=%[2]d", url, size)); err != nil {
 			return nil, err
 		}
-		c.add(pools[i].Close)
+		c.Add(pools[i].Close)
 	}
 	workerPool, producerPool := pools[0], pools[1]
 	migrator, err := rivermigrate.New(riverpgxv5.New(workerPool), &rivermigrate.Config{Logger: riverLogger})
@@ -64,7 +65,7 @@ func openRiver(ctx context.Context, dir string, c *cleanup) (queue, error) {
 }
 
 // startPostgres creates a database cluster in dir, starts its server and returns the connection URL.
-func startPostgres(ctx context.Context, dir string, c *cleanup) (url string, err error) {
+func startPostgres(ctx context.Context, dir string, c *harness.Cleanup) (url string, err error) {
 	installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if len(installed) == 0 {
 		return "", errors.New("no server in /usr/lib/postgresql; install the package postgresql")
@@ -94,7 +95,7 @@ func startPostgres(ctx context.Context, dir string, c *cleanup) (url string, err
 		"--shared_buffers=512MB", "--max_wal_size=4GB", fmt.Sprintf("--max_connections=%d", *pgConns+riverWorkerConns+10))
 	cmd.Dir = dir
 	url = fmt.Sprintf("postgres://bench:%s@127.0.0.1:%d/postgres?sslmode=disable", password, port)
-	return url, server.Start(ctx, cmd, owner, c.add, func(ctx context.Context) error {
+	return url, server.Start(ctx, cmd, owner, c.Add, func(ctx context.Context) error {
 		conn, err := pgx.Connect(ctx, url)
 		if err != nil {
 			return err

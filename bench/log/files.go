@@ -12,6 +12,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mosaik-go/mosaik/bench/harness"
 )
 
 // fileStore appends to three files with group commit. It has no framing, checksums or network, so it is a bound on what
@@ -29,14 +31,14 @@ type fileStore struct {
 	err    error
 }
 
-func openFiles(_ context.Context, dir string) (store, error) {
+func openFiles(_ context.Context, dir string, c *harness.Cleanup) (store, error) {
 	s := new(fileStore)
 	for i := range replicas {
 		f, err := os.Create(filepath.Join(dir, fmt.Sprint(i)))
 		if err != nil {
-			s.close()
 			return nil, err
 		}
+		c.Add(func() { f.Close() })
 		s.files = append(s.files, f)
 	}
 	return s, nil
@@ -66,18 +68,12 @@ func (s *fileStore) append(_ context.Context, items [][]byte) error {
 
 // write writes and syncs the files concurrently.
 func (s *fileStore) write(data []byte) error {
-	var writers sync.WaitGroup
-	errs := make([]error, len(s.files))
-	for i, f := range s.files {
-		writers.Go(func() {
-			_, errs[i] = f.Write(data)
-			if errs[i] == nil {
-				errs[i] = unix.Fdatasync(int(f.Fd()))
-			}
-		})
-	}
-	writers.Wait()
-	return errors.Join(errs...)
+	return harness.Concurrently(len(s.files), func(i int) error {
+		if _, err := s.files[i].Write(data); err != nil {
+			return err
+		}
+		return unix.Fdatasync(int(s.files[i].Fd()))
+	})
 }
 
 func (s *fileStore) replay(_ context.Context, n int64, size int) error {
@@ -88,10 +84,4 @@ func (s *fileStore) replay(_ context.Context, n int64, size int) error {
 		}
 	}
 	return nil
-}
-
-func (s *fileStore) close() {
-	for _, f := range s.files {
-		f.Close()
-	}
 }

@@ -4,51 +4,36 @@ import (
 	"context"
 	"fmt"
 
-	natsserver "github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/natscluster"
 )
 
 const streamName = "BENCH"
 
-type jetStreamStore struct {
-	servers natscluster.Cluster
-	conn    *nats.Conn
-	js      jetstream.JetStream
-}
+// jetStream is a configuration of JetStream.
+type jetStream struct{ syncAlways bool }
 
-func openJetStream(ctx context.Context, dir string, syncAlways bool) (store, error) {
-	s := new(jetStreamStore)
-	err := s.start(ctx, dir, syncAlways)
+type jetStreamStore struct{ js jetstream.JetStream }
+
+func (j jetStream) open(ctx context.Context, dir string, c *harness.Cleanup) (store, error) {
+	servers, err := natscluster.Start(dir, replicas, j.syncAlways)
 	if err != nil {
-		s.close()
+		return nil, err
 	}
-	return s, err
-}
-
-func (s *jetStreamStore) start(ctx context.Context, dir string, syncAlways bool) (err error) {
-	if s.servers, err = natscluster.Start(dir, replicas, syncAlways); err != nil {
-		return err
-	}
-	if err := s.connect(s.servers[0]); err != nil {
-		return err
-	}
-	leader, err := s.servers.CreateStream(ctx, s.js, streamName)
+	c.Add(servers.Close)
+	js, err := natscluster.Connect(c, "", nats.InProcessServer(servers[0]))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return s.connect(leader)
-}
-
-// connect replaces the connection.
-func (s *jetStreamStore) connect(member *natsserver.Server) (err error) {
-	s.conn.Close()
-	if s.conn, err = nats.Connect("", nats.InProcessServer(member)); err == nil {
-		s.js, err = jetstream.New(s.conn)
+	leader, err := servers.CreateStream(ctx, js, streamName)
+	if err != nil {
+		return nil, err
 	}
-	return err
+	js, err = natscluster.Connect(c, "", nats.InProcessServer(leader))
+	return &jetStreamStore{js}, err
 }
 
 func (s *jetStreamStore) append(ctx context.Context, items [][]byte) (err error) {
@@ -91,9 +76,4 @@ func (s *jetStreamStore) replay(ctx context.Context, n int64, size int) error {
 		}
 	}
 	return nil
-}
-
-func (s *jetStreamStore) close() {
-	s.conn.Close()
-	s.servers.Close()
 }

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/report"
 	"github.com/mosaik-go/mosaik/bench/server"
 	"github.com/mosaik-go/mosaik/collections"
@@ -43,16 +43,16 @@ var largeWorkload = workload{1024, 256, 4}
 
 // runReplica is the program of a replica's process.
 func runReplica(ctx context.Context) error {
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt)
-	defer stop()
-	r, err := openReplica(ctx, *replicaDir, *retained*mebibyte)
+	var c harness.Cleanup
+	defer c.Run()
+	r, err := openReplica(ctx, *replicaDir, *retained*mebibyte, &c)
 	if err != nil {
 		return err
 	}
-	defer r.close()
 	err = server.Poll(ctx, func() error {
-		for _, m := range r.Status().Group.Members {
-			if m.Peer == r.net.ID() && m.Voter {
+		g := r.Status().Group
+		for _, m := range g.Members {
+			if m.Peer == g.Self && m.Voter {
 				return r.Strong(ctx)
 			}
 		}

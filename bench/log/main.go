@@ -22,14 +22,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"log"
 	"math/rand/v2"
-	"os"
 	"regexp"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/report"
 )
 
@@ -44,19 +42,19 @@ type store interface {
 	append(ctx context.Context, items [][]byte) error
 	// replay reads the first n items, which have the given size.
 	replay(ctx context.Context, n int64, size int) error
-	close()
 }
 
 // system is one of the compared logs.
 type system struct {
 	name string
-	open func(ctx context.Context, dir string) (store, error)
+	// open starts the cluster with its data in dir, and registers its shutdown with c, even if it fails.
+	open func(ctx context.Context, dir string, c *harness.Cleanup) (store, error)
 }
 
 var systems = []system{
 	{"mosaik", openMosaik},
-	{"JetStream", func(ctx context.Context, dir string) (store, error) { return openJetStream(ctx, dir, true) }},
-	{"JetStream, no sync", func(ctx context.Context, dir string) (store, error) { return openJetStream(ctx, dir, false) }},
+	{"JetStream", jetStream{syncAlways: true}.open},
+	{"JetStream, no sync", jetStream{syncAlways: false}.open},
 	{"files", openFiles},
 }
 
@@ -74,18 +72,16 @@ func (w workload) String() string {
 
 const startTimeout = time.Minute
 
-func main() {
-	log.SetFlags(0)
-	flag.Parse()
-	run := compare
+func main() { harness.Main(run) }
+
+func run(ctx context.Context) error {
 	switch {
 	case *replicaDir != "":
-		run = runReplica
+		return runReplica(ctx)
 	case *retained > 0:
-		run = measureLarge
-	}
-	if err := run(context.Background()); err != nil {
-		log.Fatal(err)
+		return measureLarge(ctx)
+	default:
+		return compare(ctx)
 	}
 }
 
@@ -105,15 +101,12 @@ func compare(ctx context.Context) error {
 			continue
 		}
 		appends, replays := make([][]float64, len(systems)), make([][]float64, len(systems))
-		for round := range *rounds {
-			for turn := range systems {
-				i := (round + turn) % len(systems) // Each round starts with a different system.
-				appendRate, replayRate, err := measure(ctx, systems[i], w)
-				if err != nil {
-					return fmt.Errorf("%s, %v: %w", systems[i].name, w, err)
-				}
-				appends[i], replays[i] = append(appends[i], appendRate), append(replays[i], replayRate)
+		for _, i := range harness.Turns(*rounds, len(systems)) {
+			appendRate, replayRate, err := measure(ctx, systems[i], w)
+			if err != nil {
+				return fmt.Errorf("%s, %v: %w", systems[i].name, w, err)
 			}
+			appends[i], replays[i] = append(appends[i], appendRate), append(replays[i], replayRate)
 		}
 		printRow(w.String(), appends)
 		if w.batch > 1 {
@@ -134,18 +127,18 @@ func printRow(name string, rates [][]float64) {
 
 // measure returns the items per second for appends and, if they are in batches, for the replay.
 func measure(ctx context.Context, s system, w workload) (appendRate, replayRate float64, err error) {
-	dir, err := os.MkdirTemp("", "bench-log-")
+	var c harness.Cleanup
+	defer c.Run()
+	dir, err := c.TempDir()
 	if err != nil {
 		return 0, 0, err
 	}
-	defer os.RemoveAll(dir)
 	ctx, cancel := context.WithTimeout(ctx, 3*startTimeout+*duration)
 	defer cancel()
-	st, err := s.open(ctx, dir)
+	st, err := s.open(ctx, dir, &c)
 	if err != nil {
 		return 0, 0, err
 	}
-	defer st.close()
 	start := time.Now()
 	n, err := w.run(ctx, st.append, func(int64) bool { return time.Since(start) < *duration })
 	appendRate = float64(n) / time.Since(start).Seconds()
@@ -162,22 +155,18 @@ func (w workload) run(ctx context.Context, appendItems func(context.Context, [][
 	random := make([]byte, 8<<20) // too large for a compressor to find repetitions
 	_, _ = rand.NewChaCha8([32]byte{}).Read(random)
 	var appended atomic.Int64
-	var callers sync.WaitGroup
-	errs := make([]error, w.callers)
-	for i := range w.callers {
-		callers.Go(func() {
-			items := make([][]byte, w.batch)
-			for errs[i] == nil && more(appended.Load()) {
-				for k := range items {
-					items[k] = random[rand.N(len(random)-w.size):][:w.size]
-				}
-				errs[i] = appendItems(ctx, items)
-				if errs[i] == nil {
-					appended.Add(int64(w.batch))
-				}
+	err := harness.Concurrently(w.callers, func(int) error {
+		items := make([][]byte, w.batch)
+		for more(appended.Load()) {
+			for k := range items {
+				items[k] = random[rand.N(len(random)-w.size):][:w.size]
 			}
-		})
-	}
-	callers.Wait()
-	return appended.Load(), errors.Join(errs...)
+			if err := appendItems(ctx, items); err != nil {
+				return err
+			}
+			appended.Add(int64(w.batch))
+		}
+		return nil
+	})
+	return appended.Load(), err
 }

@@ -4,48 +4,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"path/filepath"
 
-	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/bench/harness"
+	"github.com/mosaik-go/mosaik/bench/nodes"
 	"github.com/mosaik-go/mosaik/bench/server"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/groups/logstore"
-	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 )
 
 const replicas = 3
 
-// replica is a durable node with the log.
-type replica struct {
-	*collections.Log[[]byte]
-	store logstore.Store
-	net   *mosaik.Network
-}
-
 // openReplica opens a replica in a subdirectory of the cluster's directory, whose path is also the network's name.
-func openReplica(ctx context.Context, dir string, keepBytes int64) (r *replica, err error) {
-	r = new(replica)
-	if r.store, err = pebble.Open(filepath.Join(dir, "store")); err != nil {
-		return nil, err
-	}
-	r.net, err = mosaik.New(ctx, filepath.Dir(dir), mosaik.WithStorage(r.store), mosaik.WithKeyFile(filepath.Join(dir, "node.key")),
-		mosaik.WithLogger(slog.New(slog.DiscardHandler)))
-	if err == nil {
-		r.Log, err = collections.NewLog[[]byte](r.net, "bench", collections.ExpectMembers(replicas), collections.KeepBytes(keepBytes))
-	}
+func openReplica(ctx context.Context, dir string, keepBytes int64, c *harness.Cleanup) (*collections.Log[[]byte], error) {
+	net, err := nodes.Start(ctx, c, filepath.Dir(dir), dir)
 	if err != nil {
-		r.close()
 		return nil, err
 	}
-	return r, nil
-}
-
-func (r *replica) close() {
-	if r.net != nil {
-		r.net.Close()
-	}
-	r.store.Close()
+	return collections.NewLog[[]byte](net, "bench", collections.ExpectMembers(replicas), collections.KeepBytes(keepBytes))
 }
 
 // byteLog is a replica or a client.
@@ -60,23 +35,20 @@ func appendTo(log byteLog) func(context.Context, [][]byte) error {
 	}
 }
 
-type mosaikStore struct {
-	all    []*replica
-	leader *replica
-}
+type mosaikStore struct{ leader *collections.Log[[]byte] }
 
-func openMosaik(ctx context.Context, dir string) (store, error) {
+func openMosaik(ctx context.Context, dir string, c *harness.Cleanup) (store, error) {
 	s := new(mosaikStore)
+	var all []*collections.Log[[]byte]
 	for i := range replicas {
-		r, err := openReplica(ctx, filepath.Join(dir, fmt.Sprint(i)), 0)
+		r, err := openReplica(ctx, filepath.Join(dir, fmt.Sprint(i)), 0, c)
 		if err != nil {
-			s.close()
 			return nil, err
 		}
-		s.all = append(s.all, r)
+		all = append(all, r)
 	}
-	err := server.Poll(ctx, func() error {
-		for _, r := range s.all {
+	return s, server.Poll(ctx, func() error {
+		for _, r := range all {
 			if g := r.Status().Group; g.Online && g.Voters == replicas && g.Leader == g.Self {
 				s.leader = r
 				return nil
@@ -84,10 +56,6 @@ func openMosaik(ctx context.Context, dir string) (store, error) {
 		}
 		return errors.New("no leader with three voters")
 	})
-	if err != nil {
-		s.close()
-	}
-	return s, err
 }
 
 func (s *mosaikStore) append(ctx context.Context, items [][]byte) error {
@@ -105,10 +73,4 @@ func (s *mosaikStore) replay(ctx context.Context, n int64, size int) error {
 		return fmt.Errorf("%d items are missing", n)
 	}
 	return nil
-}
-
-func (s *mosaikStore) close() {
-	for _, r := range s.all {
-		r.close()
-	}
 }

@@ -1,4 +1,4 @@
-// Package natscluster runs a JetStream cluster in the process of a benchmark.
+// Package natscluster runs a NATS server or a JetStream cluster in the process of a benchmark.
 package natscluster
 
 import (
@@ -10,8 +10,11 @@ import (
 	"time"
 
 	natsserver "github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/mosaik-go/mosaik/bench/certs"
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/server"
 )
 
@@ -48,6 +51,44 @@ func Start(dir string, n int, syncAlways bool) (c Cluster, err error) {
 		}
 	}
 	return c, nil
+}
+
+// StartOne starts one server without JetStream, and registers its shutdown with c. It returns a function that opens a
+// connection, which c also closes. With secure, the connections use TLS 1.3.
+func StartOne(c *harness.Cleanup, opts *natsserver.Options, secure bool) (connect func() (*nats.Conn, error), err error) {
+	opts.Host, opts.Port, opts.NoSigs, opts.NoLog = "127.0.0.1", natsserver.RANDOM_PORT, true, true
+	var clientOpts []nats.Option
+	if secure {
+		serverTLS, clientTLS, err := certs.SelfSigned()
+		if err != nil {
+			return nil, err
+		}
+		opts.TLSConfig, opts.TLSTimeout, clientOpts = serverTLS, 5, []nats.Option{nats.Secure(clientTLS)}
+	}
+	srv, err := natsserver.NewServer(opts)
+	if err != nil {
+		return nil, err
+	}
+	srv.Start()
+	c.Add(Cluster{srv}.Close)
+	if !srv.ReadyForConnections(10 * time.Second) {
+		return nil, errors.New("the NATS server has not started")
+	}
+	return func() (*nats.Conn, error) {
+		conn, err := nats.Connect(srv.ClientURL(), clientOpts...)
+		c.Add(conn.Close)
+		return conn, err
+	}, nil
+}
+
+// Connect opens a connection to JetStream, which c closes.
+func Connect(c *harness.Cleanup, url string, opts ...nats.Option) (jetstream.JetStream, error) {
+	conn, err := nats.Connect(url, opts...)
+	if err != nil {
+		return nil, err
+	}
+	c.Add(conn.Close)
+	return jetstream.New(conn)
 }
 
 // CreateStream creates a file stream with a replica on each server, and returns its leader.

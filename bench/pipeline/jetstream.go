@@ -41,16 +41,8 @@ func openJetStream(ctx context.Context, r *run) (pipeline, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.closers = append(r.closers, cluster.Close)
-	connect := func(url string, opts ...nats.Option) (jetstream.JetStream, error) {
-		conn, err := nats.Connect(url, opts...)
-		if err != nil {
-			return nil, err
-		}
-		r.closers = append(r.closers, conn.Close)
-		return jetstream.New(conn)
-	}
-	admin, err := connect(cluster[0].ClientURL())
+	r.closers.Add(cluster.Close)
+	admin, err := natscluster.Connect(&r.closers, cluster[0].ClientURL())
 	if err != nil {
 		return nil, err
 	}
@@ -61,9 +53,9 @@ func openJetStream(ctx context.Context, r *run) (pipeline, error) {
 		}
 	}
 	// Each client connects to the leader of its stream.
-	gateways, err1 := connect(leaders[ordersStream].ClientURL())
-	matcher, err2 := connect("", nats.InProcessServer(leaders[ordersStream]))
-	settlement, err3 := connect(leaders[fillsStream].ClientURL())
+	gateways, err1 := natscluster.Connect(&r.closers, leaders[ordersStream].ClientURL())
+	matcher, err2 := natscluster.Connect(&r.closers, "", nats.InProcessServer(leaders[ordersStream]))
+	settlement, err3 := natscluster.Connect(&r.closers, leaders[fillsStream].ClientURL())
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return nil, err
 	}

@@ -27,7 +27,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/report"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 var (
@@ -48,7 +50,7 @@ type run struct {
 	stages sync.WaitGroup
 	fail   context.CancelCauseFunc
 	// closers run in reverse order once the stages have stopped.
-	closers []func()
+	closers harness.Cleanup
 	// settled and audited count trades. progress receives a value after one of them has changed.
 	settled, audited atomic.Int64
 	progress         chan struct{}
@@ -67,17 +69,12 @@ func (r *run) start(stage func() error) {
 // count stores a number of trades.
 func (r *run) count(counter *atomic.Int64, trades int64) {
 	counter.Store(trades)
-	select {
-	case r.progress <- struct{}{}:
-	default:
-	}
+	chans.Signal(r.progress)
 }
 
 func (r *run) await(ctx context.Context, counter *atomic.Int64, trades int64) error {
 	for counter.Load() < trades {
-		select {
-		case <-r.progress:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, r.progress) {
 			return context.Cause(ctx)
 		}
 	}
@@ -126,23 +123,24 @@ func (r *run) drain(ctx context.Context) error {
 	return err
 }
 
-// throughput returns the orders per second of gateways that each submit batches of a size, one after the other.
+// submitWhile lets gateways submit batches of a size, one after the other, while more returns true. It then drains the pipeline.
+func (r *run) submitWhile(ctx context.Context, gateways, size int, more func() bool) error {
+	err := harness.Concurrently(gateways, func(i int) (err error) {
+		for err == nil && more() {
+			err = r.send(ctx, i, size)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return r.drain(ctx)
+}
+
+// throughput returns the orders per second of gateways that submit batches of a size.
 func (r *run) throughput(ctx context.Context, gateways, size int) (float64, error) {
 	start, before := time.Now(), r.sent.Load()
-	var all sync.WaitGroup
-	errs := make([]error, gateways)
-	for i := range gateways {
-		all.Go(func() {
-			for errs[i] == nil && time.Since(start) < *duration {
-				errs[i] = r.send(ctx, i, size)
-			}
-		})
-	}
-	all.Wait()
-	err := errors.Join(errs...)
-	if err == nil {
-		err = r.drain(ctx)
-	}
+	err := r.submitWhile(ctx, gateways, size, func() bool { return time.Since(start) < *duration })
 	return float64(r.sent.Load()-before) / time.Since(start).Seconds(), err
 }
 
@@ -188,11 +186,11 @@ var rows = [...]struct {
 	{"orders/s, 4 gateways with batches of 100", "%.0f", func(r *run, ctx context.Context) (float64, error) { return r.throughput(ctx, 4, 100) }},
 }
 
-// measure starts a system, and returns one result per row.
-func measure(s system) (results [len(rows)]float64, err error) {
+// withSystem starts a system, calls use once all stages are running, and stops the system.
+func withSystem(s system, use func(context.Context, *run) error) (err error) {
 	r := &run{progress: make(chan struct{}, 1)}
 	if r.dir, err = os.MkdirTemp("", "bench-pipeline-"); err != nil {
-		return results, err
+		return err
 	}
 	defer os.RemoveAll(r.dir)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute+10**duration)
@@ -201,19 +199,32 @@ func measure(s system) (results [len(rows)]float64, err error) {
 	defer func() {
 		r.fail(nil)
 		r.stages.Wait()
-		for i := len(r.closers) - 1; i >= 0; i-- {
-			r.closers[i]()
-		}
+		r.closers.Run()
 	}()
 	r.pipeline, err = s.open(ctx, r)
 	if err == nil { // One trade shows that all stages are running.
 		err = r.send(ctx, 0, 2)
 	}
-	for i := 0; i < len(rows) && err == nil; i++ {
-		if err = r.drain(ctx); err == nil {
-			results[i], err = rows[i].measure(r, ctx)
-		}
+	if err == nil {
+		err = r.drain(ctx)
 	}
+	if err != nil {
+		return err
+	}
+	return use(ctx, r)
+}
+
+// measure returns one result per row.
+func measure(s system) (results [len(rows)]float64, err error) {
+	err = withSystem(s, func(ctx context.Context, r *run) (err error) {
+		for i := 0; i < len(rows) && err == nil; i++ {
+			results[i], err = rows[i].measure(r, ctx)
+			if err == nil {
+				err = r.drain(ctx)
+			}
+		}
+		return err
+	})
 	return results, err
 }
 
@@ -225,16 +236,13 @@ func main() {
 	}
 	fmt.Printf("%s; load average %s at the start. Medians of %d rounds.\n\n", report.Host(), report.Load(), *rounds)
 	var all [len(rows)][len(systems)][]float64
-	for round := range *rounds {
-		for turn := range systems {
-			i := (round + turn) % len(systems) // Each round starts with a different system.
-			results, err := measure(systems[i])
-			if err != nil {
-				log.Fatalf("%s: %v", systems[i].name, err)
-			}
-			for row, result := range results {
-				all[row][i] = append(all[row][i], result)
-			}
+	for _, i := range harness.Turns(*rounds, len(systems)) {
+		results, err := measure(systems[i])
+		if err != nil {
+			log.Fatalf("%s: %v", systems[i].name, err)
+		}
+		for row, result := range results {
+			all[row][i] = append(all[row][i], result)
 		}
 	}
 	fmt.Println("| | mosaik | JetStream | ratio |\n|---|---|---|---|")

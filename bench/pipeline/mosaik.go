@@ -4,41 +4,27 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"path/filepath"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/bench/nodes"
 	"github.com/mosaik-go/mosaik/bench/server"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 )
 
 type mosaikPipeline struct{ orders *collections.LogClient[Order] }
 
 func openMosaik(ctx context.Context, r *run) (pipeline, error) {
-	node := func(opts ...mosaik.Option) (*mosaik.Network, error) {
-		net, err := mosaik.New(ctx, r.dir, append(opts, mosaik.WithLogger(slog.New(slog.DiscardHandler)))...)
-		if err == nil {
-			r.closers = append(r.closers, func() { net.Close() })
-		}
-		return net, err
-	}
 	var last *mosaik.Network
 	for i := range servers {
-		dir := filepath.Join(r.dir, fmt.Sprint(i))
-		store, err := pebble.Open(filepath.Join(dir, "store"))
-		if err != nil {
-			return nil, err
-		}
-		r.closers = append(r.closers, func() { store.Close() })
-		net, err := node(mosaik.WithStorage(store), mosaik.WithKeyFile(filepath.Join(dir, "node.key")))
+		net, err := nodes.Start(ctx, &r.closers, r.dir, filepath.Join(r.dir, fmt.Sprint(i)))
 		if err != nil {
 			return nil, err
 		}
 		r.start(func() error { return serve(ctx, net) })
 		last = net
 	}
-	net, err := node()
+	net, err := nodes.Start(ctx, &r.closers, r.dir, "")
 	if err != nil {
 		return nil, err
 	}

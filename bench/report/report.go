@@ -2,6 +2,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"runtime"
@@ -21,6 +22,16 @@ func Thousands(v float64) string {
 
 // Median returns the median of values, which must not be empty.
 func Median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
+
+// MedianOf returns the median of one field of results, which must not be empty.
+func MedianOf[R any, T cmp.Ordered](results []R, field func(R) T) T {
+	var values []T
+	for _, r := range results {
+		values = append(values, field(r))
+	}
+	slices.Sort(values)
+	return values[len(values)/2]
+}
 
 // Host describes the Go version and the CPU.
 func Host() string {

@@ -31,13 +31,13 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/report"
 	"github.com/mosaik-go/mosaik/bench/server"
 )
@@ -66,52 +66,35 @@ var systems = []system{
 	{"BullMQ", "100 handlers", "driver.mjs", "bullmq"},
 }
 
-func main() {
-	log.SetFlags(0)
-	flag.Parse()
-	if *rounds < 1 || *jobs < 10 || *samples < 1 {
-		log.Fatal("-rounds and -samples must be at least 1, and -jobs at least 10")
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx)
-	stop()
-	if err != nil {
-		log.Fatal(err)
-	}
-}
+func main() { harness.Main(run) }
 
 func run(ctx context.Context) error {
-	dir, err := os.MkdirTemp("", "bench-workers-")
+	if *rounds < 1 || *jobs < 10 || *samples < 1 {
+		return errors.New("-rounds and -samples must be at least 1, and -jobs at least 10")
+	}
+	var c harness.Cleanup
+	defer c.Run()
+	dir, err := c.TempDir()
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
 	if err := install(ctx, dir); err != nil {
 		return err
 	}
-	var stops []func()
-	defer func() {
-		for _, stop := range slices.Backward(stops) {
-			stop()
-		}
-	}()
-	env, err := startServers(ctx, dir, func(stop func()) { stops = append(stops, stop) })
+	env, err := startServers(ctx, dir, c.Add)
 	if err != nil {
 		return err
 	}
 
 	fmt.Printf("%s; load average %s at the start.\n", report.Host(), report.Load())
 	rates, latencies := make([][]float64, len(systems)), make([][]float64, len(systems))
-	for round := range *rounds {
-		for turn := range systems {
-			i := (round + turn) % len(systems) // Each round starts with a different system.
-			rate, latency, err := measure(ctx, systems[i], dir, env)
-			if err != nil {
-				return fmt.Errorf("%s: %w", systems[i].name, err)
-			}
-			log.Printf("round %d, %s, %s: %.0f/s, %.2f ms", round+1, systems[i].name, systems[i].worker, rate, latency)
-			rates[i], latencies[i] = append(rates[i], rate), append(latencies[i], latency)
+	for round, i := range harness.Turns(*rounds, len(systems)) {
+		rate, latency, err := measure(ctx, systems[i], dir, env)
+		if err != nil {
+			return fmt.Errorf("%s: %w", systems[i].name, err)
 		}
+		log.Printf("round %d, %s, %s: %.0f/s, %.2f ms", round, systems[i].name, systems[i].worker, rate, latency)
+		rates[i], latencies[i] = append(rates[i], rate), append(latencies[i], latency)
 	}
 	fmt.Printf("\nMedians of %d rounds. In parentheses is mosaik's advantage as a factor; below 1, mosaik is behind.\n\n", *rounds)
 	fmt.Print("| system | worker | jobs/s | push to result, p50 |\n|---|---|---|---|\n")
@@ -134,9 +117,7 @@ func install(ctx context.Context, dir string) error {
 	}
 	if *command == "" {
 		*command = filepath.Join(dir, "mosaik-command")
-		if output, err := exec.CommandContext(ctx, "go", "build", "-C", "..", "-o", *command, "./cmd/mosaik").CombinedOutput(); err != nil {
-			return fmt.Errorf("build mosaik: %w\n%s", err, output)
-		}
+		errs = append(errs, harness.BuildMosaik(ctx, *command))
 	}
 	return errors.Join(errs...)
 }
