@@ -23,8 +23,9 @@ type result struct {
 
 // run runs the benchmarks that match a pattern in one process. It also returns the CPU time of that process and of the
 // children that it has waited for.
-func (s suite) run(ctx context.Context, pattern, length string) ([]result, time.Duration, error) {
-	cmd := exec.CommandContext(ctx, s.binary, "-test.run=^$", "-test.benchmem", "-test.bench="+pattern, "-test.benchtime="+length)
+func (s suite) run(ctx context.Context, pattern, length string, flags ...string) ([]result, time.Duration, error) {
+	flags = append(flags, "-test.run=^$", "-test.benchmem", "-test.bench="+pattern, "-test.benchtime="+length)
+	cmd := exec.CommandContext(ctx, s.binary, flags...)
 	cmd.Dir = s.dir
 	out, err := output(cmd)
 	if err != nil {
@@ -77,7 +78,8 @@ func (s suite) measure(ctx context.Context, b result) (string, error) {
 
 func (s suite) runOne(ctx context.Context, name string, operations int) (line string, cpu time.Duration, err error) {
 	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(name), "/", "$/^") + "$"
-	results, cpu, err := s.run(ctx, pattern, strconv.Itoa(operations)+"x")
+	longerNames := "-test.skip=" + pattern + "/." // the pattern of "A/1" also selects "A/1/plain"
+	results, cpu, err := s.run(ctx, pattern, strconv.Itoa(operations)+"x", longerNames)
 	if err != nil {
 		return "", 0, err
 	}

@@ -1,0 +1,73 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// compute uses the given CPU time, regardless of the speed and the load of the host.
+func compute(b *testing.B, d time.Duration) {
+	used := func() time.Duration {
+		var usage syscall.Rusage
+		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+			b.Fatal(err)
+		}
+		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	}
+	end := used() + d
+	for used() < end {
+	}
+}
+
+// The benchmarks of TestMeasureReportsCPUTimeWithoutSetup have the same expensive setup. The operations of one of them
+// compute, and the operations of the other sleep.
+func BenchmarkSample(b *testing.B) {
+	for name, operation := range map[string]func(*testing.B){
+		"compute(1)": func(b *testing.B) { compute(b, 5*time.Millisecond) },
+		"sleep-2":    func(*testing.B) { time.Sleep(5 * time.Millisecond) },
+		"sleep-2/x":  func(b *testing.B) { compute(b, 5*time.Millisecond) }, // must not count for "sleep-2"
+	} {
+		b.Run(name, func(b *testing.B) {
+			compute(b, 400*time.Millisecond)
+			for b.Loop() {
+				operation(b)
+			}
+		})
+	}
+}
+
+func TestMeasureReportsCPUTimeWithoutSetup(t *testing.T) {
+	binary, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := suite{binary: binary}
+	cpu := func(name string) time.Duration {
+		line, err := s.measure(t.Context(), result{name: "BenchmarkSample/" + name, operations: 100})
+		if err != nil {
+			t.Fatal(err)
+		}
+		fields := strings.Fields(line)
+		value, err := strconv.ParseFloat(fields[len(fields)-2], 64)
+		if err != nil || fields[len(fields)-1] != "cpu-ns/op" {
+			t.Fatalf("the line %q has no CPU time", line)
+		}
+		return time.Duration(value)
+	}
+	// If the setup counted, it would add 4 ms to both results.
+	if got := cpu("compute(1)"); got < 3*time.Millisecond {
+		t.Errorf("an operation that computes for 5 ms takes %v of CPU time", got)
+	}
+	if got := cpu("sleep-2"); got > 2*time.Millisecond {
+		t.Errorf("an operation that sleeps takes %v of CPU time", got)
+	}
+	if _, err := s.measure(t.Context(), result{name: "BenchmarkMissing", operations: 1}); err == nil {
+		t.Error("a missing benchmark was measured")
+	}
+}
