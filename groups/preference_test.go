@@ -20,7 +20,7 @@ func TestObserver(t *testing.T) {
 	connectAll(t, net)
 	key := groups.RandomKey()
 	observer := join(t, net.Node(0), key, groups.WithPreference(groups.Observer))
-	equal(t, "why the observer waits", contains(observer.Status().Reason, "not an observer") || contains(observer.Status().Reason, "member is starting"), true)
+	net.WaitFor("the reason why the observer waits", func() bool { return contains(observer.Status().Reason, "not an observer") })
 	gs := []*counterGroup{observer, join(t, net.Node(1), key), join(t, net.Node(2), key)}
 	for _, g := range gs {
 		within(t, bootstrapTimeout(), "online", g.When().Online)
