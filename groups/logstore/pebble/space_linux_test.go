@@ -112,18 +112,30 @@ func TestFullDisks(t *testing.T) {
 		defer f.Close()
 		f.Write(make([]byte, max(int64(fs.Bavail)*int64(fs.Bsize)-leave, 0)))
 	}
-	net.WaitFor("rejections on all members", func() bool {
-		for i := range dirs {
-			fill(i, 30<<20)
-		}
+	allFull := func() bool {
 		return !slices.ContainsFunc([]int{0, 1, 2}, func(i int) bool {
 			s := net.Node(i).Status()
 			return !s.Stores[0].Full || !slices.Contains(s.NoteCodes, status.CodeDiskFull)
 		})
-	})
-	if _, err := client.Append(ctx, nil); !errors.Is(err, collections.ErrDiskFull) || !errors.Is(err, collections.ErrNotApplied) {
-		t.Errorf("a client's append returned %v", err)
 	}
+	var appendedByClient uint64
+	net.WaitFor("rejections on all members", func() bool {
+		for i := range dirs {
+			fill(i, 30<<20)
+		}
+		if !allFull() {
+			return false
+		}
+		_, err := client.Append(ctx, nil)
+		if err == nil && !allFull() { // A compaction has freed space in the meantime.
+			appendedByClient++
+			return false
+		}
+		if !errors.Is(err, collections.ErrDiskFull) || !errors.Is(err, collections.ErrNotApplied) {
+			t.Errorf("a client's append returned %v", err)
+		}
+		return true
+	})
 	must(logs[0].AppendFrom(ctx, "source", appended, item)) // a repetition of an applied write
 	job, err := client.Workers("w").Take(ctx, time.Minute)
 	must(job, err)
@@ -146,7 +158,7 @@ func TestFullDisks(t *testing.T) {
 	})
 	must(nil, os.Remove(filepath.Join(dirs[2], "other")))
 	net.WaitFor("that member to catch up", func() bool { return logs[2].Status().Group.Online })
-	if info, err := logs[2].Info(ctx); err != nil || info.Next != appended+1 {
-		t.Errorf("after %d appends, the member has %+v, %v", appended, info, err)
+	if info, err := logs[2].Info(ctx); err != nil || info.Next != appended+appendedByClient+1 {
+		t.Errorf("after %d appends, the member has %+v, %v", appended+appendedByClient, info, err)
 	}
 }
