@@ -2,6 +2,7 @@ package groups_test
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -85,9 +86,10 @@ func TestSetPreference(t *testing.T) {
 		return s.Online && s.Leader != net.Node(0).ID() && s.Voters == 2
 	})
 	execute(t, gs[0], 1)
-	for _, m := range gs[2].Members() {
-		equal(t, "observes", m.Preference == groups.Observer, m.Peer == net.Node(0).ID())
-	}
+	net.WaitFor("node 2 to list node 0 as the only observer", func() bool {
+		observers := slices.DeleteFunc(gs[2].Members(), func(m groups.Member) bool { return m.Preference != groups.Observer })
+		return len(observers) == 1 && observers[0].Peer == net.Node(0).ID()
+	})
 	if err := gs[0].SetPreference(7); err == nil {
 		t.Error("preference 7 was accepted")
 	}

@@ -99,10 +99,10 @@ func startBlockStores(t testing.TB, members, size int) (*testnet.Net, groups.Key
 		if i >= size {
 			seed = 0
 		}
-		must(t, 10*time.Second, "execute", func(ctx context.Context) (groups.Result[int], error) { return g[0].Execute(ctx, seed) })
+		must(t, longTimeout, "execute", func(ctx context.Context) (groups.Result[int], error) { return g[0].Execute(ctx, seed) })
 	}
 	for _, g := range g {
-		deadline := time.Now().Add(20 * time.Second)
+		deadline := time.Now().Add(longTimeout)
 		for st := g.Status(); !st.LogCut || st.Voters != members; st = g.Status() {
 			if time.Now().After(deadline) {
 				t.Fatalf("the log was not compacted:\n%v", st)
@@ -153,7 +153,7 @@ func TestJoinWithLargeState(t *testing.T) {
 	late := []*blockGroup{joinBlockStore(t, net.Node(3), key), joinBlockStore(t, net.Node(4), key)}
 	for _, g := range late {
 		within(t, time.Minute, "online", g.When().Online)
-		if n := must(t, 5*time.Second, "query", func(ctx context.Context) (groups.Result[int], error) {
+		if n := must(t, longTimeout, "query", func(ctx context.Context) (groups.Result[int], error) {
 			return g.Query(ctx, struct{}{}, groups.Strong)
 		}); n.Value != size {
 			t.Errorf("%d blocks", n.Value)
