@@ -71,7 +71,7 @@ func TestHeartbeats(t *testing.T) {
 	valueOf[collections.Outcome[string]](t)(q.Push(t.Context(), 0, "a", "mail"))
 	wantRest(t, body, `{"status":200,"body":{"id":`)
 
-	c.want(200, `{"status":204}`, "POST", "api/queues/q/take?wait=300ms", "", heartbeatHeader, "100ms")
+	c.want(200, `{"status":204}`, "POST", "api/queues/q/take?wait=2s", "", heartbeatHeader, "100ms")
 	c.want(204, "", "POST", "api/queues/q/take", "", heartbeatHeader, "25s")
 	c.want(400, `"field":"Mosaik-Heartbeat"`, "POST", "api/queues/q/take", "", heartbeatHeader, "500")
 

@@ -143,7 +143,7 @@ func TestStalledSubscriberIsDisconnected(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := Handler(gateway).(*server)
-	h.limits.writeTimeout = 300 * time.Millisecond
+	h.limits.writeTimeout = 2 * time.Second // It also applies to the subscriber that reads.
 	c := serveHandler(t, gateway, h)
 	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", strings.TrimSuffix(strings.TrimPrefix(c.base, "http://"), "/"))
 	if err != nil {
@@ -166,7 +166,7 @@ func TestStalledSubscriberIsDisconnected(t *testing.T) {
 			return
 		}
 		if i > 20 {
-			time.Sleep(10 * time.Millisecond) // By now the stalled connection's buffers are full.
+			time.Sleep(100 * time.Millisecond) // By now the stalled connection's buffers are full.
 		}
 	}
 	t.Error("the stalled subscriber is still connected")

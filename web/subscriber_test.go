@@ -185,10 +185,10 @@ func TestIdleSubscriberStaysConnected(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := Handler(gateway).(*server)
-	h.limits.writeTimeout = 200 * time.Millisecond
+	h.limits.writeTimeout = 2 * time.Second
 	for _, http2 := range []bool{false, true} {
 		server := httptest.NewUnstartedServer(h)
-		server.Config.WriteTimeout, server.Config.ReadTimeout = 300*time.Millisecond, 300*time.Millisecond
+		server.Config.WriteTimeout, server.Config.ReadTimeout = 2*time.Second, 2*time.Second // They also limit the TLS handshake.
 		server.EnableHTTP2 = http2
 		if http2 {
 			server.StartTLS()
@@ -199,7 +199,7 @@ func TestIdleSubscriberStaysConnected(t *testing.T) {
 		c := &client{t, server.URL + "/", server.Client()}
 		sub := c.follow("", "maps/m/n")
 		sub.expect("reset", "ready")
-		time.Sleep(500 * time.Millisecond) // longer than every timeout
+		time.Sleep(2500 * time.Millisecond) // longer than every timeout
 		if _, err := m.Add(t.Context(), "n", 1); err != nil {
 			t.Fatal(err)
 		}
