@@ -74,6 +74,14 @@ func (p *processPools) finish() {
 		return c.request(0, http.MethodDelete, "/api/queues/ticks/jobs/schedules/tick", nil)
 	})
 	completed := c.drainQueue("ticks")
+	c.await("the output of the handlers", func() error {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if len(p.ticks) < completed {
+			return fmt.Errorf("%d different ticks ran, and the queue completed %d", len(p.ticks), completed)
+		}
+		return nil
+	})
 	for _, parent := range p.parents {
 		parent.Signal(syscall.SIGKILL)
 	}
