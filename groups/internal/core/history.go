@@ -107,7 +107,7 @@ func (r *Replica) resetStateMachine() {
 // leaveHistory leaves the current history. Pending calls wait for the next history.
 func (r *Replica) leaveHistory() {
 	r.offset += r.delivered
-	r.joiner.lastHistory = r.historyID
+	r.joiner.lastHistory, r.joiner.successor = r.historyID, wire.HistoryID{}
 	if r.policy.Valid() {
 		r.joiner.initialPolicy = r.policy
 		r.joiner.initialPolicy.Types, r.joiner.initialPolicy.Revision, r.joiner.initialPolicy.Change = "", 0, 0

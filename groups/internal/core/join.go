@@ -16,6 +16,9 @@ import (
 // rankDelay is the additional bootstrap delay per rank.
 const rankDelay = 500 * time.Millisecond
 
+// successorWait is how long a member whose history has ended accepts no other history than the successor.
+const successorWait = 3 * time.Second
+
 // joiner brings an unjoined member into a history. If a bonded peer has a history, the member asks to join it.
 // Otherwise, after a delay for discovering peers, the unjoined member with the lowest rank bootstraps a history; see
 // bootstrap.go. Each further rank waits half a second longer, so that it takes over if that member crashes. If only one
@@ -199,15 +202,23 @@ func (j *joiner) best() (best *wire.Hello) {
 			!joinable(h) {
 			continue
 		}
-		if h.HistoryID == successor { // it has the session of the calls that it absorbed
-			best = h
-			break
+		if h.HistoryID == successor {
+			return h
 		}
 		if best == nil || best.Frozen && !h.Frozen || best.Frozen == h.Frozen && keyOf(h).Outranks(keyOf(best)) {
 			best = h
 		}
 	}
+	if j.awaitsSuccessor() {
+		return nil
+	}
 	return best
+}
+
+// awaitsSuccessor reports whether this member waits for a bond to the leader of the successor. Any other history lacks
+// the member's session and its acknowledged commands.
+func (j *joiner) awaitsSuccessor() bool {
+	return !j.successor.IsZero() && j.now < j.unjoinedSince+successorWait
 }
 
 // sendJoin asks the leader of history g to add this member.
@@ -228,7 +239,6 @@ func (j *joiner) onAdmitted(from id.PeerID, m *wire.Admitted) {
 	if h := j.peers[from].hello; h == nil || h.HistoryID != m.Ancestry.HistoryID {
 		return // the sender has not announced this history
 	}
-	j.successor = wire.HistoryID{}
 	j.r.start(m.Ancestry)
 	j.r.hellos.announce()
 }
@@ -312,7 +322,7 @@ func (j *joiner) blocks(o Obstacle) bool {
 
 // bootstrapBlocked reports whether this member must not bootstrap a group or vote in a bootstrap.
 func (j *joiner) bootstrapBlocked() bool {
-	return j.wasRemoved() || slices.ContainsFunc(j.obstacles, j.blocks)
+	return j.wasRemoved() || j.awaitsSuccessor() || slices.ContainsFunc(j.obstacles, j.blocks)
 }
 
 // wasRemoved reports whether this member's durable log was part of the group, so that it must not bootstrap a second
