@@ -31,6 +31,36 @@ func TestLossyInputIsRejected(t *testing.T) {
 	})
 }
 
+// JavaScript warns once about an unknown option, and still sends the request.
+func TestUnknownOptionsAreLogged(t *testing.T) {
+	t.Parallel()
+	proctest.Start(t, node.command(t, serve(t, queueAndLogHandler(t)), "faults", "unknown_options")).Finish()
+}
+
+// The write of a batch covers all its items, even if the handler has reordered them.
+func TestReorderedBatchIsWrittenOnce(t *testing.T) {
+	eachClient(t, func(t *testing.T, c client) {
+		proctest.Start(t, c.command(t, serve(t, queueAndLogHandler(t)), "faults", "reordered_batch")).Finish()
+	})
+}
+
+// A pool that stops after a failover withdraws its poll at the server that has the poll. Another server would not know
+// about a claim that is not committed yet.
+func TestPollIsWithdrawnAtItsServer(t *testing.T) {
+	eachClient(t, func(t *testing.T, c client) {
+		h := queueAndLogHandler(t)
+		proctest.Start(t, c.command(t, serve(t, h)+","+serve(t, h), "faults", "withdrawal")).Finish()
+	})
+}
+
+// queueAndLogHandler returns a handler for a new node with the queue "jobs" and the log "orders".
+func queueAndLogHandler(t *testing.T) http.Handler {
+	gateway := testnet.Loopback(t, 1).Node(0)
+	must[*collections.PriorityQueue[int, string, any]](t)(collections.NewPriorityQueue[int, string, any](gateway, "jobs"))
+	must[*collections.Log[any]](t)(collections.NewLog[any](gateway, "orders"))
+	return web.Handler(gateway)
+}
+
 // A redirect or an incomplete response is not a success. The first segment of the path selects the fault.
 func TestFaultyResponses(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for timeouts")

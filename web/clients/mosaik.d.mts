@@ -191,6 +191,13 @@ export type APIRequest = {
      * how long after its start the request ignores the signal
      */
     linger?: number | undefined;
+    /**
+     * shared by requests; it has the index of the server at which one of them was
+     * abandoned, and the next one starts there
+     */
+    affinity?: {
+        server?: number;
+    } | undefined;
 };
 export type Attempt = {
     server: Server;
@@ -746,7 +753,7 @@ export class Log {
      *
      * @param {string} name @param {{orderBy?: string, start?: Position, stopAtDeadLetter?: boolean}} [options]
      */
-    workers(name: string, { orderBy, start, stopAtDeadLetter }?: {
+    workers(name: string, { orderBy, start, stopAtDeadLetter, ...unknown }?: {
         orderBy?: string;
         start?: Position;
         stopAtDeadLetter?: boolean;

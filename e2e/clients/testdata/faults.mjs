@@ -1,6 +1,6 @@
 // The client of faults_test.go: faults.mjs SCENARIO.
 import assert from "node:assert/strict";
-import { connect } from "./mosaik.mjs";
+import { connect, withBatch } from "./mosaik.mjs";
 import { aborted, all, equal, fails, input, waitUntil } from "./support.mjs";
 
 const net = connect();
@@ -35,6 +35,8 @@ const scenarios = {
     for (const name of ["a\ud83d", undefined, {}]) await rejected("name", () => orders.cursor(name));
     for (const source of ["a\ud83d", 5]) await rejected("source", () => orders.append(1, { source, sequence: 1 }));
     await rejected("sequence", () => orders.append(1, { source: "s", sequence: 2 ** 53 }));
+    await rejected("if_next", () => orders.appendIf("", [1]));
+    await rejected("offset", () => orders.workers("w").retry(""));
     await rejected("prefix", () => all(values.items({ prefix: 2024 })));
     for (const ttl of [-1, NaN]) {
       await rejected("ttl", () => values.put("k", 1, { ttl }));
@@ -51,6 +53,47 @@ const scenarios = {
     await jobs.push(null, { delay: -1 });
     await values.put("brief", 1, { ttl: 0.1 });
     await waitUntil(async () => (await values.add("tick")) && (await values.get("brief")) === undefined);
+  },
+
+  async unknown_options() {
+    const [jobs, orders] = [net.queue("jobs"), net.log("orders")];
+    /** @type {string[]} */
+    const warnings = [];
+    console.warn = (message) => message.includes("option") && warnings.push(message);
+    for (const sequence of [1, 2]) {
+      equal((await orders.append(1, { source: "s", sequence, ifNext: 9 })).first, sequence);
+      await jobs.setSchedule("yearly", 1, { cron: "0 0 1 1 *", priority: 1, timezone: "UTC" });
+      orders.workers("w", { orderBy: "account", stopAtDeadLetters: true });
+    }
+    equal(warnings, [
+      'mosaik: append ignores the unknown option "ifNext"',
+      'mosaik: setSchedule ignores the unknown option "timezone"',
+      'mosaik: workers ignores the unknown option "stopAtDeadLetters"',
+    ]);
+  },
+
+  async reordered_batch() {
+    const orders = net.log("orders");
+    await orders.appendBatch([2, 1, 4, 3]);
+    const batch = (await all(orders.read())).sort((a, b) => a.value - b.value);
+    await withBatch(orders, "sum", batch).append(10);
+    for (const item of batch) equal((await withBatch(orders, "sum", [item]).append(item.value)).duplicate, true);
+  },
+
+  async withdrawal() {
+    const [fetch, stop] = [globalThis.fetch, new AbortController()];
+    let [failed, polled, withdrawn] = ["", "", ""];
+    globalThis.fetch = async (target, request) => {
+      const { host, searchParams } = new URL(String(target));
+      if (searchParams.has("wait")) {
+        if (host === (failed ||= host)) throw new Error("connection refused");
+        polled = host;
+        stop.abort();
+      } else if (polled) withdrawn ||= host;
+      return fetch(target, request);
+    };
+    await net.queue("jobs").runPool(() => {}, { signal: stop.signal });
+    equal(withdrawn, polled);
   },
 
   async responses() {

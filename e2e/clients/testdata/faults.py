@@ -44,10 +44,42 @@ def lossy_input() -> None:
         rejected(orders.sequence, source)
     rejected(lambda prefix: list(values.items(prefix)), 2024)
     rejected(values.put, "k", 1, ttl=-0.0001)
+    no_offsets: Any = []
+    fails("invalid_argument", "none", "offset", lambda: orders.workers("w").retry(no_offsets))
     equal([*values.items(), *jobs.items(), *orders.read()], [])
 
     values.put("brief", 1, ttl=0.0001)
     wait_until(lambda: values.add("tick") and values.get("brief") is None)
+
+
+def reordered_batch() -> None:
+    orders = net.log("orders")
+    orders.append_batch([2, 1, 4, 3])
+    batch = sorted(orders.read(), key=lambda item: item.value)
+    mosaik.with_batch(orders, "sum", batch).append(10)
+    for item in batch:
+        equal(mosaik.with_batch(orders, "sum", [item]).append(item.value).duplicate, True)
+
+
+def withdrawal() -> None:
+    jobs, stop = net.queue("jobs"), threading.Event()
+    cluster = jobs._core._transport.cluster
+    exchange = cluster.exchange
+    urls: dict[str, str] = {}
+
+    def intercept(server: Any, method: str, target: str, *rest: Any) -> object:
+        if "wait=" in target:
+            if server.url == urls.setdefault("failed", server.url):
+                raise ConnectionRefusedError
+            urls["polled"] = server.url
+            stop.set()
+        elif stop.is_set():
+            urls.setdefault("withdrawn", server.url)
+        return exchange(server, method, target, *rest)
+
+    with mock.patch.object(cluster, "exchange", intercept):
+        jobs.run_pool(lambda _: None, stop=stop)
+    equal(urls["withdrawn"], urls["polled"])
 
 
 def responses() -> None:

@@ -43,6 +43,8 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {string} [key] the replicated idempotency key; random by default
  * @property {AbortSignal} [signal] abandons the request, which then throws the signal's reason
  * @property {number} [linger] how long after its start the request ignores the signal
+ * @property {{server?: number}} [affinity] shared by requests; it has the index of the server at which one of them was
+ *   abandoned, and the next one starts there
  *
  * @typedef {object} Attempt
  * @property {Server} server
@@ -113,14 +115,14 @@ export class Attempts {
     const optional = cluster.legacy ? {} : { ...request.optional };
     this.#optional = optional;
     this.#heartbeat = (request.heartbeat || this.#pinned) && !cluster.legacy;
-    this.#index = cluster.current;
+    this.#index = request.affinity?.server ?? cluster.current;
     this.#pin = cluster.servers[this.#index].id;
     this.#backoff = new Backoff(cluster.servers.length);
   }
 
   /** @returns {Promise<APIResponse>} */
   async run() {
-    const { signal, linger = 0, key } = this.#request;
+    const { signal, linger = 0, key, affinity } = this.#request;
     this.#client = await this.#cluster.client();
     if (this.#pinned) this.#key = await randomKey();
     else if (this.#delivery === "replicated") this.#key = key ?? (await randomKey());
@@ -149,6 +151,8 @@ export class Attempts {
       }
     } finally {
       forget();
+      if (affinity && signal?.aborted && this.#inFlight.length > 0)
+        affinity.server = this.#cluster.servers.indexOf(this.#inFlight[0].server);
       for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
     }
   }

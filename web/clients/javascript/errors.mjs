@@ -73,6 +73,18 @@ export class Snooze extends Error {
 /** Return the error for a request that is not sent. @param {string} field @param {string} message */
 export const invalid = (field, message) => new MosaikError(0, { code: "invalid_argument", message, field });
 
+/** @type {Set<string>} */
+const optionWarnings = new Set();
+
+/** Warn once about each unknown option. An error would break existing programs. @param {string} method @param {object} unknown */
+export function warnUnknownOptions(method, unknown) {
+  for (const name of Object.keys(unknown)) {
+    const message = `mosaik: ${method} ignores the unknown option "${name}"`;
+    if (!optionWarnings.has(message)) console.warn(message);
+    optionWarnings.add(message);
+  }
+}
+
 /**
  * Report whether a later request can succeed without any change to the request or the configuration.
  * @param {unknown} e

@@ -3,7 +3,7 @@
 import { Collection } from "./collections.mjs";
 import { parsePolicy, policyBody } from "./config.mjs";
 import { durationText, plainText, quoted } from "./encoding.mjs";
-import { isTemporary, JobFailedError, MosaikError } from "./errors.mjs";
+import { isTemporary, JobFailedError, MosaikError, warnUnknownOptions } from "./errors.mjs";
 import { runJobs } from "./jobpool.mjs";
 import { jobBody } from "./jobspec.mjs";
 import { delayParameter } from "./settle.mjs";
@@ -159,7 +159,9 @@ export class Queue extends Collection {
    * @param {JobOptions & {cron?: string, timeZone?: string, every?: number, catchUp?: number}} options
    */
   async setSchedule(name, value, { cron, timeZone, every = 0, catchUp, ...options }) {
-    const job = jobBody({ ...options, value });
+    const { key, priority, delay, unique, uniqueFor, ...unknown } = options;
+    warnUnknownOptions("setSchedule", unknown);
+    const job = jobBody({ value, key, priority, delay, unique, uniqueFor });
     const body = { cron, time_zone: timeZone, every: durationText(every), catch_up: catchUp, job };
     await this._write("PUT", schedulePath(name), { body });
   }

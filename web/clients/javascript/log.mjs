@@ -2,7 +2,7 @@
 
 import { parsePolicy, policyBody } from "./config.mjs";
 import { identifier, quoted, wholeMilliseconds } from "./encoding.mjs";
-import { invalid, isConflict, LogFullError, MosaikError, TrimmedError } from "./errors.mjs";
+import { invalid, isConflict, LogFullError, MosaikError, TrimmedError, warnUnknownOptions } from "./errors.mjs";
 import { resumableEvents } from "./events.mjs";
 import { runJobs } from "./jobpool.mjs";
 import { traceHeaders } from "./jobs.mjs";
@@ -91,7 +91,7 @@ export class Log {
    */
   async appendIf(next, values, options) {
     try {
-      return await this.#append(values, { if_next: String(next) }, options);
+      return await this.#append(values, { if_next: offsetText("if_next", next) }, options);
     } catch (e) {
       if (!isConflict(e)) throw e;
       return undefined;
@@ -99,7 +99,8 @@ export class Log {
   }
 
   /** @param {any[]} values @param {Record<string, string>} condition @param {AppendOptions} [options] @returns {Promise<Span>} */
-  async #append(values, condition, { source, sequence, previous, trace } = {}) {
+  async #append(values, condition, { source, sequence, previous, trace, ...unknown } = {}) {
+    warnUnknownOptions("append", unknown);
     if (!Array.isArray(values)) throw invalid("values", "values must be an array of items");
     return this.#transport
       .ask({
@@ -246,7 +247,8 @@ export class Log {
    *
    * @param {string} name @param {{orderBy?: string, start?: Position, stopAtDeadLetter?: boolean}} [options]
    */
-  workers(name, { orderBy, start = "", stopAtDeadLetter } = {}) {
+  workers(name, { orderBy, start = "", stopAtDeadLetter, ...unknown } = {}) {
+    warnUnknownOptions("workers", unknown);
     return new Workers(this.#transport, `${this.#path}/workers`, name, {
       order_by: orderBy,
       stop_at_dead_letter: stopAtDeadLetter ? "true" : undefined,
@@ -427,7 +429,8 @@ export class Workers extends Consumer {
 
   /** Make a dead letter ready, and return whether it existed. @param {number} offset */
   async retry(offset) {
-    return (await this._ask("POST", "/jobs/failed/retry", { query: { offset: String(offset) } })).value > 0;
+    const query = { offset: offsetText("offset", offset) };
+    return (await this._ask("POST", "/jobs/failed/retry", { query })).value > 0;
   }
 
   /** Make all dead letters ready, and return their number. @returns {Promise<number>} */
@@ -449,6 +452,15 @@ export class Workers extends Consumer {
   async setPolicy(policy) {
     await this._ask("PUT", "/jobs/policy", { query: this.#query, body: policyBody(policy, false) });
   }
+}
+
+/**
+ * Return an offset as a parameter. Throw if it is empty, because the request would be sent without it.
+ * @param {string} field @param {number | bigint} offset
+ */
+function offsetText(field, offset) {
+  if (String(offset) === "") throw invalid(field, "the offset is empty; pass an integer");
+  return String(offset);
 }
 
 /** @param {Position} position */

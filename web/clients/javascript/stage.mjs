@@ -32,7 +32,8 @@ import { Backoff, onAbort, sleep } from "./timing.mjs";
  */
 export function withBatch(target, source, items) {
   if (!items.length) throw invalid("items", "a batch needs at least one item");
-  const [first, last] = [items[0], items[items.length - 1]];
+  const ordered = [...items].sort((a, b) => (a.offset < b.offset ? -1 : 1)); // The handler may have reordered them.
+  const [first, last] = [ordered[0], ordered[ordered.length - 1]];
   return target._forItem(
     { source, first_offset: String(first.offset), last_offset: String(last.offset), last_time: last.time },
     (url, path) => batchWrites.get(last)?.reserve(url, path.split("/", 2).join("/"), source, first.offset, last.offset),

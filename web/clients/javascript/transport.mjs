@@ -102,6 +102,7 @@ export class Transport {
     let key = await randomKey();
     let age = stopwatch();
     const backoff = new Backoff();
+    const affinity = {}; // Only the server of an abandoned poll knows about a claim that is not committed yet.
     /** @param {number} wait @returns {APIRequest} */
     const poll = (wait) => ({
       method: "POST",
@@ -110,6 +111,7 @@ export class Transport {
       wait: wait || 1,
       heartbeat: true,
       key,
+      affinity,
     });
     signal?.throwIfAborted();
     // Polls do not wait until one has found the collection, so that a later 404 counts as an outage.

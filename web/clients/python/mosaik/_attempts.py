@@ -46,6 +46,13 @@ class Delivery(enum.Enum):
 
 
 @dataclasses.dataclass
+class Affinity:
+    """Makes a request start at the server at which an earlier request was abandoned."""
+
+    server: int | None = None  # its index
+
+
+@dataclasses.dataclass
 class Request:
     method: str
     path: str  # relative to the API's root
@@ -61,6 +68,7 @@ class Request:
     key: str = ""  # the replicated idempotency key; random by default
     stop: Flag | None = None  # abandons the request with StoppedError
     linger: float = 0  # how long after its start the request ignores stop
+    affinity: Affinity | None = None
 
     def targets(self) -> Sequence[str]:
         """Return the paths that the request addresses."""
@@ -128,6 +136,8 @@ class Attempts:
         self._optional = {} if cluster.legacy else dict(request.optional)
         self._heartbeat = (request.heartbeat or self._pinned) and not cluster.legacy
         self._index = cluster.current  # of the server for the next attempt
+        if request.affinity and request.affinity.server is not None:
+            self._index = request.affinity.server
         self._pin = cluster.servers[self._index].id
         self._in_flight: list[_Attempt] = []
         self._backoff = Backoff(immediate=len(cluster.servers))
@@ -172,6 +182,10 @@ class Attempts:
                     if response := self._advance(waiting[fd]):
                         return response
                 self._keep_responsive([waiting[fd] for fd in ready])
+        except BaseException as e:
+            if request.affinity and self._in_flight and not isinstance(e, Error):
+                request.affinity.server = self._cluster.servers.index(self._in_flight[0].exchange.server)
+            raise
         finally:
             for attempt in self._in_flight:
                 attempt.exchange.close()

@@ -326,7 +326,7 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
             query["after"] = page["next"]
 
     async def retry(self, offset: int) -> bool:
-        request = Request("POST", self._path + "/jobs/failed/retry", {"offset": offset})
+        request = Request("POST", self._path + "/jobs/failed/retry", {"offset": str(offset)})
         return bool((await self._transport.ask(request))["value"])
 
 

@@ -46,7 +46,8 @@ def with_batch(target: T, source: str, items: Sequence[BatchItem]) -> T:
     if hasattr(bound, "_core"):  # a blocking wrapper
         bound._core = with_batch(bound._core, source, items)
     else:
-        bound._transport = BatchTransport(bound._transport.cluster, source, items[0], items[-1])
+        ordered = sorted(items, key=lambda item: item.offset)  # The handler may have reordered them.
+        bound._transport = BatchTransport(bound._transport.cluster, source, ordered[0], ordered[-1])
     result: T = bound
     return result
 

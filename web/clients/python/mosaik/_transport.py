@@ -9,7 +9,7 @@ import time
 from collections.abc import Awaitable
 from typing import Any, Callable
 
-from ._attempts import Attempts, Backoff, Delivery, MustPinError, Request, Response, random_key
+from ._attempts import Affinity, Attempts, Backoff, Delivery, MustPinError, Request, Response, random_key
 from ._cluster import Cluster
 from ._encoding import parameters
 from ._errors import Error, is_temporary
@@ -96,6 +96,7 @@ class Transport:
         key, age, backoff = random_key(), Stopwatch(), Backoff()
         # Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
         found = self.cluster.reached.has([path])
+        affinity = Affinity()  # Only the server of an abandoned poll knows about a claim that is not committed yet.
 
         def poll(wait: float, timeout: float, stop: Flag | None) -> Request:
             limits = parameters(wait=wait, timeout=10)
@@ -108,6 +109,7 @@ class Transport:
                 heartbeat=True,
                 key=key,
                 stop=stop,
+                affinity=affinity,
             )
 
         try:
