@@ -238,6 +238,21 @@ func TestRunStopsAtLostAndUndecodableItems(t *testing.T) {
 	})
 }
 
+// The write of a batch covers all its items, even if the handler has reordered them.
+func TestReorderedBatchIsWrittenOnce(t *testing.T) {
+	withLogClient(t, func(t *testing.T, _ *testnet.Sim, c *collections.LogClient[payment]) {
+		batch := []paymentItem{{Offset: 2}, {Offset: 1}, {Offset: 4}, {Offset: 3}}
+		must(c.Append(collections.WithBatch(t.Context(), "sum", batch), payment{}))
+		before := must(c.Info(t.Context())).Next
+		for i := range batch {
+			must(c.Append(collections.WithBatch(t.Context(), "sum", batch[i:i+1]), payment{}))
+		}
+		if repeated := must(c.Info(t.Context())).Next - before; repeated != 0 {
+			t.Errorf("%d items were written again", repeated)
+		}
+	})
+}
+
 func TestApplyAddsAtomically(t *testing.T) {
 	t.Parallel()
 	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {

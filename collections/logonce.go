@@ -45,8 +45,8 @@ var ErrBatchOverlap = fault.ErrBatchOverlap
 //
 //	_, err := words.Append(collections.WithBatch(ctx, "splitter", lines), output...)
 //
-// The write may be to any collection, and may be a transaction or a batch of up to 1 MiB. It uses all offsets from the first item
-// to the last as sequence numbers of the source; see [WithSequence]. If the collection has accepted all of them, the write is a
+// The write may be to any collection, and may be a transaction or a batch of up to 1 MiB. It uses all offsets from the lowest
+// to the highest as sequence numbers of the source; see [WithSequence]. If the collection has accepted all of them, the write is a
 // duplicate, and its result may be zero or describe an earlier batch. If it has accepted only some, the write fails with
 // [ErrBatchOverlap]. A conditional write uses up the numbers only if its condition holds.
 //
@@ -62,9 +62,15 @@ func WithBatch[T any](ctx context.Context, source string, items []Item[T]) conte
 	if len(items) == 0 {
 		return engine.WithBatch(ctx, source, 0, 0, time.Time{})
 	}
-	last := &items[len(items)-1]
+	first, last := items[0].Offset, &items[0]
+	for i := range items { // The handler may have reordered them.
+		first = min(first, items[i].Offset)
+		if items[i].Offset >= last.Offset {
+			last = &items[i]
+		}
+	}
 	if last.reader != nil { // ctx need not be derived from the handler's context
 		ctx = last.reader.TrackWrites(ctx)
 	}
-	return engine.WithBatch(ctx, source, items[0].Offset, last.Offset, last.Time)
+	return engine.WithBatch(ctx, source, first, last.Offset, last.Time)
 }
