@@ -103,6 +103,28 @@ func TestScheduleLimits(t *testing.T) {
 	})
 }
 
+// All jobs are completed with their results if more of them finish at once than fit into a batch of completions.
+func TestCompletionsBeyondOneBatch(t *testing.T) {
+	t.Parallel()
+	withSlowLinks(t, func(t *testing.T, net *testnet.Sim) {
+		ctx, q := t.Context(), openMembers(t, net, collections.NewPriorityQueue[int, string, int])[0]
+		must(q.SetPolicy(ctx, collections.JobPolicy{ResultTTL: time.Hour}))
+		specs := make([]intSpec, 600)
+		for i := range specs {
+			specs[i].Key = fmt.Sprint(i)
+		}
+		must(q.Enqueue(ctx, specs...))
+		finish := time.Now().Add(2 * time.Second)
+		startPool(t, q, collections.Pool{Workers: len(specs)}, func(_ context.Context, j *intJob) error {
+			time.Sleep(time.Until(finish))
+			return j.SetResult(true)
+		})
+		time.Sleep(4 * time.Second)
+		stats := q.Status().Jobs
+		expect(t, "600 600 0")(stats.Completed, stats.Results, stats.FailedAttempts)
+	})
+}
+
 func TestWaitReturnsResultOrFinalError(t *testing.T) {
 	t.Parallel()
 	localAndRemote(t, func(t *testing.T, member, client *mosaik.Network) {
