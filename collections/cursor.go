@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/eventlog"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 )
 
 // Cursor is a named position that is stored in a [Log], so that a reader continues where it or its predecessor stopped. One
@@ -83,9 +84,7 @@ func (c cursorOps) ExtendLease(ctx context.Context, token LeaseToken, lease time
 	if err := engine.CheckLease(lease); err != nil {
 		return err
 	}
-	return c.cursor.ApplyToLease(ctx, string(token), func(ref replica.CursorRef) replica.Op {
-		return replica.CommitCursorOp(ref, 0, min(lease, engine.MaxLease))
-	})
+	return c.cursor.ExtendLease(ctx, string(token), lease, clientopt.ExtendWait(ctx))
 }
 
 // CommitLease is [Cursor.Commit] for the item with an offset and the lease of AcquireLease. It also restarts the lease.

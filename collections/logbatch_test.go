@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -63,6 +65,60 @@ func TestClientBatchesAppends(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Concurrent appends succeed even if they exceed the size of one call together.
+func TestAppendsBeyondOneBatch(t *testing.T) {
+	withLogClient(t, func(t *testing.T, _ *testnet.Sim, c *collections.LogClient[payment]) {
+		var all sync.WaitGroup
+		for range 400 {
+			all.Go(func() {
+				if _, err := c.Append(t.Context(), payments(1, 1, 3500)...); err != nil {
+					t.Error(err)
+				}
+			})
+			synctest.Wait()
+		}
+		all.Wait()
+		expect(t, "402")(must(c.Info(t.Context())).Next)
+	})
+}
+
+// An extension that does not fit into the shared command is sent at once.
+func TestExtensionsBeyondOneBatch(t *testing.T) {
+	withLogClient(t, func(t *testing.T, _ *testnet.Sim, c *collections.LogClient[payment]) {
+		ctx, cursor := clientopt.WithExtendWait(t.Context(), 2*time.Second), c.Cursor("audit")
+		lease, _, err := cursor.AcquireLease(ctx, time.Minute, 0)
+		checkNoError(t, err)
+		var extended atomic.Int32
+		var all sync.WaitGroup
+		for range replica.MaxConsumers + 1 {
+			all.Go(func() {
+				if err := cursor.ExtendLease(ctx, lease.Token, time.Minute); err != nil {
+					t.Error(err)
+				}
+				extended.Add(1)
+			})
+		}
+		time.Sleep(time.Second)
+		expect(t, "1")(extended.Load())
+		all.Wait()
+	})
+}
+
+// An extension succeeds even if the caller that would have sent the shared command gives up.
+func TestCanceledExtensionAffectsNoOther(t *testing.T) {
+	withLogClient(t, func(t *testing.T, _ *testnet.Sim, c *collections.LogClient[payment]) {
+		ctx, cursor := clientopt.WithExtendWait(t.Context(), 2*time.Second), c.Cursor("audit")
+		lease, _, err := cursor.AcquireLease(ctx, time.Minute, 0)
+		checkNoError(t, err)
+		other := make(chan error)
+		go func() { other <- cursor.ExtendLease(ctx, lease.Token, time.Minute) }()
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		checkIs(t, cursor.ExtendLease(brief, lease.Token, time.Minute), collections.ErrOutcomeUnknown, context.DeadlineExceeded)
+		checkNoError(t, <-other)
+	})
 }
 
 // An append that is canceled before its batch is sent does not use up its sequence number.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -119,6 +120,36 @@ func TestLogTail(t *testing.T) {
 		c.tail(1, "", events.id).expect(`"start"`, fmt.Sprintf(`{"kind":"item","offset":%d,`, loss.Oldest))
 		c.tail(1, "from=1990-01-01T00:00:00Z", "").expect(`"start"`, `"estimated":true`)
 		c.want(2, 409, `"history_changed":true`, "GET logs/c/tail", "", "Last-Event-ID", "24@1")
+	})
+}
+
+// Renewals that may wait share one write. Each sets its own duration, and a fenced reader affects no other.
+func TestCursorsShareRenewals(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		l := valueOf[*jsonLog](c.t)(collections.NewLogClient[collections.JSON](c.Node(0), "c"))
+		version := func() collections.Version { return valueOf[collections.Status](c.t)(l.Status(c.t.Context())).Version }
+		var paths []string
+		for i := range 10 {
+			cursor := fmt.Sprint("POST logs/c/cursors/", i)
+			paths = append(paths, cursor+"/leases/"+c.want(0, 200, `"extend_wait_ms":200`, cursor+"/acquire?lease=10s", "").id())
+		}
+		c.want(0, 200, "", "POST logs/c/cursors/0/seek?to=oldest", "")
+		for _, node := range []int{1, outsider} {
+			before := version()
+			var all sync.WaitGroup
+			all.Go(func() { c.want(node, 409, `"effect":"none"`, paths[0]+"/extend?wait=1s", "") })
+			for i := 1; i < len(paths); i++ {
+				time.Sleep(50 * time.Millisecond)
+				all.Go(func() { c.want(node, 200, "", fmt.Sprintf("%s/extend?wait=1s&lease=%d0s", paths[i], i), "") })
+			}
+			all.Wait()
+			if writes := version() - before; writes != 2 {
+				c.t.Errorf("node %d: the renewals took %d writes, want a shared one and one for the fenced reader", node, writes)
+			}
+		}
+		time.Sleep(25 * time.Second)
+		c.want(0, 200, "", "POST logs/c/cursors/2/acquire", "")
+		c.want(0, 409, "another reader", "POST logs/c/cursors/3/acquire", "")
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
@@ -53,7 +54,13 @@ type heldCursor struct {
 	From   collections.Position `json:"from"` // of the first uncommitted item
 	Offset uint64               `json:"offset"`
 	Lease  int64                `json:"lease_ms"`
+	// ExtendWait is the recommended wait parameter of periodic renewals.
+	ExtendWait int64 `json:"extend_wait_ms"`
 }
+
+// extendWait returns a wait that hardly shortens the time for a renewal. Readers renew three times per lease, so up to the
+// limit of one second, all readers at a server cause at most as many writes as 17 separate readers.
+func extendWait(lease time.Duration) time.Duration { return min(lease/50, time.Second) }
 
 // logJob is an item that a client has claimed.
 type logJob struct {
@@ -99,7 +106,8 @@ func cursorRoutes() []*route {
 			params: []param{leaseParam, waitParam, timeoutParam}},
 		{method: "POST", path: cursor + "/leases/{id}/commit", summary: "Store that an item and all earlier items are processed, and extend the lease", serve: commitCursor, response: outcome{}, repeatable: true,
 			params: []param{{"offset", uint64Param, "Offset of the last processed item."}, timeoutParam}},
-		{method: "POST", path: cursor + "/leases/{id}/extend", summary: "Extend the lease of a cursor", serve: extendCursor, response: outcome{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
+		{method: "POST", path: cursor + "/leases/{id}/extend", summary: "Extend the lease of a cursor", serve: extendCursor, response: outcome{}, repeatable: true,
+			params: []param{leaseParam, {waitParam.name, durationParam, "How long the server may wait in order to extend the leases of several cursors with one write. The default is not to wait."}, timeoutParam}},
 		{method: "POST", path: cursor + "/leases/{id}/release", summary: "Release a cursor", serve: releaseCursor, response: outcome{}, params: wait},
 	}
 }
@@ -208,7 +216,8 @@ func acquireCursor(ctx context.Context, c *call) (response, error) {
 		return response{}, errorf(functions.Aborted, "the cursor %.80q has another reader", c.pathParams["cursor"])
 	}
 	err = c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return cursor.ReleaseLease(ctx, lease.Token) })
-	return response{value: heldCursor{string(lease.Token), lease.From, lease.Offset, c.params.lease().Milliseconds()}}, err
+	leaseTime := c.params.lease()
+	return response{value: heldCursor{string(lease.Token), lease.From, lease.Offset, leaseTime.Milliseconds(), extendWait(leaseTime).Milliseconds()}}, err
 }
 
 // cursorResponse returns the response to an operation on the lease in the path.
@@ -228,6 +237,7 @@ func commitCursor(ctx context.Context, c *call) (response, error) {
 }
 
 func extendCursor(ctx context.Context, c *call) (response, error) {
+	ctx = clientopt.WithExtendWait(ctx, c.params.wait())
 	return c.cursorResponse(c.cursor().ExtendLease(ctx, collections.LeaseToken(c.pathParams["id"]), c.params.lease()))
 }
 

@@ -53,6 +53,22 @@ func TestPollIsWithdrawnAtItsServer(t *testing.T) {
 	})
 }
 
+// The periodic renewals of a cursor let the server wait, so that it can combine them.
+func TestCursorRenewalsMayWait(t *testing.T) {
+	eachClient(t, func(t *testing.T, c client) {
+		h := queueAndLogHandler(t)
+		waited := make(chan struct{})
+		notify := sync.OnceFunc(func() { close(waited) })
+		url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if path.Base(r.URL.Path) == "extend" && r.URL.Query().Has("wait") {
+				notify()
+			}
+			h.ServeHTTP(w, r)
+		}))
+		await(t, proctest.Start(t, c.command(t, url, "faults", "idle_cursor")), waited)
+	})
+}
+
 // queueAndLogHandler returns a handler for a new node with the queue "jobs" and the log "orders".
 func queueAndLogHandler(t *testing.T) http.Handler {
 	gateway := testnet.Loopback(t, 1).Node(0)

@@ -7,6 +7,7 @@ package clientopt
 import (
 	"context"
 	"io"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
@@ -35,6 +36,20 @@ func Gateway[O ~func(P) error, P interface{ SetGateway() }]() O {
 func NeedsReplica[O ~func(P) error, P interface{ NeedsReplica([]O) bool }](opts []O) bool {
 	var options P
 	return options.NeedsReplica(opts)
+}
+
+type extendWaitKey struct{}
+
+// WithExtendWait returns a context with which Cursor.ExtendLease waits for up to the given time, so that one write can extend
+// the leases of several cursors.
+func WithExtendWait(ctx context.Context, wait time.Duration) context.Context {
+	return context.WithValue(ctx, extendWaitKey{}, wait)
+}
+
+// ExtendWait returns the time from [WithExtendWait], or zero.
+func ExtendWait(ctx context.Context) time.Duration {
+	wait, _ := ctx.Value(extendWaitKey{}).(time.Duration)
+	return wait
 }
 
 // Values is the type of the values that [OpenTyped] declares.

@@ -350,14 +350,23 @@ func (c *cursor) AcquireLease(ctx context.Context, lease, wait time.Duration) (C
 }
 
 func (c *cursor) ApplyToLease(ctx context.Context, token string, op func(replica.CursorRef) replica.Op) error {
-	credential, err := engine.ParseLeaseToken(token)
+	ref, err := c.bearer(token)
 	if err != nil {
 		return err
 	}
-	if credential.Key != c.name {
-		return fault.NotApplied(fault.ErrInvalidLeaseToken)
+	return c.send(ctx, op(ref))
+}
+
+// bearer returns the reader that a token from AcquireLease identifies.
+func (c *cursor) bearer(token string) (replica.CursorRef, error) {
+	credential, err := engine.ParseLeaseToken(token)
+	if err != nil {
+		return replica.CursorRef{}, err
 	}
-	return c.send(ctx, op(cursorRefOf(credential)))
+	if credential.Key != c.name {
+		return replica.CursorRef{}, fault.NotApplied(fault.ErrInvalidLeaseToken)
+	}
+	return cursorRefOf(credential), nil
 }
 
 // CursorLease mirrors the type of package collections, which documents the fields.

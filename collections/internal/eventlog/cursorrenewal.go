@@ -113,12 +113,12 @@ func (c *cursorRenewals) renew(ctx context.Context, due *cursorReader) {
 // renewReaders renews the leases of readers, which may belong to other handles of the log. It returns the number of renewals that
 // the result confirms. A member of an earlier release confirms none.
 func (l *Log) renewReaders(ctx context.Context, readers []*cursorReader) (confirmed int) {
-	refs, sentAt := make([]replica.CursorRef, len(readers)), make([]time.Duration, len(readers))
+	renewals, sentAt := make([]replica.Renewal, len(readers)), make([]time.Duration, len(readers))
 	for i, r := range readers {
-		refs[i] = r.ref
+		renewals[i].Reader = r.ref
 		sentAt[i], _ = r.cursor.log.clock.Read()
 	}
-	res, _, err := l.coll.Backend.Apply(ctx, replica.RenewCursorsCommand(refs))
+	res, _, err := l.coll.Backend.Apply(ctx, replica.RenewCursorsCommand(renewals))
 	for i, r := range readers {
 		if err == nil && res.Renewed(i) {
 			r.noteRenewal(sentAt[i])

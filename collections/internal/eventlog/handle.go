@@ -42,6 +42,8 @@ type Cursor interface {
 	Seek(context.Context, logread.Position) error
 	Delete(context.Context) (bool, error)
 	AcquireLease(ctx context.Context, lease, wait time.Duration) (CursorLease, bool, error)
+	// ExtendLease waits for up to wait, so that one command can extend the leases of several cursors.
+	ExtendLease(ctx context.Context, token string, lease, wait time.Duration) error
 	// ApplyToLease executes an operation for the bearer of a token from AcquireLease.
 	ApplyToLease(ctx context.Context, token string, op func(replica.CursorRef) replica.Op) error
 }

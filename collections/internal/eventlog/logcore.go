@@ -37,6 +37,8 @@ type Log struct {
 	trimmed TrimmedFunc
 	// renewals is shared by all handles of the node.
 	renewals *cursorRenewals
+	// extensions holds the waiting calls of Cursor.ExtendLease.
+	extensions extensions
 	// nodeName identifies this node as the reader of a cursor.
 	nodeName string
 	clock    *monotime.Clock // measures the leases of cursors

@@ -1,5 +1,7 @@
 package replica
 
+import "time"
+
 // The result of a command describes only its last operation. To renew many leases with one command, each CommitCursor therefore
 // adds its own outcome to the result. Earlier releases execute the same operations, and report nothing. No record of the result
 // is kept, so the states of all releases stay equal.
@@ -13,11 +15,17 @@ const (
 // reportMark is the Op.To of a CommitCursor that reports its outcome.
 const reportMark = "report"
 
+// Renewal renews the lease of a reader. A Lease of zero keeps the previous duration.
+type Renewal struct {
+	Reader CursorRef
+	Lease  time.Duration
+}
+
 // RenewCursorsCommand returns a command that renews the leases of readers. It is safe to repeat.
-func RenewCursorsCommand(readers []CursorRef) Command {
-	ops := make([]Op, len(readers))
-	for i, c := range readers {
-		ops[i] = CommitCursorOp(c, 0, 0)
+func RenewCursorsCommand(renewals []Renewal) Command {
+	ops := make([]Op, len(renewals))
+	for i, r := range renewals {
+		ops[i] = CommitCursorOp(r.Reader, 0, r.Lease)
 		ops[i].To = reportMark
 	}
 	cmd := NewCommand(0, ops...)

@@ -80,6 +80,11 @@ const scenarios = {
     for (const item of batch) equal((await withBatch(orders, "sum", [item]).append(item.value)).duplicate, true);
   },
 
+  async idle_cursor() {
+    const cursor = net.log("orders").cursor("audit", { lease: 3000 });
+    await cursor.run(() => {});
+  },
+
   async withdrawal() {
     const [fetch, stop] = [globalThis.fetch, new AbortController()];
     let [failed, polled, withdrawn] = ["", "", ""];

@@ -61,6 +61,10 @@ def reordered_batch() -> None:
         equal(mosaik.with_batch(orders, "sum", [item]).append(item.value).duplicate, True)
 
 
+def idle_cursor() -> None:
+    net.log("orders").cursor("audit", lease=3).run(lambda _: None)
+
+
 def withdrawal() -> None:
     jobs, stop = net.queue("jobs"), threading.Event()
     cluster = jobs._core._transport.cluster

@@ -32,6 +32,7 @@ export class Claim {
   #path;
   #age;
   #query;
+  #extendWait;
   #lost = new AbortController();
   #stopped = new AbortController();
   /** @type {Promise<unknown> | undefined} */
@@ -43,7 +44,8 @@ export class Claim {
 
   /**
    * @param {Transport} transport @param {string} path the parent of the grant's ID
-   * @param {{id: string, lease_ms: number}} grant @param {() => number} age the greatest possible age of the lease
+   * @param {{id: string, lease_ms: number, extend_wait_ms?: number}} grant
+   * @param {() => number} age the greatest possible age of the lease
    * @param {boolean} [fixed] renewals do not state the duration
    */
   constructor(transport, path, grant, age, fixed = false) {
@@ -51,6 +53,7 @@ export class Claim {
     this.#path = `${path}/${grant.id}`;
     this.#age = age;
     this.#query = fixed ? {} : { lease: grant.lease_ms };
+    this.#extendWait = grant.extend_wait_ms ?? 0;
     this.duration = grant.lease_ms;
   }
 
@@ -128,10 +131,11 @@ export class Claim {
     return this.duration * leaseSafeFraction - this.#age();
   }
 
-  /** @param {number} timeout */
-  async #renew(timeout) {
+  /** @param {number} timeout @param {number} [wait] how long the server may wait to combine renewals */
+  async #renew(timeout, wait = 0) {
     const age = stopwatch();
-    await this.ask("extend", { query: this.#query, delivery: "repeatable", timeout, signal: this.#stopped.signal });
+    const limits = { timeout, wait, signal: this.#stopped.signal };
+    await this.ask("extend", { query: this.#query, optional: { wait }, delivery: "repeatable", ...limits });
     this.#age = age;
   }
 
@@ -150,7 +154,7 @@ export class Claim {
       await sleep(wait, signal);
       if (signal.aborted) return;
       try {
-        await this.#renew(Math.max(this.#left(), this.duration / 3));
+        await this.#renew(Math.max(this.#left(), this.duration / 3), this.#extendWait);
         wait = this.duration / 3 - this.#age();
       } catch (e) {
         if (signal.aborted) return;

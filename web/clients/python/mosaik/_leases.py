@@ -102,19 +102,28 @@ class Claim:
     def _until_renewal(self) -> float:
         return self.duration / 3 - self._age.elapsed()
 
-    async def _renew(self, timeout: float) -> None:
+    async def _renew(self, timeout: float, wait: float = 0) -> None:
+        """wait is how long the server may wait to combine renewals."""
         age = Stopwatch()
         request = Request(
-            "POST", self.path + "/extend", self._query, delivery=Delivery.REPEATABLE, timeout=timeout, stop=self.stopped
+            "POST",
+            self.path + "/extend",
+            self._query,
+            delivery=Delivery.REPEATABLE,
+            timeout=timeout,
+            optional=parameters(wait=wait),
+            wait=wait,
+            stop=self.stopped,
         )
         await self.transport.send(request)
         self._count_from(age)
 
     async def _renew_loop(self) -> None:
         delay, warned = self._until_renewal(), False
+        wait = self.grant.get("extend_wait_ms", 0) / 1000
         while not await self.transport.runtime.wait_flag(self.stopped, delay):
             try:
-                await self._renew(max(self.lost.deadline - time.monotonic(), self.duration / 3))
+                await self._renew(max(self.lost.deadline - time.monotonic(), self.duration / 3), wait)
                 delay = self._until_renewal()
             except StoppedError:
                 return
