@@ -167,15 +167,16 @@ func TestOnlyAttestedNodesReceive(t *testing.T) {
 // A client gets exactly its rate limit in each second, summed over all nodes.
 func TestRateLimit(t *testing.T) {
 	out := newHost(t).run("ratelimit")
-	// The run lasts three seconds, so it covers a part of a fourth. That part may be too short to use the limit.
-	m := regexp.MustCompile(` (\d+) passed in (\d+) one-second windows: at most 100 per window\n`).FindStringSubmatch(out)
-	if m == nil {
+	seconds := regexp.MustCompile(`second \d+: (\d+) calls on three nodes, (\d+) passed`).FindAllStringSubmatch(out, -1)
+	if len(seconds) == 0 {
 		t.Fatalf("unexpected output:\n%s", out)
 	}
-	passed, _ := strconv.Atoi(m[1])
-	seconds, _ := strconv.Atoi(m[2])
-	if passed < 300 || passed > 100*seconds {
-		t.Errorf("%d calls passed in %d seconds", passed, seconds)
+	for _, m := range seconds {
+		calls, _ := strconv.Atoi(m[1])
+		passed, _ := strconv.Atoi(m[2])
+		if want := min(calls, 100); passed != want { // A busy host may make fewer calls than the limit.
+			t.Errorf("%s, want %d", m[0], want)
+		}
 	}
 }
 

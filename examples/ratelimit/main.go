@@ -12,10 +12,11 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"os"
 	"os/signal"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
@@ -45,7 +46,7 @@ func (l *limiter) allow(ctx context.Context, client string, now time.Time) (bool
 		n, _ := tx.Get(w)
 		passed = n < l.limit
 		if passed {
-			tx.Put(w, n+1, collections.TTL(2*time.Second))
+			tx.Put(w, n+1, collections.TTL(time.Minute))
 		}
 		return nil
 	})
@@ -89,22 +90,27 @@ func run(ctx context.Context, limit int, duration time.Duration, out io.Writer) 
 			return err
 		}
 	}
-	var calls, passed atomic.Int64
+	var mu sync.Mutex
+	calls, passed := map[int64]int{}, map[int64]int{} // by second
 	var wg sync.WaitGroup
 	failed := make(chan error, len(limiters))
 	start := time.Now()
 	for _, l := range limiters {
 		wg.Go(func() {
 			for time.Since(start) < duration {
-				ok, err := l.allow(ctx, "ann", time.Now())
+				now := time.Now()
+				ok, err := l.allow(ctx, "ann", now)
 				if err != nil {
 					failed <- err
 					return
 				}
-				calls.Add(1)
+				mu.Lock()
+				calls[now.Unix()]++
 				if ok {
-					passed.Add(1)
-				} else {
+					passed[now.Unix()]++
+				}
+				mu.Unlock()
+				if !ok {
 					time.Sleep(time.Millisecond)
 				}
 			}
@@ -116,10 +122,11 @@ func run(ctx context.Context, limit int, duration time.Duration, out io.Writer) 
 		return err
 	default:
 	}
-	seconds := time.Now().Unix() - start.Unix() + 1
-	fmt.Fprintf(out, "%d calls on three nodes, %d passed in %d one-second windows: at most %d per window\n", calls.Load(), passed.Load(), seconds, limit)
-	if passed.Load() > seconds*int64(limit) {
-		return fmt.Errorf("%d calls passed, but the limit is %d", passed.Load(), seconds*int64(limit))
+	for _, second := range slices.Sorted(maps.Keys(calls)) {
+		fmt.Fprintf(out, "second %d: %d calls on three nodes, %d passed\n", second-start.Unix()+1, calls[second], passed[second])
+		if passed[second] > limit {
+			return fmt.Errorf("%d calls passed, but the limit is %d", passed[second], limit)
+		}
 	}
 	return nil
 }
