@@ -82,8 +82,10 @@ test_race() {
 	local log=$temporary/race.log command=(go test "${race[@]}" -parallel 4 "$@" "${concurrent[@]}")
 	"${command[@]}" 2>&1 | tee "$log" && return
 	# The race detector of Go 1.26 can crash when timers of a synctest bubble fire at the same instant (compare
-	# golang/go#78156). Packages that crashed like that run once more; the results of the others are cached.
-	if grep -q -e '^--- FAIL' -e 'DATA RACE' "$log" || ! grep -q '^goroutine 0 .*idle, synctest bubble' "$log"; then
+	# golang/go#78156), and can fail its own internal checks. Packages that crashed like that run once more; the results of
+	# the others are cached.
+	if grep -q -e '^--- FAIL' -e 'DATA RACE' "$log" ||
+		! grep -q -e '^goroutine 0 .*idle, synctest bubble' -e '^ThreadSanitizer: CHECK failed' "$log"; then
 		return 1
 	fi
 	step "race detector again, after it crashed"
