@@ -146,9 +146,21 @@ func (l *Log) scan(ctx context.Context, s *logread.Scan, follow bool, yield Item
 
 // scanBatch is like scan for the items of one read. It reports whether the scan can continue.
 func (l *Log) scanBatch(ctx context.Context, s *logread.Scan, follow bool, yield ItemFunc) (more bool, err error) {
-	x, filled := s.Next()
-	if !filled {
-		err = l.fetch(ctx, x, follow)
+	mode := exchange.CallPoll
+	if !follow && exchange.IsStale(ctx) {
+		mode = exchange.CallStale
+	}
+	x := &exchange.LogRead{Batch: s.Next()}
+	fetch := func() error {
+		if err := l.call(ctx, x, mode); err != nil || len(x.Records) == 0 {
+			return err
+		}
+		return l.role.Prepare(ctx)
+	}
+	if follow {
+		err = l.persist(ctx, fetch)
+	} else {
+		err = fetch()
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -158,61 +170,18 @@ func (l *Log) scanBatch(ctx context.Context, s *logread.Scan, follow bool, yield
 	case x.Diverged:
 		return false, fault.ErrHistoryChanged
 	}
-	if !follow && x.MaxBytes == logread.MaxBatch {
-		finish := l.readAhead(ctx, s, x)
-		defer func() { finish(more) }()
-	}
-	loss := s.Skip(x)
+	loss := s.Skip(x.Batch)
 	if loss.Count > 0 && !yield(&RawItem{Offset: loss.Last}, l.trimmed(loss.Count, x.Start, loss.Estimated)) {
 		return false, nil
 	}
 	var raw RawItem
-	return s.Deliver(ctx, x, func(r *replica.Record, newRecord bool, offset uint64, value []byte) bool {
+	return s.Deliver(ctx, x.Batch, func(r *replica.Record, newRecord bool, offset uint64, value []byte) bool {
 		if newRecord {
 			l.describeRecord(&raw, r, x.Types)
 		}
 		raw.Offset, raw.value = offset, value
 		return yield(&raw, nil)
 	})
-}
-
-// fetch fills a batch. With follow, it waits through outages.
-func (l *Log) fetch(ctx context.Context, x *logread.Batch, follow bool) error {
-	mode := exchange.CallPoll
-	if !follow && exchange.IsStale(ctx) {
-		mode = exchange.CallStale
-	}
-	try := func() error {
-		if err := l.call(ctx, &exchange.LogRead{Batch: x}, mode); err != nil || len(x.Records) == 0 {
-			return err
-		}
-		return l.role.Prepare(ctx)
-	}
-	if follow {
-		return l.persist(ctx, try)
-	}
-	return try()
-}
-
-// readAhead starts to fetch the batch after x into s.Ahead, so that reading it overlaps with the delivery of x. The caller must
-// call finish, which waits for the fetch, and cancels it first unless the batch is needed. After an error, the scan repeats the fetch.
-func (l *Log) readAhead(ctx context.Context, s *logread.Scan, x *logread.Batch) (finish func(needed bool)) {
-	ctx, cancel := context.WithCancel(ctx)
-	result := make(chan *logread.Batch, 1)
-	go func() {
-		next := x.Following()
-		if next != nil && l.fetch(ctx, next, false) != nil {
-			next = nil
-		}
-		result <- next
-	}()
-	return func(needed bool) {
-		defer cancel()
-		if !needed {
-			cancel()
-		}
-		s.Ahead = <-result
-	}
 }
 
 // persist calls try until it succeeds, or fails for another reason than an outage.

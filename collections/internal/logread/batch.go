@@ -47,18 +47,6 @@ func (x *Batch) release() {
 	x.buffer, x.Records = nil, nil
 }
 
-// Following returns the request for the items after the records of a filled batch, or nil if the range has no such items.
-func (x *Batch) Following() *Batch {
-	var last replica.Record
-	for rest := x.Records; len(rest) > 0; {
-		last, rest, _ = rest.Cut() // the delivery reports a malformed record
-	}
-	if last.Next <= x.Start || last.Next >= x.To {
-		return nil
-	}
-	return &Batch{From: Position{Kind: KindOffset, Offset: last.Next, Time: last.Time}, To: x.To, MaxBytes: x.MaxBytes}
-}
-
 // RequestFields encodes or decodes the request.
 func (x *Batch) RequestFields(c *wirefmt.Coder) {
 	x.From.Fields(c)

@@ -18,9 +18,6 @@ type Scan struct {
 	// Estimated reports that a loss in the first batch is only an upper bound.
 	Estimated bool
 
-	// Ahead is a batch from [Batch.Following] that is already filled, or nil.
-	Ahead *Batch
-
 	// batch is the latest result of Next.
 	batch Batch
 }
@@ -28,17 +25,11 @@ type Scan struct {
 // Done reports whether the scan has reached its end.
 func (s *Scan) Done() bool { return s.At.Offset >= s.To }
 
-// Next returns the next batch, which is only a request unless filled is set. It invalidates the previous batch, and the records
-// and values of its items.
-func (s *Scan) Next() (x *Batch, filled bool) {
+// Next returns the request for the next batch. It invalidates the previous batch, and the records and values of its items.
+func (s *Scan) Next() *Batch {
 	s.batch.release()
 	s.batch = Batch{From: s.At, To: s.To, MaxBytes: min(max(2*s.batch.MaxBytes, minBatch), MaxBatch)}
-	filled = s.Ahead != nil && s.Ahead.From == s.At
-	if filled {
-		s.batch = *s.Ahead
-	}
-	s.Ahead = nil
-	return &s.batch, filled
+	return &s.batch
 }
 
 // Loss describes the items that were trimmed before a scan reached them.
