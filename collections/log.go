@@ -122,8 +122,9 @@ func (l logOps[T]) AppendIf(ctx context.Context, next uint64, items ...T) (Span,
 }
 
 // Read returns the items from one position up to another, in order. It resolves both positions when the loop starts, and ends
-// early if the log ends before to. Positions are linearizable, so a Read to [Next] includes every item that was acknowledged
-// before the loop. With [WithStaleReads], Read instead uses the items that the replica has, and needs no quorum.
+// early if the log ends before to. It returns nothing if from is not before to. Positions are linearizable, so a Read to [Next]
+// includes every item that was acknowledged before the loop. With [WithStaleReads], Read instead uses the items that the replica
+// has, and needs no quorum.
 //
 // After [ErrTrimmed] or [ErrUndecodable], the loop may continue with the following items. The item that accompanies such an
 // error has the offset of the last skipped item, and no value. Any other error ends the sequence, including the cause of a
@@ -204,7 +205,7 @@ func (l *logHandle) Trim(ctx context.Context, before Position) error {
 }
 
 // Close closes the handle; see [MapReader.Close]. It releases the cursors and jobs that the handle holds, so that other processes
-// take over immediately. Running reads end with [ErrClosed].
+// take over immediately. Running reads deliver the items that they have fetched, and then end with [ErrClosed].
 //
 //go:noinline
 func (l *logHandle) Close() error { return l.store.Close() }

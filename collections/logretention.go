@@ -24,9 +24,9 @@ func KeepBytes(n int64) Option {
 	})
 }
 
-// KeepFor limits the age of the items of a [Log], on the group's clock. Reads omit an item as soon as it has expired, and its
-// space is freed later. The default is zero, which means no limit. The size limit still applies, and the option is stored in
-// the same way; see [KeepBytes]. Other collections ignore the option.
+// KeepFor limits the age of the items of a [Log], on the group's clock. Reads do not fetch an expired item, but deliver one that
+// expires after they have fetched it. Its space is freed later. The default is zero, which means no limit. The size limit still
+// applies, and the option is stored in the same way; see [KeepBytes]. Other collections ignore the option.
 func KeepFor(d time.Duration) Option {
 	return scopeKeepFor.of(func(o *options) error {
 		if d < 0 {
