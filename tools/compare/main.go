@@ -6,11 +6,13 @@
 // repository, and PATTERN selects benchmarks like the flag -bench of go test.
 //
 // The commits alternate, so that changes of the host's speed affect both. Beside the time and the allocations, the
-// report has the CPU time of the whole process per operation, which varies far less on a shared host.
+// report has the CPU time of the whole process per operation, which varies far less on a shared host. After an
+// interrupt or an error, the report covers the measurements that are complete.
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -19,6 +21,9 @@ import (
 	"path/filepath"
 	"strings"
 )
+
+// labels name the two revisions in the report and in errors.
+var labels = [2]string{"old", "new"}
 
 func main() {
 	rounds := flag.Int("rounds", 10, "measurements per commit; a confidence interval needs at least 6")
@@ -48,9 +53,9 @@ func compare(ctx context.Context, revisions [2]string, pkg, pattern, length stri
 	}
 	defer os.RemoveAll(temporary)
 	var suites [2]suite
-	for i, name := range [2]string{"old", "new"} {
+	for i, label := range labels {
 		fmt.Fprintln(os.Stderr, "building", revisions[i])
-		suites[i], err = build(ctx, revisions[i], pkg, filepath.Join(temporary, name))
+		suites[i], err = build(ctx, revisions[i], pkg, filepath.Join(temporary, label))
 		if err != nil {
 			return err
 		}
@@ -63,29 +68,46 @@ func compare(ctx context.Context, revisions [2]string, pkg, pattern, length stri
 	if len(benchmarks) == 0 {
 		return fmt.Errorf("no benchmark in %s matches %q", pkg, pattern)
 	}
-	var results [2]strings.Builder
+	results, err := alternate(ctx, suites, benchmarks, rounds)
+	if results[0] == "" {
+		return err
+	}
+	return errors.Join(err, report(context.WithoutCancel(ctx), temporary, results))
+}
+
+// alternate measures each benchmark with both suites in every round, and returns the lines of each suite. After an
+// error or an interrupt, it also returns the measurements that both suites have completed.
+func alternate(ctx context.Context, suites [2]suite, benchmarks []result, rounds int) (results [2]string, err error) {
 	for round := range rounds {
 		fmt.Fprintf(os.Stderr, "round %d of %d\n", round+1, rounds)
 		for _, b := range benchmarks {
+			var lines [2]string
 			for _, i := range [2]int{round % 2, 1 - round%2} {
-				line, err := suites[i].measure(ctx, b)
+				lines[i], err = suites[i].measure(ctx, b)
 				if err != nil {
-					return fmt.Errorf("%s: %w", revisions[i], err)
+					return results, fmt.Errorf("the %s revision: %w", labels[i], err)
 				}
-				results[i].WriteString(line + "\n")
+			}
+			for i, line := range lines {
+				results[i] += line + "\n"
 			}
 		}
 	}
+	return results, nil
+}
+
+// report prints benchstat's comparison of the results. It writes its files to dir.
+func report(ctx context.Context, dir string, results [2]string) error {
 	args := []string{"tool", "benchstat"}
-	for i, name := range [2]string{"old", "new"} {
-		file := filepath.Join(temporary, name+".txt")
-		if err := os.WriteFile(file, []byte(results[i].String()), 0o600); err != nil {
+	for i, label := range labels {
+		file := filepath.Join(dir, label+".txt")
+		if err := os.WriteFile(file, []byte(results[i]), 0o600); err != nil {
 			return err
 		}
-		args = append(args, name+"="+file)
+		args = append(args, label+"="+file)
 	}
-	report, err := output(exec.CommandContext(ctx, "go", args...))
-	fmt.Print(report)
+	tables, err := output(exec.CommandContext(ctx, "go", args...))
+	fmt.Print(tables)
 	return err
 }
 

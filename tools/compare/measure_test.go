@@ -71,3 +71,20 @@ func TestMeasureReportsCPUTimeWithoutSetup(t *testing.T) {
 		t.Error("a missing benchmark was measured")
 	}
 }
+
+func TestAlternateKeepsCompleteMeasurementsAfterAnError(t *testing.T) {
+	binary, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	benchmarks := []result{{name: "BenchmarkSample/compute(1)", operations: 1}, {name: "BenchmarkMissing", operations: 1}}
+	results, err := alternate(t.Context(), [2]suite{{binary: binary}, {binary: binary}}, benchmarks, 3)
+	if err == nil || !strings.Contains(err.Error(), "BenchmarkMissing") {
+		t.Errorf("got the error %v, want one that names the missing benchmark", err)
+	}
+	for i, lines := range results {
+		if strings.Count(lines, "cpu-ns/op\n") != 1 {
+			t.Errorf("the %s revision has the results %q, want one measurement", labels[i], lines)
+		}
+	}
+}
