@@ -1,6 +1,6 @@
 // Compare runs the Go benchmarks of a package at two commits, and prints their differences with confidence intervals:
 //
-//	go run -C tools ./compare [-rounds N] [-time D] OLD NEW PACKAGE PATTERN
+//	go run -C tools ./compare [-rounds N] [-time D] [-cpu] OLD NEW PACKAGE PATTERN
 //
 // OLD and NEW are revisions; "." stands for the working tree. PACKAGE is a directory relative to the root of the
 // repository, and PATTERN selects benchmarks like the flag -bench of go test.
@@ -8,6 +8,8 @@
 // The commits alternate, so that changes of the host's speed affect both. Beside the time and the allocations, the
 // report has the CPU time of the whole process per operation, which varies far less on a shared host. After an
 // interrupt or an error, the report covers the measurements that are complete.
+//
+// With -cpu, the report has only the CPU time, but with much narrower intervals; see [interleaved].
 package main
 
 import (
@@ -28,6 +30,7 @@ var labels = [2]string{"old", "new"}
 func main() {
 	rounds := flag.Int("rounds", 10, "measurements per commit; a confidence interval needs at least 6")
 	length := flag.String("time", "1s", "the length of a measurement, like -benchtime of go test")
+	onlyCPU := flag.Bool("cpu", false, "compare only the CPU time, with the commits alternating many times per second")
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "usage: go run -C tools ./compare [flags] OLD NEW PACKAGE PATTERN")
 		flag.PrintDefaults()
@@ -37,8 +40,12 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
+	measure := consecutive
+	if *onlyCPU {
+		measure = interleaved
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	err := compare(ctx, [2]string{flag.Arg(0), flag.Arg(1)}, flag.Arg(2), flag.Arg(3), *length, *rounds)
+	err := compare(ctx, measure, [2]string{flag.Arg(0), flag.Arg(1)}, flag.Arg(2), flag.Arg(3), *length, *rounds)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "compare:", err)
@@ -46,7 +53,7 @@ func main() {
 	}
 }
 
-func compare(ctx context.Context, revisions [2]string, pkg, pattern, length string, rounds int) error {
+func compare(ctx context.Context, measure method, revisions [2]string, pkg, pattern, length string, rounds int) error {
 	temporary, err := os.MkdirTemp("", "compare")
 	if err != nil {
 		return err
@@ -61,32 +68,44 @@ func compare(ctx context.Context, revisions [2]string, pkg, pattern, length stri
 		}
 	}
 	// The first run finds the benchmarks, and the number of operations that both commits then execute.
-	benchmarks, _, err := suites[1].run(ctx, pattern, length)
+	benchmarks, _, err := suites[1].run(ctx, output, pattern, length)
 	if err != nil {
 		return err
 	}
 	if len(benchmarks) == 0 {
 		return fmt.Errorf("no benchmark in %s matches %q", pkg, pattern)
 	}
-	results, err := alternate(ctx, suites, benchmarks, rounds)
+	results, err := collect(ctx, measure, suites, benchmarks, rounds)
 	if results[0] == "" {
 		return err
 	}
 	return errors.Join(err, report(context.WithoutCancel(ctx), temporary, results))
 }
 
-// alternate measures each benchmark with both suites in every round, and returns the lines of each suite. After an
-// error or an interrupt, it also returns the measurements that both suites have completed.
-func alternate(ctx context.Context, suites [2]suite, benchmarks []result, rounds int) (results [2]string, err error) {
+// method measures a benchmark with both suites, starting with suites[first], and returns one line for each.
+type method func(ctx context.Context, suites [2]suite, b result, first int) ([2]string, error)
+
+// consecutive runs one suite after the other, and adds the CPU time to the results of the benchmark.
+func consecutive(ctx context.Context, suites [2]suite, b result, first int) (lines [2]string, _ error) {
+	for _, i := range [2]int{first, 1 - first} {
+		line, cpu, err := suites[i].measure(ctx, output, b)
+		if err != nil {
+			return lines, fmt.Errorf("the %s revision: %w", labels[i], err)
+		}
+		lines[i] = fmt.Sprintf("%s\t%g cpu-ns/op", line, cpu)
+	}
+	return lines, nil
+}
+
+// collect measures each benchmark in every round, and returns the lines of each suite. After an error or an interrupt,
+// it also returns the measurements that both suites have completed.
+func collect(ctx context.Context, measure method, suites [2]suite, benchmarks []result, rounds int) (results [2]string, _ error) {
 	for round := range rounds {
 		fmt.Fprintf(os.Stderr, "round %d of %d\n", round+1, rounds)
 		for _, b := range benchmarks {
-			var lines [2]string
-			for _, i := range [2]int{round % 2, 1 - round%2} {
-				lines[i], err = suites[i].measure(ctx, b)
-				if err != nil {
-					return results, fmt.Errorf("the %s revision: %w", labels[i], err)
-				}
+			lines, err := measure(ctx, suites, b, round%2)
+			if err != nil {
+				return results, err
 			}
 			for i, line := range lines {
 				results[i] += line + "\n"
@@ -138,12 +157,15 @@ func build(ctx context.Context, revision, pkg, dir string) (suite, error) {
 }
 
 // output runs a command and returns its standard output. An error includes everything that the command has printed.
-func output(cmd *exec.Cmd) (string, error) {
-	var stderr strings.Builder
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
+func output(cmd *exec.Cmd) (string, error) { return outputOf(cmd, (*exec.Cmd).Run) }
+
+// outputOf is like output, with a function that starts the command and waits for it.
+func outputOf(cmd *exec.Cmd, run func(*exec.Cmd) error) (string, error) {
+	var stdout, stderr strings.Builder
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	err := run(cmd)
 	if err != nil {
-		return "", fmt.Errorf("%s: %w\n%s%s", cmd, err, out, &stderr)
+		return "", fmt.Errorf("%s: %w\n%s%s", cmd, err, &stdout, &stderr)
 	}
-	return string(out), nil
+	return stdout.String(), nil
 }

@@ -4,7 +4,6 @@ package main
 
 import (
 	"os"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -49,14 +48,9 @@ func TestMeasureReportsCPUTimeWithoutSetup(t *testing.T) {
 	}
 	s := suite{binary: binary}
 	cpu := func(name string) time.Duration {
-		line, err := s.measure(t.Context(), result{name: "BenchmarkSample/" + name, operations: 100})
+		_, value, err := s.measure(t.Context(), output, result{name: "BenchmarkSample/" + name, operations: 100})
 		if err != nil {
 			t.Fatal(err)
-		}
-		fields := strings.Fields(line)
-		value, err := strconv.ParseFloat(fields[len(fields)-2], 64)
-		if err != nil || fields[len(fields)-1] != "cpu-ns/op" {
-			t.Fatalf("the line %q has no CPU time", line)
 		}
 		return time.Duration(value)
 	}
@@ -67,18 +61,19 @@ func TestMeasureReportsCPUTimeWithoutSetup(t *testing.T) {
 	if got := cpu("sleep-2"); got > 2*time.Millisecond {
 		t.Errorf("an operation that sleeps takes %v of CPU time", got)
 	}
-	if _, err := s.measure(t.Context(), result{name: "BenchmarkMissing", operations: 1}); err == nil {
+	_, _, err = s.measure(t.Context(), output, result{name: "BenchmarkMissing", operations: 1})
+	if err == nil {
 		t.Error("a missing benchmark was measured")
 	}
 }
 
-func TestAlternateKeepsCompleteMeasurementsAfterAnError(t *testing.T) {
+func TestCollectKeepsCompleteMeasurementsAfterAnError(t *testing.T) {
 	binary, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	benchmarks := []result{{name: "BenchmarkSample/compute(1)", operations: 1}, {name: "BenchmarkMissing", operations: 1}}
-	results, err := alternate(t.Context(), [2]suite{{binary: binary}, {binary: binary}}, benchmarks, 3)
+	results, err := collect(t.Context(), consecutive, [2]suite{{binary: binary}, {binary: binary}}, benchmarks, 3)
 	if err == nil || !strings.Contains(err.Error(), "BenchmarkMissing") {
 		t.Errorf("got the error %v, want one that names the missing benchmark", err)
 	}

@@ -21,13 +21,16 @@ type result struct {
 	line       string
 }
 
+// executor runs a command and returns its standard output, like [output].
+type executor func(*exec.Cmd) (string, error)
+
 // run runs the benchmarks that match a pattern in one process. It also returns the CPU time of that process and of the
 // children that it has waited for.
-func (s suite) run(ctx context.Context, pattern, length string, flags ...string) ([]result, time.Duration, error) {
+func (s suite) run(ctx context.Context, execute executor, pattern, length string, flags ...string) ([]result, time.Duration, error) {
 	flags = append(flags, "-test.run=^$", "-test.benchmem", "-test.bench="+pattern, "-test.benchtime="+length)
 	cmd := exec.CommandContext(ctx, s.binary, flags...)
 	cmd.Dir = s.dir
-	out, err := output(cmd)
+	out, err := execute(cmd)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -58,28 +61,28 @@ func parse(out string, procs int) (results []result) {
 // any length above one, so a run of this length does as much setup as a long run.
 const setupOperations = 2
 
-// measure runs one benchmark again, and returns its line with the CPU time per operation added. That time excludes the
+// measure runs one benchmark again, and returns its line and its CPU nanoseconds per operation. That time excludes the
 // setup, unless the benchmark has too few operations to separate the two.
-func (s suite) measure(ctx context.Context, b result) (string, error) {
-	line, cpu, err := s.runOne(ctx, b.name, b.operations)
+func (s suite) measure(ctx context.Context, execute executor, b result) (string, float64, error) {
+	line, cpu, err := s.runOne(ctx, execute, b.name, b.operations)
 	if err != nil {
-		return "", err
+		return "", 0, err
 	}
 	operations := b.operations
 	if operations > setupOperations {
-		_, setup, err := s.runOne(ctx, b.name, setupOperations)
+		_, setup, err := s.runOne(ctx, execute, b.name, setupOperations)
 		if err != nil {
-			return "", err
+			return "", 0, err
 		}
 		cpu, operations = max(cpu-setup, 0), operations-setupOperations
 	}
-	return fmt.Sprintf("%s\t%g cpu-ns/op", line, float64(cpu)/float64(operations)), nil
+	return line, float64(cpu) / float64(operations), nil
 }
 
-func (s suite) runOne(ctx context.Context, name string, operations int) (line string, cpu time.Duration, err error) {
+func (s suite) runOne(ctx context.Context, execute executor, name string, operations int) (line string, cpu time.Duration, err error) {
 	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(name), "/", "$/^") + "$"
 	longerNames := "-test.skip=" + pattern + "/." // the pattern of "A/1" also selects "A/1/plain"
-	results, cpu, err := s.run(ctx, pattern, strconv.Itoa(operations)+"x", longerNames)
+	results, cpu, err := s.run(ctx, execute, pattern, strconv.Itoa(operations)+"x", longerNames)
 	if err != nil {
 		return "", 0, err
 	}

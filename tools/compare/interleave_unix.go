@@ -1,0 +1,73 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// timeSlice is how long a process runs before the other one does. It is far below the election timeout of a group.
+const timeSlice = 40 * time.Millisecond
+
+// interleaved runs both suites at once, but suspends them in turn. Each has all CPUs while it runs, and a change of the
+// host's speed affects both alike. The lines have the CPU time as a ratio to the old suite's in the same round, so that
+// the speed of the host cancels out. They omit the benchmark's own results, which include the suspensions.
+func interleaved(ctx context.Context, suites [2]suite, b result, first int) (lines [2]string, _ error) {
+	var (
+		running = make(scheduler, 1)
+		cpu     [2]float64
+		errs    [2]error
+		wg      sync.WaitGroup
+	)
+	execute := func(cmd *exec.Cmd) (string, error) { return outputOf(cmd, running.run) }
+	for _, i := range [2]int{first, 1 - first} {
+		wg.Go(func() { _, cpu[i], errs[i] = suites[i].measure(ctx, execute, b) })
+	}
+	wg.Wait()
+	for i, err := range errs {
+		if err != nil {
+			return lines, fmt.Errorf("the %s revision: %w", labels[i], err)
+		}
+	}
+	if min(cpu[0], cpu[1]) == 0 {
+		return lines, errors.New(b.name + " takes no more CPU time than its setup; increase -time")
+	}
+	for i := range lines {
+		lines[i] = fmt.Sprintf("%s\t%d\t%g cpu-ratio", b.name, b.operations, cpu[i]/cpu[0])
+	}
+	return lines, nil
+}
+
+// scheduler lets one process run at a time. It has a capacity of one, and holds an element while a process runs.
+type scheduler chan struct{}
+
+// run starts a command and waits for it. After each time slice, it suspends the process in favor of a waiting one. It
+// does not suspend the children of the process.
+func (s scheduler) run(cmd *exec.Cmd) error {
+	s <- struct{}{}
+	defer func() { <-s }()
+	err := cmd.Start()
+	if err != nil {
+		return err
+	}
+	exited := make(chan error)
+	go func() { exited <- cmd.Wait() }()
+	for {
+		select {
+		case err := <-exited:
+			return err
+		case <-time.After(timeSlice):
+		}
+		// The signals fail only if the process has exited, which the next iteration detects.
+		_ = cmd.Process.Signal(syscall.SIGSTOP)
+		<-s
+		s <- struct{}{}
+		_ = cmd.Process.Signal(syscall.SIGCONT)
+	}
+}
