@@ -5,7 +5,9 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 )
@@ -21,7 +23,7 @@ func BenchmarkFileSize(b *testing.B) {
 	}
 }
 
-func TestInterleavedRunsOneSuiteAtATimeAndReportsTheRatio(t *testing.T) {
+func TestInterleavedReportsTheRatioOfCPUTimes(t *testing.T) {
 	binary, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -34,19 +36,45 @@ func TestInterleavedRunsOneSuiteAtATimeAndReportsTheRatio(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	start := time.Now()
 	lines, err := interleaved(t.Context(), suites, result{name: "BenchmarkFileSize", operations: 100}, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(start); took < 900*time.Millisecond {
-		t.Errorf("one second of CPU time took %v, so the suites ran in parallel", took)
+	var percent float64
+	_, err = fmt.Sscanf(lines[1], "BenchmarkFileSize 100 %g percent-of-old-cpu", &percent)
+	if err != nil || percent < 125 || percent > 175 || lines[0] != "" {
+		t.Errorf("got the lines %q, want only a second one with 150 percent", lines)
 	}
-	for i, want := range [2]float64{1, 1.5} {
-		var ratio float64
-		_, err := fmt.Sscanf(lines[i], "BenchmarkFileSize 100 %g cpu-ratio", &ratio)
-		if err != nil || ratio < want-0.25 || ratio > want+0.25 {
-			t.Errorf("the %s revision has the line %q, want a ratio of %g", labels[i], lines[i], want)
-		}
+	_, err = interleaved(t.Context(), suites, result{name: "BenchmarkFileSize", operations: 3}, 0)
+	if err == nil {
+		t.Error("a measurement of a few milliseconds was accepted")
+	}
+}
+
+func BenchmarkShortSleep(b *testing.B) {
+	for b.Loop() {
+		time.Sleep(2 * time.Millisecond)
+	}
+}
+
+// The processes sleep, so that they would run in parallel even on a busy host.
+func TestSchedulerRunsOneProcessAtATime(t *testing.T) {
+	binary, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	running, start := make(scheduler, 1), time.Now()
+	var wg sync.WaitGroup
+	for range 2 {
+		wg.Go(func() {
+			err := running.run(exec.CommandContext(t.Context(), binary, "-test.run=^$", "-test.bench=ShortSleep", "-test.benchtime=250x"))
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	if took := time.Since(start); took < 800*time.Millisecond {
+		t.Errorf("two processes that each sleep for 500 ms took %v", took)
 	}
 }

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os/exec"
 	"sync"
@@ -12,12 +11,18 @@ import (
 	"time"
 )
 
-// timeSlice is how long a process runs before the other one does. It is far below the election timeout of a group.
-const timeSlice = 40 * time.Millisecond
+const (
+	// timeSlice is how long a process runs before the other one does. It is far below the election timeout of a group.
+	timeSlice = 40 * time.Millisecond
+	// minCPU is the least CPU time of a measurement. A shorter one mostly measures the start of the process.
+	minCPU = 100 * time.Millisecond
+)
 
 // interleaved runs both suites at once, but suspends them in turn. Each has all CPUs while it runs, and a change of the
-// host's speed affects both alike. The lines have the CPU time as a ratio to the old suite's in the same round, so that
-// the speed of the host cancels out. They omit the benchmark's own results, which include the suspensions.
+// host's speed affects both alike. The result is the new suite's CPU time as a percentage of the old suite's, so that
+// the speed of the host cancels out. It omits the benchmark's own results, which include the suspensions.
+//
+// The old suite has no line, because benchstat's p-values are too small for a baseline that is always 100.
 func interleaved(ctx context.Context, suites [2]suite, b result, first int) (lines [2]string, _ error) {
 	var (
 		running = make(scheduler, 1)
@@ -35,12 +40,10 @@ func interleaved(ctx context.Context, suites [2]suite, b result, first int) (lin
 			return lines, fmt.Errorf("the %s revision: %w", labels[i], err)
 		}
 	}
-	if min(cpu[0], cpu[1]) == 0 {
-		return lines, errors.New(b.name + " takes no more CPU time than its setup; increase -time")
+	if min(cpu[0], cpu[1])*float64(b.operations) < float64(minCPU) {
+		return lines, fmt.Errorf("%s takes less than %v of CPU time; increase -time", b.name, minCPU)
 	}
-	for i := range lines {
-		lines[i] = fmt.Sprintf("%s\t%d\t%g cpu-ratio", b.name, b.operations, cpu[i]/cpu[0])
-	}
+	lines[1] = fmt.Sprintf("%s\t%d\t%g percent-of-old-cpu", b.name, b.operations, 100*cpu[1]/cpu[0])
 	return lines, nil
 }
 

@@ -22,6 +22,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strings"
+	"syscall"
 )
 
 // labels name the two revisions in the report and in errors.
@@ -44,8 +45,11 @@ func main() {
 	if *onlyCPU {
 		measure = interleaved
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	err := compare(ctx, measure, [2]string{flag.Arg(0), flag.Arg(1)}, flag.Arg(2), flag.Arg(3), *length, *rounds)
+	if err != nil && ctx.Err() != nil { // The error is from the benchmark that the signal has ended.
+		err = context.Cause(ctx)
+	}
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "compare:", err)
@@ -76,13 +80,14 @@ func compare(ctx context.Context, measure method, revisions [2]string, pkg, patt
 		return fmt.Errorf("no benchmark in %s matches %q", pkg, pattern)
 	}
 	results, err := collect(ctx, measure, suites, benchmarks, rounds)
-	if results[0] == "" {
+	if results[1] == "" {
 		return err
 	}
 	return errors.Join(err, report(context.WithoutCancel(ctx), temporary, results))
 }
 
-// method measures a benchmark with both suites, starting with suites[first], and returns one line for each.
+// method measures a benchmark with both suites, starting with suites[first], and returns one line for each. The line
+// of the old suite is empty if the other line is relative to it.
 type method func(ctx context.Context, suites [2]suite, b result, first int) ([2]string, error)
 
 // consecutive runs one suite after the other, and adds the CPU time to the results of the benchmark.
