@@ -6,8 +6,8 @@
 // repository, and PATTERN selects benchmarks like the flag -bench of go test.
 //
 // The commits alternate, so that changes of the host's speed affect both. Beside the time and the allocations, the
-// report has the CPU time of the whole process per operation, which varies far less on a shared host. After an
-// interrupt or an error, the report covers the measurements that are complete.
+// report has the CPU time of the whole process per operation. After an interrupt or an error, the report covers the
+// measurements that are complete.
 //
 // With -cpu, the report has only the CPU time, but with much narrower intervals; see [interleaved].
 package main
