@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -89,14 +90,16 @@ func (t *tab) answer(label string) {
 }
 
 // expectClean checks that no user data has become markup, that the view fits a phone, and that the page has no errors.
-func (t *tab) expectClean() {
+// The browser also logs the error responses that the page handles, so errors that contain an allowed text are ignored.
+func (t *tab) expectClean(allowed ...string) {
 	t.t.Helper()
 	t.wait("user data as text", "!document.querySelector('img') && !document.title.includes('owned')")
 	t.size(390, 844, true)
 	t.wait("the view within the width of a phone", "document.documentElement.scrollWidth === 390")
 	t.size(1280, 800, false)
+	allowed = append(allowed, "api/maps%2Fprobe", "410 (Gone)")
 	for _, pageErr := range t.takeErrors() {
-		if !strings.Contains(pageErr, "api/maps%2Fprobe") && !strings.Contains(pageErr, "410 (Gone)") {
+		if !slices.ContainsFunc(allowed, func(text string) bool { return strings.Contains(pageErr, text) }) {
 			t.t.Error(pageErr)
 		}
 	}

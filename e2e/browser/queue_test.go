@@ -176,5 +176,6 @@ func TestConsoleManagesSchedulesAndResults(t *testing.T) {
 	page.answer("Purge")
 	page.shows("Purged 56 jobs")
 	expectJobs(t, q, 0, 0, 4)
-	page.expectClean()
+	// A poll reads the state of f4 and then its payload, and the deletion can happen between the two requests.
+	page.expectClean("404 (Not Found) " + c.url + "/api/queues/invoices?key=f4")
 }
