@@ -21,9 +21,12 @@ var (
 // sample returns how many of a scenario's n fixed seeds run in this tier.
 func sample(n uint64) uint64 { return tier.Pick(min(n, 3), min(n, 20), n) }
 
-// manySeeds reports whether enough seeds run to check that a scenario reaches its rare cases. Safety is checked for every
-// seed.
-func manySeeds() bool { return tier.Current() > tier.Default && *seeds > 20 }
+// stableTotals reports whether a test may check bounds on the totals of all seeds. The default seeds have the same totals
+// in every run, but a small sample of other seeds can miss a bound by chance. Safety is checked for every seed.
+func stableTotals() bool { return *first == 1 || *seeds >= 1000 }
+
+// manySeeds reports whether enough seeds run to check that a scenario reaches its rare cases.
+func manySeeds() bool { return stableTotals() && tier.Current() > tier.Default && *seeds > 20 }
 
 // injectsBugs marks a test that injects a bug and searches for a seed that detects it.
 func injectsBugs(t *testing.T) {
@@ -69,8 +72,10 @@ func TestSimulation(t *testing.T) {
 		}
 	}
 	t.Logf("%d seeds: %+v", *seeds, sum)
-	// In about 15 of 1,000 runs, random crashes destroy a quorum within seconds. Chance alone exceeds this bound in
-	// fewer than 1 of 300 test runs.
+	if !stableTotals() {
+		return
+	}
+	// In about 15 of 1,000 runs, random crashes destroy a quorum within seconds.
 	if sum.Lost+sum.Forks > 3+*seeds/40 {
 		t.Errorf("%d groups lost their quorum permanently, %d were forked", sum.Lost, sum.Forks)
 	}

@@ -309,7 +309,7 @@ func TestAvailability(t *testing.T) {
 		}
 	}
 	t.Logf("%d seeds: %d operations, %d forks", *seeds, done, forks)
-	if forks < *seeds/4 {
+	if stableTotals() && forks < *seeds/4 {
 		t.Errorf("only %d forks", forks)
 	}
 }
