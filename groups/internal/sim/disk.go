@@ -14,14 +14,14 @@ import (
 // disk is a simulated disk that holds a node's log. Synced writes survive a crash. A sync takes a random time, as on a
 // busy disk, and covers all writes that were submitted before it started.
 type disk struct {
-	w              *World
-	ops            []func(logstore.Log) // all writes so far, in order
-	synced         int                  // number of ops that are synced
-	open           *diskLog
-	maxSyncTime    time.Duration        // maximum duration of a sync
-	hungUntil      time.Duration        // no sync completes before this time
-	snapshots      map[uint64]*snapshot // by name
-	localSnapshots uint64               // number of snapshots taken on this disk
+	w           *World
+	ops         []func(logstore.Log) // all writes so far, in order
+	synced      int                  // number of ops that are synced
+	open        *diskLog
+	maxSyncTime time.Duration        // maximum duration of a sync
+	hungUntil   time.Duration        // no sync completes before this time
+	snapshots   map[uint64]*snapshot // by name
+	lastName    uint64               // name of the latest snapshot
 }
 
 // newDisk returns an empty disk.
@@ -77,15 +77,15 @@ func (durableImages) Lasting() bool { return true }
 
 // loadSnapshots returns the snapshots of earlier incarnations and registers them with n.
 func (n *Node) loadSnapshots() (out []core.SavedSnapshot) {
-	for _, index := range slices.Sorted(maps.Keys(n.disk.snapshots)) {
-		s := n.disk.snapshots[index]
+	for _, name := range slices.Sorted(maps.Keys(n.disk.snapshots)) {
+		s := n.disk.snapshots[name]
 		state, err := core.DecodeState(s.engine)
 		if err != nil {
 			panic(err)
 		}
 		marker := uint64(len(out) + 1)
 		n.snapshots[marker] = s
-		n.diskNames[marker] = index
+		n.diskNames[marker] = name
 		out = append(out, core.SavedSnapshot{Marker: marker, State: state, Root: s.root})
 	}
 	return out
@@ -94,20 +94,22 @@ func (n *Node) loadSnapshots() (out []core.SavedSnapshot) {
 // saveSnapshot stores a snapshot under a new name if the node has a disk.
 func (n *Node) saveSnapshot(marker uint64, s *snapshot) {
 	if n.disk != nil {
-		n.disk.localSnapshots++
-		n.disk.snapshots[localNameBase+n.disk.localSnapshots] = s
-		n.diskNames[marker] = localNameBase + n.disk.localSnapshots
+		n.diskNames[marker] = n.disk.store(s)
 	}
 }
 
-// localNameBase is the offset for the names of local snapshots. It exceeds all raft indexes, which name fetched
-// snapshots.
-const localNameBase = 1 << 32
+// store stores a snapshot and returns its name. As in package transfer, names are never reused, because a member that
+// joins again may fetch a snapshot while its earlier copy awaits deletion.
+func (d *disk) store(s *snapshot) uint64 {
+	d.lastName++
+	d.snapshots[d.lastName] = s
+	return d.lastName
+}
 
 // deleteSnapshot removes the snapshot of a marker from the disk.
 func (n *Node) deleteSnapshot(marker uint64) {
-	if index, ok := n.diskNames[marker]; ok && n.disk != nil {
-		delete(n.disk.snapshots, index)
+	if name, ok := n.diskNames[marker]; ok && n.disk != nil {
+		delete(n.disk.snapshots, name)
 		delete(n.diskNames, marker)
 	}
 }

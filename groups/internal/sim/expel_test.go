@@ -83,3 +83,11 @@ func TestRemovalCommittedAfterLag(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// With this seed, a member is removed while its disk hangs, joins again and fetches the same snapshot a second time.
+// The first copy is deleted only after that, and the member needs the second copy to restart.
+func TestSameSnapshotFetchedTwice(t *testing.T) {
+	if _, err := runRemovals(t, 1798481186, AllDisks, Bugs{}, 100*time.Millisecond); err != nil {
+		t.Fatal(err)
+	}
+}

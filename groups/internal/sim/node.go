@@ -65,7 +65,7 @@ type Node struct {
 	Fatal          error                // the error that stopped the engine
 	snapshots      map[uint64]*snapshot // by marker
 	diskNames      map[uint64]uint64    // name of each snapshot on the disk, by marker
-	fetchedIndex   uint64               // raft index of fetched
+	fetchedName    uint64               // name of fetched on the disk
 	fetch          core.Fetch
 	startSnapshot  *snapshot    // the saved snapshot from which the engine starts
 	fetched        *snapshot    // fetched but not yet installed

@@ -119,9 +119,9 @@ func (n *Node) scheduleFetch(since time.Duration) {
 				n.scheduleFetch(w.now)
 				return
 			}
-			n.fetched, n.fetchedIndex = s.clone(), f.Index
+			n.fetched = s.clone()
 			if n.disk != nil {
-				n.disk.snapshots[f.Index] = n.fetched.clone() // persisted before it replaces the log
+				n.fetchedName = n.disk.store(s.clone()) // persisted before it replaces the log
 			}
 			if w.Bugs.UncheckedState {
 				n.fetched.state["x"] = "1"
@@ -148,8 +148,8 @@ func (n *Node) install(i *core.Install) {
 	if i.Saved != 0 {
 		n.fetched = n.startSnapshot.clone()
 	} else if i.Marker != 0 {
-		n.snapshots[i.Marker] = n.disk.snapshots[n.fetchedIndex]
-		n.diskNames[i.Marker] = n.fetchedIndex
+		n.snapshots[i.Marker] = n.disk.snapshots[n.fetchedName]
+		n.diskNames[i.Marker] = n.fetchedName
 	}
 	n.State, n.Log, n.fetched = n.fetched.state, n.fetched.log, nil
 	n.w.addToDigest(nil, n.Index, int(i.UserIndex))
