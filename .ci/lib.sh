@@ -56,12 +56,18 @@ packages_with() {
 	git grep --untracked -lE "$1" -- '*.go' ':!bench' ':!e2e' ':!tools' | xargs -n1 dirname | sed 's#^#./#' | sort -u
 }
 
-# The simulator's scenarios that also run with seeds that no earlier run has used.
+# The simulator's scenarios that also run with fresh seeds.
 random_scenarios='^Test(Simulation|Durable|MemberRemoval|ForcedRecovery|SplitBrain|SplitBrainWithCompaction|Availability)$'
 
-# simulate_fresh SEEDS runs these scenarios with SEEDS new seeds each.
+# simulate_fresh COUNT FIRST runs each of these scenarios with COUNT seeds, starting at FIRST.
 simulate_fresh() {
-	go test -count=1 -timeout 0 ./groups/internal/sim -run "$random_scenarios" -sim.seeds="$1" -sim.first="$(date +%s)"
+	go test -count=1 -timeout 0 ./groups/internal/sim -run "$random_scenarios" -sim.seeds="$1" -sim.first="$2"
+}
+
+# source_seed prints a checksum of the Go sources in the working tree. It is the same before and after a commit, and in
+# every clone.
+source_seed() {
+	git grep --untracked -lz '' -- '*.go' | LC_ALL=C sort -z | xargs -0 cat | cksum | cut -d' ' -f1
 }
 
 # compile [FLAG...] PACKAGE... fills the build cache for tests. The compiler is faster with fewer garbage collections, but
