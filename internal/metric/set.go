@@ -55,6 +55,13 @@ type Set[T any] struct {
 	retired map[Key]*retired[T]
 }
 
+// Objects is the part of a [Set] that its owner uses after the registration. Struct fields have this type, because the
+// methods of a Set are compiled again in every package that can reach it.
+type Objects[T any] interface {
+	Add(key Key, obj *T)
+	Remove(obj *T)
+}
+
 // retired holds the counters of the removed objects of a key with [AllID], so that their sums never decrease.
 type retired[T any] struct {
 	counters []int64 // by series; zero for gauges

@@ -66,7 +66,7 @@ type service struct {
 	*fixture
 	host  transport.Host
 	wake  chan struct{}
-	table *peerlink.Table[*handler]
+	table peerlink.Table[*handler]
 
 	mu     sync.Mutex // guards the table and all following fields
 	needs  []id.PeerID

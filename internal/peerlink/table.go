@@ -62,7 +62,40 @@ type Config[U Handler] struct {
 
 // Table holds the links of a service. The service's lock, which is passed to [Open], guards the table: the
 // caller must hold it for all methods except Close.
-type Table[U Handler] struct {
+//
+// Table is an interface because the methods of a generic struct are compiled again in every package that can reach it.
+type Table[U Handler] interface {
+	// Get returns the handler of the link to a peer. ok is false if there is no link.
+	Get(peerID id.PeerID) (h U, ok bool)
+
+	// All returns the handlers of all links.
+	All() iter.Seq[U]
+
+	// Need records that a link to the peer is needed. If there is no link, Need dials in the background. If it is too early
+	// to dial, Need returns the time at which the caller must call it again.
+	Need(peerID id.PeerID, now time.Time) (due time.Time)
+
+	// Keep records that an existing link to the peer is still needed. It does not dial.
+	Keep(peerID id.PeerID, now time.Time)
+
+	// Retry resets the backoff for a peer.
+	Retry(peerID id.PeerID)
+
+	// Failure returns the failed attempts to reach a peer. ok is false if there is a link or no attempt has
+	// failed.
+	Failure(peerID id.PeerID) (f Failure, ok bool)
+
+	// Tick sends pings, closes idle links and removes unneeded peers. Call it after Need and Keep for all needed peers,
+	// with the same time. If it returns true, call it again in about a second.
+	Tick(now time.Time) (again bool)
+
+	// Close closes all links and waits for the goroutines of the table. With flush, buffered frames are sent
+	// first. The caller must not hold the lock.
+	Close(flush bool)
+}
+
+// table implements Table.
+type table[U Handler] struct {
 	cfg  Config[U]
 	lock sync.Locker
 
@@ -95,8 +128,8 @@ type Failure struct {
 
 // Open returns a table, which the caller must close. If links are shared, the table registers itself as the host's
 // handler for the protocol.
-func Open[U Handler](lock sync.Locker, cfg Config[U]) *Table[U] {
-	t := &Table[U]{cfg: cfg, lock: lock, peers: make(map[id.PeerID]*peer[U])}
+func Open[U Handler](lock sync.Locker, cfg Config[U]) Table[U] {
+	t := &table[U]{cfg: cfg, lock: lock, peers: make(map[id.PeerID]*peer[U])}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	if cfg.Shared {
 		cfg.Host.Handle(cfg.Protocol, t.accept)
@@ -105,16 +138,14 @@ func Open[U Handler](lock sync.Locker, cfg Config[U]) *Table[U] {
 	return t
 }
 
-// Get returns the handler of the link to a peer. ok is false if there is no link.
-func (t *Table[U]) Get(peerID id.PeerID) (h U, ok bool) {
+func (t *table[U]) Get(peerID id.PeerID) (h U, ok bool) {
 	if p := t.peers[peerID]; p != nil && p.link != nil {
 		return p.handler, true
 	}
 	return h, false
 }
 
-// All returns the handlers of all links.
-func (t *Table[U]) All() iter.Seq[U] {
+func (t *table[U]) All() iter.Seq[U] {
 	return func(yield func(U) bool) {
 		for _, p := range t.peers {
 			if p.link != nil && !yield(p.handler) {
@@ -124,9 +155,7 @@ func (t *Table[U]) All() iter.Seq[U] {
 	}
 }
 
-// Need records that a link to the peer is needed. If there is no link, Need dials in the background. If it is too early
-// to dial, Need returns the time at which the caller must call it again.
-func (t *Table[U]) Need(peerID id.PeerID, now time.Time) (due time.Time) {
+func (t *table[U]) Need(peerID id.PeerID, now time.Time) (due time.Time) {
 	p := t.peer(peerID)
 	p.neededAt = now
 	if p.link != nil || p.dialing || t.closed {
@@ -152,32 +181,26 @@ func (t *Table[U]) Need(peerID id.PeerID, now time.Time) (due time.Time) {
 	return time.Time{}
 }
 
-// Keep records that an existing link to the peer is still needed. It does not dial.
-func (t *Table[U]) Keep(peerID id.PeerID, now time.Time) {
+func (t *table[U]) Keep(peerID id.PeerID, now time.Time) {
 	if p := t.peers[peerID]; p != nil {
 		p.neededAt = now
 	}
 }
 
-// Retry resets the backoff for a peer.
-func (t *Table[U]) Retry(peerID id.PeerID) {
+func (t *table[U]) Retry(peerID id.PeerID) {
 	if p := t.peers[peerID]; p != nil {
 		p.failure = Failure{}
 	}
 }
 
-// Failure returns the failed attempts to reach a peer. ok is false if there is a link or no attempt has
-// failed.
-func (t *Table[U]) Failure(peerID id.PeerID) (f Failure, ok bool) {
+func (t *table[U]) Failure(peerID id.PeerID) (f Failure, ok bool) {
 	if p := t.peers[peerID]; p != nil && p.link == nil {
 		f = p.failure
 	}
 	return f, f.Failures > 0
 }
 
-// Tick sends pings, closes idle links and removes unneeded peers. Call it after Need and Keep for all needed peers,
-// with the same time. If it returns true, call it again in about a second.
-func (t *Table[U]) Tick(now time.Time) (again bool) {
+func (t *table[U]) Tick(now time.Time) (again bool) {
 	for peerID, p := range t.peers {
 		switch {
 		case p.link != nil && now.Sub(p.neededAt) > idleTimeout:
@@ -197,9 +220,7 @@ func (t *Table[U]) Tick(now time.Time) (again bool) {
 	return len(t.peers) > 0
 }
 
-// Close closes all links and waits for the goroutines of the table. With flush, buffered frames are sent
-// first. The caller must not hold the lock.
-func (t *Table[U]) Close(flush bool) {
+func (t *table[U]) Close(flush bool) {
 	t.lock.Lock()
 	t.closed = true
 	var links []*Link
@@ -224,7 +245,7 @@ func (t *Table[U]) Close(flush bool) {
 	t.wg.Wait()
 }
 
-func (t *Table[U]) peer(peerID id.PeerID) *peer[U] {
+func (t *table[U]) peer(peerID id.PeerID) *peer[U] {
 	p := t.peers[peerID]
 	if p == nil {
 		p = &peer[U]{id: peerID}
@@ -234,7 +255,7 @@ func (t *Table[U]) peer(peerID id.PeerID) *peer[U] {
 }
 
 // watch resets the backoff for a peer that has connected.
-func (t *Table[U]) watch(ev transport.Event) {
+func (t *table[U]) watch(ev transport.Event) {
 	if ev.Kind == transport.Connected {
 		t.lock.Lock()
 		t.Retry(ev.Peer)
@@ -243,7 +264,7 @@ func (t *Table[U]) watch(ev transport.Event) {
 	}
 }
 
-func (t *Table[U]) dial(p *peer[U]) {
+func (t *table[U]) dial(p *peer[U]) {
 	ctx, cancel := context.WithTimeout(t.ctx, dialTimeout)
 	s, err := t.cfg.Host.Open(ctx, p.id, t.cfg.Protocol)
 	cancel()
@@ -263,14 +284,14 @@ func (t *Table[U]) dial(p *peer[U]) {
 }
 
 // accept handles a stream that a peer has opened.
-func (t *Table[U]) accept(s transport.Stream) {
+func (t *table[U]) accept(s transport.Stream) {
 	t.lock.Lock()
 	t.run(t.peer(s.Peer()), s, false)
 }
 
 // run adds a stream as the link to its peer, unless it must be rejected, and serves the link until it closes. The
 // caller holds the lock, and run releases it.
-func (t *Table[U]) run(p *peer[U], s transport.Stream, dialed bool) {
+func (t *table[U]) run(p *peer[U], s transport.Stream, dialed bool) {
 	code := t.admitLocked(p, dialed)
 	if code != 0 {
 		t.lock.Unlock()
@@ -303,7 +324,7 @@ func (t *Table[U]) run(p *peer[U], s transport.Stream, dialed bool) {
 
 // admitLocked decides whether a new link may be added, and removes the existing link if so. It returns zero, or the
 // code with which to reject the new link.
-func (t *Table[U]) admitLocked(p *peer[U], dialed bool) link.Code {
+func (t *table[U]) admitLocked(p *peer[U], dialed bool) link.Code {
 	if t.closed {
 		return link.CodeShutdown
 	}

@@ -22,7 +22,7 @@ import (
 // nodeService holds the state that all collections of a node share.
 type nodeService struct {
 	engine.ShutdownHooks
-	metrics *metric.Set[instance]
+	metrics metric.Objects[instance]
 	// aggregate is set if most collections share their series.
 	aggregate bool
 	clients   *client.Service

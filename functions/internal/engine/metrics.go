@@ -9,8 +9,8 @@ import (
 
 // metrics holds the metrics of all functions of a node. Every series has the constant label network.
 type metrics struct {
-	handlers  *metric.Set[handlerMetrics]
-	callers   *metric.Set[callerMetrics]
+	handlers  metric.Objects[handlerMetrics]
+	callers   metric.Objects[callerMetrics]
 	durations *prometheus.HistogramVec // run time of functions, by name
 	calls     *prometheus.HistogramVec // latency seen by callers, by name
 }

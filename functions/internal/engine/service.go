@@ -58,7 +58,7 @@ type Service struct {
 	handlers map[id.ID]*Handler
 	serving  map[*Handler]struct{} // also has closed handlers with running calls or unsent responses
 	callers  map[*Caller]struct{}  // nil once the node makes no more calls
-	links    *peerlink.Table[*client]
+	links    peerlink.Table[*client]
 	// nextPass is closed and replaced by each pass of the loop. A pass follows each ticket check, and each link that
 	// opens or closes.
 	nextPass chan struct{}

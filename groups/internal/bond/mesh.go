@@ -52,7 +52,7 @@ type Mesh struct {
 
 	mu     sync.Mutex // guards all following fields and the mutable fields of localGroup, mux and Bond
 	groups map[id.ID]*localGroup
-	links  *peerlink.Table[*mux]
+	links  peerlink.Table[*mux]
 	// unsettled holds the groups that the next reconciliation must look at. The others wait for a change of the catalog
 	// or for a link.
 	unsettled map[*localGroup]struct{}

@@ -23,7 +23,7 @@ type metrics struct {
 	pulses          prometheus.Counter
 	pulseFrames     prometheus.Counter
 	leaderTransfers prometheus.Counter
-	groups          *metric.Set[groupMetrics]
+	groups          metric.Objects[groupMetrics]
 	aggregate       bool // all groups share their series
 }
 

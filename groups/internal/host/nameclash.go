@@ -33,8 +33,7 @@ type groupNameIndex struct {
 	catalog discovery.Catalog // from which byName was built
 	builtAt time.Duration
 	byName  map[string][]peerGroups
-
-	warned sync.Map // default group names for which a warning was logged
+	warned  map[string]bool // default group names for which a warning was logged
 }
 
 // peerGroups lists the groups of one peer that have the same name.
@@ -72,6 +71,18 @@ func (x *groupNameIndex) lookup(name string, catalog discovery.Catalog, now time
 		}
 	}
 	return x.byName[name]
+}
+
+// markWarned records a warning about a default group name, and reports whether it is the first.
+func (x *groupNameIndex) markWarned(name string) (first bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.warned == nil {
+		x.warned = make(map[string]bool)
+	}
+	first = !x.warned[name]
+	x.warned[name] = true
+	return first
 }
 
 // hasGroup reports whether this node is in a group. Unlike the node's peer entry, the result is never stale.
@@ -149,10 +160,13 @@ func (l *loop) checkNameClash(now time.Duration) {
 	text := "this member found no existing data and starts empty, while " + l.describeNameClash(w.found) + ": " + nameClashAdvice
 	if l.cfg.Named {
 		l.clashWarning.Store(&clashWarning{text, now + clashWarningTTL})
-	} else if _, warned := l.svc.groupNames.warned.LoadOrStore(l.cfg.Name, true); warned {
-		return // all groups with the same state machine type share this name
+		l.log.Warn(text)
+		return
 	}
-	l.log.Warn(text)
+	first := l.svc.groupNames.markWarned(l.cfg.Name) // all groups with the same state machine type share this name
+	if first {
+		l.log.Warn(text)
+	}
 }
 
 // nameClashObstacle returns the reason why a member whose key is being changed must not bootstrap the group, or an

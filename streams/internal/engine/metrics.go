@@ -15,8 +15,8 @@ type metrics struct {
 	accepted  prometheus.Counter
 	rejected  prometheus.Counter
 	refusals  *prometheus.CounterVec // failed attempts of this node's consumers, by reason
-	sinks     *metric.Set[sinkMetrics]
-	sources   *metric.Set[sourceMetrics]
+	sinks     metric.Objects[sinkMetrics]
+	sources   metric.Objects[sourceMetrics]
 }
 
 // metricLabels returns the label values that identify a stream.

@@ -61,7 +61,7 @@ type Service struct {
 	mu      sync.Mutex // guards all following fields
 	sinks   map[id.ID]*Sink
 	sources map[*Source]struct{}
-	links   *peerlink.Table[*client]
+	links   peerlink.Table[*client]
 	served  peerlink.Incoming // links from consumers' nodes
 	closing bool
 }
