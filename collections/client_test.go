@@ -33,6 +33,8 @@ type anyClient interface {
 }
 
 // mustConnect is mustOpen for a client.
+//
+//go:noinline
 func mustConnect[C anyClient](t *testing.T) func(C, error) C {
 	return func(c C, err error) C {
 		t.Helper()
@@ -65,6 +67,8 @@ func localAndRemote(t *testing.T, do func(t *testing.T, member, client *mosaik.N
 }
 
 // expect returns a function that compares the results of a call, without a final nil error, with want.
+//
+//go:noinline
 func expect(t *testing.T, want string) func(...any) {
 	return func(results ...any) {
 		t.Helper()

@@ -16,7 +16,8 @@ import (
 // the generic code of this package only converts keys and values to pointers. Untyped code does all other work, and
 // the generic code sees it only through the interfaces of the internal packages. The same applies to the signatures of
 // all methods of a type that other packages can reach, including unexported methods. A test in internal/arch checks the
-// result.
+// result. Functions that return a closure are not inlined, because each caller and each promoted method would contain a
+// copy of the closure.
 
 // open joins the group of a collection. It does not wait for other nodes.
 func open[K comparable, V any](net *mosaik.Network, k engine.Kind, name string, reader bool, opts []Option) (*handle, error) {
@@ -46,8 +47,7 @@ func get[K comparable, V any](h *handle, key K) (v V, ok bool) {
 	return v, ok
 }
 
-// scan returns the rows of a table in a range, in key order. It skips rows that K and V cannot decode. Like watch, it
-// is not inlined, because each calling method would contain a copy of it.
+// scan returns the rows of a table in a range, in key order. It skips rows that K and V cannot decode.
 //
 //go:noinline
 func scan[K comparable, V any](h *handle, keys coding.KeyRange) iter.Seq2[K, V] {
@@ -131,6 +131,8 @@ func update[V any](ctx context.Context, h *handle, key any, change func(V, bool)
 }
 
 // keysOf returns the first element of each pair.
+//
+//go:noinline
 func keysOf[K, V any](pairs iter.Seq2[K, V]) iter.Seq[K] {
 	return func(yield func(K) bool) {
 		for k := range pairs {

@@ -221,14 +221,10 @@ func TestRunStopsAtLostAndUndecodableItems(t *testing.T) {
 		checkNoError(t, cursor.Seek(t.Context(), collections.Oldest()))
 		checkRun(t, cursor, 4, ignoreBatch, "3-4 ")
 
-		type narrow struct {
-			N     int8
-			Added bool
-		}
 		must(l.Append(t.Context(), payment{N: 5}, payment{N: 1000}, payment{N: 7}))
-		other := mustOpen[*collections.Log[narrow]](t)(collections.NewLog[narrow](net.Node(0), "payments"))
+		other := mustOpen[*collections.Log[narrowPayment]](t)(collections.NewLog[narrowPayment](net.Node(0), "payments"))
 		handled := 0
-		err := other.Cursor("stage").Run(t.Context(), func(_ context.Context, batch []collections.Item[narrow]) error {
+		err := other.Cursor("stage").Run(t.Context(), func(_ context.Context, batch []collections.Item[narrowPayment]) error {
 			handled += len(batch)
 			return nil
 		})

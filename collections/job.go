@@ -129,6 +129,7 @@ type JobInfo[P cmp.Ordered, K comparable, V any] struct {
 // Jobs returns all entries in the order in which Take considers them, as of the start of the loop.
 func (r *PriorityQueueReader[P, K, V]) Jobs() iter.Seq[JobInfo[P, K, V]] { return r.jobInfos(false) }
 
+//go:noinline
 func (r *PriorityQueueReader[P, K, V]) jobInfos(onlyFailed bool) iter.Seq[JobInfo[P, K, V]] {
 	return func(yield func(JobInfo[P, K, V]) bool) {
 		r.local.Jobs(onlyFailed, func(x *engine.Row, j *replica.JobRow) bool {

@@ -143,7 +143,8 @@ func TestJobIsReadyAfterWorkerFails(t *testing.T) {
 	})
 }
 
-// A graceful shutdown releases the node's jobs immediately, including jobs whose claim is in flight.
+// A graceful shutdown releases the node's jobs immediately, including jobs whose claim is in flight. This test
+// uses sockets, so that the default tier covers collections on the real transport.
 func TestShutdownReleasesJobs(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 3)

@@ -28,7 +28,7 @@ func TestLegacyNameWarning(t *testing.T) {
 				net.DiscoverAll(t.Context())
 				if older {
 					key := groups.OpenKey("collection " + typed).Former()[0]
-					fresh := func() v2StateMachine { return v2StateMachine{"map", replica.New(replica.KindTable)} }
+					fresh := func() v2StateMachine { return v2StateMachine{"map", replica.NewOpaque(replica.KindTable)} }
 					g, err := groups.Join(net.Node(0), key, fresh, groups.WithName("map "+typed))
 					if err != nil {
 						t.Fatal(err)

@@ -142,6 +142,8 @@ func (l logOps[T]) Tail(ctx context.Context, from Position) iter.Seq2[Item[T], e
 }
 
 // itemsOf decodes the items that scan delivers.
+//
+//go:noinline
 func itemsOf[T any](scan func(eventlog.ItemFunc)) iter.Seq2[Item[T], error] {
 	return func(yield func(Item[T], error) bool) {
 		var item Item[T]

@@ -398,18 +398,20 @@ func TestLogMerge(t *testing.T) {
 	})
 }
 
+// narrowPayment is a version of payment that cannot hold every amount.
+type narrowPayment struct {
+	N     int8
+	Added bool
+}
+
 func TestLogTypeEvolution(t *testing.T) {
 	t.Parallel()
-	type narrow struct {
-		N     int8
-		Added bool
-	}
 	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		server := must(collections.NewLog[collections.JSON](net.Node(0), "payments", collections.Voter()))
 		wide := openPayments(t, net.Node(1))
 		must(wide.Append(t.Context(), payment{N: 1}, payment{N: 1000}))
-		l := mustOpen[*collections.Log[narrow]](t)(collections.NewLog[narrow](net.Node(2), "payments"))
-		must(l.Append(t.Context(), narrow{3, true}))
+		l := mustOpen[*collections.Log[narrowPayment]](t)(collections.NewLog[narrowPayment](net.Node(2), "payments"))
+		must(l.Append(t.Context(), narrowPayment{3, true}))
 		checkNoError(t, server.Strong(t.Context()))
 		must(server.Append(t.Context(), `{"N": 4}`))
 		var got []string

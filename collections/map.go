@@ -76,6 +76,8 @@ func (r *MapReader[K, V]) Prefix(p K) iter.Seq2[K, V] {
 func (r *MapReader[K, V]) Keys() iter.Seq[K] { return keysOf(r.All()) }
 
 // Values returns the values in key order, as of the start of the loop.
+//
+//go:noinline
 func (r *MapReader[K, V]) Values() iter.Seq[V] {
 	return func(yield func(V) bool) {
 		for _, v := range r.All() {

@@ -56,6 +56,8 @@ func waitOnline(t *testing.T, h handle) {
 
 // mustOpen returns a function that checks the result of opening a collection, waits until it is online, and closes it
 // when the test finishes.
+//
+//go:noinline
 func mustOpen[H handle](t *testing.T) func(h H, err error) H {
 	return func(h H, err error) H {
 		t.Helper()
@@ -69,6 +71,8 @@ func mustOpen[H handle](t *testing.T) func(h H, err error) H {
 }
 
 // mustWrite returns a function that returns the outcome of a write, and fails the test if the write failed.
+//
+//go:noinline
 func mustWrite[T any](t *testing.T) func(o collections.Outcome[T], err error) collections.Outcome[T] {
 	return func(o collections.Outcome[T], err error) collections.Outcome[T] {
 		t.Helper()

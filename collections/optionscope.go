@@ -49,6 +49,8 @@ var (
 )
 
 // of returns opt as an option that has this scope.
+//
+//go:noinline
 func (s *optionScope) of(opt Option) Option {
 	return func(o *options) error {
 		if !slices.Contains(o.scopes, s) {

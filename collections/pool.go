@@ -59,6 +59,7 @@ func (q *PriorityQueue[P, K, V]) RunPool(ctx context.Context, pool Pool, handler
 	return q.jobs.RunPool(ctx, jobqueue.Pool(pool), q.boundTake(handler))
 }
 
+//go:noinline
 func (q *PriorityQueue[P, K, V]) boundTake(handler func(context.Context, *Job[P, K, V]) error) jobqueue.TakeFunc {
 	return func(ctx context.Context, lease time.Duration) (jobqueue.Job, func(context.Context) error, error) {
 		job, err := q.Take(ctx, lease)

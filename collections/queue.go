@@ -103,6 +103,7 @@ func (r *PriorityQueueReader[P, K, V]) Descend() iter.Seq[Entry[P, K, V]] {
 	return r.all(true)
 }
 
+//go:noinline
 func (r *PriorityQueueReader[P, K, V]) all(descending bool) iter.Seq[Entry[P, K, V]] {
 	return func(yield func(Entry[P, K, V]) bool) {
 		r.local.Queue(descending, func(x *engine.Row) bool {
@@ -113,6 +114,8 @@ func (r *PriorityQueueReader[P, K, V]) all(descending bool) iter.Seq[Entry[P, K,
 }
 
 // Watch returns the changes after a version; see [MapReader.Watch]. New and Old are whole entries.
+//
+//go:noinline
 func (r *PriorityQueueReader[P, K, V]) Watch(ctx context.Context, from Version) iter.Seq[Change[K, Entry[P, K, V]]] {
 	return func(yield func(Change[K, Entry[P, K, V]]) bool) {
 		r.core.Watch(ctx, from, func(e *engine.Event) bool {

@@ -86,9 +86,9 @@ func TestQuotaOfOtherKinds(t *testing.T) {
 	t.Parallel()
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		ctx, value, quota := t.Context(), strings.Repeat("x", 300), collections.Quota(400)
-		q := mustOpen[*collections.PriorityQueue[int, int, string]](t)(collections.NewPriorityQueue[int, int, string](net.Node(0), "q", quota))
-		mustWrite[string](t)(q.Push(ctx, 1, 1, value))
-		exceedsQuota[collections.Outcome[string]](t, "Push")(q.Push(ctx, 1, 2, value))
+		q := mustOpen[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](net.Node(0), "q", quota))
+		mustWrite[string](t)(q.Push(ctx, 1, "a", value))
+		exceedsQuota[collections.Outcome[string]](t, "Push")(q.Push(ctx, 1, "b", value))
 		job, err := q.Take(ctx, time.Minute)
 		if err == nil {
 			err = job.Done(ctx)
@@ -96,7 +96,7 @@ func TestQuotaOfOtherKinds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		mustWrite[string](t)(q.Push(ctx, 1, 2, value))
+		mustWrite[string](t)(q.Push(ctx, 1, "b", value))
 
 		v := mustOpen[*collections.Vec[string]](t)(collections.NewVec[string](net.Node(0), "v", quota, collections.Bounded(1)))
 		for _, s := range []string{value, value, value + value} {

@@ -425,7 +425,7 @@ func TestSyncLarge(t *testing.T) {
 		"map":   {openMap[int, string], "putall", "%d=%s"},
 		"set":   {openSet[string], "addall", "%d%s"},
 		"vec":   {openVec[string], "extend", "%d%s"},
-		"queue": {openQueue[int, int, string], "pushall", "5:%d=%s"},
+		"queue": {openQueue[int, string, string], "pushall", "5:%d=%s"},
 	} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()

@@ -236,7 +236,7 @@ func TestIncompatibleTypesAreRejected(t *testing.T) {
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		m := intMap(t, net.Node(0), "m")
 		mustWrite[int](t)(m.Put(t.Context(), 1, 1))
-		q := mustOpen[driver](t)(openQueue[int, int, string](net.Node(0), "q", false))
+		q := mustOpen[driver](t)(openQueue[int, string, string](net.Node(0), "q", false))
 		if _, _, err := q.exec(t.Context(), "push", []string{"1:1=1"}); err != nil {
 			t.Fatal(err)
 		}
@@ -250,7 +250,7 @@ func TestIncompatibleTypesAreRejected(t *testing.T) {
 			"values":     {openMap[int, string], "m", "put 1 x", []string{"int", "string"}},
 			"keys":       {openMap[string, int], "m", "put x 1", []string{"i64", "string"}},
 			"wider keys": {openMap[int32, int], "m", "put 2 1", []string{"i64", "i32"}},
-			"priorities": {openQueue[float64, int, string], "q", "push 1.5:2=1", []string{"i64", "f64"}},
+			"priorities": {openQueue[float64, string, string], "q", "push 1.5:2=1", []string{"i64", "f64"}},
 		} {
 			h, err := c.open(net.Node(1), c.name, false)
 			if err != nil {
@@ -288,7 +288,7 @@ func TestIncompatibleTypesAreRejected(t *testing.T) {
 		if _, err := collections.NewMap[int, string](net.Node(0), "m"); !errors.Is(err, collections.ErrTypeMismatch) {
 			t.Errorf("another type on the same node: %v", err)
 		}
-		if _, err := openQueue[float64, int, string](net.Node(0), "q", false); !errors.Is(err, collections.ErrTypeMismatch) {
+		if _, err := openQueue[float64, string, string](net.Node(0), "q", false); !errors.Is(err, collections.ErrTypeMismatch) {
 			t.Errorf("other priorities on the same node: %v", err)
 		}
 	})

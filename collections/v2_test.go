@@ -20,8 +20,8 @@ type v2Command struct {
 
 // v2StateMachine is the state machine of a version 2 replica.
 type v2StateMachine struct {
-	kind string
-	*replica.Replica
+	kind  string
+	state replica.Opaque
 }
 
 func (m v2StateMachine) Signature() id.ID {
@@ -30,23 +30,23 @@ func (m v2StateMachine) Signature() id.ID {
 
 func (m v2StateMachine) Apply(ctx groups.ApplyContext, c v2Command) replica.Result {
 	at := replica.LogPosition{Version: uint64(ctx.Index), Time: ctx.Time.UnixNano()}
-	return m.Replica.Apply(at, &replica.Command{Type: c.Type, Since: c.Since, If: c.If, Do: c.Do})
+	return m.state.Apply(at, &replica.Command{Type: c.Type, Since: c.Since, If: c.If, Do: c.Do})
 }
 
 func (m v2StateMachine) Query(struct{}) (none replica.Result) { return none }
 
-func (m v2StateMachine) Snapshot() (groups.View, error) { return v2View{m.Freeze()}, nil }
+func (m v2StateMachine) Snapshot() (groups.View, error) { return v2View{m.state.Snapshot()}, nil }
 
-func (m v2StateMachine) Restore(r io.Reader) error { return m.Replica.Restore(r) }
+func (m v2StateMachine) Restore(r io.Reader) error { return m.state.Restore(r) }
 
-type v2View struct{ *replica.Frozen }
+type v2View struct{ io.WriterTo }
 
 func (v2View) Release() {}
 
 // joinAsV2 makes a node join a collection as a version 2 replica.
 func joinAsV2(t *testing.T, net *mosaik.Network, kind string, rows replica.Kind, name string) *groups.Group[v2Command, struct{}, replica.Result] {
 	t.Helper()
-	g, err := groups.Join(net, groups.OpenKey("collection "+name), func() v2StateMachine { return v2StateMachine{kind, replica.New(rows)} })
+	g, err := groups.Join(net, groups.OpenKey("collection "+name), func() v2StateMachine { return v2StateMachine{kind, replica.NewOpaque(rows)} })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,6 +54,8 @@ func (r *VecReader[T]) Front() (T, bool) { return r.Get(0) }
 func (r *VecReader[T]) Back() (v T, ok bool) { return r.value(replica.Last) }
 
 // All returns the positions and elements in order, as of the start of the loop.
+//
+//go:noinline
 func (r *VecReader[T]) All() iter.Seq2[int, T] {
 	return func(yield func(int, T) bool) {
 		r.local.List(func(i int, x *engine.Row) bool {

@@ -212,19 +212,19 @@ func workUntilLast[V any](t *testing.T, q *collections.PriorityQueue[int, string
 // attempts, and cause no writes while no other job is waiting.
 func TestWorkSkipsUnreadableJobs(t *testing.T) {
 	t.Parallel()
-	type narrow struct{ Cents int32 }
-	type wide struct{ Cents int64 }
+	type narrow = uint16
+	type wide = uint32
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		ctx, once := t.Context(), collections.MaxAttempts(1)
 		old := mustOpen[*collections.PriorityQueue[int, string, narrow]](t)(collections.NewPriorityQueue[int, string, narrow](net.Node(0), "jobs", once))
-		mustWrite[narrow](t)(old.Push(ctx, 0, "first", narrow{1}))
+		mustWrite[narrow](t)(old.Push(ctx, 0, "first", 1))
 		next := mustOpen[*collections.PriorityQueue[int, string, wide]](t)(collections.NewPriorityQueue[int, string, wide](net.Node(1), "jobs", once))
 		var large []collections.Entry[int, string, wide]
 		for i := range 300 { // more than maxClaimBatch
-			large = append(large, collections.Entry[int, string, wide]{Key: fmt.Sprint(i), Value: wide{1 << 40}})
+			large = append(large, collections.Entry[int, string, wide]{Key: fmt.Sprint(i), Value: 70_000})
 		}
 		mustWrite[int](t)(next.PushAll(ctx, large...))
-		mustWrite[wide](t)(next.Push(ctx, 0, "last", wide{2}))
+		mustWrite[wide](t)(next.Push(ctx, 0, "last", 2))
 		if got := workUntilLast(t, old); !slices.Equal(got, []string{"first", "last"}) {
 			t.Errorf("the old worker ran %q", got)
 		}
