@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -166,120 +167,171 @@ Variables that take ~on~ and ~off~ also accept ~true~, ~false~, ~yes~, ~no~, ~1~
 |---|---|---|
 `
 
-// sharedFlags is a set of flags that many commands have. The reference lists each set once.
+// flagRow is the description of a flag. Commands share a flag if its rows are equal.
+type flagRow struct{ name, syntax, defaultValue, meaning string }
+
+// flagRows returns the flags of cmd, followed by the flags that all of its subcommands share.
+func flagRows(cmd *cobra.Command) (rows []flagRow) {
+	escaper := strings.NewReplacer("|", `\|`, "*", `\*`, "$", `\$`, "<", `\<`)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		valueName, usage := pflag.UnquoteUsage(f)
+		row := flagRow{name: f.Name, syntax: strings.TrimSpace("--" + f.Name + " " + valueName), meaning: escaper.Replace(usage)}
+		if f.Shorthand != "" {
+			row.syntax = "-" + f.Shorthand + ", " + row.syntax
+		}
+		if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
+			row.defaultValue = "`" + f.DefValue + "`"
+		}
+		rows = append(rows, row)
+	})
+	subcommands := visibleCommands(cmd)
+	if len(subcommands) == 0 {
+		return rows
+	}
+	common := flagRows(subcommands[0])
+	for _, sub := range subcommands[1:] {
+		missing := without(common, flagRows(sub))
+		common = without(common, missing)
+	}
+	return append(rows, common...)
+}
+
+// without returns the rows that are not in omit.
+func without(rows, omit []flagRow) []flagRow {
+	return slices.DeleteFunc(slices.Clone(rows), func(row flagRow) bool { return slices.Contains(omit, row) })
+}
+
+// sharedFlags is a set of flags that many commands have, and that has its own section.
 type sharedFlags struct {
 	title string
-	flags *pflag.FlagSet
+	rows  []flagRow
 }
 
 func newSharedFlags(title string, add func(*cobra.Command)) sharedFlags {
 	cmd := new(cobra.Command)
 	add(cmd)
-	return sharedFlags{title, cmd.Flags()}
+	return sharedFlags{title, flagRows(cmd)}
 }
 
-// containedIn reports whether flags contains every flag of the set, with the same help text.
-func (s sharedFlags) containedIn(flags *pflag.FlagSet) bool {
-	all := true
-	s.flags.VisitAll(func(want *pflag.Flag) {
-		got := flags.Lookup(want.Name)
-		all = all && got != nil && got.Usage == want.Usage
-	})
-	return all
+// referenceWriter describes each flag and subcommand once, and links to that section where it occurs again.
+type referenceWriter struct {
+	strings.Builder
+	shared         []sharedFlags
+	flagSection    map[flagRow]string // the heading under which a flag is described
+	commandSection map[string]string  // the heading of a subcommand, by its usage, help and flags
 }
 
 // generateReference returns the contents of docs/reference.md.
 func generateReference() string {
-	var b strings.Builder
+	b := &referenceWriter{
+		shared: []sharedFlags{
+			newSharedFlags("Network flags", new(netflags.Network).Add),
+			newSharedFlags("Collection access flags", new(netflags.Access).Add),
+		},
+		flagSection:    make(map[flagRow]string),
+		commandSection: make(map[string]string),
+	}
 	b.WriteString(strings.ReplaceAll(referenceHeader, "~", "`"))
 	for _, v := range envVars {
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", v.name, v.usedBy, v.meaning)
+		fmt.Fprintf(b, "| `%s` | %s | %s |\n", v.name, v.usedBy, v.meaning)
 	}
 
 	b.WriteString("\n## Exit codes\n\n| code | command | meaning |\n|---|---|---|\n")
 	for _, e := range exitCodes {
-		fmt.Fprintf(&b, "| %v | %s | %s |\n", e.code, e.command, e.meaning)
+		fmt.Fprintf(b, "| %v | %s | %s |\n", e.code, e.command, e.meaning)
 	}
 
 	b.WriteString("\n## Shared flags\n\nEvery command accepts `--help`. `mosaik --version` is the same as `mosaik version`.\n")
-	shared := []sharedFlags{
-		newSharedFlags("Network flags", new(netflags.Network).Add),
-		newSharedFlags("Collection access flags", new(netflags.Access).Add),
-	}
-	for _, s := range shared {
-		fmt.Fprintf(&b, "\n### %s\n", s.title)
-		writeFlags(&b, s.flags)
+	b.WriteString("Flags that all subcommands of a command accept are listed once, under that command.\n")
+	for _, s := range b.shared {
+		fmt.Fprintf(b, "\n### %s\n", s.title)
+		b.writeFlags(s.title, s.rows)
 	}
 
 	b.WriteString("\n## Commands\n\n| command | purpose |\n|---|---|\n")
 	commands := visibleCommands(rootCommand())
 	for _, cmd := range commands {
-		fmt.Fprintf(&b, "| [`%s`](#%s) | %s |\n", cmd.Name(), anchor(cmd.CommandPath()), cmd.Short)
+		fmt.Fprintf(b, "| %s | %s |\n", link("`"+cmd.Name()+"`", cmd.CommandPath()), cmd.Short)
 	}
 	for _, cmd := range commands {
-		writeCommand(&b, cmd, "###", shared)
+		b.writeCommand(cmd, "###", nil)
 	}
 	return b.String()
 }
 
-// writeCommand writes the section for cmd, followed by the sections for its subcommands.
-func writeCommand(b *strings.Builder, cmd *cobra.Command, heading string, shared []sharedFlags) {
+// writeCommand writes the section for cmd without the inherited flags, followed by the sections for its subcommands.
+func (b *referenceWriter) writeCommand(cmd *cobra.Command, heading string, inherited []flagRow) {
 	fmt.Fprintf(b, "\n%s %s\n\n", heading, cmd.CommandPath())
 	usage, help := cmd.UseLine(), cmp.Or(cmd.Long, cmd.Short)
+	subject := "The command"
 	if cmd.HasSubCommands() {
 		usage = cmd.CommandPath() + " COMMAND"
+		subject = "Each subcommand"
 	}
 	if strings.HasPrefix(cmd.CommandPath(), "mosaik completion") {
 		help = cmd.Short // cobra's long help consists of installation instructions
 	}
 	fmt.Fprintf(b, "```\nUsage: %s\n\n%s\n```\n", usage, strings.TrimSpace(help))
-
-	var links []string
-	listed := make(map[string]bool)
-	for _, s := range shared {
-		if s.containedIn(cmd.Flags()) {
-			links = append(links, fmt.Sprintf("[%s](#%s)", strings.ToLower(s.title), anchor(s.title)))
-			s.flags.VisitAll(func(f *pflag.Flag) { listed[f.Name] = true })
-		}
-	}
-	own := pflag.NewFlagSet(cmd.Name(), pflag.ContinueOnError)
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if !listed[f.Name] {
-			own.AddFlag(f)
-		}
-	})
-	writeFlags(b, own)
-	if len(links) > 0 {
-		fmt.Fprintf(b, "\nThe command accepts the %s.\n", strings.Join(links, " and the "))
-	}
-
-	if strings.HasPrefix(cmd.Short, "Deprecated") {
+	if strings.HasPrefix(cmd.Short, "Deprecated") && cmd.HasSubCommands() {
 		return // the replacement documents the subcommands
 	}
+
+	all := flagRows(cmd)
+	own := without(all, inherited)
+	var sets []string
+	for _, s := range b.shared {
+		if len(without(s.rows, own)) == 0 {
+			sets = append(sets, link(strings.ToLower(s.title), s.title))
+			own = without(own, s.rows)
+		}
+	}
+	b.writeFlags(cmd.CommandPath(), own)
+	if len(sets) > 0 {
+		fmt.Fprintf(b, "\n%s accepts the %s.\n", subject, strings.Join(sets, " and the "))
+	}
+
+	var repeated []string
+	var distinct []*cobra.Command
 	for _, sub := range visibleCommands(cmd) {
-		writeCommand(b, sub, heading+"#", shared)
+		key := fmt.Sprintln(sub.Use, sub.Short, sub.Long, flagRows(sub))
+		if section, ok := b.commandSection[key]; ok {
+			repeated = append(repeated, link("`"+sub.Name()+"`", section))
+			continue
+		}
+		b.commandSection[key] = sub.CommandPath()
+		distinct = append(distinct, sub)
+	}
+	if len(repeated) > 0 {
+		fmt.Fprintf(b, "\n`%s` also has these subcommands, which are described above: %s.\n", cmd.CommandPath(), strings.Join(repeated, ", "))
+	}
+	for _, sub := range distinct {
+		b.writeCommand(sub, heading+"#", all)
 	}
 }
 
-// writeFlags writes a table of flags, or nothing if the set is empty.
-func writeFlags(b *strings.Builder, flags *pflag.FlagSet) {
-	if !flags.HasAvailableFlags() {
+// writeFlags writes the table of flags for a section, or nothing if there are no rows. Several flags that one earlier
+// section describes share a row with a link. A single such flag is repeated, because a link would save nothing.
+func (b *referenceWriter) writeFlags(section string, rows []flagRow) {
+	if len(rows) == 0 {
 		return
 	}
+	names := make(map[string][]string) // by the section that describes the flags
+	for _, row := range rows {
+		first := cmp.Or(b.flagSection[row], section)
+		b.flagSection[row] = first
+		names[first] = append(names[first], "`--"+row.name+"`")
+	}
+	maps.DeleteFunc(names, func(first string, flags []string) bool { return first == section || len(flags) == 1 })
+
 	b.WriteString("\n| flag | default | meaning |\n|---|---|---|\n")
-	escaper := strings.NewReplacer("|", `\|`, "*", `\*`, "$", `\$`, "<", `\<`)
-	flags.VisitAll(func(f *pflag.Flag) {
-		valueName, usage := pflag.UnquoteUsage(f)
-		name := strings.TrimSpace("--" + f.Name + " " + valueName)
-		if f.Shorthand != "" {
-			name = "-" + f.Shorthand + ", " + name
+	for _, row := range rows {
+		if names[b.flagSection[row]] == nil {
+			fmt.Fprintf(b, "| `%s` | %s | %s |\n", row.syntax, row.defaultValue, row.meaning)
 		}
-		defaultValue := ""
-		if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
-			defaultValue = "`" + f.DefValue + "`"
-		}
-		fmt.Fprintf(b, "| `%s` | %s | %s |\n", name, defaultValue, escaper.Replace(usage))
-	})
+	}
+	for _, first := range slices.Sorted(maps.Keys(names)) {
+		fmt.Fprintf(b, "| %s |  | see %s |\n", strings.Join(names[first], ", "), link(first, first))
+	}
 }
 
 // visibleCommands returns the subcommands that the help of cmd lists, sorted by name.
@@ -287,5 +339,7 @@ func visibleCommands(cmd *cobra.Command) []*cobra.Command {
 	return slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return !c.IsAvailableCommand() })
 }
 
-// anchor returns the Markdown anchor of a heading that consists of letters and spaces.
-func anchor(heading string) string { return strings.ReplaceAll(strings.ToLower(heading), " ", "-") }
+// link returns a Markdown link to a heading that consists of letters, hyphens and spaces.
+func link(text, heading string) string {
+	return fmt.Sprintf("[%s](#%s)", text, strings.ReplaceAll(strings.ToLower(heading), " ", "-"))
+}
