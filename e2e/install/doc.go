@@ -1,2 +1,2 @@
-// Package install follows the installation steps of the README and the manual in directories outside the repository.
+// Package install runs the commands of the README, and the installation steps of the manual.
 package install

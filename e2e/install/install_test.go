@@ -21,10 +21,12 @@ import (
 // release is the module version under which the tests publish the working tree.
 var release = module.Version{Path: "github.com/mosaik-go/mosaik", Version: "v0.99.0"}
 
+var codeBlock = regexp.MustCompile("(?s)```\\w*\n(.*?)```")
+
 // block returns the first code block of a page that contains the text.
 func block(t *testing.T, page, text string) string {
 	t.Helper()
-	for _, m := range regexp.MustCompile("(?s)```\\w*\n(.*?)```").FindAllStringSubmatch(read(t, build.Root(), page), -1) {
+	for _, m := range codeBlock.FindAllStringSubmatch(read(t, build.Root(), page), -1) {
 		if strings.Contains(m[1], text) {
 			return m[1]
 		}
@@ -49,16 +51,16 @@ func write(t *testing.T, file, text string) {
 	}
 }
 
-// user simulates a user with a separate module cache and git configuration. Dependencies come from the real module
-// cache, which go mod tidy has filled, so the tests need no network.
+// user runs commands in a shell.
 type user struct {
 	t   *testing.T
 	dir string // working directory
 	env []string
 }
 
-// newUser returns a user whose module cache does not contain mosaik. The proxies are tried before the real module
-// cache.
+// newUser returns a user with a separate git configuration, and a separate module cache that does not contain mosaik.
+// Modules come from the proxies, or else from the real module cache, which go mod tidy has filled, so the tests need no
+// network.
 func newUser(t *testing.T, cache string, proxies ...string) *user {
 	t.Helper()
 	for _, dir := range []string{"github.com/mosaik-go", "cache/download/github.com/mosaik-go"} {
@@ -80,19 +82,18 @@ func (u *user) shell(script string) *exec.Cmd {
 	return cmd
 }
 
-// runFirstProgram saves the README's program, and runs setup and then the README's steps in one shell.
-func (u *user) runFirstProgram(setup string) {
+// goRun starts a "go run" command. stop interrupts the program, and checks that it exits with code 0.
+func (u *user) goRun(command string) (p *proctest.Process, stop func()) {
 	t := u.t
 	t.Helper()
-	write(t, filepath.Join(u.dir, "main.go"), block(t, "README.md", "package main"))
-	steps, ok := strings.CutSuffix(block(t, "README.md", "go mod init"), "go run .\n")
+	args, ok := strings.CutPrefix(command, "go run ")
 	if !ok {
-		t.Fatal("the README's steps do not end with go run")
+		t.Fatalf("%q is not a go run command", command)
 	}
 	// Building first excludes compile time from the wait for the program. The wrapper prints the pid to interrupt,
 	// because go run does not forward signals.
-	proctest.MustRun(t, u.shell(setup+steps+"go build -o /dev/null ."))
-	p := proctest.Start(t, u.shell(`exec go run -exec 'sh -c "echo $$; exec $0"' .`))
+	proctest.MustRun(t, u.shell("go run -exec true "+args))
+	p = proctest.Start(t, u.shell(`exec go run -exec 'sh -c "echo $$; exec $0"' `+args))
 	program, err := strconv.Atoi(p.Next())
 	if err != nil {
 		t.Fatal(err)
@@ -101,12 +102,25 @@ func (u *user) runFirstProgram(setup string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer process.Kill()
-	p.Expect(`^home 1$`)
-	if err := process.Signal(os.Interrupt); err != nil {
-		t.Fatal(err)
+	t.Cleanup(func() { _ = process.Kill() })
+	return p, func() {
+		t.Helper()
+		if err := process.Signal(os.Interrupt); err != nil {
+			t.Fatal(err)
+		}
+		p.Finish()
 	}
-	p.Finish()
+}
+
+// runFirstProgram saves the README's program in a new module, runs the steps that add mosaik to it, and runs it.
+func (u *user) runFirstProgram(steps string) {
+	t := u.t
+	t.Helper()
+	write(t, filepath.Join(u.dir, "main.go"), block(t, "README.md", "package main"))
+	proctest.MustRun(t, u.shell("go mod init first\n"+steps))
+	p, stop := u.goRun("go run .")
+	p.Expect(`^home 1$`)
+	stop()
 }
 
 // publishZip returns the URL of a module proxy that serves the working tree.
@@ -141,18 +155,19 @@ func publishGit(u *user) string {
 func TestInstall(t *testing.T) {
 	cache := t.TempDir() // One path for all cases lets them share the build cache.
 	proxy := publishZip(t)
+	goGet := block(t, "docs/install.md", "go get")
 
 	const slow = "it compiles all dependencies in a new module cache"
 	t.Run("module zip", func(t *testing.T) {
 		tier.Need(t, tier.Long, slow)
-		newUser(t, cache, proxy).runFirstProgram("")
+		newUser(t, cache, proxy).runFirstProgram(goGet)
 	})
 
 	t.Run("git URL", func(t *testing.T) {
 		tier.Need(t, tier.Long, slow)
 		tier.Tool(t, "git")
 		u := newUser(t, cache)
-		u.runFirstProgram(strings.Replace(block(t, "docs/install.md", "insteadOf"), "/srv/git/mosaik", publishGit(u), 1))
+		u.runFirstProgram(strings.Replace(block(t, "docs/install.md", "insteadOf"), "/srv/git/mosaik", publishGit(u), 1) + goGet)
 	})
 
 	// A program does not get the dependencies of the store, the tests and the linter unless it uses them.

@@ -144,6 +144,24 @@ func TestREADMEShowsExample(t *testing.T) {
 	}
 }
 
+// TestREADMEQuotesPerformancePage checks each row of the README's table of ratios against docs/performance.md.
+func TestREADMEQuotesPerformancePage(t *testing.T) {
+	t.Parallel()
+	rows := regexp.MustCompile(`(?m)^\| (\d+), (in memory|on disk) \| (\S+) \| (\S+) (\| .*)$`).FindAllStringSubmatch(readFile(t, "README.md"), -1)
+	if len(rows) == 0 {
+		t.Fatal("the README has no ratios")
+	}
+	for _, m := range rows {
+		callers, storage, rate, hashicorp, others := m[1], m[2], m[3], m[4], m[5]
+		_, table, _ := strings.Cut(readFile(t, "docs/performance.md"), "| commands "+storage+",")
+		_, row, _ := strings.Cut(table, " "+callers+" | ")
+		row, _, _ = strings.Cut(row, "\n")
+		if !strings.HasPrefix(row, rate+" (") || !strings.Contains(row, ") | "+hashicorp+" |") || !strings.HasSuffix(row, others) {
+			t.Errorf("the README has %q, but docs/performance.md has %q", m[0], row)
+		}
+	}
+}
+
 // walk calls fn for each file of the module whose name has the given suffix.
 func walk(t *testing.T, suffix string, fn func(path, text string)) {
 	t.Helper()
