@@ -88,7 +88,9 @@
 // [PriorityQueue.Enqueue] adds a [JobSpec], and [PriorityQueue.RunPool] runs a handler for each [Job] with the settings
 // of a [Pool]. A job whose handler fails is retried according to the queue's [JobPolicy]; a handler can also return
 // [Permanent] or [Snooze]. A job runs again if its worker crashes, so handlers must be idempotent.
-// [PriorityQueue.RunPeriodic] enqueues jobs on a schedule from [Cron] or [Every].
+//
+// [PriorityQueue.SetSchedule] stores a schedule, for which the queue itself enqueues a job at each tick. Use
+// [PriorityQueue.RunPeriodic] only if your program must compute the job for each tick.
 //
 // Package [github.com/mosaik-go/mosaik/jobs] is a smaller API for queues with string keys and integer priorities.
 //

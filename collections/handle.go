@@ -104,8 +104,9 @@ func (h *handle) Close() error { return h.core.Close() }
 func (h *handle) Export(ctx context.Context, w io.Writer) error { return h.core.Export(ctx, w) }
 
 // Backup writes the whole collection to w without blocking writes, and returns the version of the backup; see
-// [groups.Group.Backup]. To bootstrap a new collection from a backup, open it with WithGroup(groups.StartFrom(...)) or
-// run "mosaik store restore". Use Export to process individual elements.
+// [groups.Group.Backup]. To restore the backup, run "mosaik restore", or open a new collection with
+// WithGroup(groups.StartFrom(groups.BackupIn(path, name))). Both revoke the leases in the backup. Use Export to process
+// individual elements.
 //
 //go:noinline
 func (h *handle) Backup(ctx context.Context, w io.Writer) (Version, error) {

@@ -148,9 +148,11 @@ func WithStorage(s logstore.Store) Option {
 func ExpectMembers(n int) Option { return scopeExpectMembers.of(WithGroup(groups.ExpectMembers(n))) }
 
 // Observer gives this node a replica without a vote. The node reads and writes like any other writer, but never
-// bootstraps the collection. Use it for short-lived processes such as workers, which should not count toward the
-// quorum. A node that keeps the collection in memory has no vote anyway if other nodes keep it on disk, but without
-// this option it may bootstrap the collection while those nodes are down. See docs/howto/servers-and-workers.md.
+// bootstraps the collection. Use it for a process that needs local reads or transactions, but must not count toward the
+// quorum. Other short-lived processes, such as workers, should use a client; see docs/howto/servers-and-workers.md.
+//
+// A node that keeps the collection in memory has no vote anyway if other nodes keep it on disk, but without this option it
+// may bootstrap the collection while those nodes are down.
 func Observer() Option { return scopeObserver.of(WithGroup(groups.WithPreference(groups.Observer))) }
 
 // Voter lets a [JSON] handle vote and bootstrap the collection, as handles with Go types do by default. Use it for a

@@ -54,7 +54,7 @@ func Cron(expression string, location *time.Location) (Schedule, error) {
 }
 
 // RunPeriodic enqueues a job at each tick of a schedule until ctx is done, and then returns nil. It makes the queue
-// managed; see [PriorityQueue].
+// managed; see [PriorityQueue]. Prefer [PriorityQueue.SetSchedule] unless your program must compute the job for each tick.
 //
 // Run it with the same configuration in any number of processes. The queue records each tick in the same atomic write
 // as its job, so each tick is enqueued exactly once, as long as one of the processes can reach the queue. Ticks are

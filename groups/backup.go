@@ -25,8 +25,8 @@ var ErrBadBackup = format.ErrFormat
 // query does, and can fail with the same errors. If Backup fails or ctx is done, the partial output is rejected when it
 // is read.
 //
-// [StartFrom] bootstraps a group from a backup. A backup contains only the state, including its [Parts], and not the
-// members, votes or keys. To save several groups at one point in time, use package groups/backup.
+// [StartFrom] with [BackupIn] bootstraps a group from a backup. A backup contains only the state, including its [Parts], and
+// not the members, votes or keys. To save several groups at one point in time, use package groups/backup.
 func (g *handle) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	const op = "groups: backup"
 	if err := g.checkUsable(ctx); err != nil {

@@ -53,7 +53,7 @@ func ExampleSnapshotter() {
 	if _, err := tonight.ExecuteMany(ctx, "Ada", "Grace"); err != nil {
 		log.Fatal(err)
 	}
-	var backup bytes.Buffer // usually a file; see groups.BackupFile
+	var backup bytes.Buffer // usually a file; see groups.BackupIn
 	if _, err := tonight.Backup(ctx, &backup); err != nil {
 		log.Fatal(err)
 	}

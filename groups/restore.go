@@ -132,7 +132,8 @@ func BackupIn(path, group string) Source {
 // quorum.
 //
 // If group is zero, the group id in the backup is used. RestoreStore verifies the whole backup before it takes effect.
-// Unlike with [RestoreAll], the leases in the backup of a collection stay valid.
+//
+// Prefer [RestoreAll]. With RestoreStore, the leases in the backup of a collection stay valid, and fencing tokens are not raised.
 func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (BackupInfo, error) {
 	const op = "groups: restore backup"
 	s, err := stageRestore(ctx, store, group, r)
