@@ -144,13 +144,8 @@ func (cl *Client) Prepare(ctx context.Context) error {
 	return nil
 }
 
-// PrepareWrite implements engine.Backend.
-func (cl *Client) PrepareWrite(ctx context.Context) error {
-	if cl.Declared.Load() {
-		return nil
-	}
-	return cl.Strong(ctx) // also fetches the schema
-}
+// PrepareUndeclared implements engine.Backend. It fetches the schema.
+func (cl *Client) PrepareUndeclared(ctx context.Context) error { return cl.Strong(ctx) }
 
 // The following methods implement engine.Backend.
 
@@ -162,13 +157,7 @@ func (cl *Client) Close() error {
 
 func (cl *Client) Declare(ctx context.Context) error { return cl.SendDeclare(ctx, cl.Strong) }
 
-func (*Client) WriteID(ctx context.Context) (*engine.WriteID, error) { return engine.WriteIDOf(ctx) }
-
-func (cl *Client) Apply(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
-	return cl.ApplyInGroup(ctx, cmd, cl.execute)
-}
-
-func (cl *Client) ApplyMany(ctx context.Context, cmds ...replica.Command) ([]*exchange.Reply, error) {
+func (cl *Client) ExecuteMany(ctx context.Context, cmds ...replica.Command) ([]*exchange.Reply, error) {
 	x := &exchange.Write{Commands: cmds}
 	if err := cl.Submit(ctx, x); err != nil {
 		return nil, err

@@ -15,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// execute sends a command of a client whose types are declared.
-func (cl *Client) execute(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+// Execute implements engine.Backend.
+func (cl *Client) Execute(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
 	if cl.Kind.Prioritized {
 		cl.NoteOwnReplacement(ctx, &cmd)
 	}

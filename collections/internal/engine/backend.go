@@ -31,17 +31,16 @@ type Backend interface {
 
 // executor is the part of a backend that writes.
 type executor interface {
-	// PrepareWrite must be called before a write encodes anything.
-	PrepareWrite(context.Context) error
+	// PrepareUndeclared is [Collection.PrepareWrite] for a handle whose types are not known to be in the schema.
+	PrepareUndeclared(context.Context) error
 	// Declare adds the handle's types to the schema; see [Collection.EnsureDeclared].
 	Declare(context.Context) error
-	// WriteID returns the identity that the caller has given to a write, or nil.
-	WriteID(context.Context) (*WriteID, error)
-	// Apply executes a command. The result is never nil.
-	Apply(context.Context, replica.Command) (*exchange.Reply, groups.Index, error)
-	// ApplyMany executes commands in one call of the group, without the preparations of Apply.
-	ApplyMany(context.Context, ...replica.Command) ([]*exchange.Reply, error)
-	// Abort reports that a write has failed before it reached Apply.
+	// Execute executes a command for [Collection.Apply], which must be its only caller. The result is never nil.
+	Execute(context.Context, replica.Command) (*exchange.Reply, groups.Index, error)
+	// ExecuteMany executes commands in one call of the group, without the preparations of [Collection.Apply]. The commands
+	// must neither add data nor raise the format of the collection.
+	ExecuteMany(context.Context, ...replica.Command) ([]*exchange.Reply, error)
+	// Abort reports that a write has failed before it reached Execute.
 	Abort(error)
 	// AwaitTurn waits until a command that is in the wait queue should be sent again.
 	AwaitTurn(context.Context, *replica.Command) error

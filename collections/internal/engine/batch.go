@@ -71,7 +71,7 @@ func fitsCommand(digest uint64, op replica.Op) bool {
 
 // WriteMany implements Handle. If a request cannot be encoded, nothing is written.
 func (c *Collection) WriteMany(ctx context.Context, all iter.Seq[Request]) (Outcome, error) {
-	if err := c.Backend.PrepareWrite(ctx); err != nil {
+	if err := c.PrepareWrite(ctx); err != nil {
 		return Outcome{}, err
 	}
 	var ops []replica.Op
@@ -88,7 +88,7 @@ func (c *Collection) WriteMany(ctx context.Context, all iter.Seq[Request]) (Outc
 // writeBatches executes operations in batches. Outcome.Value is the number of rows that the completed batches removed
 // or retried, and otherwise added. If an operation is too large for a command, nothing is written.
 func (c *Collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcome, error) {
-	id, err := c.Backend.WriteID(ctx)
+	id, err := c.WriteID(ctx)
 	if err != nil {
 		return Outcome{}, err
 	}
@@ -110,7 +110,7 @@ func (c *Collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcom
 		} else {
 			cmd := c.Command(b.ops...)
 			cmd.Identity = b.identity
-			a, v, err = c.Backend.Apply(ctx, cmd)
+			a, v, err = c.Apply(ctx, cmd)
 		}
 		if err != nil {
 			break

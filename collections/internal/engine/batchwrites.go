@@ -94,16 +94,16 @@ func batchWritesOf(ctx context.Context, o *replica.Identity) *BatchWrites {
 	return w
 }
 
-// executeReserved calls execute between reserveBatch and, unless the command has used up its offsets, the release.
-func executeReserved(ctx context.Context, c *Collection, cmd replica.Command, execute func(context.Context, replica.Command) (*exchange.Reply, groups.Index, error)) (*exchange.Reply, groups.Index, error) {
+// executeReserved executes a command between reserveBatch and, unless the command has used up its offsets, the release.
+func executeReserved(ctx context.Context, c *Collection, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
 	if batchWritesOf(ctx, cmd.Identity) == nil {
-		return execute(ctx, cmd)
+		return c.Backend.Execute(ctx, cmd)
 	}
 	release, err := reserveBatch(ctx, c, cmd.Identity)
 	if err != nil {
 		return new(exchange.Reply), 0, err
 	}
-	res, version, err := execute(context.WithValue(ctx, batchWritesKey{}, nil), cmd) // its lookups are not further writes
+	res, version, err := c.Backend.Execute(context.WithValue(ctx, batchWritesKey{}, nil), cmd) // its lookups are not further writes
 	if err != nil || !res.Replayed && !cmd.IsFinal(&res.Result) {
 		release()
 	}

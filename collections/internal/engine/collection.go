@@ -34,6 +34,8 @@ type Collection struct {
 	Name    string
 	Kind    Kind
 	Reader  bool
+	// InTxn is set if the backend is a transaction.
+	InTxn bool
 	// Capacity is the limit requested with Bounded. Zero means that the option was not given.
 	Capacity uint64
 	Types    *coding.Types
@@ -124,9 +126,20 @@ func handleTypes(pair, priorityPair coding.Pair) (t, priorities *coding.Types, e
 // Background runs f in a goroutine that Close waits for. It returns false if the handle is closed.
 func (c *Collection) Background(f func()) bool { return c.Tasks.TryGo(f) }
 
-// ApplyInGroup implements executor.Apply for the backends whose commands reach the group. It declares the handle's types
-// if the schema does not contain them, calls execute and records the outcome.
-func (c *Collection) ApplyInGroup(ctx context.Context, cmd replica.Command, execute func(context.Context, replica.Command) (*exchange.Reply, groups.Index, error)) (res *exchange.Reply, version groups.Index, err error) {
+// PrepareWrite must be called before a write encodes anything.
+func (c *Collection) PrepareWrite(ctx context.Context) error {
+	if c.Declared.Load() {
+		return nil
+	}
+	return c.Backend.PrepareUndeclared(ctx)
+}
+
+// Apply declares the handle's types if the schema does not contain them, passes a command to the backend, and records the
+// outcome. The result is never nil.
+func (c *Collection) Apply(ctx context.Context, cmd replica.Command) (res *exchange.Reply, version groups.Index, err error) {
+	if c.InTxn { // the other steps apply to the commit
+		return c.Backend.Execute(ctx, cmd)
+	}
 	if t := c.TxnOf(ctx); t != nil {
 		t.Abort(errWrongHandle)
 		err = fault.NotApplied(errWrongHandle)
@@ -134,7 +147,7 @@ func (c *Collection) ApplyInGroup(ctx context.Context, cmd replica.Command, exec
 		err = c.EnsureDeclared(ctx)
 	}
 	if err == nil {
-		res, version, err = executeReserved(ctx, c, cmd, execute)
+		res, version, err = executeReserved(ctx, c, cmd)
 	} else {
 		res = new(exchange.Reply)
 	}
@@ -153,7 +166,7 @@ func (c *Collection) EnsureDeclared(ctx context.Context) error {
 	if c.Declared.Load() {
 		return nil
 	}
-	if err := c.Backend.PrepareWrite(ctx); err != nil {
+	if err := c.PrepareWrite(ctx); err != nil {
 		return err
 	}
 	schema := c.Backend.Schema()
@@ -175,7 +188,7 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 		return fault.NotApplied(coding.ErrUndeclared)
 	}
 	cmd := replica.Command{Do: []replica.Op{replica.DeclareOp(own.Row, c.Capacity)}}
-	results, err := c.Backend.ApplyMany(c.WithSpanName(ctx, &cmd), cmd)
+	results, err := c.Backend.ExecuteMany(c.WithSpanName(ctx, &cmd), cmd)
 	if err == nil {
 		err = refreshSchema(ctx)
 	}

@@ -60,6 +60,14 @@ func HasWriteID(ctx context.Context) bool { return ctx.Value(WriteIDKey{}) != ni
 // WriteIDFunc determines the identity of a write when the write starts.
 type WriteIDFunc func(context.Context) (*WriteID, error)
 
+// WriteID is like [WriteIDOf], but the writes within a transaction have no identity, because its commit has one.
+func (c *Collection) WriteID(ctx context.Context) (*WriteID, error) {
+	if c.InTxn {
+		return nil, nil
+	}
+	return WriteIDOf(ctx)
+}
+
 // WriteIDOf returns the identity of the write that has the context ctx, or nil if it has none.
 func WriteIDOf(ctx context.Context) (id *WriteID, err error) {
 	switch v := ctx.Value(WriteIDKey{}).(type) {
@@ -133,12 +141,12 @@ func WithoutWriteID(ctx context.Context) context.Context {
 
 // ApplyIdentified is apply for a write that consists of one command.
 func (c *Collection) ApplyIdentified(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
-	id, err := c.Backend.WriteID(ctx)
+	id, err := c.WriteID(ctx)
 	if err != nil {
 		return new(exchange.Reply), 0, err
 	}
 	cmd.Identity = id.Identity(&cmd, 0)
-	return c.Backend.Apply(ctx, cmd)
+	return c.Apply(ctx, cmd)
 }
 
 // Recorded returns the result of an earlier command with the same Identity, or nil if there is none.
@@ -190,7 +198,7 @@ func (c *Collection) modifyRowIdentified(ctx context.Context, key replica.Text, 
 		}
 		cmd := c.Command(s.op)
 		cmd.If, cmd.Identity = checks, o
-		if res, version, err := c.Backend.Apply(ctx, cmd); err != nil || !res.Conflicted() || res.Replayed {
+		if res, version, err := c.Apply(ctx, cmd); err != nil || !res.Conflicted() || res.Replayed {
 			return res, version, err
 		}
 		if conflicts > 0 { // the next command reports a canceled context

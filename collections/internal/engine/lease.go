@@ -112,6 +112,6 @@ func VerifyLease(valid func(stale bool) (bool, error)) error {
 
 // TokenIdentity returns the Identity for an operation on the lease with a token, or nil if ctx has no identity.
 func (c *Collection) TokenIdentity(ctx context.Context, token string, ops ...replica.Op) (*replica.Identity, error) {
-	id, err := c.Backend.WriteID(ctx)
+	id, err := c.WriteID(ctx)
 	return id.Identity(&replica.Command{If: []replica.Check{{Key: replica.Text(token)}}, Do: ops}, 0), err
 }

@@ -104,7 +104,7 @@ func (c *Collection) QueueRow(s *replica.Schema, x replica.Row) *Row {
 
 // Pop implements Handle.
 func (c *Collection) Pop(ctx context.Context, act replica.Action) (*Row, Outcome, error) {
-	if err := c.Backend.PrepareWrite(ctx); err != nil {
+	if err := c.PrepareWrite(ctx); err != nil {
 		return nil, Outcome{}, err
 	}
 	res, version, err := c.ApplyRemoval(ctx, replica.Op{Act: act})
@@ -122,7 +122,7 @@ func (c *Collection) ResultRow(a *exchange.Reply) *Row {
 
 // RemoveRange implements Handle. A nil bound means unbounded. If exclusive is set, entries at the bounds are kept.
 func (c *Collection) RemoveRange(ctx context.Context, from, to any, exclusive bool) (Outcome, error) {
-	if err := c.Backend.PrepareWrite(ctx); err != nil {
+	if err := c.PrepareWrite(ctx); err != nil {
 		return Outcome{}, err
 	}
 	op := replica.Op{Act: replica.DeleteRange}

@@ -22,7 +22,7 @@ func (c *Collection) Update(ctx context.Context, key any, e UpdateFunc) (out Out
 	if err != nil {
 		return out, err
 	}
-	id, err := c.Backend.WriteID(ctx)
+	id, err := c.WriteID(ctx)
 	if err != nil {
 		return out, err
 	}
@@ -59,7 +59,7 @@ func (c *Collection) modifyRow(ctx context.Context, key replica.Text, change fun
 	}
 	cmd := c.Command(s.op)
 	cmd.If = checks
-	res, version, err := c.Backend.Apply(ctx, cmd)
+	res, version, err := c.Apply(ctx, cmd)
 	if err == nil && res.Conflicted() {
 		return c.batchUpdate(ctx, key, change)
 	}

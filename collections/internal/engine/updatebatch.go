@@ -159,7 +159,7 @@ func (c *Collection) commitUpdates(key replica.Text, turn uint64, calls []*updat
 	}
 	cmd := c.Command(ops...)
 	cmd.If, cmd.Turn = checks, turn
-	res, version, err := c.Backend.Apply(c.batchContext(calls), cmd)
+	res, version, err := c.Apply(c.batchContext(calls), cmd)
 	if err == nil && res.Conflicted() {
 		for _, x := range calls {
 			x.sent.Store(false)

@@ -114,7 +114,7 @@ func (c *Collection) leaveWaitQueues(ctx context.Context, turns []QueuedTurn) er
 		cmds[i] = replica.LeaveCommand(t.Turn, t.Key)
 	}
 	// The group applies a node's commands in order, so the callers' commands are applied before these or never.
-	results, err := c.Backend.ApplyMany(ctx, cmds...)
+	results, err := c.Backend.ExecuteMany(ctx, cmds...)
 	if errors.Is(err, groups.ErrUnsupportedByMember) { // v0.2 has no wait queue
 		return nil
 	}

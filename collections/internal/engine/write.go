@@ -57,7 +57,7 @@ func (c *Collection) Command(ops ...replica.Op) replica.Command {
 
 // Write implements Handle.
 func (c *Collection) Write(ctx context.Context, r Request, value any) (Outcome, error) {
-	if err := c.Backend.PrepareWrite(ctx); err != nil {
+	if err := c.PrepareWrite(ctx); err != nil {
 		return Outcome{}, err
 	}
 	op, err := c.PrepareRequest(ctx, &r)
@@ -102,7 +102,7 @@ func (c *Collection) WriteIf(ctx context.Context, old any, r Request, value any)
 
 // ApplyIf executes an operation if its row has the value old or, if old is nil, does not exist.
 func (c *Collection) ApplyIf(ctx context.Context, old any, r Request) (*exchange.Reply, groups.Index, error) {
-	if err := c.Backend.PrepareWrite(ctx); err != nil {
+	if err := c.PrepareWrite(ctx); err != nil {
 		return nil, 0, err
 	}
 	op, err := c.PrepareRequest(ctx, &r)
@@ -131,7 +131,7 @@ func (c *Collection) ApplyIf(ctx context.Context, old any, r Request) (*exchange
 // applyChecked executes a write with checks. If a check fails only because of the form of the stored value, it repeats the
 // command; see adjustExpected.
 func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
-	id, err := c.Backend.WriteID(ctx)
+	id, err := c.WriteID(ctx)
 	if err != nil {
 		return new(exchange.Reply), 0, err
 	}
@@ -140,7 +140,7 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command) (*ex
 		cmd.Identity.Tentative = !c.Backend.ValuesHaveOneForm()
 	}
 	for given := cmd.Do; ; {
-		res, version, err := c.Backend.Apply(ctx, cmd)
+		res, version, err := c.Apply(ctx, cmd)
 		if err != nil || res.Problem != replica.CheckFailed || res.Replayed {
 			return res, version, err
 		}
@@ -180,7 +180,7 @@ func (c *Collection) adjustExpected(a *exchange.Reply, expected *replica.Text) b
 
 // Count implements Handle.
 func (c *Collection) Count(ctx context.Context, r Request) (Outcome, error) {
-	if err := c.Backend.PrepareWrite(ctx); err != nil {
+	if err := c.PrepareWrite(ctx); err != nil {
 		return Outcome{}, err
 	}
 	op, err := c.PrepareRequest(ctx, &r)
@@ -198,14 +198,14 @@ func CountOutcome(n int, version groups.Index, duplicate bool) Outcome {
 
 // Push implements Handle.
 func (c *Collection) Push(ctx context.Context, r Request, value any) (out Outcome, err error) {
-	if err := c.Backend.PrepareWrite(ctx); err != nil {
+	if err := c.PrepareWrite(ctx); err != nil {
 		return out, err
 	}
 	op, err := c.PrepareRequest(ctx, &r)
 	if err != nil {
 		return out, err
 	}
-	id, err := c.Backend.WriteID(ctx)
+	id, err := c.WriteID(ctx)
 	if err != nil {
 		return out, err
 	}

@@ -268,7 +268,7 @@ func (w *itemClaims) claimBatch(ctx context.Context, batch []*claiming.Call[take
 	var version groups.Index
 	sentAt, _ := cl.Clock.Read()
 	if err := l.persist(ctx, func() (err error) {
-		res, version, err = l.coll.Backend.Apply(l.coll.Lifetime, cmd) // shutdown waits for the result and releases the jobs
+		res, version, err = l.coll.Apply(l.coll.Lifetime, cmd) // shutdown waits for the result and releases the jobs
 		return err
 	}); err != nil {
 		return batch, false, err

@@ -90,7 +90,7 @@ func (l *Log) extendAll(ctx context.Context, batch []*extension) {
 	for i, x := range batch {
 		renewals[i] = x.Renewal
 	}
-	res, _, err := l.coll.Backend.Apply(ctx, replica.RenewCursorsCommand(renewals))
+	res, _, err := l.coll.Apply(ctx, replica.RenewCursorsCommand(renewals))
 	for i, x := range batch {
 		x.confirmed = err == nil && res.Renewed(i)
 		close(x.done)

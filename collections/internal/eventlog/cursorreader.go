@@ -287,7 +287,7 @@ func (l *Log) releaseReaders(ctx context.Context) {
 	if len(ops) == 0 {
 		return
 	}
-	if _, _, err := l.coll.Backend.Apply(ctx, replica.NewCommand(0, ops...)); err != nil {
+	if _, _, err := l.coll.Apply(ctx, replica.NewCommand(0, ops...)); err != nil {
 		l.logger.Info("cannot release cursors; other readers wait until their leases expire", "cursors", len(ops), "err", err)
 	}
 }

@@ -118,7 +118,7 @@ func (l *Log) renewReaders(ctx context.Context, readers []*cursorReader) (confir
 		renewals[i].Reader = r.ref
 		sentAt[i], _ = r.cursor.log.clock.Read()
 	}
-	res, _, err := l.coll.Backend.Apply(ctx, replica.RenewCursorsCommand(renewals))
+	res, _, err := l.coll.Apply(ctx, replica.RenewCursorsCommand(renewals))
 	for i, r := range readers {
 		if err == nil && res.Renewed(i) {
 			r.noteRenewal(sentAt[i])

@@ -73,7 +73,7 @@ var errKeyUsedUp = fault.NotApplied(fmt.Errorf("%w: the job of the idempotency k
 // claimLease executes a claim of one item. It returns neither an item nor an error if the caller should try again.
 func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease time.Duration, decode func(*RawItem) error) (ref replica.JobRef, _ *JobItem, _ error) {
 	l := w.log
-	res, version, err := l.coll.Backend.Apply(ctx, cmd)
+	res, version, err := l.coll.Apply(ctx, cmd)
 	if err != nil {
 		return ref, nil, err
 	}

@@ -111,7 +111,7 @@ func (l *Log) call(ctx context.Context, x exchange.Exchange, mode exchange.CallM
 
 // execute executes an operation that does not depend on the type of the items. The result is never nil.
 func (l *Log) execute(ctx context.Context, op replica.Op) (*exchange.Reply, error) {
-	res, _, err := l.coll.Backend.Apply(ctx, replica.NewCommand(0, op))
+	res, _, err := l.coll.Apply(ctx, replica.NewCommand(0, op))
 	return res, err
 }
 
@@ -139,7 +139,7 @@ func (l *Log) appendWith(ctx context.Context, op func(items, trace replica.Text)
 		err = l.storeRetention(ctx)
 	}
 	if err == nil {
-		err = l.coll.Backend.PrepareWrite(ctx)
+		err = l.coll.PrepareWrite(ctx)
 	}
 	if err != nil {
 		return Span{}, false, err
@@ -151,7 +151,7 @@ func (l *Log) appendWith(ctx context.Context, op func(items, trace replica.Text)
 	cmd := l.coll.Command(op(items, ""))
 	cmd.Identity = id.Identity(&cmd, 0) // a repetition has another trace context
 	cmd.Do[0] = op(items, l.coll.EncodeTrace(ctx))
-	res, _, err := l.coll.Backend.Apply(ctx, cmd)
+	res, _, err := l.coll.Apply(ctx, cmd)
 	switch {
 	case err != nil || res.Problem == replica.Duplicate:
 		return Span{}, err == nil, err
@@ -220,7 +220,7 @@ func (l *Log) seek(ctx context.Context, act replica.Action, name string, p logre
 	request := replica.NewCommand(0, replica.SeekOp(act, name+"\n"+p.String(), 0, false)) // a repetition may resolve p differently
 	cmd := replica.NewCommand(0, replica.SeekOp(act, name, x.At.Offset, x.Estimated))
 	cmd.Identity = id.Identity(&request, 0)
-	res, _, err := l.coll.Backend.Apply(ctx, cmd)
+	res, _, err := l.coll.Apply(ctx, cmd)
 	return res, err
 }
 
@@ -241,7 +241,7 @@ func (l *Log) storeRetention(ctx context.Context) error {
 	}
 	cmd, err := l.role.RetentionCommand(ctx, l.retention)
 	if err == nil {
-		_, _, err = l.coll.Backend.Apply(ctx, cmd)
+		_, _, err = l.coll.Apply(ctx, cmd)
 	}
 	l.retentionStored.Store(err == nil)
 	return fault.AsNotApplied(err)
@@ -275,7 +275,7 @@ func (l *Log) Trim(ctx context.Context, before logread.Position) error {
 	request := replica.NewCommand(0, replica.Op{Act: replica.Trim, Key: replica.Text(before.String())}) // a repetition may resolve it differently
 	cmd := replica.NewCommand(0, replica.TrimOp(x.At.Offset, x.History))
 	cmd.Identity = id.Identity(&request, 0)
-	res, _, err := l.coll.Backend.Apply(ctx, cmd)
+	res, _, err := l.coll.Apply(ctx, cmd)
 	if err == nil && res.Problem == replica.CheckFailed {
 		return fault.NotApplied(fault.ErrHistoryChanged)
 	}

@@ -254,7 +254,7 @@ func (c *Claimer) sendBy(ctx context.Context, deadline time.Time, ops []replica.
 // send executes a command whose first operation refers to a job of this handle. It fails with ErrLost if another
 // worker holds the job, or if the job was replaced or removed.
 func (c *Claimer) send(ctx context.Context, ops ...replica.Op) error {
-	res, _, err := c.Collection.Backend.Apply(ctx, c.Collection.Command(ops...))
+	res, _, err := c.Collection.Apply(ctx, c.Collection.Command(ops...))
 	if err != nil {
 		return err
 	}
@@ -309,7 +309,7 @@ func (c *Claimer) shutdown(ctx context.Context) {
 		if len(ops) == 0 {
 			return
 		}
-		if _, _, err := c.Collection.Backend.Apply(ctx, c.Collection.Command(ops...)); err != nil {
+		if _, _, err := c.Collection.Apply(ctx, c.Collection.Command(ops...)); err != nil {
 			c.Logger.Info("cannot release jobs; they stay claimed until their leases expire", "jobs", len(ops), "err", err)
 		}
 	})

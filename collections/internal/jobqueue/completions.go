@@ -30,7 +30,7 @@ type completion struct {
 // settleInBatchLocked implements claimSource.
 func (c *memberClaims) settleInBatchLocked(ctx context.Context, ops []replica.Op, result *engine.Future) bool {
 	own := c.Collection.Local
-	plain := c.Collection.Kind.Prioritized && own.HasFormat(replica.FormatManaged) && !own.MayDrop.Load() // Backend.Apply would not change the command
+	plain := c.Collection.Kind.Prioritized && own.HasFormat(replica.FormatManaged) && !own.MayDrop.Load() // Collection.Apply would not change the command
 	if !plain || len(ops) > 1 || ops[0].Act != replica.Complete || ops[0].Size() > maxBatchedCompletion || c.Collection.Tracer.Traces(ctx) {
 		return false
 	}
@@ -78,7 +78,7 @@ func (c *memberClaims) takeCompletions() []completion {
 // If the group rejects the call, it sends the completions and the claims separately.
 func (c *memberClaims) executeAfter(batch []completion, claims []replica.Command) ([]*exchange.Reply, error) {
 	if len(batch) == 0 {
-		return c.Collection.Backend.ApplyMany(c.Collection.Lifetime, claims...)
+		return c.Collection.Backend.ExecuteMany(c.Collection.Lifetime, claims...)
 	}
 	ctx, cancel := context.WithDeadline(c.Collection.Lifetime, batch[0].deadline)
 	defer cancel()
@@ -86,7 +86,7 @@ func (c *memberClaims) executeAfter(batch []completion, claims []replica.Command
 	for i := range batch {
 		cmds[i] = c.Collection.Command(batch[i].ops...)
 	}
-	results, err := c.Collection.Backend.ApplyMany(ctx, append(cmds, claims...)...)
+	results, err := c.Collection.Backend.ExecuteMany(ctx, append(cmds, claims...)...)
 	rejected := errors.Is(err, groups.ErrNotApplied)
 	for i, x := range batch {
 		switch {

@@ -305,7 +305,7 @@ func (w jobWriter) ApplyToLease(ctx context.Context, token string, op func(repli
 	var a *exchange.Reply
 	switch err = w.verifyJobLease(ctx, credential); {
 	case err == nil:
-		a, _, err = w.Collection.Backend.Apply(ctx, cmd)
+		a, _, err = w.Collection.Apply(ctx, cmd)
 	case errors.Is(err, fault.ErrLost):
 		a, _, err = w.Collection.RecordedOr(ctx, cmd.Identity, err)
 	}

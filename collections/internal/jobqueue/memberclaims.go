@@ -159,7 +159,7 @@ func (c *memberClaims) execute(n int, command func(i int) replica.Command) ([]Cl
 func (c *memberClaims) releaseOrphans(since replica.LogPosition) {
 	// The group applies a node's commands in order, so the claims are applied before this command or never.
 	if !c.Collection.Retry(c.Collection.Lifetime, func(ctx context.Context) error {
-		_, err := c.Collection.Backend.ApplyMany(ctx, replica.Command{})
+		_, err := c.Collection.Backend.ExecuteMany(ctx, replica.Command{})
 		return err
 	}) {
 		return

@@ -104,7 +104,7 @@ func (c *Claimer) activate(ctx context.Context) error {
 		return c.Collection.Reject(errWorkersInTxn)
 	}
 	for warned := false; !c.Collection.Local.HasFormat(replica.FormatManaged); {
-		_, _, err := c.Collection.Backend.Apply(ctx, c.Collection.Command(replica.Op{Act: replica.Activate}))
+		_, _, err := c.Collection.Apply(ctx, c.Collection.Command(replica.Op{Act: replica.Activate}))
 		switch {
 		case err == nil:
 			return nil
@@ -172,7 +172,7 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 	}
 	s.registered = lastTick.Found
 	if !lastTick.Found {
-		_, _, err := c.Backend.Apply(ctx, c.Command(replica.Op{Act: replica.RegisterSchedule, Key: replica.Text(s.Name)}))
+		_, _, err := c.Apply(ctx, c.Command(replica.Op{Act: replica.RegisterSchedule, Key: replica.Text(s.Name)}))
 		return 0, err
 	}
 	now := time.Unix(0, c.Backend.Now()).UTC()
@@ -191,7 +191,7 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 		if err != nil {
 			return 0, err
 		}
-		res, _, err := c.Backend.Apply(ctx, c.Command(ops...))
+		res, _, err := c.Apply(ctx, c.Command(ops...))
 		if res.Problem == replica.QueueFull {
 			err = fault.ErrNoRoom
 		}

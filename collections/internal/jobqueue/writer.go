@@ -68,7 +68,7 @@ func (t txnJobs) rejectRun(ctx context.Context) error {
 
 // ApplyToFailed implements Queue.
 func (w jobWriter) ApplyToFailed(ctx context.Context, act replica.Action) (engine.Outcome, error) {
-	id, err := w.Collection.Backend.WriteID(ctx)
+	id, err := w.Collection.WriteID(ctx)
 	if err != nil {
 		return engine.Outcome{}, err
 	}
@@ -77,7 +77,7 @@ func (w jobWriter) ApplyToFailed(ctx context.Context, act replica.Action) (engin
 	for step := uint64(0); ; step++ {
 		cmd := replica.NewCommand(0, replica.FailedJobsOp(act, failedBy))
 		cmd.Identity = id.Identity(&request, step)
-		res, v, err := w.Collection.Backend.Apply(ctx, cmd)
+		res, v, err := w.Collection.Apply(ctx, cmd)
 		if err != nil {
 			return engine.CountOutcome(total, version, false), err
 		}
@@ -112,7 +112,7 @@ func (c *Claimer) Enqueue(ctx context.Context, jobs []Request) (engine.Outcome, 
 
 // enqueueJobs executes an Enqueue. It calls announce before it sends ready jobs to a managed queue.
 func (w jobWriter) enqueueJobs(ctx context.Context, jobs []Request, announce func(n int)) (engine.Outcome, error) {
-	if err := w.Collection.Backend.PrepareWrite(ctx); err != nil {
+	if err := w.Collection.PrepareWrite(ctx); err != nil {
 		return engine.Outcome{}, err
 	}
 	if len(jobs) > 0 {

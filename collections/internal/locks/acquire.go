@@ -107,7 +107,7 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 		cmd := l.Command(grant)
 		cmd.Turn = call.Turn
 		sentAt, _ := l.clock.Read()
-		switch res, _, err := l.Backend.Apply(ctx, cmd); {
+		switch res, _, err := l.Apply(ctx, cmd); {
 		case err != nil:
 			responseLost = responseLost || errors.Is(err, groups.ErrOutcomeUnknown)
 			if shouldRetry(err) {
@@ -154,7 +154,7 @@ func (l *lock) recoverGrant(ctx context.Context, call engine.QueuedTurn, ttl tim
 	if own, err := l.encodeRow(0); err != nil || !strings.HasSuffix(row.Value.Data, string(own[8:])) { // held by another node
 		return nil, err
 	}
-	a, _, err := l.Backend.Apply(ctx, replica.LeaveCommand(call.Turn, call.Key))
+	a, _, err := l.Apply(ctx, replica.LeaveCommand(call.Turn, call.Key))
 	if err != nil || a.Token == 0 || a.Turn != call.Turn {
 		return nil, err
 	}
@@ -208,7 +208,7 @@ func (l *lock) abandonAll(ctx context.Context, calls map[engine.QueuedTurn]bool)
 	for _, key := range keysOfTurns(calls) {
 		wg.Go(func() {
 			// The group applies a node's commands in order, so the callers' commands are applied before this command or never.
-			res, _, err := l.Backend.Apply(ctx, replica.LeaveCommand(replica.NewTurn(0, l.Turns.Handle), key))
+			res, _, err := l.Apply(ctx, replica.LeaveCommand(replica.NewTurn(0, l.Turns.Handle), key))
 			if err == nil && res.Token != 0 && calls[engine.QueuedTurn{Turn: res.Turn, Key: key}] {
 				_ = l.releaseToken(ctx, key, res.Token)
 			}
@@ -239,7 +239,7 @@ func (l *lock) renewToken(ctx context.Context, key replica.Text, token uint64, t
 func (l *lock) applyIfRow(ctx context.Context, digest uint64, row replica.Text, op replica.Op, identity *replica.Identity) error {
 	cmd := replica.NewCommand(digest, op)
 	cmd.If, cmd.Identity = []replica.Check{{Key: op.Key, Value: &row}}, identity
-	res, _, err := l.Backend.Apply(ctx, cmd)
+	res, _, err := l.Apply(ctx, cmd)
 	if err == nil && res.Problem != replica.None && res.Problem != replica.Duplicate {
 		err = fmt.Errorf("collections: lock %q: %w", l.Name, fault.ErrLost)
 	}

@@ -37,7 +37,7 @@ func (l *lock) detachedType() replica.RowType {
 
 // declareDetached adds detachedType to the schema.
 func (l *lock) declareDetached(ctx context.Context) error {
-	res, _, err := l.Backend.Apply(ctx, replica.Command{Do: []replica.Op{replica.DeclareOp(l.detachedType(), 0)}})
+	res, _, err := l.Apply(ctx, replica.Command{Do: []replica.Op{replica.DeclareOp(l.detachedType(), 0)}})
 	switch {
 	case errors.Is(err, groups.ErrOutcomeUnknown): // the caller's write has not been sent
 		return fmt.Errorf("%w: declaring the type: %s", groups.ErrOffline, err)
@@ -194,7 +194,7 @@ func (l *lock) awaitGrant(ctx context.Context, cmd *replica.Command, wait time.D
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for {
-		res, _, err := l.Backend.Apply(ctx, *cmd)
+		res, _, err := l.Apply(ctx, *cmd)
 		switch {
 		case err != nil:
 			return res, err

@@ -33,7 +33,7 @@ func (c *member) PushAll(ctx context.Context, pushes replica.Command) (a *exchan
 	}
 	inFlight := int(c.instance.pushesInFlight.Add(int64(len(ops))))
 	defer c.instance.pushesInFlight.Add(-int64(len(ops)))
-	if identity != nil || c.TxnOf(ctx) != nil || !c.needsAdmission(ops, inFlight-len(ops)) { // apply rejects the context of a transaction
+	if identity != nil || c.TxnOf(ctx) != nil || !c.needsAdmission(ops, inFlight-len(ops)) { // Apply rejects the context of a transaction
 		var all []replica.Op
 		for _, op := range ops {
 			all = appendPush(all, op)

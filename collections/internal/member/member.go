@@ -148,12 +148,22 @@ func (c *member) Declare(ctx context.Context) error {
 	return c.SendDeclare(ctx, func(context.Context) error { return nil }) // the local replica has applied the command
 }
 
-func (*member) WriteID(ctx context.Context) (*engine.WriteID, error) { return engine.WriteIDOf(ctx) }
-
 func (*member) Abort(error) {}
 
-func (c *member) Apply(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
-	return c.ApplyInGroup(ctx, cmd, c.executeChecked)
+// Execute implements engine.Backend. It detects writes that a restore has lost. A command that is waiting when the member enters
+// the restored history is applied there, and the next command reports the loss.
+func (c *member) Execute(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+	if !c.losses.Covers(c.Kind, &cmd) {
+		return c.execute(ctx, cmd)
+	}
+	if err := c.losses.Check(c.instance.currentRestorePoint()); err != nil {
+		return new(exchange.Reply), 0, fmt.Errorf("collections: %s %q: %w", c.Kind.Name, c.Name, err)
+	}
+	res, version, err := c.execute(ctx, cmd)
+	if err == nil && res.Problem == replica.None {
+		c.losses.Acknowledge(c.instance.currentRestorePoint(), version)
+	}
+	return res, version, err
 }
 
 // execute checks a command against the members' releases and the quota, and proposes it. It downgrades the command if some
@@ -245,7 +255,7 @@ func (t *txn) ReplicasParseJSON(context.Context) bool {
 
 // RemoveJSON implements engine.Backend. It checks the element in a transaction.
 func (c *member) RemoveJSON(ctx context.Context, op replica.Op) (res *exchange.Reply, version groups.Index, err error) {
-	if c.TxnOf(ctx) != nil { // apply rejects the context of a transaction
+	if c.TxnOf(ctx) != nil { // Apply rejects the context of a transaction
 		return c.ApplyIdentified(ctx, c.Command(op))
 	}
 	version, err = c.runTxn(ctx, func(ctx context.Context, t *txn) error {
@@ -324,13 +334,8 @@ func (p *proxy) Declare(context.Context) error {
 	return errTypesUnknown
 }
 
-// PrepareWrite implements engine.Backend. It fails if the schema has turned out to lack the types.
-func (p *proxy) PrepareWrite(ctx context.Context) error {
-	if p.Declared.Load() {
-		return nil
-	}
-	return p.Declare(ctx)
-}
+// PrepareUndeclared implements engine.Backend. It fails, because the schema has turned out to lack the types.
+func (p *proxy) PrepareUndeclared(ctx context.Context) error { return p.Declare(ctx) }
 
 // RolledBack implements rollback.Handler. Cursors need no change, because their leases are valid in only one history.
 func (m *stateMachine) RolledBack(b rollback.Backup) {
@@ -360,22 +365,6 @@ func restorePointOf(history string, lineage []groups.Ancestor) remote.RestorePoi
 		}
 	}
 	return remote.RestorePoint{}
-}
-
-// executeChecked is member.execute with the detection of lost writes. A command that is waiting when the member enters the restored
-// history is applied there, and the next command reports the loss.
-func (c *member) executeChecked(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
-	if !c.losses.Covers(c.Kind, &cmd) {
-		return c.execute(ctx, cmd)
-	}
-	if err := c.losses.Check(c.instance.currentRestorePoint()); err != nil {
-		return new(exchange.Reply), 0, fmt.Errorf("collections: %s %q: %w", c.Kind.Name, c.Name, err)
-	}
-	res, version, err := c.execute(ctx, cmd)
-	if err == nil && res.Problem == replica.None {
-		c.losses.Acknowledge(c.instance.currentRestorePoint(), version)
-	}
-	return res, version, err
 }
 
 func (i *instance) currentRestorePoint() (p remote.RestorePoint) {

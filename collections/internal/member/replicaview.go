@@ -54,9 +54,9 @@ func (c *replicaView) Length() (n int) {
 
 // The following methods implement engine.Backend.
 
-func (*replicaView) PrepareWrite(context.Context) error { return nil }
+func (*replicaView) PrepareUndeclared(context.Context) error { return nil }
 
-func (c *replicaView) ApplyMany(ctx context.Context, cmds ...replica.Command) ([]*exchange.Reply, error) {
+func (c *replicaView) ExecuteMany(ctx context.Context, cmds ...replica.Command) ([]*exchange.Reply, error) {
 	batch, err := c.group.ExecuteMany(ctx, cmds...)
 	return batch.Values, err
 }

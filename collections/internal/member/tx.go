@@ -156,7 +156,9 @@ func (c *member) beginTx() (t *txn) {
 	}
 	t.replicaView = c.replicaView
 	t.state = t
-	t.Collection = &engine.Collection{Backend: t, Name: c.Name, Kind: c.Kind, Types: c.Types, PriorityTypes: c.PriorityTypes, Local: &c.instance.Local}
+	t.Collection = &engine.Collection{
+		Backend: t, InTxn: true, Name: c.Name, Kind: c.Kind, Types: c.Types, PriorityTypes: c.PriorityTypes, Local: &c.instance.Local,
+	}
 	t.Declared.Store(true) // runTxn checks that
 	return t
 }
@@ -223,8 +225,8 @@ func (t *txn) inspect(f func(*stateMachine)) {
 	f(t.copy)
 }
 
-// Apply implements engine.Backend.
-func (t *txn) Apply(_ context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+// Execute implements engine.Backend.
+func (t *txn) Execute(_ context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
 	res, err := t.StageVisible(&cmd, t.Now())
 	if res.Problem == replica.Undecodable {
 		err = t.Reject(fault.ErrCannotHold)
@@ -236,9 +238,6 @@ func (t *txn) Apply(_ context.Context, cmd replica.Command) (*exchange.Reply, gr
 func (t *txn) Perform(ctx context.Context, x exchange.Exchange, mode exchange.CallMode) error {
 	return t.parent.Perform(ctx, x, mode)
 }
-
-// WriteID implements engine.Backend. The writes within a transaction have no identity, because its commit has one.
-func (*txn) WriteID(context.Context) (*engine.WriteID, error) { return nil, nil }
 
 func (*txn) Declare(context.Context) error { return nil }
 
