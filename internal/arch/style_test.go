@@ -5,6 +5,10 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -35,4 +39,38 @@ func TestIfHeadersHideNoSideEffects(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A command that bypasses member.propose would miss the checks of the format and the quota.
+func TestCollectionsProposeInOneFile(t *testing.T) {
+	t.Parallel()
+	proposes := regexp.MustCompile(`\bgroup\.(Execute|Feed)`)
+	var found []string
+	walkSources(t, "collections/internal/member", func(path, text string) {
+		if proposes.MatchString(text) {
+			found = append(found, filepath.Base(path))
+		}
+	})
+	if !slices.Equal(found, []string{"propose.go"}) {
+		t.Errorf("%v pass commands to the group, want only propose.go", found)
+	}
+}
+
+// walkSources calls fn with the Go files of one package, except for its tests.
+func walkSources(t *testing.T, dir string, fn func(path, text string)) {
+	t.Helper()
+	paths, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("%s has no Go files: %v", dir, err)
+	}
+	for _, path := range paths {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		fn(path, string(text))
+	}
 }

@@ -77,24 +77,6 @@ func (s *earlyClaims) finish(claim *earlyClaim) {
 	close(claim.done)
 }
 
-// propose executes a command in the group. A push includes an early claim if there is one.
-func (c *member) propose(ctx context.Context, cmd replica.Command) (groups.Result[*exchange.Reply], error) {
-	var claim *earlyClaim
-	if c.Kind.Prioritized && mayIncludeClaim(&cmd) {
-		claim = c.earlyClaims.begin()
-	}
-	if claim == nil {
-		return c.group.Execute(ctx, cmd)
-	}
-	defer c.earlyClaims.finish(claim)
-	batch, err := c.group.ExecuteMany(ctx, cmd, claim.command)
-	if err != nil {
-		return groups.Result[*exchange.Reply]{}, err
-	}
-	claim.result = batch.Values[1]
-	return groups.Result[*exchange.Reply]{Value: batch.Values[0], Index: batch.Range.First}, nil
-}
-
 // mayIncludeClaim reports whether a command only adds one ready job, and leaves room for a claim in its call.
 func mayIncludeClaim(cmd *replica.Command) bool {
 	if len(cmd.Do) != 1 || len(cmd.If) > 0 {

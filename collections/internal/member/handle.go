@@ -111,10 +111,7 @@ func (c *member) Configure(ctx context.Context, s collectionadmin.Settings) erro
 	}
 	cmd := replica.Command{Do: ops, V3: true, V4: c.Kind.Prioritized}
 	cmd.Identity = &replica.Identity{Mode: replica.BySource, ID: replica.ConfigurationSource, Sequence: s.Revision}
-	if err := c.checkSupported(ctx, &cmd); err != nil {
-		return err
-	}
-	res, err := c.group.Execute(ctx, cmd)
+	res, err := c.propose(ctx, &proposal{kind: memberWrite, command: cmd})
 	if err != nil {
 		return err
 	}

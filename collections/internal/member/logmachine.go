@@ -126,7 +126,7 @@ func executeCleanup(ctx context.Context, c *member) error {
 	if c.Kind == engine.KindLog {
 		cmd, readErr = rewriteCommand(ctx, c)
 	}
-	res, err := c.group.Execute(ctx, cmd)
+	res, err := c.propose(ctx, &proposal{kind: control, command: cmd})
 	if err == nil && len(cmd.Do) > 0 && !res.Value.OK {
 		err = errObsoleteRewrite
 	}

@@ -269,15 +269,7 @@ func (t *scheduleTicker) enqueueTick(ctx context.Context, schema *replica.Schema
 		}
 	}
 	cmd := s.TickCommand(schema, tick.UnixNano(), key)
-	if err := c.checkSupported(ctx, &cmd); err != nil {
-		return nil, err
-	}
-	reserved, err := c.checkQuota(ctx, &cmd)
-	if err != nil {
-		return nil, err
-	}
-	defer c.instance.usage.release(reserved)
-	res, err := c.group.Execute(ctx, cmd)
+	res, err := c.propose(ctx, &proposal{kind: memberWrite, command: cmd})
 	if err == nil && res.Value.Problem == replica.QueueFull {
 		err = fault.ErrNoRoom
 	}

@@ -11,7 +11,6 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -153,95 +152,26 @@ func (*member) Abort(error) {}
 // Execute implements engine.Backend. It detects writes that a restore has lost. A command that is waiting when the member enters
 // the restored history is applied there, and the next command reports the loss.
 func (c *member) Execute(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
-	if !c.losses.Covers(c.Kind, &cmd) {
-		return c.execute(ctx, cmd)
+	covered := c.losses.Covers(c.Kind, &cmd)
+	if covered {
+		if err := c.losses.Check(c.instance.currentRestorePoint()); err != nil {
+			return new(exchange.Reply), 0, fmt.Errorf("collections: %s %q: %w", c.Kind.Name, c.Name, err)
+		}
 	}
-	if err := c.losses.Check(c.instance.currentRestorePoint()); err != nil {
-		return new(exchange.Reply), 0, fmt.Errorf("collections: %s %q: %w", c.Kind.Name, c.Name, err)
-	}
-	res, version, err := c.execute(ctx, cmd)
-	if err == nil && res.Problem == replica.None {
-		c.losses.Acknowledge(c.instance.currentRestorePoint(), version)
-	}
-	return res, version, err
-}
-
-// execute checks a command against the members' releases and the quota, and proposes it. It downgrades the command if some
-// member does not support it.
-func (c *member) execute(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
-	if err := c.checkSupported(ctx, &cmd); err != nil {
-		return new(exchange.Reply), 0, err
-	}
-	if err := c.preserveOverfull(ctx, &cmd); err != nil {
-		return new(exchange.Reply), 0, err
-	}
-	reserved, err := c.checkQuota(ctx, &cmd)
-	if errors.Is(err, fault.ErrQuotaExceeded) {
-		return c.RecordedOr(ctx, cmd.Identity, err)
-	}
+	res, err := c.propose(ctx, &proposal{kind: callerWrite, command: cmd})
 	if err != nil {
 		return new(exchange.Reply), 0, err
 	}
-	defer c.instance.usage.release(reserved)
-	ctx = c.WithSpanName(ctx, &cmd)
-	if c.Kind.Prioritized {
-		c.NoteOwnReplacement(ctx, &cmd)
-		c.attachTrace(ctx, &cmd)
+	if covered && res.Value.Problem == replica.None {
+		c.losses.Acknowledge(c.instance.currentRestorePoint(), res.Index)
 	}
-	for {
-		cmd.Type = c.Types.CurrentDigest(cmd.Type)
-		newer := cmd.V3 || cmd.Turn != 0
-		if newer && !c.group.Supports(replica.Command{V3: true}) {
-			if older, ok := cmd.Downgrade(); ok {
-				cmd = older
-			}
-		}
-		res, err := c.propose(ctx, cmd)
-		if newer && errors.Is(err, groups.ErrUnsupportedByMember) {
-			if older, ok := cmd.Downgrade(); ok {
-				cmd = older
-				continue
-			}
-		}
-		if errors.Is(err, groups.ErrDiskFull) {
-			return c.RecordedOr(ctx, cmd.Identity, err)
-		}
-		if err == nil {
-			err = fault.DeduplicationError(&res.Value.Result)
-		}
-		if err != nil {
-			return new(exchange.Reply), 0, err
-		}
-		if res.Value.Replayed {
-			res.Index = groups.Index(res.Value.FirstVersion)
-		}
-		switch w := res.Value; w.Problem {
-		case replica.UnknownTypes:
-			if c.Kind.IsLock() && cmd.Type != c.Types.Digest() { // a detached lease cannot exist without its type
-				return w, res.Index, nil
-			}
-		case replica.Undecodable:
-			return new(exchange.Reply), 0, fault.NotApplied(fault.ErrCannotHold)
-		case replica.LogFull: // a client of an earlier release can show an error, but does not know the problem
-			return new(exchange.Reply), 0, fault.LogFullError(c.Name, &w.Result)
-		default:
-			return w, res.Index, nil
-		}
-		if err := c.Backend.Declare(ctx); err != nil { // the group switched to a history that lacks the types
-			return new(exchange.Reply), 0, err
-		}
-	}
+	return res.Value, res.Index, nil
 }
 
-// attachTrace makes the jobs that a command pushes carry the trace context of ctx, if the queue is or becomes managed.
-func (c *member) attachTrace(ctx context.Context, cmd *replica.Command) {
-	managed := cmd.V4 || cmd.Identity != nil || c.instance.HasFormat(replica.FormatManaged)
-	if !managed || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
-		return
-	}
-	if encoded := c.EncodeTrace(ctx); encoded != "" {
-		cmd.Do, cmd.V3, cmd.V4 = append([]replica.Op{{Act: replica.SetTrace, Value: encoded}}, cmd.Do...), true, true
-	}
+// ExecuteMany implements engine.Backend.
+func (c *member) ExecuteMany(ctx context.Context, cmds ...replica.Command) ([]*exchange.Reply, error) {
+	res, err := c.propose(ctx, &proposal{kind: controlBatch, batch: cmds})
+	return res.Values, err
 }
 
 // ReplicasParseJSON implements engine.Backend.

@@ -114,6 +114,25 @@ func (c *member) checkQuota(ctx context.Context, cmd *replica.Command) (reserved
 	}
 }
 
+// reserveForBatch checks that a proxy may execute commands without the steps of member.sendWrite, and reserves
+// their growth. The caller must release the reserved bytes.
+func (c *member) reserveForBatch(cmds []replica.Command) (reserved int64, err error) {
+	growth := int64(0)
+	for i := range cmds {
+		growth += cmds[i].MaxGrowth()
+	}
+	switch quota := c.effectiveQuota(); {
+	case growth == 0:
+		return 0, nil
+	case c.Kind.Rows != replica.KindTable:
+	case quota == 0:
+		return 0, nil
+	case c.instance.usage.reserveEstimate(growth, quota):
+		return growth, nil
+	}
+	return 0, fault.NotApplied(fault.ErrBatchRejected)
+}
+
 // effectiveQuota returns the handle's own quota until it has been stored, and then the quota of the collection.
 func (c *replicaView) effectiveQuota() int64 {
 	if own := c.pendingQuota.Load(); own != nil {
@@ -154,7 +173,7 @@ func (c *member) tryStoreQuota(quota int64, logger *slog.Logger) error {
 			return fmt.Errorf("%w: %w", errQuotaDeferred, err)
 		}
 	}
-	_, err = c.group.Execute(c.Lifetime, replica.NewCommand(0, replica.SetQuotaOp(quota)))
+	_, err = c.propose(c.Lifetime, &proposal{kind: control, command: replica.NewCommand(0, replica.SetQuotaOp(quota))})
 	if err == nil && stored != 0 {
 		logger.Warn("this node has changed the quota of a collection", "from", stored, "to", quota)
 	}

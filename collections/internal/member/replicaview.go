@@ -56,11 +56,6 @@ func (c *replicaView) Length() (n int) {
 
 func (*replicaView) PrepareUndeclared(context.Context) error { return nil }
 
-func (c *replicaView) ExecuteMany(ctx context.Context, cmds ...replica.Command) ([]*exchange.Reply, error) {
-	batch, err := c.group.ExecuteMany(ctx, cmds...)
-	return batch.Values, err
-}
-
 func (c *replicaView) Supports(cmd replica.Command) bool { return c.group.Supports(cmd) }
 
 func (c *replicaView) Schema() (s replica.Schema) {

@@ -196,7 +196,7 @@ func readItems(x *exchange.LogFetch, v *logread.View) error {
 func admissibleKeys(ctx context.Context, m *member, group string, keys []uint64, inexact []int) ([]uint64, error) {
 	supported, err := m.supportsFormat5(ctx)
 	if supported && !m.instance.HasFormat(replica.Format5) {
-		_, err = m.group.Execute(ctx, replica.Command{Format: replica.Format5})
+		_, err = m.propose(ctx, &proposal{kind: control, command: replica.Command{Format: replica.Format5}})
 	}
 	if !supported || err != nil {
 		for _, i := range inexact {

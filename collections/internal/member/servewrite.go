@@ -15,25 +15,6 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// reserveForBatch checks that a proxy may execute commands without the steps of member.execute, and reserves
-// their growth. The caller must release the reserved bytes.
-func (c *member) reserveForBatch(cmds []replica.Command) (reserved int64, err error) {
-	growth := int64(0)
-	for i := range cmds {
-		growth += cmds[i].MaxGrowth()
-	}
-	switch quota := c.effectiveQuota(); {
-	case growth == 0:
-		return 0, nil
-	case c.Kind.Rows != replica.KindTable:
-	case quota == 0:
-		return 0, nil
-	case c.instance.usage.reserveEstimate(growth, quota):
-		return growth, nil
-	}
-	return 0, fault.NotApplied(fault.ErrBatchRejected)
-}
-
 func serveWrite(ctx context.Context, m *member, x *exchange.Write) error {
 	x.ResetResults()
 	if first := &x.Commands[0]; len(x.Commands) == 1 && len(first.Do) > 0 && !exchange.IsClaim(first) {
@@ -67,20 +48,7 @@ func describeClaims(x *exchange.Write, m *member, first int) {
 }
 
 func serveMany(ctx context.Context, x *exchange.Write, m *member) error {
-	for i := range x.Commands {
-		if err := m.checkSupported(ctx, &x.Commands[i]); err != nil {
-			return err
-		}
-	}
-	reserved, err := m.reserveForBatch(x.Commands)
-	if err != nil {
-		return err
-	}
-	defer m.instance.usage.release(reserved)
-	batch, err := m.group.ExecuteMany(ctx, x.Commands...)
-	if errors.Is(err, groups.ErrDiskFull) { // the batch may also have deletes, and repetitions of applied writes
-		return fault.NotApplied(fault.ErrBatchRejected)
-	}
+	batch, err := m.propose(ctx, &proposal{kind: clientBatch, batch: x.Commands})
 	for i, res := range batch.Values {
 		if cmd := &x.Commands[i]; len(cmd.Do) > 0 && !exchange.IsClaim(cmd) {
 			m.instance.RecordWrite(res, nil)

@@ -234,6 +234,11 @@ func (t *txn) Execute(_ context.Context, cmd replica.Command) (*exchange.Reply, 
 	return &res, 0, err
 }
 
+// ExecuteMany implements engine.Backend. The commands are not part of the transaction.
+func (t *txn) ExecuteMany(ctx context.Context, cmds ...replica.Command) ([]*exchange.Reply, error) {
+	return t.parent.ExecuteMany(ctx, cmds...)
+}
+
 // Perform implements engine.Backend. Exchanges read the replica, not the copy.
 func (t *txn) Perform(ctx context.Context, x exchange.Exchange, mode exchange.CallMode) error {
 	return t.parent.Perform(ctx, x, mode)

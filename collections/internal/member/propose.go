@@ -1,0 +1,172 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// proposalKind selects the rules that apply to a proposal.
+type proposalKind uint8
+
+const (
+	// callerWrite is a command of a handle or of a client. It is adapted to the group and repeated if necessary; see sendWrite.
+	callerWrite proposalKind = iota
+	// memberWrite is a tick of a schedule or a change of the configuration. It does not depend on the handle's types.
+	memberWrite
+	// clientBatch is a batch of a client's commands.
+	clientBatch
+	// control is a command that adds no data, such as a cleanup. Its sender is responsible for its format.
+	control
+	// controlBatch is a batch of control commands, such as declarations, claims and completions.
+	controlBatch
+)
+
+// proposal is one call of the group. It has either a command or a batch, because a slice for one command would be allocated.
+type proposal struct {
+	kind    proposalKind
+	command replica.Command
+	batch   []replica.Command
+}
+
+// proposalResult holds the Result of a command, or the Batch of a batch.
+type proposalResult struct {
+	groups.Result[*exchange.Reply]
+	groups.Batch[*exchange.Reply]
+}
+
+// propose admits a proposal and executes it in the group. Every command of this node reaches the group through propose.
+func (c *member) propose(ctx context.Context, p *proposal) (res proposalResult, err error) {
+	reserved, err := c.admit(ctx, p)
+	if p.kind == callerWrite && errors.Is(err, fault.ErrQuotaExceeded) {
+		res.Value, res.Index, err = c.RecordedOr(ctx, p.command.Identity, err)
+		return res, err
+	}
+	if err != nil {
+		return res, err
+	}
+	defer c.instance.usage.release(reserved)
+	switch p.kind {
+	case callerWrite:
+		res.Value, res.Index, err = c.sendWrite(ctx, p.command)
+	case clientBatch, controlBatch:
+		res.Batch, err = c.group.ExecuteMany(ctx, p.batch...)
+		if p.kind == clientBatch && errors.Is(err, groups.ErrDiskFull) { // the batch may also have deletes, and repetitions of applied writes
+			err = fault.NotApplied(fault.ErrBatchRejected)
+		}
+	default:
+		res.Result, err = c.group.Execute(ctx, p.command)
+	}
+	return res, err
+}
+
+// admit checks a proposal against the members' releases and the quota, and sets the format of its commands. The caller must
+// release the reserved bytes.
+func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err error) {
+	switch p.kind {
+	case control, controlBatch: // checkSupported could raise the format, or wait for other members
+		return 0, nil
+	case clientBatch:
+		for i := range p.batch {
+			if err := c.checkSupported(ctx, &p.batch[i]); err != nil {
+				return 0, err
+			}
+		}
+		return c.reserveForBatch(p.batch)
+	default:
+		if err := c.checkSupported(ctx, &p.command); err != nil {
+			return 0, err
+		}
+		if err := c.preserveOverfull(ctx, &p.command); err != nil {
+			return 0, err
+		}
+		return c.checkQuota(ctx, &p.command)
+	}
+}
+
+// sendWrite executes an admitted callerWrite. It downgrades the command if some member does not support it, and declares the
+// handle's types again if the schema has lost them.
+func (c *member) sendWrite(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+	ctx = c.WithSpanName(ctx, &cmd)
+	if c.Kind.Prioritized {
+		c.NoteOwnReplacement(ctx, &cmd)
+		c.attachTrace(ctx, &cmd)
+	}
+	for {
+		cmd.Type = c.Types.CurrentDigest(cmd.Type)
+		newer := cmd.V3 || cmd.Turn != 0
+		if newer && !c.group.Supports(replica.Command{V3: true}) {
+			if older, ok := cmd.Downgrade(); ok {
+				cmd = older
+			}
+		}
+		res, err := c.sendWithEarlyClaim(ctx, cmd)
+		if newer && errors.Is(err, groups.ErrUnsupportedByMember) {
+			if older, ok := cmd.Downgrade(); ok {
+				cmd = older
+				continue
+			}
+		}
+		if errors.Is(err, groups.ErrDiskFull) {
+			return c.RecordedOr(ctx, cmd.Identity, err)
+		}
+		if err == nil {
+			err = fault.DeduplicationError(&res.Value.Result)
+		}
+		if err != nil {
+			return nil, 0, err
+		}
+		if res.Value.Replayed {
+			res.Index = groups.Index(res.Value.FirstVersion)
+		}
+		switch w := res.Value; w.Problem {
+		case replica.UnknownTypes:
+			if c.Kind.IsLock() && cmd.Type != c.Types.Digest() { // a detached lease cannot exist without its type
+				return w, res.Index, nil
+			}
+		case replica.Undecodable:
+			return nil, 0, fault.NotApplied(fault.ErrCannotHold)
+		case replica.LogFull: // a client of an earlier release can show an error, but does not know the problem
+			return nil, 0, fault.LogFullError(c.Name, &w.Result)
+		default:
+			return w, res.Index, nil
+		}
+		if err := c.Backend.Declare(ctx); err != nil { // the group switched to a history that lacks the types
+			return nil, 0, err
+		}
+	}
+}
+
+// sendWithEarlyClaim executes a command in the group. A push includes an early claim if there is one.
+func (c *member) sendWithEarlyClaim(ctx context.Context, cmd replica.Command) (groups.Result[*exchange.Reply], error) {
+	var claim *earlyClaim
+	if c.Kind.Prioritized && mayIncludeClaim(&cmd) {
+		claim = c.earlyClaims.begin()
+	}
+	if claim == nil {
+		return c.group.Execute(ctx, cmd)
+	}
+	defer c.earlyClaims.finish(claim)
+	batch, err := c.group.ExecuteMany(ctx, cmd, claim.command)
+	if err != nil {
+		return groups.Result[*exchange.Reply]{}, err
+	}
+	claim.result = batch.Values[1]
+	return groups.Result[*exchange.Reply]{Value: batch.Values[0], Index: batch.Range.First}, nil
+}
+
+// attachTrace makes the jobs that a command pushes carry the trace context of ctx, if the queue is or becomes managed.
+func (c *member) attachTrace(ctx context.Context, cmd *replica.Command) {
+	managed := cmd.V4 || cmd.Identity != nil || c.instance.HasFormat(replica.FormatManaged)
+	if !managed || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
+		return
+	}
+	if encoded := c.EncodeTrace(ctx); encoded != "" {
+		cmd.Do, cmd.V3, cmd.V4 = append([]replica.Op{{Act: replica.SetTrace, Value: encoded}}, cmd.Do...), true, true
+	}
+}
