@@ -70,7 +70,7 @@ func (cl *Client) PushIf(ctx context.Context, old any, r engine.Request, value a
 		return engine.Outcome{Evicted: true}, fault.NotApplied(fault.ErrQueueFull)
 	}
 	cl.DecodeResult(res, value)
-	return engine.Outcome{OK: !res.Conflicted(), Version: version, Evicted: res.Evicted, Duplicate: res.Replayed}, nil
+	return engine.Outcome{OK: !res.Conflicted(), Version: version, Evicted: res.Evicted(), Duplicate: res.Replayed}, nil
 }
 
 // WriteAtIf implements Handle. The rows of a list have no keys to check, so the command requires that the whole list is
@@ -210,7 +210,7 @@ func (cl *Client) Skip(ctx context.Context, value any) (engine.Outcome, error) {
 	if err != nil {
 		return engine.Outcome{}, err
 	}
-	first := engine.Outcome{OK: res.Problem == replica.None || res.Problem == replica.Duplicate, Version: version, Evicted: res.Evicted}
+	first := engine.Outcome{OK: res.Problem == replica.None || res.Problem == replica.Duplicate, Version: version, Evicted: res.Evicted()}
 	if first.OK {
 		cl.DecodeResult(res, value)
 	}

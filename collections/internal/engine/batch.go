@@ -120,7 +120,7 @@ func (c *Collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcom
 		} else {
 			sum += a.Added
 		}
-		version, evicted, duplicate = v, evicted || a.Evicted, a.Replayed
+		version, evicted, duplicate = v, evicted || a.Evicted(), a.Replayed
 	}
 	out := CountOutcome(sum, version, duplicate)
 	out.Evicted = evicted

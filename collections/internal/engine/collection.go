@@ -143,7 +143,7 @@ func (c *Collection) Apply(ctx context.Context, cmd replica.Command) (res *excha
 	if t := c.TxnOf(ctx); t != nil {
 		t.Abort(errWrongHandle)
 		err = fault.NotApplied(errWrongHandle)
-	} else if cmd.Type != 0 || !cmd.V4 && cmd.Identity == nil { // a policy can be set before any writer has declared the types
+	} else if cmd.Type != 0 || !cmd.Managed && cmd.Identity == nil { // a policy can be set before any writer has declared the types
 		err = c.EnsureDeclared(ctx)
 	}
 	if err == nil {

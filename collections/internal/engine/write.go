@@ -219,7 +219,7 @@ func (c *Collection) Push(ctx context.Context, r Request, value any) (out Outcom
 		return Outcome{Evicted: true}, c.Reject(fault.ErrQueueFull)
 	}
 	c.DecodeResult(a, value)
-	return Outcome{OK: a.OK, Version: version, Evicted: a.Evicted, Duplicate: a.Replayed}, nil
+	return Outcome{OK: a.OK, Version: version, Evicted: a.Evicted(), Duplicate: a.Replayed}, nil
 }
 
 // OutcomeOf  returns the outcome of a command without its value.

@@ -64,7 +64,9 @@ func (c *cursor) acquire(ctx context.Context, credential *leasing.Credential, le
 		case res.Problem == replica.QueueFull:
 			return nil, errTooManyConsumers("cursor")
 		case res.OK:
-			g.ref.History, g.offset, g.fresh = res.Turn, res.Token, res.Added > 0 && start.At.Offset < start.End
+			g.ref.History = res.CursorHistory()
+			g.offset = res.Offset()
+			g.fresh = res.Added > 0 && start.At.Offset < start.End
 			g.estimated = res.Estimated()
 			return g, nil
 		}

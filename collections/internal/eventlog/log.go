@@ -156,7 +156,7 @@ func (l *Log) appendWith(ctx context.Context, op func(items, trace replica.Text)
 	case err != nil || res.Problem == replica.Duplicate:
 		return Span{}, err == nil, err
 	case res.Problem == replica.None || res.Problem == replica.WrongOffset:
-		return Span{res.Token, res.Token + uint64(res.Count) - 1}, res.Problem == replica.None, nil
+		return Span{res.Offset(), res.Offset() + uint64(res.Count) - 1}, res.Problem == replica.None, nil
 	case res.Problem == replica.LogFull:
 		return Span{}, false, fault.LogFullError(l.coll.Name, &res.Result)
 	default:

@@ -106,7 +106,8 @@ func (t *txn) admit(ctx context.Context, ops []replica.Op) (sum *exchange.Reply,
 				return new(exchange.Reply), false, err
 			}
 		case admission == replica.Full, admission == replica.Drop, admission == replica.SelfEvict && op.MarkedFailed():
-			sum.Evicted, full = true, full || admission == replica.Full
+			sum.SetEvicted(true)
+			full = full || admission == replica.Full
 			sum.Added++ // counted like a row that evicts itself
 			continue
 		}
@@ -115,10 +116,12 @@ func (t *txn) admit(ctx context.Context, ops []replica.Op) (sum *exchange.Reply,
 			return new(exchange.Reply), false, err
 		}
 		if res.Problem == replica.QueueFull {
-			sum.Evicted, full = true, true
+			sum.SetEvicted(true)
+			full = true
 			continue
 		}
-		res.Added, res.Evicted = res.Added+sum.Added, res.Evicted || sum.Evicted
+		res.Added += sum.Added
+		res.SetEvicted(res.Evicted() || sum.Evicted())
 		sum = res
 	}
 	return sum, full, nil
@@ -170,7 +173,7 @@ func (c *member) preserveOverfull(ctx context.Context, cmd *replica.Command) err
 	c.inspect(readLength)
 	switch {
 	case !bounded:
-	case !c.group.Supports(replica.Command{V3: true}): // v0.2 members can still grow the list
+	case !c.supportsV3(): // v0.2 members can still grow the list
 		cmd.V3 = false
 	case !c.lengthConfirmed.Load(): // this node may not have applied the whole log yet
 		if err := c.Strong(ctx); err != nil {

@@ -109,7 +109,7 @@ func (c *member) Configure(ctx context.Context, s collectionadmin.Settings) erro
 		}
 		ops = append(ops, replica.SetPolicyOp(resolved))
 	}
-	cmd := replica.Command{Do: ops, V3: true, V4: c.Kind.Prioritized}
+	cmd := replica.Command{Do: ops, V3: true, Managed: c.Kind.Prioritized}
 	cmd.Identity = &replica.Identity{Mode: replica.BySource, ID: replica.ConfigurationSource, Sequence: s.Revision}
 	res, err := c.propose(ctx, &proposal{kind: memberWrite, command: cmd})
 	if err != nil {

@@ -100,7 +100,7 @@ func (c *member) sendWrite(ctx context.Context, cmd replica.Command) (*exchange.
 	for {
 		cmd.Type = c.Types.CurrentDigest(cmd.Type)
 		newer := cmd.V3 || cmd.Turn != 0
-		if newer && !c.group.Supports(replica.Command{V3: true}) {
+		if newer && !c.supportsV3() {
 			if older, ok := cmd.Downgrade(); ok {
 				cmd = older
 			}
@@ -162,11 +162,11 @@ func (c *member) sendWithEarlyClaim(ctx context.Context, cmd replica.Command) (g
 
 // attachTrace makes the jobs that a command pushes carry the trace context of ctx, if the queue is or becomes managed.
 func (c *member) attachTrace(ctx context.Context, cmd *replica.Command) {
-	managed := cmd.V4 || cmd.Identity != nil || c.instance.HasFormat(replica.FormatManaged)
+	managed := cmd.Managed || cmd.Identity != nil || c.instance.HasFormat(replica.FormatManaged)
 	if !managed || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
 		return
 	}
 	if encoded := c.EncodeTrace(ctx); encoded != "" {
-		cmd.Do, cmd.V3, cmd.V4 = append([]replica.Op{{Act: replica.SetTrace, Value: encoded}}, cmd.Do...), true, true
+		cmd.Do, cmd.V3, cmd.Managed = append([]replica.Op{{Act: replica.SetTrace, Value: encoded}}, cmd.Do...), true, true
 	}
 }

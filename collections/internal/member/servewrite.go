@@ -78,7 +78,7 @@ func (c *member) applyForClient(ctx context.Context, cmd replica.Command) (res *
 		if err == nil && slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.MarkedFailed() }) {
 			c.awaitFailed(ctx)
 		}
-	case c.Kind.Rows == replica.KindTable && cmd.V3 && !c.group.Supports(replica.Command{V3: true}):
+	case c.Kind.Rows == replica.KindTable && cmd.V3 && !c.supportsV3():
 		cmd.Do = slices.Clone(cmd.Do)
 		for i := range cmd.Do {
 			if op := &cmd.Do[i]; op.Act == replica.Edit {

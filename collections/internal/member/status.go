@@ -38,7 +38,7 @@ func (c *replicaView) replicaStatus() exchange.Status {
 	if !s.Online && s.Group.History == "" && c.instance.observer.Load() {
 		s.Reason = "waiting for the first writer: " + s.Reason
 	}
-	if len(schema.Types) > 1 && !c.group.Supports(replica.Command{V3: true}) {
+	if len(schema.Types) > 1 && !c.supportsV3() {
 		s.Note = "the program of a member was built with an earlier version of mosaik: its writes remove fields that it does not know"
 	}
 	if c.Kind == engine.KindLog {

@@ -91,7 +91,7 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 		if t == nil {
 			return 0, fault.NotApplied(groups.ErrClosed)
 		}
-		t.downgrade = !c.group.Supports(replica.Command{V3: true})
+		t.downgrade = !c.supportsV3()
 		if !t.base.Schema().Knows(c.Types.Digest()) {
 			c.Declared.Store(false) // the group switched to a history that lacks the types
 			continue

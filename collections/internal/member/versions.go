@@ -72,6 +72,9 @@ func (c *member) checkMemberVersions(ctx context.Context, version uint8) error {
 	return unreachable
 }
 
+// supportsV3 reports whether the group accepts commands with replica.Command.V3, which members of v0.2 do not support.
+func (c *replicaView) supportsV3() bool { return c.group.Supports(replica.Command{V3: true}) }
+
 // checkSupported sets the format of a command, and checks that all members can apply it. Otherwise the error wraps
 // groups.ErrUnsupportedByMember.
 func (c *member) checkSupported(ctx context.Context, cmd *replica.Command) error {
@@ -139,7 +142,7 @@ func (c *member) requireFormat(ctx context.Context, f replica.Format) error {
 		return err
 	}
 	err := c.checkMemberVersions(ctx, exchange.Formats[f].Version)
-	if err == nil && !c.group.Supports(replica.Command{V3: true}) {
+	if err == nil && !c.supportsV3() {
 		err = errors.New("the upgrade from v0.2 has not finished")
 	}
 	switch {

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Codec returns the codec of commands. Except for [Command.V4], [Command.Identity] and [Command.Format], it writes and reads the same bytes as codec.For.
+// Codec returns the codec of commands. Except for [Command.Managed], [Command.Identity] and [Command.Format], it writes and reads the same bytes as codec.For.
 var Codec = sync.OnceValue(func() codec.Codec[Command] { return commandCodec{codec.Must(codec.For[Command]())} })
 
 // commandCodec has a handwritten fast path for the most common commands, which have one operation and no checks.
@@ -98,15 +98,15 @@ func (c commandCodec) appendBody(dst []byte, v *Command) ([]byte, error) {
 const (
 	levelV2 byte = iota
 	levelV3
-	levelV4
+	levelManaged
 	levelIdentity
 	levelFormat
 )
 
 func (c *Command) level() byte {
 	switch {
-	case c.V4:
-		return levelV4
+	case c.Managed:
+		return levelManaged
 	case c.V3:
 		return levelV3
 	default:
@@ -116,13 +116,13 @@ func (c *Command) level() byte {
 
 // decodeGeneric decodes a command with the generic codec.
 func (c commandCodec) decodeGeneric(src []byte, v *Command) error {
-	v4 := len(src) > 0 && src[len(src)-1] == levelV4
-	if v4 {
+	managed := len(src) > 0 && src[len(src)-1] == levelManaged
+	if managed {
 		src = append(src[:len(src)-1:len(src)-1], levelV3)
 	}
 	*v = Command{}
 	err := c.Codec.Decode(src, v)
-	v.V4 = v4
+	v.Managed = managed
 	return err
 }
 
@@ -177,7 +177,7 @@ func (c commandCodec) decodeBody(src []byte, v *Command) error {
 	}
 	at, with, ttl := r.uvarint(), r.uvarint(), r.uvarint()
 	history, turn, level := r.uvarint(), r.uvarint(), r.byte()
-	if r.bad || level > levelV4 || len(r.rest) > 0 {
+	if r.bad || level > levelManaged || len(r.rest) > 0 {
 		return c.decodeGeneric(src, v) // the generic codec reports the error
 	}
 	first := texts[0].from
@@ -188,7 +188,7 @@ func (c commandCodec) decodeBody(src []byte, v *Command) error {
 	for i, text := range []*Text{&op.Key, &op.To, &op.Value} {
 		*text = all[texts[i].from-first : texts[i].to-first]
 	}
-	*v = Command{Type: typ, Since: since, History: history, Turn: turn, V3: level >= levelV3, V4: level == levelV4, Do: do}
+	*v = Command{Type: typ, Since: since, History: history, Turn: turn, V3: level >= levelV3, Managed: level == levelManaged, Do: do}
 	return nil
 }
 

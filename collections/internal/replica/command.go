@@ -50,10 +50,10 @@ const (
 	// SetQuota stores the quota of a collection of any kind; see [SetQuotaOp]. Replicas of v0.3 ignore it.
 	SetQuota Action = 25
 
-	lastV3 = SetQuota // later actions need Command.V4
+	lastV3 = SetQuota // later actions need Command.Managed
 
 	// Operations on managed queues.
-	Activate         Action = 26 // only makes the queue managed; see Command.V4
+	Activate         Action = 26 // only makes the queue managed; see Command.Managed
 	Enqueue          Action = 27 // see EnqueueOp
 	Fail             Action = 28 // see FailOp
 	Detach           Action = 29 // see DetachOp
@@ -92,19 +92,19 @@ type Command struct {
 	// V3 is set if the command needs version 3 of the replica: the actions after lastV2, the preservation of fields
 	// that the writer's type lacks (see [Replica.preserveFields]), and the capacity of lists. Version 2 replicas do not
 	// have this field. The group rejects such a command with groups.ErrUnsupportedByMember until all members support
-	// it, so no member executes it differently.
+	// it, so no member executes it differently. Versions 2 and 3 are the replicas of v0.2 and v0.3, and are not values of [Format].
 	V3 bool
 
-	// V4 is set if the command needs a managed queue, and makes the queue managed. It implies V3.
+	// Managed is set if the command needs [FormatManaged], and makes a queue managed. It implies V3.
 	//
-	// V4 is not part of the codec's description, because the group would then lock earlier releases out of every
+	// Managed is not part of the codec's description, because the group would then lock earlier releases out of every
 	// collection as soon as all members are upgraded. It is encoded as an invalid value of V3 instead, so an earlier
 	// release skips the whole command rather than executing a part of it. Package collections keeps those releases out of
 	// a managed queue.
-	V4 bool `mosaik:"-"`
+	Managed bool `mosaik:"-"`
 
 	// Identity deduplicates the command, unless it is nil. The first such command activates deduplication and makes a queue
-	// managed. Like V4, Identity is not part of the codec's description, and earlier releases cannot decode the command.
+	// managed. Like Managed, Identity is not part of the codec's description, and earlier releases cannot decode the command.
 	Identity *Identity `mosaik:"-"`
 
 	// Format raises the format of the collection, unless it is zero. It must be at least NeededFormat. It is not part of the
@@ -112,12 +112,12 @@ type Command struct {
 	Format Format `mosaik:"-"`
 }
 
-// NewCommand returns a command with the operations and sets V3 and V4 if they need them. typ is the [Command.Type].
+// NewCommand returns a command with the operations and sets V3 and Managed if they need them. typ is the [Command.Type].
 func NewCommand(typ uint64, ops ...Op) Command {
 	c := Command{Type: typ, Do: ops}
 	for i := range ops {
 		c.V3 = c.V3 || ops[i].Act > lastV2 || ops[i].Act.overwrites()
-		c.V4 = c.V4 || ops[i].Act > lastV3
+		c.Managed = c.Managed || ops[i].Act > lastV3
 	}
 	return c
 }
@@ -236,15 +236,23 @@ type Result struct {
 	Priority string // priority of a popped or claimed row
 	Count    int    // number of rows that were added, changed or removed
 	Added    int    // number of rows that were added
-	Evicted  bool   // a full queue evicted a row in the operation that pushed it; see also Result.Estimated and Result.KeepsResult
-	Token    uint64 // token of a Grant or a Claim; zero if there is none
-	Turn     uint64 // when leaving the wait queue: the turn that was granted Token
+	Token    uint64 // token of a Grant or a Claim; zero if there is none; for logs, see Offset
+	Turn     uint64 // when leaving the wait queue: the turn that was granted Token; for logs, see CursorHistory
+
+	// flag depends on the action; see Evicted, KeepsResult, Estimated and Blocker. They share it because the encoding is fixed.
+	flag bool
 
 	// Replayed reports that the command is a repetition and was not executed; see Command.Identity. The other fields then
 	// describe the first command, and FirstVersion is its version. For a Duplicate, that version may be later.
 	Replayed     bool
 	FirstVersion uint64
 }
+
+// Evicted reports that a full queue evicted a row in the operation that pushed it.
+func (r *Result) Evicted() bool { return r.flag }
+
+// SetEvicted sets the result of Evicted.
+func (r *Result) SetEvicted(evicted bool) { r.flag = evicted }
 
 // Conflicted reports whether the command had no effect because of a concurrent command.
 func (r *Result) Conflicted() bool {

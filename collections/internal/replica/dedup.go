@@ -83,7 +83,7 @@ func (rec *record) Fields(c *wirefmt.Coder) {
 func (r *Result) Fields(c *wirefmt.Coder) {
 	wirefmt.Byte(c, &r.Problem)
 	c.Bool(&r.OK)
-	c.Bool(&r.Evicted)
+	c.Bool(&r.flag)
 	r.Value.fields(c)
 	c.Text(&r.Key, maxTextSize)
 	c.Text(&r.Priority, maxTextSize)
@@ -124,7 +124,7 @@ func (rec *record) decode(p packed) {
 	rec.mode, rec.sequence, rec.digest = IdentityMode(number()), number(), number()
 	rec.at = LogPosition{number(), int64(number())}
 	rec.result = Result{
-		Problem: Problem(number()), OK: number() != 0, Evicted: number() != 0, Value: Value{Type: uint16(number()), Data: text()},
+		Problem: Problem(number()), OK: number() != 0, flag: number() != 0, Value: Value{Type: uint16(number()), Data: text()},
 		Key: text(), Priority: text(), Count: int(number()), Added: int(number()), Token: number(), Turn: number(),
 	}
 }

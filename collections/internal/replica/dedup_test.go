@@ -150,7 +150,7 @@ func TestIdentityEncoding(t *testing.T) {
 		want.Identity = &Identity{Mode: BySlot, ID: RecordID{1}, Sequence: Last, Digest: Last, Echo: true}
 		b, err := Codec().Append(nil, &want)
 		var got Command
-		if err != nil || Codec().Decode(b, &got) != nil || *got.Identity != *want.Identity || got.V4 != want.V4 || len(got.Do) != len(ops) {
+		if err != nil || Codec().Decode(b, &got) != nil || *got.Identity != *want.Identity || got.Managed != want.Managed || len(got.Do) != len(ops) {
 			t.Errorf("%+v is decoded as %+v (%v)", want, got, err)
 		}
 		if generic.Decode(b, &got) == nil {

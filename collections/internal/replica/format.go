@@ -6,7 +6,7 @@ import "github.com/mosaik-go/mosaik/internal/wirefmt"
 // [Command.Format]. A release that does not know the format can neither apply that command nor read later snapshots, so package
 // collections keeps such releases out of the collection.
 //
-// Each format includes the lower ones. The formats below Format5 are not encoded as numbers: they follow from [Command.V4] and
+// Each format includes the lower ones. The formats below Format5 are not encoded as numbers: they follow from [Command.Managed] and
 // [Command.Identity], and from the state that these create. Command.Format is zero for them.
 type Format uint8
 
@@ -52,7 +52,7 @@ func ImpliedFormat(managed, deduplicates bool) Format {
 
 // ResultingFormat returns the format that a collection has at least after the command.
 func (c *Command) ResultingFormat() Format {
-	return max(c.Format, ImpliedFormat(c.V4, c.Identity != nil))
+	return max(c.Format, ImpliedFormat(c.Managed, c.Identity != nil))
 }
 
 // raiseFormat converts the state to a higher format.

@@ -33,7 +33,7 @@ func TestHostileCommands(t *testing.T) {
 						TTL: int64(one(0, 1, 50, math.MaxInt64-100, math.MaxInt64, 1<<63, math.MaxUint64)),
 					})
 				}
-				c.V4 = v > 40 && rng.IntN(8) == 0
+				c.Managed = v > 40 && rng.IntN(8) == 0
 				r.Apply(LogPosition{v, int64(one(0, v, 10*v))}, &c)
 			}
 			state := snapshotOf(t, r)

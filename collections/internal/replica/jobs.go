@@ -285,7 +285,7 @@ func (q *Queue) claim(r *Replica, op *operation, typ uint16, res *Result) {
 	}
 	q.setJob(r, &p, j)
 	res.OK, res.Value, res.Key, res.Priority, res.Token, res.Count = true, p.Value, p.key, p.priority(), j.Token, int(min(j.Attempts, math.MaxInt))
-	res.Evicted = q.managed != nil && q.managed.policy.Results.TTL != 0 // see Result.KeepsResult
+	res.setKeepsResult(q.managed != nil && q.managed.policy.Results.TTL != 0)
 }
 
 // expire updates the jobs whose delay or lease has expired, and enforces the retention limits of a managed queue.

@@ -188,12 +188,12 @@ func TestSnapshotWithoutJobs(t *testing.T) {
 		cmd := NewCommand(typ, op)
 		r.Apply(LogPosition{uint64(v + 2), int64(v + 1)}, &cmd)
 	}
-	if whole := snapshotOf(t, r); whole[0] != snapshotV2 {
+	if whole := snapshotOf(t, r); whole[0] != snapshotJobs {
 		t.Errorf("with a job the version is %d", whole[0])
 	}
 	cmd := NewCommand(typ, Op{Act: Delete, Key: "a"})
 	r.Apply(LogPosition{9, 9}, &cmd)
-	if whole := snapshotOf(t, r); whole[0] != snapshotV1 || !strings.HasSuffix(whole, "y") {
+	if whole := snapshotOf(t, r); whole[0] != snapshotRows || !strings.HasSuffix(whole, "y") {
 		t.Errorf("without jobs the snapshot is %q", whole)
 	}
 }

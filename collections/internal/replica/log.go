@@ -88,7 +88,8 @@ func (l *Log) apply(r *Replica, op *operation, typ uint16, res *Result) {
 		if op.offset() == l.Next() {
 			l.append(r, op, typ, res)
 		} else {
-			res.Problem, res.Token = WrongOffset, l.Next()
+			res.Problem = WrongOffset
+			res.setOffset(l.Next())
 		}
 	case Trim:
 		l.trim(r, op, res)
@@ -137,7 +138,9 @@ func (l *Log) append(r *Replica, op *operation, typ uint16, res *Result) {
 		l.addRecord(max(r.applied.Time, 0), count, typ, trace, items[:len(items)-len(rest)])
 		items, r.changed = rest, r.applied.Version
 	}
-	res.OK, res.Token, res.Count = true, first, int(l.Next()-first)
+	res.OK = true
+	res.setOffset(first)
+	res.Count = int(l.Next() - first)
 	if res.Count > 0 {
 		l.trimToSize(first)
 	}

@@ -44,7 +44,9 @@ func (l *Log) applyCursorOp(r *Replica, op *operation, res *Result) {
 			c.Next, res.Added = min(max(op.offset(), l.floor), l.Next()), 1
 		}
 		c = Cursor{Next: c.Next, Estimated: c.Estimated, Reader: strings.Clone(op.worker()), Until: r.deadline(op.ttl), proof: strings.Clone(op.value), lease: max(op.ttl, 0)}
-		res.Token, res.Turn, res.Evicted = c.Next, r.history.Of(r.applied.Version), c.Estimated
+		res.setOffset(c.Next)
+		res.setCursorHistory(r.history.Of(r.applied.Version))
+		res.setEstimated(c.Estimated)
 	case CommitCursor:
 		res.Problem = l.commit(r, op, &c, isReader)
 		reportRenewal(op, res)

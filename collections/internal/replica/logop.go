@@ -56,11 +56,11 @@ const (
 )
 
 // AppendOp returns an operation that appends items, which must be the output of [AppendItem]. Its result has the first
-// offset in Token and the number of items in Count, or the problem [LogFull].
+// offset in [Result.Offset] and the number of items in Count, or the problem [LogFull].
 func AppendOp(items, trace Text) Op { return Op{Act: Append, Key: trace, Value: items} }
 
 // AppendIfOp is like AppendOp if the log ends at the offset next. Otherwise its result has the problem [WrongOffset], and the
-// log's next offset in Token.
+// log's next offset in [Result.Offset].
 func AppendIfOp(next uint64, items, trace Text) Op {
 	return Op{Act: AppendIf, Key: trace, Value: items, At: next}
 }
@@ -115,8 +115,8 @@ type CursorRef struct {
 }
 
 // AcquireCursorOp returns an operation that makes a caller the reader of a cursor, unless another reader's lease is still
-// running. A new cursor starts at the offset start. The result has the cursor's offset in Token and the [CursorRef.History]
-// in Turn, and counts a new cursor in Added. It has the problem [TooManyConsumers] if the log has no room for a new cursor.
+// running. A new cursor starts at the offset start. The result has a [Result.Offset] and a [Result.CursorHistory],
+// and counts a new cursor in Added. It has the problem [TooManyConsumers] if the log has no room for a new cursor.
 func AcquireCursorOp(c CursorRef, reader string, lease time.Duration, start uint64) Op {
 	return Op{Act: AcquireCursor, Key: Text(c.Name), Value: Text(c.Proof), To: Text(reader), At: start, TTL: int64(lease)}
 }
@@ -145,7 +145,17 @@ func SeekOp(act Action, name string, offset uint64, estimated bool) Op {
 func (o *operation) estimated() bool { return o.with != 0 }
 
 // Estimated reports that the offset of an AcquireCursor is a lower bound, or that the loss of a ClaimItems is an upper bound.
-func (r *Result) Estimated() bool { return r.Evicted }
+func (r *Result) Estimated() bool { return r.flag }
+
+// Offset returns the offset in the result of an Append, an AppendIf or an AcquireCursor.
+func (r *Result) Offset() uint64 { return r.Token }
+
+// CursorHistory returns the [CursorRef.History] in the result of an AcquireCursor.
+func (r *Result) CursorHistory() uint64 { return r.Turn }
+
+func (r *Result) setEstimated(estimated bool)     { r.flag = estimated }
+func (r *Result) setOffset(offset uint64)         { r.Token = offset }
+func (r *Result) setCursorHistory(history uint64) { r.Turn = history }
 
 // OpenWorkersOp returns an operation that creates a worker group at the offset start, unless it exists. The result has the
 // group's [Workers.OrderBy] in Key and counts a new group in Added. It has the problem [TooManyConsumers] if the log has no room for

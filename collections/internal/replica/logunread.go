@@ -58,14 +58,12 @@ func (l *Log) rejectIfFull(size int64, res *Result) (rejected bool) {
 	if c.offset == l.Next() || l.Bytes()-droppable+size <= l.KeepBytes {
 		return false
 	}
-	*res = Result{Problem: LogFull, Key: c.name, Token: c.offset, OK: c.isWorkers}
-	if c.isWorkers {
-		res.Evicted = l.Workers(c.name).Queue().Job(JobKey(c.name, c.offset)).State == JobFailed
-	}
+	isDeadLetter := c.isWorkers && l.Workers(c.name).Queue().Job(JobKey(c.name, c.offset)).State == JobFailed
+	*res = Result{Problem: LogFull, Key: c.name, OK: c.isWorkers, Token: c.offset, flag: isDeadLetter} // see Blocker
 	return true
 }
 
 // Blocker describes the consumer that has caused the problem [LogFull], and the oldest item that it has not processed.
 func (r *Result) Blocker() (name string, isWorkers bool, offset uint64, isDeadLetter bool) {
-	return r.Key, r.OK, r.Token, r.Evicted
+	return r.Key, r.OK, r.Token, r.flag
 }

@@ -332,7 +332,7 @@ func (l *Log) claim(r *Replica, w *Workers, op *operation, res *Result) {
 	var out Claims
 	if w.Unreported > 0 && len(req.Leases) > 0 {
 		out.Lost, out.Oldest, w.Unreported, req.Leases = w.Unreported, l.floor, 0, nil
-		res.Evicted = w.Estimated
+		res.setEstimated(w.Estimated)
 	}
 	w.admit(l, &req)
 	q, claim := w.Queue(), operation{act: Claim, to: op.worker(), at: req.MaxAttempts}

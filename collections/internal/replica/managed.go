@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// A queue becomes managed with its first command that has V4, and stays managed. Until then it behaves exactly as in
+// A queue becomes managed with its first command that has Command.Managed, and stays managed. Until then it behaves exactly as in
 // v0.3 and writes the same snapshots, so that nodes of both releases can share it. A managed queue differs as follows:
 //
 //   - It has a Policy, and replicates the Origin and the last error of each job.
@@ -190,7 +190,7 @@ func (q *Queue) isDuplicate(r *Replica, op *operation) bool {
 	return q.isLive(op.key) || ok && r.applied.Time-completed.value < op.uniqueFor()
 }
 
-// applyManagedOp executes an operation that needs V4.
+// applyManagedOp executes an operation that needs Command.Managed.
 func (q *Queue) applyManagedOp(r *Replica, op *operation, typ uint16, res *Result) {
 	m := q.managed
 	switch op.act {

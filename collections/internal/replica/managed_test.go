@@ -13,7 +13,7 @@ import (
 )
 
 // drawQueueOps returns the operations of a random command. claims holds the earlier claims, including stale ones.
-func drawQueueOps(t *rapid.T, claims []JobRef, now int64, v4 bool) []Op {
+func drawQueueOps(t *rapid.T, claims []JobRef, now int64, managed bool) []Op {
 	key := Text(rapid.SampledFrom([]string{"a", "b", "c", "d", "e"}).Draw(t, "key"))
 	d := time.Duration(rapid.IntRange(0, 4).Draw(t, "seconds")) * time.Second
 	flag := rapid.Bool().Draw(t, "flag")
@@ -27,7 +27,7 @@ func drawQueueOps(t *rapid.T, claims []JobRef, now int64, v4 bool) []Op {
 		{ReleaseOp(claim, d)}, {ReleaseUntriedOp(claim, d)}, {{Act: Delete, Key: key}}, {{Act: Retry, Key: key}},
 		{{Act: SetPriority, Key: key, To: push.To}}, {{Act: PopMin}},
 	}
-	if v4 {
+	if managed {
 		policy := DefaultPolicy
 		policy.MaxAttempts, policy.FailedTTL, policy.MaxFailed = uint64(d/time.Second), 3*d, uint64(d/time.Second)
 		choices = append(choices,
@@ -114,12 +114,12 @@ func checkQueueIndexes(t *rapid.T, q *Queue) {
 	}
 }
 
-// The codec of earlier releases must reject a command with V4, so that they never execute a part of it.
-func TestEarlierReleasesRejectV4(t *testing.T) {
+// The codec of earlier releases must reject a command with Managed, so that they never execute a part of it.
+func TestEarlierReleasesRejectManaged(t *testing.T) {
 	for _, c := range []Command{NewCommand(1, Op{Act: Activate}), NewCommand(1, Op{Act: Push}, Op{Act: Enqueue})} {
 		encoded, err := Codec().Append(nil, &c)
 		var decoded Command
-		if err != nil || Codec().Decode(encoded, &decoded) != nil || fmt.Sprint(decoded) != fmt.Sprint(c) || !decoded.V4 {
+		if err != nil || Codec().Decode(encoded, &decoded) != nil || fmt.Sprint(decoded) != fmt.Sprint(c) || !decoded.Managed {
 			t.Errorf("%+v was decoded as %+v: %v", c, decoded, err)
 		}
 		if codec.Must(codec.For[Command]()).Decode(encoded, &decoded) == nil {

@@ -9,7 +9,7 @@ import (
 // Queue holds rows with a key and a priority. Rows of equal priority are in FIFO order.
 type Queue struct {
 	queueRows
-	// managed is nil until the first command with V4.
+	// managed is nil until the first command that has Command.Managed.
 	managed *managedState
 	// restoredAt is the time of the snapshot that is being restored. It stands in for enqueue times that it lacks.
 	restoredAt int64
@@ -242,7 +242,7 @@ func (q *Queue) evict(r *Replica, pushed string, res *Result) {
 	evictFrom := func(rows order) {
 		var ignored Result
 		victim := rows.evictionCandidate().key()
-		res.Evicted = res.Evicted || victim == pushed
+		res.SetEvicted(res.Evicted() || victim == pushed)
 		q.remove(r, victim, ChangeEvicted, &ignored)
 	}
 	switch capacity := r.schema.Capacity; {

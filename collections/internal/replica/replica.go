@@ -207,7 +207,7 @@ func (r *Replica) Apply(at LogPosition, c *Command) Result {
 	switch {
 	case r.kind == KindKeyedLock:
 		r.keyQueues.expire(at.Time)
-	case r.kind == KindQueue && (c.V4 || c.Identity != nil || c.Format != 0) && !r.Managed():
+	case r.kind == KindQueue && (c.Managed || c.Identity != nil || c.Format != 0) && !r.Managed():
 		r.Queue().activate(r)
 	}
 	if c.Identity != nil {

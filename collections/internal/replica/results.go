@@ -158,4 +158,6 @@ func (q *Queue) Results() (kept int, dropped uint64) {
 }
 
 // KeepsResult reports that the queue of a successful Claim keeps the results of its jobs.
-func (r *Result) KeepsResult() bool { return r.Evicted }
+func (r *Result) KeepsResult() bool { return r.flag }
+
+func (r *Result) setKeepsResult(keeps bool) { r.flag = keeps }

@@ -63,13 +63,13 @@ func (r *Replica) creations() iter.Seq[Change] {
 // Versions of the snapshot format. A snapshot uses the lowest version that can represent it, so that earlier releases
 // can read it.
 const (
-	snapshotV1 uint8 = 1
-	snapshotV2 uint8 = 2 // adds the job states of a queue and the wait queue after the rows
-	snapshotV3 uint8 = 3 // adds the quota after the wait queue
-	snapshotV4 uint8 = 4 // a managed queue, a keyed lock or a log
-	snapshotV5 uint8 = 5 // the deduplication records, followed by a snapshot of another version
-	snapshotV6 uint8 = 6 // a Format, the content of version 5, and the fields that the format adds
-	snapshotV7 uint8 = 7 // a log as in version 4, followed by its format6Fields
+	snapshotRows         uint8 = 1
+	snapshotJobs         uint8 = 2 // adds the job states of a queue and the wait queue after the rows
+	snapshotQuota        uint8 = 3 // adds the quota after the wait queue
+	snapshotManaged      uint8 = 4 // a managed queue, a keyed lock or a log
+	snapshotDeduplicated uint8 = 5 // the deduplication records, followed by a snapshot of another version
+	snapshotWithFormat   uint8 = 6 // a Format, the content of version 5, and the fields that the format adds
+	snapshotLogFormat6   uint8 = 7 // a log as in version 4, followed by its format6Fields
 )
 
 // WriteTo writes the collection. Equal collections are written as equal bytes.
@@ -101,24 +101,24 @@ func (r *Replica) Fields(c *wirefmt.Coder) {
 
 // baseFields reads or writes what all formats have.
 func (r *Replica) baseFields(c *wirefmt.Coder) {
-	version, kind := snapshotV1, r.kind
+	version, kind := snapshotRows, r.kind
 	q, isQueue := r.rows.(*Queue)
 	if isQueue && q.jobs.Len() > 0 || len(r.waitQueue.waiters) > 0 {
-		version = snapshotV2
+		version = snapshotJobs
 	}
 	if r.quota != 0 {
-		version = snapshotV3
+		version = snapshotQuota
 	}
-	needsV4 := r.kind == KindKeyedLock || r.kind == KindLog
-	if r.Managed() || needsV4 {
-		version = snapshotV4
+	alwaysManaged := r.kind == KindKeyedLock || r.kind == KindLog
+	if r.Managed() || alwaysManaged {
+		version = snapshotManaged
 	}
 	if r.kind == KindLog && r.Log().hasFormat6Fields() {
-		version = snapshotV7
+		version = snapshotLogFormat6
 	}
 	r.versionFields(c, &version)
-	supported := version >= snapshotV1 && version <= snapshotV3 && !needsV4 || version == snapshotV4 && (isQueue || needsV4) ||
-		version == snapshotV7 && r.kind == KindLog
+	supported := version >= snapshotRows && version <= snapshotQuota && !alwaysManaged || version == snapshotManaged && (isQueue || alwaysManaged) ||
+		version == snapshotLogFormat6 && r.kind == KindLog
 	wirefmt.Uint(c, &kind)
 	if !supported || kind != r.kind {
 		c.Fail("unexpected version %d or kind %d", version, kind)
@@ -131,7 +131,7 @@ func (r *Replica) baseFields(c *wirefmt.Coder) {
 	r.schema.fields(c)
 	if isQueue && !c.Writes() {
 		q.restoredAt = r.applied.Time
-		if version == snapshotV4 {
+		if version == snapshotManaged {
 			q.managed = new(managedState)
 		}
 	}
@@ -139,20 +139,20 @@ func (r *Replica) baseFields(c *wirefmt.Coder) {
 		q.managed.fields(c)
 	}
 	r.rows.fields(c)
-	if version == snapshotV1 {
+	if version == snapshotRows {
 		return
 	}
 	if isQueue {
 		q.jobFields(c)
 	}
 	waitQueueFields(c, &r.waitQueue.waiters)
-	if version >= snapshotV3 {
+	if version >= snapshotQuota {
 		wirefmt.Int(c, &r.quota, math.MaxInt64)
 	}
 	if r.kind == KindKeyedLock {
 		r.keyQueues.fields(c, (*waitQueue).fields)
 	}
-	if version == snapshotV7 && r.kind == KindLog {
+	if version == snapshotLogFormat6 && r.kind == KindLog {
 		r.Log().format6Fields(c)
 	}
 }
@@ -162,15 +162,15 @@ func (r *Replica) versionFields(c *wirefmt.Coder, version *uint8) {
 	first := *version
 	switch {
 	case r.format != 0:
-		first = snapshotV6
+		first = snapshotWithFormat
 	case r.dedup != nil:
-		first = snapshotV5
+		first = snapshotDeduplicated
 	}
 	wirefmt.Uint(c, &first)
 	switch first {
-	case snapshotV6:
+	case snapshotWithFormat:
 		r.format.Fields(c)
-	case snapshotV5:
+	case snapshotDeduplicated:
 	default:
 		*version = first
 		return
