@@ -41,6 +41,38 @@ func TestIfHeadersHideNoSideEffects(t *testing.T) {
 	})
 }
 
+// replicatedPackages hold the code on whose results all members must agree.
+var replicatedPackages = []string{
+	"collections/internal/list", "collections/internal/member", "collections/internal/replica",
+	"groups/internal/calls", "groups/internal/clock", "groups/internal/core",
+	"groups/internal/genesis", "groups/internal/member", "groups/internal/recovery",
+}
+
+func TestReplicatedCodeHasPlainStatements(t *testing.T) {
+	t.Parallel()
+	isAnd := func(e ast.Expr) bool {
+		b, ok := e.(*ast.BinaryExpr)
+		return ok && b.Op == token.LAND
+	}
+	for _, dir := range replicatedPackages {
+		walkSources(t, dir, func(path, text string) {
+			files := token.NewFileSet()
+			file, err := parser.ParseFile(files, path, text, parser.SkipObjectResolution)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for node := range ast.Preorder(file) {
+				if a, ok := node.(*ast.AssignStmt); ok && len(a.Rhs) > 2 {
+					t.Errorf("%s: assign at most two expressions in one statement", files.Position(a.Pos()))
+				}
+				if b, ok := node.(*ast.BinaryExpr); ok && b.Op == token.LOR && (isAnd(b.X) || isAnd(b.Y)) {
+					t.Errorf("%s: put parentheses around && inside ||", files.Position(b.Pos()))
+				}
+			}
+		})
+	}
+}
+
 // A command that bypasses member.propose would miss the checks of the format and the quota.
 func TestCollectionsProposeInOneFile(t *testing.T) {
 	t.Parallel()

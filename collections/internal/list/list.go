@@ -218,7 +218,9 @@ func (l *List[T]) merge(n *node[T], child int) {
 		return
 	}
 	a = l.owned(a)
-	a.elems, a.children, a.size = append(a.elems, b.elems...), append(a.children, b.children...), a.size+b.size
+	a.elems = append(a.elems, b.elems...)
+	a.children = append(a.children, b.children...)
+	a.size += b.size
 	n.children[child] = a
 	n.children = slices.Delete(n.children, child+1, child+2)
 }

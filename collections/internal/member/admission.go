@@ -47,7 +47,9 @@ func (c *member) PushAll(ctx context.Context, pushes replica.Command) (a *exchan
 		written, attempts := false, 0
 		version, err = c.runTxn(ctx, func(ctx context.Context, tx *txn) (err error) {
 			check := tx.Command()
-			check.If, full, written = pushes.If, false, false
+			check.If = pushes.If
+			full = false
+			written = false
 			if len(check.If) > 0 {
 				if a, _, err = tx.Apply(ctx, check); err != nil || a.Conflicted() {
 					return err
@@ -91,7 +93,7 @@ func (c *member) needsAdmission(ops []replica.Op, others int) (needs bool) {
 		highest, failed = max(highest, ops[i].To), failed || ops[i].MarkedFailed()
 	}
 	c.inspect(func(m *stateMachine) {
-		needs = failed && m.data.Schema().Capacity > 0 || m.data.NeedsAdmission(string(highest), len(ops), others+pushMargin)
+		needs = (failed && m.data.Schema().Capacity > 0) || m.data.NeedsAdmission(string(highest), len(ops), others+pushMargin)
 	})
 	return needs
 }

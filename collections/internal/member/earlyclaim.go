@@ -64,7 +64,9 @@ func (s *earlyClaims) begin() *earlyClaim {
 	defer s.mu.Unlock()
 	claim := s.next
 	if claim != nil {
-		s.next, s.inFlight, claim.done = nil, append(s.inFlight, claim), make(chan struct{})
+		s.next = nil
+		s.inFlight = append(s.inFlight, claim)
+		claim.done = make(chan struct{})
 		claim.interrupt()
 	}
 	return claim
@@ -83,5 +85,5 @@ func mayIncludeClaim(cmd *replica.Command) bool {
 		return false
 	}
 	op := &cmd.Do[0]
-	return (op.Act == replica.Push || op.Act == replica.Enqueue && op.TTL == 0) && op.Size() <= groups.MaxCallBytes/2
+	return (op.Act == replica.Push || (op.Act == replica.Enqueue && op.TTL == 0)) && op.Size() <= groups.MaxCallBytes/2
 }

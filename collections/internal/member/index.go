@@ -135,7 +135,10 @@ func (m *stateMachine) lookupRow(t *coding.Types, s coding.EntryBuffer) (has boo
 
 // Get implements Handle.
 func (c *replicaView) Get(a *coding.Lookup) bool {
-	a.Types, a.Found, a.Expires, a.RowCount = c.Types, false, 0, 0
+	a.Types = c.Types
+	a.Found = false
+	a.Expires = 0
+	a.RowCount = 0
 	_, _ = c.group.Query(context.Background(), a.Query, groups.Weak)
 	if a.RowCount > 0 {
 		c.recordIndexMiss(a)

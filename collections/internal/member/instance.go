@@ -76,7 +76,9 @@ func typesOrNil(p *[]*indexedTypes) []*indexedTypes {
 func (i *instance) addHandle(handle *member, t *coding.Types) (*indexedTypes, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	all, own, use := typesOrNil(i.handleTypes.Load()), t.Row(), &indexedTypes{Types: t}
+	all := typesOrNil(i.handleTypes.Load())
+	own := t.Row()
+	use := &indexedTypes{Types: t}
 	for _, v := range all {
 		if other := v.Row(); own != nil && other != nil {
 			s := replica.Schema{Key: other.Key, Priority: other.Priority, Types: []string{other.Value}}

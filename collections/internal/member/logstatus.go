@@ -61,7 +61,10 @@ func consumersOf(i *exchange.LogInfo) []status.LogConsumer {
 	}
 	for _, x := range i.Workers {
 		c := add("workers", x.Progress)
-		c.Taken, c.Failed, c.Dropped, c.Note = x.Jobs.Taken, x.Jobs.Failed, x.Jobs.Dropped, x.Note
+		c.Taken = x.Jobs.Taken
+		c.Failed = x.Jobs.Failed
+		c.Dropped = x.Jobs.Dropped
+		c.Note = x.Note
 	}
 	slices.SortStableFunc(all, func(a, b status.LogConsumer) int {
 		return cmp.Or(cmp.Compare(min(len(b.Warning()), 1), min(len(a.Warning()), 1)), cmp.Compare(b.RetentionUsed, a.RetentionUsed), cmp.Compare(b.Lag, a.Lag))
@@ -155,7 +158,11 @@ func (c *replicaView) logInfo(ctx context.Context, consistency groups.Consistenc
 	}
 	v.ReadBestEffort()
 	info.Oldest, _ = v.Oldest(v.Read, v.Now)
-	info.Next, info.Bytes, info.KeepBytes, info.KeepFor, info.KeepUnread = v.Next(), v.Bytes(), v.KeepBytes, v.KeepFor, v.KeepUnread
+	info.Next = v.Next()
+	info.Bytes = v.Bytes()
+	info.KeepBytes = v.KeepBytes
+	info.KeepFor = v.KeepFor
+	info.KeepUnread = v.KeepUnread
 	if info.Oldest < info.Next {
 		t, _ := v.TimeOf(v.Read, info.Oldest)
 		info.OldestTime = engine.TimeOrZero(t)

@@ -69,7 +69,7 @@ func (p *parkedMaintainers) update(change func([]*maintainer) []*maintainer) {
 
 // wake starts the maintainers for which a command has created work.
 func (p *parkedMaintainers) wake(r *replica.Replica) {
-	if !p.nonEmpty.Load() || r.NextCleanup() == 0 && !r.HasSchedules() && r.Schema().RejectedAt == p.rejectedAt.Load() {
+	if !p.nonEmpty.Load() || (r.NextCleanup() == 0 && !r.HasSchedules() && r.Schema().RejectedAt == p.rejectedAt.Load()) {
 		return
 	}
 	p.update(func(all []*maintainer) []*maintainer {
@@ -197,7 +197,9 @@ func (t *scheduleTicker) enqueueDue(ctx context.Context) time.Duration {
 	var schema replica.Schema
 	var stored []replica.StoredSchedule
 	t.coll.inspect(func(m *stateMachine) { schema, stored = *m.data.Schema(), slices.Collect(m.data.Queue().Schedules()) })
-	previous, wait, grace := t.known, engine.PollInterval, tickGrace
+	previous := t.known
+	wait := engine.PollInterval
+	grace := tickGrace
 	if t.coll.group.IsLeader() {
 		grace = 0
 	}

@@ -51,7 +51,10 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	}
 	t, logger := coll.Types, coll.NewLogger()
 	c := &member{replicaView: replicaView{Collection: coll, instance: own, pendingQuota: new(atomic.Pointer[int64])}}
-	c.Backend, c.state, c.Reader, c.losses.Enabled = c, c, reader, true
+	c.Backend = c
+	c.state = c
+	c.Reader = reader
+	c.losses.Enabled = true
 	group := []groups.Option{groups.WithName(k.Name + " " + c.Name), groups.WithCodec(replica.Codec())}
 	votes := !reader && (t.Current.Load() != nil || o.Votes)
 	if !votes {

@@ -167,6 +167,8 @@ func (c *member) attachTrace(ctx context.Context, cmd *replica.Command) {
 		return
 	}
 	if encoded := c.EncodeTrace(ctx); encoded != "" {
-		cmd.Do, cmd.V3, cmd.Managed = append([]replica.Op{{Act: replica.SetTrace, Value: encoded}}, cmd.Do...), true, true
+		cmd.Do = append([]replica.Op{{Act: replica.SetTrace, Value: encoded}}, cmd.Do...)
+		cmd.V3 = true
+		cmd.Managed = true
 	}
 }

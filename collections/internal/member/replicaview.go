@@ -178,7 +178,9 @@ func (c *replicaView) Jobs(onlyFailed bool, yield func(*engine.Row, *replica.Job
 func visibleJob(x replica.JobRow, q *replica.Queue, now int64) replica.JobRow {
 	x.Job = x.Job.AsOf(now)
 	if !q.Managed() {
-		x.Origin, x.Job.Since, x.Job.LastError = replica.Origin{}, 0, ""
+		x.Origin = replica.Origin{}
+		x.Job.Since = 0
+		x.Job.LastError = ""
 	}
 	return x
 }

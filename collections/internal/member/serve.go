@@ -86,7 +86,11 @@ func servePage(ctx context.Context, m *member, x *exchange.ReadPage) error {
 	if err := m.runQuery(ctx, queryFunc(func(sm *stateMachine) { f = sm.freeze() }), consistencyOf(x.Stale)); err != nil {
 		return err
 	}
-	x.Schema, x.Rows, x.More, x.Next, x.NextToken = *f.Schema(), nil, false, x.Skip, x.Token
+	x.Schema = *f.Schema()
+	x.Rows = nil
+	x.More = false
+	x.Next = x.Skip
+	x.NextToken = x.Token
 	x.Version, x.Resume = positionOf(&f.Replica)
 	size := 0
 	for token, row := range pageRows(x, f, m.Kind, m.Now()) {

@@ -160,7 +160,10 @@ func statusOf(q *replica.Queue, key string, now int64) exchange.JobStatus {
 	s := exchange.JobStatus{CompletedJob: replica.CompletedJob{Key: key}, State: exchange.JobUnknown}
 	if _, ok := q.Get(key); ok {
 		j := visibleJob(replica.JobRow{Job: q.Job(key)}, q, now).Job
-		s.State, s.Attempts, s.LastError, s.Until = j.State, j.Attempts, j.LastError, j.Until
+		s.State = j.State
+		s.Attempts = j.Attempts
+		s.LastError = j.LastError
+		s.Until = j.Until
 		if s.State == replica.JobFailed {
 			s.At = j.Since
 		}
@@ -199,7 +202,11 @@ func pollStatus(ctx context.Context, x *exchange.ReadJobStatus, m *member, stale
 
 func serveCompleted(ctx context.Context, m *member, x *exchange.ReadCompleted) error {
 	return m.readQueue(ctx, x.Stale, func(r *replica.Replica) {
-		x.KeyType, x.Jobs, x.More, x.Next, x.Version = r.Schema().Key, nil, false, x.Cursor, groups.Index(r.Applied().Version)
+		x.KeyType = r.Schema().Key
+		x.Jobs = nil
+		x.More = false
+		x.Next = x.Cursor
+		x.Version = groups.Index(r.Applied().Version)
 		size := 0
 		for cursor, j := range r.Queue().CompletedAfter(x.Cursor, m.Now()) {
 			x.More = len(x.Jobs) >= x.Limit || size >= exchange.MaxPageBytes

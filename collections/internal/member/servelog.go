@@ -75,12 +75,14 @@ func checkItems(ctx context.Context, x *exchange.LogAwaitJobs, m *member, consis
 	var unfinished, next uint64
 	inspect := func(sm *stateMachine) {
 		w := sm.data.Log().Workers(x.Name)
-		x.Ready, x.Missing = false, w == nil || x.OrderBy != "" && x.OrderBy != w.OrderBy
+		x.Ready, x.Missing = false, w == nil || (x.OrderBy != "" && x.OrderBy != w.OrderBy)
 		if x.Missing {
 			return
 		}
 		claimable, again = w.Claimable(m.Now())
-		room, unfinished, next = w.Room(), w.Unfinished(), w.Next
+		room = w.Room()
+		unfinished = w.Unfinished()
+		next = w.Next
 		x.Ahead = replica.Lookahead{History: sm.data.History().Number(), OrderBy: w.OrderBy}
 		x.Ready = claimable > 0 || w.Unreported > 0
 		if !x.Ready && x.Identity != nil {

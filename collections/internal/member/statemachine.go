@@ -33,7 +33,9 @@ type stateMachine struct {
 
 func newStateMachine(k engine.Kind, i *instance) *stateMachine {
 	m := &stateMachine{kind: k, data: replica.New(k.Rows), instance: i}
-	m.target.StateMachine, m.data.Notify, m.data.Finished = m, i.Keys.Notify, i.finished.Notify
+	m.target.StateMachine = m
+	m.data.Notify = i.Keys.Notify
+	m.data.Finished = i.finished.Notify
 	if k.Indexed {
 		m.data.Sink = m.updateIndexes
 	}
@@ -137,6 +139,6 @@ func (m *stateMachine) Restore(r io.Reader) error {
 // AddsData implements groups.CommandClassifier. Locks are exempt, because their holders must be able to renew them. So is the
 // metastore, whose writes delete collections, lower their limits and revoke tokens.
 func (m *stateMachine) AddsData(c replica.Command) bool {
-	exempt := m.kind.IsLock() || m.kind == engine.KindMap && m.instance.Name == collectionadmin.MetastoreName
+	exempt := m.kind.IsLock() || (m.kind == engine.KindMap && m.instance.Name == collectionadmin.MetastoreName)
 	return !exempt && c.AddsData()
 }

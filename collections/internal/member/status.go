@@ -22,7 +22,9 @@ func (c *replicaView) Status() exchange.Status {
 // replicaStatus returns the status without checking the handle's types.
 func (c *replicaView) replicaStatus() exchange.Status {
 	s := exchange.Status{Name: c.Name, Kind: c.Kind.Name, Reader: c.Reader, Len: c.Length(), Group: c.group.Status()}
-	s.Online, s.Reason, s.Version = s.Group.Online, s.Group.Reason, s.Group.Committed
+	s.Online = s.Group.Online
+	s.Reason = s.Group.Reason
+	s.Version = s.Group.Committed
 	s.Size, s.Quota = c.instance.usage.size.Get(), c.effectiveQuota()
 	s.Deduplicates = c.instance.HasFormat(replica.FormatDeduplicated)
 	s.Sources = int(c.instance.sources.Get())
@@ -34,7 +36,10 @@ func (c *replicaView) replicaStatus() exchange.Status {
 			s.Jobs = jobStatsOf(m.data.Queue(), c.Now())
 		}
 	})
-	s.Keys, s.Priorities, s.Values, s.Bound = schema.Key, schema.Priority, schema.Types, int(schema.Capacity)
+	s.Keys = schema.Key
+	s.Priorities = schema.Priority
+	s.Values = schema.Types
+	s.Bound = int(schema.Capacity)
 	if !s.Online && s.Group.History == "" && c.instance.observer.Load() {
 		s.Reason = "waiting for the first writer: " + s.Reason
 	}

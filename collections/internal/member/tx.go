@@ -129,7 +129,7 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 		}
 		if err != nil || !res.Conflicted() {
 			// the command may have entered the wait queue
-			queued = err != nil && (queued || turn != 0 && errors.Is(err, groups.ErrOutcomeUnknown))
+			queued = err != nil && (queued || (turn != 0 && errors.Is(err, groups.ErrOutcomeUnknown)))
 			return version, err
 		}
 		queued = turn != 0
@@ -193,7 +193,7 @@ func (t *txn) dependOn(key string, now int64) {
 		return
 	}
 	row, ok := t.base.Table().Get(key)
-	if !ok || row.Expires != 0 && row.Expires <= now { // Apply removes expired rows before it checks conditions
+	if !ok || (row.Expires != 0 && row.Expires <= now) { // Apply removes expired rows before it checks conditions
 		t.readSet[key] = nil
 		return
 	}

@@ -74,7 +74,7 @@ func (c *replicaView) AwaitTurn(ctx context.Context, cmd *replica.Command) error
 		wait, cancel := context.WithTimeout(ctx, left)
 		_, err := committed.Changed(wait)
 		cancel()
-		if err != nil && wait.Err() == nil || ctx.Err() != nil {
+		if (err != nil && wait.Err() == nil) || ctx.Err() != nil {
 			return err
 		}
 	}

@@ -41,7 +41,9 @@ func (c *replicaView) streamChanges(ctx context.Context, from groups.Index, yiel
 		var ahead bool
 		c.state.inspect(func(m *stateMachine) {
 			var ok bool
-			current, schema, history = m, *m.data.Schema(), m.data.History()
+			current = m
+			schema = *m.data.Schema()
+			history = m.data.History()
 			changes, ok = m.data.ChangesAfter(uint64(from))
 			ahead = ok && !m.data.Reaches(uint64(from))
 			fromStart := last == nil && from == 0
@@ -91,7 +93,7 @@ func awaitChange(ctx context.Context, committed groups.Watch, ahead bool) bool {
 	}
 	defer cancel()
 	_, err := committed.Changed(wait)
-	return err == nil || ahead && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded)
+	return err == nil || (ahead && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded))
 }
 
 // yieldSnapshot yields the current elements, preceded by a Reset if the loop has seen earlier changes.
@@ -108,7 +110,7 @@ func (c *replicaView) yieldSnapshot(f *replica.Frozen, from groups.Index, yield 
 		}
 		next, next.Version = x, version
 	}
-	return next.Kind == exchange.ChangeReset && from == 0 || yield(f.Schema(), &next, groups.Index(f.History().Position(version)))
+	return (next.Kind == exchange.ChangeReset && from == 0) || yield(f.Schema(), &next, groups.Index(f.History().Position(version)))
 }
 
 func serveWatch(ctx context.Context, m *member, x *exchange.Watch, flush func() error) (err error) {
@@ -117,7 +119,9 @@ func serveWatch(ctx context.Context, m *member, x *exchange.Watch, flush func() 
 			return err
 		}
 	}
-	size, sent, finished := 0, x.From, false
+	size := 0
+	sent := x.From
+	finished := false
 	send := func() bool {
 		err = flush()
 		clear(x.Changes)
@@ -126,9 +130,11 @@ func serveWatch(ctx context.Context, m *member, x *exchange.Watch, flush func() 
 	}
 	x.Changes = nil
 	m.streamChanges(ctx, x.From, func(s *replica.Schema, change *replica.Change, resume groups.Index) bool {
-		x.Schema, x.Changes, x.CaughtUp = *s, append(x.Changes, exchange.WatchedChange{Change: *change, Resume: resume}), false
+		x.Schema = *s
+		x.Changes = append(x.Changes, exchange.WatchedChange{Change: *change, Resume: resume})
+		x.CaughtUp = false
 		size += len(change.Key) + len(change.Priority) + len(change.OldPriority) + len(change.New.Data) + len(change.Old.Data)
-		return len(x.Changes) < exchange.MaxChunkChanges && size < exchange.MaxChunkBytes || send()
+		return (len(x.Changes) < exchange.MaxChunkChanges && size < exchange.MaxChunkBytes) || send()
 	}, func(position groups.Index) bool {
 		x.CaughtUp, x.Reached = true, position
 		if (len(x.Changes) > 0 || position != sent) && !send() {

@@ -68,7 +68,9 @@ func (c *changeLog) add(x *Change) *Change {
 	b := c.last()
 	b.list = append(b.list, *x)
 	size := x.size()
-	b.size, c.size, c.len = b.size+size, c.size+size, c.len+1
+	b.size += size
+	c.size += size
+	c.len++
 	kept := &b.list[len(b.list)-1]
 	for c.size > maxChangeBytes || c.len > maxChanges {
 		c.drop()
@@ -106,7 +108,9 @@ func (c *changeLog) drop() {
 	c.blocks = c.blocks[1:]
 	if len(c.blocks) > 0 && !b.shared.Load() { // the last block holds the result of add
 		clear(b.list)
-		b.list, b.size, c.spare = b.list[:0], 0, b
+		b.list = b.list[:0]
+		b.size = 0
+		c.spare = b
 	}
 }
 

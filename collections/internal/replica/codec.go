@@ -175,8 +175,12 @@ func (c commandCodec) decodeBody(src []byte, v *Command) error {
 	for i := range texts {
 		texts[i].from, texts[i].to = r.text()
 	}
-	at, with, ttl := r.uvarint(), r.uvarint(), r.uvarint()
-	history, turn, level := r.uvarint(), r.uvarint(), r.byte()
+	at := r.uvarint()
+	with := r.uvarint()
+	ttl := r.uvarint()
+	history := r.uvarint()
+	turn := r.uvarint()
+	level := r.byte()
 	if r.bad || level > levelManaged || len(r.rest) > 0 {
 		return c.decodeGeneric(src, v) // the generic codec reports the error
 	}
@@ -184,7 +188,10 @@ func (c commandCodec) decodeBody(src []byte, v *Command) error {
 	all := Text(src[first:texts[2].to])
 	do := append(v.Do[len(v.Do):], Op{}) // uses the capacity that Reset has kept
 	op := &do[0]
-	op.Act, op.At, op.With, op.TTL = Action(act), at, with, int64(ttl>>1)^-int64(ttl&1)
+	op.Act = Action(act)
+	op.At = at
+	op.With = with
+	op.TTL = int64(ttl>>1) ^ -int64(ttl&1)
 	for i, text := range []*Text{&op.Key, &op.To, &op.Value} {
 		*text = all[texts[i].from-first : texts[i].to-first]
 	}
@@ -225,7 +232,7 @@ func (r *commandReader) uvarint() uint64 {
 		return uint64(x)
 	}
 	x, n := binary.Uvarint(r.rest)
-	if n <= 0 || n > 1 && r.rest[n-1] == 0 {
+	if n <= 0 || (n > 1 && r.rest[n-1] == 0) {
 		r.bad = true
 		return 0
 	}

@@ -139,7 +139,9 @@ func (a Action) overwrites() bool {
 // equivalent, or if the command needs no downgrade.
 func (c *Command) Downgrade() (Command, bool) {
 	old := *c
-	old.V3, old.History, old.Turn = false, 0, 0
+	old.V3 = false
+	old.History = 0
+	old.Turn = 0
 	for i := range c.Do {
 		switch {
 		case c.Do[i].Act == Edit:

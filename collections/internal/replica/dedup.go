@@ -121,7 +121,9 @@ func (rec *record) decode(p packed) {
 		s, p = p.cutString()
 		return s
 	}
-	rec.mode, rec.sequence, rec.digest = IdentityMode(number()), number(), number()
+	rec.mode = IdentityMode(number())
+	rec.sequence = number()
+	rec.digest = number()
 	rec.at = LogPosition{number(), int64(number())}
 	rec.result = Result{
 		Problem: Problem(number()), OK: number() != 0, flag: number() != 0, Value: Value{Type: uint16(number()), Data: text()},

@@ -90,7 +90,7 @@ func earliest(index *btree.Map[string, struct{}]) (at int64, key string) {
 
 // earlier returns the earlier of two times, where zero means never.
 func earlier(a, b int64) int64 {
-	if a == 0 || b != 0 && b < a {
+	if a == 0 || (b != 0 && b < a) {
 		return b
 	}
 	return a

@@ -76,10 +76,10 @@ func (c *Command) NeededFormat() Format {
 	if c.hasFormat6QueueOp() || c.needsLogFormat6() {
 		return Format6
 	}
-	if c.Identity != nil && c.Identity.Batch != nil || len(c.Do) > 0 && c.Do[0].Act == CheckAdds {
+	if (c.Identity != nil && c.Identity.Batch != nil) || (len(c.Do) > 0 && c.Do[0].Act == CheckAdds) {
 		return Format6
 	}
-	if c.Identity != nil && (c.Identity.Item != nil || c.Identity.After != 0) || len(c.Do) > 0 && c.Do[0].Act == DeleteSource {
+	if (c.Identity != nil && (c.Identity.Item != nil || c.Identity.After != 0)) || (len(c.Do) > 0 && c.Do[0].Act == DeleteSource) {
 		return Format5
 	}
 	return 0

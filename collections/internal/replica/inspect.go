@@ -52,7 +52,7 @@ func (r *Replica) Claimable(now int64, digest uint64, limit int) (n int, next in
 		}
 	}
 	for p := range q.overdue(now) {
-		if n >= limit || p.job.nextState() == JobReady && !count(p) {
+		if n >= limit || (p.job.nextState() == JobReady && !count(p)) {
 			break
 		}
 	}

@@ -53,7 +53,9 @@ func (j Job) AsOf(now int64) Job {
 		if j.State == JobTaken {
 			j.LastError = LeaseExpired
 		}
-		j.State, j.Since, j.Until = j.nextState(), j.Until, 0
+		j.State = j.nextState()
+		j.Since = j.Until
+		j.Until = 0
 	}
 	return j
 }
@@ -70,9 +72,13 @@ func (j *Job) nextState() JobState {
 // nanoseconds.
 func (r *Replica) release(j *Job, delay int64) {
 	j.Token, j.Proof = 0, ""
-	j.State, j.Since, j.Until = j.nextState(), max(r.applied.Time, 0), 0
+	j.State = j.nextState()
+	j.Since = max(r.applied.Time, 0)
+	j.Until = 0
 	if j.State == JobReady && delay > 0 {
-		j.State, j.Since, j.Until = JobDelayed, 0, r.deadline(delay)
+		j.State = JobDelayed
+		j.Since = 0
+		j.Until = r.deadline(delay)
 	}
 }
 
@@ -161,7 +167,7 @@ func (q *Queue) FailedJobs(now int64) iter.Seq[JobRow] {
 			return more
 		})
 		for p := range q.overdue(now) {
-			if !more || p.job.nextState() == JobFailed && !yield(q.jobRow(&p)) {
+			if !more || (p.job.nextState() == JobFailed && !yield(q.jobRow(&p))) {
 				return
 			}
 		}
@@ -228,7 +234,9 @@ func (q *Queue) applyClaimOp(r *Replica, op *operation, res *Result) {
 		q.complete(r, &p, op.value, res)
 		return
 	case Extend, Detach:
-		j.State, j.Since, j.Until = JobTaken, 0, r.deadline(op.ttl)
+		j.State = JobTaken
+		j.Since = 0
+		j.Until = r.deadline(op.ttl)
 		if op.act == Detach && len(op.value) == ProofSize {
 			j.Proof = strings.Clone(op.value)
 		}
@@ -284,7 +292,12 @@ func (q *Queue) claim(r *Replica, op *operation, typ uint16, res *Result) {
 		Until: r.deadline(op.ttl), Token: r.newClaimToken(), Worker: op.worker(), LastError: j.LastError,
 	}
 	q.setJob(r, &p, j)
-	res.OK, res.Value, res.Key, res.Priority, res.Token, res.Count = true, p.Value, p.key, p.priority(), j.Token, int(min(j.Attempts, math.MaxInt))
+	res.OK = true
+	res.Value = p.Value
+	res.Key = p.key
+	res.Priority = p.priority()
+	res.Token = j.Token
+	res.Count = int(min(j.Attempts, math.MaxInt))
 	res.setKeepsResult(q.managed != nil && q.managed.policy.Results.TTL != 0)
 }
 

@@ -73,7 +73,9 @@ func (l *Log) frozen() rows {
 // View returns an immutable view of the items, in constant time. It may be called concurrently with other reads.
 func (l *Log) View() LogView {
 	v := l.LogView
-	v.parts, v.tailData, v.tailIndex = slices.Clip(v.parts), slices.Clip(v.tailData), slices.Clip(v.tailIndex)
+	v.parts = slices.Clip(v.parts)
+	v.tailData = slices.Clip(v.tailData)
+	v.tailIndex = slices.Clip(v.tailIndex)
 	return v
 }
 
@@ -121,7 +123,9 @@ func (l *Log) append(r *Replica, op *operation, typ uint16, res *Result) {
 			return
 		}
 	}
-	trace, first, limit := op.key, l.Next(), min(blockSize, l.partSize()/2)
+	trace := op.key
+	first := l.Next()
+	limit := min(blockSize, l.partSize()/2)
 	if len(trace) > MaxTraceSize {
 		trace = ""
 	}
@@ -153,7 +157,9 @@ func (l *Log) clear(r *Replica) {
 		l.dropPart()
 	}
 	next, cleared := l.Next(), newLog()
-	cleared.Store, cleared.steps, cleared.droppedTime = l.Store, l.steps, max(l.droppedTime, l.tail.lastTime)
+	cleared.Store = l.Store
+	cleared.steps = l.steps
+	cleared.droppedTime = max(l.droppedTime, l.tail.lastTime)
 	cleared.floor, cleared.tail = next, segment{first: next, next: next}
 	*l, r.changed = *cleared, r.applied.Version
 }
@@ -188,7 +194,11 @@ func (l *Log) noteRecord(time int64, next uint64, from, to int) {
 	if n := len(l.tailIndex); n == 0 || from-int(l.tailIndex[n-1].position) >= blockSize {
 		l.tailIndex = append(l.tailIndex, indexEntry{t.next, time, uint32(from)})
 	}
-	t.firstTime, t.lastTime, t.next, t.size, t.blocks = l.tailIndex[0].time, time, next, to, len(l.tailIndex)
+	t.firstTime = l.tailIndex[0].time
+	t.lastTime = time
+	t.next = next
+	t.size = to
+	t.blocks = len(l.tailIndex)
 }
 
 // indexTail completes the description of a tail that has only its first offset and tailData.
@@ -217,7 +227,9 @@ func (l *Log) seal(now int64) {
 	l.Store.Put(t.first, data)
 	l.busy = t.size >= l.partSize()/2 && now-t.firstTime < int64(10*time.Second)
 	l.parts = append(l.parts, t)
-	l.tail, l.tailData, l.tailIndex = segment{first: t.next, next: t.next, start: t.start + int64(t.size)}, nil, nil
+	l.tail = segment{first: t.next, next: t.next, start: t.start + int64(t.size)}
+	l.tailData = nil
+	l.tailIndex = nil
 }
 
 // trimToSize drops the oldest parts until the size limit holds. It keeps the items from the offset keep on, and protected items.
@@ -230,7 +242,9 @@ func (l *Log) trimToSize(keep uint64) {
 func (l *Log) dropPart() {
 	p := l.parts[0]
 	l.Store.Delete(p.first)
-	l.parts, l.floor, l.droppedTime = l.parts[1:], max(l.floor, p.next), p.lastTime
+	l.parts = l.parts[1:]
+	l.floor = max(l.floor, p.next)
+	l.droppedTime = p.lastTime
 	if l.floor == p.next {
 		l.rewriteAt = 0
 	}

@@ -37,7 +37,7 @@ func (l *Log) applyCursorOp(r *Replica, op *operation, res *Result) {
 	isReader := op.value != "" && op.value == c.proof
 	switch op.act {
 	case AcquireCursor:
-		if c.Held(r.applied.Time) && !isReader || len(op.value) != ProofSize {
+		if (c.Held(r.applied.Time) && !isReader) || len(op.value) != ProofSize {
 			return
 		}
 		if !exists {
@@ -76,7 +76,7 @@ func (l *Log) applyCursorOp(r *Replica, op *operation, res *Result) {
 
 // commit executes a CommitCursor on c.
 func (l *Log) commit(r *Replica, op *operation, c *Cursor, isReader bool) Problem {
-	allowed := isReader && !c.fenced && (c.Until != 0 || op.ttl == 0) || op.value == "" && !c.Held(r.applied.Time)
+	allowed := (isReader && !c.fenced && (c.Until != 0 || op.ttl == 0)) || (op.value == "" && !c.Held(r.applied.Time))
 	switch {
 	case !allowed || !r.inHistory(op.history()):
 		return ClaimLost

@@ -38,7 +38,7 @@ func (a Action) needsLogFormat6() bool { return a >= AppendIf && a <= SetKeepUnr
 // needsLogFormat6 reports whether the command has an operation on a log that needs Format6.
 func (c *Command) needsLogFormat6() bool {
 	for i := range c.Do {
-		if op := &c.Do[i]; op.Act.needsLogFormat6() || op.Act == OpenWorkers && op.With != 0 {
+		if op := &c.Do[i]; op.Act.needsLogFormat6() || (op.Act == OpenWorkers && op.With != 0) {
 			return true
 		}
 	}

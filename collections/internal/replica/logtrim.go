@@ -96,7 +96,9 @@ func (l *Log) rewritePart(r *Replica, op *operation, res *Result) {
 		return
 	}
 	l.Store.Put(first.First, appendIndex(moved.tailData, moved.tailIndex))
-	old.next, old.lastTime, old.start = first.First, op.previousTime(), old.start-int64(moved.tail.size)
+	old.next = first.First
+	old.lastTime = op.previousTime()
+	old.start -= int64(moved.tail.size)
 	l.parts = slices.Concat([]segment{old, moved.tail}, l.parts[1:]) // views share the previous slice
 	if old.next <= l.floor {
 		l.dropPart()

@@ -331,7 +331,10 @@ func (l *Log) claim(r *Replica, w *Workers, op *operation, res *Result) {
 	}
 	var out Claims
 	if w.Unreported > 0 && len(req.Leases) > 0 {
-		out.Lost, out.Oldest, w.Unreported, req.Leases = w.Unreported, l.floor, 0, nil
+		out.Lost = w.Unreported
+		out.Oldest = l.floor
+		w.Unreported = 0
+		req.Leases = nil
 		res.setEstimated(w.Estimated)
 	}
 	w.admit(l, &req)
@@ -350,7 +353,7 @@ func (l *Log) claim(r *Replica, w *Workers, op *operation, res *Result) {
 		_, offset := SplitJobKey(job.Key)
 		out.Jobs, res.Token = append(out.Jobs, ItemClaim{offset, job.Token, uint64(job.Count)}), job.Token
 	}
-	out.More = q.byState[JobReady].len > 0 || w.OrderBy == "" && w.Next < l.Next() && w.Room() > 0
+	out.More = q.byState[JobReady].len > 0 || (w.OrderBy == "" && w.Next < l.Next() && w.Room() > 0)
 	res.OK, res.Key = true, string(wirefmt.Append(nil, &out))
 }
 
@@ -372,13 +375,13 @@ func (w *Workers) admit(l *Log, req *ClaimRequest) {
 func (w *Workers) settle(op *operation, offset uint64, res *Result) {
 	q := w.Queue()
 	p, ok := q.item(op.key)
-	if !ok || p.state() == JobFailed && op.act != Complete { // the key may have moved on, so the job must not run again
+	if !ok || (p.state() == JobFailed && op.act != Complete) { // the key may have moved on, so the job must not run again
 		return
 	}
 	var inner Result
 	q.applyClaimOp(w.jobs, op, &inner)
 	settled, exists := q.item(op.key)
-	ended := !exists || settled.state() == JobFailed && !w.StopsKeys
+	ended := !exists || (settled.state() == JobFailed && !w.StopsKeys)
 	if active, _ := w.active.Get(p.Data); active == offset && ended {
 		w.activateNext(p.Data)
 	}

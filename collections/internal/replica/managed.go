@@ -164,7 +164,7 @@ func (q *Queue) precheck(r *Replica, c *Command) Problem {
 				continue
 			}
 			isLive, known := changed[op.key]
-			if isLive || !known && (q.isLive(op.key) || q.isDuplicate(r, &op)) {
+			if isLive || (!known && (q.isLive(op.key) || q.isDuplicate(r, &op))) {
 				continue
 			}
 			live, changed[op.key] = live+1, true
@@ -187,7 +187,7 @@ func (q *Queue) isDuplicate(r *Replica, op *operation) bool {
 		return false
 	}
 	completed, ok := q.managed.completed.get(op.key)
-	return q.isLive(op.key) || ok && r.applied.Time-completed.value < op.uniqueFor()
+	return q.isLive(op.key) || (ok && r.applied.Time-completed.value < op.uniqueFor())
 }
 
 // applyManagedOp executes an operation that needs Command.Managed.
@@ -274,7 +274,7 @@ func (q *Queue) fail(r *Replica, op *operation, j *Job) {
 func (q *Queue) enforceRetention(r *Replica) {
 	q.managed.results.trim(r.applied.Time, q.managed.policy.Results)
 	limit := cmp.Or(q.managed.policy.MaxFailed, r.schema.Capacity, math.MaxUint64)
-	if q.failed.Len() > 0 && uint64(q.failed.Len()+q.byState[JobTaken].len) >= limit || uint64(q.byState[JobTaken].len) > limit {
+	if (q.failed.Len() > 0 && uint64(q.failed.Len()+q.byState[JobTaken].len) >= limit) || uint64(q.byState[JobTaken].len) > limit {
 		r.mayDrop = true
 	}
 	for q.failed.Len() > 0 {

@@ -161,8 +161,8 @@ func (o *Op) ClaimToken() uint64 { return o.With }
 // MayRemove reports whether an operation on a queue may replace or remove the taken row with a key, other than by
 // settling it.
 func (o *Op) MayRemove(key string) bool {
-	replaces := o.Act == Push || o.Act == Schedule || o.Act == Enqueue && o.At == 0
-	return o.Act == Clear || o.Act == DeleteRange || (replaces || o.Act == Delete) && string(o.Key) == key
+	replaces := o.Act == Push || o.Act == Schedule || (o.Act == Enqueue && o.At == 0)
+	return o.Act == Clear || o.Act == DeleteRange || ((replaces || o.Act == Delete) && string(o.Key) == key)
 }
 
 // MarkFailed marks a Push whose row should be a failed job. Replicas ignore the mark, so the writer must translate such

@@ -8,7 +8,9 @@ import "iter"
 // JobsAfter continues [Queue.Jobs] after a cursor. It yields nothing if the cursor is malformed.
 func (q *Queue) JobsAfter(after string) iter.Seq2[string, JobRow] {
 	return func(yield func(string, JobRow) bool) {
-		all, from, priority := q.all(), after+"\x00", ""
+		all := q.all()
+		from := after + "\x00"
+		priority := ""
 		switch top := all.last(nil); {
 		case len(after) >= sequenceSize:
 			priority = priorityOf(after)
@@ -60,7 +62,7 @@ func (q *Queue) FailedJobsAfter(after string, now int64) iter.Seq2[string, JobRo
 		})
 		for p := range q.overdue(now) {
 			cursor := dueKey(p.job.Until, p.key)
-			if !more || p.job.nextState() == JobFailed && cursor > after && !yield(cursor, q.jobRow(&p)) {
+			if !more || (p.job.nextState() == JobFailed && cursor > after && !yield(cursor, q.jobRow(&p))) {
 				return
 			}
 		}

@@ -231,7 +231,7 @@ func (q *Queue) push(r *Replica, op *operation, v Value, res *Result) (grew bool
 	res.OK, res.Value = had, old.Value
 	res.Count++
 	r.emit(Change{Kind: ChangePut, Key: p.key, Priority: p.priority(), OldPriority: oldPriority, New: p.Value, Old: old.Value})
-	return q.managed == nil || p.state() != JobFailed && (!had || old.state() == JobFailed)
+	return q.managed == nil || (p.state() != JobFailed && (!had || old.state() == JobFailed))
 }
 
 // evict enforces the capacity after a push, starting with the newest row of the lowest priority.

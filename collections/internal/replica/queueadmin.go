@@ -31,7 +31,7 @@ func flag(set bool) uint64 {
 // hasFormat6QueueOp reports whether the command has an operation on a queue that needs Format6.
 func (c *Command) hasFormat6QueueOp() bool {
 	for i := range c.Do {
-		if op := &c.Do[i]; op.Act >= Pause && op.Act <= TickSchedule || op.Act == SetPolicy && op.To != "" {
+		if op := &c.Do[i]; (op.Act >= Pause && op.Act <= TickSchedule) || (op.Act == SetPolicy && op.To != "") {
 			return true
 		}
 	}
@@ -52,7 +52,9 @@ func (q *Queue) applyFormat6Op(r *Replica, op *operation, typ uint16, res *Resul
 		}
 	case PurgeCompleted:
 		res.Added += m.results.jobs.len()
-		m.results, m.completed, r.changed = resultStore{dropped: m.results.dropped}, expiringMap[int64]{}, r.applied.Version
+		m.results = resultStore{dropped: m.results.dropped}
+		m.completed = expiringMap[int64]{}
+		r.changed = r.applied.Version
 	case RetryJob:
 		q.retryAndCount(r, op.key, res)
 	case RetryDelayed:

@@ -33,7 +33,7 @@ func (q *Queue) fields(c *wirefmt.Coder) {
 			c.Fail("order key %q is invalid or not above %q", p.orderKey, last)
 		case q.keys.get(p.key) != "":
 			c.Fail("duplicate key %q", p.key)
-		case p.EnqueuedAt%millisecond != 0 || q.managed != nil && p.EnqueuedAt < q.managed.since:
+		case p.EnqueuedAt%millisecond != 0 || (q.managed != nil && p.EnqueuedAt < q.managed.since):
 			c.Fail("invalid enqueue time of %q", p.key)
 		default:
 			item := *p
@@ -72,7 +72,7 @@ func (q *Queue) jobFields(c *wirefmt.Coder) {
 	}, func(e *entry) {
 		p, ok := q.item(e.key)
 		timed := e.State == JobDelayed || e.State == JobTaken
-		if !ok || q.jobs.Len() > 0 && e.key <= last || e.State >= numJobStates || e.Job == (Job{}) || timed != (e.Until > 0) {
+		if !ok || (q.jobs.Len() > 0 && e.key <= last) || e.State >= numJobStates || e.Job == (Job{}) || timed != (e.Until > 0) {
 			c.Fail("invalid job %q", e.key)
 			return
 		}

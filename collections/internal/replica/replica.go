@@ -240,7 +240,10 @@ func (r *Replica) execute(c *Command) Result {
 	if c.Since != 0 && r.changedSince(c) {
 		return Result{Problem: VersionConflict}
 	}
-	r.result, r.v3, r.trace, r.removed = Result{}, c.V3, "", nil
+	r.result = Result{}
+	r.v3 = c.V3
+	r.trace = ""
+	r.removed = nil
 	for i := range c.If {
 		if !r.evalCheck(&c.If[i], typ, &r.result) {
 			return r.result
@@ -332,7 +335,7 @@ func (r *Replica) changedSince(c *Command) bool {
 		return true
 	}
 	v := c.Since & (1<<markShift - 1)
-	return r.changed > v || v != c.Since && r.createdAt != 0 && r.Since(v) != c.Since
+	return r.changed > v || (v != c.Since && r.createdAt != 0 && r.Since(v) != c.Since)
 }
 
 // ChangesAfter returns the changes after a position. The caller must not modify them. It returns false if some of them

@@ -60,5 +60,5 @@ func (r *Replica) RevokeLocks(groupTime int64, elapsed time.Duration, now int64)
 
 // WritesData reports whether an action changes the elements of a collection, rather than its leases, consumers or settings.
 func (a Action) WritesData() bool {
-	return a >= Put && a <= Schedule && a != Grant || a == Add || a == Edit || a == Enqueue || a == Append || a == AppendIf
+	return (a >= Put && a <= Schedule && a != Grant) || a == Add || a == Edit || a == Enqueue || a == Append || a == AppendIf
 }

@@ -141,7 +141,9 @@ func (m *managedState) applyScheduleOp(r *Replica, op *operation, typ uint16, re
 		if !exists || d.Timing != s.Timing {
 			s.After = now
 		}
-		s.Name, s.ScheduleDefinition, s.Type = op.key, d, typ
+		s.Name = op.key
+		s.ScheduleDefinition = d
+		s.Type = typ
 	case !exists:
 		return
 	case op.act == DeleteSchedule:
@@ -154,7 +156,9 @@ func (m *managedState) applyScheduleOp(r *Replica, op *operation, typ uint16, re
 		}
 		s.Paused = op.pauses()
 	case op.act == TickSchedule:
-		s.After, s.Last, res.Token = op.instant(), op.instant(), r.sequence()
+		s.After = op.instant()
+		s.Last = op.instant()
+		res.Token = r.sequence()
 	}
 	s.Revision, r.changed = r.sequence(), r.applied.Version
 	m.schedules.set(op.key, s, 0)

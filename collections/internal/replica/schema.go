@@ -50,7 +50,9 @@ func (s *Schema) Declared() bool { return len(s.Types) > 0 }
 func (s *Schema) declare(op *operation, now int64) Problem {
 	t := op.rowType()
 	if !s.Declared() {
-		s.Key, s.Priority, s.Capacity = t.Key, t.Priority, cmp.Or(s.Capacity, op.capacity())
+		s.Key = t.Key
+		s.Priority = t.Priority
+		s.Capacity = cmp.Or(s.Capacity, op.capacity())
 	}
 	if s.CheckTypes(t) != nil {
 		s.Rejected, s.RejectedAt = t, max(now, 1)

@@ -180,7 +180,7 @@ func (s *sequenceSets) fields(c *wirefmt.Coder) {
 		wirefmt.Uint(c, &r.last)
 	}, func(r *sequenceRange) {
 		sameSet := previous != nil && previous.id == r.id
-		if r.last < r.first || previous != nil && !previous.less(*r) || sameSet && (previous.last == math.MaxUint64 || previous.last+1 >= r.first) {
+		if r.last < r.first || (previous != nil && !previous.less(*r)) || (sameSet && (previous.last == math.MaxUint64 || previous.last+1 >= r.first)) {
 			c.Fail("invalid range of sequence numbers")
 			return
 		}

@@ -45,7 +45,10 @@ func (f *Frozen) DryRun(c Command, now int64) (before, after int64, held bool) {
 	at := LogPosition{Version: f.applied.Version + 1, Time: now}
 	f.Apply(at, &Command{})
 	before = f.size
-	c.Since, c.History, c.Turn, c.Identity = 0, 0, 0, nil
+	c.Since = 0
+	c.History = 0
+	c.Turn = 0
+	c.Identity = nil
 	held = f.Apply(at, &c).Problem == None
 	return before, f.size, held
 }

@@ -103,7 +103,7 @@ func (r *Replica) Fields(c *wirefmt.Coder) {
 func (r *Replica) baseFields(c *wirefmt.Coder) {
 	version, kind := snapshotRows, r.kind
 	q, isQueue := r.rows.(*Queue)
-	if isQueue && q.jobs.Len() > 0 || len(r.waitQueue.waiters) > 0 {
+	if (isQueue && q.jobs.Len() > 0) || len(r.waitQueue.waiters) > 0 {
 		version = snapshotJobs
 	}
 	if r.quota != 0 {
@@ -117,8 +117,9 @@ func (r *Replica) baseFields(c *wirefmt.Coder) {
 		version = snapshotLogFormat6
 	}
 	r.versionFields(c, &version)
-	supported := version >= snapshotRows && version <= snapshotQuota && !alwaysManaged || version == snapshotManaged && (isQueue || alwaysManaged) ||
-		version == snapshotLogFormat6 && r.kind == KindLog
+	supported := (version >= snapshotRows && version <= snapshotQuota && !alwaysManaged) ||
+		(version == snapshotManaged && (isQueue || alwaysManaged)) ||
+		(version == snapshotLogFormat6 && r.kind == KindLog)
 	wirefmt.Uint(c, &kind)
 	if !supported || kind != r.kind {
 		c.Fail("unexpected version %d or kind %d", version, kind)

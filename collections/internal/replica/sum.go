@@ -44,7 +44,7 @@ func registerAdder[N number]() {
 		}
 		sum := x + y
 		// A float sum must be finite: processors produce different NaN bits, so the replicas could diverge.
-		if y > 0 && sum < x || y < 0 && sum > x || math.IsInf(float64(sum), 0) || math.IsNaN(float64(sum)) {
+		if (y > 0 && sum < x) || (y < 0 && sum > x) || math.IsInf(float64(sum), 0) || math.IsNaN(float64(sum)) {
 			return "", Overflow
 		}
 		out, err := c.Append(nil, &sum)

@@ -61,7 +61,7 @@ func NewTurn(micros, handle uint64) uint64 { return micros<<handleBits | handle&
 
 // covers reports whether turn equals other, or is the wildcard for the handle of other.
 func covers(turn, other uint64) bool {
-	return turn == other || turn>>handleBits == 0 && sameHandle(turn, other)
+	return turn == other || (turn>>handleBits == 0 && sameHandle(turn, other))
 }
 
 func handleOf(turn uint64) uint64 { return turn & (1<<handleBits - 1) }

@@ -59,7 +59,9 @@ func EachItem(data []byte, onRun func(session uint64, calls int), onItem func(nu
 		return v
 	}
 	for len(data) > 0 {
-		session, number, calls := uvarint(), uvarint(), uvarint()
+		session := uvarint()
+		number := uvarint()
+		calls := uvarint()
 		if session == 0 || calls == 0 || calls > uint64(len(data))/2 {
 			return ErrEntry // a call takes at least two bytes
 		}

@@ -82,7 +82,7 @@ func (q *Queue) Accept(from id.PeerID, m *wire.Forward) {
 		return
 	}
 	have := q.LastOf(m.Session)
-	if (q.AcceptDuplicates || q.AcceptGaps && m.First > have) && len(m.Items) > 0 {
+	if (q.AcceptDuplicates || (q.AcceptGaps && m.First > have)) && len(m.Items) > 0 {
 		have = m.First - 1
 	}
 	if m.First > have+1 {

@@ -72,7 +72,7 @@ func (s *Session) Submit(c *Call) {
 	case len(payload) > s.MaxEntryBytes:
 		s.Fail(c, FailedTooLarge)
 		return
-	case len(s.calls) >= s.MaxPendingCalls || s.bytes > 0 && s.bytes+len(payload) > s.MaxPendingBytes:
+	case len(s.calls) >= s.MaxPendingCalls || (s.bytes > 0 && s.bytes+len(payload) > s.MaxPendingBytes):
 		s.Fail(c, FailedOverloaded)
 		return
 	}
@@ -274,7 +274,10 @@ func (s *Session) Renew(id uint64) {
 	}
 	s.rewind(0)
 	s.calls = slices.DeleteFunc(s.calls, func(c pendingCall) bool { return c.sent })
-	s.ID, s.base, s.bytes, s.detached = id, 1, 0, Load{}
+	s.ID = id
+	s.base = 1
+	s.bytes = 0
+	s.detached = Load{}
 	for i := range s.calls {
 		s.bytes += len(s.calls[i].item.Payload)
 	}
@@ -306,7 +309,9 @@ func (s *Session) FailAll(sent, unsent Failure) {
 		s.failAndDetach(&s.calls[i], cause)
 	}
 	s.rewind(0)
-	s.calls, s.bytes, s.detached = nil, 0, Load{}
+	s.calls = nil
+	s.bytes = 0
+	s.detached = Load{}
 }
 
 // Idle reports whether the session holds no calls.
@@ -322,12 +327,14 @@ func (s *Session) Flush(leader id.PeerID, at Path) {
 		s.path, s.window = at, sendWindow{}
 	}
 	for s.next < len(s.calls) && s.window.hasRoom(s.inFlightBytes) {
-		m, limit, size := s.forward(), s.window.messageSize(), 0
+		m := s.forward()
+		limit := s.window.messageSize()
+		size := 0
 		begin, end := s.next, s.next
 		for ; end < len(s.calls) && (end == begin || size+len(s.calls[end].item.Payload) <= limit); end++ {
 			c := &s.calls[end]
 			c.sent = true
-			m.Ack = m.Ack || c.feed && c.call != nil
+			m.Ack = m.Ack || (c.feed && c.call != nil)
 			m.Items = append(m.Items, c.item)
 			m.Traced = m.Traced || c.item.Trace != nil
 			size += len(c.item.Payload) + RunOverhead
@@ -353,7 +360,7 @@ func (s *Session) Enqueue(q *Queue, have uint64) {
 	x := QueuedRun{Run: Run{Session: s.ID, First: have + 1, Items: make([]wire.Item, 0, len(s.calls)-s.next)}, From: s.Self}
 	for i := s.next; i < len(s.calls); i++ {
 		x.Items = append(x.Items, s.calls[i].item)
-		x.Ack = x.Ack || s.calls[i].feed && s.calls[i].call != nil
+		x.Ack = x.Ack || (s.calls[i].feed && s.calls[i].call != nil)
 	}
 	if q.Add(x) {
 		for i := s.next; i < len(s.calls); i++ {

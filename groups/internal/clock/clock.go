@@ -129,7 +129,7 @@ func (c *Clock) ObserveLeader(mono time.Duration, t Time, term uint64) {
 // for example while its process was stopped. This cannot make the time in the log advance too fast. At least one voter
 // has heard from the latest leader that committed an entry, and no member is ahead of the leader that it heard from.
 func (c *Clock) ObservePeer(mono time.Duration, t Time, term uint64) {
-	if !c.running || term > c.term || term == c.term && term != 0 && t > c.LeaderTime(mono) {
+	if !c.running || term > c.term || (term == c.term && term != 0 && t > c.LeaderTime(mono)) {
 		c.ObserveLeader(mono, t, term)
 	}
 }

@@ -45,7 +45,7 @@ func (b *bootstrapper) reset() { *b = bootstrapper{component: b.component, lastR
 
 // startBallot starts a ballot unless one is in progress.
 func (b *bootstrapper) startBallot() {
-	if b.campaign != nil && b.now-b.campaign.Started < ballotTimeout || b.now < b.nextCampaign || b.cfg.HasSeed && !b.r.seeder.ready() {
+	if (b.campaign != nil && b.now-b.campaign.Started < ballotTimeout) || b.now < b.nextCampaign || (b.cfg.HasSeed && !b.r.seeder.ready()) {
 		return
 	}
 	b.lastRound = max(b.lastRound, b.ballot.Promised.Round) + 1
@@ -110,7 +110,7 @@ func (b *bootstrapper) mayVote(expect int) bool {
 // persistBallot runs do once the changed ballot state is durable. try is this member's own ballot, or nil for another
 // member's ballot.
 func (b *bootstrapper) persistBallot(try *genesis.Campaign, do func()) {
-	if try != nil && try.Alone() || b.cfg.Bugs.ForgetBallot {
+	if (try != nil && try.Alone()) || b.cfg.Bugs.ForgetBallot {
 		do() // nothing was promised to another member
 		return
 	}
@@ -123,7 +123,7 @@ func (b *bootstrapper) persistBallot(try *genesis.Campaign, do func()) {
 
 // onPrepare promises to take part in another member's ballot, unless a higher ballot was promised.
 func (b *bootstrapper) onPrepare(from id.PeerID, m *wire.Prepare) {
-	if b.r.departure.active || !b.mayVote(m.Expect) || b.cfg.HasSeed && !m.Seeded {
+	if b.r.departure.active || !b.mayVote(m.Expect) || (b.cfg.HasSeed && !m.Seeded) {
 		return
 	}
 	promise := b.ballot.HandlePrepare(m, b.selfMember())
@@ -335,7 +335,7 @@ func (b *bootstrapper) onFarewell(from id.PeerID, m *wire.Farewell) {
 
 // sendFarewell notifies all peers that this member is stopping permanently.
 func (b *bootstrapper) sendFarewell() {
-	if b.fatal != nil || !b.r.departure.isLeaving() || b.rn == nil && b.ballot.Promised == (wire.Ballot{}) {
+	if b.fatal != nil || !b.r.departure.isLeaving() || (b.rn == nil && b.ballot.Promised == (wire.Ballot{})) {
 		return
 	}
 	for _, peerID := range b.bonded() {

@@ -105,7 +105,7 @@ func (r *Replica) startReadRound() {
 	if !q.HasRequests() || !r.isLeader() || r.awaitingMembers() {
 		return
 	}
-	if f := r.cfg.Bugs; f.UnconfirmedReads || f.UngatedReads && !r.leader.ownTermCommitted() {
+	if f := r.cfg.Bugs; f.UnconfirmedReads || (f.UngatedReads && !r.leader.ownTermCommitted()) {
 		q.RespondAll(r.commitIndex, r.offset)
 		return
 	}

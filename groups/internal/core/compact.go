@@ -54,7 +54,7 @@ func (c *compactor) enabled() bool {
 
 // tick compacts the log periodically.
 func (c *compactor) tick() {
-	if c.rn == nil || c.now-c.lastCheck < compactInterval && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MaxLogBytes) {
+	if c.rn == nil || (c.now-c.lastCheck < compactInterval && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MaxLogBytes)) {
 		return
 	}
 	c.lastCheck = c.now
@@ -69,7 +69,7 @@ func (c *compactor) tick() {
 	if err != nil || last < first {
 		return
 	}
-	if last != c.reportedIndex || c.r.reporter.status != nil && c.r.reporter.status.Behind != c.r.reporter.behind() {
+	if last != c.reportedIndex || (c.r.reporter.status != nil && c.r.reporter.status.Behind != c.r.reporter.behind()) {
 		c.reportedIndex = last
 		c.r.reporter.positionChanged()
 	}
@@ -126,7 +126,7 @@ func (c *Config) compactionIndex(s logStats) uint64 {
 		upTo = max(upTo, s.last-limit)
 	}
 	upTo = min(max(upTo, s.excess, s.released), maxIndex)
-	if upTo < s.first || upTo+1-s.first < count/8 && s.bytes <= c.MaxLogBytes && s.released < s.first {
+	if upTo < s.first || (upTo+1-s.first < count/8 && s.bytes <= c.MaxLogBytes && s.released < s.first) {
 		return 0 // too few entries to be worth it
 	}
 	return upTo

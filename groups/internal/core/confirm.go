@@ -36,7 +36,9 @@ func (c *readConfirmer) startRound() {
 	c.starting, c.deadline = true, 0
 	c.preferred, c.deferred = c.preferred[:0], emptied(c.deferred)
 	if c.now >= c.nextFullRound || len(c.conf.VotersOutgoing) > 0 {
-		c.nextFullRound, c.fullRoundStart, c.fastest = c.now+fullRoundInterval, c.now, c.fastest[:0]
+		c.nextFullRound = c.now + fullRoundInterval
+		c.fullRoundStart = c.now
+		c.fastest = c.fastest[:0]
 		return
 	}
 	others, need := len(c.conf.Voters), len(c.conf.Voters)/2+1

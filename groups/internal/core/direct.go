@@ -51,7 +51,7 @@ func (c *readConfirmer) directState() directState {
 	}
 	if len(c.fastest) == 0 || len(c.conf.Voters) > maxVoters || len(c.conf.VotersOutgoing) > 0 || !c.isVoter() ||
 		!c.canAsk(c.fastest[0]) ||
-		c.awaitingMembers() || !c.r.leader.ownTermCommitted() && !c.cfg.Bugs.UngatedDirect {
+		c.awaitingMembers() || (!c.r.leader.ownTermCommitted() && !c.cfg.Bugs.UngatedDirect) {
 		return directState{}
 	}
 	peer, _ := c.peerOf(c.fastest[0])
@@ -69,7 +69,10 @@ func (s *HeartbeatState) StartRound(now, timeout time.Duration, round uint64) (r
 		return nil, 0
 	}
 	// copy, because s may be replaced before the heartbeat is encoded
-	typ, self, voter, term := raftpb.MsgHeartbeat, s.self, s.direct.voter, s.term
+	typ := raftpb.MsgHeartbeat
+	self := s.self
+	voter := s.direct.voter
+	term := s.term
 	return &wire.Raft{HistoryID: s.historyID, Msg: &raftpb.Message{
 		Type: &typ, From: &self, To: &voter, Term: &term, Context: binary.LittleEndian.AppendUint64(nil, directRound|round),
 	}}, s.direct.index

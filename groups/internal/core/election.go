@@ -195,8 +195,8 @@ func (e *election) tickCampaign() {
 // stalled and, for a limited time, if it prefers not to lead. The time limit also applies to an observer, which votes
 // only if it has recovered the group and may then be the only member with the whole log.
 func (e *election) suppressCampaign() bool {
-	delays := e.cfg.Preference == Observer || e.cfg.Preference == Reluctant && !e.cfg.Standby
-	return e.r.disk.stalled() || delays && e.now < e.r.leaderChangedAt+reluctantFactor*e.cfg.ElectionTimeout
+	delays := e.cfg.Preference == Observer || (e.cfg.Preference == Reluctant && !e.cfg.Standby)
+	return e.r.disk.stalled() || (delays && e.now < e.r.leaderChangedAt+reluctantFactor*e.cfg.ElectionTimeout)
 }
 
 // campaignIfSoleVoter lets a restarted sole voter campaign immediately instead of waiting for a leader that cannot
@@ -270,7 +270,9 @@ func (c *leaderContact) record(leader, term uint64, heartbeat int) {
 	if late > c.lateness && leader == c.leader && term == c.term {
 		c.lateness, c.age = late, 0
 	}
-	c.leader, c.term, c.ticks = leader, term, 0
+	c.leader = leader
+	c.term = term
+	c.ticks = 0
 }
 
 // onLeaderMessage records m if it is a message that only a leader sends.
@@ -314,7 +316,7 @@ func (e *election) tickSilence() {
 // to date. If the candidate lacks entries and this member has no live leader either, this member schedules its own
 // campaign, because it may be the only member with those entries.
 func (e *election) onVoteRequest(m *raftpb.Message) {
-	if t := m.GetType(); t != raftpb.MsgPreVote && t != raftpb.MsgVote || m.GetTerm() <= e.term || e.isLeader() {
+	if t := m.GetType(); (t != raftpb.MsgPreVote && t != raftpb.MsgVote) || m.GetTerm() <= e.term || e.isLeader() {
 		return
 	}
 	if !e.candidateUpToDate(m) && e.schedule.idle() && (e.lead == 0 || e.silence() >= e.leaderTimeout()) {
@@ -342,7 +344,7 @@ func (e *election) doubtsLeader() bool {
 	supporters := 0
 	for _, v := range e.conf.Voters {
 		peerID, _ := e.peerOf(v)
-		if _, lost := e.candidates[v]; v == e.self || v == e.lead || !lost && e.bondedWith(peerID) {
+		if _, lost := e.candidates[v]; v == e.self || v == e.lead || (!lost && e.bondedWith(peerID)) {
 			supporters++
 		}
 	}
@@ -356,5 +358,5 @@ func (e *election) candidateUpToDate(m *raftpb.Message) bool {
 		return false
 	}
 	term, err := e.log.Term(last)
-	return err == nil && (m.GetLogTerm() > term || m.GetLogTerm() == term && m.GetIndex() >= last)
+	return err == nil && (m.GetLogTerm() > term || (m.GetLogTerm() == term && m.GetIndex() >= last))
 }

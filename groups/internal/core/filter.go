@@ -176,7 +176,7 @@ func entryOK(e *raftpb.Entry) bool {
 // result. Within one history that happens only if a log was lost or replaced with an old copy. Raft would retry
 // forever.
 func (f *raftFilter) checkMismatch(m *raftpb.Message) bool {
-	if m.GetTerm() < f.term || m.GetTerm() == f.term && m.GetFrom() != f.lead {
+	if m.GetTerm() < f.term || (m.GetTerm() == f.term && m.GetFrom() != f.lead) {
 		return false
 	}
 	differs := func(index, term uint64) bool {

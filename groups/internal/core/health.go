@@ -157,7 +157,7 @@ func (hm *healthMonitor) silence(row *member.Row) time.Duration {
 // VolatileRemoval, even for a durable member, which keeps its membership for longer.
 func (hm *healthMonitor) away(row *member.Row) bool {
 	x := hm.lagging[row.ID]
-	return hm.silence(row) >= hm.cfg.VolatileRemoval || hm.logStalled(row.ID) && x.duration(&hm.cfg) >= hm.cfg.VolatileRemoval
+	return hm.silence(row) >= hm.cfg.VolatileRemoval || (hm.logStalled(row.ID) && x.duration(&hm.cfg) >= hm.cfg.VolatileRemoval)
 }
 
 // responsive reports whether a member responds to heartbeats. If it does not, its lag is not evidence of a stalled

@@ -184,7 +184,9 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 	if p.hello != nil && m.Seq < p.hello.Seq {
 		return // stale
 	}
-	p.hello, p.condition, p.preference = m, m.Condition, statedPreference{m.Member, m.Preference}
+	p.hello = m
+	p.condition = m.Condition
+	p.preference = statedPreference{m.Member, m.Preference}
 	p.helloAt = h.clocks.Monotonic
 	switch {
 	case m.Condition&wire.Stalled == 0:

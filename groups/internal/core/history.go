@@ -33,7 +33,11 @@ func (r *Replica) start(o wire.Ancestry) {
 	}
 	r.table = member.NewTable(o.Founders, member.NewSessions(0))
 	r.mergeState, r.policy = genesis.MergeState{}, o.Policy
-	r.userIndex, r.time, r.delivered, r.applied, r.commitIndex = 0, 0, index, index, index
+	r.userIndex = 0
+	r.time = 0
+	r.delivered = index
+	r.applied = index
+	r.commitIndex = index
 	r.term = term
 	r.startRaft(start.ConfState)
 }
@@ -48,7 +52,9 @@ func firstConf(founders []wire.Member) *raftpb.ConfState {
 
 // enter sets the current history.
 func (r *Replica) enter(o wire.Ancestry) {
-	r.historyID, r.ancestry, r.ancestryCopy = o.HistoryID, o, nil
+	r.historyID = o.HistoryID
+	r.ancestry = o
+	r.ancestryCopy = nil
 }
 
 // startRaft starts raft on the log, from the last delivered entry.
@@ -110,7 +116,9 @@ func (r *Replica) leaveHistory() {
 	r.joiner.lastHistory, r.joiner.successor = r.historyID, wire.HistoryID{}
 	if r.policy.Valid() {
 		r.joiner.initialPolicy = r.policy
-		r.joiner.initialPolicy.Types, r.joiner.initialPolicy.Revision, r.joiner.initialPolicy.Change = "", 0, 0
+		r.joiner.initialPolicy.Types = ""
+		r.joiner.initialPolicy.Revision = 0
+		r.joiner.initialPolicy.Change = 0
 	}
 	r.clock.LeaveHistory()
 	r.session.LeaveHistory()
@@ -199,7 +207,7 @@ func (r *Replica) moveTo(x wire.Gone, final bool) {
 		event.Kind = EventFollowed
 	}
 	r.out.Events = append(r.out.Events, event)
-	kept := x.Round != 0 || !x.Surfaced && !x.Lost
+	kept := x.Round != 0 || (!x.Surfaced && !x.Lost)
 	if !kept {
 		r.merger.surface(x.Into)
 	}

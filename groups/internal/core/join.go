@@ -98,7 +98,7 @@ func (j *joiner) next() joinStep {
 		p := j.peers[peerID]
 		h := p.hello
 		if h == nil || j.hasEnded(h.HistoryID) || j.supersedes(h) {
-			silent = silent || h == nil && j.now < p.upSince+j.cfg.BootstrapDelay
+			silent = silent || (h == nil && j.now < p.upSince+j.cfg.BootstrapDelay)
 			continue
 		}
 		if !h.HistoryID.IsZero() {
@@ -116,8 +116,8 @@ func (j *joiner) next() joinStep {
 	wait, since := j.bootstrapDelay(), max(j.unjoinedSince, j.lastBlocked)
 	// A listed peer may have a history, and an expected member should vote, so wait for them. The wait is limited
 	// unless this member knows that a history exists.
-	if (j.listedPeerMissing() || voters < j.r.bootstrapper.expected()) &&
-		(j.removed && j.listedPeerMissing() || j.now < since+2*wait) || j.now < since+wait ||
+	if ((j.listedPeerMissing() || voters < j.r.bootstrapper.expected()) &&
+		((j.removed && j.listedPeerMissing()) || j.now < since+2*wait)) || j.now < since+wait ||
 		j.now < since+wait+time.Duration(j.position())*rankDelay {
 		return stepWait
 	}
@@ -205,7 +205,7 @@ func (j *joiner) best() (best *wire.Hello) {
 		if h.HistoryID == successor {
 			return h
 		}
-		if best == nil || best.Frozen && !h.Frozen || best.Frozen == h.Frozen && keyOf(h).Outranks(keyOf(best)) {
+		if best == nil || (best.Frozen && !h.Frozen) || (best.Frozen == h.Frozen && keyOf(h).Outranks(keyOf(best))) {
 			best = h
 		}
 	}
@@ -371,7 +371,7 @@ func (j *joiner) setBlocked(overdue, blocked bool) {
 func (j *joiner) whyBlocked() string {
 	var out strings.Builder
 	for _, o := range j.obstacles {
-		if j.blocked || j.overdue && !o.Rejected { // otherwise the driver lists the rejected peers
+		if j.blocked || (j.overdue && !o.Rejected) { // otherwise the driver lists the rejected peers
 			out.WriteString("; " + o.Text)
 		}
 	}

@@ -138,7 +138,7 @@ func (ls *leases) forbidden(m *raftpb.Message) bool {
 func (ls *leases) renew() {
 	h := &ls.held
 	if ls.cfg.LeaseClock == nil || h.transferring || len(ls.conf.Voters) < 2 ||
-		h.lastRequest > 0 && ls.now-h.lastRequest < leaseRenewInterval {
+		(h.lastRequest > 0 && ls.now-h.lastRequest < leaseRenewInterval) {
 		return
 	}
 	h.lastRequest, h.lastRequestClock = ls.now, ls.cfg.LeaseClock()

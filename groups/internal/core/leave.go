@@ -136,7 +136,7 @@ func (d *departure) activate(keep, mustConfirm bool) bool {
 
 // cancel cancels the departure. It returns false if the departure is complete or was not started by RequestLeave.
 func (d *departure) cancel() bool {
-	if d.active && !d.mustConfirm || d.reported {
+	if (d.active && !d.mustConfirm) || d.reported {
 		return false
 	}
 	*d = departure{component: d.component, absent: d.absent}
@@ -166,7 +166,7 @@ func (d *departure) next(s *departureState) leaveStep {
 		return leaveWait
 	case d.confirmed && !d.keepMembership, !s.member:
 		return leaveFinish
-	case d.keepMembership && (s.drained && s.transferDone && !s.awaitsSpare || d.now-d.since >= leaveTimeout):
+	case d.keepMembership && ((s.drained && s.transferDone && !s.awaitsSpare) || d.now-d.since >= leaveTimeout):
 		return leaveFinish
 	case d.keepMembership && !s.drained:
 		return leaveWait
@@ -225,7 +225,10 @@ func (d *departure) state() (s departureState) {
 	if d.rn == nil {
 		return s
 	}
-	s.member, s.drained, s.transferDone, s.awaitsSpare = true, d.r.session.Idle(), d.transferDone(), d.awaitsSpare()
+	s.member = true
+	s.drained = d.r.session.Idle()
+	s.transferDone = d.transferDone()
+	s.awaitsSpare = d.awaitsSpare()
 	if d.drainedAt == 0 && s.drained {
 		d.drainedAt = d.commitIndex
 	}
@@ -234,7 +237,9 @@ func (d *departure) state() (s departureState) {
 		s.isolated = len(d.bonded()) == 0
 	}
 	found, progress, restoring := d.successorProgress()
-	s.hasSuccessor, s.progress, s.restoring = found && !d.replicatedElsewhere(), progress, restoring
+	s.hasSuccessor = found && !d.replicatedElsewhere()
+	s.progress = progress
+	s.restoring = restoring
 	return s
 }
 
@@ -259,7 +264,7 @@ func (d *departure) successorProgress() (found bool, progress uint64, restoring 
 		progress += p.Match
 		if x := d.r.sender.sent[m]; x != nil {
 			progress += x.done
-			restoring = restoring || x.total > 0 && x.done == x.total
+			restoring = restoring || (x.total > 0 && x.done == x.total)
 		}
 	})
 	return found || d.expectsJoin(), progress, restoring
@@ -279,7 +284,7 @@ func (d *departure) replicatedElsewhere() bool {
 		}
 		d.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
 			row := d.table.Get(m)
-			found = found || m != d.self && row != nil && d.bondedWith(row.Peer) && !d.departing(row) && p.Match >= minIndex
+			found = found || (m != d.self && row != nil && d.bondedWith(row.Peer) && !d.departing(row) && p.Match >= minIndex)
 		})
 		return found
 	}
@@ -312,7 +317,7 @@ func (d *departure) awaitsAbsent() bool {
 // expectsJoin reports whether a connected peer is unjoined and so is about to join this history.
 func (d *departure) expectsJoin() bool {
 	return len(d.bondedIf(func(p *peer) bool {
-		return p.hello == nil || p.hello.HistoryID.IsZero() && !p.hello.Leaving
+		return p.hello == nil || (p.hello.HistoryID.IsZero() && !p.hello.Leaving)
 	})) > 0
 }
 
@@ -335,7 +340,7 @@ func (d *departure) awaitsSpare() bool {
 	}
 	if !d.isLeader() {
 		leader, ok := d.reachableLeader()
-		if p := d.peers[leader]; ok && (p == nil || p.condition == 0) || !ok && d.now-d.r.leaderChangedAt >= d.cfg.ElectionTimeout {
+		if p := d.peers[leader]; (ok && (p == nil || p.condition == 0)) || (!ok && d.now-d.r.leaderChangedAt >= d.cfg.ElectionTimeout) {
 			return false
 		}
 		if n := len(d.conf.Voters); n > member.TargetVoters(n, d.policy.MaxVoters) {
@@ -349,7 +354,7 @@ func (d *departure) awaitsSpare() bool {
 // acknowledged the hello that announced the shutdown, because an earlier flag may be stale.
 func (d *departure) isSpare(row *member.Row) bool {
 	p := d.peers[row.Peer]
-	if row.Voter || d.preference(row) == member.Observer || d.cfg.Durable && !row.Durable || p == nil || !p.up || p.hello == nil {
+	if row.Voter || d.preference(row) == member.Observer || (d.cfg.Durable && !row.Durable) || p == nil || !p.up || p.hello == nil {
 		return false
 	}
 	h := p.hello

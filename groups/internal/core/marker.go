@@ -77,7 +77,7 @@ func (ms *markers) proposeDue() {
 	if ms.wanted && ms.now-ms.wantedAt > snapshotRequestTTL {
 		ms.wanted = false
 	}
-	if !ms.wanted && !ms.due() || busy || ms.proposed == ms.term || ms.proposedAt != 0 && ms.now-ms.proposedAt < ms.interval() {
+	if (!ms.wanted && !ms.due()) || busy || ms.proposed == ms.term || (ms.proposedAt != 0 && ms.now-ms.proposedAt < ms.interval()) {
 		return
 	}
 	if len(ms.r.snapshots.all) >= maxSnapshots && ms.inUse(ms.r.snapshots.all[0]) && !ms.outgrown() {
@@ -94,7 +94,7 @@ func (ms *markers) due() bool {
 	if !ms.cfg.Snapshots {
 		return false
 	}
-	if ms.r.reclaimer.snapshotDue() || ms.cfg.SnapshotDue != nil && ms.cfg.SnapshotDue() && ms.table.Durable() {
+	if ms.r.reclaimer.snapshotDue() || (ms.cfg.SnapshotDue != nil && ms.cfg.SnapshotDue() && ms.table.Durable()) {
 		return true
 	}
 	if !ms.r.snapshots.persistent {
@@ -138,7 +138,7 @@ func (ms *markers) inUse(sn *snapshot) (yes bool) {
 		return true
 	}
 	ms.rn.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
-		yes = yes || p.State == tracker.StateSnapshot && p.PendingSnapshot == sn.index
+		yes = yes || (p.State == tracker.StateSnapshot && p.PendingSnapshot == sn.index)
 	})
 	return yes
 }
@@ -218,7 +218,9 @@ func (ms *markers) commit(e *raftpb.Entry, payload []byte, out *Apply) error {
 
 // takeMarker requests a snapshot at the position of e.
 func (ms *markers) takeMarker(e *raftpb.Entry, chunk int, out *Apply) {
-	ms.proposed, ms.latest, ms.r.snapshots.bytesAtMarker = 0, e.GetIndex(), ms.r.snapshots.loggedBytes
+	ms.proposed = 0
+	ms.latest = e.GetIndex()
+	ms.r.snapshots.bytesAtMarker = ms.r.snapshots.loggedBytes
 	if ms.cfg.Snapshots && !ms.r.snapshots.starved() {
 		out.Marker = ms.newMarker(e.GetIndex(), e.GetTerm(), chunk, false)
 	}

@@ -104,7 +104,7 @@ func (o *Offline) replay(apply func(*Apply) error) error {
 			}
 			o.r.Applied(0, a.RaftIndex)
 		}
-		if o.r.rn == nil || o.r.delivered == before && len(out.Apply) == 0 {
+		if o.r.rn == nil || (o.r.delivered == before && len(out.Apply) == 0) {
 			return nil
 		}
 	}
@@ -150,7 +150,9 @@ func (o *Offline) describe() error {
 	if err != nil {
 		return fmt.Errorf("core: read the log: %w", err)
 	}
-	s.HistoryID, s.Ancestry, s.Absorbed = r.historyID, r.ancestry, r.mergeState.Absorbed
+	s.HistoryID = r.historyID
+	s.Ancestry = r.ancestry
+	s.Absorbed = r.mergeState.Absorbed
 	s.Committed, s.Commands = r.userIndex, end.userIndex
 	st := r.logReport(0)
 	s.Term, s.Last = st.Term, st.Last

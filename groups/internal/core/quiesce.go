@@ -140,7 +140,7 @@ func (q *Quiescence) Tick() bool {
 	if q.IsLeader {
 		silent = q.ticks - q.oldest()
 	}
-	if silent+1 > q.limit || q.wakeAt != 0 && q.ticks+1 >= q.wakeAt {
+	if silent+1 > q.limit || (q.wakeAt != 0 && q.ticks+1 >= q.wakeAt) {
 		return true
 	}
 	q.ticks++
@@ -172,7 +172,9 @@ func (q *Quiescence) Skip(ticks int, silence func(i int) int) {
 		silent := min(silence(i), q.limit)
 		q.lastHeard[i] = max(q.lastHeard[i], q.ticks-silent)
 		if !q.IsLeader {
-			q.contact.leader, q.contact.term, q.contact.ticks = q.Leader, q.Term, silent
+			q.contact.leader = q.Leader
+			q.contact.term = q.Term
+			q.contact.ticks = silent
 		}
 	}
 }
@@ -247,7 +249,9 @@ func (q *quiescer) wake(x *Quiescence) {
 
 // stepHeartbeat passes raft a synthetic heartbeat or heartbeat response.
 func (q *quiescer) stepHeartbeat(response bool, from uint64) {
-	typ, to, term := raftpb.MsgHeartbeat, q.self, q.term
+	typ := raftpb.MsgHeartbeat
+	to := q.self
+	term := q.term
 	if response {
 		typ = raftpb.MsgHeartbeatResp
 	}
@@ -303,7 +307,7 @@ func isAnswered(m *raftpb.Message) bool {
 
 // heartbeatState returns the state that the driver may use until the next Flush.
 func (q *quiescer) heartbeatState() (b HeartbeatState) {
-	if q.rn == nil || q.lead == 0 || !q.isLeader() && q.catchUpIndex == 0 || q.fatal != nil || q.r.stopped || q.muted ||
+	if q.rn == nil || q.lead == 0 || (!q.isLeader() && q.catchUpIndex == 0) || q.fatal != nil || q.r.stopped || q.muted ||
 		q.r.rounds.paused() {
 		return b
 	}
@@ -334,7 +338,10 @@ func (s *HeartbeatState) Handle(from id.PeerID, m *wire.Raft) (response *wire.Ra
 			return nil, false
 		}
 		// copy, because s may be replaced before the response is encoded
-		typ, self, leader, term := raftpb.MsgHeartbeatResp, s.self, s.leader, s.term
+		typ := raftpb.MsgHeartbeatResp
+		self := s.self
+		leader := s.leader
+		term := s.term
 		response := &raftpb.Message{Type: &typ, From: &self, To: &leader, Term: &term, Context: m.Msg.Context}
 		m.Msg.Context = answeredContext
 		return &wire.Raft{HistoryID: s.historyID, Msg: response}, true

@@ -169,7 +169,7 @@ func (r *Replica) Applied(now time.Duration, raftIndex uint64) {
 // sendRaft sends a raft message to its recipient.
 func (r *Replica) sendRaft(m *raftpb.Message) {
 	if !wire.IsPeerMessage(m.GetType()) || isAnswered(m) || r.rounds.paused() ||
-		m.GetType() == raftpb.MsgPreVote && (r.election.suppressCampaign() || r.leases.promised()) {
+		(m.GetType() == raftpb.MsgPreVote && (r.election.suppressCampaign() || r.leases.promised())) {
 		return
 	}
 	to, ok := r.peerOf(m.GetTo())
@@ -197,7 +197,9 @@ func (r *Replica) sendRaft(m *raftpb.Message) {
 
 // updateSoftState handles a change of role, term or leader.
 func (r *Replica) updateSoftState(rd *raft.Ready) {
-	role, term, lead := r.role, r.term, r.lead
+	role := r.role
+	term := r.term
+	lead := r.lead
 	if rd.SoftState != nil {
 		role, lead = rd.RaftState, rd.Lead
 	}
@@ -211,7 +213,7 @@ func (r *Replica) updateSoftState(rd *raft.Ready) {
 	if lead != r.lead {
 		r.leaderChangedAt = r.now
 	}
-	if lead != r.lead || term != r.term && lead != 0 {
+	if lead != r.lead || (term != r.term && lead != 0) {
 		r.leaderChanged = true
 	}
 	wasLeader = wasLeader && role == raft.StateLeader
@@ -219,7 +221,9 @@ func (r *Replica) updateSoftState(rd *raft.Ready) {
 		r.stepDown()
 	}
 	campaigned := role == raft.StateCandidate && (r.role != role || r.term != term)
-	r.role, r.term, r.lead = role, term, lead
+	r.role = role
+	r.term = term
+	r.lead = lead
 	if lead != 0 {
 		r.election.schedule = campaignSchedule{}
 	}

@@ -59,7 +59,7 @@ func (r *Replica) Purge(now time.Duration) {
 func (rc *reclaimer) enabled() bool { return rc.r.snapshots.persistent && rc.r.compactor.enabled() }
 
 func (rc *reclaimer) idle() bool {
-	return !rc.enabled() || !rc.requested && rc.purge == (purge{}) && rc.wantedAt == 0
+	return !rc.enabled() || (!rc.requested && rc.purge == (purge{}) && rc.wantedAt == 0)
 }
 
 // restart abandons the purge in progress, whose entries have been replaced, and requests another.
@@ -73,7 +73,7 @@ func (rc *reclaimer) snapshotDue() bool { return rc.wantedAt != 0 && rc.now >= r
 
 // tick advances the purge, and requests the snapshots that are needed. It must run before invalid snapshots are dropped.
 func (rc *reclaimer) tick() {
-	if !rc.requested && rc.purge == (purge{}) && rc.disk.LogShare == 0 || !rc.enabled() || !rc.r.online() {
+	if (!rc.requested && rc.purge == (purge{}) && rc.disk.LogShare == 0) || !rc.enabled() || !rc.r.online() {
 		rc.wantedAt = 0
 		return
 	}

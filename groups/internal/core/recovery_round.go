@@ -127,7 +127,7 @@ func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound)
 	switch lost := rr.view().QuorumLost(); {
 	case rr.r.departure.active:
 		s.Refused = true
-	case !m.Peek && (hasLeader && rr.following() || rr.r.leases.promised() || rr.hasPriority(from, m)):
+	case !m.Peek && ((hasLeader && rr.following()) || rr.r.leases.promised() || rr.hasPriority(from, m)):
 		s.Refused = true
 	case m.Peek:
 	case rr.r.fetcher.restoring() && rr.r.fetcher.index() > m.Known:
@@ -139,7 +139,7 @@ func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound)
 		// it may never obtain the proof itself. Neither must a member that has no quorum without the coordinator, whose
 		// log may be committed further than it knows.
 		current := !rr.replaying() // this member knows the current voters
-		s.Refused = !(current && lost) && (hasLeader || rr.commitIndex > m.Known && !(current && rr.inEveryQuorum(from)))
+		s.Refused = !(current && lost) && (hasLeader || (rr.commitIndex > m.Known && !(current && rr.inEveryQuorum(from))))
 	case m.Reason == wire.Availability:
 		s.Refused = rr.policy.Available == 0 || hasLeader
 	default:
@@ -172,7 +172,7 @@ func (rr *recoveryRounds) hasPriority(from id.PeerID, m *wire.RecoveryRound) boo
 	if x == nil || x.dryRun || !slices.Contains(x.participants, from) {
 		return false
 	}
-	return rr.delivered > m.Known || rr.delivered == m.Known && rr.cfg.Self.Compare(from) < 0
+	return rr.delivered > m.Known || (rr.delivered == m.Known && rr.cfg.Self.Compare(from) < 0)
 }
 
 // onRecoveryAbort resumes writes after a round has ended without a fork.

@@ -105,7 +105,9 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 		fail("this member has no history yet: " + r.reporter.offlineText())
 		return
 	}
-	q.since, q.lastAttempt, q.history = r.now, r.now-transferRetryInterval, r.historyID
+	q.since = r.now
+	q.lastAttempt = r.now - transferRetryInterval
+	q.history = r.historyID
 	r.guard(func() {
 		switch q.Kind {
 		case RequestTransfer, RequestPolicy, RequestMerge, RequestTime:

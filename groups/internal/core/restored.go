@@ -20,7 +20,7 @@ func (rc *recoverer) stranded() bool {
 	}
 	return !slices.ContainsFunc(rc.table.All(), func(row *member.Row) bool {
 		p := rc.peers[row.Peer]
-		return row.Voter && (row.ID == rc.self || p != nil && p.up && (p.hello == nil || p.hello.HistoryID == rc.historyID))
+		return row.Voter && (row.ID == rc.self || (p != nil && p.up && (p.hello == nil || p.hello.HistoryID == rc.historyID)))
 	})
 }
 

@@ -59,12 +59,12 @@ type seed struct {
 
 // ready reports whether the seed has been written, and requests it from the driver if not.
 func (s *seeder) ready() bool {
-	if s.state != nil && (s.state.Ancestry.Founders[0] == s.selfMember() &&
-		s.state.Policy == s.r.bootstrapper.initialPolicy(s.r.bootstrapper.expected()) ||
+	if s.state != nil && ((s.state.Ancestry.Founders[0] == s.selfMember() &&
+		s.state.Policy == s.r.bootstrapper.initialPolicy(s.r.bootstrapper.expected())) ||
 		s.state.Ancestry.HistoryID == s.r.bootstrapper.ballot.Value.HistoryID) {
 		return true
 	}
-	if s.marker != 0 && s.state == nil || s.now < s.notBefore {
+	if (s.marker != 0 && s.state == nil) || s.now < s.notBefore {
 		return false
 	}
 	s.drop()
@@ -155,7 +155,9 @@ func (s *seeder) start(o wire.Ancestry) {
 		return
 	}
 	s.restoreState(x.state)
-	s.applied, s.commitIndex, s.term = firstIndex, index, term // the driver has not restored the snapshot yet
+	s.applied = firstIndex // the driver has not restored the snapshot yet
+	s.commitIndex = index
+	s.term = term
 	s.r.markers.startAt(index)
 	s.r.snapshots.restore(snapshot{
 		id: x.marker, index: index, term: term, userIndex: x.state.UserIndex, conf: x.state.Conf, root: x.root,

@@ -137,7 +137,7 @@ func (s *snapshotSender) expire(pending map[uint64]uint64) (lost []uint64) {
 			x = &sentSnapshot{index: index, progressAt: s.now}
 			s.sent[m] = x
 		}
-		if idle := s.now - x.progressAt; idle > snapshotProgressTimeout || !x.reported && idle > snapshotReportTimeout {
+		if idle := s.now - x.progressAt; idle > snapshotProgressTimeout || (!x.reported && idle > snapshotReportTimeout) {
 			lost = append(lost, m)
 			delete(s.sent, m)
 		}
@@ -187,7 +187,9 @@ func (s *snapshotSender) recordProgress(m *wire.Fetching) bool {
 	default:
 		x.total = m.Total
 		if !x.reported || m.Done > x.done {
-			x.reported, x.done, x.progressAt = true, m.Done, s.now
+			x.reported = true
+			x.done = m.Done
+			x.progressAt = s.now
 		}
 	}
 	return true

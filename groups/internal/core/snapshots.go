@@ -128,7 +128,9 @@ func (s *snapshots) add(sn snapshot) *snapshot {
 		sn.replaces = !s.all[i].written
 		s.drop(i)
 	}
-	sn.id, sn.lastUsed, sn.loggedBytes = s.newID(), s.now, s.loggedBytes
+	sn.id = s.newID()
+	sn.lastUsed = s.now
+	sn.loggedBytes = s.loggedBytes
 	s.all = append(s.all, &sn)
 	return &sn
 }
@@ -218,7 +220,7 @@ func (s *snapshots) checkRoot(sn *snapshot) {
 // snapshot ends, and installable must accept the snapshot's configuration. If stuck is set, the leader cannot commit a root, so a forced snapshot is acceptable.
 func (s *snapshots) offer(logFirst uint64, installable func(*raftpb.ConfState) bool, stuck bool) *snapshot {
 	for _, sn := range slices.Backward(s.all) {
-		ready := sn.offerable() || sn.forced && sn.written && !sn.invalid && stuck
+		ready := sn.offerable() || (sn.forced && sn.written && !sn.invalid && stuck)
 		if ready && sn.index+1 >= logFirst && installable(sn.conf) {
 			return sn
 		}
@@ -270,7 +272,7 @@ func (s *snapshots) leaveHistory() {
 // tick drops snapshots that no member needs.
 func (s *snapshots) tick() {
 	for i := 0; i < len(s.all); {
-		if sn := s.all[i]; sn.written && (sn.invalid || !s.active(sn) && (!s.persistent || s.superseded(i))) {
+		if sn := s.all[i]; sn.written && (sn.invalid || (!s.active(sn) && (!s.persistent || s.superseded(i)))) {
 			s.drop(i)
 		} else {
 			i++
@@ -321,7 +323,9 @@ func (s *snapshots) inherit(from wire.HistoryID, conf *raftpb.ConfState) {
 		if sn.inheritedFrom.IsZero() {
 			sn.inheritedFrom = from
 		}
-		sn.conf, sn.isAgreed, sn.forced = conf, false, false
+		sn.conf = conf
+		sn.isAgreed = false
+		sn.forced = false
 	}
 }
 

@@ -115,8 +115,14 @@ func (s *State) inherited(by wire.Ancestry) *State {
 
 // restoreState replaces the state derived from the log with the state from a snapshot.
 func (ms *membership) restoreState(s *State) {
-	ms.ancestry, ms.mergeState, ms.policy = s.Ancestry, s.MergeState, s.Policy
-	ms.table, ms.conf, ms.userIndex, ms.time, ms.delivered = s.Table, s.Conf, s.UserIndex, s.Time, s.Index
+	ms.ancestry = s.Ancestry
+	ms.mergeState = s.MergeState
+	ms.policy = s.Policy
+	ms.table = s.Table
+	ms.conf = s.Conf
+	ms.userIndex = s.UserIndex
+	ms.time = s.Time
+	ms.delivered = s.Index
 	ms.clock.ObserveEntry(s.Time)
 	if err := ms.canApply(ms.policy.Types.Last()); err != nil {
 		ms.abort(err)

@@ -121,7 +121,7 @@ func (k *timekeeper) plausible(w clock.Walls, gap time.Duration) bool {
 	case gap > clock.MaxConfirmedJump || k.cfg.TimeWasBehind:
 		return false
 	default:
-		return w.Agreeing > 1 || w.AgreeWith(k.clocks.Wall) && k.cfg.ClockSynchronized != nil && k.cfg.ClockSynchronized()
+		return w.Agreeing > 1 || (w.AgreeWith(k.clocks.Wall) && k.cfg.ClockSynchronized != nil && k.cfg.ClockSynchronized())
 	}
 }
 

@@ -92,7 +92,7 @@ func (pm *policyManager) nextType() string {
 	if activeType != "" {
 		for _, row := range pm.table.All() {
 			switch p := pm.peers[row.Peer]; {
-			case row.Peer == pm.cfg.Self || p != nil && p.up:
+			case row.Peer == pm.cfg.Self || (p != nil && p.up):
 			case p == nil || p.commandType == "":
 				return ""
 			default:

@@ -29,8 +29,8 @@ func (ms *membership) viewOf(row *member.Row) recovery.Member {
 	m.Confirmed = m.Reachable
 	if p := ms.peers[row.Peer]; p != nil {
 		m.LastContact = p.lastSeen
-		m.Reachable = m.Reachable || p.up && m.Dead == ""
-		m.Confirmed = m.Confirmed || m.Reachable && p.hello != nil // a hello for another member ID would have proven it dead
+		m.Reachable = m.Reachable || (p.up && m.Dead == "")
+		m.Confirmed = m.Confirmed || (m.Reachable && p.hello != nil) // a hello for another member ID would have proven it dead
 	}
 	return m
 }

@@ -44,7 +44,9 @@ func (b *Ballot) HandleAccept(m *wire.Accept) *wire.Accepted {
 	if m.Ballot.Less(b.Promised) {
 		return &wire.Accepted{Ballot: m.Ballot, Refused: true, Promised: b.Promised}
 	}
-	b.Promised, b.Voted, b.Value = m.Ballot, m.Ballot, m.Value
+	b.Promised = m.Ballot
+	b.Voted = m.Ballot
+	b.Value = m.Value
 	return &wire.Accepted{Ballot: m.Ballot}
 }
 

@@ -157,13 +157,19 @@ func (m *Merger) nextWhileActive(v *View) Action {
 }
 
 func (m *Merger) startAttempt(attempt uint64, target ID, now time.Duration) {
-	m.attempt, m.target, m.stage = attempt, target, requesting
-	m.lastProgress, m.requested, m.aborting = now, false, false
+	m.attempt = attempt
+	m.target = target
+	m.stage = requesting
+	m.lastProgress = now
+	m.requested = false
+	m.aborting = false
 }
 
 // progress records progress and sets the stage.
 func (m *Merger) progress(now time.Duration, s stage) {
-	m.stage, m.lastProgress, m.requested = s, now, false
+	m.stage = s
+	m.lastProgress = now
+	m.requested = false
 }
 
 // isCurrent reports whether a response belongs to the attempt in progress.
@@ -223,11 +229,15 @@ func HandleAbsorb(l *MergeState, own ID, x *wire.Absorb) (*wire.Verdict, *Entry)
 	v := &wire.Verdict{HistoryID: x.From, Of: own, Attempt: x.Attempt}
 	switch {
 	case l.Phase == Dissolved:
-		v.Verdict, v.Into, v.Lost = wire.Moved, l.Into, l.Key.Compacted
+		v.Verdict = wire.Moved
+		v.Into = l.Into
+		v.Lost = l.Key.Compacted
 	case l.Phase == Fenced:
 		return nil, nil
 	case l.Phase == Frozen:
-		v.Verdict, v.Forced, v.Commands = wire.Busy, l.Key.Forced, l.Key.Commands
+		v.Verdict = wire.Busy
+		v.Forced = l.Key.Forced
+		v.Commands = l.Key.Commands
 	case x.Attempt < l.Grant(x.From):
 		return nil, nil
 	case x.Attempt > l.Grant(x.From):

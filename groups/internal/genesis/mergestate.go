@@ -100,7 +100,9 @@ func (e *Entry) Fields(c *wirefmt.Coder) {
 		c.Fail("invalid entry flags %x", flags)
 	}
 	if !c.Writes() {
-		e.Key.Compacted, e.Finalized, e.Lost = flags&1 != 0, flags&2 != 0, flags&4 != 0
+		e.Key.Compacted = flags&1 != 0
+		e.Finalized = flags&2 != 0
+		e.Lost = flags&4 != 0
 	}
 	wirefmt.Uint(c, &e.Key.Forced)
 	wirefmt.Uint(c, &e.Key.Commands)
@@ -128,12 +130,17 @@ func (s *MergeState) Apply(e *Entry) bool {
 		if s.Phase != Active || e.Attempt != s.Attempt+1 {
 			return false
 		}
-		s.Phase, s.Attempt, s.Into, s.Key = Frozen, e.Attempt, e.Other, e.Key
+		s.Phase = Frozen
+		s.Attempt = e.Attempt
+		s.Into = e.Other
+		s.Key = e.Key
 	case Thaw:
 		if s.Phase != Frozen || e.Attempt != s.Attempt {
 			return false
 		}
-		s.Phase, s.Into, s.Key = Active, ID{}, Key{}
+		s.Phase = Active
+		s.Into = ID{}
+		s.Key = Key{}
 	case Dissolve:
 		if s.Phase != Frozen || e.Attempt != s.Attempt {
 			return false
@@ -150,7 +157,7 @@ func (s *MergeState) absorb(e *Entry) bool {
 		return false
 	}
 	i := slices.IndexFunc(s.Absorbed, func(a Absorption) bool { return a.From == e.Other })
-	if i >= 0 && e.Attempt < s.Absorbed[i].Attempt || e.Finalized && (i < 0 || e.Attempt != s.Absorbed[i].Attempt) {
+	if (i >= 0 && e.Attempt < s.Absorbed[i].Attempt) || (e.Finalized && (i < 0 || e.Attempt != s.Absorbed[i].Attempt)) {
 		return false
 	}
 	if i >= 0 {
@@ -180,7 +187,9 @@ func (s *MergeState) Fields(c *wirefmt.Coder) {
 	freeze := Entry{Attempt: s.Attempt, Other: s.Into, Key: s.Key}
 	lengthPrefixed(c, &freeze)
 	if !c.Writes() {
-		s.Attempt, s.Into, s.Key = freeze.Attempt, freeze.Other, freeze.Key
+		s.Attempt = freeze.Attempt
+		s.Into = freeze.Other
+		s.Key = freeze.Key
 	}
 	c.Array(s.Key.ID[:])
 	wirefmt.List(c, &s.Absorbed, maxAbsorbed, 1, (*Absorption).Fields)

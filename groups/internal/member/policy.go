@@ -24,8 +24,8 @@ type State struct {
 func PreferDurable(all []State) {
 	total, healthy := 0, 0
 	for _, m := range all {
-		ready := m.Leader || m.Healthy && m.CaughtUp
-		if !m.Durable || m.Observer || m.Leaving || m.Dead || !m.Voter && !ready {
+		ready := m.Leader || (m.Healthy && m.CaughtUp)
+		if !m.Durable || m.Observer || m.Leaving || m.Dead || (!m.Voter && !ready) {
 			continue
 		}
 		total++
@@ -73,7 +73,9 @@ func Plan(all []State, maxVoters int) (Op, bool) {
 			return newOp(Remove, m), true
 		}
 	}
-	target, voters, closing := TargetVoters(countEligible(all), maxVoters), 0, 0
+	target := TargetVoters(countEligible(all), maxVoters)
+	voters := 0
+	closing := 0
 	for _, m := range all {
 		if m.Voter && !m.Observer && !m.Leaving && !m.Dead {
 			voters++
@@ -120,7 +122,7 @@ func Plan(all []State, maxVoters int) (Op, bool) {
 func Stable(all []State, maxVoters int) bool {
 	voters := 0
 	for _, m := range all {
-		if m.Dead || m.Leaving || m.Closing || !m.Healthy && !m.Leader || m.Voter && m.Observer {
+		if m.Dead || m.Leaving || m.Closing || (!m.Healthy && !m.Leader) || (m.Voter && m.Observer) {
 			return false
 		}
 		if m.Voter {
@@ -174,7 +176,7 @@ func Successor(all []State) (id uint64, willing bool) {
 			if m.Willing {
 				pick = m
 			}
-		} else if m.Match > pick.Match || m.Match == pick.Match && m.ID < pick.ID {
+		} else if m.Match > pick.Match || (m.Match == pick.Match && m.ID < pick.ID) {
 			pick = m
 		}
 	}
@@ -198,7 +200,7 @@ func promotionCandidate(all []State) *State {
 	var pick *State
 	for i := range all {
 		m := &all[i]
-		if !m.Voter && !m.Observer && m.Healthy && m.CaughtUp && !m.Leaving && !m.Closing && !m.Dead && (pick == nil || m.Durable && !pick.Durable) {
+		if !m.Voter && !m.Observer && m.Healthy && m.CaughtUp && !m.Leaving && !m.Closing && !m.Dead && (pick == nil || (m.Durable && !pick.Durable)) {
 			pick = m
 		}
 	}

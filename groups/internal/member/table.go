@@ -142,7 +142,7 @@ func (t *Table) Apply(op Op) bool {
 		}
 		r.Voter = false
 	case Remove:
-		if r == nil || r.Voter && t.Voters() == 1 {
+		if r == nil || (r.Voter && t.Voters() == 1) {
 			return false
 		}
 		delete(t.rows, op.Member.ID)
