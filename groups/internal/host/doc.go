@@ -63,5 +63,7 @@
 //	metrics.go, trace.go        metrics and spans
 //	capture.go, mark.go         states for a backup of several groups
 //	hold.go, lastbackup.go      holds on the leader; the time of the last backup
-//	time.go                     group time
+//	time.go, clockwatch.go      group time, and changes of the wall clock
+//	storekeeper.go, budget.go   the disk space that the logs of a store share
+//	space.go, scrub.go          writes on a full disk; verification of stored files
 package host
