@@ -117,26 +117,26 @@ func TestCancel(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			g := newTestGroup(t, &fakeEngine{gate: never}, &sumMachine{}, GroupConfig{MaxCalls: tc.window})
-			var other sync.WaitGroup
-			if tc.fill {
-				other.Go(func() { g.Do(context.Background(), newTestCall("first")) })
-				for callsInFlight(g) == 0 {
-					runtime.Gosched()
+			synctest.Test(t, func(t *testing.T) {
+				g := newTestGroup(t, &fakeEngine{gate: never}, &sumMachine{}, GroupConfig{MaxCalls: tc.window})
+				var other sync.WaitGroup
+				if tc.fill {
+					other.Go(func() { g.Do(context.Background(), newTestCall("first")) })
+					synctest.Wait()
 				}
-			}
-			ctx, cancel := context.WithCancelCause(t.Context())
-			reason := errors.New("enough")
-			time.AfterFunc(10*time.Millisecond, func() { cancel(reason) })
-			c := newTestCall(tc.payload)
-			if g.Do(ctx, c) {
-				t.Error("a canceled call must not be reused")
-			}
-			if c.Failure != tc.want || !errors.Is(c.Cause, reason) {
-				t.Errorf("failure %d cause %v, want %d and the context's cause", c.Failure, c.Cause, tc.want)
-			}
-			g.stop(context.Background())
-			other.Wait()
+				ctx, cancel := context.WithCancelCause(t.Context())
+				reason := errors.New("enough")
+				time.AfterFunc(10*time.Millisecond, func() { cancel(reason) })
+				c := newTestCall(tc.payload)
+				if g.Do(ctx, c) {
+					t.Error("a canceled call must not be reused")
+				}
+				if c.Failure != tc.want || !errors.Is(c.Cause, reason) {
+					t.Errorf("failure %d cause %v, want %d and the context's cause", c.Failure, c.Cause, tc.want)
+				}
+				g.stop(context.Background())
+				other.Wait()
+			})
 		})
 	}
 }
@@ -364,26 +364,28 @@ func TestStop(t *testing.T) {
 // A strong read waits until its read index is applied.
 func TestReadWaitsForApply(t *testing.T) {
 	t.Parallel()
-	hold := make(chan struct{})
-	started := make(chan struct{})
-	m := &sumMachine{hook: func(core.Item) { close(started); <-hold }}
-	g := newTestGroup(t, &fakeEngine{}, m, GroupConfig{})
-	go g.Do(context.Background(), newTestCall("x"))
-	<-started
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-	defer cancel()
-	if reusable, err := g.AwaitRead(ctx, NewRead()); !errors.Is(err, context.DeadlineExceeded) || reusable {
-		t.Fatalf("read before apply: %v, reusable %v", err, reusable)
-	}
-	done := make(chan error)
-	go func() { _, err := g.AwaitRead(context.Background(), NewRead()); done <- err }()
-	close(hold)
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
-	if g.Applied() != 1 {
-		t.Fatalf("applied %d after the read", g.Applied())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		hold := make(chan struct{})
+		started := make(chan struct{})
+		m := &sumMachine{hook: func(core.Item) { close(started); <-hold }}
+		g := newTestGroup(t, &fakeEngine{}, m, GroupConfig{})
+		go g.Do(context.Background(), newTestCall("x"))
+		<-started
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		defer cancel()
+		if reusable, err := g.AwaitRead(ctx, NewRead()); !errors.Is(err, context.DeadlineExceeded) || reusable {
+			t.Fatalf("read before apply: %v, reusable %v", err, reusable)
+		}
+		done := make(chan error)
+		go func() { _, err := g.AwaitRead(context.Background(), NewRead()); done <- err }()
+		close(hold)
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+		if g.Applied() != 1 {
+			t.Fatalf("applied %d after the read", g.Applied())
+		}
+	})
 }
 
 // A peer with too many unread messages blocks only its own reader.
@@ -419,27 +421,29 @@ func TestReceiveBackpressure(t *testing.T) {
 
 func TestWaitApplied(t *testing.T) {
 	t.Parallel()
-	g := newTestGroup(t, &fakeEngine{}, &sumMachine{}, GroupConfig{})
-	reached := make(chan error, 1)
-	go func() { reached <- g.WaitApplied(context.Background(), nil, 2) }()
-	g.Do(t.Context(), newTestCall("a"))
-	select {
-	case err := <-reached:
-		t.Fatalf("returned at index 1: %v", err)
-	default:
-	}
-	g.Do(t.Context(), newTestCall("b"))
-	if err := <-reached; err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-	defer cancel()
-	if err := g.WaitApplied(ctx, nil, 9); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatal(err)
-	}
-	if n := len(g.progress.waiters); n != 0 {
-		t.Fatalf("%d waiters were leaked", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		g := newTestGroup(t, &fakeEngine{}, &sumMachine{}, GroupConfig{})
+		reached := make(chan error, 1)
+		go func() { reached <- g.WaitApplied(context.Background(), nil, 2) }()
+		g.Do(t.Context(), newTestCall("a"))
+		select {
+		case err := <-reached:
+			t.Fatalf("returned at index 1: %v", err)
+		default:
+		}
+		g.Do(t.Context(), newTestCall("b"))
+		if err := <-reached; err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if err := g.WaitApplied(ctx, nil, 9); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		if n := len(g.progress.waiters); n != 0 {
+			t.Fatalf("%d waiters were leaked", n)
+		}
+	})
 }
 
 // A subscriber that falls behind receives the newest events and the number of dropped events.
