@@ -22,6 +22,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -141,7 +142,7 @@ func newArchiveCluster(t *testing.T, net *testnet.Net, expect, keep int) *archiv
 // startArchive starts a cluster of n durable voters.
 func startArchive(t *testing.T, n, keep int) *archiveCluster {
 	t.Helper()
-	cl := newArchiveCluster(t, testnet.Loopback(t, 0), n, keep)
+	cl := newArchiveCluster(t, vtime.Net(t, 0), n, keep)
 	for range n {
 		cl.add(vfs.NewCrashableMem())
 	}

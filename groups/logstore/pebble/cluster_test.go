@@ -19,6 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -54,7 +55,7 @@ type cluster struct {
 
 func newCluster(t *testing.T, n int, opts ...groups.Option) *cluster {
 	t.Helper()
-	cl := &cluster{t: t, net: testnet.Loopback(t, 0), key: groups.RandomKey()}
+	cl := &cluster{t: t, net: vtime.Net(t, 0), key: groups.RandomKey()}
 	// On a busy host, calls are slow, and nodes could discover each other so late that they bootstrap separate
 	// histories.
 	cl.opts = append([]groups.Option{fastBootstrap, groups.ExpectMembers(max(n, 1))}, opts...)
@@ -151,50 +152,54 @@ func (cl *cluster) checkLines(want []string, all ...int) {
 // A killed node restarts as the same member and catches up.
 func TestKilledNodeRestartsAsSameMember(t *testing.T) {
 	t.Parallel()
-	cl := newCluster(t, 3)
-	cl.waitOnline(0, 1, 2)
-	cl.waitVoters(0, 3)
-	cl.write(0, "one")
-	for _, m := range cl.groups[0].Members() {
-		if !m.Durable {
-			t.Errorf("%s is not seen as durable", m.Peer.Short())
+	vtime.Run(t, func(t *testing.T) {
+		cl := newCluster(t, 3)
+		cl.waitOnline(0, 1, 2)
+		cl.waitVoters(0, 3)
+		cl.write(0, "one")
+		for _, m := range cl.groups[0].Members() {
+			if !m.Durable {
+				t.Errorf("%s is not seen as durable", m.Peer.Short())
+			}
 		}
-	}
-	history := cl.groups[0].Status().History
-	joins := 0
-	events := cl.groups[0].Events(t.Context())
-	for i, line := range []string{"two", "three", "four"} {
-		cl.net.Kill(i)
-		if i == 0 {
-			cl.write(1, line)
-		} else {
-			cl.write(0, line)
+		history := cl.groups[0].Status().History
+		joins := 0
+		events := cl.groups[0].Events(t.Context())
+		for i, line := range []string{"two", "three", "four"} {
+			cl.net.Kill(i)
+			if i == 0 {
+				cl.write(1, line)
+			} else {
+				cl.write(0, line)
+			}
+			cl.restart(i)
+			cl.waitOnline(i)
+			cl.checkLines([]string{"one", "two", "three", "four"}[:i+2], 0, 1, 2)
+			st := cl.groups[i].Status()
+			if st.History != history || len(st.Members) != 3 || st.Voters != 3 {
+				t.Errorf("node %d is back in history %s with %d members, %d voters; want %s with 3", i, st.History, len(st.Members), st.Voters, history)
+			}
+			if i == 0 {
+				events = cl.groups[0].Events(t.Context())
+			}
 		}
-		cl.restart(i)
-		cl.waitOnline(i)
-		cl.checkLines([]string{"one", "two", "three", "four"}[:i+2], 0, 1, 2)
-		st := cl.groups[i].Status()
-		if st.History != history || len(st.Members) != 3 || st.Voters != 3 {
-			t.Errorf("node %d is back in history %s with %d members, %d voters; want %s with 3", i, st.History, len(st.Members), st.Voters, history)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		context.AfterFunc(ctx, func() { cl.groups[0].Close() })
+		for ev := range events {
+			if ev.Kind == groups.MemberJoined || ev.Kind == groups.MemberLeft || ev.Kind == groups.StateReset {
+				joins++
+			}
 		}
-		if i == 0 {
-			events = cl.groups[0].Events(t.Context())
+		if joins > 3 { // The restarted node reports each of the three members once.
+			t.Errorf("%d membership changes", joins)
 		}
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	context.AfterFunc(ctx, func() { cl.groups[0].Close() })
-	for ev := range events {
-		if ev.Kind == groups.MemberJoined || ev.Kind == groups.MemberLeft || ev.Kind == groups.StateReset {
-			joins++
-		}
-	}
-	if joins > 3 { // The restarted node reports each of the three members once.
-		t.Errorf("%d membership changes", joins)
-	}
+	})
 }
 
 // All nodes are killed at once. They restart with all acknowledged commands, and none bootstraps a new history.
+//
+// The test runs on sockets, so that every tier covers durable members on the real transport.
 func TestWholeClusterRestarts(t *testing.T) {
 	t.Parallel()
 	cl := newCluster(t, 3, groups.ExpectMembers(3))
@@ -224,154 +229,159 @@ func TestWholeClusterRestarts(t *testing.T) {
 // A single-member group is online immediately after a restart, without waiting for an election timeout.
 func TestSingleMemberRestartsQuickly(t *testing.T) {
 	t.Parallel()
-	cl := newCluster(t, 1)
-	cl.waitOnline(0)
-	cl.write(0, "one")
-	fastest := time.Hour
-	for range 10 { // A busy host can be slow, but not every time.
-		cl.net.Kill(0)
-		cl.restart(0)
-		start := time.Now()
+	vtime.Run(t, func(t *testing.T) {
+		cl := newCluster(t, 1)
 		cl.waitOnline(0)
-		fastest = min(fastest, time.Since(start))
-		cl.checkLines([]string{"one"}, 0)
-		if fastest < time.Second {
-			return
+		cl.write(0, "one")
+		fastest := time.Hour
+		for range 10 { // A busy host can be slow, but not every time.
+			cl.net.Kill(0)
+			cl.restart(0)
+			start := time.Now()
+			cl.waitOnline(0)
+			fastest = min(fastest, time.Since(start))
+			cl.checkLines([]string{"one"}, 0)
+			if fastest < time.Second {
+				return
+			}
 		}
-	}
-	t.Errorf("the fastest restart took %v", fastest)
+		t.Errorf("the fastest restart took %v", fastest)
+	})
 }
 
 // Close keeps the membership. Leave removes the member and deletes its log from the disk.
 func TestCloseKeepsMembershipAndLeaveRemovesIt(t *testing.T) {
 	t.Parallel()
-	cl := newCluster(t, 3)
-	cl.waitOnline(0, 1, 2)
-	cl.waitVoters(0, 3)
-	cl.write(0, "one")
-	if err := cl.groups[2].Close(); err != nil {
-		t.Fatal(err)
-	}
-	cl.write(0, "two")
-	if n := len(cl.groups[0].Members()); n != 3 {
-		t.Errorf("%d members after one was closed", n)
-	}
-	cl.join(2)
-	cl.waitOnline(2)
-	cl.checkLines([]string{"one", "two"}, 2)
+	vtime.Run(t, func(t *testing.T) {
+		cl := newCluster(t, 3)
+		cl.waitOnline(0, 1, 2)
+		cl.waitVoters(0, 3)
+		cl.write(0, "one")
+		if err := cl.groups[2].Close(); err != nil {
+			t.Fatal(err)
+		}
+		cl.write(0, "two")
+		if n := len(cl.groups[0].Members()); n != 3 {
+			t.Errorf("%d members after one was closed", n)
+		}
+		cl.join(2)
+		cl.waitOnline(2)
+		cl.checkLines([]string{"one", "two"}, 2)
 
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	gid := cl.groups[2].ID()
-	if err := cl.groups[2].Leave(ctx); err != nil {
-		t.Fatal(err)
-	}
-	cl.net.WaitFor("the member is removed", func() bool { return len(cl.groups[0].Members()) == 2 })
-	l, _ := openLog(t, cl.stores[2], gid)
-	if v := dumpLog(t, l, 1<<20); v.last != 0 || v.record != "" || v.state != "0 0 0" {
-		t.Errorf("left on disk: %v", v)
-	}
-	closeAll(t, l)
-	cl.join(2)
-	cl.waitOnline(2)
-	cl.checkLines([]string{"one", "two"}, 2)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		gid := cl.groups[2].ID()
+		if err := cl.groups[2].Leave(ctx); err != nil {
+			t.Fatal(err)
+		}
+		cl.net.WaitFor("the member is removed", func() bool { return len(cl.groups[0].Members()) == 2 })
+		l, _ := openLog(t, cl.stores[2], gid)
+		if v := dumpLog(t, l, 1<<20); v.last != 0 || v.record != "" || v.state != "0 0 0" {
+			t.Errorf("left on disk: %v", v)
+		}
+		closeAll(t, l)
+		cl.join(2)
+		cl.waitOnline(2)
+		cl.checkLines([]string{"one", "two"}, 2)
+	})
 }
 
 // A leader transfers leadership when it is closed, so no caller waits for an election timeout.
 func TestClosedLeaderTransfersLeadership(t *testing.T) {
 	t.Parallel()
-	cl := newCluster(t, 3)
-	cl.waitOnline(0, 1, 2)
-	cl.waitVoters(0, 3)
-	fastest := time.Hour
-	// A busy host can be slow, but not every time.
-	for round := 0; round < tier.Pick(1, 3, 3) || round < 10 && fastest > time.Second; round++ {
-		leader := -1
-		cl.net.WaitFor("a leader", func() bool {
-			leader = slices.IndexFunc(cl.groups, func(g *journalGroup) bool { return g.IsLeader() })
-			return leader >= 0
-		})
-		cl.net.Close(leader)
-		start := time.Now()
-		cl.write((leader+1)%3, fmt.Sprint("line ", round))
-		fastest = min(fastest, time.Since(start))
-		cl.restart(leader)
+	vtime.Run(t, func(t *testing.T) {
+		cl := newCluster(t, 3)
 		cl.waitOnline(0, 1, 2)
-	}
-	if fastest > time.Second {
-		t.Errorf("the next command took at least %v", fastest)
-	}
+		cl.waitVoters(0, 3)
+		fastest := time.Hour
+		// A busy host can be slow, but not every time.
+		for round := 0; round < tier.Pick(1, 3, 3) || round < 10 && fastest > time.Second; round++ {
+			leader := -1
+			cl.net.WaitFor("a leader", func() bool {
+				leader = slices.IndexFunc(cl.groups, func(g *journalGroup) bool { return g.IsLeader() })
+				return leader >= 0
+			})
+			cl.net.Close(leader)
+			start := time.Now()
+			cl.write((leader+1)%3, fmt.Sprint("line ", round))
+			fastest = min(fastest, time.Since(start))
+			cl.restart(leader)
+			cl.waitOnline(0, 1, 2)
+		}
+		if fastest > time.Second {
+			t.Errorf("the next command took at least %v", fastest)
+		}
+	})
 }
 
 // A member that was removed while it was down rejoins the group instead of bootstrapping a new history.
 func TestRemovedMemberRejoins(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
+	tier.Need(t, tier.CI, "it runs several nodes on disk")
 	t.Parallel()
-	cl := newCluster(t, 3, groups.ExpectMembers(1), groups.WithConsensus(groups.Consensus{
-		BootstrapDelay: 300 * time.Millisecond, RemoveAfter: 2 * time.Second, RemoveDurableAfter: 3 * time.Second, Patience: time.Minute,
-	}))
-	cl.waitOnline(0, 1, 2)
-	cl.waitVoters(0, 3)
-	cl.write(0, "one")
-	cl.net.Kill(2)
-	cl.net.WaitFor("the member is removed", func() bool { return len(cl.groups[0].Members()) == 2 })
-	cl.restart(2)
-	cl.waitOnline(2)
-	cl.checkLines([]string{"one"}, 2)
-	cl.net.WaitFor("it votes again", func() bool { return cl.groups[0].Status().Voters == 3 })
-	cl.net.Close(2)
-	if s := inspectOnlyGroup(t, cl.stores[2]).Schema; s != "postcard/1 string" {
-		t.Errorf("after rejoining, the schema of the log is %q", s)
-	}
+	vtime.Run(t, func(t *testing.T) {
+		cl := newCluster(t, 3, groups.ExpectMembers(1), groups.WithConsensus(groups.Consensus{
+			BootstrapDelay: 300 * time.Millisecond, RemoveAfter: 2 * time.Second, RemoveDurableAfter: 3 * time.Second, Patience: time.Minute,
+		}))
+		cl.waitOnline(0, 1, 2)
+		cl.waitVoters(0, 3)
+		cl.write(0, "one")
+		cl.net.Kill(2)
+		cl.net.WaitFor("the member is removed", func() bool { return len(cl.groups[0].Members()) == 2 })
+		cl.restart(2)
+		cl.waitOnline(2)
+		cl.checkLines([]string{"one"}, 2)
+		cl.net.WaitFor("it votes again", func() bool { return cl.groups[0].Status().Voters == 3 })
+		cl.net.Close(2)
+		if s := inspectOnlyGroup(t, cl.stores[2]).Schema; s != "postcard/1 string" {
+			t.Errorf("after rejoining, the schema of the log is %q", s)
+		}
+	})
 }
 
 // An operator can remove a permanently lost node without waiting for the removal timeout. If the node returns with its
 // disk, it rejoins as a new member.
 func TestRemoveMember(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
+	tier.Need(t, tier.CI, "it runs several nodes on disk")
 	t.Parallel()
-	cl := newCluster(t, 3)
-	cl.waitOnline(0, 1, 2)
-	cl.waitVoters(0, 3)
-	cl.write(0, "one")
-	gone := cl.net.Node(2).ID()
-	cl.net.Kill(2)
-	cl.net.WaitFor("the failure to be detected", func() bool { return len(cl.groups[0].Bonds()) == 1 && len(cl.groups[1].Bonds()) == 1 })
-	for deadline := time.Now().Add(30 * time.Second); ; { // A leader election or a busy host can make an attempt fail.
-		err := cl.groups[0].RemoveMember(t.Context(), gone)
-		if err == nil {
-			break
+	vtime.Run(t, func(t *testing.T) {
+		cl := newCluster(t, 3)
+		cl.waitOnline(0, 1, 2)
+		cl.waitVoters(0, 3)
+		cl.write(0, "one")
+		gone := cl.net.Node(2).ID()
+		cl.net.Kill(2)
+		cl.net.WaitFor("the failure to be detected", func() bool { return len(cl.groups[0].Bonds()) == 1 && len(cl.groups[1].Bonds()) == 1 })
+		// A leader election can make an attempt fail.
+		cl.net.WaitUntil("the removal", func() error { return cl.groups[0].RemoveMember(t.Context(), gone) })
+		if n := len(cl.groups[0].Members()); n != 2 {
+			t.Errorf("%d members are left", n)
 		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
+		cl.write(1, "two")
+		cl.restart(2)
+		cl.waitOnline(2)
+		cl.checkLines([]string{"one", "two"}, 2)
+		cl.net.WaitFor("it votes again", func() bool { return cl.groups[0].Status().Voters == 3 })
+		if l := cl.groups[2].Status().Lineage; len(l) != 0 {
+			t.Errorf("unexpected lineage: %v", l)
 		}
-	}
-	if n := len(cl.groups[0].Members()); n != 2 {
-		t.Errorf("%d members are left", n)
-	}
-	cl.write(1, "two")
-	cl.restart(2)
-	cl.waitOnline(2)
-	cl.checkLines([]string{"one", "two"}, 2)
-	cl.net.WaitFor("it votes again", func() bool { return cl.groups[0].Status().Voters == 3 })
-	if l := cl.groups[2].Status().Lineage; len(l) != 0 {
-		t.Errorf("unexpected lineage: %v", l)
-	}
+	})
 }
 
 func TestJoinRejectsStoreOfOtherNode(t *testing.T) {
 	t.Parallel()
-	s := open(t, t.TempDir())
-	t.Cleanup(func() { s.Close() })
-	net := testnet.Loopback(t, 2)
-	g, err := groups.Join(net.Node(0), groups.KeyFrom("key"), newJournal, groups.WithStorage(s))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer g.Close()
-	if _, err := groups.Join(net.Node(1), groups.KeyFrom("key"), newJournal, groups.WithStorage(s)); !errors.Is(err, logstore.ErrOtherNode) {
-		t.Errorf("another node's store: %v", err)
-	}
+	vtime.Run(t, func(t *testing.T) {
+		s := open(t, t.TempDir())
+		t.Cleanup(func() { s.Close() })
+		net := vtime.Net(t, 2)
+		g, err := groups.Join(net.Node(0), groups.KeyFrom("key"), newJournal, groups.WithStorage(s))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer g.Close()
+		if _, err := groups.Join(net.Node(1), groups.KeyFrom("key"), newJournal, groups.WithStorage(s)); !errors.Is(err, logstore.ErrOtherNode) {
+			t.Errorf("another node's store: %v", err)
+		}
+	})
 }
 
 // When the disk of a node is full, its group fails and reports the error. The other members continue, and the node

@@ -15,85 +15,88 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
 // A log keeps its items, cursors, worker groups and sources when all nodes lose power.
 func TestEventLogSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	net := testnet.Loopback(t, 3)
-	disks := []*vfs.MemFS{vfs.NewCrashableMem(), vfs.NewCrashableMem(), vfs.NewCrashableMem()}
-	stores, logs := make([]logstore.Store, 3), make([]*collections.Log[[]byte], 3)
-	start := func() {
-		net.DiscoverAll(ctx)
-		for i := range logs {
-			var err error
-			stores[i] = open(t, "store", pebble.WithFS(disks[i]), pebble.WithMemTable(1<<20))
-			logs[i], err = collections.NewLog[[]byte](net.Node(i), "events", collections.ExpectMembers(3), collections.KeepBytes(1<<20),
-				collections.WithStorage(stores[i]), collections.WithGroup(fastBootstrap, smallLog))
-			check(err)
-		}
-	}
-	stop := func() {
-		for i := range logs {
-			crashed := disks[i].CrashClone(vfs.CrashCloneCfg{})
-			net.Kill(i)
-			stores[i].Close()
-			disks[i] = crashed
-		}
-	}
-	start()
-	defer stop()
-
-	const items = 150
-	value := func(n uint64) []byte { return append(binary.BigEndian.AppendUint64(nil, n), make([]byte, 10_000)...) }
-	for n := uint64(1); n <= items; n++ {
-		_, err := logs[n%3].AppendFrom(ctx, "file", n, value(n))
-		check(err)
-	}
-	check(logs[0].Cursor("audit").Commit(ctx, collections.Item[[]byte]{Offset: 99}))
-	job, err := logs[1].Workers("w", collections.StartAt(collections.AtOffset(120))).Take(ctx, time.Minute)
-	check(err)
-	check(job.Done(ctx))
-	before, err := logs[0].Info(ctx)
-	check(err)
-	net.WaitFor("a compacted log", func() bool { return logs[0].Status().Group.LogCut })
-
-	stop()
-	for i := range logs {
-		net.Restart(i)
-	}
-	start()
-	_, err = logs[2].AppendFrom(ctx, "file", items, nil)
-	check(err)
-	for i, l := range logs {
-		next := before.Oldest
-		for item, err := range l.Read(ctx, collections.AtOffset(next), collections.Next()) {
-			check(err)
-			if item.Offset != next || string(item.Value) != string(value(next)) {
-				t.Fatalf("node %d has a wrong item at offset %d", i, next)
+	vtime.Run(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		check := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
 			}
-			next++
 		}
-		if before.Oldest == 1 || next != items+1 {
-			t.Errorf("node %d has the offsets from %d to %d", i, before.Oldest, next-1)
+		net := vtime.Net(t, 3)
+		disks := []*vfs.MemFS{vfs.NewCrashableMem(), vfs.NewCrashableMem(), vfs.NewCrashableMem()}
+		stores, logs := make([]logstore.Store, 3), make([]*collections.Log[[]byte], 3)
+		start := func() {
+			net.DiscoverAll(ctx)
+			for i := range logs {
+				var err error
+				stores[i] = open(t, "store", pebble.WithFS(disks[i]), pebble.WithMemTable(1<<20))
+				logs[i], err = collections.NewLog[[]byte](net.Node(i), "events", collections.ExpectMembers(3), collections.KeepBytes(1<<20),
+					collections.WithStorage(stores[i]), collections.WithGroup(fastBootstrap, smallLog))
+				check(err)
+			}
 		}
-	}
-	lease, _, err := logs[1].Cursor("audit").AcquireLease(ctx, time.Minute, 0)
-	check(err)
-	job, err = logs[2].Workers("w").Take(ctx, time.Minute)
-	check(err)
-	if lease.Offset != 100 || job.Item().Offset != 121 {
-		t.Errorf("the cursor continues at %d, and the workers at %d", lease.Offset, job.Item().Offset)
-	}
+		stop := func() {
+			for i := range logs {
+				crashed := disks[i].CrashClone(vfs.CrashCloneCfg{})
+				net.Kill(i)
+				stores[i].Close()
+				disks[i] = crashed
+			}
+		}
+		start()
+		defer stop()
+
+		const items = 150
+		value := func(n uint64) []byte { return append(binary.BigEndian.AppendUint64(nil, n), make([]byte, 10_000)...) }
+		for n := uint64(1); n <= items; n++ {
+			_, err := logs[n%3].AppendFrom(ctx, "file", n, value(n))
+			check(err)
+		}
+		check(logs[0].Cursor("audit").Commit(ctx, collections.Item[[]byte]{Offset: 99}))
+		job, err := logs[1].Workers("w", collections.StartAt(collections.AtOffset(120))).Take(ctx, time.Minute)
+		check(err)
+		check(job.Done(ctx))
+		before, err := logs[0].Info(ctx)
+		check(err)
+		net.WaitFor("a compacted log", func() bool { return logs[0].Status().Group.LogCut })
+
+		stop()
+		for i := range logs {
+			net.Restart(i)
+		}
+		start()
+		_, err = logs[2].AppendFrom(ctx, "file", items, nil)
+		check(err)
+		for i, l := range logs {
+			next := before.Oldest
+			for item, err := range l.Read(ctx, collections.AtOffset(next), collections.Next()) {
+				check(err)
+				if item.Offset != next || string(item.Value) != string(value(next)) {
+					t.Fatalf("node %d has a wrong item at offset %d", i, next)
+				}
+				next++
+			}
+			if before.Oldest == 1 || next != items+1 {
+				t.Errorf("node %d has the offsets from %d to %d", i, before.Oldest, next-1)
+			}
+		}
+		lease, _, err := logs[1].Cursor("audit").AcquireLease(ctx, time.Minute, 0)
+		check(err)
+		job, err = logs[2].Workers("w").Take(ctx, time.Minute)
+		check(err)
+		if lease.Offset != 100 || job.Item().Offset != 121 {
+			t.Errorf("the cursor continues at %d, and the workers at %d", lease.Offset, job.Item().Offset)
+		}
+	})
 }
 
 // openEventLog opens a log on three nodes with stores, and returns one replica and a client.

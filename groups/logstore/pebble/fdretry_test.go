@@ -16,6 +16,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 // needsDescriptor reports whether an operation fails when no file descriptor is free.
@@ -78,20 +79,22 @@ func TestDescriptorShortageIsRetried(t *testing.T) {
 // If no file descriptor becomes free, Open reports that error rather than ErrLocked or ErrCorrupt.
 func TestOutOfDescriptors(t *testing.T) {
 	t.Parallel()
-	var none atomic.Bool
-	none.Store(true)
-	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if none.Load() && needsDescriptor(op) {
-			return &os.PathError{Op: "open", Path: op.Path, Err: syscall.EMFILE}
+	vtime.Run(t, func(t *testing.T) {
+		var none atomic.Bool
+		none.Store(true)
+		fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if none.Load() && needsDescriptor(op) {
+				return &os.PathError{Op: "open", Path: op.Path, Err: syscall.EMFILE}
+			}
+			return nil
+		}))
+		_, err := pebble.Open("store", pebble.WithFS(fs), pebble.WithFileWait(50*time.Millisecond))
+		if !errors.Is(err, syscall.EMFILE) || errors.Is(err, logstore.ErrLocked) || errors.Is(err, logstore.ErrCorrupt) {
+			t.Errorf("open: %v", err)
 		}
-		return nil
-	}))
-	_, err := pebble.Open("store", pebble.WithFS(fs), pebble.WithFileWait(50*time.Millisecond))
-	if !errors.Is(err, syscall.EMFILE) || errors.Is(err, logstore.ErrLocked) || errors.Is(err, logstore.ErrCorrupt) {
-		t.Errorf("open: %v", err)
-	}
-	none.Store(false)
-	closeAll(t, open(t, "store", pebble.WithFS(fs)))
+		none.Store(false)
+		closeAll(t, open(t, "store", pebble.WithFS(fs)))
+	})
 }
 
 // heldFS simulates a lock that another process holds until a given time.
@@ -110,8 +113,10 @@ func (f heldFS) Lock(name string) (io.Closer, error) {
 // A killed process holds the lock for a moment longer, so Open waits for it.
 func TestLockOfKilledProcess(t *testing.T) {
 	t.Parallel()
-	closeAll(t, open(t, "store", pebble.WithFS(heldFS{vfs.NewMem(), time.Now().Add(200 * time.Millisecond)})))
-	if _, err := pebble.Open("store", pebble.WithFS(heldFS{vfs.NewMem(), time.Now().Add(time.Hour)})); !errors.Is(err, logstore.ErrLocked) {
-		t.Errorf("a store that is in use: %v", err)
-	}
+	vtime.Run(t, func(t *testing.T) {
+		closeAll(t, open(t, "store", pebble.WithFS(heldFS{vfs.NewMem(), time.Now().Add(200 * time.Millisecond)})))
+		if _, err := pebble.Open("store", pebble.WithFS(heldFS{vfs.NewMem(), time.Now().Add(time.Hour)})); !errors.Is(err, logstore.ErrLocked) {
+			t.Errorf("a store that is in use: %v", err)
+		}
+	})
 }

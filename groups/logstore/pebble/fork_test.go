@@ -18,6 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 // forkBatch returns a batch that forks the history of a log. It changes three entries and appends one.
@@ -162,45 +163,47 @@ func metric(t testing.TB, reg *prometheus.Registry, name string) float64 {
 // A state machine that is not a Snapshotter has a large log. Recovering its group does not rewrite that log.
 func TestRecoveryDoesNotRewriteLog(t *testing.T) {
 	t.Parallel()
-	cl := newCluster(t, 2)
-	cl.waitOnline(0, 1)
-	cl.waitVoters(0, 2)
-	var want []string
-	for i := range tier.Pick(2, 12, 12) {
-		want = append(want, fmt.Sprint(i)+strings.Repeat("x", 1<<20-100))
-		cl.write(i%2, want[i])
-	}
-	cl.checkLines(want, 1)
-	cl.net.Kill(0)
-	cl.net.Close(1)
-	if err := cl.stores[1].Close(); err != nil {
-		t.Fatal(err)
-	}
-	reg := prometheus.NewRegistry()
-	s := open(t, cl.dirs[1], pebble.WithMetrics(reg))
-	if err := groups.RecoverStore(t.Context(), s, inspectOnlyGroup(t, s)); err != nil {
-		t.Fatal(err)
-	}
-	if cost := metric(t, reg, "mosaik_logstore_written_bytes_total"); cost == 0 || cost > 100_000 {
-		t.Errorf("the fork of a log of %d MiB wrote %.0f bytes", len(want), cost)
-	}
-	if after := inspectOnlyGroup(t, s); len(after.Lineage) != 1 || int(after.Commands) != len(want) || after.Last == 0 {
-		t.Errorf("%+v", after)
-	}
-	cl.net.Restart(1)
-	g, err := groups.Join(cl.net.Node(1), cl.key, newJournal, append(cl.opts, groups.WithStorage(s))...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cl.groups[1] = g
-	cl.checkLines(want, 1)
-	want = append(want, "after")
-	cl.write(1, "after")
-	cl.net.Close(1)
-	closeAll(t, s)
-	s = open(t, cl.dirs[1])
-	t.Cleanup(func() { s.Close() })
-	if after := inspectOnlyGroup(t, s); int(after.Commands) != len(want) {
-		t.Errorf("%+v", after)
-	}
+	vtime.Run(t, func(t *testing.T) {
+		cl := newCluster(t, 2)
+		cl.waitOnline(0, 1)
+		cl.waitVoters(0, 2)
+		var want []string
+		for i := range tier.Pick(2, 12, 12) {
+			want = append(want, fmt.Sprint(i)+strings.Repeat("x", 1<<20-100))
+			cl.write(i%2, want[i])
+		}
+		cl.checkLines(want, 1)
+		cl.net.Kill(0)
+		cl.net.Close(1)
+		if err := cl.stores[1].Close(); err != nil {
+			t.Fatal(err)
+		}
+		reg := prometheus.NewRegistry()
+		s := open(t, cl.dirs[1], pebble.WithMetrics(reg))
+		if err := groups.RecoverStore(t.Context(), s, inspectOnlyGroup(t, s)); err != nil {
+			t.Fatal(err)
+		}
+		if cost := metric(t, reg, "mosaik_logstore_written_bytes_total"); cost == 0 || cost > 100_000 {
+			t.Errorf("the fork of a log of %d MiB wrote %.0f bytes", len(want), cost)
+		}
+		if after := inspectOnlyGroup(t, s); len(after.Lineage) != 1 || int(after.Commands) != len(want) || after.Last == 0 {
+			t.Errorf("%+v", after)
+		}
+		cl.net.Restart(1)
+		g, err := groups.Join(cl.net.Node(1), cl.key, newJournal, append(cl.opts, groups.WithStorage(s))...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cl.groups[1] = g
+		cl.checkLines(want, 1)
+		want = append(want, "after")
+		cl.write(1, "after")
+		cl.net.Close(1)
+		closeAll(t, s)
+		s = open(t, cl.dirs[1])
+		t.Cleanup(func() { s.Close() })
+		if after := inspectOnlyGroup(t, s); int(after.Commands) != len(want) {
+			t.Errorf("%+v", after)
+		}
+	})
 }

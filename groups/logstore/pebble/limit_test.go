@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
-	"github.com/mosaik-go/mosaik/testnet"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 // The size of a log stays right when entries of very different sizes are compacted or replaced.
@@ -44,35 +44,37 @@ func TestSizeOfMixedEntries(t *testing.T) {
 func TestLargeCommandsAreCompacted(t *testing.T) {
 	tier.Need(t, tier.CI, "it restarts a node on disk")
 	t.Parallel()
-	const limit, size, puts = 1 << 20, 100 << 10, 60
-	store := open(t, t.TempDir())
-	t.Cleanup(func() { store.Close() })
-	net := testnet.Loopback(t, 0)
-	net.Add(mosaik.WithStorage(store))
-	openMap := func() *collections.Map[int, string] {
-		m, err := collections.NewMap[int, string](net.Node(0), "one", collections.WithGroup(fastBootstrap, groups.WithRetention(groups.Retention{MaxBytes: limit})))
-		if err != nil {
+	vtime.Run(t, func(t *testing.T) {
+		const limit, size, puts = 1 << 20, 100 << 10, 60
+		store := open(t, t.TempDir())
+		t.Cleanup(func() { store.Close() })
+		net := vtime.Net(t, 0)
+		net.Add(mosaik.WithStorage(store))
+		openMap := func() *collections.Map[string, string] {
+			m, err := collections.NewMap[string, string](net.Node(0), "one", collections.WithGroup(fastBootstrap, groups.WithRetention(groups.Retention{MaxBytes: limit})))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return m
+		}
+		m, value := openMap(), ""
+		for i := range puts {
+			value = strings.Repeat(string(rune('A'+i)), size)
+			if _, err := m.Put(t.Context(), "key", value); err != nil {
+				t.Fatal(err)
+			}
+		}
+		net.WaitFor("a log within its limit", func() bool { s := m.Status().Group; return s.LogCut && s.LogBytes <= limit })
+		net.Close(0)
+		net.Restart(0)
+		m = openMap()
+		if err := m.Strong(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		return m
-	}
-	m, value := openMap(), ""
-	for i := range puts {
-		value = strings.Repeat(string(rune('A'+i)), size)
-		if _, err := m.Put(t.Context(), 0, value); err != nil {
-			t.Fatal(err)
+		if got, _ := m.Get("key"); got != value {
+			t.Errorf("after a restart the value has %d bytes and starts with %.1q", len(got), got)
 		}
-	}
-	net.WaitFor("a log within its limit", func() bool { s := m.Status().Group; return s.LogCut && s.LogBytes <= limit })
-	net.Close(0)
-	net.Restart(0)
-	m = openMap()
-	if err := m.Strong(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if got, _ := m.Get(0); got != value {
-		t.Errorf("after a restart the value has %d bytes and starts with %.1q", len(got), got)
-	}
+	})
 }
 
 // An image whose metadata is too large to be opened again is not committed.

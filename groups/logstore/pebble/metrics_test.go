@@ -14,6 +14,8 @@ import (
 )
 
 // All metric names of a node with a store pass promtool's linter, and user-defined names appear as labels.
+//
+// The test runs on sockets to include the metrics of the real transport.
 func TestMetricNames(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()

@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -68,7 +69,7 @@ type schemaNode struct {
 }
 
 func newSchemaNode(t *testing.T) *schemaNode {
-	s := &schemaNode{t: t, net: testnet.Loopback(t, 0), key: groups.RandomKey(), store: open(t, t.TempDir())}
+	s := &schemaNode{t: t, net: vtime.Net(t, 0), key: groups.RandomKey(), store: open(t, t.TempDir())}
 	t.Cleanup(func() {
 		if len(s.net.Up()) > 0 {
 			s.net.Close(0)
@@ -144,73 +145,83 @@ func checkOutdated[C any](s *schemaNode, lacks string, opts ...groups.Option) {
 // Fields of commands may be reordered and added. A program that lacks a field that the group uses applies no commands.
 func TestCommandsOnDiskMayChange(t *testing.T) {
 	t.Parallel()
-	s := newSchemaNode(t)
-	checkRuns(s, nil, move{1, 2, 3})
-	checkRuns(s, []string{"{2 1 3}"}, moveBack{5, 4, 6})
-	checkRuns(s, []string{"{1 2 3}", "{4 5 6}"}, move{7, 8, 9})
-	checkRuns(s, []string{"{1 2 3 }", "{4 5 6 }", "{7 8 9 }"}, moveWithNote{10, 11, 12, "lunch"})
-	checkOutdated[move](s, "field Note")
-	s.net.Close(0)
-	s.net.Restart(0)
-	checkOutdated[moveBack](s, "field Note")
-	checkRuns(s, []string{"{1 2 3 }", "{4 5 6 }", "{7 8 9 }", "{10 11 12 lunch}"}, moveWithNote{13, 14, 15, ""})
+	vtime.Run(t, func(t *testing.T) {
+		s := newSchemaNode(t)
+		checkRuns(s, nil, move{1, 2, 3})
+		checkRuns(s, []string{"{2 1 3}"}, moveBack{5, 4, 6})
+		checkRuns(s, []string{"{1 2 3}", "{4 5 6}"}, move{7, 8, 9})
+		checkRuns(s, []string{"{1 2 3 }", "{4 5 6 }", "{7 8 9 }"}, moveWithNote{10, 11, 12, "lunch"})
+		checkOutdated[move](s, "field Note")
+		s.net.Close(0)
+		s.net.Restart(0)
+		checkOutdated[moveBack](s, "field Note")
+		checkRuns(s, []string{"{1 2 3 }", "{4 5 6 }", "{7 8 9 }", "{10 11 12 lunch}"}, moveWithNote{13, 14, 15, ""})
+	})
 }
 
 // A log cannot be opened with an incompatible command type, even if the signature is the same. A program with a
 // compatible type can continue, whatever its Go types are named.
 func TestIncompatibleCommandTypeIsRejected(t *testing.T) {
 	t.Parallel()
-	s := newSchemaNode(t)
-	checkRuns(s, nil, move{1, 2, 3})
-	if got := inspectOnlyGroup(t, s.store).Schema; got != "postcard/1 {From u32, To u32, Amount u32}" {
-		t.Errorf("the stored schema is %q", got)
-	}
-	checkRejected[[3]uint32](s, []string{"{From u32, To u32, Amount u32}", "[3]u32", "another Signature"}) // the same bytes
-	checkRejected[string](s, []string{"string"})
-	checkRejected[move](s, []string{"cbor/1"}, groups.WithCodec(codec.Must(codec.CBOR[move]())))
-	s.net.Close(0)
-	s.net.Restart(0)
-	checkRejected[string](s, nil)
-	checkRuns(s, []string{"{1 2 3}"}, transfer{4, 5, 6})
-	checkRuns(s, []string{"{1 2 3}", "{4 5 6}"}, move{7, 8, 9})
+	vtime.Run(t, func(t *testing.T) {
+		s := newSchemaNode(t)
+		checkRuns(s, nil, move{1, 2, 3})
+		if got := inspectOnlyGroup(t, s.store).Schema; got != "postcard/1 {From u32, To u32, Amount u32}" {
+			t.Errorf("the stored schema is %q", got)
+		}
+		checkRejected[[3]uint32](s, []string{"{From u32, To u32, Amount u32}", "[3]u32", "another Signature"}) // the same bytes
+		checkRejected[string](s, []string{"string"})
+		checkRejected[move](s, []string{"cbor/1"}, groups.WithCodec(codec.Must(codec.CBOR[move]())))
+		s.net.Close(0)
+		s.net.Restart(0)
+		checkRejected[string](s, nil)
+		checkRuns(s, []string{"{1 2 3}"}, transfer{4, 5, 6})
+		checkRuns(s, []string{"{1 2 3}", "{4 5 6}"}, move{7, 8, 9})
+	})
 }
 
 // A union may gain members, but existing members must not be removed or changed.
 func TestUnionsOfCommandsMayGrow(t *testing.T) {
 	t.Parallel()
-	s := newSchemaNode(t)
-	sets := codec.Member[action, set](0)
-	checkRuns[action](s, nil, set{"a", "1"}, actions(sets))
-	checkRuns[action](s, []string{"{a 1}"}, unset{"a"}, actions(sets, codec.Member[action, unset](4)))
-	checkOutdated[action](s, "", actions(sets))
-	checkRejected[action](s, nil, actions(sets, codec.Member[action, unset](5)))
-	checkRuns[action](s, []string{"{a 1}", "{a}"}, unset{"b"}, actions(sets, codec.Member[action, unset](4)))
+	vtime.Run(t, func(t *testing.T) {
+		s := newSchemaNode(t)
+		sets := codec.Member[action, set](0)
+		checkRuns[action](s, nil, set{"a", "1"}, actions(sets))
+		checkRuns[action](s, []string{"{a 1}"}, unset{"a"}, actions(sets, codec.Member[action, unset](4)))
+		checkOutdated[action](s, "", actions(sets))
+		checkRejected[action](s, nil, actions(sets, codec.Member[action, unset](5)))
+		checkRuns[action](s, []string{"{a 1}", "{a}"}, unset{"b"}, actions(sets, codec.Member[action, unset](4)))
+	})
 }
 
 // With a tolerant codec, the command type may change freely.
 func TestTolerantCommandsMayChange(t *testing.T) {
 	t.Parallel()
-	s := newSchemaNode(t)
-	checkRuns(s, nil, move{1, 2, 3}, groups.WithCodec(codec.Must(codec.CBOR[move]())))
-	checkRuns(s, []string{"{1 2 3 }"}, moveWithNote{4, 5, 6, "for lunch"}, groups.WithCodec(codec.Must(codec.CBOR[moveWithNote]())))
-	checkRejected[move](s, []string{"the log has cbor/1,", "postcard/1 {"})
+	vtime.Run(t, func(t *testing.T) {
+		s := newSchemaNode(t)
+		checkRuns(s, nil, move{1, 2, 3}, groups.WithCodec(codec.Must(codec.CBOR[move]())))
+		checkRuns(s, []string{"{1 2 3 }"}, moveWithNote{4, 5, 6, "for lunch"}, groups.WithCodec(codec.Must(codec.CBOR[moveWithNote]())))
+		checkRejected[move](s, []string{"the log has cbor/1,", "postcard/1 {"})
+	})
 }
 
 // Leave deletes the log, so the node can then join with any command type.
 func TestLeftGroupMayChange(t *testing.T) {
 	t.Parallel()
-	s := newSchemaNode(t)
-	g, err := joinRecorder[move](s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := g.Execute(s.context(), move{1, 2, 3}); err != nil {
-		t.Fatal(err)
-	}
-	if err := g.Leave(s.context()); err != nil {
-		t.Fatal(err)
-	}
-	checkRuns(s, nil, "a line")
+	vtime.Run(t, func(t *testing.T) {
+		s := newSchemaNode(t)
+		g, err := joinRecorder[move](s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := g.Execute(s.context(), move{1, 2, 3}); err != nil {
+			t.Fatal(err)
+		}
+		if err := g.Leave(s.context()); err != nil {
+			t.Fatal(err)
+		}
+		checkRuns(s, nil, "a line")
+	})
 }
 
 // schemalessStore simulates a release that did not store the schema of commands.
@@ -233,11 +244,13 @@ func (l schemalessLog) Submit(b logstore.Batch) (uint64, bool, error) {
 // A log without a schema gets the schema of the first program that opens it.
 func TestLogsWithoutSchemaGetOne(t *testing.T) {
 	t.Parallel()
-	s := newSchemaNode(t)
-	checkRuns(s, nil, move{1, 2, 3}, groups.WithStorage(schemalessStore{s.store}))
-	if got := inspectOnlyGroup(t, s.store).Schema; got != "" {
-		t.Errorf("the stored schema is %q", got)
-	}
-	checkRuns(s, []string{"{1 2 3}"}, move{4, 5, 6})
-	checkRejected[string](s, nil)
+	vtime.Run(t, func(t *testing.T) {
+		s := newSchemaNode(t)
+		checkRuns(s, nil, move{1, 2, 3}, groups.WithStorage(schemalessStore{s.store}))
+		if got := inspectOnlyGroup(t, s.store).Schema; got != "" {
+			t.Errorf("the stored schema is %q", got)
+		}
+		checkRuns(s, []string{"{1 2 3}"}, move{4, 5, 6})
+		checkRejected[string](s, nil)
+	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 // gate blocks syncs of the WAL while it is shut.
@@ -41,34 +42,36 @@ func (l lines) Write(p []byte) (int, error) {
 // A slow write is logged while it is in progress, and again when it finishes.
 func TestSlowDiskIsReported(t *testing.T) {
 	t.Parallel()
-	g, log := &gate{open: make(chan struct{})}, make(lines, 100)
-	s := open(t, "store", pebble.WithFS(errorfs.Wrap(vfs.NewMem(), g)), pebble.WithSlow(20*time.Millisecond),
-		pebble.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
-	l, n := openLog(t, s, group)
-	wait := func(text string) {
-		t.Helper()
-		for deadline := time.After(time.Minute); ; {
-			select {
-			case line := <-log:
-				if strings.Contains(line, text) {
-					return
+	vtime.Run(t, func(t *testing.T) {
+		g, log := &gate{open: make(chan struct{})}, make(lines, 100)
+		s := open(t, "store", pebble.WithFS(errorfs.Wrap(vfs.NewMem(), g)), pebble.WithSlow(20*time.Millisecond),
+			pebble.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
+		l, n := openLog(t, s, group)
+		wait := func(text string) {
+			t.Helper()
+			for deadline := time.After(time.Minute); ; {
+				select {
+				case line := <-log:
+					if strings.Contains(line, text) {
+						return
+					}
+				case <-deadline:
+					t.Fatalf("no log line with %q", text)
 				}
-			case <-deadline:
-				t.Fatalf("no log line with %q", text)
 			}
 		}
-	}
-	g.shut.Store(true)
-	seq, safe, err := l.Submit(logstore.Batch{Begin: position(1, 1), Entries: entries(2, 5, 1, "x"), State: state(1, 7, 1)})
-	if err != nil || safe {
-		t.Fatalf("submit: safe=%v, %v", safe, err)
-	}
-	wait("a write is still in progress")
-	g.shut.Store(false)
-	close(g.open)
-	if err := n.wait(seq); err != nil {
-		t.Fatal(err)
-	}
-	wait("the slow write has finished")
-	closeAll(t, l, s)
+		g.shut.Store(true)
+		seq, safe, err := l.Submit(logstore.Batch{Begin: position(1, 1), Entries: entries(2, 5, 1, "x"), State: state(1, 7, 1)})
+		if err != nil || safe {
+			t.Fatalf("submit: safe=%v, %v", safe, err)
+		}
+		wait("a write is still in progress")
+		g.shut.Store(false)
+		close(g.open)
+		if err := n.wait(seq); err != nil {
+			t.Fatal(err)
+		}
+		wait("the slow write has finished")
+		closeAll(t, l, s)
+	})
 }

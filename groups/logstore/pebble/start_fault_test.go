@@ -23,7 +23,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
-	"github.com/mosaik-go/mosaik/testnet"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 // soleMember is a node that is the only member of an archive group, so its store has the only copy of the state.
@@ -98,7 +98,7 @@ func (m *soleMember) write(g *archiveGroup, commands int) error {
 // write-ahead log, entry files, parts, and snapshots without which the compacted log is useless.
 func killedMember(t *testing.T) (m *soleMember, group id.ID, left *vfs.MemFS) {
 	t.Helper()
-	net, mem := testnet.Loopback(t, 1), vfs.NewCrashableMem()
+	net, mem := vtime.Net(t, 1), vfs.NewCrashableMem()
 	m = &soleMember{node: net.Node(0), key: groups.RandomKey()}
 	err := m.run(mem, func(g *archiveGroup) error {
 		err := m.write(g, 20)
@@ -184,8 +184,10 @@ func failEachOperation(t *testing.T, m *soleMember, files *vfs.MemFS, path strin
 // A snapshot that one start cannot read is still there at the next start.
 func TestUnreadableSnapshotIsKept(t *testing.T) {
 	t.Parallel()
-	m, group, files := killedMember(t)
-	failEachOperation(t, m, files, "images/"+group.String()+"/", syscall.EACCES)
+	vtime.Run(t, func(t *testing.T) {
+		m, group, files := killedMember(t)
+		failEachOperation(t, m, files, "images/"+group.String()+"/", syscall.EACCES)
+	})
 }
 
 // No failed file operation of a start loses data or is reported as corruption.
@@ -229,30 +231,32 @@ func TestEachFileOperationOfStartFromBackupFails(t *testing.T) {
 // A corrupt snapshot is kept while the state depends on it, and is deleted once the member is online without it.
 func TestCorruptSnapshotIsKeptUntilObsolete(t *testing.T) {
 	t.Parallel()
-	m, group, fs := killedMember(t)
-	dir := "store/images/" + group.String() + "/"
-	names, _ := fs.List(dir)
-	flipLastBytes := func() {
-		for _, name := range names {
-			if !strings.HasSuffix(name, ".new") {
-				content := readFile(t, fs, dir+name)
-				content[len(content)-1] ^= 1
-				writeFile(t, fs, dir+name, content)
+	vtime.Run(t, func(t *testing.T) {
+		m, group, fs := killedMember(t)
+		dir := "store/images/" + group.String() + "/"
+		names, _ := fs.List(dir)
+		flipLastBytes := func() {
+			for _, name := range names {
+				if !strings.HasSuffix(name, ".new") {
+					content := readFile(t, fs, dir+name)
+					content[len(content)-1] ^= 1
+					writeFile(t, fs, dir+name, content)
+				}
 			}
 		}
-	}
-	flipLastBytes()
-	if err := m.run(fs, m.checkState); !errors.Is(err, logstore.ErrCorrupt) {
-		t.Fatalf("a start without an intact snapshot: %v", err)
-	}
-	flipLastBytes()
-	writeFile(t, fs, dir+"77", []byte("not a snapshot"))
-	if err := m.run(fs, m.checkState); err != nil {
-		t.Fatalf("a start after the repair: %v", err)
-	}
-	if _, err := fs.Stat(dir + "77"); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the obsolete snapshot was not deleted: %v", err)
-	}
+		flipLastBytes()
+		if err := m.run(fs, m.checkState); !errors.Is(err, logstore.ErrCorrupt) {
+			t.Fatalf("a start without an intact snapshot: %v", err)
+		}
+		flipLastBytes()
+		writeFile(t, fs, dir+"77", []byte("not a snapshot"))
+		if err := m.run(fs, m.checkState); err != nil {
+			t.Fatalf("a start after the repair: %v", err)
+		}
+		if _, err := fs.Stat(dir + "77"); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("the obsolete snapshot was not deleted: %v", err)
+		}
+	})
 }
 
 // lenientArchive is an archive whose Restore ignores read errors.
@@ -266,22 +270,24 @@ func (a *lenientArchive) Restore(r io.Reader) error {
 // A group does not continue with an incomplete state if its state machine ignores a failed read of the snapshot.
 func TestIgnoredReadErrorFailsTheGroup(t *testing.T) {
 	t.Parallel()
-	m, _, mem := killedMember(t)
-	s := open(t, "store", pebble.WithFS(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileReadAt && op.Offset == 0 && strings.Contains(op.Path, "/images/") {
-			return syscall.EIO
+	vtime.Run(t, func(t *testing.T) {
+		m, _, mem := killedMember(t)
+		s := open(t, "store", pebble.WithFS(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileReadAt && op.Offset == 0 && strings.Contains(op.Path, "/images/") {
+				return syscall.EIO
+			}
+			return nil
+		}))))
+		defer closeAll(t, s)
+		g, err := groups.Join(m.node, m.key, func() *lenientArchive { return &lenientArchive{*archives(solePartSize, keepAll)()} }, groups.WithStorage(s))
+		if err != nil {
+			t.Fatal(err)
 		}
-		return nil
-	}))))
-	defer closeAll(t, s)
-	g, err := groups.Join(m.node, m.key, func() *lenientArchive { return &lenientArchive{*archives(solePartSize, keepAll)()} }, groups.WithStorage(s))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer g.Close()
-	if err := m.checkState(g); !errors.Is(err, syscall.EIO) {
-		t.Errorf("got %v, want the read error", err)
-	}
+		defer g.Close()
+		if err := m.checkState(g); !errors.Is(err, syscall.EIO) {
+			t.Errorf("got %v, want the read error", err)
+		}
+	})
 }
 
 // refusingStore is a store whose logs cannot be emptied.
@@ -304,68 +310,74 @@ func (l refusingLog) Submit(b logstore.Batch) (uint64, bool, error) {
 // If Leave cannot delete the log, it keeps the snapshots that the log depends on.
 func TestLeaveKeepsSnapshotsOfUndeletedLog(t *testing.T) {
 	t.Parallel()
-	m, _, fs := killedMember(t)
-	s := open(t, "store", pebble.WithFS(fs))
-	g := joinArchive(t, m.node, m.key, archives(solePartSize, keepAll), groups.WithStorage(refusingStore{s}))
-	if err := errors.Join(m.checkState(g), g.Leave(t.Context()), s.Close()); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.run(fs, m.checkState); err != nil {
-		t.Error(err)
-	}
+	vtime.Run(t, func(t *testing.T) {
+		m, _, fs := killedMember(t)
+		s := open(t, "store", pebble.WithFS(fs))
+		g := joinArchive(t, m.node, m.key, archives(solePartSize, keepAll), groups.WithStorage(refusingStore{s}))
+		if err := errors.Join(m.checkState(g), g.Leave(t.Context()), s.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if err := m.run(fs, m.checkState); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // A group can be deleted whatever has happened to its entry files, and the other groups of the store are not affected.
 func TestDeleteGroupWithDamagedEntryFile(t *testing.T) {
 	t.Parallel()
-	m, damaged, files := killedMember(t)
-	for name, damage := range map[string]func(fs vfs.FS, path string){
-		"removed":   func(fs vfs.FS, path string) { fs.Remove(path) },
-		"truncated": func(fs vfs.FS, path string) { writeFile(t, fs, path, []byte{0}) },
-	} {
-		fs := cloneFiles(files)
-		names, _ := fs.List("store/entries")
-		s := open(t, "store", pebble.WithFS(fs), smallEntryFiles)
-		l, n := openLog(t, s, otherGroup)
-		put(t, l, n, logstore.Batch{Entries: entries(1, 1, 1, large)})
-		closeAll(t, l, s)
-		for _, name := range names {
-			damage(fs, "store/entries/"+name)
+	vtime.Run(t, func(t *testing.T) {
+		m, damaged, files := killedMember(t)
+		for name, damage := range map[string]func(fs vfs.FS, path string){
+			"removed":   func(fs vfs.FS, path string) { fs.Remove(path) },
+			"truncated": func(fs vfs.FS, path string) { writeFile(t, fs, path, []byte{0}) },
+		} {
+			fs := cloneFiles(files)
+			names, _ := fs.List("store/entries")
+			s := open(t, "store", pebble.WithFS(fs), smallEntryFiles)
+			l, n := openLog(t, s, otherGroup)
+			put(t, l, n, logstore.Batch{Entries: entries(1, 1, 1, large)})
+			closeAll(t, l, s)
+			for _, name := range names {
+				damage(fs, "store/entries/"+name)
+			}
+			if err := m.run(fs, m.checkState); !errors.Is(err, logstore.ErrCorrupt) {
+				t.Errorf("%s: a start: %v", name, err)
+			}
+			s = open(t, "store", pebble.WithFS(fs))
+			if err := groups.DeleteStored(t.Context(), s, damaged); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+			if left, err := groups.InspectStore(t.Context(), s); len(left) > 0 || err != nil {
+				t.Errorf("%s: the store still has %+v, %v", name, left, err)
+			}
+			l, _ = openLog(t, s, otherGroup)
+			if last, _ := l.LastIndex(); last != 1 {
+				t.Errorf("%s: the log of another group ends at %d", name, last)
+			}
+			closeAll(t, l, s)
+			if parts, _ := fs.List("store/parts"); len(parts) > 0 || countEntryFiles(fs) != 1 {
+				t.Errorf("%s: %d entry files and the parts of %v are left", name, countEntryFiles(fs), parts)
+			}
 		}
-		if err := m.run(fs, m.checkState); !errors.Is(err, logstore.ErrCorrupt) {
-			t.Errorf("%s: a start: %v", name, err)
-		}
-		s = open(t, "store", pebble.WithFS(fs))
-		if err := groups.DeleteStored(t.Context(), s, damaged); err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
-		if left, err := groups.InspectStore(t.Context(), s); len(left) > 0 || err != nil {
-			t.Errorf("%s: the store still has %+v, %v", name, left, err)
-		}
-		l, _ = openLog(t, s, otherGroup)
-		if last, _ := l.LastIndex(); last != 1 {
-			t.Errorf("%s: the log of another group ends at %d", name, last)
-		}
-		closeAll(t, l, s)
-		if parts, _ := fs.List("store/parts"); len(parts) > 0 || countEntryFiles(fs) != 1 {
-			t.Errorf("%s: %d entry files and the parts of %v are left", name, countEntryFiles(fs), parts)
-		}
-	}
+	})
 }
 
 // Parts outlive a removal of their snapshots that is not known to be durable.
 func TestPartsAreKeptIfSnapshotRemovalIsNotSynced(t *testing.T) {
 	t.Parallel()
-	_, group, mem := killedMember(t)
-	s := open(t, "store", pebble.WithFS(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpOpenDir && strings.Contains(op.Path, "/images/") {
-			return syscall.EIO
+	vtime.Run(t, func(t *testing.T) {
+		_, group, mem := killedMember(t)
+		s := open(t, "store", pebble.WithFS(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpOpenDir && strings.Contains(op.Path, "/images/") {
+				return syscall.EIO
+			}
+			return nil
+		}))))
+		defer closeAll(t, s)
+		err := groups.DeleteStored(t.Context(), s, group)
+		if parts, _ := mem.List("store/parts/" + group.String()); !errors.Is(err, syscall.EIO) || len(parts) == 0 {
+			t.Errorf("%d parts are left after %v", len(parts), err)
 		}
-		return nil
-	}))))
-	defer closeAll(t, s)
-	err := groups.DeleteStored(t.Context(), s, group)
-	if parts, _ := mem.List("store/parts/" + group.String()); !errors.Is(err, syscall.EIO) || len(parts) == 0 {
-		t.Errorf("%d parts are left after %v", len(parts), err)
-	}
+	})
 }

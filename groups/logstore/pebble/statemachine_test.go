@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -67,7 +67,7 @@ func wantUnknown(t *testing.T, err error) {
 	}
 }
 
-// nodesOnDisk returns a loopback network of n nodes, each with a store on disk.
+// nodesOnDisk returns a network of n nodes, each with a store on disk.
 func nodesOnDisk(t testing.TB, n int) *testnet.Net {
 	t.Helper()
 	stores := make([]logstore.Store, n)
@@ -79,7 +79,7 @@ func nodesOnDisk(t testing.TB, n int) *testnet.Net {
 		t.Cleanup(func() { s.Close() })
 		stores[i] = s
 	}
-	net := testnet.Loopback(t, 0) // Its cleanup runs before the stores are closed.
+	net := vtime.Net(t, 0) // Its cleanup runs before the stores are closed.
 	for _, s := range stores {
 		net.Add(mosaik.WithStorage(s))
 	}
@@ -91,109 +91,111 @@ func nodesOnDisk(t testing.TB, n int) *testnet.Net {
 // fixed.
 func TestRestartFailsAtSameCommand(t *testing.T) {
 	t.Parallel()
-	net, key := nodesOnDisk(t, 1), groups.RandomKey()
-	const before = 60
-	g := joinAdder(t, net.Node(0), key, panicOnPoison)
-	for range before {
-		if _, err := g.Feed(t.Context(), 1); err != nil {
+	vtime.Run(t, func(t *testing.T) {
+		net, key := nodesOnDisk(t, 1), groups.RandomKey()
+		const before = 60
+		g := joinAdder(t, net.Node(0), key, panicOnPoison)
+		for range before {
+			if _, err := g.Feed(t.Context(), 1); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_, err := g.Execute(t.Context(), poison)
+		wantUnknown(t, err)
+		net.Close(0)
+		g = joinAdder(t, net.Restart(0), key, panicOnPoison)
+		net.WaitFor("the group fails again", func() bool { return g.Status().Failed != nil })
+		p, ok := errors.AsType[*groups.PanicError](g.Status().Failed)
+		if !ok || p.Index != before+1 || p.Command != int64(poison) {
+			t.Errorf("failed with %v", g.Status().Failed)
+		}
+		if got := g.Status().Committed; got != before {
+			t.Errorf("%d commands are applied, want %d", got, before)
+		}
+		if err := g.Close(); err != nil {
 			t.Fatal(err)
 		}
-	}
-	_, err := g.Execute(t.Context(), poison)
-	wantUnknown(t, err)
-	net.Close(0)
-	g = joinAdder(t, net.Restart(0), key, panicOnPoison)
-	net.WaitFor("the group fails again", func() bool { return g.Status().Failed != nil })
-	p, ok := errors.AsType[*groups.PanicError](g.Status().Failed)
-	if !ok || p.Index != before+1 || p.Command != int64(poison) {
-		t.Errorf("failed with %v", g.Status().Failed)
-	}
-	if got := g.Status().Committed; got != before {
-		t.Errorf("%d commands are applied, want %d", got, before)
-	}
-	if err := g.Close(); err != nil {
-		t.Fatal(err)
-	}
-	wantSum(t, joinAdder(t, net.Node(0), key, nil), before+poison)
+		wantSum(t, joinAdder(t, net.Node(0), key, nil), before+poison)
+	})
 }
 
 // Leave returns an error for a group that has failed. The log is kept, because it may be the only copy.
 func TestLeaveAfterFailure(t *testing.T) {
 	t.Parallel()
-	net, key := nodesOnDisk(t, 1), groups.RandomKey()
-	g := joinAdder(t, net.Node(0), key, panicOnPoison)
-	if _, err := g.Execute(t.Context(), 4); err != nil {
-		t.Fatal(err)
-	}
-	_, err := g.Execute(t.Context(), poison)
-	wantUnknown(t, err)
-	err = g.Leave(t.Context())
-	if p, ok := errors.AsType[*groups.PanicError](err); !ok || p.Index != 2 || !strings.Contains(err.Error(), "not left, the log is kept") {
-		t.Fatalf("leave: %v", err)
-	}
-	fixed := joinAdder(t, net.Node(0), key, nil)
-	wantSum(t, fixed, 4+poison)
-	if err := fixed.Leave(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	wantSum(t, joinAdder(t, net.Node(0), key, nil), 0)
+	vtime.Run(t, func(t *testing.T) {
+		net, key := nodesOnDisk(t, 1), groups.RandomKey()
+		g := joinAdder(t, net.Node(0), key, panicOnPoison)
+		if _, err := g.Execute(t.Context(), 4); err != nil {
+			t.Fatal(err)
+		}
+		_, err := g.Execute(t.Context(), poison)
+		wantUnknown(t, err)
+		err = g.Leave(t.Context())
+		if p, ok := errors.AsType[*groups.PanicError](err); !ok || p.Index != 2 || !strings.Contains(err.Error(), "not left, the log is kept") {
+			t.Fatalf("leave: %v", err)
+		}
+		fixed := joinAdder(t, net.Node(0), key, nil)
+		wantSum(t, fixed, 4+poison)
+		if err := fixed.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		wantSum(t, joinAdder(t, net.Node(0), key, nil), 0)
+	})
 }
 
 // A node and then its store are closed while a command is being applied. After both are reopened, the command is still
 // applied, whether or not the old Apply call has returned.
 func TestCloseDurableWhileApplying(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	for _, first := range []string{"the store is opened again", "Apply returns"} {
 		t.Run(first+" first", func(t *testing.T) {
 			t.Parallel()
-			dir, key := t.TempDir(), groups.RandomKey()
-			start := func() (*mosaik.Network, logstore.Store) {
-				store := open(t, dir)
-				node, err := mosaik.New(t.Context(), t.Name(), mosaik.WithSeed(t.Name()), mosaik.WithReach(mosaik.Host),
-					mosaik.WithoutRegistry(), mosaik.WithListen("127.0.0.1:0"), mosaik.WithStorage(store))
-				if err != nil {
+			vtime.Run(t, func(t *testing.T) {
+				dir, key := t.TempDir(), groups.RandomKey()
+				start := func() (*mosaik.Network, logstore.Store) {
+					store := open(t, dir)
+					net := vtime.Net(t, 0)
+					node := net.Add(mosaik.WithSeed(t.Name()), mosaik.WithStorage(store))
+					t.Cleanup(func() {
+						net.Kill(0) // Close would report ErrMachineBusy again.
+						store.Close()
+					})
+					return node, store
+				}
+				node, store := start()
+				applying, gate, outcome := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+				release := sync.OnceFunc(func() { close(gate) })
+				defer release()
+				g := joinAdder(t, node, key, func(int64) {
+					close(applying)
+					<-gate
+				})
+				go func() {
+					_, err := g.Execute(t.Context(), 5)
+					outcome <- err
+				}()
+				select {
+				case <-applying:
+				case err := <-outcome:
+					t.Fatalf("the call that should block returned %v", err)
+				}
+				if err := node.Close(); !errors.Is(err, groups.ErrMachineBusy) {
+					t.Fatalf("got error %v, want ErrMachineBusy", err)
+				}
+				wantUnknown(t, <-outcome)
+				if err := store.Close(); err != nil {
 					t.Fatal(err)
 				}
-				t.Cleanup(func() { // in case the test fails first
-					node.Close()
-					store.Close()
-				})
-				return node, store
-			}
-			node, store := start()
-			applying, gate, outcome := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-			release := sync.OnceFunc(func() { close(gate) })
-			defer release()
-			g := joinAdder(t, node, key, func(int64) {
-				close(applying)
-				<-gate
-			})
-			go func() {
-				_, err := g.Execute(t.Context(), 5)
-				outcome <- err
-			}()
-			select {
-			case <-applying:
-			case err := <-outcome:
-				t.Fatalf("the call that should block returned %v", err)
-			}
-			if err := node.Close(); !errors.Is(err, groups.ErrMachineBusy) {
-				t.Fatalf("got error %v, want ErrMachineBusy", err)
-			}
-			wantUnknown(t, <-outcome)
-			if err := store.Close(); err != nil {
-				t.Fatal(err)
-			}
-			if first == "Apply returns" {
+				if first == "Apply returns" {
+					release()
+				}
+				node, store = start()
+				wantSum(t, joinAdder(t, node, key, nil), 5)
 				release()
-			}
-			node, store = start()
-			wantSum(t, joinAdder(t, node, key, nil), 5)
-			release()
-			if err := errors.Join(node.Close(), store.Close()); err != nil {
-				t.Error(err)
-			}
+				if err := errors.Join(node.Close(), store.Close()); err != nil {
+					t.Error(err)
+				}
+			})
 		})
 	}
 }

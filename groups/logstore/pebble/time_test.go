@@ -27,7 +27,7 @@ type clockedNode struct {
 	net      *testnet.Sim
 	store    logstore.Store
 	orders   *collections.Log[int]
-	sessions *collections.Map[string, int]
+	sessions *collections.Map[string, string]
 }
 
 // runWithClock runs a node on a disk, with a clock that is ahead of the start of every synctest bubble by offset.
@@ -57,8 +57,8 @@ func (n *clockedNode) openLog(name string) *collections.Log[int] {
 	return l
 }
 
-func (n *clockedNode) openMap(name string) *collections.Map[string, int] {
-	m, err := collections.NewMap[string, int](n.net.Node(0), name, collections.WithStorage(n.store))
+func (n *clockedNode) openMap(name string) *collections.Map[string, string] {
+	m, err := collections.NewMap[string, string](n.net.Node(0), name, collections.WithStorage(n.store))
 	n.check(m, err)
 	n.check(nil, m.When().Online(n.Context()))
 	return m
@@ -68,7 +68,7 @@ func (n *clockedNode) openMap(name string) *collections.Map[string, int] {
 func (n *clockedNode) write(key string) {
 	n.Helper()
 	n.check(n.orders.Append(n.Context(), 1))
-	n.check(n.sessions.Put(n.Context(), key, 1, collections.TTL(7*day)))
+	n.check(n.sessions.Put(n.Context(), key, "v", collections.TTL(7*day)))
 }
 
 // want checks the number of items and of entries, and the codes of the notes of both collections.
@@ -111,7 +111,7 @@ func TestRepairOfTimeAhead(t *testing.T) {
 		n.want(2, status.CodeTimeAhead)
 
 		// Entries with right times must not be skipped as expired.
-		entry := `{"key":"c","value":1,"expires":"` + time.Now().Add(day).Format(time.RFC3339) + `"}`
+		entry := `{"key":"c","value":"v","expires":"` + time.Now().Add(day).Format(time.RFC3339) + `"}`
 		if _, err := n.sessions.Import(n.Context(), strings.NewReader(entry)); err == nil || !strings.Contains(err.Error(), "clock") {
 			n.Errorf("import into the map that is ahead: %v", err)
 		}
