@@ -15,8 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/testutil/tier"
-	"github.com/mosaik-go/mosaik/testnet"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 // snapCounter is a counter that implements Snapshotter. It keeps all amounts, so its state grows. A view shares the
@@ -153,34 +152,36 @@ func TestCatchUpSmall(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			net := testnet.Loopback(t, 1)
-			key := groups.RandomKey()
-			leader := machine(t, net.Node(0), key)
-			must(t, bootstrapTimeout(), "a leader", leader.When().LeaderElected)
-			for _, amount := range []int64{3, 4, -2, 1} {
-				execute(t, leader, amount)
-			}
-			equal(t, "committed", leader.Committed(), 4)
-			equal(t, "value", query(t, leader, groups.Weak).Value, 6)
-			if name == "state" {
-				execute(t, leader, 0) // adds enough entries to trigger compaction
-				execute(t, leader, 0)
-				waitForCompaction(t, leader)
-			}
-			before := leader.Committed()
+			vtime.Run(t, func(t *testing.T) {
+				net := vtime.Net(t, 1)
+				key := groups.RandomKey()
+				leader := machine(t, net.Node(0), key)
+				must(t, bootstrapTimeout(), "a leader", leader.When().LeaderElected)
+				for _, amount := range []int64{3, 4, -2, 1} {
+					execute(t, leader, amount)
+				}
+				equal(t, "committed", leader.Committed(), 4)
+				equal(t, "value", query(t, leader, groups.Weak).Value, 6)
+				if name == "state" {
+					execute(t, leader, 0) // adds enough entries to trigger compaction
+					execute(t, leader, 0)
+					waitForCompaction(t, leader)
+				}
+				before := leader.Committed()
 
-			net.Add()
-			net.DiscoverAll(t.Context())
-			late := machine(t, net.Node(1), key)
-			label := must(t, bootstrapTimeout(), "the leader", late.When().LeaderElected)
-			equal(t, "leader", label, net.Node(0).ID())
-			within(t, longTimeout, "catching up", func(ctx context.Context) error { return late.When().Committed().Reaches(ctx, before) })
-			equal(t, "value of the follower", query(t, late, groups.Weak).Value, 6)
-			execute(t, leader, 5)
-			last := execute(t, leader, -3).Index
-			equal(t, "index", last, before+2)
-			waitForIndex(t, late, last)
-			equal(t, "value of the follower", query(t, late, groups.Weak).Value, 8)
+				net.Add()
+				net.DiscoverAll(t.Context())
+				late := machine(t, net.Node(1), key)
+				label := must(t, bootstrapTimeout(), "the leader", late.When().LeaderElected)
+				equal(t, "leader", label, net.Node(0).ID())
+				within(t, longTimeout, "catching up", func(ctx context.Context) error { return late.When().Committed().Reaches(ctx, before) })
+				equal(t, "value of the follower", query(t, late, groups.Weak).Value, 6)
+				execute(t, leader, 5)
+				last := execute(t, leader, -3).Index
+				equal(t, "index", last, before+2)
+				waitForIndex(t, late, last)
+				equal(t, "value of the follower", query(t, late, groups.Weak).Value, 8)
+			})
 		})
 	}
 }
@@ -191,58 +192,59 @@ func TestCatchUpSmall(t *testing.T) {
 //
 // defects: 35
 func TestCatchUpLarge(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	for _, chunk := range []int{7, 20, 100, 1000} {
 		t.Run(fmt.Sprint(chunk), func(t *testing.T) {
 			t.Parallel()
-			net := testnet.Loopback(t, 1)
-			key := groups.RandomKey()
-			g := []*counterGroup{joinSnapCounter(t, net.Node(0), key, new(snapFaults), smallRetention(chunk))}
-			within(t, bootstrapTimeout(), "online", g[0].When().Online)
-			var faults []*snapFaults
-			late := func() {
-				net.Add()
-				net.DiscoverAll(t.Context())
-				f := new(snapFaults)
-				faults = append(faults, f)
-				g = append(g, joinSnapCounter(t, net.Node(len(g)), key, f, smallRetention(chunk)))
-			}
-			hundred := func(g *counterGroup, from int64, want groups.Range) {
-				t.Helper()
-				for i := range int64(20) { // ten commands per entry, so that there are entries to compact
-					amounts := make([]int64, 10)
-					for k := range amounts {
-						amounts[k] = (from + i*10 + int64(k)) % 200
+			vtime.Run(t, func(t *testing.T) {
+				net := vtime.Net(t, 1)
+				key := groups.RandomKey()
+				g := []*counterGroup{joinSnapCounter(t, net.Node(0), key, new(snapFaults), smallRetention(chunk))}
+				within(t, bootstrapTimeout(), "online", g[0].When().Online)
+				var faults []*snapFaults
+				late := func() {
+					net.Add()
+					net.DiscoverAll(t.Context())
+					f := new(snapFaults)
+					faults = append(faults, f)
+					g = append(g, joinSnapCounter(t, net.Node(len(g)), key, f, smallRetention(chunk)))
+				}
+				hundred := func(g *counterGroup, from int64, want groups.Range) {
+					t.Helper()
+					for i := range int64(20) { // ten commands per entry, so that there are entries to compact
+						amounts := make([]int64, 10)
+						for k := range amounts {
+							amounts[k] = (from + i*10 + int64(k)) % 200
+						}
+						must(t, longTimeout, "execute many", func(ctx context.Context) (groups.Batch[int64], error) {
+							return g.ExecuteMany(ctx, amounts...)
+						})
 					}
-					must(t, longTimeout, "execute many", func(ctx context.Context) (groups.Batch[int64], error) {
-						return g.ExecuteMany(ctx, amounts...)
-					})
+					equal(t, "committed", g.Committed(), want.Last)
 				}
-				equal(t, "committed", g.Committed(), want.Last)
-			}
-			reach := func(i int, index groups.Index) {
-				t.Helper()
-				within(t, longTimeout, "catching up", func(ctx context.Context) error { return g[i].When().Committed().Reaches(ctx, index) })
-			}
-			hundred(g[0], 0, groups.Range{First: 1, Last: 200})
-			waitForCompaction(t, g[0])
-			late()
-			reach(1, 200)
-			equal(t, "value of the follower", query(t, g[1], groups.Weak).Value, 19900)
-			hundred(g[1], 0, groups.Range{First: 201, Last: 400})
-			reach(0, 400)
-			waitForCompaction(t, g[0])
-			late()
-			reach(2, 400)
-			for i := range g {
-				equal(t, "value everywhere", query(t, g[i], groups.Weak).Value, 39800)
-			}
-			for i, f := range faults {
-				if f.restores.Load() == 0 {
-					t.Errorf("follower %d did not restore a snapshot", i+1)
+				reach := func(i int, index groups.Index) {
+					t.Helper()
+					within(t, longTimeout, "catching up", func(ctx context.Context) error { return g[i].When().Committed().Reaches(ctx, index) })
 				}
-			}
+				hundred(g[0], 0, groups.Range{First: 1, Last: 200})
+				waitForCompaction(t, g[0])
+				late()
+				reach(1, 200)
+				equal(t, "value of the follower", query(t, g[1], groups.Weak).Value, 19900)
+				hundred(g[1], 0, groups.Range{First: 201, Last: 400})
+				reach(0, 400)
+				waitForCompaction(t, g[0])
+				late()
+				reach(2, 400)
+				for i := range g {
+					equal(t, "value everywhere", query(t, g[i], groups.Weak).Value, 39800)
+				}
+				for i, f := range faults {
+					if f.restores.Load() == 0 {
+						t.Errorf("follower %d did not restore a snapshot", i+1)
+					}
+				}
+			})
 		})
 	}
 }
@@ -257,43 +259,45 @@ func TestCatchUpByLog(t *testing.T) {
 	for _, chunkSize := range []int{7, 20, 100, 1000} {
 		t.Run(fmt.Sprint(chunkSize), func(t *testing.T) {
 			t.Parallel()
-			net := testnet.Loopback(t, 1)
-			key := groups.RandomKey()
-			g := []*counterGroup{join(t, net.Node(0), key)}
-			within(t, bootstrapTimeout(), "online", g[0].When().Online)
-			write := func(g *counterGroup, want groups.Range) {
-				t.Helper()
-				var amounts []int64
-				for i := range int64(200) {
-					amounts = append(amounts, i)
+			vtime.Run(t, func(t *testing.T) {
+				net := vtime.Net(t, 1)
+				key := groups.RandomKey()
+				g := []*counterGroup{join(t, net.Node(0), key)}
+				within(t, bootstrapTimeout(), "online", g[0].When().Online)
+				write := func(g *counterGroup, want groups.Range) {
+					t.Helper()
+					var amounts []int64
+					for i := range int64(200) {
+						amounts = append(amounts, i)
+					}
+					first := want.First
+					for part := range slices.Chunk(amounts, chunkSize) {
+						done := must(t, longTimeout, "execute many", func(ctx context.Context) (groups.Batch[int64], error) {
+							return g.ExecuteMany(ctx, part...)
+						})
+						equal(t, "range", done.Range, groups.Range{First: first, Last: first + groups.Index(len(part)) - 1})
+						first = done.Range.Last + 1
+					}
+					equal(t, "end", first-1, want.Last)
 				}
-				first := want.First
-				for part := range slices.Chunk(amounts, chunkSize) {
-					done := must(t, longTimeout, "execute many", func(ctx context.Context) (groups.Batch[int64], error) {
-						return g.ExecuteMany(ctx, part...)
-					})
-					equal(t, "range", done.Range, groups.Range{First: first, Last: first + groups.Index(len(part)) - 1})
-					first = done.Range.Last + 1
+				late := func(index groups.Index, value int64) {
+					t.Helper()
+					net.Add()
+					net.DiscoverAll(t.Context())
+					n := join(t, net.Node(len(g)), key)
+					g = append(g, n)
+					within(t, longTimeout, "catching up", ctxArg(n.When().Committed().Reaches, index))
+					equal(t, "value", query(t, n, groups.Weak).Value, value)
 				}
-				equal(t, "end", first-1, want.Last)
-			}
-			late := func(index groups.Index, value int64) {
-				t.Helper()
-				net.Add()
-				net.DiscoverAll(t.Context())
-				n := join(t, net.Node(len(g)), key)
-				g = append(g, n)
-				within(t, longTimeout, "catching up", ctxArg(n.When().Committed().Reaches, index))
-				equal(t, "value", query(t, n, groups.Weak).Value, value)
-			}
-			write(g[0], groups.Range{First: 1, Last: 200})
-			late(200, 19900)
-			write(g[1], groups.Range{First: 201, Last: 400})
-			within(t, longTimeout, "the leader catches up", ctxArg(g[0].When().Committed().Reaches, 400))
-			late(400, 39800)
-			for _, g := range g {
-				equal(t, "value everywhere", query(t, g, groups.Weak).Value, 39800)
-			}
+				write(g[0], groups.Range{First: 1, Last: 200})
+				late(200, 19900)
+				write(g[1], groups.Range{First: 201, Last: 400})
+				within(t, longTimeout, "the leader catches up", ctxArg(g[0].When().Committed().Reaches, 400))
+				late(400, 39800)
+				for _, g := range g {
+					equal(t, "value everywhere", query(t, g, groups.Weak).Value, 39800)
+				}
+			})
 		})
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// blockingMachine is a state machine whose Apply blocks on gate if the command is true.
+// blockingMachine is a state machine whose Apply blocks on gate if the command is negative.
 type blockingMachine struct {
 	gate    <-chan struct{}
 	started chan<- struct{}
@@ -21,22 +21,20 @@ type blockingMachine struct {
 
 func (*blockingMachine) Signature() id.ID { return id.Of("groups test blockingMachine v1") }
 
-func (m *blockingMachine) Apply(_ groups.ApplyContext, wait bool) bool {
-	if wait && m.gate != nil {
+func (m *blockingMachine) Apply(_ groups.ApplyContext, amount int64) int64 {
+	if amount < 0 && m.gate != nil {
 		m.started <- struct{}{}
 		<-m.gate
 	}
-	return wait
+	return amount
 }
 
-func (m *blockingMachine) Query(struct{}) bool { return false }
-
-type blockingGroup = groups.Group[bool, struct{}, bool]
+func (m *blockingMachine) Query(struct{}) int64 { return 0 }
 
 // blockInApply joins a group on the nodes and makes the first member block in Apply. It returns the handles, a channel
 // with the result of the blocked call, and a function that unblocks Apply. The test cleanup also unblocks Apply, before
 // it closes nodes that were started earlier.
-func blockInApply(t *testing.T, key groups.Key, nodes ...*mosaik.Network) (gs []*blockingGroup, outcome <-chan error, release func()) {
+func blockInApply(t *testing.T, key groups.Key, nodes ...*mosaik.Network) (gs []*counterGroup, outcome <-chan error, release func()) {
 	t.Helper()
 	gate, started := make(chan struct{}), make(chan struct{}, 1)
 	release = sync.OnceFunc(func() { close(gate) })
@@ -65,7 +63,7 @@ func blockInApply(t *testing.T, key groups.Key, nodes ...*mosaik.Network) (gs []
 	}
 	failed := make(chan error, 1)
 	go func() {
-		_, err := gs[0].Execute(context.Background(), true)
+		_, err := gs[0].Execute(context.Background(), -1)
 		failed <- err
 	}()
 	select {
@@ -83,20 +81,20 @@ func TestCloseWhileApplying(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		limit time.Duration
-		end   func(*testnet.Sim, *blockingGroup) error
+		end   func(*testnet.Sim, *counterGroup) error
 	}{
-		"Close": {5*time.Second + 100*time.Millisecond, func(_ *testnet.Sim, g *blockingGroup) error { return g.Close() }},
-		"Leave": {2*time.Second + 100*time.Millisecond, func(_ *testnet.Sim, g *blockingGroup) error {
+		"Close": {5*time.Second + 100*time.Millisecond, func(_ *testnet.Sim, g *counterGroup) error { return g.Close() }},
+		"Leave": {2*time.Second + 100*time.Millisecond, func(_ *testnet.Sim, g *counterGroup) error {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			defer cancel()
 			return g.Leave(ctx)
 		}},
-		"Network.Close": {11 * time.Second, func(net *testnet.Sim, _ *blockingGroup) error {
+		"Network.Close": {11 * time.Second, func(net *testnet.Sim, _ *counterGroup) error {
 			err := net.Node(0).Close()
 			net.Kill(0) // tells testnet that the node is down
 			return err
 		}},
-		"Network.Kill": {2 * time.Second, func(net *testnet.Sim, g *blockingGroup) error {
+		"Network.Kill": {2 * time.Second, func(net *testnet.Sim, g *counterGroup) error {
 			net.Kill(0)
 			return groups.ErrMachineBusy // Kill returns no error to check
 		}},
@@ -119,7 +117,7 @@ func TestCloseWhileApplying(t *testing.T) {
 					t.Errorf("still online:\n%v", st)
 				}
 				within(t, time.Minute, "the other members continue", func(ctx context.Context) error {
-					_, err := gs[1].Execute(ctx, false)
+					_, err := gs[1].Execute(ctx, 1)
 					return err
 				})
 				again := func() error {

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -271,48 +272,50 @@ func TestLargeCommandsBothWays(t *testing.T) {
 // defects: 23, 25, 31
 func TestConcurrentJoinAndClose(t *testing.T) {
 	t.Parallel()
-	net := testnet.Loopback(t, 2)
-	net.DiscoverAll(t.Context())
-	keys := make([]groups.Key, 4)
-	for i := range keys {
-		keys[i] = groups.RandomKey()
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	var wg sync.WaitGroup
-	for worker := range 8 {
-		node := net.Node(worker % 2)
-		wg.Go(func() {
-			for round := range 6 {
-				g, err := groups.Join(node, keys[(worker+round)%len(keys)], newCounter, fastConsensus)
-				if err != nil {
-					t.Errorf("join: %v", err)
-					return
-				}
-				if round%3 == 0 {
-					if err := g.When().Online(ctx); err != nil {
-						t.Errorf("online: %v\n%v", err, g.Status())
+	vtime.Run(t, func(t *testing.T) {
+		net := vtime.Net(t, 2)
+		net.DiscoverAll(t.Context())
+		keys := make([]groups.Key, 4)
+		for i := range keys {
+			keys[i] = groups.RandomKey()
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var wg sync.WaitGroup
+		for worker := range 8 {
+			node := net.Node(worker % 2)
+			wg.Go(func() {
+				for round := range 6 {
+					g, err := groups.Join(node, keys[(worker+round)%len(keys)], newCounter, fastConsensus)
+					if err != nil {
+						t.Errorf("join: %v", err)
+						return
+					}
+					if round%3 == 0 {
+						if err := g.When().Online(ctx); err != nil {
+							t.Errorf("online: %v\n%v", err, g.Status())
+						}
+					}
+					if round%2 == 0 {
+						g.Query(ctx, struct{}{}, groups.Weak)
+					}
+					if err := g.Close(); err != nil {
+						t.Errorf("close: %v", err)
 					}
 				}
-				if round%2 == 0 {
-					g.Query(ctx, struct{}{}, groups.Weak)
-				}
-				if err := g.Close(); err != nil {
-					t.Errorf("close: %v", err)
-				}
-			}
-		})
-	}
-	wg.Wait()
-	for i, n := range net.Nodes() {
-		if own := n.Discovery().Me().Groups(); len(own) > 0 {
-			t.Errorf("node %d still advertises %d groups", i, len(own))
+			})
 		}
-	}
-	for _, n := range net.Nodes() { // the nodes still work
-		g := join(t, n, keys[0], fastConsensus)
-		within(t, bootstrapTimeout(), "online", g.When().Online)
-	}
+		wg.Wait()
+		for i, n := range net.Nodes() {
+			if own := n.Discovery().Me().Groups(); len(own) > 0 {
+				t.Errorf("node %d still advertises %d groups", i, len(own))
+			}
+		}
+		for _, n := range net.Nodes() { // the nodes still work
+			g := join(t, n, keys[0], fastConsensus)
+			within(t, bootstrapTimeout(), "online", g.When().Online)
+		}
+	})
 }
 
 // Status is current. A follower notices that it has lost its leader and goes online with the next leader, IsFollower

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -15,7 +15,7 @@ import (
 // the first command.
 func startLeaderAndFollowers(t *testing.T) (*testnet.Net, []*counterGroup) {
 	t.Helper()
-	net := testnet.Loopback(t, 1)
+	net := vtime.Net(t, 1)
 	key := groups.RandomKey()
 	g := []*counterGroup{join(t, net.Node(0), key)}
 	leads := func(i int) {
@@ -42,47 +42,48 @@ func startLeaderAndFollowers(t *testing.T) (*testnet.Net, []*counterGroup) {
 //
 // spec: groups/execute/no_catchup_weak_query
 func TestWeakQuery(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net, g := startLeaderAndFollowers(t)
+	vtime.Run(t, func(t *testing.T) {
+		net, g := startLeaderAndFollowers(t)
 
-	execute(t, g[0], 3)
-	execute(t, g[0], 4)
-	equal(t, "committed on the leader", g[0].Committed(), 2)
-	equal(t, "strong on the leader", query(t, g[0], groups.Strong).Value, 7)
-	for i := 1; i <= 2; i++ {
-		waitForIndex(t, g[i], 2)
-		equal(t, "committed on a follower", g[i].Committed(), 2)
-		equal(t, "weak on a follower", query(t, g[i], groups.Weak).Value, 7)
-	}
+		execute(t, g[0], 3)
+		execute(t, g[0], 4)
+		equal(t, "committed on the leader", g[0].Committed(), 2)
+		equal(t, "strong on the leader", query(t, g[0], groups.Strong).Value, 7)
+		for i := 1; i <= 2; i++ {
+			waitForIndex(t, g[i], 2)
+			equal(t, "committed on a follower", g[i].Committed(), 2)
+			equal(t, "weak on a follower", query(t, g[i], groups.Weak).Value, 7)
+		}
 
-	res := execute(t, g[1], -2)
-	equal(t, "index of the follower's command", res.Index, 3)
-	equal(t, "result of the follower's command", res.Value, 5)
-	// Node 1 having applied the command does not imply that the others have, so wait for each member.
-	for i := range g {
-		waitForIndex(t, g[i], 3)
-		equal(t, "weak everywhere", query(t, g[i], groups.Weak).Value, 5)
-	}
+		res := execute(t, g[1], -2)
+		equal(t, "index of the follower's command", res.Index, 3)
+		equal(t, "result of the follower's command", res.Value, 5)
+		// Node 1 having applied the command does not imply that the others have, so wait for each member.
+		for i := range g {
+			waitForIndex(t, g[i], 3)
+			equal(t, "weak everywhere", query(t, g[i], groups.Weak).Value, 5)
+		}
 
-	old := net.Node(0).ID()
-	net.Close(0)
-	equal(t, "the new leader, as the two see it", nextLeader(t, g[1], old, bootstrapTimeout()), nextLeader(t, g[2], old, bootstrapTimeout()))
+		old := net.Node(0).ID()
+		net.Close(0)
+		equal(t, "the new leader, as the two see it", nextLeader(t, g[1], old, bootstrapTimeout()), nextLeader(t, g[2], old, bootstrapTimeout()))
 
-	first := must(t, longTimeout, "batch on node 1", func(ctx context.Context) (groups.Batch[int64], error) {
-		return g[1].ExecuteMany(ctx, 10, -2, 3)
+		first := must(t, longTimeout, "batch on node 1", func(ctx context.Context) (groups.Batch[int64], error) {
+			return g[1].ExecuteMany(ctx, 10, -2, 3)
+		})
+		equal(t, "end of the first batch", first.Range.Last, 6)
+		second := must(t, longTimeout, "batch on node 2", func(ctx context.Context) (groups.Batch[int64], error) {
+			return g[2].ExecuteMany(ctx, 20, -4, -1)
+		})
+		equal(t, "second batch", second.Range, groups.Range{First: 7, Last: 9})
+		equal(t, "last result of the second batch", second.Values[2], 31)
+		for i := 1; i <= 2; i++ {
+			waitForIndex(t, g[i], second.Range.Last)
+			equal(t, "committed at the end", g[i].Committed(), 9)
+			equal(t, "weak at the end", query(t, g[i], groups.Weak).Value, 31)
+		}
 	})
-	equal(t, "end of the first batch", first.Range.Last, 6)
-	second := must(t, longTimeout, "batch on node 2", func(ctx context.Context) (groups.Batch[int64], error) {
-		return g[2].ExecuteMany(ctx, 20, -4, -1)
-	})
-	equal(t, "second batch", second.Range, groups.Range{First: 7, Last: 9})
-	equal(t, "last result of the second batch", second.Values[2], 31)
-	for i := 1; i <= 2; i++ {
-		waitForIndex(t, g[i], second.Range.Last)
-		equal(t, "committed at the end", g[i].Committed(), 9)
-		equal(t, "weak at the end", query(t, g[i], groups.Weak).Value, 31)
-	}
 }
 
 // Strong reads on the leader and on a follower return the committed state and its index.
@@ -90,40 +91,42 @@ func TestWeakQuery(t *testing.T) {
 // spec: groups/execute/no_catchup_strong_query
 func TestStrongQuery(t *testing.T) {
 	t.Parallel()
-	_, g := startLeaderAndFollowers(t)
-	execute(t, g[0], 3)
-	execute(t, g[0], 4)
-	waitForIndex(t, g[1], 2)
-	equal(t, "committed on the leader", g[0].Committed(), 2)
+	vtime.Run(t, func(t *testing.T) {
+		_, g := startLeaderAndFollowers(t)
+		execute(t, g[0], 3)
+		execute(t, g[0], 4)
+		waitForIndex(t, g[1], 2)
+		equal(t, "committed on the leader", g[0].Committed(), 2)
 
-	strong := groups.Result[int64]{Value: 7, Index: 2}
-	equal(t, "strong on the leader", query(t, g[0], groups.Strong), strong)
-	equal(t, "weak on the follower", query(t, g[1], groups.Weak), strong)
-	equal(t, "strong on the follower", query(t, g[1], groups.Strong), strong)
+		strong := groups.Result[int64]{Value: 7, Index: 2}
+		equal(t, "strong on the leader", query(t, g[0], groups.Strong), strong)
+		equal(t, "weak on the follower", query(t, g[1], groups.Weak), strong)
+		equal(t, "strong on the follower", query(t, g[1], groups.Strong), strong)
 
-	// A strong read on a follower takes one more round trip than on the leader, and a weak read takes none. Compare the
-	// minimum of many measurements, because single measurements are noisy.
-	fastest := func(best time.Duration, g *counterGroup, c groups.Consistency) time.Duration {
-		for range 30 {
-			started := time.Now()
-			query(t, g, c)
-			best = min(best, time.Since(started))
+		// A strong read on a follower takes one more round trip than on the leader, and a weak read takes none. Compare the
+		// minimum of many measurements, because single measurements are noisy.
+		fastest := func(best time.Duration, g *counterGroup, c groups.Consistency) time.Duration {
+			for range 30 {
+				started := time.Now()
+				query(t, g, c)
+				best = min(best, time.Since(started))
+			}
+			return best
 		}
-		return best
-	}
-	onLeader, onFollower, weak := time.Hour, time.Hour, time.Hour
-	for started := time.Now(); onFollower <= onLeader || onFollower <= weak; {
-		if onLeader < time.Hour && time.Since(started) > longTimeout {
-			t.Fatalf("strong on the follower took %v, on the leader %v, weak %v", onFollower, onLeader, weak)
+		onLeader, onFollower, weak := time.Hour, time.Hour, time.Hour
+		for started := time.Now(); onFollower <= onLeader || onFollower <= weak; {
+			if onLeader < time.Hour && time.Since(started) > longTimeout {
+				t.Fatalf("strong on the follower took %v, on the leader %v, weak %v", onFollower, onLeader, weak)
+			}
+			leader, follower := g[0], g[1]
+			if follower.IsLeader() { // a busy host can cause an election
+				leader, follower = follower, leader
+			}
+			onLeader = fastest(onLeader, leader, groups.Strong)
+			onFollower = fastest(onFollower, follower, groups.Strong)
+			weak = fastest(weak, follower, groups.Weak)
 		}
-		leader, follower := g[0], g[1]
-		if follower.IsLeader() { // a busy host can cause an election
-			leader, follower = follower, leader
-		}
-		onLeader = fastest(onLeader, leader, groups.Strong)
-		onFollower = fastest(onFollower, follower, groups.Strong)
-		weak = fastest(weak, follower, groups.Weak)
-	}
+	})
 }
 
 // startPair starts a group of two members.
@@ -138,22 +141,24 @@ func startPair(t *testing.T) []*counterGroup {
 // spec: groups/execute/execute_is_send_sync_via_joinset
 func TestConcurrentExecute(t *testing.T) {
 	t.Parallel()
-	g := startPair(t)
-	var wg sync.WaitGroup
-	for i := range int64(5) {
-		for member, amount := range []int64{1 + i, 10 + i} {
-			wg.Go(func() {
-				if _, err := g[member].Execute(t.Context(), amount); err != nil {
-					t.Errorf("member %d, amount %d: %v", member, amount, err)
-				}
-			})
+	vtime.Run(t, func(t *testing.T) {
+		g := startPair(t)
+		var wg sync.WaitGroup
+		for i := range int64(5) {
+			for member, amount := range []int64{1 + i, 10 + i} {
+				wg.Go(func() {
+					if _, err := g[member].Execute(t.Context(), amount); err != nil {
+						t.Errorf("member %d, amount %d: %v", member, amount, err)
+					}
+				})
+			}
 		}
-	}
-	wg.Wait()
-	for _, g := range g {
-		waitForIndex(t, g, 10)
-		equal(t, "sum", query(t, g, groups.Weak).Value, 75)
-	}
+		wg.Wait()
+		for _, g := range g {
+			waitForIndex(t, g, 10)
+			equal(t, "sum", query(t, g, groups.Weak).Value, 75)
+		}
+	})
 }
 
 // Concurrent batches from both members are all applied, each atomically.
@@ -161,36 +166,38 @@ func TestConcurrentExecute(t *testing.T) {
 // spec: groups/execute/execute_many_is_send_sync_via_joinset
 func TestConcurrentExecuteMany(t *testing.T) {
 	t.Parallel()
-	g := startPair(t)
-	var wg sync.WaitGroup
-	for _, job := range []struct {
-		member int
-		batch  []int64
-	}{
-		{0, []int64{1, 2, 3}}, {0, []int64{-1, 5}}, {1, []int64{10, 20}}, {1, []int64{-5, 15}},
-	} {
-		wg.Go(func() {
-			res, err := g[job.member].ExecuteMany(t.Context(), job.batch...)
-			if err != nil {
-				t.Errorf("member %d, batch %v: %v", job.member, job.batch, err)
-				return
-			}
-			if res.Range.Len() != len(job.batch) || len(res.Values) != len(job.batch) {
-				t.Errorf("batch %v got range %v and values %v", job.batch, res.Range, res.Values)
-				return
-			}
-			for i := 1; i < len(job.batch); i++ {
-				if res.Values[i] != res.Values[i-1]+job.batch[i] {
-					t.Errorf("batch %v was interleaved with other commands: %v", job.batch, res.Values)
+	vtime.Run(t, func(t *testing.T) {
+		g := startPair(t)
+		var wg sync.WaitGroup
+		for _, job := range []struct {
+			member int
+			batch  []int64
+		}{
+			{0, []int64{1, 2, 3}}, {0, []int64{-1, 5}}, {1, []int64{10, 20}}, {1, []int64{-5, 15}},
+		} {
+			wg.Go(func() {
+				res, err := g[job.member].ExecuteMany(t.Context(), job.batch...)
+				if err != nil {
+					t.Errorf("member %d, batch %v: %v", job.member, job.batch, err)
+					return
 				}
-			}
-		})
-	}
-	wg.Wait()
-	for _, g := range g {
-		waitForIndex(t, g, 9)
-		equal(t, "sum", query(t, g, groups.Weak).Value, 50)
-	}
+				if res.Range.Len() != len(job.batch) || len(res.Values) != len(job.batch) {
+					t.Errorf("batch %v got range %v and values %v", job.batch, res.Range, res.Values)
+					return
+				}
+				for i := 1; i < len(job.batch); i++ {
+					if res.Values[i] != res.Values[i-1]+job.batch[i] {
+						t.Errorf("batch %v was interleaved with other commands: %v", job.batch, res.Values)
+					}
+				}
+			})
+		}
+		wg.Wait()
+		for _, g := range g {
+			waitForIndex(t, g, 9)
+			equal(t, "sum", query(t, g, groups.Weak).Value, 50)
+		}
+	})
 }
 
 // Concurrent queries of both kinds on both members agree.
@@ -198,22 +205,24 @@ func TestConcurrentExecuteMany(t *testing.T) {
 // spec: groups/execute/query_is_send_sync_via_joinset
 func TestConcurrentQueries(t *testing.T) {
 	t.Parallel()
-	g := startPair(t)
-	execute(t, g[0], 10)
-	execute(t, g[0], 20)
-	waitForIndex(t, g[1], 2)
-	var wg sync.WaitGroup
-	for range 3 {
-		for _, c := range []groups.Consistency{groups.Weak, groups.Strong} {
-			for member := range g {
-				wg.Go(func() {
-					res, err := g[member].Query(t.Context(), struct{}{}, c)
-					if err != nil || res.Value != 30 {
-						t.Errorf("%v query on member %d: %v, %v", c, member, res.Value, err)
-					}
-				})
+	vtime.Run(t, func(t *testing.T) {
+		g := startPair(t)
+		execute(t, g[0], 10)
+		execute(t, g[0], 20)
+		waitForIndex(t, g[1], 2)
+		var wg sync.WaitGroup
+		for range 3 {
+			for _, c := range []groups.Consistency{groups.Weak, groups.Strong} {
+				for member := range g {
+					wg.Go(func() {
+						res, err := g[member].Query(t.Context(), struct{}{}, c)
+						if err != nil || res.Value != 30 {
+							t.Errorf("%v query on member %d: %v, %v", c, member, res.Value, err)
+						}
+					})
+				}
 			}
 		}
-	}
-	wg.Wait()
+		wg.Wait()
+	})
 }

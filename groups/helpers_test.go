@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -57,7 +58,7 @@ const (
 
 // scaledTimeout returns strict in virtual time, and longTimeout in real time.
 func scaledTimeout(strict time.Duration) time.Duration {
-	if time.Now().Year() < 2020 { // virtual time starts in 2000
+	if vtime.Active() {
 		return strict
 	}
 	return longTimeout
@@ -68,6 +69,9 @@ func bootstrapTimeout() time.Duration { return scaledTimeout(simBootstrapTimeout
 
 // longCallTimeout makes calls wait longer for a leader than the default.
 var longCallTimeout = groups.WithConsensus(groups.Consensus{Patience: longTimeout})
+
+// shortBootstrap is like longCallTimeout, and also shortens the bootstrap delay.
+var shortBootstrap = groups.WithConsensus(groups.Consensus{BootstrapDelay: 200 * time.Millisecond, Patience: longTimeout})
 
 // fastConsensus makes a group bootstrap and elect leaders faster than the defaults.
 var fastConsensus = groups.WithConsensus(groups.Consensus{
@@ -94,7 +98,7 @@ func startGroup(t testing.TB, n int, opts ...groups.Option) (*testnet.Net, []*co
 // startGroupWithKey is like startGroup with the given key.
 func startGroupWithKey(t testing.TB, n int, key groups.Key, opts ...groups.Option) (*testnet.Net, []*counterGroup) {
 	t.Helper()
-	net := testnet.Loopback(t, n)
+	net := vtime.Net(t, n)
 	connectAll(t, net)
 	gs := make([]*counterGroup, n)
 	for i := range n {

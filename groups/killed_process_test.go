@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // memberEnv names the group that the test binary joins as a child process. The child runs until its stdin is closed.
@@ -27,7 +28,8 @@ func runChildMember(name string) error {
 		return err
 	}
 	defer net.Close()
-	g, err := groups.Join(net, groups.KeyFrom(name), newCounter)
+	// The child must not bootstrap a second history if it is slow to discover the parent.
+	g, err := groups.Join(net, groups.KeyFrom(name), newCounter, groups.WithConsensus(groups.Consensus{BootstrapDelay: longTimeout}))
 	if err != nil {
 		return err
 	}
@@ -39,8 +41,8 @@ func runChildMember(name string) error {
 	return nil
 }
 
-// Two in-memory members run as processes on one host. When one is killed, the other accepts commands within a second,
-// or somewhat longer on a busy host, and has all acknowledged commands.
+// Two in-memory members run as processes on one host. When one is killed, the other detects the exit and continues with
+// all acknowledged commands. Only the long tier, which has an idle host, limits how long that takes.
 func TestOneOfTwoProcessesIsKilled(t *testing.T) {
 	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" {
 		t.Skip("process exit is detected only on Linux and macOS")
@@ -64,7 +66,7 @@ func TestOneOfTwoProcessesIsKilled(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer net.Close()
-			g := join(t, net, groups.KeyFrom(c.name))
+			g := join(t, net, groups.KeyFrom(c.name), shortBootstrap)
 			within(t, longTimeout, "online", g.When().Online)
 
 			other := proctest.Start(t, proctest.Self(memberEnv+"="+c.name, memberEnv+"_LISTEN="+c.listen, local.Env+"="+dir))
@@ -86,7 +88,7 @@ func TestOneOfTwoProcessesIsKilled(t *testing.T) {
 			res := must(t, longTimeout, "execute", func(ctx context.Context) (groups.Result[int64], error) { return g.Execute(ctx, 1) })
 			took := time.Since(killed)
 			t.Logf("the next command took %v", took)
-			if took > 3*time.Second {
+			if tier.Current() == tier.Long && took > 3*time.Second {
 				t.Errorf("the next command took %v, want less than a second", took)
 			}
 			equal(t, "sum", res.Value, 11)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -58,12 +59,14 @@ func TestLeaseReads(t *testing.T) {
 // The clock error must be positive and at most half of the lease.
 func TestLeaseReadsRejectInvalidClockError(t *testing.T) {
 	t.Parallel()
-	net := testnet.Loopback(t, 1)
-	for _, bad := range []time.Duration{-1, 0, 251 * time.Millisecond} {
-		if _, err := groups.Join(net.Node(0), groups.RandomKey(), newCounter, groups.WithLeaseReads(bad)); err == nil {
-			t.Errorf("clock error %v was accepted", bad)
+	vtime.Run(t, func(t *testing.T) {
+		net := vtime.Net(t, 1)
+		for _, bad := range []time.Duration{-1, 0, 251 * time.Millisecond} {
+			if _, err := groups.Join(net.Node(0), groups.RandomKey(), newCounter, groups.WithLeaseReads(bad)); err == nil {
+				t.Errorf("clock error %v was accepted", bad)
+			}
 		}
-	}
+	})
 }
 
 // A clock error below the minimum is raised to the minimum, with one warning.

@@ -124,6 +124,8 @@ func liveBytes() uint64 {
 }
 
 // Idle groups are cheap: they need no goroutines, few messages and little memory.
+//
+// The test runs on sockets, because it measures resources.
 func TestManyGroups(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	const nodes = 3

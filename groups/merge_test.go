@@ -14,13 +14,14 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
 // splitBrain starts disconnected nodes. Each node bootstraps the same group and executes the given number of commands.
 func splitBrain(t *testing.T, commands []int, opts ...groups.Option) (*testnet.Net, []*counterGroup) {
 	t.Helper()
-	net := testnet.Loopback(t, len(commands), testnet.Patience(2*time.Minute))
+	net := vtime.Net(t, len(commands), testnet.Patience(2*time.Minute))
 	key := groups.RandomKey()
 	var gs []*counterGroup
 	for i := range commands {
@@ -85,13 +86,15 @@ func waitForCommonLeader(t *testing.T, gs []*counterGroup, limit time.Duration) 
 // spec: groups/leader/rivals_with_same_log_pos
 func TestMergeOfEmptyHistories(t *testing.T) {
 	t.Parallel()
-	net, gs := splitBrain(t, []int{0, 0, 0})
-	connectAll(t, net)
-	waitForCommonLeader(t, gs, longTimeout)
-	for i, g := range gs {
-		res := execute(t, g, 1)
-		equal(t, "index", res.Index, groups.Index(i+1))
-	}
+	vtime.Run(t, func(t *testing.T) {
+		net, gs := splitBrain(t, []int{0, 0, 0})
+		connectAll(t, net)
+		waitForCommonLeader(t, gs, longTimeout)
+		for i, g := range gs {
+			res := execute(t, g, 1)
+			equal(t, "index", res.Index, groups.Index(i+1))
+		}
+	})
 }
 
 // Of three histories that were bootstrapped separately, the longest wins the merge, and no command is lost.
@@ -99,41 +102,43 @@ func TestMergeOfEmptyHistories(t *testing.T) {
 // spec: groups/leader/rivals_with_different_log_pos
 func TestLongestHistoryWinsMerge(t *testing.T) {
 	t.Parallel()
-	net, gs := splitBrain(t, []int{3, 1, 0})
-	events := gs[0].Events(t.Context())
-	reverted := make(chan error, 1)
-	watch := gs[1].When().Committed()
-	go func() { _, err := watch.Reverted(t.Context()); reverted <- err }()
-	connectAll(t, net)
-	equal(t, "leader", waitForCommonLeader(t, gs, longTimeout), net.Node(0).ID())
-	for _, g := range gs {
-		waitForIndex(t, g, 4)
-		equal(t, "sum", query(t, g, groups.Strong).Value, 1+2+3+101)
-		equal(t, "committed", g.Committed(), 4)
-	}
-	within(t, longTimeout, "reverted", func(ctx context.Context) error {
-		select {
-		case err := <-reverted:
-			return err
-		case <-ctx.Done():
-			return ctx.Err()
+	vtime.Run(t, func(t *testing.T) {
+		net, gs := splitBrain(t, []int{3, 1, 0})
+		events := gs[0].Events(t.Context())
+		reverted := make(chan error, 1)
+		watch := gs[1].When().Committed()
+		go func() { _, err := watch.Reverted(t.Context()); reverted <- err }()
+		connectAll(t, net)
+		equal(t, "leader", waitForCommonLeader(t, gs, longTimeout), net.Node(0).ID())
+		for _, g := range gs {
+			waitForIndex(t, g, 4)
+			equal(t, "sum", query(t, g, groups.Strong).Value, 1+2+3+101)
+			equal(t, "committed", g.Committed(), 4)
 		}
+		within(t, longTimeout, "reverted", func(ctx context.Context) error {
+			select {
+			case err := <-reverted:
+				return err
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		})
+		merged := 0
+		for ev := range events {
+			if ev.Kind == groups.Merged {
+				merged++
+				equal(t, "into", ev.Into, gs[0].Status().History)
+			}
+			if merged == 2 {
+				break
+			}
+		}
+		eventually(t, "two ancestors", func() bool { return len(gs[2].Status().Lineage) >= 2 })
+		lineage := gs[2].Status().Lineage
+		equal(t, "histories that were merged", len(lineage), 2)
+		commands := lineage[0].Commands + lineage[1].Commands
+		equal(t, "their commands", commands, 1)
 	})
-	merged := 0
-	for ev := range events {
-		if ev.Kind == groups.Merged {
-			merged++
-			equal(t, "into", ev.Into, gs[0].Status().History)
-		}
-		if merged == 2 {
-			break
-		}
-	}
-	eventually(t, "two ancestors", func() bool { return len(gs[2].Status().Lineage) >= 2 })
-	lineage := gs[2].Status().Lineage
-	equal(t, "histories that were merged", len(lineage), 2)
-	commands := lineage[0].Commands + lineage[1].Commands
-	equal(t, "their commands", commands, 1)
 }
 
 // Calls made during a merge do not fail, and are not lost, duplicated or reordered.
@@ -141,106 +146,113 @@ func TestLongestHistoryWinsMerge(t *testing.T) {
 // defects: 13
 func TestMergeUnderLoad(t *testing.T) {
 	t.Parallel()
-	const nodes, senders = 4, 3
-	net := testnet.Loopback(t, nodes, testnet.Patience(3*time.Minute))
-	key := groups.RandomKey()
-	var gs []*groups.Group[step, struct{}, uint64]
-	for i := range nodes {
-		g, err := groups.Join(net.Node(i), key, newLedger, fastConsensus)
-		if err != nil {
-			t.Fatal(err)
+	vtime.Run(t, func(t *testing.T) {
+		const nodes, senders = 4, 3
+		net := vtime.Net(t, nodes, testnet.Patience(3*time.Minute))
+		key := groups.RandomKey()
+		var gs []*groups.Group[step, struct{}, uint64]
+		for i := range nodes {
+			g, err := groups.Join(net.Node(i), key, newLedger, fastConsensus)
+			if err != nil {
+				t.Fatal(err)
+			}
+			gs = append(gs, g)
+			within(t, bootstrapTimeout(), "online", g.When().IsLeader)
 		}
-		gs = append(gs, g)
-		within(t, bootstrapTimeout(), "online", g.When().IsLeader)
-	}
-	var acked atomic.Uint64
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	var wg sync.WaitGroup
-	for n := range nodes {
-		for s := range senders {
-			wg.Go(func() {
-				for number := uint64(1); ctx.Err() == nil; number++ {
-					if _, err := gs[n].Execute(context.Background(), step{n*senders + s, number}); err != nil {
-						t.Errorf("node %d: %v", n, err)
-						return
+		var acked atomic.Uint64
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		var wg sync.WaitGroup
+		for n := range nodes {
+			for s := range senders {
+				wg.Go(func() {
+					for number := uint64(1); ctx.Err() == nil; number++ {
+						if _, err := gs[n].Execute(context.Background(), step{n*senders + s, number}); err != nil {
+							t.Errorf("node %d: %v", n, err)
+							return
+						}
+						acked.Add(1)
+						time.Sleep(5 * time.Millisecond) // leaves CPU time for the merge on a busy host
 					}
-					acked.Add(1)
-					time.Sleep(5 * time.Millisecond) // leaves CPU time for the merge on a busy host
-				}
-			})
-		}
-	}
-	connectAll(t, net)
-	started := time.Now()
-	net.WaitUntil("one history", func() error {
-		for i, g := range gs {
-			if st := g.Status(); !st.Online || st.History != gs[0].Status().History || len(st.Members) != nodes {
-				return fmt.Errorf("node %d:\n%v", i, st)
+				})
 			}
 		}
-		return nil
-	})
-	t.Logf("one history after %v", time.Since(started))
-	before := acked.Load()
-	net.WaitFor("calls continue", func() bool { return acked.Load() > before+200 })
-	stop()
-	wg.Wait()
-	for n, g := range gs {
-		res := must(t, longTimeout, "strong read", func(ctx context.Context) (groups.Result[uint64], error) {
-			return g.Query(ctx, struct{}{}, groups.Strong)
+		net.WaitFor("commands to merge", func() bool { return acked.Load() > 500 })
+		connectAll(t, net)
+		started := time.Now()
+		net.WaitUntil("one history", func() error {
+			for i, g := range gs {
+				if st := g.Status(); !st.Online || st.History != gs[0].Status().History || len(st.Members) != nodes {
+					return fmt.Errorf("node %d:\n%v", i, st)
+				}
+			}
+			return nil
 		})
-		if res.Value != acked.Load() || res.Index != groups.Index(res.Value) {
-			t.Errorf("node %d has %d commands at index %d, %d were acknowledged", n, res.Value, res.Index, acked.Load())
+		t.Logf("one history after %v", time.Since(started))
+		before := acked.Load()
+		net.WaitFor("calls continue", func() bool { return acked.Load() > before+200 })
+		stop()
+		wg.Wait()
+		for n, g := range gs {
+			res := must(t, longTimeout, "strong read", func(ctx context.Context) (groups.Result[uint64], error) {
+				return g.Query(ctx, struct{}{}, groups.Strong)
+			})
+			if res.Value != acked.Load() || res.Index != groups.Index(res.Value) {
+				t.Errorf("node %d has %d commands at index %d, %d were acknowledged", n, res.Value, res.Index, acked.Load())
+			}
 		}
-	}
-	t.Logf("%d commands", acked.Load())
+		t.Logf("%d commands", acked.Load())
+	})
 }
 
 // With MergeSurface, the commands of the losing history are handed to the application.
 func TestMergeSurface(t *testing.T) {
 	t.Parallel()
-	net, gs := splitBrain(t, []int{3, 2}, fastConsensus, groups.MergeSurface())
-	from := gs[1].Status().History
-	events := gs[1].Events(t.Context())
-	connectAll(t, net)
-	waitForCommonLeader(t, gs, longTimeout)
-	equal(t, "sum", query(t, gs[1], groups.Strong).Value, 1+2+3)
-	for ev := range events {
-		if ev.Kind == groups.Diverged {
-			equal(t, "commands in the event", ev.Commands, 2)
-			break
+	vtime.Run(t, func(t *testing.T) {
+		net, gs := splitBrain(t, []int{3, 2}, fastConsensus, groups.MergeSurface())
+		from := gs[1].Status().History
+		events := gs[1].Events(t.Context())
+		connectAll(t, net)
+		waitForCommonLeader(t, gs, longTimeout)
+		equal(t, "sum", query(t, gs[1], groups.Strong).Value, 1+2+3)
+		for ev := range events {
+			if ev.Kind == groups.Diverged {
+				equal(t, "commands in the event", ev.Commands, 2)
+				break
+			}
 		}
-	}
-	all := gs[1].Divergences()
-	equal(t, "divergences", len(all), 1)
-	if d := all[0]; d.From != from || d.Into != gs[0].Status().History || d.First != 1 || !slices.Equal(d.Commands, []int64{101, 102}) {
-		t.Errorf("divergence %+v", d)
-	}
-	equal(t, "divergences of the other", len(gs[0].Divergences()), 0)
-	// The member that switched histories continues with a new session.
-	equal(t, "sum after another command", execute(t, gs[1], 10).Value, 16)
+		all := gs[1].Divergences()
+		equal(t, "divergences", len(all), 1)
+		if d := all[0]; d.From != from || d.Into != gs[0].Status().History || d.First != 1 || !slices.Equal(d.Commands, []int64{101, 102}) {
+			t.Errorf("divergence %+v", d)
+		}
+		equal(t, "divergences of the other", len(gs[0].Divergences()), 0)
+		// The member that switched histories continues with a new session.
+		equal(t, "sum after another command", execute(t, gs[1], 10).Value, 16)
+	})
 }
 
 // With MergeFunc, the application chooses the commands that are proposed in the winning history.
 func TestMergeFunc(t *testing.T) {
 	t.Parallel()
-	negate := groups.MergeFunc(func(d groups.Divergence[int64]) []int64 {
-		var out []int64
-		for _, c := range d.Commands {
-			out = append(out, -c)
-		}
-		return out
-	})
-	net, gs := splitBrain(t, []int{3, 2}, fastConsensus, negate)
-	connectAll(t, net)
-	waitForCommonLeader(t, gs, longTimeout)
-	equal(t, "sum", query(t, gs[1], groups.Strong).Value, 1+2+3-101-102)
-	equal(t, "commands", query(t, gs[0], groups.Strong).Index, 5)
-	equal(t, "divergences", len(gs[1].Divergences()), 1)
+	vtime.Run(t, func(t *testing.T) {
+		negate := groups.MergeFunc(func(d groups.Divergence[int64]) []int64 {
+			var out []int64
+			for _, c := range d.Commands {
+				out = append(out, -c)
+			}
+			return out
+		})
+		net, gs := splitBrain(t, []int{3, 2}, fastConsensus, negate)
+		connectAll(t, net)
+		waitForCommonLeader(t, gs, longTimeout)
+		equal(t, "sum", query(t, gs[1], groups.Strong).Value, 1+2+3-101-102)
+		equal(t, "commands", query(t, gs[0], groups.Strong).Index, 5)
+		equal(t, "divergences", len(gs[1].Divergences()), 1)
 
-	_, err := groups.Join(net.Node(0), groups.RandomKey(), newCounter, groups.MergeFunc(func(groups.Divergence[string]) []string { return nil }))
-	wantError(t, err, groups.ErrTypeMismatch)
+		_, err := groups.Join(net.Node(0), groups.RandomKey(), newCounter, groups.MergeFunc(func(groups.Divergence[string]) []string { return nil }))
+		wantError(t, err, groups.ErrTypeMismatch)
+	})
 }
 
 // joinWithoutWaiting joins a counter group on every node and returns immediately.

@@ -12,10 +12,12 @@ import (
 // A strong read that is confirmed while its member switches to another history sees the state of the old history or of
 // the new history, never an empty state machine.
 //
+// The test runs in real time, because its readers never pause and would stop a virtual clock.
+//
 // defects: 10
 func TestStrongReadsDuringMerge(t *testing.T) {
 	t.Parallel()
-	net, gs := splitBrain(t, []int{6, 2, 2})
+	net, gs := splitBrain(t, []int{6, 2, 2}, shortBootstrap)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	var reads, empty atomic.Int64

@@ -13,6 +13,8 @@ import (
 
 // Concurrent strong reads on the leader share ReadIndex rounds. Each read sees the commands acknowledged on another
 // member before it started, and no read hangs when other reads are canceled.
+//
+// The test runs on sockets, so that cancellations race with the responses.
 func TestSharedStrongReads(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 3)
@@ -20,7 +22,7 @@ func TestSharedStrongReads(t *testing.T) {
 	key := groups.RandomKey()
 	var gs []*counterGroup
 	for i := range 3 {
-		gs = append(gs, join(t, net.Node(i), key, groups.ExpectMembers(3)))
+		gs = append(gs, join(t, net.Node(i), key, shortBootstrap, groups.ExpectMembers(3)))
 	}
 	for i, g := range gs {
 		within(t, time.Minute, "online", g.When().Online)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -22,48 +23,50 @@ func TestOneOfTwoRestarts(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			key := groups.RandomKey()
-			net, gs := startGroupWithKey(t, 2, key, longCallTimeout)
-			waitForMembership(t, gs)
-			for i := range 10 {
-				execute(t, gs[i%2], 1)
-			}
-			victim := 0
-			if gs[0].IsLeader() != leader {
-				victim = 1
-			}
-			stays := gs[1-victim]
-			before := stays.Status()
-			events := stays.Events(t.Context())
-			net.Kill(victim)
-			started := time.Now()
-			net.Restart(victim)
-			connectAll(t, net)
-			back := join(t, net.Node(victim), key, longCallTimeout)
-			res := must(t, longTimeout, "execute on the survivor", func(ctx context.Context) (groups.Result[int64], error) {
-				return stays.Execute(ctx, 1)
+			vtime.Run(t, func(t *testing.T) {
+				key := groups.RandomKey()
+				net, gs := startGroupWithKey(t, 2, key, longCallTimeout)
+				waitForMembership(t, gs)
+				for i := range 10 {
+					execute(t, gs[i%2], 1)
+				}
+				victim := 0
+				if gs[0].IsLeader() != leader {
+					victim = 1
+				}
+				stays := gs[1-victim]
+				before := stays.Status()
+				events := stays.Events(t.Context())
+				net.Kill(victim)
+				started := time.Now()
+				net.Restart(victim)
+				connectAll(t, net)
+				back := join(t, net.Node(victim), key, longCallTimeout)
+				res := must(t, longTimeout, "execute on the survivor", func(ctx context.Context) (groups.Result[int64], error) {
+					return stays.Execute(ctx, 1)
+				})
+				t.Logf("recovered after %v", time.Since(started))
+				equal(t, "sum", res.Value, 11)
+				equal(t, "index", res.Index, 11)
+				within(t, longTimeout, "online", back.When().Online)
+				waitForIndex(t, back, 11)
+				equal(t, "sum on the restarted member", query(t, back, groups.Strong).Value, 11)
+				st := stays.Status()
+				if st.History == before.History || len(st.Lineage) != 1 || st.Lineage[0].History != before.History ||
+					st.Lineage[0].How != groups.ForkedByProof || st.Lineage[0].Lossy || st.Lineage[0].Commands < 10 {
+					t.Errorf("lineage %+v after %s", st.Lineage, before.History)
+				}
+				for ev := range events {
+					if ev.Kind == groups.StateReset {
+						t.Error("the survivor was reset")
+					}
+					if ev.Kind == groups.Forked {
+						equal(t, "forked from", ev.From, before.History)
+						equal(t, "lost", len(ev.Lost), 1)
+						break
+					}
+				}
 			})
-			t.Logf("recovered after %v", time.Since(started))
-			equal(t, "sum", res.Value, 11)
-			equal(t, "index", res.Index, 11)
-			within(t, longTimeout, "online", back.When().Online)
-			waitForIndex(t, back, 11)
-			equal(t, "sum on the restarted member", query(t, back, groups.Strong).Value, 11)
-			st := stays.Status()
-			if st.History == before.History || len(st.Lineage) != 1 || st.Lineage[0].History != before.History ||
-				st.Lineage[0].How != groups.ForkedByProof || st.Lineage[0].Lossy || st.Lineage[0].Commands < 10 {
-				t.Errorf("lineage %+v after %s", st.Lineage, before.History)
-			}
-			for ev := range events {
-				if ev.Kind == groups.StateReset {
-					t.Error("the survivor was reset")
-				}
-				if ev.Kind == groups.Forked {
-					equal(t, "forked from", ev.From, before.History)
-					equal(t, "lost", len(ev.Lost), 1)
-					break
-				}
-			}
 		})
 	}
 }
@@ -170,29 +173,31 @@ func TestAvailabilityFirst(t *testing.T) {
 // An observer that is the only survivor preserves the state, and gives up its vote and leadership once a voter returns.
 func TestSurvivingObserverPreservesState(t *testing.T) {
 	t.Parallel()
-	net := testnet.Loopback(t, 2)
-	connectAll(t, net)
-	key := groups.RandomKey()
-	observer := join(t, net.Node(0), key, groups.WithPreference(groups.Observer), fastConsensus)
-	voter := join(t, net.Node(1), key, fastConsensus)
-	within(t, bootstrapTimeout(), "online", observer.When().Online)
-	within(t, bootstrapTimeout(), "online", voter.When().Online)
-	for range 5 {
-		execute(t, voter, 1)
-	}
-	waitForIndex(t, observer, 5)
-	net.Kill(1)
-	net.Restart(1)
-	connectAll(t, net)
-	back := join(t, net.Node(1), key, fastConsensus)
-	net.WaitFor("the restarted member leads the recovered history", func() bool {
-		st := back.Status() // with this short bootstrap delay, it may briefly have its own history
-		return st.Role == groups.Leader && st.History == observer.Status().History && len(st.Members) == 2
+	vtime.Run(t, func(t *testing.T) {
+		net := vtime.Net(t, 2)
+		connectAll(t, net)
+		key := groups.RandomKey()
+		observer := join(t, net.Node(0), key, groups.WithPreference(groups.Observer), fastConsensus)
+		voter := join(t, net.Node(1), key, fastConsensus)
+		within(t, bootstrapTimeout(), "online", observer.When().Online)
+		within(t, bootstrapTimeout(), "online", voter.When().Online)
+		for range 5 {
+			execute(t, voter, 1)
+		}
+		waitForIndex(t, observer, 5)
+		net.Kill(1)
+		net.Restart(1)
+		connectAll(t, net)
+		back := join(t, net.Node(1), key, fastConsensus)
+		net.WaitFor("the restarted member leads the recovered history", func() bool {
+			st := back.Status() // with this short bootstrap delay, it may briefly have its own history
+			return st.Role == groups.Leader && st.History == observer.Status().History && len(st.Members) == 2
+		})
+		equal(t, "sum", execute(t, back, 1).Value, 6)
+		net.WaitFor("the observer does not vote", func() bool { return back.Status().Voters == 1 })
+		lineage := back.Status().Lineage
+		if last := lineage[len(lineage)-1]; last.How != groups.ForkedByProof || !last.Lossy {
+			t.Errorf("lineage %+v, want a lossy fork by proof, because the only voter was lost", lineage)
+		}
 	})
-	equal(t, "sum", execute(t, back, 1).Value, 6)
-	net.WaitFor("the observer does not vote", func() bool { return back.Status().Voters == 1 })
-	lineage := back.Status().Lineage
-	if last := lineage[len(lineage)-1]; last.How != groups.ForkedByProof || !last.Lossy {
-		t.Errorf("lineage %+v, want a lossy fork by proof, because the only voter was lost", lineage)
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -49,7 +50,7 @@ type gatedGroup = groups.Group[int64, bool, int64]
 // joinGated starts a single-member group with a gatedCounter.
 func joinGated(t *testing.T, opts ...groups.Option) (*gatedGroup, *gatedCounter) {
 	t.Helper()
-	return joinGatedOn(t, testnet.Loopback(t, 1), opts...)
+	return joinGatedOn(t, vtime.Net(t, 1), opts...)
 }
 
 func joinGatedOn(t *testing.T, net *testnet.Net, opts ...groups.Option) (*gatedGroup, *gatedCounter) {
@@ -66,67 +67,72 @@ func joinGatedOn(t *testing.T, net *testnet.Net, opts ...groups.Option) (*gatedG
 // A weak or strong query that waits for a slow Apply fails when its context is done. Queries work again afterwards.
 func TestBlockedQueryHonorsContext(t *testing.T) {
 	t.Parallel()
-	g, s := joinGated(t, fastConsensus)
-	if _, err := g.Execute(t.Context(), 5); err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan error, 1)
-	go func() {
-		_, err := g.Execute(t.Context(), -2)
-		done <- err
-	}()
-	<-s.entered
-	for _, c := range []groups.Consistency{groups.Weak, groups.Strong} {
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		_, err := g.Query(ctx, false, c)
-		cancel()
-		wantError(t, err, context.DeadlineExceeded, groups.ErrNotApplied)
-		if errors.Is(err, groups.ErrOutcomeUnknown) {
-			t.Errorf("the error wraps both outcomes: %v", err)
+	vtime.Run(t, func(t *testing.T) {
+		g, s := joinGated(t, fastConsensus)
+		if _, err := g.Execute(t.Context(), 5); err != nil {
+			t.Fatal(err)
 		}
-	}
-	// A query without a deadline returns once the command is applied.
-	read := make(chan groups.Result[int64], 1)
-	go func() {
-		res, err := g.Query(t.Context(), false, groups.Weak)
-		if err != nil {
-			t.Error(err)
+		done := make(chan error, 1)
+		go func() {
+			_, err := g.Execute(t.Context(), -2)
+			done <- err
+		}()
+		<-s.entered
+		for _, c := range []groups.Consistency{groups.Weak, groups.Strong} {
+			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+			_, err := g.Query(ctx, false, c)
+			cancel()
+			wantError(t, err, context.DeadlineExceeded, groups.ErrNotApplied)
+			if errors.Is(err, groups.ErrOutcomeUnknown) {
+				t.Errorf("the error wraps both outcomes: %v", err)
+			}
 		}
-		read <- res
-	}()
-	close(s.gate)
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
-	if res := <-read; res != (groups.Result[int64]{Value: 3, Index: 2}) {
-		t.Errorf("got %v", res)
-	}
+		// A query without a deadline returns once the command is applied.
+		read := make(chan groups.Result[int64], 1)
+		go func() {
+			res, err := g.Query(t.Context(), false, groups.Weak)
+			if err != nil {
+				t.Error(err)
+			}
+			read <- res
+		}()
+		close(s.gate)
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+		if res := <-read; res != (groups.Result[int64]{Value: 3, Index: 2}) {
+			t.Errorf("got %v", res)
+		}
+	})
 }
 
 // A query that waits for the state machine fails when the group is closed.
 func TestBlockedQueryFailsOnClose(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	g, s := joinGated(t, fastConsensus)
-	done := make(chan error, 2)
-	go func() {
-		_, err := g.Execute(t.Context(), -1)
-		done <- err
-	}()
-	<-s.entered
-	go func() {
-		_, err := g.Query(t.Context(), false, groups.Weak)
-		done <- err
-	}()
-	closed := make(chan error, 1)
-	go func() { closed <- g.Close() }()
-	wantError(t, <-done, groups.ErrClosed)
-	wantError(t, <-done, groups.ErrClosed)
-	wantError(t, <-closed, groups.ErrMachineBusy)
-	close(s.gate)
+	vtime.Run(t, func(t *testing.T) {
+		g, s := joinGated(t, fastConsensus)
+		done := make(chan error, 2)
+		go func() {
+			_, err := g.Execute(t.Context(), -1)
+			done <- err
+		}()
+		<-s.entered
+		go func() {
+			_, err := g.Query(t.Context(), false, groups.Weak)
+			done <- err
+		}()
+		closed := make(chan error, 1)
+		go func() { closed <- g.Close() }()
+		wantError(t, <-done, groups.ErrClosed)
+		wantError(t, <-done, groups.ErrClosed)
+		wantError(t, <-closed, groups.ErrMachineBusy)
+		close(s.gate)
+	})
 }
 
 // While Apply hangs or is blocked by a query, the status and the errors of waiting calls report it.
+//
+// The test runs in real time, because a blocked Apply waits for a mutex, which stops a virtual clock.
 func TestSlowStateMachineIsReported(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -178,33 +184,35 @@ func TestSlowStateMachineIsReported(t *testing.T) {
 // The metrics show which member is the leader, and how far a member with a slow state machine lags.
 func TestLagMetric(t *testing.T) {
 	t.Parallel()
-	net, key, gate := testnet.Loopback(t, 0), groups.RandomKey(), make(chan struct{})
-	var regs [2]*prometheus.Registry
-	var members [2]*gatedGroup
-	entered := make(chan struct{}, 16)
-	for i := range members {
-		regs[i] = prometheus.NewRegistry()
-		net.Add(mosaik.WithMetrics(regs[i]))
-		net.DiscoverAll(t.Context())
-		g, err := groups.Join(net.Node(i), key, func() *gatedCounter { return &gatedCounter{entered: entered, gate: gate} }, fastConsensus)
-		if err != nil {
-			t.Fatal(err)
+	vtime.Run(t, func(t *testing.T) {
+		net, key := vtime.Net(t, 0), groups.RandomKey()
+		gates := [2]chan struct{}{make(chan struct{}), make(chan struct{})}
+		close(gates[0]) // only the second member is slow
+		var regs [2]*prometheus.Registry
+		var members [2]*gatedGroup
+		const calls = 10
+		entered := make(chan struct{}, len(members)*calls)
+		for i := range members {
+			regs[i] = prometheus.NewRegistry()
+			net.Add(mosaik.WithMetrics(regs[i]))
+			net.DiscoverAll(t.Context())
+			g, err := groups.Join(net.Node(i), key, func() *gatedCounter { return &gatedCounter{entered: entered, gate: gates[i]} }, fastConsensus)
+			if err != nil {
+				t.Fatal(err)
+			}
+			members[i] = g
+			within(t, bootstrapTimeout(), "online", g.When().Online)
 		}
-		members[i] = g
-		within(t, bootstrapTimeout(), "online", g.When().Online)
-	}
-	series := func(i int, name string) float64 { return metric(t, regs[i], "mosaik_groups_"+name) }
-	eventually(t, "one leader in the metrics", func() bool { return series(0, "leads") == 1 && series(1, "leads") == 0 })
-	go members[1].Query(t.Context(), true, groups.Weak)
-	<-entered
-	const calls = 10
-	for range calls {
-		if _, err := members[0].Execute(t.Context(), 1); err != nil {
-			t.Fatal(err)
+		series := func(i int, name string) float64 { return metric(t, regs[i], "mosaik_groups_"+name) }
+		eventually(t, "one leader in the metrics", func() bool { return series(0, "leads") == 1 && series(1, "leads") == 0 })
+		for range calls {
+			if _, err := members[0].Execute(t.Context(), -1); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	eventually(t, "the second member lags", func() bool { return series(1, "entries_behind") >= calls })
-	equal(t, "lag of the leader", series(0, "entries_behind"), 0)
-	close(gate)
-	eventually(t, "the second member catches up", func() bool { return series(1, "entries_behind") == 0 })
+		eventually(t, "the second member lags", func() bool { return series(1, "entries_behind") >= calls })
+		equal(t, "lag of the leader", series(0, "entries_behind"), 0)
+		close(gates[1])
+		eventually(t, "the second member catches up", func() bool { return series(1, "entries_behind") == 0 })
+	})
 }

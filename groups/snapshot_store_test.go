@@ -8,8 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/testutil/tier"
-	"github.com/mosaik-go/mosaik/testnet"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 // lastingStore is an in-memory store that claims to keep snapshot images across restarts, and lets tests list them.
@@ -60,47 +59,48 @@ func (s *lastingStore) list(t testing.TB) []uint64 {
 //
 // defects: 35
 func TestPersistentSnapshots(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net := testnet.Loopback(t, 3)
-	net.DiscoverAll(t.Context())
-	key := groups.RandomKey()
-	var gs []*counterGroup
-	var stores []*lastingStore
-	joinNode := func(i int) *counterGroup {
-		s := &lastingStore{Store: logstore.Memory()}
-		stores = append(stores, s)
-		gs = append(gs, joinSnapCounter(t, net.Node(i), key, new(snapFaults), slowBootstrap, smallRetention(16), groups.WithStorage(s)))
-		return gs[i]
-	}
-	for i := range 3 {
-		joinNode(i)
-	}
-	for _, g := range gs {
-		within(t, bootstrapTimeout(), "online", g.When().Online)
-	}
-	waitForMembership(t, gs)
-	for i := range int64(60) {
-		execute(t, gs[i%3], i)
-	}
-	for i, g := range gs {
-		waitForCompaction(t, g)
-		eventually(t, "an image", func() bool { return len(stores[i].list(t)) > 0 })
-	}
-	// Older snapshots are deleted.
-	for i := range int64(60) {
-		execute(t, gs[i%3], i)
-		time.Sleep(20 * time.Millisecond)
-	}
-	for i := range gs {
-		eventually(t, "one or two images", func() bool { n := len(stores[i].list(t)); return n == 1 || n == 2 })
-	}
-	net.Add()
-	net.DiscoverAll(t.Context())
-	late := joinNode(3)
-	within(t, bootstrapTimeout(), "online", late.When().Online)
-	equal(t, "value", query(t, late, groups.Weak).Value, 2*59*60/2)
-	if len(stores[3].list(t)) == 0 {
-		t.Error("the fetched snapshot was not stored")
-	}
+	vtime.Run(t, func(t *testing.T) {
+		net := vtime.Net(t, 3)
+		net.DiscoverAll(t.Context())
+		key := groups.RandomKey()
+		var gs []*counterGroup
+		var stores []*lastingStore
+		joinNode := func(i int) *counterGroup {
+			s := &lastingStore{Store: logstore.Memory()}
+			stores = append(stores, s)
+			gs = append(gs, joinSnapCounter(t, net.Node(i), key, new(snapFaults), slowBootstrap, smallRetention(16), groups.WithStorage(s)))
+			return gs[i]
+		}
+		for i := range 3 {
+			joinNode(i)
+		}
+		for _, g := range gs {
+			within(t, bootstrapTimeout(), "online", g.When().Online)
+		}
+		waitForMembership(t, gs)
+		for i := range int64(60) {
+			execute(t, gs[i%3], i)
+		}
+		for i, g := range gs {
+			waitForCompaction(t, g)
+			eventually(t, "an image", func() bool { return len(stores[i].list(t)) > 0 })
+		}
+		// Older snapshots are deleted.
+		for i := range int64(60) {
+			execute(t, gs[i%3], i)
+			time.Sleep(20 * time.Millisecond)
+		}
+		for i := range gs {
+			eventually(t, "one or two images", func() bool { n := len(stores[i].list(t)); return n == 1 || n == 2 })
+		}
+		net.Add()
+		net.DiscoverAll(t.Context())
+		late := joinNode(3)
+		within(t, bootstrapTimeout(), "online", late.When().Online)
+		equal(t, "value", query(t, late, groups.Weak).Value, 2*59*60/2)
+		if len(stores[3].list(t)) == 0 {
+			t.Error("the fetched snapshot was not stored")
+		}
+	})
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -39,7 +40,7 @@ func startCompactedGroup(t testing.TB, n int, faults ...*snapFaults) (*testnet.N
 
 func startCompactedGroupWith(t testing.TB, n int, retention groups.Option, faults ...*snapFaults) (*testnet.Net, groups.Key, []*counterGroup, int64) {
 	t.Helper()
-	return startCompactedGroupOn(t, testnet.Loopback(t, n), retention, faults...)
+	return startCompactedGroupOn(t, vtime.Net(t, n), retention, faults...)
 }
 
 // startCompactedGroupOn is like startCompactedGroupWith, on all nodes of an existing network.
@@ -151,46 +152,48 @@ func testJoinWithState(t *testing.T) {
 //
 // defects: 39
 func TestJoinWithStateUnderLoad(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
+	tier.Need(t, tier.CI, "it executes tens of thousands of commands")
 	t.Parallel()
-	// Retain the entries that arrive during the fetch. Earlier compaction would make the new member start over.
-	retention := groups.WithRetention(groups.Retention{Keep: 10, MaxEntries: 10_000, Chunk: 1000})
-	net, key, gs, _ := startCompactedGroupWith(t, 3, retention)
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	for _, g := range gs {
-		for range 8 {
-			wg.Go(func() {
-				for ctx.Err() == nil {
-					if _, err := g.ExecuteMany(ctx, 1, 1, 1, 1, 1, 1, 1, 1); err != nil && ctx.Err() == nil {
-						t.Errorf("execute: %v", err)
-						return
+	vtime.Run(t, func(t *testing.T) {
+		// Retain the entries that arrive during the fetch. Earlier compaction would make the new member start over.
+		retention := groups.WithRetention(groups.Retention{Keep: 10, MaxEntries: 10_000, Chunk: 1000})
+		net, key, gs, _ := startCompactedGroupWith(t, 3, retention)
+		ctx, cancel := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		for _, g := range gs {
+			for range 8 {
+				wg.Go(func() {
+					for ctx.Err() == nil {
+						if _, err := g.ExecuteMany(ctx, 1, 1, 1, 1, 1, 1, 1, 1); err != nil && ctx.Err() == nil {
+							t.Errorf("execute: %v", err)
+							return
+						}
+						time.Sleep(time.Millisecond) // leaves CPU time for the handshakes on a busy host
 					}
-					time.Sleep(time.Millisecond) // leaves CPU time for the handshakes on a busy host
-				}
-			})
+				})
+			}
 		}
-	}
-	net.Add()
-	net.DiscoverAll(t.Context())
-	started := gs[0].Committed()
-	startTime := time.Now()
-	f := new(snapFaults)
-	late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, retention)
-	within(t, longTimeout, "online", late.When().Online)
-	time.Sleep(time.Second)
-	rate := float64(gs[0].Committed()-started) / time.Since(startTime).Seconds()
-	cancel()
-	wg.Wait()
-	t.Logf("%.0f commands/s while a member joined", rate)
-	last := execute(t, gs[0], 0)
-	waitForIndex(t, late, last.Index)
-	// Canceled calls may still be applied. Each of their commands adds one to both the value and the index.
-	got := query(t, late, groups.Weak)
-	equal(t, "value beyond the index", got.Value-int64(got.Index), last.Value-int64(last.Index))
-	if f.restores.Load() == 0 {
-		t.Error("joined without the state")
-	}
+		net.Add()
+		net.DiscoverAll(t.Context())
+		started := gs[0].Committed()
+		startTime := time.Now()
+		f := new(snapFaults)
+		late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, retention)
+		within(t, longTimeout, "online", late.When().Online)
+		time.Sleep(time.Second)
+		rate := float64(gs[0].Committed()-started) / time.Since(startTime).Seconds()
+		cancel()
+		wg.Wait()
+		t.Logf("%.0f commands/s while a member joined", rate)
+		last := execute(t, gs[0], 0)
+		waitForIndex(t, late, last.Index)
+		// Canceled calls may still be applied. Each of their commands adds one to both the value and the index.
+		got := query(t, late, groups.Weak)
+		equal(t, "value beyond the index", got.Value-int64(got.Index), last.Value-int64(last.Index))
+		if f.restores.Load() == 0 {
+			t.Error("joined without the state")
+		}
+	})
 }
 
 // A member whose snapshot differs from the leader's is reported and otherwise harmless. The snapshot is fetched from
@@ -198,61 +201,63 @@ func TestJoinWithStateUnderLoad(t *testing.T) {
 //
 // defects: 41
 func TestDivergingSnapshotsAreReported(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	faults := []*snapFaults{{}, {diverge: true}, {diverge: true}}
-	net, key, gs, sum := startCompactedGroup(t, 3, faults...)
-	var reports []func() []groups.Event
-	for _, g := range gs {
-		reports = append(reports, watch(t, g, groups.StateDiverged))
-	}
-	net.Add()
-	net.DiscoverAll(t.Context())
-	late := joinSnapCounter(t, net.Node(3), key, &snapFaults{}, slowBootstrap, smallRetention(64))
-	within(t, longTimeout, "online", late.When().Online)
-	equal(t, "value", query(t, late, groups.Weak).Value, sum)
-	// The members that differ from the leader emit the event, whichever member is the leader.
-	reported := func(i int) bool { return len(reports[i]()) > 0 }
-	eventually(t, "reports", func() bool { return reported(0) || reported(1) && reported(2) })
-	for i, g := range gs {
-		eventually(t, "a note on exactly the diverged members", func() bool {
-			return strings.Contains(g.Status().Note, "may have diverged from the group: the state after") == reported(i)
-		})
-	}
+	vtime.Run(t, func(t *testing.T) {
+		faults := []*snapFaults{{}, {diverge: true}, {diverge: true}}
+		net, key, gs, sum := startCompactedGroup(t, 3, faults...)
+		var reports []func() []groups.Event
+		for _, g := range gs {
+			reports = append(reports, watch(t, g, groups.StateDiverged))
+		}
+		net.Add()
+		net.DiscoverAll(t.Context())
+		late := joinSnapCounter(t, net.Node(3), key, &snapFaults{}, slowBootstrap, smallRetention(64))
+		within(t, longTimeout, "online", late.When().Online)
+		equal(t, "value", query(t, late, groups.Weak).Value, sum)
+		// The members that differ from the leader emit the event, whichever member is the leader.
+		reported := func(i int) bool { return len(reports[i]()) > 0 }
+		eventually(t, "reports", func() bool { return reported(0) || reported(1) && reported(2) })
+		for i, g := range gs {
+			eventually(t, "a note on exactly the diverged members", func() bool {
+				return strings.Contains(g.Status().Note, "may have diverged from the group: the state after") == reported(i)
+			})
+		}
+	})
 }
 
 // Failed calls of Snapshot and Restore are retried.
 //
 // defects: 38
 func TestFailedSnapshotsAreRetried(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	shared := new(snapFaults)
-	shared.failSnapshot.Store(true)
-	net, key, _, sum := startCompactedGroup(t, 3, shared, shared, shared)
-	net.Add()
-	net.DiscoverAll(t.Context())
-	f := new(snapFaults)
-	f.failRestores.Store(2)
-	late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, smallRetention(64))
-	failed := watch(t, late, groups.FetchFailed)
-	eventually(t, "catching up", func() bool { return strings.Contains(late.Status().Reason, "catching up") })
-	time.Sleep(300 * time.Millisecond) // let Snapshot fail a few times
-	if late.Status().Online {
-		t.Fatal("online without the state")
-	}
-	shared.failSnapshot.Store(false)
-	eventually(t, "a failed restore", func() bool {
-		st := late.Status()
-		return st.Online || strings.Contains(st.Reason, "injected restore failure")
-	})
-	within(t, longTimeout, "online", late.When().Online)
-	equal(t, "value", query(t, late, groups.Weak).Value, sum)
-	if n := f.restores.Load(); n < 3 {
-		t.Errorf("%d calls of Restore, want at least 3", n)
-	}
-	eventually(t, "a report", func() bool {
-		return slices.ContainsFunc(failed(), func(ev groups.Event) bool { return strings.Contains(ev.Reason, "injected restore failure") })
+	vtime.Run(t, func(t *testing.T) {
+		shared := new(snapFaults)
+		shared.failSnapshot.Store(true)
+		net, key, _, sum := startCompactedGroup(t, 3, shared, shared, shared)
+		net.Add()
+		net.DiscoverAll(t.Context())
+		f := new(snapFaults)
+		f.failRestores.Store(2)
+		late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, smallRetention(64))
+		failed := watch(t, late, groups.FetchFailed)
+		eventually(t, "catching up", func() bool { return strings.Contains(late.Status().Reason, "catching up") })
+		time.Sleep(300 * time.Millisecond) // let Snapshot fail a few times
+		if late.Status().Online {
+			t.Fatal("online without the state")
+		}
+		shared.failSnapshot.Store(false)
+		eventually(t, "a failed restore", func() bool {
+			st := late.Status()
+			return st.Online || strings.Contains(st.Reason, "injected restore failure")
+		})
+		within(t, longTimeout, "online", late.When().Online)
+		equal(t, "value", query(t, late, groups.Weak).Value, sum)
+		if n := f.restores.Load(); n < 3 {
+			t.Errorf("%d calls of Restore, want at least 3", n)
+		}
+		eventually(t, "a report", func() bool {
+			return slices.ContainsFunc(failed(), func(ev groups.Event) bool { return strings.Contains(ev.Reason, "injected restore failure") })
+		})
 	})
 }
 
@@ -260,26 +265,27 @@ func TestFailedSnapshotsAreRetried(t *testing.T) {
 //
 // defects: 38
 func TestLeaderDiesDuringFetch(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net, key, gs, sum := startCompactedGroup(t, 3)
-	net.Add()
-	net.DiscoverAll(t.Context())
-	f := new(snapFaults)
-	late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, smallRetention(1))
-	leader := awaitLeader(t, gs)
-	eventually(t, "a fetch", func() bool {
-		st := late.Status()
-		return st.Online || strings.Contains(st.Reason, "fetching")
+	vtime.Run(t, func(t *testing.T) {
+		net, key, gs, sum := startCompactedGroup(t, 3)
+		net.Add()
+		net.DiscoverAll(t.Context())
+		f := new(snapFaults)
+		late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, smallRetention(1))
+		leader := awaitLeader(t, gs)
+		eventually(t, "a fetch", func() bool {
+			st := late.Status()
+			return st.Online || strings.Contains(st.Reason, "fetching")
+		})
+		net.Kill(leader)
+		within(t, longTimeout, "online", late.When().Online)
+		equal(t, "value", query(t, late, groups.Weak).Value, sum)
+		other := gs[(leader+1)%3]
+		eventually(t, "a leader", func() bool { _, ok := other.Leader(); return ok })
+		res := must(t, longTimeout, "execute", func(ctx context.Context) (groups.Result[int64], error) { return other.Execute(ctx, 1) })
+		equal(t, "value", res.Value, sum+1)
+		waitForIndex(t, late, res.Index)
 	})
-	net.Kill(leader)
-	within(t, longTimeout, "online", late.When().Online)
-	equal(t, "value", query(t, late, groups.Weak).Value, sum)
-	other := gs[(leader+1)%3]
-	eventually(t, "a leader", func() bool { _, ok := other.Leader(); return ok })
-	res := must(t, longTimeout, "execute", func(ctx context.Context) (groups.Result[int64], error) { return other.Execute(ctx, 1) })
-	equal(t, "value", res.Value, sum+1)
-	waitForIndex(t, late, res.Index)
 }
 
 // A member that returns after the entries it needs were compacted replaces its state with a snapshot.
@@ -323,32 +329,34 @@ func TestLaggingMemberFetchesSnapshot(t *testing.T) {
 // A group can be closed while it fetches or serves a snapshot. Every view is released exactly once.
 func TestCloseDuringFetch(t *testing.T) {
 	t.Parallel()
-	shared := new(snapFaults)
-	net, key, gs, _ := startCompactedGroup(t, 3, shared, shared, shared)
-	net.Add()
-	net.DiscoverAll(t.Context())
-	f := &snapFaults{stall: make(chan struct{})}
-	late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, smallRetention(1))
-	eventually(t, "a restore", func() bool { return f.restores.Load() > 0 })
-	closed := make(chan struct{})
-	go func() {
-		defer close(closed)
-		late.Close()
-	}()
-	time.Sleep(50 * time.Millisecond)
-	close(f.stall) // this Restore is not reading, so it would not notice the failure
-	select {
-	case <-closed:
-	case <-time.After(longTimeout):
-		t.Fatal("Close hangs")
-	}
-	for _, g := range gs {
-		g.Close()
-	}
-	if shared.views.Load() == 0 {
-		t.Error("there was no view")
-	}
-	eventually(t, "all views are released", func() bool { return shared.released.Load() == shared.views.Load() })
+	vtime.Run(t, func(t *testing.T) {
+		shared := new(snapFaults)
+		net, key, gs, _ := startCompactedGroup(t, 3, shared, shared, shared)
+		net.Add()
+		net.DiscoverAll(t.Context())
+		f := &snapFaults{stall: make(chan struct{})}
+		late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, smallRetention(1))
+		eventually(t, "a restore", func() bool { return f.restores.Load() > 0 })
+		closed := make(chan struct{})
+		go func() {
+			defer close(closed)
+			late.Close()
+		}()
+		time.Sleep(50 * time.Millisecond)
+		close(f.stall) // this Restore is not reading, so it would not notice the failure
+		select {
+		case <-closed:
+		case <-time.After(longTimeout):
+			t.Fatal("Close hangs")
+		}
+		for _, g := range gs {
+			g.Close()
+		}
+		if shared.views.Load() == 0 {
+			t.Error("there was no view")
+		}
+		eventually(t, "all views are released", func() bool { return shared.released.Load() == shared.views.Load() })
+	})
 }
 
 // nonSnapshotter is a snapCounter without the Snapshotter methods.
@@ -362,114 +370,120 @@ func (s nonSnapshotter) Query(struct{}) int64 { return s.d.sum }
 
 // A member that is not a Snapshotter reports why it cannot join a group with a compacted log.
 func TestNonSnapshotterCannotJoinCompactedGroup(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net, key, _, _ := startCompactedGroup(t, 3)
-	net.Add()
-	net.DiscoverAll(t.Context())
-	late, err := groups.Join(net.Node(3), key, func() nonSnapshotter { return nonSnapshotter{newSnapCounter()} }, slowBootstrap)
-	if err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "a reason", func() bool { return strings.Contains(late.Status().Reason, "is not a Snapshotter") })
-	if late.Status().Online {
-		t.Error("online")
-	}
+	vtime.Run(t, func(t *testing.T) {
+		net, key, _, _ := startCompactedGroup(t, 3)
+		net.Add()
+		net.DiscoverAll(t.Context())
+		late, err := groups.Join(net.Node(3), key, func() nonSnapshotter { return nonSnapshotter{newSnapCounter()} }, slowBootstrap)
+		if err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "a reason", func() bool { return strings.Contains(late.Status().Reason, "is not a Snapshotter") })
+		if late.Status().Online {
+			t.Error("online")
+		}
+	})
 }
 
 // Without a Snapshotter, members keep the whole log, and new members replay it.
 func TestWithoutSnapshotterTheLogIsKept(t *testing.T) {
 	t.Parallel()
-	net := testnet.Loopback(t, 1)
-	key := groups.RandomKey()
-	g := join(t, net.Node(0), key, slowBootstrap, smallRetention(1))
-	within(t, bootstrapTimeout(), "online", g.When().Online)
-	for range 50 {
-		execute(t, g, 1)
-	}
-	eventually(t, "the log in the status", func() bool { return g.Status().LogEntries > 50 })
-	if g.Status().LogCut {
-		t.Error("the log was compacted")
-	}
-	net.Add()
-	net.DiscoverAll(t.Context())
-	late := join(t, net.Node(1), key, slowBootstrap, smallRetention(1))
-	within(t, bootstrapTimeout(), "online", late.When().Online)
-	equal(t, "value", query(t, late, groups.Weak).Value, 50)
+	vtime.Run(t, func(t *testing.T) {
+		net := vtime.Net(t, 1)
+		key := groups.RandomKey()
+		g := join(t, net.Node(0), key, slowBootstrap, smallRetention(1))
+		within(t, bootstrapTimeout(), "online", g.When().Online)
+		for range 50 {
+			execute(t, g, 1)
+		}
+		eventually(t, "the log in the status", func() bool { return g.Status().LogEntries > 50 })
+		if g.Status().LogCut {
+			t.Error("the log was compacted")
+		}
+		net.Add()
+		net.DiscoverAll(t.Context())
+		late := join(t, net.Node(1), key, slowBootstrap, smallRetention(1))
+		within(t, bootstrapTimeout(), "online", late.When().Online)
+		equal(t, "value", query(t, late, groups.Weak).Value, 50)
+	})
 }
 
 func TestRetentionIsChecked(t *testing.T) {
 	t.Parallel()
-	net := testnet.Loopback(t, 1)
-	for _, r := range []groups.Retention{{Keep: -1}, {Keep: 10, MaxEntries: 5}, {MaxBytes: -1}, {Chunk: -1}, {Chunk: 5 << 20}} {
-		if _, err := groups.Join(net.Node(0), groups.RandomKey(), newSnapCounter, groups.WithRetention(r)); err == nil || errors.Is(err, groups.ErrClosed) {
-			t.Errorf("%+v: %v", r, err)
+	vtime.Run(t, func(t *testing.T) {
+		net := vtime.Net(t, 1)
+		for _, r := range []groups.Retention{{Keep: -1}, {Keep: 10, MaxEntries: 5}, {MaxBytes: -1}, {Chunk: -1}, {Chunk: 5 << 20}} {
+			if _, err := groups.Join(net.Node(0), groups.RandomKey(), newSnapCounter, groups.WithRetention(r)); err == nil || errors.Is(err, groups.ErrClosed) {
+				t.Errorf("%+v: %v", r, err)
+			}
 		}
-	}
+	})
 }
 
 // Snapshots are served only to bonded members. A malformed request closes its stream and has no other effect.
 //
 // defects: 43
 func TestSnapshotsRequireBond(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net, key, gs, sum := startCompactedGroup(t, 3)
-	net.Add()
-	net.DiscoverAll(t.Context())
-	stranger, victim := node.Of(net.Node(3)).Host, net.Node(0).ID()
-	open := func() transport.Stream {
-		t.Helper()
-		s, err := stranger.Open(t.Context(), victim, snap.Protocol)
-		if err != nil {
-			t.Fatal(err)
+	vtime.Run(t, func(t *testing.T) {
+		net, key, gs, sum := startCompactedGroup(t, 3)
+		net.Add()
+		net.DiscoverAll(t.Context())
+		stranger, victim := node.Of(net.Node(3)).Host, net.Node(0).ID()
+		open := func() transport.Stream {
+			t.Helper()
+			s, err := stranger.Open(t.Context(), victim, snap.Protocol)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { s.Abort(link.CodeCancelled) })
+			s.SetReadDeadline(time.Now().Add(longTimeout))
+			return s
 		}
-		t.Cleanup(func() { s.Abort(link.CodeCancelled) })
-		s.SetReadDeadline(time.Now().Add(longTimeout))
-		return s
-	}
-	frame := func(body []byte) []byte {
-		return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
-	}
-	ask := func(s transport.Stream, group id.ID) {
-		t.Helper()
-		if _, err := s.Write(frame(wirefmt.Append(nil, &snap.RequestFrame{Group: group, Root: id.Random(), Request: snap.Request{Manifest: true}}))); err != nil {
-			t.Fatal(err)
+		frame := func(body []byte) []byte {
+			return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 		}
-		got := make([]byte, 5)
-		if _, err := io.ReadFull(s, got); err != nil || !bytes.Equal(got, []byte{0, 0, 0, 1, byte(snap.StatusRejected)}) {
-			t.Fatalf("response %v, %v", got, err)
+		ask := func(s transport.Stream, group id.ID) {
+			t.Helper()
+			if _, err := s.Write(frame(wirefmt.Append(nil, &snap.RequestFrame{Group: group, Root: id.Random(), Request: snap.Request{Manifest: true}}))); err != nil {
+				t.Fatal(err)
+			}
+			got := make([]byte, 5)
+			if _, err := io.ReadFull(s, got); err != nil || !bytes.Equal(got, []byte{0, 0, 0, 1, byte(snap.StatusRejected)}) {
+				t.Fatalf("response %v, %v", got, err)
+			}
 		}
-	}
-	s := open()
-	ask(s, gs[0].ID())
-	ask(s, id.Random())
-	for name, bytes := range map[string][]byte{
-		"an oversized frame":  {255, 255, 255, 255},
-		"an empty frame":      frame(nil),
-		"garbage":             frame([]byte("nonsense")),
-		"a truncated request": frame(make([]byte, 64)),
-	} {
 		s := open()
-		if _, err := s.Write(bytes); err != nil {
-			t.Fatal(err)
+		ask(s, gs[0].ID())
+		ask(s, id.Random())
+		for name, bytes := range map[string][]byte{
+			"an oversized frame":  {255, 255, 255, 255},
+			"an empty frame":      frame(nil),
+			"garbage":             frame([]byte("nonsense")),
+			"a truncated request": frame(make([]byte, 64)),
+		} {
+			s := open()
+			if _, err := s.Write(bytes); err != nil {
+				t.Fatal(err)
+			}
+			if n, err := io.ReadFull(s, make([]byte, 1)); err == nil {
+				t.Errorf("%s: got a response of %d bytes", name, n)
+			}
 		}
-		if n, err := io.ReadFull(s, make([]byte, 1)); err == nil {
-			t.Errorf("%s: got a response of %d bytes", name, n)
+		rejected := 0
+		for range 12 {
+			s := open()
+			s.Write(frame(wirefmt.Append(nil, &snap.RequestFrame{})))
+			if _, err := io.ReadFull(s, make([]byte, 5)); err != nil {
+				rejected++
+			}
 		}
-	}
-	rejected := 0
-	for range 12 {
-		s := open()
-		s.Write(frame(wirefmt.Append(nil, &snap.RequestFrame{})))
-		if _, err := io.ReadFull(s, make([]byte, 5)); err != nil {
-			rejected++
+		if rejected == 0 || rejected > 6 {
+			t.Errorf("%d of 12 concurrent streams were rejected", rejected)
 		}
-	}
-	if rejected == 0 || rejected > 6 {
-		t.Errorf("%d of 12 concurrent streams were rejected", rejected)
-	}
-	late := joinSnapCounter(t, net.Node(3), key, new(snapFaults), slowBootstrap, smallRetention(64))
-	within(t, longTimeout, "online", late.When().Online)
-	equal(t, "value", query(t, late, groups.Weak).Value, sum)
+		late := joinSnapCounter(t, net.Node(3), key, new(snapFaults), slowBootstrap, smallRetention(64))
+		within(t, longTimeout, "online", late.When().Online)
+		equal(t, "value", query(t, late, groups.Weak).Value, sum)
+	})
 }

@@ -142,6 +142,8 @@ func BenchmarkJoinWithState(b *testing.B) {
 }
 
 // Two members concurrently fetch a snapshot that is too large to be cached.
+//
+// The test runs on sockets to cover the flow control of the real transport.
 func TestJoinWithLargeState(t *testing.T) {
 	t.Parallel()
 	tier.Need(t, tier.CI, "it transfers tens of MiB")

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -41,89 +41,92 @@ func wantStuck(t *testing.T, g *counterGroup, reason string, causes ...error) {
 // A member whose Restore fails reports the error and fails its calls without sending them. It goes online once Restore
 // succeeds.
 func TestStuckWithoutRestore(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net, key, gs, sum := startCompactedGroup(t, 3)
-	net.Add()
-	net.DiscoverAll(t.Context())
-	f := new(snapFaults)
-	f.failRestores.Store(math.MaxInt32)
-	late := joinSnapCounter(t, net.Node(3), key, f, shortCallTimeout, smallRetention(64))
-	eventually(t, "a reason", func() bool {
-		reason := late.Status().Reason
-		return strings.Contains(reason, "Restore: injected restore failure") && strings.Contains(reason, "no progress for ")
+	vtime.Run(t, func(t *testing.T) {
+		net, key, gs, sum := startCompactedGroup(t, 3)
+		net.Add()
+		net.DiscoverAll(t.Context())
+		f := new(snapFaults)
+		f.failRestores.Store(math.MaxInt32)
+		late := joinSnapCounter(t, net.Node(3), key, f, shortCallTimeout, smallRetention(64))
+		eventually(t, "a reason", func() bool {
+			reason := late.Status().Reason
+			return strings.Contains(reason, "Restore: injected restore failure") && strings.Contains(reason, "no progress for ")
+		})
+		wantStuck(t, late, "Restore: injected restore failure", errRestoreFailed)
+		equal(t, "elsewhere", query(t, gs[1], groups.Strong), groups.Result[int64]{Value: sum, Index: 100})
+		f.failRestores.Store(0)
+		within(t, 2*longTimeout, "online", late.When().Online) // the backoff is up to 30 s
+		equal(t, "execute", execute(t, late, 7), groups.Result[int64]{Value: sum + 7, Index: 101})
+		equal(t, "strong", query(t, late, groups.Strong), groups.Result[int64]{Value: sum + 7, Index: 101})
+		if reason := late.Status().Reason + late.Status().Note; reason != "" {
+			t.Errorf("online: %s", reason)
+		}
 	})
-	wantStuck(t, late, "Restore: injected restore failure", errRestoreFailed)
-	equal(t, "elsewhere", query(t, gs[1], groups.Strong), groups.Result[int64]{Value: sum, Index: 100})
-	f.failRestores.Store(0)
-	within(t, 2*longTimeout, "online", late.When().Online) // the backoff is up to 30 s
-	equal(t, "execute", execute(t, late, 7), groups.Result[int64]{Value: sum + 7, Index: 101})
-	equal(t, "strong", query(t, late, groups.Strong), groups.Result[int64]{Value: sum + 7, Index: 101})
-	if reason := late.Status().Reason + late.Status().Note; reason != "" {
-		t.Errorf("online: %s", reason)
-	}
 }
 
 // A call that was sent before Restore failed takes effect, and fails locally with ErrOutcomeUnknown instead of hanging.
 func TestStuckAfterCallWasSent(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net, key, gs, sum := startCompactedGroup(t, 3)
-	net.Add()
-	net.DiscoverAll(t.Context())
-	f := &snapFaults{stall: make(chan struct{})}
-	late := joinSnapCounter(t, net.Node(3), key, f, shortCallTimeout, smallRetention(64))
-	eventually(t, "a restore", func() bool { return f.restores.Load() > 0 })
-	failed := make(chan error, 1)
-	go func() {
-		_, err := late.Execute(t.Context(), 7)
-		failed <- err
-	}()
-	waitForIndex(t, gs[0], 101)
-	f.failRestores.Store(math.MaxInt32)
-	close(f.stall)
-	select {
-	case err := <-failed:
-		wantError(t, err, groups.ErrOutcomeUnknown, groups.ErrStuck, errRestoreFailed)
-		if errors.Is(err, groups.ErrNotApplied) {
-			t.Errorf("the error wraps both outcomes: %v", err)
+	vtime.Run(t, func(t *testing.T) {
+		net, key, gs, sum := startCompactedGroup(t, 3)
+		net.Add()
+		net.DiscoverAll(t.Context())
+		f := &snapFaults{stall: make(chan struct{})}
+		late := joinSnapCounter(t, net.Node(3), key, f, shortCallTimeout, smallRetention(64))
+		eventually(t, "a restore", func() bool { return f.restores.Load() > 0 })
+		failed := make(chan error, 1)
+		go func() {
+			_, err := late.Execute(t.Context(), 7)
+			failed <- err
+		}()
+		waitForIndex(t, gs[0], 101)
+		f.failRestores.Store(math.MaxInt32)
+		close(f.stall)
+		select {
+		case err := <-failed:
+			wantError(t, err, groups.ErrOutcomeUnknown, groups.ErrStuck, errRestoreFailed)
+			if errors.Is(err, groups.ErrNotApplied) {
+				t.Errorf("the error wraps both outcomes: %v", err)
+			}
+		case <-time.After(longTimeout):
+			t.Fatal("the call still waits")
 		}
-	case <-time.After(longTimeout):
-		t.Fatal("the call still waits")
-	}
-	equal(t, "elsewhere", query(t, gs[1], groups.Strong).Value, sum+7)
+		equal(t, "elsewhere", query(t, gs[1], groups.Strong).Value, sum+7)
+	})
 }
 
 // If Snapshot fails on every member, the joining member names those members and their errors, and they report the error
 // too.
 func TestStuckWithoutSnapshot(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	shared := new(snapFaults)
-	shared.failSnapshot.Store(true)
-	net, key, gs, sum := startCompactedGroup(t, 3, shared, shared, shared)
-	net.Add()
-	net.DiscoverAll(t.Context())
-	late := joinSnapCounter(t, net.Node(3), key, new(snapFaults), shortCallTimeout, smallRetention(64))
-	eventually(t, "a reason", func() bool {
-		reason := late.Status().Reason
-		for i := range gs {
-			if !strings.Contains(reason, net.Node(i).Discovery().Describe(net.Node(i).ID())+" cannot write a snapshot: the state machine's Snapshot: injected snapshot failure") {
-				return false
+	vtime.Run(t, func(t *testing.T) {
+		shared := new(snapFaults)
+		shared.failSnapshot.Store(true)
+		net, key, gs, sum := startCompactedGroup(t, 3, shared, shared, shared)
+		net.Add()
+		net.DiscoverAll(t.Context())
+		late := joinSnapCounter(t, net.Node(3), key, new(snapFaults), shortCallTimeout, smallRetention(64))
+		eventually(t, "a reason", func() bool {
+			reason := late.Status().Reason
+			for i := range gs {
+				if !strings.Contains(reason, net.Node(i).Discovery().Describe(net.Node(i).ID())+" cannot write a snapshot: the state machine's Snapshot: injected snapshot failure") {
+					return false
+				}
+			}
+			return strings.Contains(reason, "catching up")
+		})
+		for _, g := range gs {
+			if st := g.Status(); !st.Online || !strings.Contains(st.Note, "cannot write a snapshot") || !strings.Contains(st.Note, "injected snapshot failure") {
+				t.Errorf("a member whose Snapshot fails does not report it: %v", st)
 			}
 		}
-		return strings.Contains(reason, "catching up")
+		wantStuck(t, late, "Snapshot: injected snapshot failure")
+		shared.failSnapshot.Store(false)
+		within(t, 2*longTimeout, "online", late.When().Online) // the backoff is up to 30 s
+		equal(t, "execute", execute(t, late, 7), groups.Result[int64]{Value: sum + 7, Index: 101})
+		eventually(t, "the notes are cleared", func() bool { return gs[0].Status().Note == "" && late.Status().Note == "" })
 	})
-	for _, g := range gs {
-		if st := g.Status(); !st.Online || !strings.Contains(st.Note, "cannot write a snapshot") || !strings.Contains(st.Note, "injected snapshot failure") {
-			t.Errorf("a member whose Snapshot fails does not report it: %v", st)
-		}
-	}
-	wantStuck(t, late, "Snapshot: injected snapshot failure")
-	shared.failSnapshot.Store(false)
-	within(t, 2*longTimeout, "online", late.When().Online) // the backoff is up to 30 s
-	equal(t, "execute", execute(t, late, 7), groups.Result[int64]{Value: sum + 7, Index: 101})
-	eventually(t, "the notes are cleared", func() bool { return gs[0].Status().Note == "" && late.Status().Note == "" })
 }
 
 // Calls also time out on a member that has a leader but makes no progress, even if no specific failure is known.
