@@ -8,10 +8,13 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
 // Access is controlled correctly without a token, with a token, and with Authorize.
+//
+// The test uses sockets, because access depends on the client's address.
 func TestAccessControl(t *testing.T) {
 	t.Parallel()
 	gateway := testnet.Loopback(t, 1).Node(0)
@@ -100,57 +103,63 @@ func TestAccessControl(t *testing.T) {
 // A browser that opens the page with the token in the URL receives a cookie.
 func TestSignIn(t *testing.T) {
 	t.Parallel()
-	gateway := testnet.Loopback(t, 1).Node(0)
-	const token = "correct+horse battery"
-	c := serve(t, gateway, Token(token), Prefix("/ops"))
-	c.want(401, `<form>`, "GET", "ops/", "")
-	c.want(401, `<form>`, "GET", "ops/?token=wrong", "")
-	if res, _ := c.do("GET", "ops?token=x", ""); res.StatusCode != 301 || res.Header.Get("Location") != "ops/?token=x" {
-		t.Errorf("without the slash: got %s to %s", res.Status, res.Header.Get("Location"))
-	}
-	res, _ := c.do("GET", "ops/?token=correct%2Bhorse%20battery", "")
-	cookies := res.Cookies()
-	if res.StatusCode != 303 || res.Header.Get("Location") != "./" || len(cookies) != 1 || !cookies[0].HttpOnly || cookies[0].SameSite != http.SameSiteStrictMode {
-		t.Fatalf("got %s %v", res.Status, res.Header)
-	}
-	cookie := cookies[0].Name + "=" + cookies[0].Value
-	c.want(200, `<!doctype html>`, "GET", "ops/", "", "Cookie", cookie)
-	c.want(200, `{"names":[]}`, "GET", "ops/api/maps", "", "Cookie", cookie)
-	c.want(401, ``, "GET", "ops/api/maps", "", "Cookie", cookie+"0")
-	c.want(404, ``, "GET", "elsewhere/api/maps", "", "Cookie", cookie)
-	if strings.Contains(cookie, token) {
-		t.Error("the cookie contains the token")
-	}
-	serve(t, gateway, Token("abcdefgh+ijklmnop/qr==")).want(303, "", "GET", "?token=abcdefgh+ijklmnop/qr==", "")
+	vtime.Run(t, func(t *testing.T) {
+		gateway := vtime.Net(t, 1).Node(0)
+		const token = "correct+horse battery"
+		c := serve(t, gateway, Token(token), Prefix("/ops"))
+		c.want(401, `<form>`, "GET", "ops/", "")
+		c.want(401, `<form>`, "GET", "ops/?token=wrong", "")
+		if res, _ := c.do("GET", "ops?token=x", ""); res.StatusCode != 301 || res.Header.Get("Location") != "ops/?token=x" {
+			t.Errorf("without the slash: got %s to %s", res.Status, res.Header.Get("Location"))
+		}
+		res, _ := c.do("GET", "ops/?token=correct%2Bhorse%20battery", "")
+		cookies := res.Cookies()
+		if res.StatusCode != 303 || res.Header.Get("Location") != "./" || len(cookies) != 1 || !cookies[0].HttpOnly || cookies[0].SameSite != http.SameSiteStrictMode {
+			t.Fatalf("got %s %v", res.Status, res.Header)
+		}
+		cookie := cookies[0].Name + "=" + cookies[0].Value
+		c.want(200, `<!doctype html>`, "GET", "ops/", "", "Cookie", cookie)
+		c.want(200, `{"names":[]}`, "GET", "ops/api/maps", "", "Cookie", cookie)
+		c.want(401, ``, "GET", "ops/api/maps", "", "Cookie", cookie+"0")
+		c.want(404, ``, "GET", "elsewhere/api/maps", "", "Cookie", cookie)
+		if strings.Contains(cookie, token) {
+			t.Error("the cookie contains the token")
+		}
+		serve(t, gateway, Token("abcdefgh+ijklmnop/qr==")).want(303, "", "GET", "?token=abcdefgh+ijklmnop/qr==", "")
+	})
 }
 
 // The handler works behind http.StripPrefix with and without a trailing slash.
 func TestStripPrefix(t *testing.T) {
 	t.Parallel()
-	gateway := testnet.Loopback(t, 1).Node(0)
-	for _, prefix := range []string{"/ops", "/ops/"} {
-		c := serveHandler(t, gateway, http.StripPrefix(prefix, Handler(gateway)))
-		c.want(200, `<!doctype html>`, "GET", "ops/", "")
-		c.want(200, `{"names":[]}`, "GET", "ops/api/maps", "")
-	}
+	vtime.Run(t, func(t *testing.T) {
+		gateway := vtime.Net(t, 1).Node(0)
+		for _, prefix := range []string{"/ops", "/ops/"} {
+			c := serveHandler(t, gateway, http.StripPrefix(prefix, Handler(gateway)))
+			c.want(200, `<!doctype html>`, "GET", "ops/", "")
+			c.want(200, `{"names":[]}`, "GET", "ops/api/maps", "")
+		}
+	})
 }
 
 // A handler with an invalid option rejects all requests.
 func TestInvalidOptions(t *testing.T) {
 	t.Parallel()
-	gateway := testnet.Loopback(t, 1).Node(0)
-	for want, o := range map[string]Option{
-		"the token has 0 characters":    Token(" "),
-		"the token has 5 characters":    Token("short"),
-		"does not start with a slash":   Prefix("ops"),
-		"web: Origins: ":                Origins("shop.example"),
-		"with xn--":                     Origins("https://bücher.example"),
-		`unknown kind "maps"`:           Collection("maps", "m"),
-		"the name is empty":             Collection("map", ""),
-		"the function is nil":           Authorize(nil),
-		"option 0 is nil":               nil,
-		"web: Origins: invalid origin ": Origins("*"),
-	} {
-		serve(t, gateway, o).want(500, want, "GET", "", "")
-	}
+	vtime.Run(t, func(t *testing.T) {
+		gateway := vtime.Net(t, 1).Node(0)
+		for want, o := range map[string]Option{
+			"the token has 0 characters":    Token(" "),
+			"the token has 5 characters":    Token("short"),
+			"does not start with a slash":   Prefix("ops"),
+			"web: Origins: ":                Origins("shop.example"),
+			"with xn--":                     Origins("https://bücher.example"),
+			`unknown kind "maps"`:           Collection("maps", "m"),
+			"the name is empty":             Collection("map", ""),
+			"the function is nil":           Authorize(nil),
+			"option 0 is nil":               nil,
+			"web: Origins: invalid origin ": Origins("*"),
+		} {
+			serve(t, gateway, o).want(500, want, "GET", "", "")
+		}
+	})
 }

@@ -192,19 +192,20 @@ func TestSlowReaderStaysConnected(t *testing.T) {
 	t.Parallel()
 	node := testnet.Loopback(t, 1).Node(0)
 	log := must[*collections.Log[string]](t)(collections.NewLog[string](node, "l"))
-	m := must[*collections.Map[int, string]](t)(collections.NewMap[int, string](node, "m"))
+	m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](node, "m"))
 	value := strings.Repeat("\x01", 1_000_000) // Its JSON has 6 MB, which is more than the socket buffers hold.
 	valueOf[collections.Span](t)(log.Append(t.Context(), value))
-	valueOf[collections.Outcome[string]](t)(m.Put(t.Context(), 1, value))
+	valueOf[collections.Outcome[string]](t)(m.Put(t.Context(), "k", value))
 	h := Handler(node).(*server)
 	h.limits.uploadTimeout, h.limits.writeTimeout = time.Second, 2*time.Second
-	web := httptest.NewUnstartedServer(h)
-	web.Listener = Listener(web.Listener)
-	web.Start()
+	web, c := startServer(t, h, func(web *httptest.Server) {
+		web.Listener = Listener(web.Listener)
+		web.Start()
+	})
 	defer web.Close()
 	var readers sync.WaitGroup
 	for _, path := range []string{"logs/l/tail", "follow?of=maps/m", "logs/l/items?timeout=1s"} {
-		conn := (&client{t: t, base: web.URL}).dial()
+		conn := c.dial()
 		readers.Go(func() {
 			defer conn.Close()
 			if err := conn.(*net.TCPConn).SetReadBuffer(64 << 10); err != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 // valueOf returns a function that fails the test on an error, and otherwise returns the value.
@@ -58,54 +59,57 @@ func wantRest(t *testing.T, body io.Reader, part string) {
 
 func TestHeartbeats(t *testing.T) {
 	t.Parallel()
-	program, gateway := twoNodes(t)
-	q := must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "q"))
-	c := serve(t, gateway)
-	c.want(204, "", "POST", "api/queues/q/take", "") // Only a request without heartbeats waits for the bootstrap.
+	vtime.Run(t, func(t *testing.T) {
+		program, gateway := twoNodes(t)
+		q := must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "q"))
+		c := serve(t, gateway)
+		c.want(204, "", "POST", "api/queues/q/take", "") // Only a request without heartbeats waits for the bootstrap.
 
-	res, body := c.open("POST", "api/queues/q/take?wait=1m", heartbeatHeader, "1ms")
-	if got := res.Header.Get(heartbeatHeader); got != "100ms" {
-		t.Errorf("the interval is %q", got)
-	}
-	skipHeartbeats(t, res, body, 2)
-	valueOf[collections.Outcome[string]](t)(q.Push(t.Context(), 0, "a", "mail"))
-	wantRest(t, body, `{"status":200,"body":{"id":`)
-
-	c.want(200, `{"status":204}`, "POST", "api/queues/q/take?wait=2s", "", heartbeatHeader, "100ms")
-	c.want(204, "", "POST", "api/queues/q/take", "", heartbeatHeader, "25s")
-	c.want(400, `"field":"Mosaik-Heartbeat"`, "POST", "api/queues/q/take", "", heartbeatHeader, "500")
-
-	_, body = c.open("GET", "api/follow?of=queues/q&heartbeat=100ms")
-	start := time.Now()
-	for comments := 0; comments < 2; {
-		if line := valueOf[string](t)(body.ReadString('\n')); strings.HasPrefix(line, ":") {
-			comments++
+		res, body := c.open("POST", "api/queues/q/take?wait=1m", heartbeatHeader, "1ms")
+		if got := res.Header.Get(heartbeatHeader); got != "100ms" {
+			t.Errorf("the interval is %q", got)
 		}
-	}
-	if took := time.Since(start); took >= defaultLimits.heartbeat {
-		t.Errorf("two heartbeats took %v", took)
-	}
+		skipHeartbeats(t, res, body, 2)
+		valueOf[collections.Outcome[string]](t)(q.Push(t.Context(), 0, "a", "mail"))
+		wantRest(t, body, `{"status":200,"body":{"id":`)
+
+		c.want(200, `{"status":204}`, "POST", "api/queues/q/take?wait=2s", "", heartbeatHeader, "100ms")
+		c.want(204, "", "POST", "api/queues/q/take", "", heartbeatHeader, "25s")
+		c.want(400, `"field":"Mosaik-Heartbeat"`, "POST", "api/queues/q/take", "", heartbeatHeader, "500")
+
+		_, body = c.open("GET", "api/follow?of=queues/q&heartbeat=100ms")
+		start := time.Now()
+		for comments := 0; comments < 2; {
+			if line := valueOf[string](t)(body.ReadString('\n')); strings.HasPrefix(line, ":") {
+				comments++
+			}
+		}
+		if took := time.Since(start); took >= defaultLimits.heartbeat {
+			t.Errorf("two heartbeats took %v", took)
+		}
+	})
 }
 
 // http.Server.Shutdown does not wait for long polls and event streams.
 func TestShutdownEndsLongRequests(t *testing.T) {
 	t.Parallel()
-	program, gateway := twoNodes(t)
-	must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "q"))
-	server := httptest.NewServer(Handler(gateway))
-	defer gateway.Close()
-	defer server.Close()
-	c := &client{t, server.URL + "/", server.Client()}
-	_, events := c.open("GET", "api/follow?of=queues/q")
-	c.want(204, "", "POST", "api/queues/q/take", "")
-	res, poll := c.open("POST", "api/queues/q/take?wait=5m", heartbeatHeader, "100ms")
-	skipHeartbeats(t, res, poll, 1)
+	vtime.Run(t, func(t *testing.T) {
+		program, gateway := twoNodes(t)
+		must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "q"))
+		server, c := startServer(t, Handler(gateway), (*httptest.Server).Start)
+		defer gateway.Close()
+		defer server.Close()
+		_, events := c.open("GET", "api/follow?of=queues/q")
+		c.want(204, "", "POST", "api/queues/q/take", "")
+		res, poll := c.open("POST", "api/queues/q/take?wait=5m", heartbeatHeader, "100ms")
+		skipHeartbeats(t, res, poll, 1)
 
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if err := server.Config.Shutdown(ctx); err != nil {
-		t.Fatal(err)
-	}
-	wantRest(t, poll, `{"status":503,"body":{"code":"unavailable"`)
-	wantRest(t, events, `"kind":"ready"`)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := server.Config.Shutdown(ctx); err != nil {
+			t.Fatal(err)
+		}
+		wantRest(t, poll, `{"status":503,"body":{"code":"unavailable"`)
+		wantRest(t, events, `"kind":"ready"`)
+	})
 }

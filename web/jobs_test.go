@@ -7,14 +7,13 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/testnet"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 // serveQueue serves a node that has the queue q. If managed is set, the queue retries a failed job after an hour.
 func serveQueue(t *testing.T, managed bool) (*client, *collections.PriorityQueue[int, string, string]) {
 	t.Helper()
-	t.Parallel()
-	net := testnet.Loopback(t, 1).Node(0)
+	net := vtime.Net(t, 1).Node(0)
 	q := must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](net, "q"))
 	if managed {
 		if _, err := q.SetPolicy(t.Context(), collections.JobPolicy{Backoff: time.Hour}); err != nil {
@@ -34,96 +33,108 @@ func (c *client) takeJob() (j job, path string) {
 }
 
 func TestFailAppliesPolicy(t *testing.T) {
-	c, _ := serveQueue(t, true)
-	c.want(200, "", "PUT", "api/queues/q?key=a", "x")
-	_, path := c.takeJob()
-	c.want(400, "JSON string", "POST", path+"/fail", `{"error":"x"}`, "Content-Type", "application/json")
-	c.want(200, `"ok":true`, "POST", path+"/fail", "mail server down")
-	c.want(409, "aborted", "POST", path+"/fail", "again")
-	var page jobs
-	if err := json.Unmarshal([]byte(c.want(200, `"state":"delayed"`, "GET", "api/queues/q?strong", "")), &page); err != nil {
-		t.Fatal(err)
-	}
-	listed := page.Entries[0]
-	if backoff := listed.Until.Sub(listed.Enqueued); listed.LastError != "mail server down" || backoff < 45*time.Minute || backoff > 76*time.Minute {
-		t.Errorf("got the error %q and a backoff of %v", listed.LastError, backoff)
-	}
-	c.want(200, `"ok":true`, "POST", "api/queues/q/retry?key=a", "")
-	if j, _ := c.takeJob(); j.LastError != listed.LastError || !j.Enqueued.Equal(listed.Enqueued) {
-		t.Errorf("took %+v, listed %+v", j, listed)
-	}
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		c, _ := serveQueue(t, true)
+		c.want(200, "", "PUT", "api/queues/q?key=a", "x")
+		_, path := c.takeJob()
+		c.want(400, "JSON string", "POST", path+"/fail", `{"error":"x"}`, "Content-Type", "application/json")
+		c.want(200, `"ok":true`, "POST", path+"/fail", "mail server down")
+		c.want(409, "aborted", "POST", path+"/fail", "again")
+		var page jobs
+		if err := json.Unmarshal([]byte(c.want(200, `"state":"delayed"`, "GET", "api/queues/q?strong", "")), &page); err != nil {
+			t.Fatal(err)
+		}
+		listed := page.Entries[0]
+		if backoff := listed.Until.Sub(listed.Enqueued); listed.LastError != "mail server down" || backoff < 45*time.Minute || backoff > 76*time.Minute {
+			t.Errorf("got the error %q and a backoff of %v", listed.LastError, backoff)
+		}
+		c.want(200, `"ok":true`, "POST", "api/queues/q/retry?key=a", "")
+		if j, _ := c.takeJob(); j.LastError != listed.LastError || !j.Enqueued.Equal(listed.Enqueued) {
+			t.Errorf("took %+v, listed %+v", j, listed)
+		}
+	})
 }
 
 func TestOnlyPermanentFailureMakesQueueManaged(t *testing.T) {
-	c, q := serveQueue(t, false)
-	c.want(200, "", "PUT", "api/queues/q?key=a", "x", "traceparent", testTraceparent)
-	for _, action := range []string{"/extend", "/snooze", "/fail"} {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		c, q := serveQueue(t, false)
+		c.want(200, "", "PUT", "api/queues/q?key=a", "x", "traceparent", testTraceparent)
+		for _, action := range []string{"/extend", "/snooze", "/fail"} {
+			j, path := c.takeJob()
+			c.want(200, `"ok":true`, "POST", path+action, "")
+			if action == "/extend" {
+				c.want(200, `"ok":true`, "POST", path+"/snooze?delay=1ms", "")
+			}
+			if j.Attempt != 1 {
+				t.Errorf("attempt %d after snoozing, want 1", j.Attempt)
+			}
+		}
 		j, path := c.takeJob()
-		c.want(200, `"ok":true`, "POST", path+action, "")
-		if action == "/extend" {
-			c.want(200, `"ok":true`, "POST", path+"/snooze?delay=1ms", "")
+		if j.Attempt != 2 || q.Status().Jobs.Managed {
+			t.Errorf("attempt %d of a queue with %+v, want 2 of a queue that is not managed", j.Attempt, q.Status().Jobs)
 		}
-		if j.Attempt != 1 {
-			t.Errorf("attempt %d after snoozing, want 1", j.Attempt)
-		}
-	}
-	j, path := c.takeJob()
-	if j.Attempt != 2 || q.Status().Jobs.Managed {
-		t.Errorf("attempt %d of a queue with %+v, want 2 of a queue that is not managed", j.Attempt, q.Status().Jobs)
-	}
-	c.want(200, `"ok":true`, "POST", path+"/fail?permanent", `"no such user"`, "Content-Type", "application/json")
-	c.want(200, `"last_error":"no such user","failed_at":"`, "GET", "api/queues/q?strong&state=failed", "")
+		c.want(200, `"ok":true`, "POST", path+"/fail?permanent", `"no such user"`, "Content-Type", "application/json")
+		c.want(200, `"last_error":"no such user","failed_at":"`, "GET", "api/queues/q?strong&state=failed", "")
+	})
 }
 
 func TestReplacementWaitsForWorker(t *testing.T) {
-	c, q := serveQueue(t, true)
-	for _, action := range []string{"/done", "/return", "/fail", "/snooze?delay=1h"} {
-		c.want(200, "", "PUT", "api/queues/q?key=a", "old")
-		_, path := c.takeJob()
-		c.want(200, "", "PUT", "api/queues/q?key=a", "new")
-		c.want(409, `"superseded":true`, "POST", path+"/extend?lease=1h", "")
-		c.want(204, "", "POST", "api/queues/q/take", "")
-		for j := range q.Jobs() {
-			if delay := j.Until.Sub(j.Enqueued); delay < 59*time.Minute {
-				t.Errorf("the replacement is delayed by %v, want the extended lease", delay)
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		c, q := serveQueue(t, true)
+		for _, action := range []string{"/done", "/return", "/fail", "/snooze?delay=1h"} {
+			c.want(200, "", "PUT", "api/queues/q?key=a", "old")
+			_, path := c.takeJob()
+			c.want(200, "", "PUT", "api/queues/q?key=a", "new")
+			c.want(409, `"superseded":true`, "POST", path+"/extend?lease=1h", "")
+			c.want(204, "", "POST", "api/queues/q/take", "")
+			for j := range q.Jobs() {
+				if delay := j.Until.Sub(j.Enqueued); delay < 59*time.Minute {
+					t.Errorf("the replacement is delayed by %v, want the extended lease", delay)
+				}
 			}
+			c.want(409, "aborted", "POST", path+action, "")
+			j, path := c.takeJob()
+			if string(j.Value) != `"new"` || j.Attempt != 1 || j.LastError != "" {
+				t.Errorf("after %s: took %+v", action, j)
+			}
+			c.want(200, "", "POST", path+"/done", "")
 		}
-		c.want(409, "aborted", "POST", path+action, "")
-		j, path := c.takeJob()
-		if string(j.Value) != `"new"` || j.Attempt != 1 || j.LastError != "" {
-			t.Errorf("after %s: took %+v", action, j)
-		}
-		c.want(200, "", "POST", path+"/done", "")
-	}
+	})
 }
 
 const testTraceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 // A node without tracing passes the trace context of a push on to the worker, and ignores malformed headers.
 func TestPushForwardsTraceContext(t *testing.T) {
-	c, _ := serveQueue(t, true)
-	valid := traceContext{testTraceparent, "vendor=1", "user=ann"}
-	for _, x := range []struct {
-		method, query, parent, ifNoneMatch string
-		want                               traceContext
-	}{
-		{"POST", "", testTraceparent, "", valid},
-		{"PUT", "?key=a&delay=1ms", testTraceparent, "", valid},
-		{"PUT", "?key=a", testTraceparent, "*", valid},
-		{"POST", "", "01" + testTraceparent[2:] + "-future", "", valid},
-		{"POST", "", testTraceparent + "-extra", "", traceContext{}},
-		{"POST", "", "00-" + strings.Repeat("0", 32) + testTraceparent[35:], "", traceContext{}},
-		{"POST", "", "garbage", "", traceContext{}},
-	} {
-		headers := []string{"traceparent", x.parent, "tracestate", valid.State, "baggage", valid.Baggage, "Idempotency-Key", x.query + x.parent}
-		if x.ifNoneMatch != "" {
-			headers = append(headers, "If-None-Match", x.ifNoneMatch)
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		c, _ := serveQueue(t, true)
+		valid := traceContext{testTraceparent, "vendor=1", "user=ann"}
+		for _, x := range []struct {
+			method, query, parent, ifNoneMatch string
+			want                               traceContext
+		}{
+			{"POST", "", testTraceparent, "", valid},
+			{"PUT", "?key=a&delay=1ms", testTraceparent, "", valid},
+			{"PUT", "?key=a", testTraceparent, "*", valid},
+			{"POST", "", "01" + testTraceparent[2:] + "-future", "", valid},
+			{"POST", "", testTraceparent + "-extra", "", traceContext{}},
+			{"POST", "", "00-" + strings.Repeat("0", 32) + testTraceparent[35:], "", traceContext{}},
+			{"POST", "", "garbage", "", traceContext{}},
+		} {
+			headers := []string{"traceparent", x.parent, "tracestate", valid.State, "baggage", valid.Baggage, "Idempotency-Key", x.query + x.parent}
+			if x.ifNoneMatch != "" {
+				headers = append(headers, "If-None-Match", x.ifNoneMatch)
+			}
+			c.want(200, "", x.method, "api/queues/q"+x.query, "x", headers...)
+			j, path := c.takeJob()
+			if j.Trace != x.want {
+				t.Errorf("%+v: got %+v", x, j.Trace)
+			}
+			c.want(200, "", "POST", path+"/done", "")
 		}
-		c.want(200, "", x.method, "api/queues/q"+x.query, "x", headers...)
-		j, path := c.takeJob()
-		if j.Trace != x.want {
-			t.Errorf("%+v: got %+v", x, j.Trace)
-		}
-		c.want(200, "", "POST", path+"/done", "")
-	}
+	})
 }

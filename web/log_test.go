@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 // tail opens the event stream of the cluster's log.
@@ -220,16 +221,18 @@ func TestLogWorkers(t *testing.T) {
 // A token in the query authenticates a tail, and no other request. A reader cannot acquire a cursor.
 func TestLogScopes(t *testing.T) {
 	t.Parallel()
-	program, gateway := twoNodes(t)
-	must[*collections.Log[int]](t)(collections.NewLog[int](program, "orders"))
-	i := newIssuer(t)
-	c, token := serve(t, gateway, i.option), i.issue(time.Hour, "read:log/orders")
-	c.want(200, `"first":1`, "POST", "api/logs/orders", "1", bearer(i.issue(time.Hour, "write:log/orders"))...)
-	c.want(400, "item 2 of 2", "POST", "api/logs/orders/batch", `[1, "2"]`, bearer(i.issue(time.Hour, "write:*"))...)
-	c.want(200, `"value":1`, "GET", "api/logs/orders/items", "", bearer(token)...)
-	c.want(403, "consume:log/orders", "POST", "api/logs/orders/cursors/a/acquire", "", bearer(token)...)
-	c.want(403, "read:log/other", "GET", "api/logs/other/tail?token="+token, "")
-	c.want(401, "", "GET", "api/logs/orders/cursors/tail?token="+token, "")
-	events := eventStream(t, Handler(gateway, i.option), localRequest("GET", "/api/logs/orders/tail?token="+token, ""))
-	events.expect(`"start"`, `"value":1`)
+	vtime.Run(t, func(t *testing.T) {
+		program, gateway := twoNodes(t)
+		must[*collections.Log[int]](t)(collections.NewLog[int](program, "orders"))
+		i := newIssuer(t)
+		c, token := serve(t, gateway, i.option), i.issue(time.Hour, "read:log/orders")
+		c.want(200, `"first":1`, "POST", "api/logs/orders", "1", bearer(i.issue(time.Hour, "write:log/orders"))...)
+		c.want(400, "item 2 of 2", "POST", "api/logs/orders/batch", `[1, "2"]`, bearer(i.issue(time.Hour, "write:*"))...)
+		c.want(200, `"value":1`, "GET", "api/logs/orders/items", "", bearer(token)...)
+		c.want(403, "consume:log/orders", "POST", "api/logs/orders/cursors/a/acquire", "", bearer(token)...)
+		c.want(403, "read:log/other", "GET", "api/logs/other/tail?token="+token, "")
+		c.want(401, "", "GET", "api/logs/orders/cursors/tail?token="+token, "")
+		events := eventStream(t, Handler(gateway, i.option), localRequest("GET", "/api/logs/orders/tail?token="+token, ""))
+		events.expect(`"start"`, `"value":1`)
+	})
 }

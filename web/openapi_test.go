@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/streams"
 )
 
@@ -18,92 +19,94 @@ import (
 // document to that file for external validators.
 func TestOpenAPI(t *testing.T) {
 	t.Parallel()
-	program, gateway := twoNodes(t)
-	for _, name := range []string{"ask", "get-user", "get_user"} {
-		must[*functions.Handler](t)(functions.Serve(program, name, func(context.Context, question) (int, error) { return 0, nil }))
-	}
-	must[*functions.Handler](t)(functions.ServeStream(program, "count it", func(context.Context, int, func(int) error) error { return nil }))
-	must[*streams.Producer[price]](t)(streams.Produce[price](program, streams.Named("prices")))
-	// on the handler's node
-	stock := must[*collections.Map[string, price]](t)(collections.NewMap[string, price](gateway, "stock"))
-	if _, err := stock.Put(t.Context(), "a", price{}); err != nil {
-		t.Fatal(err)
-	}
-	sold := must[*collections.Map[string, price]](t)(collections.NewMap[string, price](program, "sold")) // on the other node only
-	if _, err := sold.Put(t.Context(), "a", price{}); err != nil {
-		t.Fatal(err)
-	}
-	c := serve(t, gateway)
-	c.want(200, `"ok":true`, "PUT", "api/maps/stock/a", `{"Amount":1}`)
-	if text := c.want(200, "", "GET", "api/openapi.json", ""); strings.Contains(text, "/api/maps/sold") {
-		t.Error("the node has opened a collection of another node without a request for it")
-	}
-	text := c.want(200, "", "GET", "api/openapi.json?all", "")
-	if out := os.Getenv("OPENAPI_OUT"); out != "" {
-		if err := os.WriteFile(out, []byte(text), 0o644); err != nil {
+	vtime.Run(t, func(t *testing.T) {
+		program, gateway := twoNodes(t)
+		for _, name := range []string{"ask", "get-user", "get_user"} {
+			must[*functions.Handler](t)(functions.Serve(program, name, func(context.Context, question) (int, error) { return 0, nil }))
+		}
+		must[*functions.Handler](t)(functions.ServeStream(program, "count it", func(context.Context, int, func(int) error) error { return nil }))
+		must[*streams.Producer[price]](t)(streams.Produce[price](program, streams.Named("prices")))
+		// on the handler's node
+		stock := must[*collections.Map[string, price]](t)(collections.NewMap[string, price](gateway, "stock"))
+		if _, err := stock.Put(t.Context(), "a", price{}); err != nil {
 			t.Fatal(err)
 		}
-	}
-	var doc struct {
-		Paths map[string]map[string]struct {
-			OperationID string
-			Parameters  []struct{ Name, In string }
-			RequestBody struct {
-				Content map[string]struct{ Schema json.RawMessage }
+		sold := must[*collections.Map[string, price]](t)(collections.NewMap[string, price](program, "sold")) // on the other node only
+		if _, err := sold.Put(t.Context(), "a", price{}); err != nil {
+			t.Fatal(err)
+		}
+		c := serve(t, gateway)
+		c.want(200, `"ok":true`, "PUT", "api/maps/stock/a", `{"Amount":1}`)
+		if text := c.want(200, "", "GET", "api/openapi.json", ""); strings.Contains(text, "/api/maps/sold") {
+			t.Error("the node has opened a collection of another node without a request for it")
+		}
+		text := c.want(200, "", "GET", "api/openapi.json?all", "")
+		if out := os.Getenv("OPENAPI_OUT"); out != "" {
+			if err := os.WriteFile(out, []byte(text), 0o644); err != nil {
+				t.Fatal(err)
 			}
 		}
-		Components struct{ Schemas map[string]json.RawMessage }
-	}
-	if err := json.Unmarshal([]byte(text), &doc); err != nil {
-		t.Fatal(err)
-	}
-	ids := make(map[string]string)
-	for path, operations := range doc.Paths {
-		for method, o := range operations {
-			if at := method + " " + path; ids[o.OperationID] != "" {
-				t.Errorf("%s and %s have the id %s", at, ids[o.OperationID], o.OperationID)
-			} else {
-				ids[o.OperationID] = at
+		var doc struct {
+			Paths map[string]map[string]struct {
+				OperationID string
+				Parameters  []struct{ Name, In string }
+				RequestBody struct {
+					Content map[string]struct{ Schema json.RawMessage }
+				}
+			}
+			Components struct{ Schemas map[string]json.RawMessage }
+		}
+		if err := json.Unmarshal([]byte(text), &doc); err != nil {
+			t.Fatal(err)
+		}
+		ids := make(map[string]string)
+		for path, operations := range doc.Paths {
+			for method, o := range operations {
+				if at := method + " " + path; ids[o.OperationID] != "" {
+					t.Errorf("%s and %s have the id %s", at, ids[o.OperationID], o.OperationID)
+				} else {
+					ids[o.OperationID] = at
+				}
 			}
 		}
-	}
-	for _, r := range routes() {
-		path := r.path
-		if r.queryKeyOnly {
-			path = r.queryKeyPath()
+		for _, r := range routes() {
+			path := r.path
+			if r.queryKeyOnly {
+				path = r.queryKeyPath()
+			}
+			o, ok := doc.Paths["/"+path][strings.ToLower(r.method)]
+			params := strings.Count(r.path, "{") + len(r.params)
+			if r.conditional {
+				params += 2
+			}
+			if r.forwardsTrace {
+				params += 3
+			}
+			if !isSafeMethod(r.method) {
+				params += 3 // Idempotency-Key, Mosaik-Idempotency and Mosaik-Server
+			}
+			if !ok || len(o.Parameters) != params {
+				t.Errorf("%s %s: got %+v", r.method, r.path, o)
+			}
+			if r.summary == "" || r.response == nil {
+				t.Errorf("%s %s has no summary or no response type", r.method, r.path)
+			}
 		}
-		o, ok := doc.Paths["/"+path][strings.ToLower(r.method)]
-		params := strings.Count(r.path, "{") + len(r.params)
-		if r.conditional {
-			params += 2
+		for path, field := range map[string]string{
+			"post /api/functions/ask": `"Text"`, "post /api/functions/count%20it": `"integer"`, "post /api/streams/prices": `"Currency"`, "put /api/maps/stock/{key}": `"Currency"`,
+			"put /api/maps/sold/{key}": `"Currency"`,
+		} {
+			method, at, _ := strings.Cut(path, " ")
+			if got := doc.Paths[at][method].RequestBody.Content["application/json"].Schema; !strings.Contains(string(got), field) {
+				t.Errorf("%s: got request schema %s, want it to contain %s", path, got, field)
+			}
 		}
-		if r.forwardsTrace {
-			params += 3
+		for ref := range strings.SplitSeq(text, `"$ref":"#/components/schemas/`) {
+			if name, _, ok := strings.Cut(ref, `"`); ok && !strings.HasPrefix(ref, "{") && doc.Components.Schemas[name] == nil {
+				t.Errorf("schema %s is missing", name)
+			}
 		}
-		if !isSafeMethod(r.method) {
-			params += 3 // Idempotency-Key, Mosaik-Idempotency and Mosaik-Server
-		}
-		if !ok || len(o.Parameters) != params {
-			t.Errorf("%s %s: got %+v", r.method, r.path, o)
-		}
-		if r.summary == "" || r.response == nil {
-			t.Errorf("%s %s has no summary or no response type", r.method, r.path)
-		}
-	}
-	for path, field := range map[string]string{
-		"post /api/functions/ask": `"Text"`, "post /api/functions/count%20it": `"integer"`, "post /api/streams/prices": `"Currency"`, "put /api/maps/stock/{key}": `"Currency"`,
-		"put /api/maps/sold/{key}": `"Currency"`,
-	} {
-		method, at, _ := strings.Cut(path, " ")
-		if got := doc.Paths[at][method].RequestBody.Content["application/json"].Schema; !strings.Contains(string(got), field) {
-			t.Errorf("%s: got request schema %s, want it to contain %s", path, got, field)
-		}
-	}
-	for ref := range strings.SplitSeq(text, `"$ref":"#/components/schemas/`) {
-		if name, _, ok := strings.Cut(ref, `"`); ok && !strings.HasPrefix(ref, "{") && doc.Components.Schemas[name] == nil {
-			t.Errorf("schema %s is missing", name)
-		}
-	}
+	})
 }
 
 // The document prefers keys in the query, and describes the headers for conditional writes and retries.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -38,28 +39,30 @@ func wantResponse(t *testing.T, h http.Handler, r *http.Request, status int, par
 // Without a token, requests that show signs of a proxy are rejected. Direct HTTP/1.0 clients are accepted.
 func TestProxyDetection(t *testing.T) {
 	t.Parallel()
-	gateway := testnet.Loopback(t, 1).Node(0)
-	const token = "correct horse battery"
-	open, closed := Handler(gateway), Handler(gateway, Token(token))
-	for _, c := range []struct {
-		minor, status int
-		header, value string
-	}{
-		{0, 403, "Connection", "close"},
-		{0, 200, "Connection", "keep-alive"},
-		{0, 200, "Accept", "*/*"},
-		{1, 200, "Connection", "close"},
-		{1, 403, "Via", "1.1 proxy"},
-		{1, 403, "X-Forwarded-Proto", "https"},
-		{1, 403, "X-Forwarded-Host", "shop.example"},
-		{1, 403, "X-Original-URI", "/api/maps"},
-	} {
-		r := localRequest("GET", "/api/maps", "", c.header, c.value)
-		r.ProtoMinor = c.minor
-		wantResponse(t, open, r, c.status, map[int]string{200: "names", 403: c.header}[c.status])
-		r.Header.Set("Authorization", "Bearer "+token)
-		wantResponse(t, closed, r, 200, "names")
-	}
+	vtime.Run(t, func(t *testing.T) {
+		gateway := vtime.Net(t, 1).Node(0)
+		const token = "correct horse battery"
+		open, closed := Handler(gateway), Handler(gateway, Token(token))
+		for _, c := range []struct {
+			minor, status int
+			header, value string
+		}{
+			{0, 403, "Connection", "close"},
+			{0, 200, "Connection", "keep-alive"},
+			{0, 200, "Accept", "*/*"},
+			{1, 200, "Connection", "close"},
+			{1, 403, "Via", "1.1 proxy"},
+			{1, 403, "X-Forwarded-Proto", "https"},
+			{1, 403, "X-Forwarded-Host", "shop.example"},
+			{1, 403, "X-Original-URI", "/api/maps"},
+		} {
+			r := localRequest("GET", "/api/maps", "", c.header, c.value)
+			r.ProtoMinor = c.minor
+			wantResponse(t, open, r, c.status, map[int]string{200: "names", 403: c.header}[c.status])
+			r.Header.Set("Authorization", "Bearer "+token)
+			wantResponse(t, closed, r, 200, "names")
+		}
+	})
 }
 
 // logBuffer collects the log of a node.
@@ -129,12 +132,14 @@ func testKeysBehindProxy(t *testing.T) {
 // Pages of allowed origins may send W3C trace context and baggage.
 func TestTraceHeadersInPreflight(t *testing.T) {
 	t.Parallel()
-	w := httptest.NewRecorder()
-	Handler(testnet.Loopback(t, 1).Node(0), Origins("https://shop.example")).ServeHTTP(w,
-		localRequest("OPTIONS", "/api/maps/m", "", "Origin", "https://shop.example", "Access-Control-Request-Method", "PUT"))
-	for _, name := range []string{"traceparent", "tracestate", "baggage"} {
-		if allowed := w.Header().Get("Access-Control-Allow-Headers"); !strings.Contains(allowed, name) {
-			t.Errorf("%s is not in %q", name, allowed)
+	vtime.Run(t, func(t *testing.T) {
+		w := httptest.NewRecorder()
+		Handler(vtime.Net(t, 1).Node(0), Origins("https://shop.example")).ServeHTTP(w,
+			localRequest("OPTIONS", "/api/maps/m", "", "Origin", "https://shop.example", "Access-Control-Request-Method", "PUT"))
+		for _, name := range []string{"traceparent", "tracestate", "baggage"} {
+			if allowed := w.Header().Get("Access-Control-Allow-Headers"); !strings.Contains(allowed, name) {
+				t.Errorf("%s is not in %q", name, allowed)
+			}
 		}
-	}
+	})
 }

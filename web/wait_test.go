@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 // awaitRequests waits until h has exactly n requests in flight.
@@ -47,44 +48,46 @@ func TestDisconnectCancelsWait(t *testing.T) {
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			t.Parallel()
-			program, gateway := twoNodes(t)
-			q := must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "mails"))
-			lease, err := must[*collections.Lock](t)(collections.NewLock(program, "nightly")).Acquire(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			h := Handler(gateway).(*server)
-			c := serveHandler(t, gateway, h)
-			c.want(200, "", "GET", "api/queues/mails?strong", "")
-			c.want(200, "", "GET", "api/locks/nightly?strong", "")
-			awaitRequests(t, h, 0)
-
-			disconnect := c.startPost(x.path, "k", h.id)
-			awaitRequests(t, h, 1)
-			disconnect()
-			awaitRequests(t, h, 0)
-
-			// The retry arrives before the server notices that the first connection is lost.
-			disconnect = c.startPost(x.path, "k", h.id)
-			awaitRequests(t, h, 1)
-			body := make(chan string, 1)
-			go func() {
-				defer close(body)
-				body <- c.want(200, x.want, "POST", x.path, "", "Idempotency-Key", "k", serverHeader, h.id)
-			}()
-			awaitRequests(t, h, 2)
-			disconnect()
-			awaitRequests(t, h, 1)
-			for _, key := range []string{"a", "b"} {
-				if _, err := q.Push(t.Context(), 0, key, "mail"); err != nil {
+			vtime.Run(t, func(t *testing.T) {
+				program, gateway := twoNodes(t)
+				q := must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "mails"))
+				lease, err := must[*collections.Lock](t)(collections.NewLock(program, "nightly")).Acquire(t.Context())
+				if err != nil {
 					t.Fatal(err)
 				}
-			}
-			if err := lease.Release(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			c.want(200, <-body, "POST", x.path, "", "Idempotency-Key", "k", serverHeader, h.id)
-			c.want(200, `"key":"b","value":"mail","state":"ready"}`, "GET", "api/queues/mails?strong", "")
+				h := Handler(gateway).(*server)
+				c := serveHandler(t, gateway, h)
+				c.want(200, "", "GET", "api/queues/mails?strong", "")
+				c.want(200, "", "GET", "api/locks/nightly?strong", "")
+				awaitRequests(t, h, 0)
+
+				disconnect := c.startPost(x.path, "k", h.id)
+				awaitRequests(t, h, 1)
+				disconnect()
+				awaitRequests(t, h, 0)
+
+				// The retry arrives before the server notices that the first connection is lost.
+				disconnect = c.startPost(x.path, "k", h.id)
+				awaitRequests(t, h, 1)
+				body := make(chan string, 1)
+				go func() {
+					defer close(body)
+					body <- c.want(200, x.want, "POST", x.path, "", "Idempotency-Key", "k", serverHeader, h.id)
+				}()
+				awaitRequests(t, h, 2)
+				disconnect()
+				awaitRequests(t, h, 1)
+				for _, key := range []string{"a", "b"} {
+					if _, err := q.Push(t.Context(), 0, key, "mail"); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if err := lease.Release(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				c.want(200, <-body, "POST", x.path, "", "Idempotency-Key", "k", serverHeader, h.id)
+				c.want(200, `"key":"b","value":"mail","state":"ready"}`, "GET", "api/queues/mails?strong", "")
+			})
 		})
 	}
 }
@@ -92,21 +95,18 @@ func TestDisconnectCancelsWait(t *testing.T) {
 // A short wait on an empty queue returns on time, and is still long enough to claim a ready job.
 func TestTakeWithShortWait(t *testing.T) {
 	t.Parallel()
-	program, gateway := twoNodes(t)
-	q := must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "mails"))
-	if _, err := q.Push(t.Context(), 0, "a", "mail"); err != nil {
-		t.Fatal(err)
-	}
-	c := serve(t, gateway)
-	c.want(200, `"attempt":1,`, "POST", "api/queues/mails/take?wait=1ns&lease=1h", "")
-	const tooLong = 2 * time.Second
-	took := tooLong
-	for n := 0; n < 3 && took >= tooLong; n++ { // A busy host may delay a response.
+	vtime.Run(t, func(t *testing.T) {
+		program, gateway := twoNodes(t)
+		q := must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "mails"))
+		if _, err := q.Push(t.Context(), 0, "a", "mail"); err != nil {
+			t.Fatal(err)
+		}
+		c := serve(t, gateway)
+		c.want(200, `"attempt":1,`, "POST", "api/queues/mails/take?wait=1ns&lease=1h", "")
 		start := time.Now()
 		c.want(204, "", "POST", "api/queues/mails/take?wait=100ms", "")
-		took = time.Since(start)
-	}
-	if took < 100*time.Millisecond || took >= tooLong {
-		t.Errorf("wait=100ms took %v", took)
-	}
+		if took := time.Since(start); took < 100*time.Millisecond || took >= 2*time.Second {
+			t.Errorf("wait=100ms took %v", took)
+		}
+	})
 }

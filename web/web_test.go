@@ -11,10 +11,11 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
-	"github.com/mosaik-go/mosaik/testnet"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 func TestMain(m *testing.M) {
@@ -34,7 +35,7 @@ type client struct {
 	http *http.Client
 }
 
-// serve serves the handler of a node on a loopback address.
+// serve serves the handler of a node until the test finishes.
 func serve(t *testing.T, net *mosaik.Network, opts ...Option) *client {
 	t.Helper()
 	return serveHandler(t, net, Handler(net, opts...))
@@ -42,13 +43,11 @@ func serve(t *testing.T, net *mosaik.Network, opts ...Option) *client {
 
 func serveHandler(t *testing.T, net *mosaik.Network, h http.Handler) *client {
 	t.Helper()
-	server := httptest.NewServer(h)
+	server, c := startServer(t, h, (*httptest.Server).Start)
 	t.Cleanup(func() {
 		server.Close()
 		net.Close() // Close first, or the program would wait for this node when it leaves its collections.
 	})
-	c := &client{t, server.URL + "/", server.Client()}
-	c.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return c
 }
 
@@ -96,7 +95,7 @@ func (c *client) want(status int, part, method, path, body string, headers ...st
 // twoNodes returns two connected nodes: program opens the collections, and gateway serves the handler.
 func twoNodes(t *testing.T) (program, gateway *mosaik.Network) {
 	t.Helper()
-	net := testnet.Loopback(t, 2)
+	net := vtime.Net(t, 2)
 	net.DiscoverAll(t.Context())
 	return net.Node(0), net.Node(1)
 }
@@ -108,40 +107,44 @@ type price struct {
 
 func TestMaps(t *testing.T) {
 	t.Parallel()
-	program, gateway := twoNodes(t)
-	stock := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](program, "stock"))
-	prices := must[*collections.Map[int, price]](t)(collections.NewMap[int, price](program, "prices"))
-	if _, err := stock.Put(t.Context(), "apples", 3); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := prices.Put(t.Context(), 10, price{5, "EUR"}); err != nil {
-		t.Fatal(err)
-	}
-	c := serve(t, gateway)
-	c.want(200, `3`, "GET", "api/maps/stock/apples?strong", "")
-	c.want(404, `"code":"not_found"`, "GET", "api/maps/stock/pears", "")
-	c.want(404, `available: \"prices\", \"stock\"`, "GET", "api/maps/stok/pears", "")
-	c.want(200, `{"value":null,"ok":false,"version":`, "PUT", "api/maps/stock/pears", "4")
-	c.want(200, `{"value":6,"ok":true,`, "POST", "api/maps/stock/pears/add", "2")
-	c.want(200, `{"value":7,"ok":true,`, "POST", "api/maps/stock/pears/add", "")
-	c.want(200, `{"entries":[{"key":"apples","value":3},{"key":"pears","value":7}],"version":`, "GET", "api/maps/stock", "")
-	c.want(200, `"next":"apples"`, "GET", "api/maps/stock?limit=1", "")
-	c.want(200, `{"entries":[{"key":"pears","value":7}],`, "GET", "api/maps/stock?after=apples", "")
-	c.want(200, `{"entries":[{"key":"pears","value":7}],`, "GET", "api/maps/stock?prefix=p", "")
-	c.want(200, `{"value":7,"ok":true,`, "DELETE", "api/maps/stock/pears", "")
+	vtime.Run(t, func(t *testing.T) {
+		program, gateway := twoNodes(t)
+		stock := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](program, "stock"))
+		prices := must[*collections.Map[int, price]](t)(collections.NewMap[int, price](program, "prices"))
+		if _, err := stock.Put(t.Context(), "apples", 3); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := prices.Put(t.Context(), 10, price{5, "EUR"}); err != nil {
+			t.Fatal(err)
+		}
+		c := serve(t, gateway)
+		c.want(200, `3`, "GET", "api/maps/stock/apples?strong", "")
+		c.want(404, `"code":"not_found"`, "GET", "api/maps/stock/pears", "")
+		c.want(404, `available: \"prices\", \"stock\"`, "GET", "api/maps/stok/pears", "")
+		c.want(200, `{"value":null,"ok":false,"version":`, "PUT", "api/maps/stock/pears", "4")
+		c.want(200, `{"value":6,"ok":true,`, "POST", "api/maps/stock/pears/add", "2")
+		c.want(200, `{"value":7,"ok":true,`, "POST", "api/maps/stock/pears/add", "")
+		c.want(200, `{"entries":[{"key":"apples","value":3},{"key":"pears","value":7}],"version":`, "GET", "api/maps/stock", "")
+		c.want(200, `"next":"apples"`, "GET", "api/maps/stock?limit=1", "")
+		c.want(200, `{"entries":[{"key":"pears","value":7}],`, "GET", "api/maps/stock?after=apples", "")
+		c.want(200, `{"entries":[{"key":"pears","value":7}],`, "GET", "api/maps/stock?prefix=p", "")
+		c.want(200, `{"value":7,"ok":true,`, "DELETE", "api/maps/stock/pears", "")
 
-	c.want(200, `{"Amount":5,"Currency":"EUR"}`, "GET", "api/maps/prices/10?strong", "")
-	c.want(200, `"ok":false`, "PUT", "api/maps/prices/9", `{"Amount":1,"Currency":"USD"}`, "Content-Type", "application/json")
-	c.want(200, `{"entries":[{"key":10,`, "GET", "api/maps/prices?after=9", "")
-	c.want(400, `"message":"field Currency must be string, not 7","effect":"none","field":"Currency"`, "PUT", "api/maps/prices/9", `{"Amount":1,"Currency":7}`, "Content-Type", "application/json")
-	c.want(400, `unknown field \"Currencey\"`, "PUT", "api/maps/prices/9", `{"Amount":1,"Currencey":"EUR"}`)
+		c.want(200, `{"Amount":5,"Currency":"EUR"}`, "GET", "api/maps/prices/10?strong", "")
+		c.want(200, `"ok":false`, "PUT", "api/maps/prices/9", `{"Amount":1,"Currency":"USD"}`, "Content-Type", "application/json")
+		c.want(200, `{"entries":[{"key":10,`, "GET", "api/maps/prices?after=9", "")
+		c.want(400, `"message":"field Currency must be string, not 7","effect":"none","field":"Currency"`, "PUT", "api/maps/prices/9", `{"Amount":1,"Currency":7}`, "Content-Type", "application/json")
+		c.want(400, `unknown field \"Currencey\"`, "PUT", "api/maps/prices/9", `{"Amount":1,"Currencey":"EUR"}`)
+	})
 }
 
 // Writes honor If-Match and If-None-Match, and reads honor If-None-Match.
+//
+// The test uses sockets in every tier, to cover reads and writes from an HTTP client to a remote member.
 func TestConditionalWrites(t *testing.T) {
 	t.Parallel()
 	program, gateway := twoNodes(t)
-	m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "m"))
+	m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "m", collections.WithGroup(groups.BootstrapAlone())))
 	if _, err := m.Put(t.Context(), "a", "1"); err != nil {
 		t.Fatal(err)
 	}
@@ -167,12 +170,14 @@ func TestConditionalWrites(t *testing.T) {
 
 func TestStatus(t *testing.T) {
 	t.Parallel()
-	program, gateway := twoNodes(t)
-	c := serve(t, gateway)
-	text := c.want(200, program.ID().String(), "GET", "api/status", "")
-	if !strings.Contains(text, gateway.ID().String()) {
-		t.Errorf("the node of the handler is not in %s", text)
-	}
-	c.want(200, "<!doctype html>", "GET", "", "")
-	c.want(200, "color-scheme", "GET", "page/style.css", "")
+	vtime.Run(t, func(t *testing.T) {
+		program, gateway := twoNodes(t)
+		c := serve(t, gateway)
+		text := c.want(200, program.ID().String(), "GET", "api/status", "")
+		if !strings.Contains(text, gateway.ID().String()) {
+			t.Errorf("the node of the handler is not in %s", text)
+		}
+		c.want(200, "<!doctype html>", "GET", "", "")
+		c.want(200, "color-scheme", "GET", "page/style.css", "")
+	})
 }
