@@ -136,6 +136,7 @@ func (c *call) openCollection(ctx context.Context, k *kind, name string) error {
 	if c.stale && cached.wasOnline.Load() || cached.Connection().Online {
 		return nil
 	}
+	waitsForQuorum := c.waitsForQuorum() // The result changes if the collection comes online just as the wait ends.
 	wait, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(cached.reachable(), cancel)()
@@ -146,7 +147,7 @@ func (c *call) openCollection(ctx context.Context, k *kind, name string) error {
 		return err
 	case c.stale:
 		return nil
-	case !c.waitsForQuorum():
+	case !waitsForQuorum:
 		return c.collection.offline(effectNone)
 	case c.waitEnd.IsZero():
 		return cached.Online(ctx)

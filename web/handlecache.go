@@ -103,6 +103,7 @@ func (c *cachedCollection) monitor(ctx context.Context, endPeriod context.Cancel
 		outage := time.AfterFunc(timeout, endPeriod)
 		online := c.awaitOnline(ctx)
 		if !outage.Stop() && online {
+			endPeriod() // The period must end before wasOnline is set, and the timer may not have ended it yet.
 			endPeriod = c.startPeriod(ctx)
 		}
 		if !online {

@@ -8,7 +8,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/testnet"
 )
 
 func TestReadsAreLinearizable(t *testing.T) {
@@ -176,5 +181,21 @@ func TestServerWithoutPeers(t *testing.T) {
 		// The same applies to a failure before the request reaches its route.
 		c.Node(outsider).Close()
 		c.want(outsider, 200, `: {"code":"unavailable"`, "GET follow?of=queues/c", "", accept, events)
+	})
+}
+
+// A write to a starting collection keeps waiting if wasOnline is set before the write notices connectTimeout. This happens
+// when the collection comes online at that instant. The test sets the flag itself to force the order.
+func TestWriteWaitsForStartingCollection(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		node := testnet.Simulated(t, 1).Node(0)
+		delay := collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: connectTimeout + time.Millisecond}))
+		must[*collections.Map[string, int]](t)(collections.NewMap[string, int](node, "m", delay))
+		h := quietHandler(node).(*server)
+		cached := valueOf[*cachedCollection](t)(h.handles.get(t.Context(), mapKind, "m"))
+		defer h.handles.put(cached)
+		time.AfterFunc(connectTimeout-time.Millisecond, func() { cached.wasOnline.Store(true) })
+		wantResponse(t, h, localRequest("PUT", "/api/maps/m?key=k", "1"), 200, "")
 	})
 }
