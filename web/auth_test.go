@@ -9,95 +9,94 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
-	"github.com/mosaik-go/mosaik/testnet"
 )
 
 // Access is controlled correctly without a token, with a token, and with Authorize.
-//
-// The test uses sockets, because access depends on the client's address.
 func TestAccessControl(t *testing.T) {
 	t.Parallel()
-	gateway := testnet.Loopback(t, 1).Node(0)
-	const token = "correct horse battery"
-	open, closed := serve(t, gateway), serve(t, gateway, Token(token))
-	app := serve(t, gateway, Authorize(func(r *http.Request) error {
-		switch r.Header.Get("User") {
-		case "ann":
-			return nil
-		case "":
-			return functions.Errorf(functions.Unauthenticated, "sign in first")
-		}
-		return errors.New("not you")
-	}))
-	shop := serve(t, gateway, Origins("https://Shop.example:443/"), Token(token))
-	reader := serve(t, gateway, ReadOnly())
-	for _, c := range []struct {
-		name    string
-		client  *client
-		status  int
-		method  string
-		path    string
-		headers string // name=value pairs separated by |
-	}{
-		{"program", open, 200, "GET", "api/maps", ""},
-		{"localhost", open, 200, "GET", "api/maps", "Host=localhost:7070"},
-		{"IPv6", open, 200, "GET", "api/maps", "Host=[::1]:7070"},
-		{"rebinding", open, 403, "GET", "api/maps", "Host=evil.example:7070"},
-		{"rebinding of the page", open, 403, "GET", "", "Host=evil.example:7070"},
-		{"proxy", open, 403, "GET", "api/maps", "X-Forwarded-For=192.0.2.1"},
-		{"own page", open, 503, "PUT", "api/maps/m/a", "Sec-Fetch-Site=same-origin"},
-		{"form of another site", open, 403, "POST", "api/maps/m/clear", "Sec-Fetch-Site=cross-site"},
-		{"form in an old browser", open, 403, "POST", "api/maps/m/clear", "Origin=https://evil.example"},
-		{"read by another site", open, 403, "GET", "api/maps", "Sec-Fetch-Site=cross-site|Sec-Fetch-Mode=cors"},
-		{"read by another port", open, 403, "GET", "api/maps", "Sec-Fetch-Site=same-site|Sec-Fetch-Mode=cors"},
-		{"read in an old browser", open, 403, "GET", "api/maps", "Origin=https://evil.example"},
-		{"link from another site", open, 200, "GET", "", "Sec-Fetch-Site=cross-site|Sec-Fetch-Mode=navigate"},
-		{"no token", closed, 401, "GET", "api/maps", ""},
-		{"token", closed, 200, "GET", "api/maps", "Authorization=Bearer " + token},
-		{"token with another host name", closed, 200, "GET", "api/maps", "Host=shop.example|Authorization=bearer " + token},
-		{"wrong token", closed, 401, "GET", "api/maps", "Authorization=Bearer correct horse"},
-		{"files need no token", closed, 200, "GET", "page/style.css", ""},
-		{"user", app, 200, "GET", "api/maps", "User=ann|Host=shop.example"},
-		{"unknown user", app, 401, "GET", "api/maps", ""},
-		{"other user", app, 403, "GET", "api/maps", "User=bob"},
-		{"allowed origin", shop, 200, "GET", "api/maps", "Origin=https://shop.example|Sec-Fetch-Site=cross-site|Authorization=Bearer " + token},
-		{"allowed origin without token", shop, 401, "GET", "api/maps", "Origin=https://shop.example|Sec-Fetch-Site=cross-site"},
-		{"other origin", shop, 403, "GET", "api/maps", "Origin=https://evil.example|Sec-Fetch-Site=cross-site|Authorization=Bearer " + token},
-		{"read-only", reader, 200, "GET", "api/maps", ""},
-		{"read-only write", reader, 403, "PUT", "api/maps/m/a", ""},
-		{"read-only call", reader, 403, "POST", "api/functions/f", ""},
-	} {
-		var headers []string
-		for pair := range strings.SplitSeq(c.headers, "|") {
-			if name, value, ok := strings.Cut(pair, "="); ok {
-				headers = append(headers, name, value)
+	vtime.Run(t, func(t *testing.T) {
+		gateway := vtime.Net(t, 1).Node(0)
+		const token = "correct horse battery"
+		open, closed := serve(t, gateway), serve(t, gateway, Token(token))
+		app := serve(t, gateway, Authorize(func(r *http.Request) error {
+			switch r.Header.Get("User") {
+			case "ann":
+				return nil
+			case "":
+				return functions.Errorf(functions.Unauthenticated, "sign in first")
+			}
+			return errors.New("not you")
+		}))
+		shop := serve(t, gateway, Origins("https://Shop.example:443/"), Token(token))
+		reader := serve(t, gateway, ReadOnly())
+		for _, c := range []struct {
+			name    string
+			client  *client
+			status  int
+			method  string
+			path    string
+			headers string // name=value pairs separated by |
+		}{
+			{"program", open, 200, "GET", "api/maps", ""},
+			{"localhost", open, 200, "GET", "api/maps", "Host=localhost:7070"},
+			{"IPv6", open, 200, "GET", "api/maps", "Host=[::1]:7070"},
+			{"rebinding", open, 403, "GET", "api/maps", "Host=evil.example:7070"},
+			{"rebinding of the page", open, 403, "GET", "", "Host=evil.example:7070"},
+			{"proxy", open, 403, "GET", "api/maps", "X-Forwarded-For=192.0.2.1"},
+			{"own page", open, 503, "PUT", "api/maps/m/a", "Sec-Fetch-Site=same-origin"},
+			{"form of another site", open, 403, "POST", "api/maps/m/clear", "Sec-Fetch-Site=cross-site"},
+			{"form in an old browser", open, 403, "POST", "api/maps/m/clear", "Origin=https://evil.example"},
+			{"read by another site", open, 403, "GET", "api/maps", "Sec-Fetch-Site=cross-site|Sec-Fetch-Mode=cors"},
+			{"read by another port", open, 403, "GET", "api/maps", "Sec-Fetch-Site=same-site|Sec-Fetch-Mode=cors"},
+			{"read in an old browser", open, 403, "GET", "api/maps", "Origin=https://evil.example"},
+			{"link from another site", open, 200, "GET", "", "Sec-Fetch-Site=cross-site|Sec-Fetch-Mode=navigate"},
+			{"no token", closed, 401, "GET", "api/maps", ""},
+			{"token", closed, 200, "GET", "api/maps", "Authorization=Bearer " + token},
+			{"token with another host name", closed, 200, "GET", "api/maps", "Host=shop.example|Authorization=bearer " + token},
+			{"wrong token", closed, 401, "GET", "api/maps", "Authorization=Bearer correct horse"},
+			{"files need no token", closed, 200, "GET", "page/style.css", ""},
+			{"user", app, 200, "GET", "api/maps", "User=ann|Host=shop.example"},
+			{"unknown user", app, 401, "GET", "api/maps", ""},
+			{"other user", app, 403, "GET", "api/maps", "User=bob"},
+			{"allowed origin", shop, 200, "GET", "api/maps", "Origin=https://shop.example|Sec-Fetch-Site=cross-site|Authorization=Bearer " + token},
+			{"allowed origin without token", shop, 401, "GET", "api/maps", "Origin=https://shop.example|Sec-Fetch-Site=cross-site"},
+			{"other origin", shop, 403, "GET", "api/maps", "Origin=https://evil.example|Sec-Fetch-Site=cross-site|Authorization=Bearer " + token},
+			{"read-only", reader, 200, "GET", "api/maps", ""},
+			{"read-only write", reader, 403, "PUT", "api/maps/m/a", ""},
+			{"read-only call", reader, 403, "POST", "api/functions/f", ""},
+		} {
+			var headers []string
+			for pair := range strings.SplitSeq(c.headers, "|") {
+				if name, value, ok := strings.Cut(pair, "="); ok {
+					headers = append(headers, name, value)
+				}
+			}
+			res, text := c.client.do(c.method, c.path, "", headers...)
+			if res.StatusCode != c.status {
+				t.Errorf("%s: got %d %s, want %d", c.name, res.StatusCode, text, c.status)
+			}
+			for _, header := range []string{"Content-Security-Policy", "X-Frame-Options", "X-Content-Type-Options"} {
+				if res.Header.Get(header) == "" {
+					t.Errorf("%s: the response has no %s", c.name, header)
+				}
 			}
 		}
-		res, text := c.client.do(c.method, c.path, "", headers...)
-		if res.StatusCode != c.status {
-			t.Errorf("%s: got %d %s, want %d", c.name, res.StatusCode, text, c.status)
-		}
-		for _, header := range []string{"Content-Security-Policy", "X-Frame-Options", "X-Content-Type-Options"} {
-			if res.Header.Get(header) == "" {
-				t.Errorf("%s: the response has no %s", c.name, header)
-			}
-		}
-	}
 
-	r := httptest.NewRequest("GET", "http://127.0.0.1/api/maps", nil) // from another host
-	w := httptest.NewRecorder()
-	Handler(gateway).ServeHTTP(w, r)
-	if w.Code != 403 {
-		t.Errorf("another host: got %d %s", w.Code, w.Body)
-	}
+		r := httptest.NewRequest("GET", "http://127.0.0.1/api/maps", nil) // from another host
+		w := httptest.NewRecorder()
+		Handler(gateway).ServeHTTP(w, r)
+		if w.Code != 403 {
+			t.Errorf("another host: got %d %s", w.Code, w.Body)
+		}
 
-	res, _ := shop.do("OPTIONS", "api/maps/m/a", "", "Origin", "https://shop.example", "Access-Control-Request-Method", "PUT")
-	if res.StatusCode != 204 || res.Header.Get("Access-Control-Allow-Origin") != "https://shop.example" || !strings.Contains(res.Header.Get("Access-Control-Allow-Methods"), "PUT") {
-		t.Errorf("preflight: got %s %v", res.Status, res.Header)
-	}
-	if res, _ := shop.do("OPTIONS", "api/maps/m/a", "", "Origin", "https://evil.example", "Access-Control-Request-Method", "PUT"); res.Header.Get("Access-Control-Allow-Origin") != "" {
-		t.Errorf("preflight of another site: got %s %v", res.Status, res.Header)
-	}
+		res, _ := shop.do("OPTIONS", "api/maps/m/a", "", "Origin", "https://shop.example", "Access-Control-Request-Method", "PUT")
+		if res.StatusCode != 204 || res.Header.Get("Access-Control-Allow-Origin") != "https://shop.example" || !strings.Contains(res.Header.Get("Access-Control-Allow-Methods"), "PUT") {
+			t.Errorf("preflight: got %s %v", res.Status, res.Header)
+		}
+		if res, _ := shop.do("OPTIONS", "api/maps/m/a", "", "Origin", "https://evil.example", "Access-Control-Request-Method", "PUT"); res.Header.Get("Access-Control-Allow-Origin") != "" {
+			t.Errorf("preflight of another site: got %s %v", res.Status, res.Header)
+		}
+	})
 }
 
 // A browser that opens the page with the token in the URL receives a cookie.

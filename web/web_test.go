@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
@@ -16,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
+	"github.com/mosaik-go/mosaik/testnet"
 )
 
 func TestMain(m *testing.M) {
@@ -143,12 +145,14 @@ func TestMaps(t *testing.T) {
 // The test uses sockets in every tier, to cover reads and writes from an HTTP client to a remote member.
 func TestConditionalWrites(t *testing.T) {
 	t.Parallel()
-	program, gateway := twoNodes(t)
-	m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "m", collections.WithGroup(groups.BootstrapAlone())))
+	net := testnet.Loopback(t, 2)
+	quick := collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond}))
+	m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(0), "m", quick))
 	if _, err := m.Put(t.Context(), "a", "1"); err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, gateway)
+	net.DiscoverAll(t.Context())
+	c := serve(t, net.Node(1))
 	c.want(412, "a value already exists", "PUT", "api/maps/m/a", "x", "If-None-Match", "*")
 	c.want(200, `"ok":true`, "PUT", "api/maps/m/b", "x", "If-None-Match", "*")
 	res, _ := c.do("GET", "api/maps/m/a", "")
