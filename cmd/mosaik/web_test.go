@@ -106,7 +106,7 @@ func TestWebToken(t *testing.T) {
 		"requires --token-keys":                    "--require-revocations",
 		"NETWORK is missing":                       "--read-only",
 	} {
-		all := []string{"web", args}
+		all := []string{"web", "--http=127.0.0.1:0", args} // The default port may be in use.
 		if !strings.Contains(want, "NETWORK") {
 			all = append(all, t.Name())
 		}
