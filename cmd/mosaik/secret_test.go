@@ -51,9 +51,9 @@ func TestCollectionSecretsFromEnvironment(t *testing.T) {
 		}
 		synctest.Test(t, func(t *testing.T) {
 			node := testnet.Simulated(t, 1).Node(0)
-			var handles [2]*collections.Map[int, int]
+			var handles [2]*collections.Map[string, string]
 			for i, opts := range []options{c.program, command} {
-				if handles[i], err = collections.NewMap[int, int](node, "m", opts...); err != nil {
+				if handles[i], err = collections.NewMap[string, string](node, "m", opts...); err != nil {
 					t.Fatalf("%+v: %v", c, err)
 				}
 				defer handles[i].Close()

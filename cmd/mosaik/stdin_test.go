@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -29,7 +30,8 @@ func (it *idleTerminal) Read([]byte) (int, error) {
 func TestInterruptWhileReadingInput(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 1)
-	m, err := collections.NewMap[string, string](net.Node(0), "prices")
+	quick := collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond}))
+	m, err := collections.NewMap[string, string](net.Node(0), "prices", quick)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,6 +33,8 @@ func (c *snapshotCounter) Restore(r io.Reader) error {
 
 // TestStoreBackupRestoreDelete backs up a group from a stopped node, restores it into other stores, checks that a node
 // starts with the restored state, and deletes the group.
+//
+// The test runs in real time, because "mosaik node" calls signal.Notify, which does not work in a synctest bubble.
 func TestStoreBackupRestoreDelete(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/streams"
 )
 
@@ -36,34 +37,28 @@ func TestPublishSubscribe(t *testing.T) {
 	} {
 		t.Run(string(c.format)+c.key, func(t *testing.T) {
 			t.Parallel()
-			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-			defer cancel()
-			// Both sides use a bootstrap peer, so that the test does not touch this host's registry.
-			network := "test of stream pub and sub " + t.Name()
-			bootstrap, err := mosaik.New(ctx, network, mosaik.WithoutRegistry())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer bootstrap.Close()
-			cfg := Config{
-				Network: network, Stream: "lines", Format: c.format, Log: io.Discard,
-				Options: []mosaik.Option{mosaik.WithoutRegistry(), mosaik.WithBootstrap(bootstrap.Addr())},
-			}
-			var out bytes.Buffer
-			sub, pub := cfg, cfg
-			sub.Out, sub.Keys, sub.Count = &out, c.keys, strings.Count(c.want, "\n")
-			pub.In, pub.Lag, pub.Key = strings.NewReader(c.in), streams.Block, c.key
-			done := make(chan error, 1)
-			go func() { done <- Subscribe(ctx, sub) }()
-			if err := Publish(ctx, pub); err != nil {
-				t.Fatal(err)
-			}
-			if err := <-done; err != nil {
-				t.Fatal(err)
-			}
-			if out.String() != c.want {
-				t.Errorf("printed %q, want %q", out.String(), c.want)
-			}
+			vtime.Run(t, func(t *testing.T) {
+				ctx, _, peer := startPeer(t)
+				cfg := Config{
+					Network: peer.Network, Stream: "lines", Format: c.format, Log: io.Discard,
+					Options: peer.Options,
+				}
+				var out bytes.Buffer
+				sub, pub := cfg, cfg
+				sub.Out, sub.Keys, sub.Count = &out, c.keys, strings.Count(c.want, "\n")
+				pub.In, pub.Lag, pub.Key = strings.NewReader(c.in), streams.Block, c.key
+				done := make(chan error, 1)
+				go func() { done <- Subscribe(ctx, sub) }()
+				if err := Publish(ctx, pub); err != nil {
+					t.Fatal(err)
+				}
+				if err := <-done; err != nil {
+					t.Fatal(err)
+				}
+				if out.String() != c.want {
+					t.Errorf("printed %q, want %q", out.String(), c.want)
+				}
+			})
 		})
 	}
 }
@@ -72,43 +67,38 @@ func TestPublishSubscribe(t *testing.T) {
 // waiting.
 func TestFormatMismatch(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	network := "test of stream formats"
-	bootstrap, err := mosaik.New(ctx, network, mosaik.WithoutRegistry())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer bootstrap.Close()
-	runCtx, stop := context.WithCancel(ctx)
-	defer stop()
-	log := new(syncBuffer)
-	config := func(format Format) Config {
-		return Config{
-			Network: network, Stream: "lines", Format: format, Log: log, In: strings.NewReader("1\n"), Out: io.Discard,
-			Options: []mosaik.Option{mosaik.WithoutRegistry(), mosaik.WithBootstrap(bootstrap.Addr())},
-		}
-	}
-	done := make(chan error, 2)
-	go func() { done <- Publish(runCtx, config(JSON)) }()
-	go func() { done <- Subscribe(runCtx, config(Text)) }()
-	for _, want := range []string{
-		"waiting for a consumer", "rejected a consumer", "no items from a producer", "this side uses json", "this side uses text",
-	} {
-		for !strings.Contains(log.String(), want) {
-			select {
-			case <-time.After(10 * time.Millisecond):
-			case <-ctx.Done():
-				t.Fatalf("the log does not contain %q:\n%s", want, log)
+	vtime.Run(t, func(t *testing.T) {
+		ctx, _, peer := startPeer(t)
+		runCtx, stop := context.WithCancel(ctx)
+		defer stop()
+		log := new(syncBuffer)
+		config := func(format Format) Config {
+			return Config{
+				Network: peer.Network, Stream: "lines", Format: format, Log: log, In: strings.NewReader("1\n"), Out: io.Discard,
+				Options: peer.Options,
 			}
 		}
-	}
-	stop()
-	for range 2 {
-		if err := <-done; err != nil {
-			t.Error(err)
+		done := make(chan error, 2)
+		go func() { done <- Publish(runCtx, config(JSON)) }()
+		go func() { done <- Subscribe(runCtx, config(Text)) }()
+		for _, want := range []string{
+			"waiting for a consumer", "rejected a consumer", "no items from a producer", "this side uses json", "this side uses text",
+		} {
+			for !strings.Contains(log.String(), want) {
+				select {
+				case <-time.After(10 * time.Millisecond):
+				case <-ctx.Done():
+					t.Fatalf("the log does not contain %q:\n%s", want, log)
+				}
+			}
 		}
-	}
+		stop()
+		for range 2 {
+			if err := <-done; err != nil {
+				t.Error(err)
+			}
+		}
+	})
 }
 
 // TestSecretMismatch checks that both sides report a secret mismatch exactly once.
@@ -157,46 +147,41 @@ func TestSecretMismatch(t *testing.T) {
 // TestInvalidLinesAreSkipped checks that invalid lines are reported and skipped, and that the following lines are sent.
 func TestInvalidLinesAreSkipped(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	const network = "test of bad lines"
-	bootstrap, err := mosaik.New(ctx, network, mosaik.WithoutRegistry())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer bootstrap.Close()
-	log := new(syncBuffer)
-	var out bytes.Buffer
-	c := Config{
-		Network: network, Stream: "lines", Format: JSON, Log: log, In: strings.NewReader("1\n{\n3\nfour\n5\n"), Out: &out, Count: 3, Lag: streams.Block,
-		Options: []mosaik.Option{mosaik.WithoutRegistry(), mosaik.WithBootstrap(bootstrap.Addr())},
-	}
-	done := make(chan error, 1)
-	go func() { done <- Subscribe(ctx, c) }()
-	err = Publish(ctx, c)
-	if err == nil || !strings.Contains(err.Error(), "2 of 5 lines") {
-		t.Errorf("publish: %v", err)
-	}
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
-	if out.String() != "1\n3\n5\n" {
-		t.Errorf("printed %q", out.String())
-	}
-	for _, want := range []string{"skipped line 2", "skipped line 4"} {
-		if !strings.Contains(log.String(), want) {
-			t.Errorf("the log does not contain %q:\n%s", want, log)
+	vtime.Run(t, func(t *testing.T) {
+		ctx, _, peer := startPeer(t)
+		log := new(syncBuffer)
+		var out bytes.Buffer
+		c := Config{
+			Network: peer.Network, Stream: "lines", Format: JSON, Log: log, In: strings.NewReader("1\n{\n3\nfour\n5\n"), Out: &out, Count: 3, Lag: streams.Block,
+			Options: peer.Options,
 		}
-	}
-	c.In = strings.NewReader("1\n\"" + strings.Repeat("x", maxLineBytes) + "\"\n")
-	c.Count = 1
-	go func() { done <- Subscribe(ctx, c) }()
-	if err := Publish(ctx, c); err == nil || !strings.Contains(err.Error(), "line 2") {
-		t.Errorf("oversized line: got %v", err)
-	}
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
+		done := make(chan error, 1)
+		go func() { done <- Subscribe(ctx, c) }()
+		err := Publish(ctx, c)
+		if err == nil || !strings.Contains(err.Error(), "2 of 5 lines") {
+			t.Errorf("publish: %v", err)
+		}
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+		if out.String() != "1\n3\n5\n" {
+			t.Errorf("printed %q", out.String())
+		}
+		for _, want := range []string{"skipped line 2", "skipped line 4"} {
+			if !strings.Contains(log.String(), want) {
+				t.Errorf("the log does not contain %q:\n%s", want, log)
+			}
+		}
+		c.In = strings.NewReader("1\n\"" + strings.Repeat("x", maxLineBytes) + "\"\n")
+		c.Count = 1
+		go func() { done <- Subscribe(ctx, c) }()
+		if err := Publish(ctx, c); err == nil || !strings.Contains(err.Error(), "line 2") {
+			t.Errorf("oversized line: got %v", err)
+		}
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 // syncBuffer is a string buffer that is safe for concurrent use.
