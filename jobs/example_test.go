@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/jobs"
 )
 
@@ -20,7 +21,9 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer net.Close()
-	mails, err := jobs.Open[string](net, "mails", collections.ExpectMembers(1))
+	// The short bootstrap delay only speeds up the example.
+	quick := collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond}))
+	mails, err := jobs.Open[string](net, "mails", collections.ExpectMembers(1), quick)
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -368,6 +368,7 @@ func fill(c net.Conn, size int) error {
 }
 
 func TestCoalesceWriteDeadline(t *testing.T) {
+	t.Parallel()
 	for _, size := range []int{1 << 10, 64 << 10, 1 << 20} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			a, _, _ := securePair(t)

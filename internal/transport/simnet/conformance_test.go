@@ -5,11 +5,15 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 	"github.com/mosaik-go/mosaik/internal/transport/transporttest"
 )
 
-func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
+func TestMain(m *testing.M) {
+	parallel.Tests(16) // The conformance tests mostly wait.
+	os.Exit(leak.Check(m.Run()))
+}
 
 // The suite runs in real time on a single fabric, so that interference between its tests would show.
 func TestConformance(t *testing.T) {
