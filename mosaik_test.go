@@ -21,6 +21,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
 	inner "github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -265,25 +266,27 @@ func TestSecret(t *testing.T) {
 
 func TestDuplicateSeed(t *testing.T) {
 	t.Parallel()
-	const network = "duplicate seed"
-	hub := openUnregistered(t, network)
-	first := openUnregistered(t, network, mosaik.WithSeed("twin"), mosaik.WithBootstrap(hub.Addr()))
-	events := first.Discovery().Events(t.Context())
-	waitFor(t, time.Minute, "the first node has joined", func() bool { return hub.Discovery().Catalog().Len() == 1 })
-	time.Sleep(5 * time.Millisecond) // the incarnation is in milliseconds
-	second := openUnregistered(t, network, mosaik.WithSeed("twin"), mosaik.WithBootstrap(hub.Addr()))
-	if first.ID() != second.ID() {
-		t.Fatal("the same seed produced different ids")
-	}
-	waitFor(t, 2*time.Minute, "the first node detects the duplicate", func() bool { return first.Discovery().Status().Duplicate != nil })
-	for e := range events {
-		if e.Kind == discovery.DuplicateIdentity {
-			break
+	vtime.Run(t, func(t *testing.T) {
+		network := vtime.Net(t, 0)
+		hub := network.Add()
+		first := network.Add(mosaik.WithSeed("twin"), mosaik.WithBootstrap(hub.Addr()))
+		events := first.Discovery().Events(t.Context())
+		waitFor(t, time.Minute, "the first node has joined", func() bool { return hub.Discovery().Catalog().Len() == 1 })
+		time.Sleep(5 * time.Millisecond) // the incarnation is in milliseconds
+		second := network.Add(mosaik.WithSeed("twin"), mosaik.WithBootstrap(hub.Addr()))
+		if first.ID() != second.ID() {
+			t.Fatal("the same seed produced different ids")
 		}
-	}
-	waitFor(t, 2*time.Minute, "the hub lists the node that was opened last", func() bool {
-		p, ok := hub.Discovery().Catalog().Get(second.ID())
-		return ok && p.StartedAt().Equal(second.Discovery().Me().StartedAt())
+		waitFor(t, 2*time.Minute, "the first node detects the duplicate", func() bool { return first.Discovery().Status().Duplicate != nil })
+		for e := range events {
+			if e.Kind == discovery.DuplicateIdentity {
+				break
+			}
+		}
+		waitFor(t, 2*time.Minute, "the hub lists the node that was opened last", func() bool {
+			p, ok := hub.Discovery().Catalog().Get(second.ID())
+			return ok && p.StartedAt().Equal(second.Discovery().Me().StartedAt())
+		})
 	})
 }
 
@@ -372,23 +375,27 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 // New rejects invalid heartbeat settings and accepts valid settings.
 func TestHeartbeat(t *testing.T) {
-	for _, bad := range [][2]time.Duration{{5 * time.Millisecond, 0}, {time.Second, time.Second}, {-time.Second, 0}} {
-		net, err := mosaik.New(t.Context(), "heartbeat", mosaik.WithoutRegistry(), mosaik.WithHeartbeat(bad[0], bad[1]))
-		if err == nil {
-			net.Close()
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		for _, bad := range [][2]time.Duration{{5 * time.Millisecond, 0}, {time.Second, time.Second}, {-time.Second, 0}} {
+			net, err := mosaik.New(t.Context(), "heartbeat", mosaik.WithoutRegistry(), mosaik.WithHeartbeat(bad[0], bad[1]))
+			if err == nil {
+				net.Close()
+			}
+			if err == nil || !strings.Contains(err.Error(), "WithHeartbeat") {
+				t.Errorf("%v: error %v", bad, err)
+			}
 		}
-		if err == nil || !strings.Contains(err.Error(), "WithHeartbeat") {
-			t.Errorf("%v: error %v", bad, err)
+		// Nodes may use different settings.
+		network := vtime.Net(t, 0)
+		quick := network.Add(mosaik.WithHeartbeat(50*time.Millisecond, 500*time.Millisecond))
+		slow := network.Add(mosaik.WithHeartbeat(time.Minute, 0))
+		if err := quick.Discovery().Dial(t.Context(), slow.Addr()); err != nil {
+			t.Log(err) // the first dial can time out on a busy host
 		}
-	}
-	// Nodes may use different settings.
-	quick := openUnregistered(t, "heartbeat", mosaik.WithHeartbeat(50*time.Millisecond, 500*time.Millisecond))
-	slow := openUnregistered(t, "heartbeat", mosaik.WithHeartbeat(time.Minute, 0))
-	if err := quick.Discovery().Dial(t.Context(), slow.Addr()); err != nil {
-		t.Log(err) // the first dial can time out on a busy host
-	}
-	waitFor(t, time.Minute, "they list each other", func() bool {
-		return quick.Discovery().Catalog().Len() == 1 && slow.Discovery().Catalog().Len() == 1
+		waitFor(t, time.Minute, "they list each other", func() bool {
+			return quick.Discovery().Catalog().Len() == 1 && slow.Discovery().Catalog().Len() == 1
+		})
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
 // encodings returns the variants in which shells, editors and operating systems save a string.
@@ -36,21 +37,24 @@ func encodings(text string) map[string]string {
 // Nodes with the same secret connect, regardless of how the secret was saved.
 func TestSecretIsNormalized(t *testing.T) {
 	t.Parallel()
-	const secret = "café 7391 correct horse"
-	first := openUnregistered(t, "written secret", mosaik.WithSecret(secret))
-	for how, text := range encodings(secret) {
-		second := openUnregistered(t, "written secret", mosaik.WithSecret(text))
-		if err := second.Discovery().Dial(t.Context(), first.Addr()); err != nil {
-			t.Errorf("%s: %q: %v", how, text, err)
+	vtime.Run(t, func(t *testing.T) {
+		const secret = "café 7391 correct horse"
+		network := vtime.Net(t, 0)
+		first := network.Add(mosaik.WithSecret(secret))
+		for how, text := range encodings(secret) {
+			second := network.Add(mosaik.WithSecret(text))
+			if err := second.Discovery().Dial(t.Context(), first.Addr()); err != nil {
+				t.Errorf("%s: %q: %v", how, text, err)
+			}
+			second.Close()
 		}
-		second.Close()
-	}
-	for _, none := range []string{"\n", "\ufeff\r\n", `""`} {
-		if net, err := mosaik.New(t.Context(), "written secret", mosaik.WithSecret(none), mosaik.WithoutRegistry()); err == nil {
-			net.Close()
-			t.Errorf("the secret %q was accepted", none)
+		for _, none := range []string{"\n", "\ufeff\r\n", `""`} {
+			if net, err := mosaik.New(t.Context(), "written secret", mosaik.WithSecret(none), mosaik.WithoutRegistry()); err == nil {
+				net.Close()
+				t.Errorf("the secret %q was accepted", none)
+			}
 		}
-	}
+	})
 }
 
 // Network names, tags and node names are normalized. The node logs a warning because nodes of earlier versions do not

@@ -10,37 +10,40 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
 // timeLimit scales a limit for an idle host to this tier. Only the long tier assumes an idle host.
 func timeLimit(d time.Duration) time.Duration { return tier.Pick(6*d, 6*d, d) }
 
-// These scenarios run on real nodes over loopback.
-
 // discovery: catalog/converge_with_bootstrap
 //
 // The test is not parallel because it measures time.
 func TestConvergeWithBootstrap(t *testing.T) {
-	net := testnet.Loopback(t, 1, testnet.Patience(3*time.Minute))
-	watch := startStopwatch()
-	for range 10 {
-		net.Add(mosaik.WithBootstrap(net.Node(0).Addr()))
-	}
-	net.WaitUntil("each new node sees exactly ten peers", func() error {
-		for i, n := range net.Nodes()[1:] {
-			if got := n.Discovery().Catalog().Len(); got != 10 {
-				return fmt.Errorf("node %d sees %d", i+1, got)
-			}
+	vtime.Run(t, func(t *testing.T) {
+		net := vtime.Net(t, 1, testnet.Patience(3*time.Minute))
+		start := time.Now()
+		for range 10 {
+			net.Add(mosaik.WithBootstrap(net.Node(0).Addr()))
 		}
-		return nil
+		net.WaitUntil("each new node sees exactly ten peers", func() error {
+			for i, n := range net.Nodes()[1:] {
+				if got := n.Discovery().Catalog().Len(); got != 10 {
+					return fmt.Errorf("node %d sees %d", i+1, got)
+				}
+			}
+			return nil
+		})
+		if took := time.Since(start); took > 10*time.Second {
+			t.Errorf("it took %v, want less than 10s", took)
+		}
 	})
-	if took := watch.elapsed(); took > timeLimit(10*time.Second) {
-		t.Errorf("it took %v, want less than %v", took, timeLimit(10*time.Second))
-	}
 }
 
 // discovery: catalog/manual_sync_trigger
+//
+// The test uses sockets in every tier, to cover a sync on the real transport.
 func TestManualSyncTrigger(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 2)
@@ -78,7 +81,8 @@ func TestManualSyncTrigger(t *testing.T) {
 
 // discovery: catalog/different_networks_are_isolated
 //
-// A sync across networks is rejected with a reason instead of succeeding without effect.
+// A sync across networks is rejected with a reason instead of succeeding without effect. The test uses sockets, because
+// two simulated networks cannot reach each other.
 func TestDifferentNetworksAreIsolated(t *testing.T) {
 	t.Parallel()
 	a, b := testnet.Loopback(t, 2), testnet.Loopback(t, 3)

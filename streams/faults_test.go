@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -194,6 +195,8 @@ func TestStalledConsumersDoNotBlockOtherStreams(t *testing.T) {
 }
 
 // A consumer's node is killed while large items are in flight. The producer continues with the other consumer.
+//
+// The test uses sockets, so that the connection breaks at an arbitrary byte.
 func TestConsumerKilledMidFrame(t *testing.T) {
 	t.Parallel()
 	net := loopback(t, "tcp", 3)
@@ -221,41 +224,43 @@ func TestConsumerKilledMidFrame(t *testing.T) {
 // A producer is killed and restarts at a different address. Its consumer resubscribes and is notified of the restart.
 func TestProducerRestart(t *testing.T) {
 	t.Parallel()
-	net := loopback(t, "tcp", 2)
-	p := produce[tick](t, net.Node(0))
-	a := consumeVerified(t, net.Node(1))
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer cancel()
-	wg.Go(func() { a.run(ctx, nil) })
-	within(t, time.Minute, "subscribed", subscribed(p.When()))
-	id := net.Node(0).ID()
-	for n := uint64(1); n <= 10; n++ {
-		send(t, p, tick{Epoch: 1, N: n})
-	}
-	net.WaitUntil("all items have arrived", func() error { return a.complete(id, 1, 10) })
-	net.Kill(0)
-	net.Restart(0)
-	p = produce[tick](t, net.Node(0), streams.OnlineWhen(streams.AtLeast(0)))
-	sent := uint64(0)
-	net.WaitUntil("items of the new epoch arrive", func() error {
-		sent++
-		if err := p.Send(t.Context(), tick{Epoch: 2, N: sent}); err != nil {
-			return err
+	vtime.Run(t, func(t *testing.T) {
+		net := connected(t, "tcp", 2)
+		p := produce[tick](t, net.Node(0))
+		a := consumeVerified(t, net.Node(1))
+		ctx, cancel := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer cancel()
+		wg.Go(func() { a.run(ctx, nil) })
+		within(t, time.Minute, "subscribed", subscribed(p.When()))
+		id := net.Node(0).ID()
+		for n := uint64(1); n <= 10; n++ {
+			send(t, p, tick{Epoch: 1, N: n})
 		}
-		time.Sleep(10 * time.Millisecond)
-		return a.complete(id, 2, sent)
+		net.WaitUntil("all items have arrived", func() error { return a.complete(id, 1, 10) })
+		net.Kill(0)
+		net.Restart(0)
+		p = produce[tick](t, net.Node(0), streams.OnlineWhen(streams.AtLeast(0)))
+		sent := uint64(0)
+		net.WaitUntil("items of the new epoch arrive", func() error {
+			sent++
+			if err := p.Send(t.Context(), tick{Epoch: 2, N: sent}); err != nil {
+				return err
+			}
+			time.Sleep(10 * time.Millisecond)
+			return a.complete(id, 2, sent)
+		})
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if _, reported := a.gaps[streams.ProducerRestarted]; !reported {
+			t.Errorf("the gaps were %v, want one for the restart", a.gaps)
+		}
 	})
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if _, reported := a.gaps[streams.ProducerRestarted]; !reported {
-		t.Errorf("the gaps were %v, want one for the restart", a.gaps)
-	}
 }
 
 // Two hundred consumers subscribe and close at random while a producer sends. A permanent consumer accounts for every
-// item, and no subscription leaks.
+// item, and no subscription leaks. The test runs in real time, which limits the CPU time that the load takes.
 //
 // defects: 81
 func TestConsumerChurn(t *testing.T) {
@@ -355,36 +360,38 @@ func TestPartition(t *testing.T) {
 
 // A thousand streams between two nodes share one connection and use little memory.
 func TestThousandStreams(t *testing.T) {
-	const count = 1000
-	net := loopback(t, "tcp", 2)
-	before := heap()
-	var ps []*streams.Producer[int]
-	var cs []*streams.Consumer[int]
-	n := tier.Pick(200, 200, count)
-	for i := range n {
-		name := streams.Named(fmt.Sprint("stream ", i))
-		ps = append(ps, produce[int](t, net.Node(0), name))
-		cs = append(cs, consume[int](t, net.Node(1), name))
-	}
-	for _, p := range ps {
-		within(t, 60*time.Second, "subscribed", subscribed(p.When()))
-	}
-	for i, p := range ps {
-		send(t, p, i)
-	}
-	for i, c := range cs {
-		within(t, time.Minute, "receive", func(ctx context.Context) error {
-			v, err := c.Recv(ctx)
-			if err == nil && v != i {
-				t.Fatalf("stream %d delivered %d", i, v)
-			}
-			return err
-		})
-	}
-	each := (int64(heap()) - int64(before)) / int64(n)
-	t.Logf("%d bytes per stream, both ends", each)
-	if each > 32<<10 {
-		t.Errorf("%d bytes per stream", each)
-	}
-	runtime.KeepAlive(cs)
+	vtime.Run(t, func(t *testing.T) {
+		const count = 1000
+		net := connected(t, "tcp", 2)
+		before := heap()
+		var ps []*streams.Producer[int]
+		var cs []*streams.Consumer[int]
+		n := tier.Pick(200, 200, count)
+		for i := range n {
+			name := streams.Named(fmt.Sprint("stream ", i))
+			ps = append(ps, produce[int](t, net.Node(0), name))
+			cs = append(cs, consume[int](t, net.Node(1), name))
+		}
+		for _, p := range ps {
+			within(t, 60*time.Second, "subscribed", subscribed(p.When()))
+		}
+		for i, p := range ps {
+			send(t, p, i)
+		}
+		for i, c := range cs {
+			within(t, time.Minute, "receive", func(ctx context.Context) error {
+				v, err := c.Recv(ctx)
+				if err == nil && v != i {
+					t.Fatalf("stream %d delivered %d", i, v)
+				}
+				return err
+			})
+		}
+		each := (int64(heap()) - int64(before)) / int64(n)
+		t.Logf("%d bytes per stream, both ends", each)
+		if each > 32<<10 {
+			t.Errorf("%d bytes per stream", each)
+		}
+		runtime.KeepAlive(cs)
+	})
 }

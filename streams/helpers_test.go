@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -36,6 +37,16 @@ func simulate(t *testing.T, tags [][]string, fn func(t *testing.T, net *testnet.
 		net.DiscoverAll(t.Context())
 		fn(t, net)
 	})
+}
+
+// connected returns n nodes that have discovered each other. In real time, they use the given transport; see loopback.
+func connected(t *testing.T, transport string, n int) *testnet.Net {
+	if !vtime.Active() {
+		return loopback(t, transport, n)
+	}
+	net := vtime.Net(t, n)
+	net.DiscoverAll(t.Context())
+	return net
 }
 
 // nodes returns the tags argument of simulate for n nodes without tags.

@@ -16,6 +16,8 @@ import (
 )
 
 // streams: smoke/send_recv
+//
+// The test uses sockets in every tier, to cover streams on the real transport.
 func TestSendRecv(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 3)

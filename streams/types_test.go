@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -23,43 +24,44 @@ type oldQuote struct {
 }
 
 // checkTypeChange sends an item in each direction between an old and a new program, and checks the converted values.
-func checkTypeChange[Old, New comparable](t *testing.T, net *testnet.Net, name string, old Old, asNew New, now New, asOld Old) {
+func checkTypeChange[Old, New comparable](t *testing.T, name string, old Old, asNew New, now New, asOld Old) {
 	t.Run(name, func(t *testing.T) {
-		up, down := streams.Named("up, "+name), streams.Named("down, "+name)
-		fromOld, fromNew := produce[Old](t, net.Node(0), up), produce[New](t, net.Node(1), down)
-		inNew, inOld := consume[New](t, net.Node(1), up), consume[Old](t, net.Node(0), down)
-		send(t, fromOld, old)
-		send(t, fromNew, now)
-		expect(t, inNew, asNew)
-		expect(t, inOld, asOld)
+		vtime.Run(t, func(t *testing.T) {
+			net := connected(t, "both", 2)
+			up, down := streams.Named("up"), streams.Named("down")
+			fromOld, fromNew := produce[Old](t, net.Node(0), up), produce[New](t, net.Node(1), down)
+			inNew, inOld := consume[New](t, net.Node(1), up), consume[Old](t, net.Node(0), down)
+			send(t, fromOld, old)
+			send(t, fromNew, now)
+			expect(t, inNew, asNew)
+			expect(t, inOld, asOld)
+		})
 	})
 }
 
 func TestChangedTypes(t *testing.T) {
 	t.Parallel()
-	net := testnet.Loopback(t, 2)
-	net.DiscoverAll(t.Context())
 	type more struct {
 		Symbol string
 		Venue  string
 		Cents  int32
 	}
-	checkTypeChange(t, net, "added or removed a field", oldQuote{"ETH", 5}, more{"ETH", "", 5}, more{"SOL", "x", 6}, oldQuote{"SOL", 6})
+	checkTypeChange(t, "added or removed a field", oldQuote{"ETH", 5}, more{"ETH", "", 5}, more{"SOL", "x", 6}, oldQuote{"SOL", 6})
 	type reordered struct {
 		Cents  int32
 		Symbol string
 	}
-	checkTypeChange(t, net, "reordered fields", oldQuote{"ETH", 5}, reordered{5, "ETH"}, reordered{6, "SOL"}, oldQuote{"SOL", 6})
+	checkTypeChange(t, "reordered fields", oldQuote{"ETH", 5}, reordered{5, "ETH"}, reordered{6, "SOL"}, oldQuote{"SOL", 6})
 	type renamed struct {
 		Symbol string
 		Price  int32 `mosaik:"Cents"`
 	}
-	checkTypeChange(t, net, "renamed a field, with the tag", oldQuote{"ETH", 5}, renamed{"ETH", 5}, renamed{"SOL", 6}, oldQuote{"SOL", 6})
+	checkTypeChange(t, "renamed a field, with the tag", oldQuote{"ETH", 5}, renamed{"ETH", 5}, renamed{"SOL", 6}, oldQuote{"SOL", 6})
 	type untagged struct {
 		Symbol string
 		Price  int32
 	}
-	checkTypeChange(t, net, "renamed a field, without the tag", oldQuote{"ETH", 5}, untagged{"ETH", 0}, untagged{"SOL", 6}, oldQuote{"SOL", 0})
+	checkTypeChange(t, "renamed a field, without the tag", oldQuote{"ETH", 5}, untagged{"ETH", 0}, untagged{"SOL", 6}, oldQuote{"SOL", 0})
 	type wider struct {
 		Symbol string
 		Cents  int64
@@ -68,8 +70,8 @@ func TestChangedTypes(t *testing.T) {
 		Symbol string
 		Cents  uint8
 	}
-	checkTypeChange(t, net, "changed the sign of an integer", oldQuote{"ETH", 5}, unsigned{"ETH", 5}, unsigned{"SOL", 250}, oldQuote{"SOL", 250})
-	checkTypeChange(t, net, "changed the size of an integer", oldQuote{"ETH", 5}, wider{"ETH", 5}, wider{"SOL", 6}, oldQuote{"SOL", 6})
+	checkTypeChange(t, "changed the sign of an integer", oldQuote{"ETH", 5}, unsigned{"ETH", 5}, unsigned{"SOL", 250}, oldQuote{"SOL", 250})
+	checkTypeChange(t, "changed the size of an integer", oldQuote{"ETH", 5}, wider{"ETH", 5}, wider{"SOL", 6}, oldQuote{"SOL", 6})
 }
 
 // A field keeps its value when it changes to or from a pointer.

@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/testutil/spantest"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -22,44 +23,45 @@ var ids = regexp.MustCompile(` \([0-9a-f]{10}\)`)
 // leads.
 func TestThreeNodes(t *testing.T) {
 	t.Parallel()
-	spans := spantest.New()
-	net := testnet.Loopback(t, 3, testnet.Nodes(mosaik.WithTracing(spans)))
-	net.DiscoverAll(t.Context())
-	orders := func(i int) *collections.Map[string, int] {
-		m, err := collections.NewMap[string, int](net.Node(i), "orders",
-			collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond})))
+	vtime.Run(t, func(t *testing.T) {
+		spans := spantest.New()
+		net := vtime.Net(t, 3, testnet.Nodes(mosaik.WithTracing(spans)))
+		net.DiscoverAll(t.Context())
+		orders := func(i int) *collections.Map[string, int] {
+			m, err := collections.NewMap[string, int](net.Node(i), "orders",
+				collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond})))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := m.Put(t.Context(), "before", i); err != nil {
+				t.Fatal(err)
+			}
+			return m
+		}
+		_, second := orders(2), orders(1)
+		_, err := functions.Serve(net.Node(1), "order", func(ctx context.Context, n int) (int, error) {
+			if _, err := second.Put(ctx, "a", n); err != nil {
+				return 0, err
+			}
+			_, err := second.DeleteMany(ctx, "a", "b")
+			return n, err
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := m.Put(t.Context(), "before", i); err != nil {
+		order, err := functions.NewCaller[int, int](net.Node(0), "order")
+		if err != nil {
 			t.Fatal(err)
 		}
-		return m
-	}
-	_, second := orders(2), orders(1)
-	_, err := functions.Serve(net.Node(1), "order", func(ctx context.Context, n int) (int, error) {
-		if _, err := second.Put(ctx, "a", n); err != nil {
-			return 0, err
+		if spans.Len() > 0 {
+			t.Errorf("%d spans recorded for untraced calls", spans.Len())
 		}
-		_, err := second.DeleteMany(ctx, "a", "b")
-		return n, err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	order, err := functions.NewCaller[int, int](net.Node(0), "order")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if spans.Len() > 0 {
-		t.Errorf("%d spans recorded for untraced calls", spans.Len())
-	}
-	ctx, end := spans.Start(t.Context(), "request")
-	if _, err := order.Call(ctx, 5); err != nil {
-		t.Fatal(err)
-	}
-	end()
-	const want = `request
+		ctx, end := spans.Start(t.Context(), "request")
+		if _, err := order.Call(ctx, 5); err != nil {
+			t.Fatal(err)
+		}
+		end()
+		const want = `request
   order, client on 0: handler chosen
     order, server on 1
       put orders, client on 1: sent to the leader; committed
@@ -69,51 +71,54 @@ func TestThreeNodes(t *testing.T) {
         commit map orders, server on 2: proposed; committed
         apply map orders on 1
 `
-	if got := ids.ReplaceAllString(spans.Await(t, ctx, 9, net.Nodes()...), ""); got != want {
-		t.Errorf("the trace is\n%swant\n%s", got, want)
-	}
-	const attrs = "db.collection.name=orders db.operation.batch.size=2 db.operation.name=delete db.system.name=mosaik mosaik.commands=1 mosaik.group=map orders"
-	if got := ids.ReplaceAllString(spans.Attributes("delete orders"), ""); got != attrs {
-		t.Errorf("attributes %s\nwant %s", got, attrs)
-	}
+		if got := ids.ReplaceAllString(spans.Await(t, ctx, 9, net.Nodes()...), ""); got != want {
+			t.Errorf("the trace is\n%swant\n%s", got, want)
+		}
+		const attrs = "db.collection.name=orders db.operation.batch.size=2 db.operation.name=delete db.system.name=mosaik mosaik.commands=1 mosaik.group=map orders"
+		if got := ids.ReplaceAllString(spans.Attributes("delete orders"), ""); got != attrs {
+			t.Errorf("attributes %s\nwant %s", got, attrs)
+		}
+	})
 }
 
 // A node with an earlier protocol version receives no trace context. The trace stops there, but calls still work.
 func TestEarlierVersion(t *testing.T) {
 	t.Parallel()
-	spans := spantest.New()
-	net := testnet.Loopback(t, 1, testnet.Nodes(mosaik.WithTracing(spans)))
-	net.Add(speaksUpTo(transport.VersionTraced - 1))
-	net.DiscoverAll(t.Context())
-	_, err := functions.Serve(net.Node(1), "echo", func(_ context.Context, s string) (string, error) { return s, nil })
-	if err != nil {
-		t.Fatal(err)
-	}
-	echo, err := functions.NewCaller[string, string](net.Node(0), "echo")
-	if err != nil {
-		t.Fatal(err)
-	}
-	from, err := streams.Produce[string](net.Node(0), streams.Named("s"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	to, err := streams.Consume[string](net.Node(1), streams.Named("s"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, end := spans.Start(t.Context(), "request")
-	response, err := echo.Call(ctx, "x")
-	if err == nil {
-		err = from.Send(ctx, response)
-	}
-	end()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, err := to.Recv(t.Context()); err != nil || got != "x" {
-		t.Errorf("received %q, %v", got, err)
-	}
-	if got, want := spans.Await(t, ctx, 3, net.Nodes()...), "request\n  echo, client on 0: handler chosen\n  send s, producer on 0\n"; got != want {
-		t.Errorf("the trace is\n%swant\n%s", got, want)
-	}
+	vtime.Run(t, func(t *testing.T) {
+		spans := spantest.New()
+		net := vtime.Net(t, 1, testnet.Nodes(mosaik.WithTracing(spans)))
+		net.Add(speaksUpTo(transport.VersionTraced - 1))
+		net.DiscoverAll(t.Context())
+		_, err := functions.Serve(net.Node(1), "echo", func(_ context.Context, s string) (string, error) { return s, nil })
+		if err != nil {
+			t.Fatal(err)
+		}
+		echo, err := functions.NewCaller[string, string](net.Node(0), "echo")
+		if err != nil {
+			t.Fatal(err)
+		}
+		from, err := streams.Produce[string](net.Node(0), streams.Named("s"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		to, err := streams.Consume[string](net.Node(1), streams.Named("s"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, end := spans.Start(t.Context(), "request")
+		response, err := echo.Call(ctx, "x")
+		if err == nil {
+			err = from.Send(ctx, response)
+		}
+		end()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := to.Recv(t.Context()); err != nil || got != "x" {
+			t.Errorf("received %q, %v", got, err)
+		}
+		if got, want := spans.Await(t, ctx, 3, net.Nodes()...), "request\n  echo, client on 0: handler chosen\n  send s, producer on 0\n"; got != want {
+			t.Errorf("the trace is\n%swant\n%s", got, want)
+		}
+	})
 }
