@@ -2,7 +2,7 @@
 // which the server offers for download. "go generate ./web" runs it with the directory of the clients as its argument.
 //
 // The modules share one scope in the result. They must therefore have distinct top-level names, and import each other
-// only by name, without aliases.
+// only by name, without aliases, at the top level and without cycles.
 package main
 
 import (
@@ -40,6 +40,7 @@ type language struct {
 	comment     string         // starts a line comment
 	docComment  *regexp.Regexp // matches the documentation at the start of a module
 	imports     *regexp.Regexp // matches an import of another module; the group is its name
+	unsupported *regexp.Regexp // matches any other form of such an import, which could hide a cycle
 	hoisted     *regexp.Regexp // matches an import of the standard library
 	removed     *regexp.Regexp // matches what only makes sense in a separate module
 	declaration *regexp.Regexp // matches a top-level declaration; the group is its name
@@ -49,13 +50,15 @@ var languages = []language{{
 	output: "mosaik.py", path: "python/mosaik/%s.py", entry: "__init__", comment: "#",
 	docComment:  regexp.MustCompile(`(?s)\A""".*?"""\n`),
 	imports:     regexp.MustCompile(`(?m)^from \.(\w+) import (?:\([^)]*\)|.*)\n`),
+	unsupported: regexp.MustCompile(`\bfrom (?:\.|mosaik\b)\S* import .*|\bimport mosaik\b.*`),
 	hoisted:     regexp.MustCompile(`(?m)^(?:from \w[\w.]* )?import .*\n`),
-	removed:     regexp.MustCompile(`(?s:\A""".*?"""\n)|(?m:^if TYPE_CHECKING:\n(?:    from \..*\n)+)`),
+	removed:     regexp.MustCompile(`(?s)\A""".*?"""\n`),
 	declaration: regexp.MustCompile(`(?m)^(?:class |def |async def )?(\w+)(?:[(:]| =|,)`),
 }, {
 	output: "mosaik.mjs", path: "javascript/%s.mjs", entry: "index", comment: "//",
 	docComment:  regexp.MustCompile(`(?s)\A/\*\*.*?\*/\n`),
 	imports:     regexp.MustCompile(`(?m)^import \{[^}]*\} from "\./(\w+)\.mjs";\n`),
+	unsupported: regexp.MustCompile(`\b(?:from |import[ (])"\./.*`),
 	hoisted:     regexp.MustCompile(`(?m)^import .*\n`),
 	removed:     regexp.MustCompile(`(?m)^export \b|^/\*\* @import .*\n`),
 	declaration: regexp.MustCompile(`(?m)^(?:class|const|let|(?:async )?function\*?) (\w+)`),
@@ -67,7 +70,7 @@ var blankLines = regexp.MustCompile(`\n{4,}`)
 // and then each module after those that it imports.
 func (l language) bundle(sources fs.FS) (string, error) {
 	b := &bundler{language: l, sources: sources, visited: map[string]bool{}, declared: map[string]string{}}
-	if err := b.add(l.entry); err != nil {
+	if err := b.add(l.entry, nil); err != nil {
 		return "", err
 	}
 	slices.Sort(b.standard) // "from __future__" sorts first, as Python requires.
@@ -86,8 +89,13 @@ type bundler struct {
 	body          strings.Builder
 }
 
-// add appends a module and the modules that it imports, unless they have been added.
-func (b *bundler) add(module string) error {
+// add appends a module and the modules that it imports, unless they have been added. importers is the chain of imports
+// that leads to the module.
+func (b *bundler) add(module string, importers []string) error {
+	chain := append(slices.Clip(importers), module)
+	if i := slices.Index(importers, module); i >= 0 {
+		return fmt.Errorf("%s: import cycle: %s", b.output, strings.Join(chain[i:], " -> "))
+	}
 	if b.visited[module] {
 		return nil
 	}
@@ -99,7 +107,7 @@ func (b *bundler) add(module string) error {
 	}
 	text := string(data)
 	for _, match := range b.imports.FindAllStringSubmatch(text, -1) {
-		if err := b.add(match[1]); err != nil {
+		if err := b.add(match[1], chain); err != nil {
 			return err
 		}
 	}
@@ -108,6 +116,9 @@ func (b *bundler) add(module string) error {
 		text = text[len(b.documentation):]
 	}
 	text = b.removed.ReplaceAllString(b.imports.ReplaceAllString(text, ""), "")
+	if statement := b.unsupported.FindString(text); statement != "" {
+		return fmt.Errorf("%s: unsupported import %q: use a relative import of names at the top level", path, statement)
+	}
 	b.standard = append(b.standard, b.hoisted.FindAllString(text, -1)...)
 	text = b.hoisted.ReplaceAllString(text, "")
 	for _, match := range b.declaration.FindAllStringSubmatch(text, -1) {

@@ -30,3 +30,23 @@ func TestDuplicateNameIsRejected(t *testing.T) {
 		t.Errorf("got %v, want an error about _LIMIT", err)
 	}
 }
+
+func TestImportCycleIsRejected(t *testing.T) {
+	for source, want := range map[string]string{
+		"from ._a import f\n":                        "import cycle: _a -> _b -> _a",
+		"if TYPE_CHECKING:\n    from ._a import f\n": "unsupported import",
+		"def g():\n    from ._a import f\n":          "unsupported import",
+		"from . import _a\n":                         "unsupported import",
+		"from mosaik._a import f\n":                  "unsupported import",
+		"import mosaik._a\n":                         "unsupported import",
+	} {
+		_, err := languages[0].bundle(fstest.MapFS{
+			"python/mosaik/__init__.py": {Data: []byte("from ._a import f\n")},
+			"python/mosaik/_a.py":       {Data: []byte("from ._b import g\n")},
+			"python/mosaik/_b.py":       {Data: []byte(source)},
+		})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", source, err, want)
+		}
+	}
+}

@@ -20,13 +20,14 @@ from ._blocking import Network, connect
 from ._blocking_collections import Cell, List, Map, Set, Stream
 from ._blocking_jobs import Job, Lease, Queue
 from ._blocking_log import Cursor, Log, Workers
+from ._claimed_job import AsyncJob
 from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream, Outcome
 from ._command import run_command  # noqa: F401
 from ._config import CollectionInfo, JobPolicy
 from ._errors import Error, JobFailedError, LogFullError, PermanentError, Snooze, TrimmedError
 from ._events import Event
 from ._job_spec import JobSpec
-from ._jobs import AsyncJob, AsyncQueue
+from ._jobs import AsyncQueue
 from ._leases import AsyncLease
 from ._log import AsyncCursor, AsyncLog, AsyncWorkers, LogItem, Span
 from ._network import AsyncNetwork, connect_async

@@ -8,17 +8,15 @@ import math
 import time
 import uuid
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING, Any, Callable
+from typing import Any, Callable
 
 from ._attempts import Backoff, Delivery, Request, StoppedError
+from ._claimed_job import AsyncJob
 from ._encoding import encoded, parameters
 from ._errors import Error, is_temporary, logger
 from ._handlers import complete_job
 from ._runtime import Flag, Stopwatch
 from ._transport import WITHDRAW_TIMEOUT, Transport
-
-if TYPE_CHECKING:
-    from ._jobs import AsyncJob
 
 _MAX_BATCH = 64  # claims of a request, and also its completions
 _MAX_BATCHED_RESULT = 4096  # bytes

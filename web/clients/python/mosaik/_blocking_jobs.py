@@ -9,11 +9,12 @@ from types import TracebackType
 from typing import Any, Callable, Protocol, TypeVar
 
 from ._blocking_collections import Collection
+from ._claimed_job import AsyncJob
 from ._collections import Outcome
 from ._config import JobPolicy
 from ._job_pool import JobPool, PoolOptions
 from ._job_spec import JobSpec
-from ._jobs import AsyncJob, AsyncJobSource, AsyncQueue
+from ._jobs import AsyncJobSource, AsyncQueue
 from ._leases import AsyncLease
 from ._pool import StopEvent
 from ._runtime import iterate_blocking, run_blocking

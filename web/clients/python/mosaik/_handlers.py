@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING, Callable
+from typing import Callable
 
+from ._claimed_job import AsyncJob
 from ._errors import Error, PermanentError, Snooze, logger
 from ._runtime import Flag, process_id
-
-if TYPE_CHECKING:
-    from ._jobs import AsyncJob
 
 
 async def call_handler(handler: Callable[[AsyncJob], object], job: AsyncJob, canceled: Flag) -> object:

@@ -11,17 +11,15 @@ import threading
 import time
 import traceback
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING, Callable
+from typing import Callable
 
 from ._batches import JobBatcher
+from ._claimed_job import AsyncJob, JobClaimer
 from ._errors import PermanentError, Snooze, logger
 from ._handlers import call_handler, report_failure
 from ._pool import PollLimit, Pool, StopEvent, check_count, handler_flag
 from ._processes import PoolBrokenError, ProcessRunner
 from ._runtime import AsyncFlag, Flag, HandlerCanceledError, process_id
-
-if TYPE_CHECKING:
-    from ._jobs import AsyncJob, AsyncJobSource
 
 _MIN_OVERRUN, _MAX_OVERRUN = 1.0, 5.0  # seconds that a handler has to react to its timeout
 _SHORT_LEASE = 3.0  # seconds; the renewals of a shorter lease cannot wait for the pool's next check
@@ -60,7 +58,7 @@ class _Running:
 class JobPool:
     """Takes jobs and runs their handlers. See JobSource.run_pool."""
 
-    def __init__(self, source: AsyncJobSource, handler: Callable[[AsyncJob], object], options: PoolOptions) -> None:
+    def __init__(self, source: JobClaimer, handler: Callable[[AsyncJob], object], options: PoolOptions) -> None:
         self._source, self._handler, self._options = source, handler, options
         self._runtime = source._transport.runtime
         self._polls = PollLimit(self._runtime)

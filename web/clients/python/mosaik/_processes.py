@@ -17,17 +17,15 @@ import selectors
 import socket
 import time
 from collections.abc import Awaitable, Mapping
-from typing import TYPE_CHECKING, Any, Callable
+from typing import Any, Callable
 
+from ._claimed_job import AsyncJob, JobClaimer
 from ._encoding import encoded
 from ._errors import Snooze, logger
 from ._fork_server import NOT_STARTED, ChildProcess, ForkServer, flush_output
 from ._handlers import call_handler, complete_job, report_failure
 from ._leases import Claim
 from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Stopwatch, process_id, run_blocking
-
-if TYPE_CHECKING:
-    from ._jobs import AsyncJob, AsyncJobSource
 
 _KILL_TIMEOUT = 1.0  # seconds to wait for a killed child, which may be stuck in the kernel
 _FORK_RETRY_DELAY = 1.0  # seconds by which a job is postponed if no child can be started
@@ -42,7 +40,7 @@ class _Child:
 class ProcessRunner:
     """Runs each handler in a child process of its own, and reuses the children. It is safe for concurrent use."""
 
-    def __init__(self, source: AsyncJobSource, handler: Callable[[AsyncJob], object], max_jobs: int | None) -> None:
+    def __init__(self, source: JobClaimer, handler: Callable[[AsyncJob], object], max_jobs: int | None) -> None:
         """A child is replaced after max_jobs jobs."""
         self._runtime, self._max_jobs = source._transport.runtime, max_jobs or math.inf
         self._server = ForkServer(lambda channel: _ChildWorker(source, handler, channel).run())
@@ -144,7 +142,7 @@ def _receive_some(channel: socket.socket) -> bytes:
 class _ChildWorker:
     """The program of a child process."""
 
-    def __init__(self, source: AsyncJobSource, handler: Callable[[AsyncJob], object], channel: socket.socket) -> None:
+    def __init__(self, source: JobClaimer, handler: Callable[[AsyncJob], object], channel: socket.socket) -> None:
         self._source, self._handler, self._channel = source, handler, channel
         self._owner = process_id()
 

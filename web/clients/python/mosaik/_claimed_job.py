@@ -1,0 +1,189 @@
+"""A claimed job, and the requests that claim one. Queues, worker groups and their pools build on this module."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import dataclasses
+import time
+import uuid
+from collections.abc import Mapping
+from types import TracebackType
+from typing import Any, Protocol, TypeVar
+
+from ._attempts import Request
+from ._encoding import encoded, parameters
+from ._errors import Error, PermanentError, Snooze, error_message, logger
+from ._job_spec import JobSpec, job_body
+from ._leases import Claim
+from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
+from ._transport import WITHDRAW_TIMEOUT, ItemTransport, Transport
+
+
+class AsyncTarget(Protocol):
+    """A collection or a log."""
+
+    _transport: Transport
+
+
+_AsyncTarget = TypeVar("_AsyncTarget", bound=AsyncTarget)
+
+
+class AsyncJob:
+    """The asyncio form of Job, for an "async with" statement."""
+
+    def __init__(self, claim: Claim, grant: Mapping[str, Any]) -> None:
+        self._claim = claim
+        self.key: Any = grant.get("key", grant.get("offset"))
+        self.value: Any = grant.get("value")
+        self.priority: Any = grant.get("priority")
+        self.attempt: int = grant["attempt"]
+        self.enqueued: str = grant.get("enqueued", grant.get("time", ""))
+        self.last_error: str = grant.get("last_error", "")
+        self.trace: dict[str, str] = grant.get("trace", {})
+        self.keeps_result: bool = grant.get("keeps_result", False)
+        self.lost = self.canceled = AsyncFlag(claim.lost)
+        self._identity: str = grant.get("identity", "")
+
+    def exactly_once(self, target: _AsyncTarget, step: str) -> _AsyncTarget:
+        if not self._identity:
+            message = "the job has no identity: it is not the item of a log, or a node is down or not upgraded"
+            raise Error("failed_precondition", message)
+        bound = copy.copy(target)
+        bound._transport = ItemTransport(target._transport.cluster, {"item": self._identity, "step": step})
+        return bound
+
+    async def done(self, result: Any = None) -> None:
+        if result is not None and self.keeps_result:
+            await self.done_and_enqueue(result=result)
+            return
+        await self._claim.stop_renewing()
+        await self._claim.ask("done")
+
+    async def done_and_enqueue(self, *jobs: JobSpec, result: Any = None) -> list[Any]:
+        keyed = [dataclasses.replace(job, key=uuid.uuid4().hex) if job.key is None else job for job in jobs]
+        completion: dict[str, Any] = {"next": [job_body(job) for job in keyed]}
+        if result is not None and self.keeps_result:
+            completion["result"] = result
+        body = encoded(completion)
+        await self._claim.stop_renewing()
+        try:
+            await self._claim.ask("complete", None, body)
+        except Error as e:
+            if e.effect == "none" and e.code not in ("aborted", "unavailable"):  # The job is still claimed.
+                await self._report(PermanentError(str(e)) if e.status == 413 else e)
+            raise
+        return [job.key for job in keyed]
+
+    async def _succeed(self, result: Any) -> None:
+        """Complete the job with what its handler has returned. A result that cannot be kept makes it a dead letter."""
+        try:
+            await self.done(result)
+        except (TypeError, ValueError, RecursionError) as e:
+            await self._report(PermanentError(f"cannot encode the job's result: {e}"))
+        except Error as e:
+            if e.status != 413:
+                raise
+
+    async def give_back(self, delay: float = 0) -> None:
+        await self._claim.stop_renewing()
+        await self._claim.ask("return", parameters(delay=delay))
+
+    async def fail(self, error: object, permanent: bool = False) -> None:
+        backoff = {} if permanent else {"backoff": "true"}
+        await self._settle("fail", parameters(permanent=permanent), encoded(error_message(error)), 0, **backoff)
+
+    async def snooze(self, delay: float) -> None:
+        await self._settle("snooze", parameters(delay=max(delay, 0)), b"", max(delay, 0))
+
+    async def _settle(self, action: str, query: dict[str, Any], body: bytes, delay: float, **optional: str) -> None:
+        """Send an action. If it is not supported, release the job with the delay instead."""
+        await self._claim.stop_renewing()
+        try:
+            await self._claim.ask(action, query, body, **optional)
+        except Error as e:
+            if e.code not in ("not_found", "failed_precondition"):
+                raise
+            if "permanent" in query:
+                logger.warning("job %s cannot become a dead letter and will be released: %s", self.key, e)
+            await self.give_back(delay)
+
+    async def _report(self, error: BaseException | None) -> None:
+        """Report an exception of the job's handler. None or an interruption releases the job without an attempt."""
+        try:
+            if isinstance(error, Snooze):
+                await self.snooze(error.delay)
+            elif isinstance(error, PermanentError):
+                logger.warning("job %s failed permanently: %s", self.key, error)
+                await self.fail(error, permanent=True)
+            elif isinstance(error, Exception):
+                await self.fail(error)
+            elif self._claim.transport.cluster.legacy:
+                await self.give_back()
+            else:
+                await self.snooze(0)
+        except Error as e:  # The lease will expire, and the handler's exception is more important.
+            logger.warning("cannot release job %s: %s", self.key, e)
+
+    async def __aenter__(self) -> AsyncJob:
+        if not self._claim.stopped.is_set():
+            await self._claim.confirm()
+        self._claim.start_renewing()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        if self._claim.stopped.is_set() or self._claim.owner != process_id():
+            return None  # The job is already finished, or this is a forked child and the parent still works on it.
+        if kind is None:
+            await self.done()
+            return None
+        await self._report(error)
+        return isinstance(error, (Snooze, PermanentError))
+
+
+class JobClaimer:
+    """Claims the jobs of a queue or of a worker group. It is the part of AsyncJobSource that a pool uses."""
+
+    _transport: Transport
+    _path: str  # has the routes "take" and "jobs/..."
+    _take_query: Mapping[str, Any] = {}
+
+    async def _take(self, wait: float, lease: float, stop: Flag | None) -> AsyncJob | None:
+        transport, until = self._transport, time.monotonic() + wait
+        query = {**self._take_query, **parameters(lease=lease)}
+        while True:
+            try:
+                grant, age = await transport.claim(self._path + "/take", query, until, self._withdraw, stop)
+            except Error as e:
+                if e.status != 410:
+                    raise
+                logger.warning("%s: %s", self._path, e)  # A log has removed items before any worker took them.
+                continue
+            if grant is None:
+                return None
+            if (job := await self._accept(grant, age)) or time.monotonic() >= until:
+                return job
+
+    async def _accept(self, grant: Mapping[str, Any], age: Stopwatch) -> AsyncJob | None:
+        """Return the job of a grant, or None if it must not start."""
+        job = self._job(grant, age)
+        try:
+            await job._claim.confirm()
+            if "error" not in grant:
+                return job
+            await job._report(PermanentError(grant["error"]))  # The server cannot render the item as JSON.
+        except Error as e:
+            logger.warning("skipping job %s: %s", job.key, e)
+        except BaseException:
+            with contextlib.suppress(Error):
+                await self._withdraw(grant)
+            raise
+        return None
+
+    def _job(self, grant: Mapping[str, Any], age: Stopwatch) -> AsyncJob:
+        return AsyncJob(Claim(self._transport, self._path + "/jobs", grant, age), grant)
+
+    async def _withdraw(self, grant: Mapping[str, Any]) -> None:
+        await self._transport.ask(Request("POST", f"{self._path}/jobs/{grant['id']}/snooze", timeout=WITHDRAW_TIMEOUT))
