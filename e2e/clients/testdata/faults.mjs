@@ -125,7 +125,8 @@ const scenarios = {
   },
 
   async outage() {
-    const net = connect(url, { timeout: 500 });
+    // The timeout is short only around the outage, because a busy host could exceed it in ordinary requests.
+    const transport = net._transport;
     const stop = new AbortController();
     const pool = net.queue("jobs").runPool(() => stop.abort(), { signal: stop.signal });
     const events = net.map("texts").follow();
@@ -148,11 +149,13 @@ const scenarios = {
           await commit(item);
           if (item.value === "after") break;
         }
+        transport.timeout = transport.cluster.timeout;
         equal(seen, ["before", "after"]);
       });
     const idle = read("idle", async () => void started++);
     const committing = read("committing", async () => {
       await waitUntil(() => started === 2);
+      transport.timeout = 500;
       console.log("waiting");
       await input();
     });

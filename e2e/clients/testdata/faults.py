@@ -98,7 +98,9 @@ def responses() -> None:
 
 
 def outage() -> None:
-    net, stop, started = mosaik.connect(timeout=0.5), threading.Event(), threading.Event()
+    """The timeout is short only around the outage, because a busy host could exceed it in ordinary requests."""
+    transport = net._core._transport
+    stop, started = threading.Event(), threading.Event()
     events = net.map("texts").follow()
     next(events)
 
@@ -111,11 +113,13 @@ def outage() -> None:
                     before_commit()
                 cursor.commit(item)
                 if item.value == "after":
+                    transport.timeout = transport.cluster.timeout
                     break
         equal(seen, ["before", "after"])
 
     def await_outage() -> None:
         started.wait()
+        transport.timeout = 0.5
         print("waiting")
         input()
 
@@ -167,6 +171,7 @@ def resolver() -> None:
     urls = ["silent.invalid", "unknown.invalid", url.replace("127.0.0.1", "localhost")]
     with mock.patch("socket.getaddrinfo", silent):
         fails("unavailable", "none", "", mosaik.connect(urls[0], timeout=1).map("texts").clear)
+        wait_until(lambda: lookups)
         equal(len(lookups), 1)
         assert "no such host" in str(fails("unavailable", "none", "", mosaik.connect(urls[1], timeout=1).status))
         mosaik.connect(urls).map("texts").put("k", "v")

@@ -54,21 +54,27 @@ const scenarios = {
     };
 
     for (let i = 0; i < 6; i++) await queue.push("concurrent", { key: String(i) });
-    for (const key of ["flaky", "permanent", "snooze", "slow"]) {
+    for (const key of ["flaky", "permanent", "snooze"]) {
       equal([await queue.pushUnique("", { key }), await queue.pushUnique("", { key })], [true, false]);
     }
-    let stop = new AbortController();
-    let running = queue.runPool(handle, { workers: 6, timeout: 200, signal: stop.signal });
-    await waitUntil(async () => (await all(queue.items())).every((job) => job.state === "failed"));
-    stop.abort();
-    await running;
+    const runUntilEmpty = async (/** @type {object} */ options) => {
+      const stop = new AbortController();
+      const running = queue.runPool(handle, { ...options, signal: stop.signal });
+      await waitUntil(async () => (await all(queue.items())).every((job) => job.state === "failed"));
+      stop.abort();
+      await running;
+    };
+    await runUntilEmpty({ workers: 6 });
+    // Only this job runs with a timeout, which the others could exceed on a busy host.
+    await queue.push("", { key: "slow" });
+    await runUntilEmpty({ timeout: 200 });
     equal(runs.sort().join(), "0 1,1 1,2 1,3 1,4 1,5 1,flaky 1,flaky 2,permanent 1,slow 1,slow 2,snooze 1,snooze 1");
     equal([(await queue.stats()).failed, await queue.purgeFailed()], [2, 2]);
 
     // A handler that is canceled after the grace period uses no attempt.
     await queue.push("", { key: "stuck" });
-    stop = new AbortController();
-    running = queue.runPool(handle, { gracePeriod: 100, signal: stop.signal });
+    const stop = new AbortController();
+    const running = queue.runPool(handle, { gracePeriod: 100, signal: stop.signal });
     await waitUntil(() => runs.includes("stuck 1"));
     stop.abort();
     await running;

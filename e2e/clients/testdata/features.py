@@ -68,14 +68,19 @@ def pool() -> None:
         thread.start()
         return thread
 
+    def run_until_empty(**options: Any) -> None:
+        thread = run(**options)
+        wait_until(lambda: all(job["state"] == "failed" for job in queue.items()))
+        stop.set()
+        thread.join()
+
     for i in range(6):
         queue.push("concurrent", key=str(i))
-    for key in ("flaky", "permanent", "snooze", "slow"):
+    for key in ("flaky", "permanent", "snooze"):
         equal((queue.push_unique("", key), queue.push_unique("", key)), (True, False))
-    thread = run(workers=6, timeout=0.2)
-    wait_until(lambda: all(job["state"] == "failed" for job in queue.items()))
-    stop.set()
-    thread.join()
+    run_until_empty(workers=6)
+    queue.push("", key="slow")  # Only this job runs with a timeout, which the others could exceed on a busy host.
+    run_until_empty(timeout=0.2)
     attempts = [("flaky", 1), ("flaky", 2), ("permanent", 1), ("slow", 1), ("slow", 2), ("snooze", 1), ("snooze", 1)]
     equal(sorted(runs), [(str(i), 1) for i in range(6)] + attempts)
     equal((queue.stats()["failed"], queue.delete("slow").ok, queue.retry_failed()), (2, True, 1))

@@ -67,12 +67,16 @@ const scenarios = {
   },
 
   async processes() {
-    const queue = await newQueue("hang", "block", "exit", "crash", "permanent", "good");
+    const queue = await newQueue("block", "exit", "crash", "permanent", "good");
     await fails("invalid_argument", "none", "handler", () => queue.runPool("missing.mjs", { processes: 1 }));
-    equal(await runUntilEmpty(queue, { processes: 3, timeout: 6000, lease: 3000 }), {
+    // A short timeout could expire on a busy host.
+    await runUntilEmpty(queue, { processes: 3, lease: 3000, timeout: 3_600_000 });
+    await queue.push("hang");
+    await queue.push("hang"); // It needs a replacement for the killed child.
+    equal(await runUntilEmpty(queue, { processes: 1, timeout: 1000 }), {
       exit: "Error: the handler's process exited with code 2",
       crash: "Error: the handler's process was killed by SIGKILL",
-      hang: "MosaikError: the handler exceeded its timeout of 6000 ms",
+      hang: "MosaikError: the handler exceeded its timeout of 1000 ms",
       permanent: "PermanentError: no such user",
     });
     equal([runs("block").length, (await queue.stats()).completed], [1, 2]);

@@ -108,18 +108,25 @@ def worker(*arguments: str, **env: str) -> Iterator["subprocess.Popen[bytes]"]:
 
 
 def threads() -> None:
-    errors = run_until_empty(new_queue("exit", "children", "hang", "good"), workers=2, timeout=2)
+    queue = new_queue("exit", "children", "good")
+    run_until_empty(queue, workers=2)  # These jobs could exceed a timeout on a busy host.
+    queue.push("hang")
+    queue.push("good")
+    errors = run_until_empty(queue, workers=2, timeout=2)
     overdue = "TimeoutError: the handler ignored its timeout of 2 s and is still running"
     equal(errors, {"exit": "RuntimeError: the handler called sys.exit(2)", "hang": overdue})
 
 
 def processes() -> None:
-    queue = new_queue("exit", "crash", "hang", "gil", "children", "permanent", "settle", "good")
-    errors = run_until_empty(queue, processes=3, timeout=6, lease=3)
+    queue = new_queue("exit", "crash", "gil", "children", "permanent", "settle", "good")
+    run_until_empty(queue, processes=3, lease=3, timeout=3600)  # A short timeout could expire on a busy host.
+    queue.push("hang")
+    queue.push("hang")  # It needs a replacement for the killed child.
+    errors = run_until_empty(queue, processes=1, timeout=1)
     assert "killed by SIGKILL" in errors.pop("crash")
     want = {
         "exit": "RuntimeError: the handler called sys.exit(2)",
-        "hang": "TimeoutError: the attempt exceeded its timeout of 6 s",
+        "hang": "TimeoutError: the attempt exceeded its timeout of 1 s",
         "permanent": "mosaik.PermanentError: no such user",
     }
     equal((errors, len(runs("gil")), queue.stats()["completed"]), (want, 1, 4))
