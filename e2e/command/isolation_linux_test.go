@@ -34,9 +34,9 @@ func TestNoPacketLeavesHostByDefault(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.run("peers", "quiet", "--reach", "lan", "--wait", "300ms")
-	control.Close()
-	if len(control.Seen()) == 0 {
+	defer control.Close()
+	h.start("node", "control", "--reach", "lan", "--log", "error")
+	if !eventually(func() bool { return len(control.Seen()) > 0 }) {
 		t.Error("with reach lan no packet was seen")
 	}
 	t.Log(control.Seen())

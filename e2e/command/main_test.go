@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strconv"
 	"testing"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
 // TestMain builds mosaik. The test binary also serves as the helper programs "typednode", "skewed", "worker" and
@@ -132,5 +134,35 @@ type price struct {
 
 func TestScripts(t *testing.T) {
 	t.Parallel()
-	testscript.Run(t, testscript.Params{Dir: "testdata/script"})
+	testscript.Run(t, testscript.Params{Dir: "testdata/script", Cmds: map[string]func(*testscript.TestScript, bool, []string){"await": await}})
+}
+
+// await is the script command "[!] await PATTERN PROGRAM ARG...". It is like exec, but repeats the program until its
+// standard output or standard error matches the pattern.
+func await(ts *testscript.TestScript, wantFailure bool, args []string) {
+	if len(args) < 2 {
+		ts.Fatalf("usage: await PATTERN PROGRAM ARG...")
+	}
+	pattern, err := regexp.Compile("(?m)" + args[0])
+	ts.Check(err)
+	matched := eventually(func() bool {
+		err = ts.Exec(args[1], args[2:]...)
+		return pattern.MatchString(ts.ReadFile("stdout") + ts.ReadFile("stderr"))
+	})
+	if !matched {
+		ts.Fatalf("timed out waiting for a match for %#q", args[0])
+	}
+	if (err != nil) != wantFailure {
+		ts.Fatalf("got the error %v, want a failure: %t", err, wantFailure)
+	}
+}
+
+// eventually polls a condition, and reports whether it became true before the timeout.
+func eventually(condition func() bool) bool {
+	for deadline := time.Now().Add(proctest.Timeout); !condition(); time.Sleep(100 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			return false
+		}
+	}
+	return true
 }

@@ -63,9 +63,12 @@ func TestPortMapping(t *testing.T) {
 				}
 				out, _ = private.run("status", "mapping", "--json")
 			}
-			requested := strings.Contains(strings.Join(packets.Seen(), "\n"), ":5351")
-			if requested != (flags == nil) {
-				t.Errorf("requested a port mapping: %v; packets: %q", requested, packets.Seen())
+			requested := func() bool { return strings.Contains(strings.Join(packets.Seen(), "\n"), ":5351") }
+			if flags == nil && !eventually(requested) {
+				t.Errorf("the node requested no port mapping; packets: %q", packets.Seen())
+			}
+			if flags != nil && requested() {
+				t.Errorf("the node requested a port mapping; packets: %q", packets.Seen())
 			}
 		})
 	}

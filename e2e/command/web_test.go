@@ -54,13 +54,21 @@ func TestWebManual(t *testing.T) {
 			before = command + "\n"
 			continue
 		}
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", before+command)
-		got, err := cmd.Output()
-		if err != nil && !strings.Contains(command, "-m ") {
-			t.Errorf("%s: %v", command, err)
-		}
 		pattern := strings.ReplaceAll(regexp.QuoteMeta(strings.TrimSpace(want)), "…", ".*")
-		if !regexp.MustCompile("^" + pattern + "$").Match(bytes.TrimSpace(got)) {
+		hasTimeLimit := strings.Contains(command, "-m ")
+		var got []byte
+		run := func() bool {
+			got, err = exec.CommandContext(t.Context(), "sh", "-c", before+command).Output()
+			if err != nil && !hasTimeLimit {
+				t.Errorf("%s: %v", command, err)
+			}
+			return regexp.MustCompile("^" + pattern + "$").Match(bytes.TrimSpace(got))
+		}
+		matched := run()
+		if !matched && hasTimeLimit { // The limit can truncate the event stream on a busy host.
+			matched = eventually(run)
+		}
+		if !matched {
 			t.Errorf("%s: got\n%s\nwant\n%s", command, got, want)
 		}
 	}

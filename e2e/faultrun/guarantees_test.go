@@ -98,11 +98,7 @@ func TestDiskFull(t *testing.T) {
 			if o := fi.load.write(n, k); o.Outcome == outcomeOK || !strings.Contains(o.Err, "the disk is full") {
 				t.Errorf("call on the full node returned %q, %s; want a disk-full error", o.Outcome, o.Err)
 			}
-			for deadline := time.Now().Add(testTimeout); fi.load.write(other, k).Outcome != outcomeOK; {
-				if time.Now().After(deadline) {
-					t.Fatalf("group %s makes no progress", kindNames[k])
-				}
-			}
+			fi.load.mustWrite(t, other, k)
 		}
 		if err := c.freeDisk(victim); err != nil {
 			t.Fatal(err)
@@ -118,6 +114,16 @@ func (w *workload) write(n *node, group int) *op {
 	client, p := w.newClientID(), n.process()
 	return w.call(client, p, request{Kind: "do", Group: group, Timeout: 10 * time.Second,
 		Command: command{ID: commandID(client, p, 1), Op: opAdd, Key: 1<<31 + uint32(client), New: 1}})
+}
+
+// mustWrite calls write until a command is acknowledged.
+func (w *workload) mustWrite(t *testing.T, n *node, group int) {
+	t.Helper()
+	for deadline := time.Now().Add(testTimeout); w.write(n, group).Outcome != outcomeOK; {
+		if time.Now().After(deadline) {
+			t.Fatalf("group %s makes no progress", kindNames[group])
+		}
+	}
 }
 
 // finishAndCheck stops the workload and verifies its history.

@@ -239,16 +239,19 @@ func rollBackDisk(fi *faultInjector, ctx context.Context, rng *rand.Rand) error 
 	if err != nil {
 		return err
 	}
-	return fi.rollBack(context.WithoutCancel(ctx), fi.c.nodes[i], randDuration(rng, 500*time.Millisecond, 10*time.Second))
+	ctx = context.WithoutCancel(ctx)
+	age := randDuration(rng, 500*time.Millisecond, 10*time.Second)
+	return fi.rollBack(ctx, fi.c.nodes[i], func() { fi.sleep(ctx, age) })
 }
 
-func (fi *faultInjector) rollBack(ctx context.Context, n *node, age time.Duration) error {
+// rollBack copies a node's store, calls advance to let the copy become outdated, and restarts the node with the copy.
+func (fi *faultInjector) rollBack(ctx context.Context, n *node, advance func()) error {
 	backup := len(fi.c.nodes)
 	if err := n.copyDisk(backup); err != nil {
 		return err
 	}
 	defer fi.c.wipe(backup)
-	fi.sleep(ctx, age)
+	advance()
 	n.kill()
 	fi.c.logf("node %d gets an old copy of its store", n.index)
 	if err := errors.Join(fi.c.wipe(n.index), os.CopyFS(fi.c.store(n.index), os.DirFS(fi.c.store(backup)))); err != nil {

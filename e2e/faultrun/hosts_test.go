@@ -97,7 +97,12 @@ func TestClonedAndRolledBackDisksAreDetected(t *testing.T) {
 		t.Error(err)
 	}
 	follower := (c.awaitLeader(registerGroup) + 1) % 3 // its leader knows what it has acknowledged
-	if err := fi.rollBack(t.Context(), c.nodes[follower], time.Second); err != nil {
+	advance := func() {
+		for range 100 {
+			fi.load.mustWrite(t, c.nodes[follower], registerGroup)
+		}
+	}
+	if err := fi.rollBack(t.Context(), c.nodes[follower], advance); err != nil {
 		t.Error(err)
 	}
 	reported := 0
