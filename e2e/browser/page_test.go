@@ -12,10 +12,12 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/web"
 )
 
-// maxFailoverTime is the time within which the page must show the new leader after the old leader is killed.
+// maxFailoverTime is the time within which the page must show the new leader after the old leader is killed. It
+// applies in the long tier, which has an idle host.
 const maxFailoverTime = 2 * time.Second
 
 // When the leader of five processes is killed, the page shows the new leader and the reason for the change.
@@ -28,9 +30,7 @@ func TestPageShowsNewLeader(t *testing.T) {
 	}
 	page := browser.open(servePage(t, f.network, "127.0.0.1:0"))
 	page.wait("five nodes and a leader", "document.querySelectorAll('.tile.ok').length === 5 && document.querySelector('.pips')?.textContent === '5' && document.querySelector('.tile.leads')")
-	if text := page.text(); !strings.Contains(text, "No problems") {
-		t.Errorf("before the loss the page shows\n%s", text)
-	}
+	page.shows("No problems")
 	var leader string
 	if err := page.eval("document.querySelector('tbody td:nth-child(2)').textContent", &leader); err != nil || f.running[leader] == nil {
 		t.Fatalf("unexpected leader %q: %v", leader, err)
@@ -46,7 +46,7 @@ func TestPageShowsNewLeader(t *testing.T) {
 	})()`, leader))
 	took, late := time.Since(killed), delays()
 	t.Logf("the page shows the new leader after %v, including %v of scheduling delay", took, late)
-	if took-late > maxFailoverTime {
+	if tier.Current() == tier.Long && took-late > maxFailoverTime {
 		t.Errorf("the failover took more than %v", maxFailoverTime)
 	}
 	page.wait("the problem, and what to do", fmt.Sprintf("document.querySelector('.problem')?.textContent.includes(%q) && document.querySelector('.problem .todo').textContent.includes('Restart the program')", leader+" does not respond"))

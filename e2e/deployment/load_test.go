@@ -86,22 +86,38 @@ func (l *load) run(ctx context.Context, c *client) {
 	}
 }
 
+// awaitProgress waits until the services have acknowledged 100 more quotes.
+func (l *load) awaitProgress() {
+	l.t.Helper()
+	want := l.acknowledged() + 100
+	for deadline := time.Now().Add(timeout); l.acknowledged() < want; time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			l.t.Fatalf("%d quotes were acknowledged, want %d", l.acknowledged(), want)
+		}
+	}
+}
+
+func (l *load) acknowledged() (n int) {
+	for _, c := range l.clients {
+		c.mu.Lock()
+		n += len(c.acknowledged)
+		c.mu.Unlock()
+	}
+	return n
+}
+
 // check stops the load and compares the services' books with the clients' results. Every acknowledged quote must have
 // been applied, and no quote more than once.
 func (l *load) check(services ...*service) {
 	l.t.Helper()
+	l.awaitProgress()
 	l.stop()
 	l.wg.Wait()
 	for _, s := range services {
 		l.compare(s.book())
 	}
-	all := 0
 	for i, c := range l.clients {
-		all += len(c.acknowledged)
 		l.t.Logf("host %d: %d quotes acknowledged, the slowest after %v; %d failed during a shutdown", i, len(c.acknowledged), c.slowest, c.failed)
-	}
-	if all < 100 {
-		l.t.Errorf("only %d quotes were acknowledged", all)
 	}
 }
 

@@ -2,10 +2,7 @@
 
 package deployment
 
-import (
-	"testing"
-	"time"
-)
+import "testing"
 
 // The third host gets an empty disk, and therefore a new key, while clients write. The other hosts find it at its old
 // address. It receives the whole state and replaces its predecessor as a voter, so the group then tolerates another
@@ -21,7 +18,7 @@ func TestReplacedHost(t *testing.T) {
 		s.awaitVoters(3)
 	}
 	l := d.startLoad(services...)
-	time.Sleep(500 * time.Millisecond)
+	l.awaitProgress()
 
 	old := services[2].mustView().node.ID
 	l.route(2, nil)

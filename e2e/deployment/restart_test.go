@@ -5,7 +5,6 @@ package deployment
 import (
 	"slices"
 	"testing"
-	"time"
 )
 
 // One of three durable hosts fails permanently. The other two go through two rolling restarts under load, the second
@@ -21,10 +20,14 @@ func TestRollingRestart(t *testing.T) {
 		s.awaitVoters(3)
 	}
 	l := d.startLoad(services...)
-	time.Sleep(time.Second)
+	l.awaitProgress()
 
 	// losing the leader is the worst case
-	lost := slices.IndexFunc(services, func(s *service) bool { return s.mustView().Role == "leader" })
+	var lost int
+	services[0].await("a leader on any host", func(view) bool {
+		lost = slices.IndexFunc(services, func(s *service) bool { return s.mustView().Role == "leader" })
+		return lost >= 0
+	})
 	l.route(lost, nil)
 	services[lost].kill()
 	d.logf("host %d is lost", lost)

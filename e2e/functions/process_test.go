@@ -44,18 +44,22 @@ func (w *worker) start(t *testing.T, network string, started func(call uint64)) 
 func (w *worker) addr() string { return w.net.Addr(w.host) + ":4001" }
 
 // All handler processes except one are randomly killed, suspended and partitioned. No call starts twice, each call
-// returns by its deadline, and calls keep succeeding.
+// returns by its deadline, and calls keep succeeding. Only the long tier, which has an idle host, has tight limits for
+// these times. The tests of package functions check the failover in virtual time.
 func TestProcesses(t *testing.T) {
 	if !netlab.Private() && tier.Current() > tier.Default { // The default tier falls back to loopback.
 		tier.Unavailable(t, "network namespaces are not available")
 	}
 	length := tier.Pick(10*time.Second, 10*time.Second, time.Minute)
+	maxOverrun := tier.Pick(time.Second, time.Second, 100*time.Millisecond)
+	maxStall := tier.Pick(proctest.Timeout, proctest.Timeout, 7*time.Second)
 	network := fmt.Sprint("functions in processes ", rand.Uint64())
 	var mu sync.Mutex // guards all following variables
 	started := make(map[uint64]int)
 	outcomes := make(map[uint64]int) // how often each call started, according to its result
 	var calls, succeeded uint64
-	var lag time.Duration // largest observed timer delay, which a busy host adds to all durations
+	var overrun time.Duration // longest time by which a call exceeded its timeout
+	var lag time.Duration     // largest observed timer delay, which a busy host adds to all durations
 	recordStart := func(call uint64) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -115,9 +119,7 @@ func TestProcesses(t *testing.T) {
 					took := time.Since(start)
 					cancel()
 					mu.Lock()
-					if took > allowed+100*time.Millisecond+lag {
-						t.Errorf("call %d took %v with a timeout of %v; timers are up to %v late: %v", call, took, allowed, lag, err)
-					}
+					overrun = max(overrun, took-allowed)
 					if err == nil {
 						if got != call {
 							t.Errorf("call %d returned %d", call, got)
@@ -146,8 +148,14 @@ func TestProcesses(t *testing.T) {
 		}
 	})
 
+	const minSucceeded = 100
+	finished := func(elapsed time.Duration) bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return elapsed >= length && (succeeded >= minSucceeded || elapsed >= proctest.Timeout)
+	}
 	kills, stops, partitions := 0, 0, 0
-	for start := time.Now(); time.Since(start) < length; time.Sleep(rand.N(time.Second)) {
+	for start := time.Now(); !finished(time.Since(start)); time.Sleep(rand.N(time.Second)) {
 		w := &workers[rand.IntN(2)]
 		switch kind := rand.IntN(3); {
 		case kind == 0:
@@ -189,7 +197,10 @@ func TestProcesses(t *testing.T) {
 		}
 	}
 	t.Logf("%d kills, %d stops and %d partitions; %d of %d calls succeeded; the longest times without a response were %v; timers were up to %v late", kills, stops, partitions, succeeded, calls, longest, lag)
-	if limit := 7*time.Second + lag; max(longest[0], longest[1]) > limit || succeeded < 100 {
+	if overrun > maxOverrun+lag {
+		t.Errorf("a call returned %v after its deadline", overrun)
+	}
+	if limit := maxStall + lag; max(longest[0], longest[1]) > limit || succeeded < minSucceeded {
 		t.Errorf("calls stalled for too long, or too few succeeded")
 	}
 }

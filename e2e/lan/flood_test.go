@@ -17,6 +17,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/mdns"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // A hostile neighbor floods the LAN with malformed packets, oversized packets, queries, nodes of other networks, and
@@ -62,8 +64,9 @@ func TestFlood(t *testing.T) {
 	startTime, before := time.Now(), cpuTime(t, a.process.Pid())
 	b := start(t, s, 1, nodeSpec{Network: network})
 	b.ready()
-	took := b.await(5*time.Second, "the honest peer is found", reaches(1))
-	a.await(time.Second, "the honest peer is found", reaches(1))
+	// The flood lasts until the nodes have found each other. Only the long tier, which has an idle host, limits that time.
+	took := b.await(tier.Pick(proctest.Timeout, proctest.Timeout, 5*time.Second), "the honest peer is found", reaches(1))
+	a.await(tier.Pick(proctest.Timeout, proctest.Timeout, time.Second), "the honest peer is found", reaches(1))
 	time.Sleep(time.Until(startTime.Add(3 * time.Second))) // let the flood run for 3 s
 	share := float64(cpuTime(t, a.process.Pid())-before) / float64(time.Since(startTime))
 	t.Logf("found after %v; the attacked node used %.0f%% of a CPU", took, 100*share)
