@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -22,18 +21,18 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// oldCommit is the commit of v0.3.
-const oldCommit = "4331a76"
-
 // release names a build of testdata/server.
 type release string
 
 const (
-	oldRelease     release = "v0.3"
+	oldRelease     release = "v0.3" // the last release without managed queues
+	latestRelease  release = "v0.7"
 	currentRelease release = "current"
 )
 
-// binDir holds the source code of v0.3, and the programs, which are named after their releases.
+var commits = map[release]string{oldRelease: "4331a76", latestRelease: "dd843905"}
+
+// binDir holds the source code of the earlier releases, and the programs, which are named after their releases.
 var binDir string
 
 func TestMain(m *testing.M) {
@@ -59,26 +58,50 @@ func runIn(dir string, args ...string) error {
 	return nil
 }
 
-// buildPrograms builds testdata/server with both releases.
-var buildPrograms = sync.OnceValue(func() error {
-	source, archive := filepath.Join(binDir, "source"), filepath.Join(binDir, "source.tar")
-	program, err := os.ReadFile(filepath.Join("testdata", "server", "main.go"))
-	if err != nil {
-		return err
+// built holds the releases whose programs are in binDir. The tests do not run in parallel.
+var built = map[release]bool{}
+
+// needPrograms builds testdata/server with the given releases, unless an earlier test has done so.
+func needPrograms(t *testing.T, releases ...release) {
+	t.Helper()
+	tier.Need(t, tier.Long, "builds an earlier release")
+	for _, r := range releases {
+		if built[r] {
+			continue
+		}
+		dir := filepath.Join("testdata", "server")
+		if r != currentRelease {
+			dir = checkOut(t, r)
+		}
+		if err := runIn(dir, "go", "build", "-buildvcs=false", "-ldflags=-w", "-o", filepath.Join(binDir, string(r))); err != nil {
+			t.Fatal(err)
+		}
+		built[r] = true
 	}
-	if err := errors.Join(
-		os.MkdirAll(filepath.Join(source, "server"), 0o700),
-		os.WriteFile(filepath.Join(source, "server", "main.go"), program, 0o600),
-		runIn(build.Root(), "git", "archive", "-o", archive, oldCommit),
+}
+
+// checkOut extracts a release from the git history, copies testdata/server into it, and returns the path of the copy.
+func checkOut(t *testing.T, r release) string {
+	t.Helper()
+	if err := runIn(build.Root(), "git", "cat-file", "-e", commits[r]); err != nil {
+		tier.Unavailable(t, "the git history lacks %s: %v", r, err)
+	}
+	source := filepath.Join(binDir, "source-"+string(r))
+	server, archive := filepath.Join(source, "server"), source+".tar"
+	err := errors.Join(
+		os.RemoveAll(source),
+		os.CopyFS(server, os.DirFS(filepath.Join("testdata", "server"))),
+		runIn(build.Root(), "git", "archive", "-o", archive, commits[r]),
 		runIn(source, "tar", "-xf", archive),
-	); err != nil {
-		return err
-	}
-	return errors.Join(
-		runIn(source, "go", "build", "-buildvcs=false", "-ldflags=-w", "-o", filepath.Join(binDir, string(oldRelease)), "./server"),
-		runIn(".", "go", "build", "-ldflags=-w", "-o", filepath.Join(binDir, string(currentRelease)), "./testdata/server"),
 	)
-})
+	if err == nil && r == oldRelease {
+		err = os.Remove(filepath.Join(server, "current.go"))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return server
+}
 
 // cluster is a network of processes that find each other through a private registry.
 type cluster struct {
@@ -91,13 +114,7 @@ type cluster struct {
 // newCluster starts three servers and waits until they are healthy.
 func newCluster(t *testing.T, r release, args ...string) *cluster {
 	t.Helper()
-	tier.Need(t, tier.Long, "builds an earlier release")
-	if err := runIn(build.Root(), "git", "cat-file", "-e", oldCommit); err != nil {
-		tier.Unavailable(t, "the git history lacks v0.3: %v", err)
-	}
-	if err := buildPrograms(); err != nil {
-		t.Fatal(err)
-	}
+	needPrograms(t, r, currentRelease)
 	c := &cluster{t: t, dir: t.TempDir()}
 	c.args = append(args, "-network", fmt.Sprintf("upgrade %x", rand.Uint64()), "-journal", c.journal())
 	for i := range 3 {

@@ -14,15 +14,25 @@ import (
 
 // TestRollingUpgrade replaces three servers and two workers one at a time while jobs are running.
 func TestRollingUpgrade(t *testing.T) {
-	c := newCluster(t, oldRelease, "-compact")
+	t.Run(string(oldRelease), func(t *testing.T) { testRollingUpgrade(t, oldRelease, false) })
+	t.Run(string(latestRelease), func(t *testing.T) { testRollingUpgrade(t, latestRelease, true) })
+}
+
+// testRollingUpgrade upgrades a cluster whose queue is either managed from the start, or cannot be managed until the end.
+func testRollingUpgrade(t *testing.T, from release, managed bool) {
+	c := newCluster(t, from, "-compact")
 	history := c.servers[0].status().History
-	workers := []*node{c.start(oldRelease, "worker0", false), c.start(oldRelease, "worker1", false)}
+	workers := []*node{c.start(from, "worker0", false), c.start(from, "worker1", false)}
 	c.awaitHealthy(workers...)
+	command := "push "
+	if managed {
+		command = "Enqueue "
+	}
 	var pushed []string
 	push := func(n *node, kind string, count int) {
 		for range count {
 			key := fmt.Sprint(kind, len(pushed))
-			n.retry("push " + key)
+			n.retry(command + key)
 			pushed = append(pushed, key)
 		}
 	}
@@ -37,7 +47,7 @@ func TestRollingUpgrade(t *testing.T) {
 
 	order := []*node{c.servers[0], workers[0], c.servers[1], c.servers[2], workers[1]}
 	for i, n := range order {
-		if i > 0 {
+		if i > 0 && !managed {
 			expectNotKnownYet(t, order[0])
 		}
 		other := order[(i+2)%len(order)]
@@ -56,8 +66,8 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 	}
 
-	if ask[bool](c.servers[0], "managed") {
-		t.Fatal("the queue became managed without a call that needs it")
+	if got := ask[bool](c.servers[0], "managed"); got != managed {
+		t.Fatalf("after the upgrade, managed = %t, want %t", got, managed)
 	}
 	c.servers[0].retry("SetPolicy")
 	ask[any](c.servers[1], "Enqueue flaky-managed")
@@ -118,6 +128,7 @@ func TestDetachedLockExcludesOldRelease(t *testing.T) {
 // forEachTransfer runs test twice: a member gets the state of the queue by replaying the log, or from a snapshot. The
 // cluster runs the current release. fill adds enough jobs with a command to compact the log, and returns all keys.
 func forEachTransfer(t *testing.T, test func(t *testing.T, c *cluster, fill func(command string) []string)) {
+	needPrograms(t, oldRelease)
 	for name, compact := range map[string]bool{"log": false, "snapshot": true} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, currentRelease, fmt.Sprint("-compact=", compact))
