@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -43,6 +42,7 @@ func TestAlertsFireOnFaults(t *testing.T) {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
+	w.prometheus = s
 
 	t.Logf("%d nodes run after %v", len(w.targets), time.Since(start).Round(time.Second))
 	s.waitFor("all nodes are scraped, and no alert is pending for three seconds", func() string {
@@ -469,21 +469,11 @@ func addressFaults(w *testEnv) []fault {
 	}}
 }
 
-// awaitScrape waits until a newly started program serves its metrics and Prometheus has had time to scrape them.
-func awaitScrape(ctx context.Context, address string) {
-	delay := 100 * time.Millisecond
-	client := http.Client{Timeout: time.Second}
-	for ctx.Err() == nil {
-		resp, err := client.Get("http://" + address + "/metrics")
-		if err == nil {
-			resp.Body.Close()
-			delay = 2500 * time.Millisecond
-		}
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
-		}
-		if err == nil {
+// awaitScrape waits until Prometheus has scraped a node after this call, or until ctx is canceled.
+func (s *server) awaitScrape(ctx context.Context, instance string) {
+	expr := fmt.Sprintf("timestamp(mosaik_node_start_time_seconds{instance=%q}) > %d", instance, time.Now().Unix()+1)
+	for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+		if series, _ := s.query(expr); len(series) > 0 {
 			return
 		}
 	}
@@ -509,10 +499,10 @@ func restartFaults(w *testEnv) []fault {
 		alerts: []string{"MosaikNodeRestarts processes0"},
 		inject: func() {
 			restarts.Go(func() {
-				for range 6 { // Four restarts are enough if Prometheus misses none.
+				for range 6 { // The alert needs at least four different start times after the first.
 					running.Kill()
 					start()
-					awaitScrape(w.ctx, address)
+					w.prometheus.awaitScrape(w.ctx, "processes0")
 				}
 			})
 		},

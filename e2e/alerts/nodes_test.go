@@ -27,6 +27,8 @@ type testEnv struct {
 	targets []target
 	load    sync.WaitGroup  // the goroutines that generate load
 	ctx     context.Context // canceled when the test ends
+
+	prometheus *server // set before the faults are injected
 }
 
 // service is a network whose nodes Prometheus scrapes. A node's instance label is the service name followed by its
