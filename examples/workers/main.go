@@ -63,14 +63,13 @@ func main() {
 	}
 }
 
-// openQueue is jobs.Open or jobs.Connect.
-type openQueue func(*mosaik.Network, string, ...collections.Option) (*jobs.Queue[invoice], error)
-
-func openShop(net *mosaik.Network, open openQueue, opts ...collections.Option) (s shop, err error) {
+// openShop opens the replicas, which only the parent holds.
+func openShop(net *mosaik.Network) (s shop, err error) {
+	alone := collections.ExpectMembers(1)
 	var errs [3]error
-	s.invoices, errs[0] = open(net, "invoices", opts...)
-	s.charged, errs[1] = collections.NewMap[int, string](net, "charged", opts...)
-	s.customers, errs[2] = collections.NewKeyedLock(net, "customers", append(opts, collections.LeaseTime(lease))...)
+	s.invoices, errs[0] = jobs.Open[invoice](net, "invoices", alone)
+	s.charged, errs[1] = collections.NewMap[int, string](net, "charged", alone)
+	s.customers, errs[2] = collections.NewKeyedLock(net, "customers", alone)
 	return s, errors.Join(errs[:]...)
 }
 
@@ -81,10 +80,17 @@ func runWorker(ctx context.Context, network, name string) error {
 		return err
 	}
 	defer net.Close()
-	s, err := openShop(net, jobs.Connect, collections.Observer()) // workers come and go, so they do not vote
-	if err != nil {
+	// Workers come and go, so they are clients, which have neither a replica nor a vote.
+	invoices, queueErr := jobs.Connect[invoice](net, "invoices")
+	charged, mapErr := collections.NewMapClient[int, string](net, "charged")
+	customers, lockErr := collections.NewKeyedLockClient(net, "customers", collections.LeaseTime(lease))
+	if err := errors.Join(queueErr, mapErr, lockErr); err != nil {
 		return err
 	}
+	if _, err := invoices.Stats(ctx); err != nil { // waits for the queue
+		return err
+	}
+	fmt.Println("ready")
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	go func() {
@@ -92,14 +98,14 @@ func runWorker(ctx context.Context, network, name string) error {
 		stop()
 	}()
 
-	return s.invoices.Run(ctx, jobs.Pool{Workers: 4, Lease: lease}, func(ctx context.Context, job *jobs.Job[invoice]) error {
-		held, err := s.customers.Acquire(ctx, job.Value().Customer)
+	return invoices.Run(ctx, jobs.Pool{Workers: 4, Lease: lease}, func(ctx context.Context, job *jobs.Job[invoice]) error {
+		held, err := customers.Acquire(ctx, job.Value().Customer)
 		if err != nil {
 			return err // the queue retries the job with backoff
 		}
 		defer held.Release(ctx)
 		time.Sleep(50 * time.Millisecond) // simulates the payment
-		_, err = s.charged.PutIfAbsent(ctx, job.Value().Number, name)
+		_, err = charged.PutIfAbsent(ctx, job.Value().Number, name)
 		return err
 	})
 }
@@ -112,7 +118,7 @@ func runParent(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	defer net.Close()
-	s, err := openShop(net, jobs.Open, collections.ExpectMembers(1))
+	s, err := openShop(net)
 	if err != nil {
 		return err
 	}
@@ -128,15 +134,19 @@ func runParent(ctx context.Context, out io.Writer) error {
 		if err != nil {
 			return err
 		}
+		stdout, err := cmd.StdoutPipe()
+		if err != nil {
+			return err
+		}
 		if err := cmd.Start(); err != nil {
 			return err
 		}
 		defer cmd.Wait()
 		defer stdin.Close()
+		if _, err := fmt.Fscanf(stdout, "ready\n"); err != nil {
+			return fmt.Errorf("worker %s did not start: %w", name, err)
+		}
 		workers = append(workers, cmd)
-	}
-	if err := waitUntil(ctx, func() bool { return len(s.charged.Status().Group.Members) > len(workers) }); err != nil {
-		return err
 	}
 
 	for number := range jobCount {
