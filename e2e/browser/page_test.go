@@ -12,12 +12,10 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/web"
 )
 
-// maxFailoverTime is the time within which the page must show the new leader after the old leader is killed. It
-// applies in the long tier, which has an idle host.
+// maxFailoverTime is the time within which the page must show the new leader after the old leader is killed.
 const maxFailoverTime = 2 * time.Second
 
 // When the leader of five processes is killed, the page shows the new leader and the reason for the change.
@@ -46,7 +44,7 @@ func TestPageShowsNewLeader(t *testing.T) {
 	})()`, leader))
 	took, late := time.Since(killed), delays()
 	t.Logf("the page shows the new leader after %v, including %v of scheduling delay", took, late)
-	if tier.Current() == tier.Long && took-late > maxFailoverTime {
+	if took-late > maxFailoverTime {
 		t.Errorf("the failover took more than %v", maxFailoverTime)
 	}
 	page.wait("the problem, and what to do", fmt.Sprintf("document.querySelector('.problem')?.textContent.includes(%q) && document.querySelector('.problem .todo').textContent.includes('Restart the program')", leader+" does not respond"))

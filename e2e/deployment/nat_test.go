@@ -155,7 +155,7 @@ func TestHolePunchingBehindNAT(t *testing.T) {
 }
 
 // Two hosts behind symmetric NATs connect through a relay. When the relay is killed, their streams and groups continue
-// through another relay. The long tier, which has an idle host, also limits the interruption to 5 s.
+// through another relay.
 func TestRelayFailoverBehindSymmetricNAT(t *testing.T) {
 	d := deploy(t, 4)
 	d.addNAT(2, true)
@@ -181,11 +181,10 @@ func TestRelayFailoverBehindSymmetricNAT(t *testing.T) {
 	a.mustQuote(1)
 	before := map[*service]tickStats{a: a.ticksFrom(b), b: b.ticksFrom(a)}
 
-	limit := tier.Pick(timeout, timeout, 5*time.Second)
 	relays[through.Name].kill()
 	start := time.Now()
 	b.mustQuote(2)
-	if took := time.Since(start); took > limit {
+	if took := time.Since(start); took > 5*time.Second {
 		t.Errorf("the group accepted no command for %v", took)
 	}
 	a.await("a new path", func(v view) bool {
@@ -200,7 +199,7 @@ func TestRelayFailoverBehindSymmetricNAT(t *testing.T) {
 			}
 			time.Sleep(tickInterval)
 		}
-		if now.Gaps > 0 || now.Longest > limit {
+		if now.Gaps > 0 || now.Longest > 5*time.Second {
 			t.Errorf("host %d has %d gaps in the ticks from host %d, and waited %v for a tick", s.host, now.Gaps, to.host, now.Longest)
 		}
 		d.logf("host %d waited %v for a tick from host %d", s.host, now.Longest, to.host)

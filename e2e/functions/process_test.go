@@ -44,15 +44,13 @@ func (w *worker) start(t *testing.T, network string, started func(call uint64)) 
 func (w *worker) addr() string { return w.net.Addr(w.host) + ":4001" }
 
 // All handler processes except one are randomly killed, suspended and partitioned. No call starts twice, each call
-// returns by its deadline, and calls keep succeeding. Only the long tier, which has an idle host, has tight limits for
-// these times. The tests of package functions check the failover in virtual time.
+// returns by its deadline, and calls keep succeeding. The time limits grow by the measured delay of timers.
 func TestProcesses(t *testing.T) {
 	if !netlab.Private() && tier.Current() > tier.Default { // The default tier falls back to loopback.
 		tier.Unavailable(t, "network namespaces are not available")
 	}
 	length := tier.Pick(10*time.Second, 10*time.Second, time.Minute)
-	maxOverrun := tier.Pick(time.Second, time.Second, 100*time.Millisecond)
-	maxStall := tier.Pick(proctest.Timeout, proctest.Timeout, 7*time.Second)
+	const maxOverrun, maxStall = 100 * time.Millisecond, 7 * time.Second
 	network := fmt.Sprint("functions in processes ", rand.Uint64())
 	var mu sync.Mutex // guards all following variables
 	started := make(map[uint64]int)
