@@ -375,27 +375,23 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 // New rejects invalid heartbeat settings and accepts valid settings.
 func TestHeartbeat(t *testing.T) {
-	t.Parallel()
-	vtime.Run(t, func(t *testing.T) {
-		for _, bad := range [][2]time.Duration{{5 * time.Millisecond, 0}, {time.Second, time.Second}, {-time.Second, 0}} {
-			net, err := mosaik.New(t.Context(), "heartbeat", mosaik.WithoutRegistry(), mosaik.WithHeartbeat(bad[0], bad[1]))
-			if err == nil {
-				net.Close()
-			}
-			if err == nil || !strings.Contains(err.Error(), "WithHeartbeat") {
-				t.Errorf("%v: error %v", bad, err)
-			}
+	for _, bad := range [][2]time.Duration{{5 * time.Millisecond, 0}, {time.Second, time.Second}, {-time.Second, 0}} {
+		net, err := mosaik.New(t.Context(), "heartbeat", mosaik.WithoutRegistry(), mosaik.WithHeartbeat(bad[0], bad[1]))
+		if err == nil {
+			net.Close()
 		}
-		// Nodes may use different settings.
-		network := vtime.Net(t, 0)
-		quick := network.Add(mosaik.WithHeartbeat(50*time.Millisecond, 500*time.Millisecond))
-		slow := network.Add(mosaik.WithHeartbeat(time.Minute, 0))
-		if err := quick.Discovery().Dial(t.Context(), slow.Addr()); err != nil {
-			t.Log(err) // the first dial can time out on a busy host
+		if err == nil || !strings.Contains(err.Error(), "WithHeartbeat") {
+			t.Errorf("%v: error %v", bad, err)
 		}
-		waitFor(t, time.Minute, "they list each other", func() bool {
-			return quick.Discovery().Catalog().Len() == 1 && slow.Discovery().Catalog().Len() == 1
-		})
+	}
+	// Nodes may use different settings.
+	quick := openUnregistered(t, "heartbeat", mosaik.WithHeartbeat(50*time.Millisecond, 500*time.Millisecond))
+	slow := openUnregistered(t, "heartbeat", mosaik.WithHeartbeat(time.Minute, 0))
+	if err := quick.Discovery().Dial(t.Context(), slow.Addr()); err != nil {
+		t.Log(err) // the first dial can time out on a busy host
+	}
+	waitFor(t, time.Minute, "they list each other", func() bool {
+		return quick.Discovery().Catalog().Len() == 1 && slow.Discovery().Catalog().Len() == 1
 	})
 }
 

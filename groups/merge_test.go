@@ -172,7 +172,7 @@ func TestMergeUnderLoad(t *testing.T) {
 							return
 						}
 						acked.Add(1)
-						time.Sleep(5 * time.Millisecond) // leaves CPU time for the merge on a busy host
+						time.Sleep(5 * time.Millisecond) // lets virtual time advance, because a sole member commits without delay
 					}
 				})
 			}

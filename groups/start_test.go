@@ -105,6 +105,22 @@ func TestBackupFile(t *testing.T) {
 	})
 }
 
+// BackupIn also reads a file that Group.Backup has written.
+func TestBackupInFile(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		data, sum := makeBackup(t, 5)
+		path := filepath.Join(t.TempDir(), "counter.backup")
+		if err := os.WriteFile(path, data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		source := groups.BackupIn(path, "snapCounter").WithoutTime()
+		g := joinSnapCounter(t, testnet.Simulated(t, 1).Node(0), groups.RandomKey(), new(snapFaults), groups.StartFrom(source))
+		within(t, time.Minute, "online", g.When().Online)
+		equal(t, "state", query(t, g, groups.Strong), groups.Result[int64]{Value: sum, Index: 5})
+	})
+}
+
 // A member with a truncated, corrupt or empty backup does not bootstrap, and reports the reason. It bootstraps as soon
 // as the backup is readable.
 func TestStartFromBadBackup(t *testing.T) {

@@ -360,38 +360,36 @@ func TestPartition(t *testing.T) {
 
 // A thousand streams between two nodes share one connection and use little memory.
 func TestThousandStreams(t *testing.T) {
-	vtime.Run(t, func(t *testing.T) {
-		const count = 1000
-		net := connected(t, "tcp", 2)
-		before := heap()
-		var ps []*streams.Producer[int]
-		var cs []*streams.Consumer[int]
-		n := tier.Pick(200, 200, count)
-		for i := range n {
-			name := streams.Named(fmt.Sprint("stream ", i))
-			ps = append(ps, produce[int](t, net.Node(0), name))
-			cs = append(cs, consume[int](t, net.Node(1), name))
-		}
-		for _, p := range ps {
-			within(t, 60*time.Second, "subscribed", subscribed(p.When()))
-		}
-		for i, p := range ps {
-			send(t, p, i)
-		}
-		for i, c := range cs {
-			within(t, time.Minute, "receive", func(ctx context.Context) error {
-				v, err := c.Recv(ctx)
-				if err == nil && v != i {
-					t.Fatalf("stream %d delivered %d", i, v)
-				}
-				return err
-			})
-		}
-		each := (int64(heap()) - int64(before)) / int64(n)
-		t.Logf("%d bytes per stream, both ends", each)
-		if each > 32<<10 {
-			t.Errorf("%d bytes per stream", each)
-		}
-		runtime.KeepAlive(cs)
-	})
+	const count = 1000
+	net := connected(t, "tcp", 2)
+	before := heap()
+	var ps []*streams.Producer[int]
+	var cs []*streams.Consumer[int]
+	n := tier.Pick(200, 200, count)
+	for i := range n {
+		name := streams.Named(fmt.Sprint("stream ", i))
+		ps = append(ps, produce[int](t, net.Node(0), name))
+		cs = append(cs, consume[int](t, net.Node(1), name))
+	}
+	for _, p := range ps {
+		within(t, 60*time.Second, "subscribed", subscribed(p.When()))
+	}
+	for i, p := range ps {
+		send(t, p, i)
+	}
+	for i, c := range cs {
+		within(t, time.Minute, "receive", func(ctx context.Context) error {
+			v, err := c.Recv(ctx)
+			if err == nil && v != i {
+				t.Fatalf("stream %d delivered %d", i, v)
+			}
+			return err
+		})
+	}
+	each := (int64(heap()) - int64(before)) / int64(n)
+	t.Logf("%d bytes per stream, both ends", each)
+	if each > 32<<10 {
+		t.Errorf("%d bytes per stream", each)
+	}
+	runtime.KeepAlive(cs)
 }

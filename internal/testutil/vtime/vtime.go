@@ -13,6 +13,7 @@
 package vtime
 
 import (
+	"flag"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,11 +22,13 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Run runs test in a synctest bubble, or in real time in the long tier. A bubble does not allow T.Run and T.Parallel, so
-// call them outside of test.
+var realTime = flag.Bool("vtime.real", false, "run the tests that use vtime in real time on sockets, in any tier")
+
+// Run runs test in a synctest bubble. In the long tier or with -vtime.real, it runs test in real time. A bubble does not
+// allow T.Run and T.Parallel, so call them outside of test.
 func Run(t *testing.T, test func(*testing.T)) {
 	t.Helper()
-	if tier.Current() == tier.Long {
+	if tier.Current() == tier.Long || *realTime {
 		test(t)
 		return
 	}
