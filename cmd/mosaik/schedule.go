@@ -23,7 +23,9 @@ func addScheduleCommands(add addSubcommandFunc) {
 		return collection.SetSchedule(cmd.Context(), c, spec, job)
 	})
 	set.Long = `Stores a schedule, or replaces the one with the same name. The nodes that have the queue enqueue
-a job with the value once for each tick.`
+a job with the value once for each tick. SCHEDULE is the name. Specify either --cron or --every:
+
+  mosaik queue set-schedule shop jobs nightly report --cron @daily`
 	flags := set.Flags()
 	flags.StringVar(&spec.Cron, "cron", "", "cron `expression` with five fields, or a descriptor such as @daily")
 	flags.StringVar(&spec.TimeZone, "time-zone", "", "IANA `name` of the time zone of --cron; UTC by default")

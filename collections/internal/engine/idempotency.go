@@ -139,7 +139,7 @@ func WithoutWriteID(ctx context.Context) context.Context {
 	return context.WithValue(ctx, WriteIDKey{}, nil)
 }
 
-// ApplyIdentified is apply for a write that consists of one command.
+// ApplyIdentified is Apply for a write that consists of one command.
 func (c *Collection) ApplyIdentified(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
 	id, err := c.WriteID(ctx)
 	if err != nil {

@@ -18,7 +18,8 @@ import (
 // clashWarningTTL is how long the status includes the warning about a name clash.
 const clashWarningTTL = time.Hour
 
-const nameClashAdvice = "if its secret or ticket validators were changed, pass the original values to CreatedWith"
+const nameClashAdvice = "members need the same key and state machine signature; " +
+	"if its secret or ticket validators were changed, pass the original values to CreatedWith"
 
 // nameClash is a group that has the same name as a local group, and that a peer has joined but this node has not.
 type nameClash struct {

@@ -38,6 +38,8 @@ each new host, or at least on a majority of them, and then start the nodes:
 
   mosaik restore /backups/shop --data shop-data
 
+For a program that opens /var/lib/ledger/store, DATA is /var/lib/ledger.
+
 With --network, it creates one run-time collection on running "mosaik node" processes. The
 collection must not exist, so delete it first or choose another name with --as:
 

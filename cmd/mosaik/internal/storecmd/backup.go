@@ -136,7 +136,10 @@ group yet. For "mosaik node --data DATA", DIR is DATA/store.
 
 If the program sets ExpectMembers, restore the backup on all nodes that bootstrap the group, or at
 least on a majority of them. If members of the group are running elsewhere, the node joins them and
-ignores the backup.`,
+ignores the backup.
+
+Prefer "mosaik restore", which reads the same files and revokes the leases in them. This command keeps
+those leases valid.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var group id.ID
 			if targetID != "" {
