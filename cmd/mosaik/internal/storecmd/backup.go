@@ -138,8 +138,8 @@ If the program sets ExpectMembers, restore the backup on all nodes that bootstra
 least on a majority of them. If members of the group are running elsewhere, the node joins them and
 ignores the backup.
 
-Prefer "mosaik restore", which reads the same files and revokes the leases in them. This command keeps
-those leases valid.`,
+Prefer "mosaik restore", which reads the same files and revokes the leases in them. This command
+keeps those leases valid.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var group id.ID
 			if targetID != "" {
