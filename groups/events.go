@@ -61,7 +61,8 @@ const (
 	StateFetched
 	// FetchFailed reports that fetching a snapshot failed, for the given Reason. The fetch is retried.
 	FetchFailed
-	// StateDiverged reports that this member's snapshot differs from the leader's; see [Snapshotter].
+	// StateDiverged reports that this member's state differs from the majority, that no state has a majority, or that
+	// this member's snapshot is not canonical or differs from the leader's. Reason says which; see [Group.Verify].
 	StateDiverged
 	// GroupEnded reports that the group has stopped on this node, for the given Reason.
 	GroupEnded

@@ -136,6 +136,7 @@ type options struct {
 	voteInMemory   bool   // set by VoteInMemory
 	expect         int
 	bootstrapAlone bool
+	noComparison   bool // set by WithoutStateComparison
 	storage        logstore.Store
 	key            Key // as passed to Join
 	validators     []tickets.Validator

@@ -125,6 +125,8 @@ func (o *options) differs(first *options, name string) bool {
 		return o.leaderTag != first.leaderTag
 	case "VoteInMemory":
 		return o.voteInMemory != first.voteInMemory
+	case "WithoutStateComparison":
+		return o.noComparison != first.noComparison
 	case "WithRetention":
 		return o.retention != first.retention
 	case "WithStorage":

@@ -7,6 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
+	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // Snapshotter is an optional interface of a [Machine] that enables log compaction. Members that join later then fetch a
@@ -19,6 +20,9 @@ import (
 // new member can fetch chunks from several members in parallel. A member whose snapshot has a different hash does not
 // serve it, and emits [StateDiverged]. In that case, either the state machine is not deterministic and its results are
 // wrong too, or it encodes equal states differently. The leader may then be the only source for snapshots.
+//
+// The members also hash their states shortly after changes, to find such a fault early; see [Group.Verify]. Package
+// machinetest finds most faults in a unit test.
 type Snapshotter interface {
 	// Snapshot returns a view of the current state. The group calls it between two calls of Apply, and blocks commands
 	// and queries until it returns. Snapshot should therefore not copy a large state; use a copy-on-write data
@@ -63,12 +67,31 @@ func (v bytesView) WriteTo(w io.Writer) (int64, error) {
 func (bytesView) Release() {}
 
 // View implements transfer.Snapshotter.
-func (a *adapter[C, Q, R]) View() (transfer.View, error) {
+func (a *adapter[C, Q, R]) View() (transfer.View, error) { return a.view(Snapshotter.Snapshot) }
+
+// Peek implements transfer.Snapshotter.
+func (a *adapter[C, Q, R]) Peek() (transfer.View, error) { return a.view(peek) }
+
+// peek returns a view that is not stored as a snapshot.
+func peek(m Snapshotter) (View, error) {
+	if v, ok := m.(transport.VersionChecker); ok {
+		return plainView{v.Peek()}, nil
+	}
+	return m.Snapshot()
+}
+
+// plainView is a view without resources.
+type plainView struct{ io.WriterTo }
+
+func (plainView) Release() {}
+
+// view returns the result of take, together with the parts of the state.
+func (a *adapter[C, Q, R]) view(take func(Snapshotter) (View, error)) (transfer.View, error) {
 	a.mu.lock() // Snapshot may modify the state to mark it as copy-on-write
 	defer a.mu.unlock()
 	a.call.Set(host.CallSnapshot, core.Index(a.index))
 	defer a.call.Done()
-	view, err := a.machine.(Snapshotter).Snapshot()
+	view, err := take(a.machine.(Snapshotter))
 	if err != nil || view == nil || a.table == nil {
 		return view, err
 	}

@@ -71,8 +71,10 @@ const (
 	CodeTransferStalled Code = "transfer-stalled"
 	// CodeSnapshotFailed means that the member cannot write a snapshot for other members.
 	CodeSnapshotFailed Code = "snapshot-failed"
-	// CodeStateDiverged means that the member's snapshot differs from the leader's.
+	// CodeStateDiverged means that the member's state differs from the states of other members.
 	CodeStateDiverged Code = "state-diverged"
+	// CodeMemberDiverged means that the last comparison of states found a fault on another member.
+	CodeMemberDiverged Code = "member-diverged"
 	// CodeStateMachineSlow means that a call of the state machine has been running for a long time.
 	CodeStateMachineSlow Code = "state-machine-slow"
 	// CodeMembersOutdated means that some members do not know all commands of [Group.NextType].

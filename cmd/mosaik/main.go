@@ -35,6 +35,7 @@
 //	restore       restore a backup on a stopped node, or one collection into running nodes
 //	verify        verify a backup
 //	merge         merge two conflicting histories of a group
+//	compare       check that all members of a group have the same state
 //	advance-time  advance a group's time that is behind the clocks
 //	store         list, back up, restore, recover or delete the groups of a stopped node
 //	group         deprecated name of store
@@ -129,7 +130,8 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(collectionCommands()...)
 	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(),
 		streamCommand(), lockcmd.Command(), logCommand(), storecmd.Command(), storecmd.DeprecatedGroupCommand(), localcmd.BackupCommand(), localcmd.VerifyCommand(), localcmd.MergeCommand(),
-		localcmd.AdvanceTimeCommand(), credentials.TicketCommand(), credentials.TokenCommand(), runtimeCollectionCommand(), tdxcmd.Command(),
+		localcmd.CompareCommand(), localcmd.AdvanceTimeCommand(),
+		credentials.TicketCommand(), credentials.TokenCommand(), runtimeCollectionCommand(), tdxcmd.Command(),
 		versionCommand(), webCommand(), dhtCommand())
 	root.AddCommand(restorecmd.Command())
 	root.InitDefaultHelpCmd()

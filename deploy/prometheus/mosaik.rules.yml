@@ -56,14 +56,17 @@ groups:
             Manual: groups-operation.md, A group fails on one node
 
       - alert: MosaikStateDiverged
-        expr: mosaik_groups_snapshots_diverged_total > 0
+        # Nodes up to v0.7 export only the counter.
+        expr: >-
+          mosaik_groups_state_diverged > 0
+          or (mosaik_groups_snapshots_diverged_total > 0 unless mosaik_groups_state_diverged)
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: the state differs from the leader's"
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: the state differs from other members"
           description: >-
             Either the state machine is not deterministic, and reads may be wrong, or it encodes equal states
-            differently. Compare the states of the members before you restart any of them.
-            Manual: groups-operation.md, A replica diverges
+            differently. Run "mosaik compare" for the report before you restart any member.
+            Manual: divergence.md, Read the report
 
       - alert: MosaikHistoryConflict
         expr: mosaik_groups_history_conflicts > 0

@@ -115,7 +115,10 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeStateDiverged: {
 		Action: "Do not read from this member. The state machine is not deterministic, or it encodes equal states " +
-			"differently. Fix it, and let the member rejoin.",
+			"differently. Find the cause with machinetest.Check, and then repair the member; see docs/divergence.md.",
+	},
+	status.CodeMemberDiverged: {
+		Action: "Do not read from the members that the reason names. To repair them, see docs/divergence.md.",
 	},
 	status.CodeStateMachineSlow: {
 		Action: "Check the load of the host, and the state machine's Apply, Query, Snapshot and Restore. Apply must not " +
@@ -378,6 +381,7 @@ var notes = map[status.Code]Note{
 	status.CodeHistoryConflict:      {"history-conflict", Error, "{group} was bootstrapped more than once"},
 	status.CodeTransferStalled:      {"member-stuck", Error, "{who} cannot fetch the state of {group}"},
 	status.CodeStateDiverged:        {"state-differs", Error, "the state of {group} has diverged on {who}"},
+	status.CodeMemberDiverged:       {OtherKind, Info, "{who} reports that another member of {group} has diverged"},
 	status.CodeDataDamaged:          {"damage", Warn, "files of {group} are damaged on {who}"},
 	status.CodeSnapshotFailed:       {"snapshot", Warn, "{who} cannot write a snapshot of {group}"},
 	status.CodeNotAllowed:           {"ticket", Warn, "{group} rejects the ticket of {who}"},

@@ -217,6 +217,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		host.Handle(protocolBackupSession, n.serveBackupSession)
 		host.Handle(protocolMerge, n.serveMerge)
 		host.Handle(protocolTime, n.serveTime)
+		host.Handle(protocolVerify, n.serveVerify)
 	}
 	if n.missedDefaultPort() {
 		_, _ = Attach(n, "port check", startPortCheck) // fails only on a closed node

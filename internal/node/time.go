@@ -9,11 +9,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// protocolTime is the protocol for asking a node to advance the time of a group. The request is a [timeRequest] in JSON.
+// protocolTime is the protocol for asking a node to advance the time of a group. The request is a [groupRequest] in JSON.
 // Authorization and the response work as in [protocolMerge].
 const protocolTime = "time/1"
 
-type timeRequest struct {
+type groupRequest struct {
 	Proof string `json:"proof"`
 	Group id.ID  `json:"group"`
 }
@@ -25,11 +25,11 @@ type TimeAdvancer interface {
 
 // serveTime handles a request to advance the time of a group.
 func (n *Node) serveTime(s transport.Stream) {
-	var req timeRequest
+	var req groupRequest
 	serveAction(s, &req, func() error { return n.advanceTime(req) })
 }
 
-func (n *Node) advanceTime(req timeRequest) error {
+func (n *Node) advanceTime(req groupRequest) error {
 	if !n.verifyProof(req.Proof) {
 		return errors.New("the node advances a group's time only for processes of its user on its host")
 	}
@@ -38,6 +38,6 @@ func (n *Node) advanceTime(req timeRequest) error {
 
 // AdvanceTimeOn asks a node of the same user on this host to advance the time of a group, and waits for the result.
 func (n *Node) AdvanceTimeOn(ctx context.Context, peer id.PeerID, group id.ID) error {
-	req := &timeRequest{Group: group}
+	req := &groupRequest{Group: group}
 	return n.requestLocal(ctx, peer, protocolTime, req, &req.Proof, io.Discard, "cannot advance the time on request")
 }

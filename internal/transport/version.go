@@ -2,6 +2,7 @@ package transport
 
 import (
 	"fmt"
+	"io"
 
 	"github.com/mosaik-go/mosaik/internal/link"
 )
@@ -19,7 +20,7 @@ import (
 type Versions struct{ Min, Max uint8 }
 
 // SupportedVersions is the range of this release.
-var SupportedVersions = Versions{Min: 1, Max: 9}
+var SupportedVersions = Versions{Min: 1, Max: 10}
 
 // VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
@@ -60,6 +61,9 @@ type VersionChecker interface {
 	// latest snapshot. The group then stores a snapshot, on which a downgraded node fails instead of misreading the log.
 	// The result may be nil, and must remain valid like the result of PeerVersionCheck.
 	SnapshotDue() func() bool
+
+	// Peek returns the content of a snapshot for a caller that does not store it, so a snapshot that is due remains due.
+	Peek() io.WriterTo
 }
 
 // Protocols maps each protocol to the version that introduced it. A test compares it with the source code. The hello
@@ -87,6 +91,7 @@ var Protocols = map[string]uint8{
 	"functions-report/1": 7,
 	"backup/2":           9,
 	"groups-hold/1":      9,
+	"verify/1":           10,
 	"time/1":             8,
 }
 

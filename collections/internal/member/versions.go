@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
@@ -44,6 +45,9 @@ func (m *stateMachine) SnapshotDue() func() bool {
 	i := m.instance
 	return func() bool { return i.Format.Load() > i.snapshotFormat.Load() }
 }
+
+// Peek implements transport.VersionChecker. It does not cache the copy, which an idle collection would keep.
+func (m *stateMachine) Peek() io.WriterTo { return m.clone() }
 
 // noteSnapshot records that the current state is in a snapshot.
 func (m *stateMachine) noteSnapshot() {

@@ -53,6 +53,7 @@ func (r *Replica) PeerUp(now time.Duration, peerID id.PeerID, commands string) {
 		return
 	}
 	r.recoverer.onPeerUp(peerID)
+	r.comparer.invalidate()
 	// Messages in flight to the member are lost, and it may have restarted. It needs the commit index, which an append
 	// carries and a heartbeat does not.
 	r.leader.probe(peerID)
@@ -76,6 +77,7 @@ func (r *Replica) PeerDown(now time.Duration, peerID id.PeerID, closed bool) {
 	*p = peer{lastSeen: r.now, commandType: p.commandType, condition: p.condition, preference: p.preference}
 	r.membersChanged()
 	r.leader.probe(peerID)
+	r.comparer.onPeerDown(peerID)
 	if closed && !r.stopped && r.rn != nil && r.fatal == nil && r.lead != r.self && r.leaderPeer() == peerID {
 		r.guard(r.election.onLeaderLost)
 	}
@@ -132,6 +134,9 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 // condition returns the condition flags that this member announces.
 func (h *hellos) condition() wire.Condition {
 	c := wire.ConditionPresent | wire.TakesOlderSnapshots
+	if h.cfg.Snapshots {
+		c |= wire.ComparesStates
+	}
 	if h.cfg.VoteInMemory {
 		c |= wire.WantsVote
 	}

@@ -58,7 +58,8 @@ func (r *Replica) commit(m *raftpb.Message) {
 		}
 		r.delivered = e.GetIndex()
 		out.RaftIndex = r.offset + r.delivered
-		if out.Marker != nil {
+		out.Hash = r.hasher.takeTask()
+		if out.Marker != nil || out.Hash != nil {
 			r.deliver(out)
 			out = Apply{}
 		}
@@ -125,6 +126,9 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 		r.conf = r.rn.ApplyConfChange(raftChange(op))
 	}
 	r.confChanger.onCommitted(e.GetIndex(), op)
+	if op.Kind == member.Add {
+		r.comparer.invalidate()
+	}
 	if op.Kind == member.Add && op.Member.ID == r.self {
 		r.checkSession()
 	}

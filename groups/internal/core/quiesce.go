@@ -61,10 +61,13 @@ func (q *quiescer) quiescence(busy bool) *Quiescence {
 	if q.r.timekeeper.provisional {
 		x.wakeAt = int(wallPollInterval / q.cfg.Tick) // NTP may confirm the wall clock without setting it
 	}
+	if at := q.r.comparer.wakeAt(); at != 0 {
+		x.wakeWithin(int((at-q.now)/q.cfg.Tick) + 1)
+	}
 	for _, row := range q.table.All() {
 		if x.IsLeader && q.r.monitor.absent(row) {
 			remaining := min(q.r.monitor.untilNextPlan(row), maxAbsentQuiescence)
-			x.wakeAt = min(cmp.Or(x.wakeAt, math.MaxInt), max(int(remaining/q.cfg.Tick), 1))
+			x.wakeWithin(int(remaining / q.cfg.Tick))
 		} else if row.ID != q.self && (x.IsLeader || row.ID == q.lead) {
 			x.Peers, x.members = append(x.Peers, row.Peer), append(x.members, row.ID)
 		}
@@ -73,11 +76,11 @@ func (q *quiescer) quiescence(busy bool) *Quiescence {
 	return x
 }
 
-// busy reports whether the output contains anything other than heartbeats and lease renewals.
+// busy reports whether the output contains anything other than heartbeats, lease renewals and comparisons.
 func (o *Output) busy() bool {
 	for i := range o.Send {
 		switch m := o.Send[i].Message.(type) {
-		case *wire.Lease, *wire.Leased:
+		case *wire.Lease, *wire.Leased, *wire.HashRequest, *wire.HashResponse, *wire.Comparison:
 		case *wire.Raft:
 			if t := m.Msg.GetType(); t != raftpb.MsgHeartbeat && t != raftpb.MsgHeartbeatResp {
 				return true
@@ -86,7 +89,12 @@ func (o *Output) busy() bool {
 			return true
 		}
 	}
-	return len(o.Apply) > 0 || len(o.Failed) > 0 || len(o.Acked) > 0 || len(o.Reads) > 0 || len(o.Events) > 0 ||
+	for i := range o.Apply {
+		if a := &o.Apply[i]; a.Hash == nil || len(a.Items) > 0 {
+			return true
+		}
+	}
+	return len(o.Failed) > 0 || len(o.Acked) > 0 || len(o.Reads) > 0 || len(o.Events) > 0 ||
 		len(o.Responses) > 0 || len(o.Drop) > 0 || len(o.Diverged) > 0 || o.Fetch != nil || o.Left || o.Reset || o.LeaveCanceled
 }
 
@@ -131,6 +139,11 @@ type Quiescence struct {
 	// lastHeard holds, for each element of Peers, the value of ticks at its last message.
 	lastHeard []int
 	members   []uint64 // member IDs that correspond to Peers
+}
+
+// wakeWithin makes the driver wake the engine after at most the given number of ticks.
+func (q *Quiescence) wakeWithin(ticks int) {
+	q.wakeAt = min(cmp.Or(q.wakeAt, math.MaxInt), max(ticks, 1))
 }
 
 // Tick counts a tick. It returns true if a peer has been silent for too long or a timer is due. The driver must then wake

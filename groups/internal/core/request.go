@@ -18,12 +18,13 @@ const (
 	RequestPlan                              // report what a recovery would do
 	RequestRecover                           // recover with exactly the survivors of Plan
 	RequestPolicy                            // apply Update to the group's policy
-	RequestCancel                            // cancel Target, a policy, merge or time request; has no response
+	RequestCancel                            // cancel Target, a policy, merge, time or compare request; has no response
 	RequestRemove                            // remove Peer if it is disconnected; responds once the leader is notified
 	RequestPreference                        // set this member's Preference; responds immediately
 	RequestMerge                             // merge with History despite a conflict; responds after the merge
 	RequestTime                              // advance the group time to the wall clocks; responds once the new time is committed
 	RequestHold                              // on the leader, append no calls for the duration Hold; responds immediately
+	RequestCompare                           // compare the states of the members; responds once Comparison is set
 )
 
 // Request is an administrative request from a user. The driver must not modify it until it has the response.
@@ -56,6 +57,9 @@ type Request struct {
 	canceled  bool
 
 	wall clock.Time // this member's wall clock when it first sent a RequestTime
+
+	round      uint64           // the round that a RequestCompare is waiting for, or zero
+	Comparison *wire.Comparison // the result of a RequestCompare; set by the engine
 }
 
 // Response is the result of a Request. Failure is an error message, or empty on success.
@@ -101,7 +105,7 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 	case r.stopped || r.fatal != nil:
 		fail("the group is closed on this node")
 		return
-	case r.rn == nil && q.Kind != RequestPolicy && q.Kind != RequestPreference:
+	case r.rn == nil && q.Kind != RequestPolicy && q.Kind != RequestPreference && q.Kind != RequestCompare:
 		fail("this member has no history yet: " + r.reporter.offlineText())
 		return
 	}
@@ -110,7 +114,7 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 	q.history = r.historyID
 	r.guard(func() {
 		switch q.Kind {
-		case RequestTransfer, RequestPolicy, RequestMerge, RequestTime:
+		case RequestTransfer, RequestPolicy, RequestMerge, RequestTime, RequestCompare:
 			if q.Kind == RequestPolicy {
 				q.change = r.newID()
 			}
@@ -215,6 +219,24 @@ func (rq *requestQueue) policyChanged(change uint64) {
 	}
 }
 
+// onCompareRound makes the pending requests for a comparison wait for a round that has just reached this member.
+func (rq *requestQueue) onCompareRound(round uint64) {
+	for _, q := range rq.pending {
+		if q.Kind == RequestCompare {
+			q.round = round
+		}
+	}
+}
+
+// onCompared records the result of a round.
+func (rq *requestQueue) onCompared(result *wire.Comparison) {
+	for _, q := range rq.pending {
+		if q.Kind == RequestCompare && q.round == result.Round {
+			q.Comparison, rq.ready = result, true
+		}
+	}
+}
+
 // process takes the next step of a pending request.
 func (rq *requestQueue) process(q *Request) (response Response, done bool) {
 	switch q.Kind {
@@ -224,6 +246,8 @@ func (rq *requestQueue) process(q *Request) (response Response, done bool) {
 		return rq.r.conflicts.process(q)
 	case RequestTime:
 		return rq.r.timekeeper.process(q)
+	case RequestCompare:
+		return rq.r.comparer.process(q)
 	}
 	done, failure := rq.processTransfer(q)
 	return Response{Request: q, Failure: failure}, done

@@ -236,6 +236,9 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 	if run.Marker != nil {
 		a.snapshots.Take(run.Marker)
 	}
+	if run.Hash != nil {
+		a.snapshots.Hash(run.Hash)
+	}
 	run.Release()
 	a.progress.markApplied(epoch, run.RaftIndex)
 	a.mu.Lock()

@@ -57,6 +57,7 @@
 //	history.go, conflict.go     merges, quorum loss and administrative requests
 //	policy.go, types.go         replicated settings and predecessors; command types
 //	snapshots.go                the connection to package transfer
+//	compare.go                  comparisons of states; compare_report.go has their messages
 //	storage.go, note.go         the log and the group's note in the store
 //	inventory.go, offline.go    stored groups that are not joined; stores of stopped nodes
 //	nameclash.go, normalize.go  groups with similar names and different IDs

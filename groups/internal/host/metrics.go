@@ -68,6 +68,7 @@ type groupMetrics struct {
 	diverged, merges, forks, divergedCommands, stuck metric.Number
 	ownTicketRejected, groupFailed, leaseReads       metric.Number
 	upgradeBlocked, conflicts, damagedParts          metric.Number
+	stateDiverged                                    metric.Number
 	damagedFiles, damageFound, verifiedBytes         metric.Number
 	lastBackup                                       metric.Number // seconds since the Unix epoch
 	slow, disk                                       metric.Number // seconds
@@ -233,6 +234,7 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	s.MaxGauge("log_bytes", "Bytes of the entries in the log.", func(m *groupMetrics) *metric.Number { return &m.logBytes })
 	s.MaxGauge("quorum_lost", "1 while the group has no quorum.", func(m *groupMetrics) *metric.Number { return &m.quorumLost })
 	s.MaxGauge("stuck", "1 while this member cannot fetch the state of the group.", func(m *groupMetrics) *metric.Number { return &m.stuck })
+	s.MaxGauge("state_diverged", "1 while this member's state is known to differ from other members, or its snapshots are not canonical.", func(m *groupMetrics) *metric.Number { return &m.stateDiverged })
 	s.MaxGauge("parts_damaged", "Parts of the state that are damaged or missing on this member and are not repaired yet.", func(m *groupMetrics) *metric.Number { return &m.damagedParts })
 	s.MaxGauge("files_damaged", "Parts, entry files and snapshots that are damaged or missing on this member and are not repaired yet.", func(m *groupMetrics) *metric.Number { return &m.damagedFiles })
 	s.MaxGauge("last_backup_timestamp_seconds", "Time of the last completed backup of the group that this member knows of, in seconds since the Unix epoch; 0 if there is none.", func(m *groupMetrics) *metric.Number { return &m.lastBackup })

@@ -215,6 +215,8 @@ func (g *Group) notes(s *State) reason.List {
 	notes.Add(status.CodeUnjoinedGroups, g.store.orphanNote())
 	if s.Mismatch != "" {
 		notes.Add(status.CodeStateDiverged, "this member's state may have diverged from the group: "+s.Mismatch)
+	} else {
+		notes.Add(status.CodeMemberDiverged, s.LastFaults)
 	}
 	if s.Online {
 		notes.Add(status.CodeStateMachineSlow, g.DescribeSlowCalls(s))

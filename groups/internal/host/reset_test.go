@@ -80,6 +80,7 @@ type snapshotMachine struct {
 	installed []string // content of each installed snapshot
 }
 
+func (m *snapshotMachine) Peek() (transfer.View, error) { return m.View() }
 func (m *snapshotMachine) View() (transfer.View, error) { return nil, io.ErrUnexpectedEOF }
 func (m *snapshotMachine) Prepare(r io.Reader, _ *parts.Set) (any, error) {
 	b, err := io.ReadAll(r)

@@ -88,6 +88,8 @@ func (l *loop) handleSnapshotEvent(ev *transfer.Event) {
 	case transfer.Written:
 		e.SnapshotWritten(now, ev.ID, ev.Root)
 		l.snapshotWritten(ev.Err)
+	case transfer.Hashed:
+		l.stateHashed(ev)
 	case transfer.Used:
 		e.SnapshotUsed(now, ev.ID)
 	case transfer.Progress:

@@ -35,7 +35,8 @@ type State struct {
 	DamagedParts    int              // number of parts of the state that are damaged or missing on this member
 	DamagedLogFiles int              // the same for entry files and snapshots
 	SeedError       string           // why the initial state cannot be read, or empty
-	Mismatch        string           // how the member's snapshot differs from the agreed snapshot, or empty
+	Mismatch        string           // how the member's state differs from other members, or empty
+	LastFaults      string           // the faults that the last comparison found on any member, or empty
 	SlowCalls       []SlowCall       // slow state machine calls in progress
 
 	next chan struct{} // closed when a newer State replaces this State

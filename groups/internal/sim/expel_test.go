@@ -12,6 +12,20 @@ import (
 
 // runRemovals runs one seed with removal requests.
 func runRemovals(t *testing.T, seed uint64, disks Disks, bugs Bugs, check time.Duration) (*Scenario, error) {
+	s := newRemovals(t, seed, disks, bugs, check)
+	return s, s.Run()
+}
+
+// replayRemovals runs a seed that has exposed a fault. Comparisons of states would change its sequence of events.
+func replayRemovals(t *testing.T, seed uint64) {
+	s := newRemovals(t, seed, AllDisks, Bugs{}, 100*time.Millisecond)
+	s.World.NoComparisons = true
+	if err := s.Run(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newRemovals(t *testing.T, seed uint64, disks Disks, bugs Bugs, check time.Duration) *Scenario {
 	cryptotest.SetGlobalRandom(t, seed)
 	s := &Scenario{
 		Seed: seed, Bugs: bugs, Length: 60 * time.Second, CheckTimeout: check, World: New(seed, Network{}), Disks: disks, Removals: true,
@@ -19,7 +33,7 @@ func runRemovals(t *testing.T, seed uint64, disks Disks, bugs Bugs, check time.D
 	if *trace {
 		s.World.EnableTrace()
 	}
-	return s, s.Run()
+	return s
 }
 
 // TestMemberRemoval is like TestSimulation and TestDurable, but members also ask to remove peers that they cannot
@@ -79,15 +93,11 @@ func TestUnsafeExpelIsCaught(t *testing.T) {
 // With this seed, the leader proposes to remove an unreachable member. Its engine then stalls and commits the removal
 // seconds after the member has reconnected. That is not a violation.
 func TestRemovalCommittedAfterLag(t *testing.T) {
-	if _, err := runRemovals(t, 1798250366, AllDisks, Bugs{}, 100*time.Millisecond); err != nil {
-		t.Fatal(err)
-	}
+	replayRemovals(t, 1798250366)
 }
 
 // With this seed, a member is removed while its disk hangs, joins again and fetches the same snapshot a second time.
 // The first copy is deleted only after that, and the member needs the second copy to restart.
 func TestSameSnapshotFetchedTwice(t *testing.T) {
-	if _, err := runRemovals(t, 1798481186, AllDisks, Bugs{}, 100*time.Millisecond); err != nil {
-		t.Fatal(err)
-	}
+	replayRemovals(t, 1798481186)
 }

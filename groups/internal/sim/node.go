@@ -67,11 +67,12 @@ type Node struct {
 	diskNames      map[uint64]uint64    // name of each snapshot on the disk, by marker
 	fetchedName    uint64               // name of fetched on the disk
 	fetch          core.Fetch
-	startSnapshot  *snapshot    // the saved snapshot from which the engine starts
-	fetched        *snapshot    // fetched but not yet installed
-	seeding        uint64       // marker of the seed snapshot that is being written; zero if none
-	Events         []core.Event // all events that the engine has reported
-	SurfacedStates [][]Entry    // states of merged histories whose commands could not all be reproposed
+	startSnapshot  *snapshot        // the saved snapshot from which the engine starts
+	fetched        *snapshot        // fetched but not yet installed
+	seeding        uint64           // marker of the seed snapshot that is being written; zero if none
+	Events         []core.Event     // all events that the engine has reported
+	Comparison     *wire.Comparison // the latest result, or nil
+	SurfacedStates [][]Entry        // states of merged histories whose commands could not all be reproposed
 }
 
 // Entry is one applied item.
@@ -98,6 +99,7 @@ func (n *Node) config(pref core.Preference, expect int) core.Config {
 		BootstrapDelay: 3 * time.Second, VolatileRemoval: 10 * time.Second, DurableRemoval: 5 * time.Minute, Patience: 10 * time.Second,
 		MaxVoters: 5, MaxInflight: 4, MaxEntryBytes: 1 << 20, MaxPendingCalls: 1024, MaxPendingBytes: 8 << 20,
 		MaxUncommitted: 64 << 20, Durable: n.disk != nil, HasSeed: n.w.LoadInitialState != nil, Bugs: n.w.Bugs.Core,
+		CompareStates: !n.w.NoComparisons,
 	}
 	if n.w.Bugs.SameID {
 		cfg.BootNonce, cfg.Seed = uint64(n.Index)+1, uint64(n.Index)+1
@@ -343,6 +345,7 @@ func (n *Node) flush() {
 	}
 	n.applyQ = append(n.applyQ, runs...)
 	n.handleSnapshotOutput()
+	n.recordComparisons()
 	for _, x := range out.Events {
 		n.w.tracef("%v news %d: %x -> %x, %d commands %s", n, x.Kind, x.From[:4], x.Into[:4], x.Commands, x.Reason)
 		n.Events = append(n.Events, x)
@@ -478,6 +481,9 @@ func (n *Node) applyRun(run *core.Apply) {
 	}
 	if run.Marker != nil {
 		n.takeSnapshot(run.Marker)
+	}
+	if run.Hash != nil {
+		n.hashState(run.Hash)
 	}
 }
 

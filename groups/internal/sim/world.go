@@ -53,6 +53,10 @@ type World struct {
 	// OneHost runs all nodes as processes on one host, so that each is notified when another exits.
 	OneHost bool
 
+	// NoComparisons turns off the automatic comparison of states.
+	NoComparisons bool
+	corrupted     bool // see Node.Corrupt
+
 	Skews map[int]time.Duration // wall clock offsets by node index
 
 	// Level, if not nil, returns the protocol level of a node. Two nodes exchange messages at the lower of their levels.

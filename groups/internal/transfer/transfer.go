@@ -31,6 +31,9 @@ type Snapshotter interface {
 	// View returns an immutable view of the current state. The applier calls it between two calls of Apply.
 	View() (View, error)
 
+	// Peek is like View, for a view that is only hashed.
+	Peek() (View, error)
+
 	// Prepare reads a state into a new state machine and returns it. It runs concurrently with the current state
 	// machine. set holds the parts of the state, and is nil if the state machine does not support parts. The state machine
 	// owns set once it is installed.
@@ -103,6 +106,7 @@ const (
 	Seeded                            // Seed has finished
 	PartsDamaged                      // the number of damaged parts may have changed
 	PartsFailed                       // a part could not be stored, so the group cannot continue
+	Hashed                            // Hash has finished; the event has ID, Root, Err and Took
 )
 
 // Snapshots manages the snapshots of one group on this node.
@@ -120,7 +124,7 @@ type Snapshots struct {
 
 	ctx  context.Context // canceled by Stop
 	stop context.CancelFunc
-	work sync.WaitGroup // goroutines that write or fetch snapshots
+	work sync.WaitGroup // goroutines that write, hash or fetch snapshots
 
 	fetch   *fetch   // in progress or waiting for Install; owned by the group's loop
 	corrupt []uint64 // names of the snapshots that OpenSaved skipped; owned by the group's loop

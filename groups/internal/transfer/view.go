@@ -17,11 +17,16 @@ type View interface {
 var errNoView = errors.New("groups: the state machine's Snapshot returned no view")
 
 // View returns a view of the state machine. The applier calls it.
-func (s *Snapshots) View() (v View, err error) {
+func (s *Snapshots) View() (View, error) {
 	if s.machine == nil {
 		return nil, ErrNotSnapshotter
 	}
-	if p := s.driver.Guard(func() { v, err = s.machine.View() }); p != nil {
+	return s.takeView(s.machine.View)
+}
+
+// takeView calls take, and converts a panic or a missing view into an error.
+func (s *Snapshots) takeView(take func() (View, error)) (v View, err error) {
+	if p := s.driver.Guard(func() { v, err = take() }); p != nil {
 		return nil, p
 	}
 	if err == nil && v == nil {

@@ -177,3 +177,5 @@ func memory(t *testing.T) logstore.Images {
 type durableImages struct{ logstore.Images }
 
 func (durableImages) Lasting() bool { return true }
+
+func (m *testMember) Peek() (View, error) { return m.View() }

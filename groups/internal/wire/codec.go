@@ -73,6 +73,14 @@ func newMessage(kind byte) Message {
 		return new(Fence)
 	case kindAdvanceTime:
 		return new(AdvanceTime)
+	case kindCompareRequest:
+		return new(CompareRequest)
+	case kindHashRequest:
+		return new(HashRequest)
+	case kindHashResponse:
+		return new(HashResponse)
+	case kindComparison:
+		return new(Comparison)
 	case kindPulse:
 		return new(Pulse)
 	case kindPulsed:

@@ -90,7 +90,7 @@ func drawMessage(t *rapid.T) Message {
 	n := func(what string) uint64 { return number.Draw(t, what) }
 	flag := func(what string) bool { return rapid.Bool().Draw(t, what) }
 	preference := rapid.Uint8Range(0, MaxPreference).Draw(t, "preference")
-	switch rapid.IntRange(0, 17).Draw(t, "kind") {
+	switch rapid.IntRange(0, 21).Draw(t, "kind") {
 	case 0:
 		m := &Hello{Seq: n("seq"), Heard: n("heard"), Ask: flag("ask"), HistoryID: g, Nonce: n("nonce"), Member: n("member"), Preference: preference,
 			Leaving: flag("leaving"), Joining: flag("joining"), Leader: drawPeer(t), Commands: n("commands"), Forced: n("forced"), Cut: n("cut"), Frozen: flag("frozen"),
@@ -100,6 +100,16 @@ func drawMessage(t *rapid.T) Message {
 			m.Wall = drawTime(t)
 		}
 		return m
+	case 18:
+		return &CompareRequest{HistoryID: g, Round: n("round")}
+	case 19:
+		return &HashRequest{HistoryID: g, Round: n("round"), Index: n("index"), OnDemand: flag("on demand"), Repeat: flag("repeat")}
+	case 20:
+		return &HashResponse{HistoryID: g, Round: n("round"), Finding: Finding(n("finding")), Commands: n("commands"), Agreed: n("agreed"),
+			Hash: id.ID(drawPeer(t)), Encoding: id.ID(drawPeer(t)), Cooldown: MaxCooldown >> (n("cooldown") % 64)}
+	case 21:
+		return &Comparison{HistoryID: g, Round: n("round"), Commands: n("commands"), Agreed: n("agreed"), Members: int(n("members") % MaxMembers),
+			Exceptions: []Exception{{drawPeer(t), Finding(n("finding"))}}}
 	case 17:
 		return &AdvanceTime{HistoryID: g, To: drawTime(t)}
 	case 1:
