@@ -369,3 +369,37 @@ func TestChangeOfTypesIsNoDivergence(t *testing.T) {
 		equal(t, "events", len(reports())+len(c.reports[0]())+len(c.reports[1]()), 0)
 	})
 }
+
+// partTally stores its tag in a part for each command.
+type partTally struct {
+	*tally
+	parts *groups.Parts
+	tag   byte
+}
+
+func (m *partTally) UseParts(p *groups.Parts) { m.parts = p }
+
+func (m *partTally) Apply(ctx groups.ApplyContext, n int64) int64 {
+	m.parts.Put(uint64(ctx.Index), []byte{m.tag * byte(n)})
+	return 0
+}
+
+func TestPartsAreCompared(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &tallies{t: t, key: groups.RandomKey(), Sim: testnet.Simulated(t, 3)}
+		c.DiscoverAll(t.Context())
+		for i, tag := range []byte{1, 1, 2} {
+			g, err := groups.Join(c.Node(i), c.key, func() *partTally { return &partTally{tally: &tally{faults: new(tallyFaults)}, tag: tag} })
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.members = append(c.members, g)
+		}
+		waitForMembership(t, c.members)
+		execute(t, c.members[0], 0)
+		within(t, time.Second, "equal parts", c.members[0].Verify)
+		c.write()
+		c.wantVerify(0, true, "from the majority on node-2")
+	})
+}

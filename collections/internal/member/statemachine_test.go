@@ -33,3 +33,13 @@ func TestTokenSurvivesStateReset(t *testing.T) {
 		t.Errorf("the highest token is %d", got)
 	}
 }
+
+// A comparison of states stores nothing, so the snapshot that protects a new format from a downgrade remains due.
+func TestPeekLeavesSnapshotDue(t *testing.T) {
+	m := newStateMachine(engine.KindLog, new(instance))
+	m.instance.snapshotFormat.Store(1000)
+	m.Peek()
+	if m.instance.snapshotFormat.Load() != 1000 || m.frozen != nil {
+		t.Error("Peek has recorded a snapshot, or has kept its copy")
+	}
+}

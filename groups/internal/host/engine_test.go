@@ -96,6 +96,7 @@ func (e *fakeEngine) SnapshotWritten(_ time.Duration, mark uint64, root id.ID) {
 	e.snapshotRoots = append(e.snapshotRoots, root)
 }
 func (e *fakeEngine) SnapshotUsed(time.Duration, uint64)                { defer e.enter()() }
+func (e *fakeEngine) Hashed(time.Duration, uint64, core.HashResult)     { defer e.enter()() }
 func (e *fakeEngine) FetchProgress(time.Duration, uint64, int64, int64) { defer e.enter()() }
 func (e *fakeEngine) Fetched(_ time.Duration, fetch uint64, state []byte, err error) {
 	defer e.enter()()
