@@ -1,5 +1,7 @@
 package member
 
+import "cmp"
+
 // State is the leader's view of one member, and the input for membership decisions.
 type State struct {
 	ID       uint64
@@ -16,6 +18,9 @@ type State struct {
 	Closing  bool   // is shutting down but remains a member
 	Match    uint64 // index of its last known entry; zero if it has not responded recently
 	Dead     bool   // will never return under this ID, or has exceeded the removal timeout
+
+	Zone       string // its failure domain; empty if it has none or has not announced it
+	Restarting bool   // is Closing, and has not been silent for longer than a restart takes
 }
 
 // PreferDurable marks the volatile members as observers if a majority of the eligible durable members is healthy. A
@@ -64,6 +69,7 @@ func TargetVoters(n, limit int) int {
 //   - A voter that is away but not dead is demoted if a spare can replace it, and the spare is promoted afterward. The
 //     demoted member becomes a spare when it returns.
 //   - A volatile spare does not replace a durable voter that is away or shutting down.
+//   - A vote moves to another zone by a promotion and then a demotion, once no other change is due. See place.
 func Plan(all []State, maxVoters int) (Op, bool) {
 	if !hasQuorum(all, 0, false) {
 		return Op{}, false // nothing can be committed
@@ -73,28 +79,27 @@ func Plan(all []State, maxVoters int) (Op, bool) {
 			return newOp(Remove, m), true
 		}
 	}
-	target := TargetVoters(countEligible(all), maxVoters)
+	p := place(all, maxVoters)
+	target, spare := p.target, cmp.Or(p.nextLearner(), promotionCandidate(all))
 	voters := 0
 	closing := 0
 	for _, m := range all {
-		if m.Voter && !m.Observer && !m.Leaving && !m.Dead {
+		if m.Voter && m.staying() {
 			voters++
 			if m.Closing {
 				closing++
 			}
 		}
 	}
-	if voters < target && safeToPromote(all) {
-		if m := promotionCandidate(all); m != nil {
-			return newOp(Promote, *m), true
-		}
+	if voters < target && spare != nil && safeToPromote(all) {
+		return newOp(Promote, *spare), true
 	}
 	if voters-closing < target && safeToPromote(all) {
-		if m, spare := closingVoter(all), promotionCandidate(all); m != nil && spare != nil && (spare.Durable || !m.Durable) {
+		if m := closingVoter(all); m != nil && spare != nil && (spare.Durable || !m.Durable) {
 			return newOp(Promote, *spare), true
 		}
 	}
-	if m, spare := awayVoter(all), promotionCandidate(all); m != nil && spare != nil && (spare.Durable || !m.Durable) && hasQuorum(all, m.ID, false) {
+	if m := awayVoter(all); m != nil && spare != nil && (spare.Durable || !m.Durable) && hasQuorum(all, m.ID, false) {
 		return newOp(Demote, *m), true
 	}
 	for _, m := range all {
@@ -110,15 +115,18 @@ func Plan(all []State, maxVoters int) (Op, bool) {
 		}
 	}
 	if voters > target {
-		if m := demotionCandidate(all); m != nil && hasQuorum(all, m.ID, false) {
+		if m := demotionCandidate(p.surplus(all)); m != nil && hasQuorum(all, m.ID, false) {
 			return newOp(Demote, *m), true
 		}
+	}
+	if m := p.nextLearner(); m != nil && voters == target && !p.paused && safeToPromote(all) {
+		return newOp(Promote, *m), true
 	}
 	return Op{}, false
 }
 
-// Stable reports whether the membership needs no change: all members are healthy, none is departing, and the number of
-// voters equals the target.
+// Stable reports whether the membership needs no change: all members are healthy, none is departing, the number of
+// voters equals the target, and they are spread over the zones.
 func Stable(all []State, maxVoters int) bool {
 	voters := 0
 	for _, m := range all {
@@ -129,7 +137,8 @@ func Stable(all []State, maxVoters int) bool {
 			voters++
 		}
 	}
-	return voters == TargetVoters(countEligible(all), maxVoters)
+	p := place(all, maxVoters)
+	return voters == p.target && p.settled(all)
 }
 
 // HasTargetVoters reports whether the number of voters, excluding observers, has reached the target.
@@ -140,7 +149,7 @@ func HasTargetVoters(all []State, maxVoters int) bool {
 			voters++
 		}
 	}
-	return voters >= TargetVoters(countEligible(all), maxVoters)
+	return voters >= place(all, maxVoters).target
 }
 
 func newOp(k OpKind, m State) Op {
@@ -188,7 +197,7 @@ func Successor(all []State) (id uint64, willing bool) {
 func countEligible(all []State) int {
 	n := 0
 	for _, m := range all {
-		if !m.Observer && !m.Leaving && !m.Dead && (m.Voter || !m.Away) {
+		if m.staying() && (m.Voter || !m.Away) {
 			n++
 		}
 	}
