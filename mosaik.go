@@ -174,6 +174,11 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 			return nil, fmt.Errorf("mosaik: open: environment variable %s: %w", DHTRoutersEnv, err)
 		}
 	}
+	if zone := input.Setting(os.Getenv(ZoneEnv)); zone != "" && cfg.Zone == "" {
+		if err := setZone(&cfg, zone); err != nil {
+			return nil, fmt.Errorf("mosaik: open: environment variable %s: %w", ZoneEnv, err)
+		}
+	}
 	if err := applyMDNSEnv(&cfg, os.Getenv(MDNSEnv)); err != nil {
 		return nil, fmt.Errorf("mosaik: open: environment variable %s: %w", MDNSEnv, err)
 	}

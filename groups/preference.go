@@ -42,6 +42,7 @@ func WithPreference(p Preference) Option {
 // Pass the option on all members. A [Normal] member whose node lacks the tag when it joins reports the preference
 // [Reluctant]. It takes part in the bootstrap and in leader elections without delay, so availability is unchanged. If it
 // wins, it transfers leadership as soon as a voter with the tag is healthy. See mosaik.WithTags.
+// The node's zone counts as a tag; see mosaik.WithZone.
 func PreferLeader(tag string) Option {
 	return func(o *options) error {
 		o.leaderTag = input.Setting(tag)

@@ -61,6 +61,9 @@ type Member struct {
 	// Outdated is true if the member prevents the switch to [Status.NextType], because its program does not support
 	// that type or because it is unreachable.
 	Outdated bool
+	// Zone is the zone of the member's node; see mosaik.WithZone. It is empty if the node has none, or has not been
+	// connected since the local member started.
+	Zone string
 
 	names *names.Table
 }
@@ -261,6 +264,7 @@ func members(g *host.Group, s *host.State, next string) []Member {
 			Voter:      m.Voter,
 			Leader:     m.Peer == s.Leader,
 			Durable:    m.Durable,
+			Zone:       m.Zone,
 			Reachable:  m.Reachable,
 			LastSeen:   g.Time(m.LastSeen),
 			Stalled:    g.Time(m.Stalled),
@@ -289,6 +293,9 @@ func (m Member) String() string {
 		b.WriteString("observer " + m.names.Describe(m.Peer))
 	default:
 		b.WriteString("member " + m.names.Describe(m.Peer) + " without a vote")
+	}
+	if m.Zone != "" {
+		b.WriteString(" in zone " + m.Zone)
 	}
 	switch {
 	case !m.Reachable:

@@ -221,6 +221,10 @@ const (
 // fall. It appears in the problems of the web page and its API.
 const CodeQueueNotDraining Code = "queue-not-draining"
 
+// CodeZoneHoldsQuorum means that the members of a group are in several zones, and that the loss of one zone can leave the
+// group without a quorum. It appears in the notes of the group.
+const CodeZoneHoldsQuorum Code = "zone-holds-quorum"
+
 // Codes of the notes about stores.
 const (
 	// CodeDiskFull means that the free space of a node's store is below its reserve. It appears in the notes of the node.

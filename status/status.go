@@ -55,6 +55,8 @@ type Node struct {
 	Reach string `json:"reach,omitempty"`
 	// Stores lists the durable stores in which the node has joined groups.
 	Stores []Store `json:"stores,omitempty"`
+	// Zone is the failure domain of the node, or empty if it has none.
+	Zone string `json:"zone,omitempty"`
 }
 
 // Peer is a node as another node sees it. The fields from Answered on are set only in a [Network].
@@ -271,6 +273,8 @@ type Member struct {
 	// Outdated is true if the member prevents the group from accepting commands of [Group.NextType], because its
 	// program does not know them or because it is disconnected.
 	Outdated bool `json:"outdated,omitempty"`
+	// Zone is the zone of the member's node. It is empty if the node has none, or if the reporting member does not know it.
+	Zone string `json:"zone,omitempty"`
 
 	// Answered is true if the member has reported its status.
 	Answered bool   `json:"answered"`

@@ -93,6 +93,10 @@ var advice = map[status.Code]Advice{
 		Action: "Check the disk and the kernel log of the host. If the note stays, back up the group, stop the node, and " +
 			`remove the group with "mosaik store delete". The other members then send the state.`,
 	},
+	status.CodeZoneHoldsQuorum: {
+		Action: "Run members that can vote in at least three zones, and set MOSAIK_ZONE or --zone on all of them. If some " +
+			"members are on disk, each zone needs such a member. MaxVoters must be at least 3.",
+	},
 	status.CodeGroupFailed: {
 		Action: "Check the log of the node, and restart the node when the cause is fixed.",
 	},
@@ -395,6 +399,7 @@ var notes = map[status.Code]Note{
 	status.CodeTimeAhead:            {"clock", Warn, "the time of {group} is ahead of the clock of {who}"},
 	status.CodeMergeBlocked:         {"histories", Warn, "a history of {group} on {who} is waiting to be merged"},
 	status.CodeMerging:              {"merging", Info, "{group} is merging with another history"},
+	status.CodeZoneHoldsQuorum:      {"zones", Warn, "the quorum of {group} depends on one zone"},
 	status.CodeSourcesNearLimit:     {OtherKind, Warn, "{group} is close to its limit of sources"},
 	status.CodeDeadLettersDropped:   {OtherKind, Info, "{group} has dropped dead letters"},
 	status.CodeHandlerOverdue:       {OtherKind, Warn, "{who} has job handlers that ignore their timeout"},

@@ -40,6 +40,7 @@ type Config struct {
 	Network     id.ID
 	NetworkName string       // name from which Network is derived; empty if unknown
 	Name        string       // display name of the node
+	Zone        string       // failure domain of the node, in lower case; empty if it has none
 	Names       *names.Table // names of peers; if nil, Open creates a table
 	Key         ed25519.PrivateKey
 	Ephemeral   bool // Key was generated for this node and is not stored

@@ -18,7 +18,7 @@ func (n *Node) describe(allPeers bool) status.Node {
 	disc, catalog := n.Disc.Status(), n.Disc.Catalog()
 	me := catalog.Local()
 	out := status.Node{
-		ID: n.ID(), Name: n.Name, Network: n.Network, Version: moduleVersion(), Started: me.StartedAt(),
+		ID: n.ID(), Name: n.Name, Zone: n.Zone, Network: n.Network, Version: moduleVersion(), Started: me.StartedAt(),
 		Addrs: append([]string{}, disc.Self.Addrs...), Known: disc.Peers,
 		Peers: []status.Peer{}, Groups: []status.Group{}, Streams: []status.Stream{}, Functions: []status.Function{},
 		Notes: disc.Notes(), NoteCodes: disc.NoteCodes(),

@@ -249,6 +249,7 @@ func (c *confChanger) plan() {
 	op, ok := member.Plan(states, c.policy.MaxVoters)
 	c.stable = !ok && member.Stable(states, c.policy.MaxVoters)
 	c.waitsForAbsent = !ok && !c.stable && c.stableExceptAbsent(states)
+	l.yieldIfSurplus(states)
 	if c.cfg.Bugs.UnsafeRemoval {
 		op, ok = unsafeRemovalPlan(states, op, ok)
 	}

@@ -35,7 +35,7 @@ type env struct {
 	fatal error  // why the engine failed, or nil
 }
 
-// peer is the engine's state for another node. A new bond resets all fields except condition and preference.
+// peer is the engine's state for another node. A new bond resets all fields except condition, preference and zone.
 type peer struct {
 	up           bool          // the bond is up
 	bond         uint64        // sequence number of the current bond
@@ -52,6 +52,7 @@ type peer struct {
 	commandType  string           // the peer's Config.Type
 	condition    wire.Condition   // from its last hello; zero if unknown or its release sends none
 	preference   statedPreference // from its last hello
+	zone         string           // from its last hello
 	stalledSince time.Duration    // time since which its disk has been stalled, or zero
 	types        wire.Types       // command types of its history, as last reported
 

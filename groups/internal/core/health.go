@@ -75,6 +75,7 @@ func (hm *healthMonitor) states(since time.Duration) []member.State {
 			ID: row.ID, Voter: row.Voter, Observer: preference == member.Observer, Willing: preference == member.Normal,
 			Leader: row.ID == hm.self, Leaving: hm.r.departure.departing(row), Durable: row.Durable, Volatile: hm.isVolatile(row),
 			CaughtUp: log.Match >= l.caughtUpIndex && l.caughtUpIndex > 0 && !hm.r.confChanger.onProbation(row.Peer),
+			Zone:     hm.zoneOf(row),
 		}
 		if log.RecentActive {
 			s.Match = log.Match
@@ -87,6 +88,7 @@ func (hm *healthMonitor) states(since time.Duration) []member.State {
 			s.Away = !s.Healthy && (hm.away(row) || s.Closing)
 			s.Healthy = s.Healthy && hm.peers[row.Peer].lastSeen >= since
 		}
+		s.Restarting = s.Closing && (s.Leader || !hm.away(row))
 		out = append(out, s)
 	}
 	if !hm.cfg.Bugs.AllVote {

@@ -43,7 +43,7 @@ func (r *Replica) PeerUp(now time.Duration, peerID id.PeerID, commands string) {
 	}
 	r.lastBond++
 	*p = peer{up: true, bond: r.lastBond, upSince: r.now, lastSeen: r.now, commandType: commands,
-		condition: p.condition, preference: p.preference}
+		condition: p.condition, preference: p.preference, zone: p.zone}
 	r.membersChanged()
 	if r.stopped {
 		return
@@ -74,7 +74,7 @@ func (r *Replica) PeerDown(now time.Duration, peerID id.PeerID, closed bool) {
 	if p.hello != nil {
 		r.joiner.lastNonces[peerID] = p.hello.Nonce
 	}
-	*p = peer{lastSeen: r.now, commandType: p.commandType, condition: p.condition, preference: p.preference}
+	*p = peer{lastSeen: r.now, commandType: p.commandType, condition: p.condition, preference: p.preference, zone: p.zone}
 	r.membersChanged()
 	r.leader.probe(peerID)
 	r.comparer.onPeerDown(peerID)
@@ -112,7 +112,7 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 		Expect: h.r.joiner.initialPolicy.Expect, Heartbeat: h.cfg.Heartbeat, Leaving: h.r.departure.isLeaving(),
 		Joining: h.joining(), Leader: h.leaderPeer(), Commands: h.userIndex, Forced: h.ancestry.Forced, Cut: h.compactedIndex(),
 		Parents: h.ancestry.Parents, Frozen: h.mergeState.Phase == genesis.Frozen, Gone: h.endedHistories,
-		Condition: h.condition() | wire.HasWall, Wall: h.clocks.Wall,
+		Condition: h.condition() | wire.HasWall, Wall: h.clocks.Wall, Zone: h.cfg.Zone,
 	}
 	p.sentClocks = h.clocks
 	h.r.conflicts.annotateHello(m, p.hello)
@@ -136,6 +136,9 @@ func (h *hellos) condition() wire.Condition {
 	c := wire.ConditionPresent | wire.TakesOlderSnapshots
 	if h.cfg.Snapshots {
 		c |= wire.ComparesStates
+	}
+	if h.cfg.Zone != "" {
+		c |= wire.HasZone
 	}
 	if h.cfg.VoteInMemory {
 		c |= wire.WantsVote
@@ -191,6 +194,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 	}
 	p.hello = m
 	p.condition = m.Condition
+	p.zone = m.Zone
 	p.preference = statedPreference{m.Member, m.Preference}
 	p.helloAt = h.clocks.Monotonic
 	switch {

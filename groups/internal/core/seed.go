@@ -175,7 +175,7 @@ func (ms *membership) awaitingMembers() bool {
 		return false
 	}
 	have, need := ms.seedProgress()
-	return have < need || ms.table.Voters() < member.TargetVoters(need, ms.policy.MaxVoters)
+	return have < need || ms.table.Voters() < ms.minVoters(need)
 }
 
 // seedProgress returns the number of potential voters that have joined and the size of a bootstrap quorum. It uses the

@@ -232,6 +232,7 @@ func (g *Group) notes(s *State) reason.List {
 	if r := timeNote(ahead); !r.IsZero() {
 		notes = append(notes, r)
 	}
+	notes.Add(status.CodeZoneHoldsQuorum, g.zoneNote(s))
 	notes.Add(status.CodeNameReused, g.clashWarning.Load().textAt(g.svc.now()))
 	notes.Add(status.CodeMembersOutdated, g.types.note(s))
 	if parts, diff := g.requested.diff(s); parts != core.PartExpect { // ExpectMembers only matters during the bootstrap.

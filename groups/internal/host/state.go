@@ -247,7 +247,7 @@ func (g *Group) describe() status.Group {
 		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Conflicts: s.ConflictNames(), Role: g.RoleName(s),
 		Online: s.Online, Replaced: s.Fenced, Durable: g.cfg.Engine.Durable, Reason: reason.Text, Code: reason.Code,
 		Since:  g.Time(s.Since),
-		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: member.TargetVoters(s.Policy.Expect, s.Policy.MaxVoters),
+		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: g.expectedVoters(s),
 		Members: make([]status.Member, 0, len(s.Members)), Notes: notes.Texts(), NoteCodes: notes.Codes(),
 		Lineage: []status.Ancestor{}, LastBackup: g.metrics.lastBackupTime(),
 		Type: names.Line(s.Policy.Types.Last(), maxStatusTypeLen), NextType: names.Line(next, maxStatusTypeLen),
@@ -263,7 +263,7 @@ func (g *Group) describe() status.Group {
 	}
 	for _, m := range s.Members {
 		x := status.Member{
-			ID: m.Peer, Name: table.Name(m.Peer), Voter: m.Voter, Durable: m.Durable, Reachable: m.Reachable,
+			ID: m.Peer, Name: table.Name(m.Peer), Voter: m.Voter, Durable: m.Durable, Reachable: m.Reachable, Zone: m.Zone,
 			Seen: g.Time(m.LastSeen), Stalled: g.Time(m.Stalled), Outdated: g.types.Blocker(s, m.Peer, next) != "",
 		}
 		if m.Preference != core.Normal {
@@ -314,6 +314,21 @@ func Lineage(absorbed []genesis.Absorption, ancestry *wire.Ancestry) iter.Seq2[s
 	}
 }
 
+// memberStates approximates the leader's view of the members.
+func (g *Group) memberStates(s *State) []member.State {
+	all := make([]member.State, len(s.Members))
+	for i, m := range s.Members {
+		own := m.ID == s.Member
+		votesInMemory := (own && g.cfg.Engine.VoteInMemory) || (m.Voter && m.Zone != "") // such a voter counts for its zone
+		all[i] = member.State{
+			ID: uint64(m.ID), Voter: m.Voter, Observer: m.Preference == core.Observer, Durable: m.Durable, Zone: m.Zone,
+			Volatile: !m.Durable && !votesInMemory, Healthy: own || m.Reachable, Away: !own && !m.Reachable, CaughtUp: true,
+		}
+	}
+	member.PreferDurable(all)
+	return all
+}
+
 // RoleName returns the displayed role of this member. The engine has a single role for all non-voters, which RoleName
 // splits into three. An observer never votes, a spare can replace a lost voter, and a learner is catching up or about
 // to become a voter.
@@ -321,16 +336,7 @@ func (g *Group) RoleName(s *State) string {
 	if s.Role != core.RoleLearner {
 		return s.Role.String()
 	}
-	all := make([]member.State, len(s.Members))
-	observes := false
-	for i, m := range s.Members {
-		own := m.ID == s.Member
-		all[i] = member.State{
-			ID: uint64(m.ID), Voter: m.Voter, Observer: m.Preference == core.Observer, Durable: m.Durable,
-			Volatile: !m.Durable && !(own && g.cfg.Engine.VoteInMemory), Healthy: own || m.Reachable, Away: !own && !m.Reachable, CaughtUp: true,
-		}
-	}
-	member.PreferDurable(all)
+	all, observes := g.memberStates(s), false
 	for _, m := range all {
 		observes = observes || m.ID == uint64(s.Member) && m.Observer
 	}

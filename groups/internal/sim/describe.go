@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
@@ -20,6 +21,8 @@ func (d describe) String() string {
 			x.GetIndex(), x.GetCommit(), len(x.Entries), x.GetReject())
 	case *wire.Forward:
 		return fmt.Sprintf("forward from call %d on, %d calls", m.First, len(m.Items))
+	case *wire.Hello:
+		return strings.Replace(fmt.Sprintf("%T%+v", m, m), " Zone:}", "}", 1) // omit an empty zone
 	default:
 		return fmt.Sprintf("%T%+v", m, m)
 	}

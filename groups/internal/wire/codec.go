@@ -160,6 +160,9 @@ func (m *Hello) Fields(c *wirefmt.Coder) {
 	if m.Condition&HasWall != 0 {
 		groupTime(c, &m.Wall)
 	}
+	if m.Condition&HasZone != 0 {
+		c.Text(&m.Zone, maxZoneLen)
+	}
 }
 
 // Fields implements [wirefmt.Message].

@@ -2,7 +2,7 @@ package wire
 
 // Level is the protocol level of this release. Members exchange their levels when they connect, so that a group can
 // have members of several releases. A release that sends no level has level 0.
-const Level = 3
+const Level = 4
 
 // Condition is a set of flags that describe the sender of a Hello. It was added in level 1. Receivers ignore unknown
 // bits.
@@ -19,10 +19,16 @@ const (
 	HasWall                                   // the hello has the field Wall, and the sender understands AdvanceTime; added in level 3
 	Stranded                                  // the sender is a non-voter in memory that has lost all voters of its history
 	DiskFull                                  // the sender's store is below its reserve of free space
+	HasZone                                   // the hello has the field Zone; added in level 4
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
 func ForLevel(level int, m Message) Message {
+	if h, ok := m.(*Hello); ok && level < 4 && h.Condition&HasZone != 0 {
+		old := *h
+		old.Condition &^= HasZone
+		m = &old
+	}
 	if h, ok := m.(*Hello); ok && level < 1 && h.Condition != 0 {
 		old := *h
 		old.Condition = 0

@@ -73,6 +73,9 @@ const (
 // MaxPreference is the highest valid leadership preference; see core.Preference.
 const MaxPreference = 2
 
+// maxZoneLen limits the name of a zone, in bytes.
+const maxZoneLen = 64
+
 // Member is a row of the member table.
 type Member struct {
 	ID         uint64 // raft ID; unique within a history
@@ -113,6 +116,7 @@ type Hello struct {
 	Condition Condition // flags that describe the sender; zero if they were not sent
 
 	Wall clock.Time // the sender's wall clock; sent only with the condition HasWall
+	Zone string     // the sender's failure domain; sent only with the condition HasZone
 }
 
 // Gone records that the history From has ended and that its members have moved to the history Into.

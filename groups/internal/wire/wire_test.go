@@ -99,6 +99,9 @@ func drawMessage(t *rapid.T) Message {
 		if m.Condition&HasWall != 0 {
 			m.Wall = drawTime(t)
 		}
+		if m.Condition&HasZone != 0 {
+			m.Zone = rapid.StringN(0, -1, maxZoneLen).Draw(t, "zone")
+		}
 		return m
 	case 18:
 		return &CompareRequest{HistoryID: g, Round: n("round")}
