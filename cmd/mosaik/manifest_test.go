@@ -75,6 +75,14 @@ type podTemplate struct {
 			RunAsUser    int  `yaml:"runAsUser"`
 			FSGroup      int  `yaml:"fsGroup"`
 		} `yaml:"securityContext"`
+		TopologySpreadConstraints []struct {
+			MaxSkew           int    `yaml:"maxSkew"`
+			TopologyKey       string `yaml:"topologyKey"`
+			WhenUnsatisfiable string `yaml:"whenUnsatisfiable"`
+			LabelSelector     struct {
+				MatchLabels map[string]string `yaml:"matchLabels"`
+			} `yaml:"labelSelector"`
+		} `yaml:"topologySpreadConstraints"`
 		InitContainers []container `yaml:"initContainers"`
 		Containers     []container
 		Volumes        []struct {
@@ -93,6 +101,9 @@ type container struct {
 		Name, Value string
 		ValueFrom   struct {
 			SecretKeyRef struct{ Name, Key string } `yaml:"secretKeyRef"`
+			FieldRef     struct {
+				FieldPath string `yaml:"fieldPath"`
+			} `yaml:"fieldRef"`
 		} `yaml:"valueFrom"`
 	}
 	Ports []struct {
@@ -161,22 +172,25 @@ func TestKubernetesManifest(t *testing.T) {
 	for _, name := range []string{"data", "http", "members"} {
 		flags[name] = cmd.Flags().Lookup(name).Value.String()
 	}
-	known := []string{mosaik.ReachEnv, mosaik.PeersEnv, mosaik.SecretEnv, "MOSAIK_WEB_TOKEN"}
+	known := []string{mosaik.ReachEnv, mosaik.PeersEnv, mosaik.SecretEnv, mosaik.ZoneEnv, "MOSAIK_WEB_TOKEN"}
 	env := make(map[string]string)
 	for _, v := range c.Env {
-		env[v.Name] = v.Value
-		if !slices.Contains(known, v.Name) || (v.Value == "") == (v.ValueFrom.SecretKeyRef.Key == "") {
+		env[v.Name] = v.Value + v.ValueFrom.FieldRef.FieldPath
+		if !slices.Contains(known, v.Name) || (env[v.Name] == "") == (v.ValueFrom.SecretKeyRef.Key == "") {
 			t.Errorf("invalid environment variable %+v", v)
 		}
 	}
 	if _, err := transport.ParseReach(env[mosaik.ReachEnv]); err != nil {
 		t.Error(err)
 	}
+	spread := pod.Spec.TopologySpreadConstraints[0]
 	for condition, ok := range map[string]bool{
 		"the service selects the pods":        service.Spec.Selector.App != "" && service.Spec.Selector.App == pod.Metadata.Labels["app"],
 		"the StatefulSet selects the pods":    set.Spec.Selector.MatchLabels["app"] == pod.Metadata.Labels["app"],
 		"the StatefulSet names the service":   set.Spec.ServiceName == service.Metadata.Name,
 		"the service is the bootstrap peer":   env[mosaik.PeersEnv] == service.Metadata.Name,
+		"the pods are spread evenly":          spread.MaxSkew == 1 && spread.LabelSelector.MatchLabels["app"] == pod.Metadata.Labels["app"],
+		"the nodes know their zones":          env[mosaik.ZoneEnv] == "metadata.labels['"+spread.TopologyKey+"']",
 		"the service is headless":             service.Spec.ClusterIP == "None" && service.Spec.PublishNotReadyAddresses,
 		"--members equals the number of pods": flags["members"] == fmt.Sprint(set.Spec.Replicas) && set.Spec.PodManagementPolicy == "Parallel",
 		"the grace period is at least 30 s":   pod.Spec.TerminationGracePeriodSeconds >= 30,

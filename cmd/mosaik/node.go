@@ -16,6 +16,8 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/daemon"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/storecmd"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/web"
 )
 
@@ -24,7 +26,7 @@ func nodeCommand() *cobra.Command {
 	var access netflags.Access
 	var server serverFlags
 	var advertise, tags []string
-	var name, level, quota, reserve string
+	var name, level, quota, reserve, zone, leaderTag string
 	var noMapping bool
 	var maxAttempts int
 	var retention logRetentionFlags
@@ -62,6 +64,9 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 			if len(tags) > 0 {
 				opts = append(opts, netflags.Option("tag", mosaik.WithTags(tags...)))
 			}
+			if zone != "" {
+				opts = append(opts, netflags.Option("zone", mosaik.WithZone(zone)))
+			}
 			if noMapping {
 				opts = append(opts, mosaik.WithoutPortMapping())
 			}
@@ -73,6 +78,9 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 			}
 			if cfg.Access, err = access.Options(); err != nil {
 				return err
+			}
+			if leaderTag != "" {
+				cfg.Access = append(cfg.Access, collections.WithGroup(groups.PreferLeader(leaderTag)))
 			}
 			var minLevel slog.Level
 			if err := minLevel.UnmarshalText([]byte(level)); err != nil {
@@ -126,6 +134,8 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 	flags.BoolVar(&noMapping, "no-port-mapping", false, "with --reach internet, do not request port mappings from the router (NAT-PMP, UPnP)")
 	flags.StringVar(&name, "name", "", "display name of the node (default HOSTNAME/PROGRAM)")
 	flags.StringArrayVar(&tags, "tag", nil, "`tag` that programs can use to select the node; may be repeated")
+	flags.StringVar(&zone, "zone", "", "`name` of the node's failure domain, such as an availability zone; voters are spread over the zones (default $"+mosaik.ZoneEnv+")")
+	flags.StringVar(&leaderTag, "prefer-leader", "", "`tag` or zone of the nodes that should lead the collections; use the same value on all nodes")
 	server.add(cmd, "", "`address` for the page and the API, such as :7070, and for /ready, /metrics and /status, which have no authentication")
 	flags.BoolVar(&cfg.NoAPI, "no-api", false, "with --http, serve only /ready, /metrics and /status")
 	flags.StringVar(&level, "log", "info", "minimum `level` of log messages on standard error: debug, info, warn or error")

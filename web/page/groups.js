@@ -88,6 +88,7 @@ function detail(model, g) {
 					{ title: "Lag", class: "num", cell: (m) => (m.answered ? number(m.behind) : "–") },
 					{ title: "RTT to leader", class: "num wide", cell: (m) => (m.id === g.leader ? "–" : latency(rtt.get(m.id))) },
 					{ title: "Storage", class: "wide", cell: (m) => (m.durable ? "disk" : "memory") },
+					...(g.members.some((m) => m.zone) ? [{ title: "Zone", class: "wide", cell: (m) => m.zone ?? "–" }] : []),
 					{ title: "State", cell: (m) => memberState(model, m) },
 				], g.members.map((m) => ({ ...m, key: m.id }))))),
 			h("div", { class: "column" },

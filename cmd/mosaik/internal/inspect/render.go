@@ -146,7 +146,11 @@ func Groups(n status.Network) string {
 		}
 		out += "\n"
 		t := table.Table{Indent: "  "}
-		t.Row("MEMBER", "ROLE", "STATE", "BEHIND", "STORAGE")
+		header := []string{"MEMBER", "ROLE", "STATE", "BEHIND", "STORAGE"}
+		if slices.ContainsFunc(g.Members, func(m status.Member) bool { return m.Zone != "" }) {
+			header = append(header, "ZONE")
+		}
+		t.Row(header...)
 		for _, m := range g.Members {
 			kind := "memory"
 			if m.Durable {
@@ -162,7 +166,8 @@ func Groups(n status.Network) string {
 			if !m.Voter && m.Preference == "Observer" && m.Role != "failed" {
 				role = "observer" // Nodes of v0.2 report an observer as a learner.
 			}
-			t.Row(truncateLabel(m.Label(), maxLabel), role, state, behind, kind)
+			cells := []string{truncateLabel(m.Label(), maxLabel), role, state, behind, kind, cmp.Or(m.Zone, none)}
+			t.Row(cells[:len(header)]...)
 		}
 		notes := groupNotes(&g)
 		if jobs := g.Collection.Jobs; jobs.Managed {
