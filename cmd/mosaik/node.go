@@ -27,7 +27,7 @@ func nodeCommand() *cobra.Command {
 	var server serverFlags
 	var advertise, tags []string
 	var name, level, quota, reserve, zone, leaderTag string
-	var noMapping bool
+	var noMapping, noComparison bool
 	var maxAttempts int
 	var retention logRetentionFlags
 	cfg := daemon.Config{}
@@ -81,6 +81,9 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 			}
 			if leaderTag != "" {
 				cfg.Access = append(cfg.Access, collections.WithGroup(groups.PreferLeader(leaderTag)))
+			}
+			if noComparison {
+				cfg.Access = append(cfg.Access, collections.WithGroup(groups.WithoutStateComparison()))
 			}
 			var minLevel slog.Level
 			if err := minLevel.UnmarshalText([]byte(level)); err != nil {
@@ -136,6 +139,7 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 	flags.StringArrayVar(&tags, "tag", nil, "`tag` that programs can use to select the node; may be repeated")
 	flags.StringVar(&zone, "zone", "", "`name` of the node's failure domain, such as an availability zone; voters are spread over the zones (default $"+mosaik.ZoneEnv+")")
 	flags.StringVar(&leaderTag, "prefer-leader", "", "`tag` or zone of the nodes that should lead the collections; use the same value on all nodes")
+	flags.BoolVar(&noComparison, "no-state-comparison", false, "do not compare the states of the collections automatically; use it on all nodes or on none")
 	server.add(cmd, "", "`address` for the page and the API, such as :7070, and for /ready, /metrics and /status, which have no authentication")
 	flags.BoolVar(&cfg.NoAPI, "no-api", false, "with --http, serve only /ready, /metrics and /status")
 	flags.StringVar(&level, "log", "info", "minimum `level` of log messages on standard error: debug, info, warn or error")

@@ -61,6 +61,7 @@ func testRollingUpgrade(t *testing.T, from release, managed bool) {
 		push(other, "plain", 10)
 		n.start(currentRelease)
 		c.awaitHealthy(workers...)
+		c.compareStates(i == len(order)-1)
 		if slices.Contains(workers, n) {
 			ask[any](n, "work")
 		}
@@ -86,6 +87,7 @@ func testRollingUpgrade(t *testing.T, from release, managed bool) {
 			return nil
 		})
 	}
+	c.compareStates(true)
 	journal := c.read(c.journal())
 	t.Logf("%d jobs: %d attempts, of which %d finished", len(pushed), strings.Count(journal, "start "), strings.Count(journal, "finish "))
 }

@@ -8,10 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// ComparesStates is the condition of a member that can hash its state. Only such a member is sent the messages of this
-// file.
-const ComparesStates Condition = 1 << 13
-
+// Only members with the condition ComparesStates are sent these kinds.
 const (
 	kindCompareRequest byte = iota + 80
 	kindHashRequest

@@ -20,6 +20,7 @@ const (
 	Stranded                                  // the sender is a non-voter in memory that has lost all voters of its history
 	DiskFull                                  // the sender's store is below its reserve of free space
 	HasZone                                   // the hello has the field Zone; added in level 4
+	ComparesStates                            // the sender can hash its state, and understands the messages in compare.go
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.

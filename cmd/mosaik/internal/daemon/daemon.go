@@ -34,7 +34,7 @@ type Config struct {
 	Options []mosaik.Option
 	// Collections lists the collections to replicate.
 	Collections []Collection
-	// Access holds the ticket validators, the secrets and the leader preference, which apply to all collections.
+	// Access holds the ticket validators, the secrets and the group options that apply to all collections.
 	Access []collections.Option
 	// Members is the number of nodes that replicate the collections; see [collections.ExpectMembers]. Zero means
 	// unknown.
