@@ -8,7 +8,8 @@
 //	res, err := group.Execute(ctx, 3)                       // committed by a quorum and applied locally
 //	sum, err := group.Query(ctx, struct{}{}, groups.Strong) // linearizable
 //
-// Implement [Machine] to define the state, and [Snapshotter] to enable log compaction and backups.
+// Implement [Machine] to define the state, and [Snapshotter] to enable log compaction and backups. Test the
+// implementation with [github.com/mosaik-go/mosaik/groups/machinetest.Check].
 //
 // # Guarantees
 //

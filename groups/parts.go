@@ -38,6 +38,8 @@ var (
 // because a read can fail on one member and succeed on the others.
 type Parts struct{ set *parts.Set }
 
+func init() { parts.SetOf = func(public any) *parts.Set { return public.(*Parts).set } }
+
 // NewParts returns empty parts that stay in memory and belong to no group, for testing a state machine on its own.
 func NewParts() *Parts { return &Parts{parts.NewTable().NewSet(nil)} }
 

@@ -101,6 +101,7 @@ var layers = []layer{
 	{63, "groups/internal/capture", "the sessions of a backup"},
 	{64, "groups/backup", "backups of all groups; package groups restores them"},
 	{66, "groups", "the typed API over the driver"},
+	{67, "groups/machinetest", "tests state machines without a group"},
 	{66, "streams/...", "independent of groups and functions"},
 	{66, "functions/...", "independent of groups and streams"},
 	{51, "internal/clientopt", "options and operations of collection clients that are not public"},
