@@ -1,0 +1,162 @@
+//go:build linux
+
+package howto
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/e2e/internal/build"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+)
+
+const counterArguments = `newCounter, []int64{3, -1, 300}, []struct{}{{}}`
+
+// machineChecks holds the arguments of machinetest.Check for each state machine in a file.
+var machineChecks = map[string][]string{
+	"README.md": {counterArguments},
+	"docs/groups.md": {
+		counterArguments,
+		`func() *archive { return new(archive) }, [][]byte{{1}, make([]byte, 4<<20), {2}}, []struct{}{{}}`,
+		`newSessions, []login{{"ann", 3e9}, {"bob", 1e9}, {"ann", 1e9}, {"bob", 1e9}}, []string{"ann", "bob"}`,
+	},
+	"docs/howto/change.md":  {`newBook, []quote{{"BTC", 1, "a"}, {"OIL", 2, "b"}, {"OIL", -3, "a"}}, []string{"BTC", "OIL"}`},
+	"docs/howto/service.md": {`newTheater, []sale{{"A1", "ann"}, {"A2", "bob"}, {"A1", "eve"}}, []string{"A1", "A2", "A3"}`},
+	"examples/bank/books.go": {`newBooks, []transfer{
+		{"a", 1, 0, 1, 600}, {"b", 1, 0, 2, 600}, {"a", 1, 1, 2, 5}, {"b", 2, -1, 99, 5}}, []struct{}{{}}`},
+	"examples/counter/main.go":  {counterArguments},
+	"examples/election/main.go": {`newStateless, []struct{}{{}}, []struct{}{{}}`},
+	"examples/orderbook/book.go": {`newBook, []command{
+		{1, []Order{{"ann", true, 10, 5}, {"bob", true, 11, 5}}},
+		{3, []Order{{"eve", false, 10, 7}}},
+		{3, []Order{{"eve", false, 10, 7}, {"eve", false, 9, 7}}},
+		{5, []Order{{"ann", true, 12, 4}}}}, []struct{}{{}}`},
+	"examples/statemachine/main.go": {counterArguments},
+}
+
+const (
+	// excerptHeader precedes the declarations of a page that shows no complete program.
+	excerptHeader = `package main
+import ("github.com/mosaik-go/mosaik/groups"; "github.com/mosaik-go/mosaik/id")
+`
+
+	// groupsPageRest holds the declarations that docs/groups.md omits.
+	groupsPageRest = `import ("bufio"; "encoding/binary"; "io"; "time")
+type archive struct { parts *groups.Parts; next uint64; tail []byte }
+func (*archive) Signature() id.ID { return id.Of("archive") }
+func (a *archive) Query(struct{}) *groups.Parts { return a.parts }
+func (a *archive) Snapshot() (groups.View, error) {
+	return groups.BytesView(append(binary.BigEndian.AppendUint64(nil, a.next), a.tail...)), nil
+}
+func (a *archive) Restore(r io.Reader) error {
+	data, err := io.ReadAll(r)
+	a.next, a.tail = binary.BigEndian.Uint64(data), data[8:]
+	return err
+}
+type login struct { User string; For time.Duration }
+type sessions struct { until map[string]time.Time }
+func newSessions() *sessions { return &sessions{map[string]time.Time{}} }
+func (*sessions) Signature() id.ID { return id.Of("sessions") }
+func (s *sessions) Query(user string) bool { return !s.until[user].IsZero() }
+`
+
+	checkFile = `package machine
+import ("testing"; "testing/synctest"; "github.com/mosaik-go/mosaik/groups/machinetest")
+func Test(t *testing.T) { synctest.Test(t, func(t *testing.T) {
+%s}) }
+`
+
+	checkProgram = `package main
+import "testing"
+%s
+func main() { testing.Main(nil, []testing.InternalTest{%s}, nil, nil) }
+`
+)
+
+var (
+	goBlock     = regexp.MustCompile("(?s)```go\n(.*?)```")
+	declaration = regexp.MustCompile(`(?m)^(?:type|func) .*(?:\}|\{\n(?s:.*?)\n\})\n`)
+	applyMethod = regexp.MustCompile(`(?m)^func \(.*\) Apply\(`)
+)
+
+// TestStateMachines runs machinetest.Check on the state machines of the examples and the manual. It compiles them as
+// packages of one program, because linking a test for each would take much longer than the checks.
+func TestStateMachines(t *testing.T) {
+	overlay := make(map[string]string)
+	var imports, tests string
+	for file, checks := range machineChecks {
+		name := strings.NewReplacer("/", "_", ".", "_").Replace(file)
+		dir := "examples/machines/" + name
+		for i, source := range machineSources(t, file) {
+			overlay[fmt.Sprintf("%s/source%d.go", dir, i)] = strings.Replace(source, "package main\n", "package machine\n", 1)
+		}
+		var calls string
+		for _, arguments := range checks {
+			calls += "if err := machinetest.Check(" + arguments + "); err != nil { t.Error(err) }\n"
+		}
+		overlay[dir+"/check.go"] = fmt.Sprintf(checkFile, calls)
+		imports += fmt.Sprintf("import %s %q\n", name, "github.com/mosaik-go/mosaik/"+dir)
+		tests += fmt.Sprintf("{%q, %s.Test},", file, name)
+	}
+	overlay["examples/machines/main.go"] = fmt.Sprintf(checkProgram, imports, tests)
+	program := filepath.Join(t.TempDir(), "machines")
+	if err := build.Programs(program, overlay, "./examples/machines"); err != nil {
+		t.Fatal(err)
+	}
+	proctest.MustRun(t, exec.Command(program, "-test.timeout=1m"))
+}
+
+// machineSources returns the Go files that the state machines of a file need.
+func machineSources(t *testing.T, file string) []string {
+	text := readSource(file)
+	switch file {
+	case "README.md":
+		return []string{excerptHeader + excerpts(text)}
+	case "docs/groups.md":
+		return []string{excerptHeader + groupsPageRest + excerpts(text)}
+	case "docs/howto/change.md":
+		return []string{changedPricebook(t)["examples/pricebook/book.go"]}
+	case "docs/howto/service.md":
+		return programBlock.FindStringSubmatch(text)[1:]
+	case "examples/election/main.go":
+		return []string{text, readSource("examples/election/supervisor.go")}
+	}
+	return []string{text}
+}
+
+// excerpts returns the types and functions of those code blocks of a page that declare methods.
+func excerpts(page string) (code string) {
+	for _, block := range goBlock.FindAllString(page, -1) {
+		if strings.Contains(block, "\nfunc (") {
+			code += strings.Join(declaration.FindAllString(block, -1), "")
+		}
+	}
+	return code
+}
+
+func readSource(file string) string {
+	return string(must(os.ReadFile(filepath.Join(build.Root(), file))))
+}
+
+func TestEveryStateMachineIsChecked(t *testing.T) {
+	for _, root := range []string{"README.md", "docs", "examples"} {
+		err := fs.WalkDir(os.DirFS(build.Root()), root, func(file string, d fs.DirEntry, err error) error {
+			if err != nil || d.IsDir() || file == "examples/pricebook/book.go" { // the price book has its own test
+				return err
+			}
+			if n := len(applyMethod.FindAllString(readSource(file), -1)); n > len(machineChecks[file]) {
+				t.Errorf("%s has %d state machines; add them to machineChecks", file, n)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
