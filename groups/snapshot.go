@@ -26,7 +26,8 @@ import (
 type Snapshotter interface {
 	// Snapshot returns a view of the current state. The group calls it between two calls of Apply, and blocks commands
 	// and queries until it returns. Snapshot should therefore not copy a large state; use a copy-on-write data
-	// structure instead. A state of up to a few MiB can be encoded directly and returned with [BytesView].
+	// structure instead. A state of up to a few MiB can be encoded directly and returned with [BytesView]. Several
+	// views can be open at the same time.
 	//
 	// If Snapshot returns an error or panics, the group continues without a snapshot, and retries every second while a
 	// member needs it. The [Status] of both members shows the error. A member that cannot get a snapshot from any other

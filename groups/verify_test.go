@@ -182,6 +182,44 @@ func TestDivergedMemberIsNamed(t *testing.T) {
 	}
 }
 
+// A correct member is not blamed when the other correct member stops, and the idle group then rests.
+func TestReportOutlastsMajority(t *testing.T) {
+	withTallies(t, func(t *testing.T, c *tallies) {
+		leader := awaitLeader(t, c.members)
+		odd := (leader + 1) % 3
+		c.faults[odd].skew.Store(1)
+		c.write()
+		time.Sleep(time.Minute)
+		c.Kill((leader + 2) % 3)
+		c.write()
+		time.Sleep(2 * time.Minute)
+		views := c.faults[leader].views.Load()
+		time.Sleep(2 * time.Minute)
+		equal(t, "views", c.faults[leader].views.Load(), views)
+		equal(t, "events of the correct member", len(c.reports[leader]()), 0)
+		equal(t, "report of the wrong member", c.hasNote(odd, status.CodeStateDiverged), true)
+
+		c.Close(odd)
+		c.WaitFor("the end of the report", func() bool { return !c.hasNote(leader, status.CodeMemberDiverged) })
+	})
+}
+
+// Neither a failed nor a stalled snapshot delays the next comparison.
+func TestComparisonAfterTransientFaults(t *testing.T) {
+	withTallies(t, func(t *testing.T, c *tallies) {
+		f := c.faults[1]
+		f.writeTime.Store(int64(5 * time.Second))
+		time.Sleep(time.Minute)
+		f.writeTime.Store(0)
+		f.fails.Store(true)
+		f.skew.Store(1)
+		c.write()
+		time.Sleep(time.Minute)
+		f.fails.Store(false)
+		c.WaitFor("the report", func() bool { return len(c.reports[1]()) > 0 })
+	})
+}
+
 func TestDivergenceWithoutMajority(t *testing.T) {
 	withTallies(t, func(t *testing.T, c *tallies) {
 		for i, f := range c.faults {
@@ -256,7 +294,7 @@ func TestLargeStateIsComparedLessOften(t *testing.T) {
 			c.write()
 			time.Sleep(10 * time.Second)
 		}
-		equal(t, "views in 300 s", slow.views.Load(), 3)
+		equal(t, "views in 300 s", slow.views.Load(), 4)
 	})
 }
 

@@ -80,7 +80,7 @@ func WithInterval(d time.Duration) Option {
 // Snapshots are compared byte by byte. Results are compared deeply, including unexported fields, with these exceptions:
 // nil slices and maps equal empty ones, NaN equals NaN, times are compared as instants, and errors by their messages.
 // A struct that implements [encoding.TextMarshaler] and has no embedded fields is compared by its text. Functions,
-// channels, the types of package sync, and the handles [groups.Parts] and [groups.Part] are ignored.
+// channels, atomic pointers, the types of package sync, and the handles [groups.Parts] and [groups.Part] are ignored.
 func Check[M groups.Machine[C, Q, R], C, Q, R any](newMachine func() M, commands []C, queries []Q, opts ...Option) error {
 	if newMachine == nil {
 		return errors.New("machinetest: newMachine is nil")

@@ -13,7 +13,7 @@ import (
 // Update [SupportedVersions] as follows:
 //
 //   - Raise Max with the first change after a release that adds a protocol or changes the name, frames or meaning of a
-//     protocol.
+//     protocol, or the bytes of a collection's snapshot. Members with the same Max compare the hashes of their states.
 //   - Raise Min with a change that breaks interoperation with nodes of the oldest version.
 //
 // A protocol that keeps its name must be understood by nodes of all versions from Min on.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 )
@@ -35,7 +36,7 @@ const (
 //
 // Before b reports a difference, it runs a second round in which each member encodes its state several times. That
 // distinguishes an unstable encoding from different states. A member whose request or response is lost is reported as late.
-// Rounds repeat while a member is late or has a fault.
+// Rounds repeat while a member is late or fails to hash, and once after a report has changed, in case a Comparison was lost.
 type comparer struct {
 	component
 
@@ -67,6 +68,16 @@ func (c *comparer) invalidate() { c.stale = true }
 
 func (c *comparer) diverged() bool { return c.last != nil && c.last.Diverged() }
 
+// unresolved reports whether the last comparison did not find all members equal.
+func (c *comparer) unresolved() bool { return c.last != nil && len(c.last.Exceptions) > 0 }
+
+// onMemberChange handles a committed configuration change. The removal of a member can end a report.
+func (c *comparer) onMemberChange(kind member.OpKind) {
+	if kind == member.Add || (kind == member.Remove && c.unresolved()) {
+		c.invalidate()
+	}
+}
+
 // agreed returns the last index at which all members were found equal, or zero.
 func (c *comparer) agreed() Index {
 	if c.last == nil {
@@ -81,7 +92,7 @@ func (c *comparer) needed() bool {
 		return false
 	}
 	changed := c.last == nil || c.stale || c.last.Commands != c.userIndex
-	return changed && (len(c.conf.Voters)+len(c.conf.Learners) > 1 || c.diverged())
+	return changed && (len(c.conf.Voters)+len(c.conf.Learners) > 1 || c.unresolved())
 }
 
 // work finishes, schedules and starts rounds on the leader.
@@ -191,6 +202,7 @@ func (c *comparer) onResponse(from id.PeerID, response *wire.HashResponse) {
 		return
 	}
 	*m = memberHash{peer: from, finding: response.Finding, hash: response.Hash, encoding: response.Encoding}
+	m.suspect = c.last != nil && c.last.FindingOf(from) == wire.Differs
 	x.waiting--
 	x.agreed = max(x.agreed, response.Agreed)
 	if m.finding == wire.Equal || m.finding == wire.Unstable {
@@ -244,8 +256,9 @@ func (c *comparer) onComparison(from id.PeerID, result *wire.Comparison) {
 
 // publish passes a result to the driver and to the requests that are waiting for it.
 func (c *comparer) publish(result *wire.Comparison) {
+	newReport := (result.Diverged() || c.diverged()) && (c.last == nil || !slices.Equal(result.Exceptions, c.last.Exceptions))
+	c.stale = c.stale || newReport || len(result.With(wire.Late)) > 0 || len(result.With(wire.HashFailed)) > 0
 	c.last = result
-	c.stale = c.stale || result.Diverged() || len(result.With(wire.Late)) > 0
 	c.out.Comparisons = append(c.out.Comparisons, result)
 	c.r.requests.onCompared(result)
 }

@@ -12,7 +12,7 @@ func TestJudge(t *testing.T) {
 	symbols := map[wire.Finding]string{
 		wire.Equal: "=", wire.Differs: "x", wire.Disputed: "?", wire.Unstable: "u", wire.Late: "l", wire.Incomparable: "-",
 	}
-	// Each member is a hash and an encoding, or the symbol of its finding.
+	// Each member is a hash and an encoding, or the symbol of its finding. An exclamation mark means a suspect.
 	for input, want := range map[string]string{
 		"a1":             "=",
 		"l l":            "ll",
@@ -23,6 +23,10 @@ func TestJudge(t *testing.T) {
 		"a1 a1 b1 c1":    "????",
 		"a1 b1 a1 c1 a1": "=x=x=",
 		"a1 b1 l":        "??l",
+		"a1 b1! l":       "=xl",
+		"a1 b1! b1! l l": "=xxll",
+		"a1! a1 b1":      "==x",
+		"a1! l l":        "=ll",
 		"a1 a2 a3":       "===",
 		"b2 a1 a1":       "-==",
 		"a1 b1 a2":       "=x=",
@@ -36,6 +40,7 @@ func TestJudge(t *testing.T) {
 			if m.finding == wire.Equal {
 				m.hash, m.encoding = id.ID{text[0]}, id.ID{text[1]}
 			}
+			m.suspect = strings.HasSuffix(text, "!")
 			members = append(members, m)
 		}
 		result, got := wire.Comparison{Exceptions: judge(members)}, ""

@@ -126,9 +126,7 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 		r.conf = r.rn.ApplyConfChange(raftChange(op))
 	}
 	r.confChanger.onCommitted(e.GetIndex(), op)
-	if op.Kind == member.Add {
-		r.comparer.invalidate()
-	}
+	r.comparer.onMemberChange(op.Kind)
 	if op.Kind == member.Add && op.Member.ID == r.self {
 		r.checkSession()
 	}

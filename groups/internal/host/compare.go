@@ -43,7 +43,9 @@ func (l *loop) stateHashed(ev *transfer.Event) {
 	groups := len(l.svc.groups)
 	l.svc.mu.Unlock()
 	now := l.svc.now()
-	result := core.HashResult{Hash: ev.Root, Cooldown: l.svc.hashBudget.spend(now, ev.Took, groups)}
+	cost := min(ev.Took, l.lastHashTime) // A single long duration may be a pause of the process instead of CPU time.
+	l.lastHashTime = ev.Took
+	result := core.HashResult{Hash: ev.Root, Cooldown: l.svc.hashBudget.spend(now, cost, groups)}
 	if errors.Is(ev.Err, transfer.ErrUnstable) {
 		result.Finding = wire.Unstable
 	} else if ev.Err != nil {
@@ -54,16 +56,14 @@ func (l *loop) stateHashed(ev *transfer.Event) {
 }
 
 // reportComparison updates the status with the result of a comparison. It emits an event if this member has a new fault. A
-// fault remains until the member is found equal to another member, or until its state is replaced.
+// fault remains until the member is found equal to a majority, or until its state is replaced.
 func (l *loop) reportComparison(c *wire.Comparison) {
 	text := ""
 	if c.Diverged() {
 		text = describeFaults(c, l.Names().Describe)
 	}
-	if text != l.State().LastFaults {
-		l.state.update(func(s *State) { s.LastFaults = text })
-	}
-	confirmed := c.Members-len(c.Exceptions) >= min(c.Members, 2)
+	l.setLastFaults(text)
+	confirmed := 2*len(c.Exceptions) < c.Members
 	switch own := c.FindingOf(l.svc.node.ID()); {
 	case own.IsFault():
 		l.setMismatch(text)
@@ -111,6 +111,12 @@ func (l *loop) emitMismatch() {
 func (l *loop) clearStateMismatch() {
 	l.ownFault = wire.Equal
 	l.setMismatch("")
+}
+
+func (l *loop) setLastFaults(text string) {
+	if l.State().LastFaults != text {
+		l.state.update(func(s *State) { s.LastFaults = text })
+	}
 }
 
 func (l *loop) setMismatch(text string) {

@@ -47,8 +47,10 @@ func TestPlantedDivergence(t *testing.T) {
 				victim.Corrupt()
 				executeCalls(t, w, 5, 8)
 				limit := time.Minute
-				if seed%2 == 1 {
-					w.Net.Loss, w.Net.Duplicate, limit = 0.03, 0.1, 20*time.Minute
+				if seed%2 == 1 { // The faults end before the second comparison.
+					w.Net.Loss, w.Net.Duplicate, limit = 0.1, 0.1, 7*time.Minute
+					w.Run(36 * time.Second)
+					w.Net.Loss, w.Net.Duplicate = 0, 0
 				}
 				await(t, w, limit, "the report", allHave(8, wire.Exception{Peer: victim.Peer, Finding: wire.Differs}))
 			}

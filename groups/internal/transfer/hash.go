@@ -35,58 +35,71 @@ func (s *Snapshots) Hash(task *core.HashTask) {
 	if s.ctx.Err() != nil {
 		return
 	}
-	count := 1
-	if task.Repeat {
-		count = maxEncodings
-	}
-	views := make(chan takenView, count)
+	views := make(chan takenView, 2)
 	defer close(views)
-	// The goroutine starts first, because a state machine may wait for the release of its previous view.
+	equal := make(chan struct{}, maxEncodings)
 	s.work.Go(func() {
-		ev := s.hashAll(views)
+		ev := s.hashAll(views, equal)
 		ev.ID = task.ID
 		if s.ctx.Err() == nil {
 			s.driver.Notify(ev)
 		}
 	})
-	var total time.Duration
-	for n := 0; n < count && mayRepeat(n, total); n++ {
-		start := s.driver.Now()
-		view, err := s.takeView(s.machine.Peek)
-		took := s.driver.Now() - start
-		views <- takenView{view, err, took}
-		if err != nil {
+	views <- s.peek()
+	if !task.Repeat {
+		return
+	}
+	// Each further view replaces one that was hashed, so at most two are open.
+	start, timeout := s.driver.Now(), time.After(repeatTime)
+	views <- s.peek()
+	for n := 2; n < maxEncodings && s.driver.Now()-start < repeatTime; n++ {
+		select {
+		case _, ok := <-equal:
+			if !ok {
+				return
+			}
+			views <- s.peek()
+		case <-timeout:
 			return
 		}
-		total += took
 	}
 }
 
-// mayRepeat reports whether there is time for another encoding after n encodings.
-func mayRepeat(n int, took time.Duration) bool { return n < 2 || took < repeatTime }
+func (s *Snapshots) peek() takenView {
+	start := s.driver.Now()
+	view, err := s.takeView(s.machine.Peek)
+	return takenView{view, err, s.driver.Now() - start}
+}
 
-// hashAll hashes views of one state until one fails or differs, and releases all of them.
-func (s *Snapshots) hashAll(views <-chan takenView) Event {
+// hashAll hashes views of one state, and releases all of them. It sends to equal after each hash, and closes equal instead
+// once a view fails or differs.
+func (s *Snapshots) hashAll(views <-chan takenView, equal chan<- struct{}) Event {
 	ev := Event{Kind: Hashed}
-	hashed := 0
 	for v := range views {
 		ev.Took += v.took
 		if v.err != nil {
-			if hashed == 0 { // otherwise the state machine may just limit the number of its views
+			if ev.Root.IsZero() { // otherwise the state machine may just limit the number of its views
 				ev.Err = fmt.Errorf("the state machine's Snapshot: %w", v.err)
 			}
-			continue
+			break
 		}
-		if ev.Err == nil && mayRepeat(hashed, ev.Took) {
-			hash, took, err := s.hashView(v.view)
-			if err == nil && hashed > 0 && hash != ev.Root {
-				err = ErrUnstable
-			}
-			ev.Root, ev.Err = hash, err
-			ev.Took += took
-			hashed++
-		}
+		hash, took, err := s.hashView(v.view)
 		s.release(v.view)
+		ev.Took += took
+		if err == nil && !ev.Root.IsZero() && hash != ev.Root {
+			err = ErrUnstable
+		}
+		ev.Root, ev.Err = hash, err
+		if err != nil {
+			break
+		}
+		equal <- struct{}{}
+	}
+	close(equal)
+	for v := range views {
+		if v.err == nil {
+			s.release(v.view)
+		}
 	}
 	return ev
 }
