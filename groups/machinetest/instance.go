@@ -74,6 +74,7 @@ func (in *instance) create(from *snapshot) {
 	if v := reflect.ValueOf(in.machine); !v.IsValid() || (v.Kind() == reflect.Pointer && v.IsNil()) {
 		must(errors.New("the state machine is nil"))
 	}
+	must(checkSnapshotMethods(in.machine))
 	if keeper, ok := in.machine.(groups.PartKeeper); ok {
 		if _, ok := keeper.(groups.Snapshotter); !ok {
 			must(fmt.Errorf("PartKeeper: %w", groups.ErrNotSnapshotter))
@@ -94,6 +95,24 @@ func (in *instance) create(from *snapshot) {
 		in.call = "Continue"
 		historian.Continue("0a1b2c3d4e", nil)
 	}
+}
+
+// checkSnapshotMethods returns an error if a state machine has the methods of a Snapshotter with other signatures or
+// receivers. A group would not call them.
+func checkSnapshotMethods(machine any) error {
+	if _, ok := machine.(groups.Snapshotter); ok {
+		return nil
+	}
+	t := reflect.TypeOf(machine)
+	if t.Kind() != reflect.Pointer {
+		t = reflect.PointerTo(t)
+	}
+	_, hasSnapshot := t.MethodByName("Snapshot")
+	_, hasRestore := t.MethodByName("Restore")
+	if hasSnapshot && hasRestore {
+		return fmt.Errorf("%w: %T needs Snapshot() (groups.View, error) and Restore(io.Reader) error", groups.ErrNotSnapshotter, machine)
+	}
+	return nil
 }
 
 // compare compares an output with the expected value, or records it if there is none.

@@ -231,3 +231,13 @@ func TestInvalidArguments(t *testing.T) {
 		t.Errorf("a PartKeeper without snapshots: %v", err)
 	}
 }
+
+// byteSnapshots has snapshot methods that a group does not recognize.
+type byteSnapshots struct{ machine }
+
+func (byteSnapshots) Snapshot() ([]byte, error) { return nil, nil }
+func (byteSnapshots) Restore([]byte) error      { return nil }
+
+func TestSnapshotWithWrongSignature(t *testing.T) {
+	wantError(t, machinetest.Check(func() machine { return byteSnapshots{} }, []int{1}, nil), "needs Snapshot() (groups.View, error)")
+}
