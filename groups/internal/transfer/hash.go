@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/zeebo/blake3"
@@ -12,11 +13,13 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A repeated hash encodes the state at least twice, and up to maxEncodings times within repeatTime. A small Go map has
-// the same iteration order in up to seven of eight loops, so two encodings would often be equal by chance.
+// A repeated hash encodes the state at least twice, and up to maxEncodings times within repeatTime and repeatBytes.
+// A small Go map has the same iteration order in up to seven of eight loops,
+// so two encodings would often be equal by chance.
 const (
 	maxEncodings = 128
 	repeatTime   = 50 * time.Millisecond
+	repeatBytes  = 1 << 20
 )
 
 // ErrUnstable reports that a state machine has encoded one state in different ways.
@@ -37,9 +40,9 @@ func (s *Snapshots) Hash(task *core.HashTask) {
 	}
 	views := make(chan takenView, 2)
 	defer close(views)
-	equal := make(chan struct{}, maxEncodings)
+	more := make(chan struct{}, maxEncodings)
 	s.work.Go(func() {
-		ev := s.hashAll(views, equal)
+		ev := s.hashAll(views, more)
 		ev.ID = task.ID
 		if s.ctx.Err() == nil {
 			s.driver.Notify(ev)
@@ -54,7 +57,7 @@ func (s *Snapshots) Hash(task *core.HashTask) {
 	views <- s.peek()
 	for n := 2; n < maxEncodings && s.driver.Now()-start < repeatTime; n++ {
 		select {
-		case _, ok := <-equal:
+		case _, ok := <-more:
 			if !ok {
 				return
 			}
@@ -71,9 +74,9 @@ func (s *Snapshots) peek() takenView {
 	return takenView{view, err, s.driver.Now() - start}
 }
 
-// hashAll hashes views of one state, and releases all of them. It sends to equal after each hash, and closes equal instead
-// once a view fails or differs.
-func (s *Snapshots) hashAll(views <-chan takenView, equal chan<- struct{}) Event {
+// hashAll hashes views of one state, and releases all of them. It sends to more for each further view that it needs, and
+// closes more when it has a result.
+func (s *Snapshots) hashAll(views <-chan takenView, more chan<- struct{}) Event {
 	ev := Event{Kind: Hashed}
 	for v := range views {
 		ev.Took += v.took
@@ -83,19 +86,21 @@ func (s *Snapshots) hashAll(views <-chan takenView, equal chan<- struct{}) Event
 			}
 			break
 		}
-		hash, took, err := s.hashView(v.view)
+		hash, err := s.hashView(v.view, &ev)
 		s.release(v.view)
-		ev.Took += took
-		if err == nil && !ev.Root.IsZero() && hash != ev.Root {
+		repeated := !ev.Root.IsZero()
+		if err == nil && repeated && hash != ev.Root {
 			err = ErrUnstable
 		}
 		ev.Root, ev.Err = hash, err
-		if err != nil {
+		if err != nil || (repeated && ev.Size >= repeatBytes) {
 			break
 		}
-		equal <- struct{}{}
+		if ev.Size < repeatBytes {
+			more <- struct{}{}
+		}
 	}
-	close(equal)
+	close(more)
 	for v := range views {
 		if v.err == nil {
 			s.release(v.view)
@@ -104,19 +109,31 @@ func (s *Snapshots) hashAll(views <-chan takenView, equal chan<- struct{}) Event
 	return ev
 }
 
-// hashView hashes the bytes of a view and the hashes of its parts. took excludes the wait for parts that are not stored yet.
-func (s *Snapshots) hashView(v View) (hash id.ID, took time.Duration, err error) {
+// hashView hashes the bytes of a view and the hashes of its parts. It adds the bytes and the time to ev, except for
+// the wait for parts that are not stored yet.
+func (s *Snapshots) hashView(v View, ev *Event) (hash id.ID, err error) {
 	start, h := s.driver.Now(), blake3.New()
-	err = WriteView(s.ctx, s.driver.Guard, v, h)
-	took = s.driver.Now() - start
+	err = WriteView(s.ctx, s.driver.Guard, v, countingWriter{h, &ev.Size})
+	ev.Took += s.driver.Now() - start
 	if set := PartsOf(v); set != nil && err == nil {
 		refs, err := set.Refs(s.ctx)
 		if err != nil {
-			return hash, took, err
+			return hash, err
 		}
 		for _, ref := range refs {
 			h.Write(binary.BigEndian.AppendUint64(ref.Hash[:], ref.Key))
 		}
 	}
-	return id.ID(h.Sum(nil)), took, err
+	return id.ID(h.Sum(nil)), err
+}
+
+// countingWriter adds the size of each write to *size.
+type countingWriter struct {
+	to   io.Writer
+	size *int64
+}
+
+func (w countingWriter) Write(p []byte) (int, error) {
+	*w.size += int64(len(p))
+	return w.to.Write(p)
 }

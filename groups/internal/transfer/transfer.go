@@ -106,7 +106,7 @@ const (
 	Seeded                            // Seed has finished
 	PartsDamaged                      // the number of damaged parts may have changed
 	PartsFailed                       // a part could not be stored, so the group cannot continue
-	Hashed                            // Hash has finished; the event has ID, Root, Err and Took
+	Hashed                            // Hash has finished; the event has ID, Root, Err, Size and Took
 )
 
 // Snapshots manages the snapshots of one group on this node.
