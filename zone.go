@@ -18,7 +18,8 @@ const ZoneEnv = "MOSAIK_ZONE"
 // vote in at least three zones. Set a zone on all of them; see docs/zones.md.
 //
 // The name is converted to lower case, and surrounding white space and quotes are removed. [New] fails unless the result is
-// a single line of 1 to 64 bytes. The default is the value of MOSAIK_ZONE, or else no zone.
+// a single line of 1 to 64 bytes without a dollar sign, a comma or a leading hyphen.
+// The default is the value of MOSAIK_ZONE, or else no zone.
 func WithZone(name string) Option {
 	return func(c *node.Config) error {
 		if err := setZone(c, name); err != nil {
@@ -36,6 +37,8 @@ func setZone(c *node.Config, name string) error {
 		return errors.New("the zone is empty")
 	case max(len(name), len(zone)) > names.Max:
 		return fmt.Errorf("the zone %.100q is longer than %d bytes", name, names.Max)
+	case strings.ContainsAny(zone, "$,") || zone[0] == '-':
+		return fmt.Errorf("the zone %q looks like an unexpanded variable, a list or a flag", name)
 	case !names.Valid(name):
 		return fmt.Errorf("the zone %q contains a line break or an unprintable character", name)
 	}

@@ -25,6 +25,8 @@ func TestInvalidZoneIsRejected(t *testing.T) {
 	for want, option := range map[string]mosaik.Option{
 		`MOSAIK_ZONE: the zone "a\nb" contains a line break`: mosaik.WithoutRegistry(),
 		"WithZone: the zone is empty":                        mosaik.WithZone(" "),
+		`"$ZONE" looks like`:                                 mosaik.WithZone("$ZONE"),
+		`"--map=x" looks like`:                               mosaik.WithZone("--map=x"),
 		"longer than 64 bytes":                               mosaik.WithZone(strings.Repeat("a", 65)),
 	} {
 		if _, err := mosaik.New(t.Context(), "zones", option); err == nil || !strings.Contains(err.Error(), want) {

@@ -92,3 +92,22 @@ func TestVoterWithoutZoneIsReported(t *testing.T) {
 		net.WaitFor("the note", func() bool { return strings.Contains(g.Status().Note, "members without a zone have 1 of 3 votes") })
 	})
 }
+
+// A forgotten zone and a misspelled preference have notes.
+func TestMistakesWithZonesAreReported(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		net, key := zonedNetwork(t, "aabc"), groups.RandomKey()
+		net.Add()
+		net.DiscoverAll(t.Context())
+		for _, node := range net.Nodes() {
+			join(t, node, key, groups.ExpectMembers(5), groups.PreferLeader("d"))
+		}
+		time.Sleep(30 * time.Second)
+		for i, node := range net.Nodes() {
+			g := node.Status().Groups[0]
+			equal(t, "note about the zone", slices.Contains(g.NoteCodes, status.CodeZoneMissing), i == 4)
+			equal(t, "note about the leader", slices.Contains(g.NoteCodes, status.CodeNoPreferredLeader), g.Role == "leader")
+		}
+	})
+}

@@ -225,6 +225,14 @@ const CodeQueueNotDraining Code = "queue-not-draining"
 // group without a quorum. It appears in the notes of the group.
 const CodeZoneHoldsQuorum Code = "zone-holds-quorum"
 
+// CodeZoneMissing means that a member that could vote has no zone, while other members have one. It appears in that
+// member's notes of the group.
+const CodeZoneMissing Code = "zone-missing"
+
+// CodeNoPreferredLeader means that no member has the tag or zone that was passed to groups.PreferLeader. It appears in the
+// leader's notes of the group.
+const CodeNoPreferredLeader Code = "no-preferred-leader"
+
 // Codes of the notes about stores.
 const (
 	// CodeDiskFull means that the free space of a node's store is below its reserve. It appears in the notes of the node.

@@ -125,13 +125,24 @@ func mergeGroups(nodes []Peer, reports []Node) []Group {
 
 func (v view) isLeader() bool { return v.Role == "leader" }
 
+func (v view) diverged() bool { return slices.Contains(v.NoteCodes, CodeStateDiverged) }
+
 // mergeViews combines the views of the members of one history. The first view describes the group as a whole.
 func mergeViews(nodes []Peer, views []view) Group {
 	first := views[0]
 	g := *first.Group
 	g.Role, g.Failed = "", ""
 	g.Members = slices.Clone(g.Members)
+	// The report of a diverged member makes the reports about it redundant.
+	selfReported := slices.ContainsFunc(views, view.diverged)
+	redundant := func(code Code) bool { return selfReported && code == CodeMemberDiverged }
 	g.Notes, g.NoteCodes = cloneNotes(g.Notes, g.NoteCodes)
+	if i := slices.IndexFunc(g.NoteCodes, redundant); i >= 0 {
+		g.Notes, g.NoteCodes = slices.Delete(g.Notes, i, i+1), slices.Delete(g.NoteCodes, i, i+1)
+	}
+	if i := slices.Index(g.NoteCodes, CodeStateDiverged); i >= 0 {
+		g.Notes[i] = first.node.Label() + ": " + g.Notes[i]
+	}
 	if first.Failed != "" {
 		g.Online, g.Reason = false, first.Failed
 	}
@@ -175,8 +186,8 @@ func mergeViews(nodes []Peer, views []view) Group {
 			g.addNote(CodeStaleLeader, fmt.Sprintf("%s still acts as the leader of the earlier term %d", v.node.Label(), v.Term))
 		}
 		for i, note := range v.Notes {
-			if !slices.Contains(g.Notes, note) {
-				g.addNote(codeAt(v.NoteCodes, i), v.node.Label()+": "+note)
+			if code := codeAt(v.NoteCodes, i); !slices.Contains(g.Notes, note) && !redundant(code) {
+				g.addNote(code, v.node.Label()+": "+note)
 			}
 		}
 	}
@@ -187,6 +198,7 @@ func mergeViews(nodes []Peer, views []view) Group {
 func (m *Member) applyReport(v view, leader uint64) {
 	m.Answered, m.Role, m.Online, m.Applied = true, v.Role, v.Online, v.Applied
 	m.Reason, m.Code = v.Reason, v.Code
+	m.Diverged = v.diverged()
 	if v.Failed != "" {
 		m.Role, m.Online, m.Reason = "failed", false, v.Failed
 	}

@@ -169,3 +169,23 @@ func TestMergeAlignsCodes(t *testing.T) {
 		t.Errorf("notes %q have the codes %q, want %q", got.Notes, got.NoteCodes, want)
 	}
 }
+
+// A divergence appears once, under the name of the member that has diverged.
+func TestMergeNamesDivergedMember(t *testing.T) {
+	t.Parallel()
+	for odd, want := range []string{"alpha", "beta"} {
+		var nodes []Node
+		for i, role := range []string{"leader", "follower"} {
+			g := onlineGroup(role, a, 1)
+			g.Notes, g.NoteCodes = []string{"other"}, []Code{CodeMemberDiverged}
+			if i == odd {
+				g.Notes, g.NoteCodes = []string{"own"}, []Code{CodeStateDiverged}
+			}
+			nodes = append(nodes, report([]id.PeerID{a, b}[i], g, a, b))
+		}
+		g := Merge([]Peer{{ID: a}, {ID: b}}, nodes).Groups[0]
+		if len(g.Notes) != 1 || !strings.HasPrefix(g.Notes[0], want) || !g.Members[odd].Diverged || g.Members[1-odd].Diverged {
+			t.Errorf("got the notes %q and the members %+v, want %q", g.Notes, g.Members, want)
+		}
+	}
+}

@@ -276,6 +276,9 @@ type Member struct {
 	// Zone is the zone of the member's node. It is empty if the node has none, or if the reporting member does not know it.
 	Zone string `json:"zone,omitempty"`
 
+	// Diverged is true if the member has reported [CodeStateDiverged]. It is set only in a [Network].
+	Diverged bool `json:"diverged,omitempty"`
+
 	// Answered is true if the member has reported its status.
 	Answered bool   `json:"answered"`
 	Role     string `json:"role,omitempty"`

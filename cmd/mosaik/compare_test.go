@@ -74,7 +74,7 @@ func TestCompareAndRepair(t *testing.T) {
 		_, err := good.Execute(t.Context(), 1)
 		check(err)
 	}
-	if compare("differs from the majority on host2", "stock") == nil || compare(`has the group "stok"`, "stok") == nil {
+	if compare("): state diverged: the state after 30 commands differs from the majority on host2", "stock") == nil || compare(`has the group "stok"`, "stok") == nil {
 		t.Error("the command has succeeded")
 	}
 

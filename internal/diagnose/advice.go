@@ -97,6 +97,12 @@ var advice = map[status.Code]Advice{
 		Action: "Run members that can vote in at least three zones, and set MOSAIK_ZONE or --zone on all of them. If some " +
 			"members are on disk, each zone needs such a member. MaxVoters must be at least 3.",
 	},
+	status.CodeZoneMissing: {
+		Action: "Set MOSAIK_ZONE or --zone on all members that can vote.",
+	},
+	status.CodeNoPreferredLeader: {
+		Action: "Check the spelling of PreferLeader or --prefer-leader, or start a member with that tag or zone.",
+	},
 	status.CodeGroupFailed: {
 		Action: "Check the log of the node, and restart the node when the cause is fixed.",
 	},
@@ -118,7 +124,7 @@ var advice = map[status.Code]Advice{
 		Action: "Fix the error that the state machine's Snapshot returns.",
 	},
 	status.CodeStateDiverged: {
-		Action: "Do not read from this member. The state machine is not deterministic, or it encodes equal states " +
+		Action: "Do not read from the member that has diverged. The state machine is not deterministic, or it encodes equal states " +
 			"differently. Find the cause with machinetest.Check, and then repair the member; see docs/divergence.md.",
 	},
 	status.CodeMemberDiverged: {
@@ -385,7 +391,7 @@ var notes = map[status.Code]Note{
 	status.CodeHistoryConflict:      {"history-conflict", Error, "{group} was bootstrapped more than once"},
 	status.CodeTransferStalled:      {"member-stuck", Error, "{who} cannot fetch the state of {group}"},
 	status.CodeStateDiverged:        {"state-differs", Error, "the state of {group} has diverged on {who}"},
-	status.CodeMemberDiverged:       {OtherKind, Info, "{who} reports that another member of {group} has diverged"},
+	status.CodeMemberDiverged:       {OtherKind, Info, "another member of {group} has diverged, according to {who}"},
 	status.CodeDataDamaged:          {"damage", Warn, "files of {group} are damaged on {who}"},
 	status.CodeSnapshotFailed:       {"snapshot", Warn, "{who} cannot write a snapshot of {group}"},
 	status.CodeNotAllowed:           {"ticket", Warn, "{group} rejects the ticket of {who}"},
@@ -400,6 +406,8 @@ var notes = map[status.Code]Note{
 	status.CodeMergeBlocked:         {"histories", Warn, "a history of {group} on {who} is waiting to be merged"},
 	status.CodeMerging:              {"merging", Info, "{group} is merging with another history"},
 	status.CodeZoneHoldsQuorum:      {"zones", Warn, "the quorum of {group} depends on one zone"},
+	status.CodeZoneMissing:          {"zones", Warn, "{who} must state a zone for {group}"},
+	status.CodeNoPreferredLeader:    {"settings", Info, "{group} has no member that is preferred as its leader"},
 	status.CodeSourcesNearLimit:     {OtherKind, Warn, "{group} is close to its limit of sources"},
 	status.CodeDeadLettersDropped:   {OtherKind, Info, "{group} has dropped dead letters"},
 	status.CodeHandlerOverdue:       {OtherKind, Warn, "{who} has job handlers that ignore their timeout"},

@@ -233,6 +233,8 @@ func (g *Group) notes(s *State) reason.List {
 		notes = append(notes, r)
 	}
 	notes.Add(status.CodeZoneHoldsQuorum, g.zoneNote(s))
+	notes.Add(status.CodeZoneMissing, g.missingZoneNote(s))
+	notes.Add(status.CodeNoPreferredLeader, g.preferredLeaderNote(s))
 	notes.Add(status.CodeNameReused, g.clashWarning.Load().textAt(g.svc.now()))
 	notes.Add(status.CodeMembersOutdated, g.types.note(s))
 	if parts, diff := g.requested.diff(s); parts != core.PartExpect { // ExpectMembers only matters during the bootstrap.

@@ -35,3 +35,21 @@ func (g *Group) zoneNote(s *State) string {
 		return fmt.Sprintf("members without a zone have %d of %d votes, so the group may lose its quorum if one zone fails", e.Unzoned, e.Voters)
 	}
 }
+
+// missingZoneNote returns a note if this member could vote and has no zone, although other members have one.
+func (g *Group) missingZoneNote(s *State) string {
+	couldVote := func(m member.State) bool { return m.ID == uint64(s.Member) && !m.Observer }
+	if g.svc.node.Zone != "" || !s.hasZones() || !slices.ContainsFunc(g.memberStates(s), couldVote) {
+		return ""
+	}
+	return "this member has no zone, unlike other members, so the group may have fewer voters than it could"
+}
+
+// preferredLeaderNote returns a note if this member leads without the preferred tag or zone, and no other member has it.
+func (g *Group) preferredLeaderNote(s *State) string {
+	preferred := func(m core.Member) bool { return m.Preference == core.Normal }
+	if !g.cfg.Engine.Standby || s.Role != core.RoleLeader || slices.ContainsFunc(s.Members, preferred) {
+		return ""
+	}
+	return "no member that can lead has the tag or zone of the preferred leader"
+}

@@ -28,6 +28,7 @@ type announcement struct {
 
 	registryErr error // why the same-host registry is unusable; nil if it works
 	noMDNS      bool  // whether Multicast DNS is off
+	zone        string
 }
 
 // announce prints the announcement at startup and whenever the node's addresses change, until ctx is canceled.
@@ -62,6 +63,7 @@ func (d *daemon) announcement() announcement {
 	}
 	a.Peers = peerAddresses(a.Addrs)
 	a.registryErr = d.net.Discovery().Status().Registry.Err
+	a.zone = d.nodeConfig.Zone
 	a.noMDNS = d.nodeConfig.WithoutMDNS
 	for _, r := range d.replicas {
 		a.Collections = append(a.Collections, r.label())
@@ -101,6 +103,9 @@ func peerAddresses(addrs []string) []string {
 func (a announcement) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s (%s) is in network %s\n", a.Name, a.ID.Short(), a.Network)
+	if a.zone != "" {
+		fmt.Fprintf(&b, "  zone          %s\n", a.zone)
+	}
 	if len(a.Collections) > 0 {
 		where := "in memory"
 		if a.Data != "" {

@@ -157,6 +157,9 @@ func Groups(n status.Network) string {
 				kind = "disk"
 			}
 			role, state, behind := m.Role, online(m.Online), humanize.Number(m.Behind)
+			if m.Diverged && m.Online {
+				state = "diverged"
+			}
 			if !m.Answered {
 				state, behind, role = "no response", none, "no vote"
 				if m.Voter {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -53,14 +54,14 @@ docs/divergence.md.`,
 				}
 				result := "equal on " + humanize.Count(len(m.group.Members), "member")
 				if err != nil {
-					result = "FAILED, reported by " + err.Error()
+					result = describeFailure(err)
 					failed++
 				}
 				fmt.Fprintf(out, "%s (%s): %s\n", m.group.Name, m.group.ID.Short(), result)
 			}
 			switch {
 			case failed > 0:
-				return fmt.Errorf("%d of %s diverged or could not be compared", failed, humanize.Count(len(members), "group"))
+				return fmt.Errorf("%d of %s diverged or could not be compared; see docs/divergence.md", failed, humanize.Count(len(members), "group"))
 			case silentNodes.Len() > 0 && len(args) == 1:
 				return errors.New("a node on this host did not list its groups, so some groups may not have been compared")
 			default:
@@ -70,6 +71,14 @@ docs/divergence.md.`,
 	}
 	network.Add(cmd)
 	return cmd
+}
+
+// describeFailure distinguishes a divergence from a comparison without a result. The error of a node arrives as text.
+func describeFailure(err error) string {
+	if _, report, ok := strings.Cut(err.Error(), groups.ErrStateDiverged.Error()+": "); ok {
+		return "state diverged: " + report
+	}
+	return "not compared, according to " + err.Error()
 }
 
 // selectMembers returns one member of each named group, or of all groups if there are no names. It prefers a member that
