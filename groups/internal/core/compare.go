@@ -108,11 +108,17 @@ func (c *comparer) work() {
 	case c.requested:
 		c.requested = false
 		c.start(true, nil)
-	case c.dueAt != 0 && c.now >= c.dueAt:
+	case c.dueAt != 0 && (c.now >= c.dueAt || c.firstPause()):
 		c.start(false, nil)
 	case c.dueAt == 0 && c.needed():
 		c.dueAt = max(c.now+compareDelay+compareSpread*time.Duration(c.historyID[0])/256, c.notBefore)
 	}
+}
+
+// firstPause reports whether a group that has not been compared is about to quiesce. Comparing it now saves waking it
+// later, which matters on a node that opens thousands of groups and leaves them idle.
+func (c *comparer) firstPause() bool {
+	return c.last == nil && c.now-c.r.quiescer.busyAt >= quiesceDelay*2/3
 }
 
 // wakeAt returns the time at which work must run without an event, or zero.

@@ -90,14 +90,18 @@ func TestComparisonWithEarlierRelease(t *testing.T) {
 // A comparison neither writes to the log nor ends the quiescence of a group.
 func TestComparisonKeepsGroupQuiescent(t *testing.T) {
 	w := compactedWorld(t, 3)
+	if leader(w).Comparison == nil {
+		t.Fatal("the new group was not compared before it quiesced")
+	}
+	executeCalls(t, w, 40, 41)
 	w.Run(5 * time.Second)
 	l, ticks := leader(w), w.quiescentTicks
 	last := l.Status.LogLast
-	if l.Comparison != nil {
+	if l.Comparison.Commands != 40 {
 		t.Fatal("the comparison has already run")
 	}
 	w.Run(time.Minute)
-	if awake := 3*int(time.Minute/tick) - (w.quiescentTicks - ticks); l.Comparison == nil || awake > 5 || l.Status.LogLast != last {
+	if awake := 3*int(time.Minute/tick) - (w.quiescentTicks - ticks); l.Comparison.Commands != 41 || awake > 5 || l.Status.LogLast != last {
 		t.Errorf("the result is %+v, after %d ticks of engines and %d new entries", l.Comparison, awake, l.Status.LogLast-last)
 	}
 }
