@@ -128,7 +128,7 @@ func liveBytes() uint64 {
 // The test runs on sockets, because it measures resources.
 func TestManyGroups(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	const nodes = 3
+	const nodes, maxKiB = 3, 30
 	count, span := 100, time.Second
 	if tier.Current() == tier.Long {
 		count, span = 1000, 30*time.Second
@@ -141,16 +141,16 @@ func TestManyGroups(t *testing.T) {
 	t.Logf("%d groups on %d nodes came up in %v", count, nodes, time.Since(started).Round(time.Millisecond))
 	f.net.WaitFor("all groups are idle", func() bool { return int(f.sum("mosaik_groups_resting")) == nodes*count })
 
-	each := float64(liveBytes()-memory) / float64(nodes*(count-1))
 	var before usage
-	var core, messages float64
+	var core, messages, each float64
 	var more int
-	for started := time.Now(); ; { // retry, because a busy host can cause a brief burst of messages
+	for started := time.Now(); ; { // retry, because a busy host can cause a brief burst of work
 		before = f.sample()
 		time.Sleep(span)
 		core, messages = f.rates(before)
 		more = runtime.NumGoroutine() - goroutines
-		if messages <= float64(count) && more <= 100 || time.Since(started) > longTimeout {
+		each = float64(liveBytes()-memory) / float64(nodes*(count-1))
+		if messages <= float64(count) && more <= 100 && each/1024 <= maxKiB || time.Since(started) > longTimeout {
 			break
 		}
 	}
@@ -159,7 +159,7 @@ func TestManyGroups(t *testing.T) {
 	if upper := float64(count); messages > upper {
 		t.Errorf("%.0f messages/s per node while all is idle, want at most %.0f", messages, upper)
 	}
-	if upper := 30.0; each/1024 > upper || tier.Current() == tier.Long && each/1024 > 20 {
+	if each/1024 > maxKiB || tier.Current() == tier.Long && each/1024 > 20 {
 		t.Errorf("%.1f KiB per group and node", each/1024)
 	}
 	if more > 100 {

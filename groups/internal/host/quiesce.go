@@ -70,7 +70,7 @@ func (l *loop) quiesceLocked() {
 	}
 
 	// An idle group does not need the slices that were kept for reuse.
-	l.mailbox.in, l.batch, l.out, l.newTasks = batch{}, batch{}, core.Output{}, nil
+	l.mailbox.in, l.batch, l.out, l.newTasks = batch{}, batch{}, nil, nil
 	l.applyQueue.spare = nil
 	if len(l.applyQueue.tasks) == 0 {
 		l.applyQueue.tasks = nil
