@@ -64,7 +64,7 @@ func (l *loop) reportComparison(c *wire.Comparison) {
 	}
 	l.setLastFaults(text)
 	confirmed := 2*len(c.Exceptions) < c.Members
-	switch own := c.FindingOf(l.svc.node.ID()); {
+	switch own := c.FindingOf(l.cfg.Engine.Self); {
 	case own.IsFault():
 		l.setMismatch(text)
 		if own != l.ownFault {

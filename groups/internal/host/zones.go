@@ -39,7 +39,7 @@ func (g *Group) zoneNote(s *State) string {
 // missingZoneNote returns a note if this member could vote and has no zone, although other members have one.
 func (g *Group) missingZoneNote(s *State) string {
 	couldVote := func(m member.State) bool { return m.ID == uint64(s.Member) && !m.Observer }
-	if g.svc.node.Zone != "" || !s.hasZones() || !slices.ContainsFunc(g.memberStates(s), couldVote) {
+	if g.cfg.Engine.Zone != "" || !s.hasZones() || !slices.ContainsFunc(g.memberStates(s), couldVote) {
 		return ""
 	}
 	return "this member has no zone, unlike other members, so the group may have fewer voters than it could"
