@@ -128,7 +128,8 @@ func liveBytes() uint64 {
 // The test runs on sockets, because it measures resources.
 func TestManyGroups(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	const nodes, maxKiB = 3, 30
+	const nodes = 3
+	maxKiB := tier.Pick(30.0, 30.0, 20.0)
 	count, span := 100, time.Second
 	if tier.Current() == tier.Long {
 		count, span = 1000, 30*time.Second
@@ -159,7 +160,7 @@ func TestManyGroups(t *testing.T) {
 	if upper := float64(count); messages > upper {
 		t.Errorf("%.0f messages/s per node while all is idle, want at most %.0f", messages, upper)
 	}
-	if each/1024 > maxKiB || tier.Current() == tier.Long && each/1024 > 20 {
+	if each/1024 > maxKiB {
 		t.Errorf("%.1f KiB per group and node", each/1024)
 	}
 	if more > 100 {

@@ -190,6 +190,9 @@ func TestReportOutlastsMajority(t *testing.T) {
 		c.faults[odd].skew.Store(1)
 		c.write()
 		time.Sleep(time.Minute)
+		c.faults[odd].fails.Store(true) // A round without the member does not clear the suspicion.
+		c.wantVerify(leader, false, "failed to write")
+		c.faults[odd].fails.Store(false)
 		c.Kill((leader + 2) % 3)
 		c.write()
 		time.Sleep(2 * time.Minute)

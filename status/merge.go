@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
@@ -127,17 +128,21 @@ func (v view) isLeader() bool { return v.Role == "leader" }
 
 func (v view) diverged() bool { return slices.Contains(v.NoteCodes, CodeStateDiverged) }
 
+// selfReported reports whether a diverged member has a note of its own with the given report.
+func selfReported(views []view, report string) bool {
+	return slices.ContainsFunc(views, func(v view) bool {
+		return v.diverged() && slices.ContainsFunc(v.Notes, func(note string) bool { return strings.HasSuffix(note, report) })
+	})
+}
+
 // mergeViews combines the views of the members of one history. The first view describes the group as a whole.
 func mergeViews(nodes []Peer, views []view) Group {
 	first := views[0]
 	g := *first.Group
 	g.Role, g.Failed = "", ""
 	g.Members = slices.Clone(g.Members)
-	// The report of a diverged member makes the reports about it redundant.
-	selfReported := slices.ContainsFunc(views, view.diverged)
-	redundant := func(code Code) bool { return selfReported && code == CodeMemberDiverged }
 	g.Notes, g.NoteCodes = cloneNotes(g.Notes, g.NoteCodes)
-	if i := slices.IndexFunc(g.NoteCodes, redundant); i >= 0 {
+	if i := slices.Index(g.NoteCodes, CodeMemberDiverged); i >= 0 && selfReported(views, g.Notes[i]) {
 		g.Notes, g.NoteCodes = slices.Delete(g.Notes, i, i+1), slices.Delete(g.NoteCodes, i, i+1)
 	}
 	if i := slices.Index(g.NoteCodes, CodeStateDiverged); i >= 0 {
@@ -186,7 +191,9 @@ func mergeViews(nodes []Peer, views []view) Group {
 			g.addNote(CodeStaleLeader, fmt.Sprintf("%s still acts as the leader of the earlier term %d", v.node.Label(), v.Term))
 		}
 		for i, note := range v.Notes {
-			if code := codeAt(v.NoteCodes, i); !slices.Contains(g.Notes, note) && !redundant(code) {
+			code := codeAt(v.NoteCodes, i)
+			redundant := code == CodeMemberDiverged && selfReported(views, note)
+			if !redundant && !slices.Contains(g.Notes, note) {
 				g.addNote(code, v.node.Label()+": "+note)
 			}
 		}

@@ -177,9 +177,9 @@ func TestMergeNamesDivergedMember(t *testing.T) {
 		var nodes []Node
 		for i, role := range []string{"leader", "follower"} {
 			g := onlineGroup(role, a, 1)
-			g.Notes, g.NoteCodes = []string{"other"}, []Code{CodeMemberDiverged}
+			g.Notes, g.NoteCodes = []string{"report"}, []Code{CodeMemberDiverged}
 			if i == odd {
-				g.Notes, g.NoteCodes = []string{"own"}, []Code{CodeStateDiverged}
+				g.Notes, g.NoteCodes = []string{"own report"}, []Code{CodeStateDiverged}
 			}
 			nodes = append(nodes, report([]id.PeerID{a, b}[i], g, a, b))
 		}

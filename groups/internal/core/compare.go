@@ -12,7 +12,7 @@ import (
 
 const (
 	// An automatic comparison starts compareDelay after a change, plus a part of compareSpread that depends on the history,
-	// so that the groups of a node do not all hash at once.
+	// so that the groups of a node do not all hash at once. See also firstPause.
 	compareDelay  = 20 * time.Second
 	compareSpread = 15 * time.Second
 
@@ -41,8 +41,9 @@ type comparer struct {
 	component
 
 	// All members maintain these fields, so that a new leader does not repeat the last comparison.
-	last  *wire.Comparison // nil before the first comparison
-	stale bool             // a comparison is needed even without new commands
+	last     *wire.Comparison // nil before the first comparison
+	stale    bool             // a comparison is needed even without new commands
+	suspects []id.PeerID      // members that have differed from the majority, and have not been found equal since
 
 	round     *compareRound // in progress on the leader, or nil
 	requested bool          // a member is waiting for a new round
@@ -118,7 +119,7 @@ func (c *comparer) work() {
 // firstPause reports whether a group that has not been compared is about to quiesce. Comparing it now saves waking it
 // later, which matters on a node that opens thousands of groups and leaves them idle.
 func (c *comparer) firstPause() bool {
-	return c.last == nil && c.now-c.r.quiescer.busyAt >= quiesceDelay*2/3
+	return c.last == nil && c.now >= c.notBefore && c.now-c.r.quiescer.busyAt >= quiesceDelay*2/3
 }
 
 // wakeAt returns the time at which work must run without an event, or zero.
@@ -208,7 +209,7 @@ func (c *comparer) onResponse(from id.PeerID, response *wire.HashResponse) {
 		return
 	}
 	*m = memberHash{peer: from, finding: response.Finding, hash: response.Hash, encoding: response.Encoding}
-	m.suspect = c.last != nil && c.last.FindingOf(from) == wire.Differs
+	m.suspect = slices.Contains(c.suspects, from)
 	x.waiting--
 	x.agreed = max(x.agreed, response.Agreed)
 	if m.finding == wire.Equal || m.finding == wire.Unstable {
@@ -265,6 +266,11 @@ func (c *comparer) publish(result *wire.Comparison) {
 	newReport := (result.Diverged() || c.diverged()) && (c.last == nil || !slices.Equal(result.Exceptions, c.last.Exceptions))
 	c.stale = c.stale || newReport || len(result.With(wire.Late)) > 0 || len(result.With(wire.HashFailed)) > 0
 	c.last = result
+	c.suspects = slices.DeleteFunc(c.suspects, func(peerID id.PeerID) bool {
+		f := result.FindingOf(peerID) // Equal also for a removed member
+		return f == wire.Equal || f == wire.Differs
+	})
+	c.suspects = append(c.suspects, result.With(wire.Differs)...)
 	c.out.Comparisons = append(c.out.Comparisons, result)
 	c.r.requests.onCompared(result)
 }

@@ -14,7 +14,7 @@ type memberHash struct {
 	waiting        bool         // it was asked and has not responded
 	finding        wire.Finding // Equal if hash is valid
 	hash, encoding id.ID
-	suspect        bool // it differed from the majority in the previous comparison
+	suspect        bool // see comparer.suspects
 }
 
 // judge returns the members that differ from the majority or could not be compared.

@@ -13,13 +13,13 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A repeated hash encodes the state at least twice, and up to maxEncodings times within repeatTime and repeatBytes.
-// A small Go map has the same iteration order in up to seven of eight loops,
-// so two encodings would often be equal by chance.
+// A repeated hash takes two views, and more within repeatTime. A small Go map has the same iteration order in up to seven
+// of eight loops, so two encodings would often be equal by chance. The counts bound the work in virtual time.
 const (
-	maxEncodings = 128
-	repeatTime   = 50 * time.Millisecond
-	repeatBytes  = 1 << 20
+	repeatTime        = 50 * time.Millisecond
+	maxEncodings      = 128
+	maxLargeEncodings = 32 // applies once the encodings add up to largeBytes
+	largeBytes        = 1 << 20
 )
 
 // ErrUnstable reports that a state machine has encoded one state in different ways.
@@ -78,27 +78,26 @@ func (s *Snapshots) peek() takenView {
 // closes more when it has a result.
 func (s *Snapshots) hashAll(views <-chan takenView, more chan<- struct{}) Event {
 	ev := Event{Kind: Hashed}
+	hashed := 0
 	for v := range views {
 		ev.Took += v.took
 		if v.err != nil {
-			if ev.Root.IsZero() { // otherwise the state machine may just limit the number of its views
+			if hashed == 0 { // otherwise the state machine may just limit the number of its views
 				ev.Err = fmt.Errorf("the state machine's Snapshot: %w", v.err)
 			}
 			break
 		}
 		hash, err := s.hashView(v.view, &ev)
 		s.release(v.view)
-		repeated := !ev.Root.IsZero()
-		if err == nil && repeated && hash != ev.Root {
+		hashed++
+		if err == nil && hashed > 1 && hash != ev.Root {
 			err = ErrUnstable
 		}
 		ev.Root, ev.Err = hash, err
-		if err != nil || (repeated && ev.Size >= repeatBytes) {
+		if err != nil || (hashed >= maxLargeEncodings && ev.Size >= largeBytes) {
 			break
 		}
-		if ev.Size < repeatBytes {
-			more <- struct{}{}
-		}
+		more <- struct{}{}
 	}
 	close(more)
 	for v := range views {
