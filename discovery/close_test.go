@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
 // discovery: depart/graceful_departure
@@ -47,6 +48,25 @@ func TestGracefulDeparture(t *testing.T) {
 			if k := events[n].count(func(e Event) bool { return e.Kind == Departed }); k != 1 {
 				t.Errorf("got %d Departed events, want 1", k)
 			}
+		}
+	})
+}
+
+// The neighbor aborts the link without reading the departure, as it does with one of two simultaneous dials.
+func TestDepartureOnAbortedLink(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		w.fabric.SetLinks(simnet.Link{Delay: 5 * time.Millisecond})
+		nodes := w.nodes(2, nodeOptions{})
+		leaver, witness := nodes[0], nodes[1]
+		time.Sleep(time.Second)
+		events := witness.recordEvents(t)
+		witness.neighbors.mu.Lock()
+		n := witness.neighbors.links[leaver.self]
+		witness.neighbors.mu.Unlock()
+		n.stream.Abort(link.CodeSuccess)
+		leaver.stop()
+		if e := events.waitFor(t, time.Minute, Departed, leaver); e.Reason != Left {
+			t.Errorf("%v", e)
 		}
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/chans"
@@ -35,13 +34,7 @@ func (d *Discovery) announceDeparture(ctx context.Context) {
 	var wg sync.WaitGroup
 	links := d.neighbors.close()
 	for _, n := range links {
-		wg.Go(func() {
-			if n.w.Append(ctx, updates.Append) == nil {
-				d.linger(ctx, n)
-			}
-			n.w.Close(ctx)
-			chans.Wait(ctx, n.done) // the neighbor has read everything
-		})
+		wg.Go(func() { d.notifyNeighbor(ctx, n, updates) })
 	}
 	for _, p := range d.nonNeighbors(links, minDepartureFanout-len(links)) {
 		wg.Go(func() { d.notify(ctx, p, updates) })
@@ -62,13 +55,23 @@ func (le *localEntry) signDeparture() *wire.Departure {
 	return depart
 }
 
-// linger keeps a link open for a short time, so that it can forward other departures.
-func (d *Discovery) linger(ctx context.Context, n *neighbor) {
-	select {
-	case <-time.After(scale(d.cfg.DepartureWindow, lingerFraction)):
-	case <-n.done:
-	case <-ctx.Done():
+// notifyNeighbor sends the departure over a link, and closes the link. If the link ends by itself, the neighbor may not
+// have read it, so the departure is sent again. That happens if two nodes have just dialed each other.
+func (d *Discovery) notifyNeighbor(ctx context.Context, n *neighbor, updates wire.Updates) {
+	sent := n.w.Append(ctx, updates.Append) == nil && d.linger(ctx, n)
+	if !sent && d.store.known(n.peer) {
+		d.notify(ctx, n.peer, updates)
 	}
+	n.w.Close(ctx)
+	chans.Wait(ctx, n.done) // the neighbor has read everything
+}
+
+// linger keeps a link open for a short time, so that it can forward other departures. It reports whether the link is
+// still open.
+func (d *Discovery) linger(ctx context.Context, n *neighbor) bool {
+	ctx, cancel := context.WithTimeout(ctx, scale(d.cfg.DepartureWindow, lingerFraction))
+	defer cancel()
+	return !chans.Wait(ctx, n.done)
 }
 
 // close rejects further links and returns the existing links.
@@ -99,7 +102,7 @@ func (d *Discovery) nonNeighbors(links []*neighbor, n int) []PeerID {
 	return out[:min(n, len(out))]
 }
 
-// notify sends updates to a peer that is not a neighbor and waits for the acknowledgment.
+// notify sends updates to a peer on a new stream, and waits for the acknowledgment.
 func (d *Discovery) notify(ctx context.Context, p PeerID, updates wire.Updates) {
 	s, err := d.host.Open(ctx, p, protocolSync)
 	if err != nil {
