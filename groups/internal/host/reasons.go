@@ -232,9 +232,10 @@ func (g *Group) notes(s *State) reason.List {
 	if r := timeNote(ahead); !r.IsZero() {
 		notes = append(notes, r)
 	}
-	notes.Add(status.CodeZoneHoldsQuorum, g.zoneNote(s))
-	notes.Add(status.CodeZoneMissing, g.missingZoneNote(s))
-	notes.Add(status.CodeNoPreferredLeader, g.preferredLeaderNote(s))
+	placed := placement{s, g}
+	notes.Add(status.CodeZoneHoldsQuorum, placed.zoneNote())
+	notes.Add(status.CodeZoneMissing, placed.missingZoneNote())
+	notes.Add(status.CodeNoPreferredLeader, placed.preferredLeaderNote())
 	notes.Add(status.CodeNameReused, g.clashWarning.Load().textAt(g.svc.now()))
 	notes.Add(status.CodeMembersOutdated, g.types.note(s))
 	if parts, diff := g.requested.diff(s); parts != core.PartExpect { // ExpectMembers only matters during the bootstrap.

@@ -247,7 +247,7 @@ func (g *Group) describe() status.Group {
 		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Conflicts: s.ConflictNames(), Role: g.RoleName(s),
 		Online: s.Online, Replaced: s.Fenced, Durable: g.cfg.Engine.Durable, Reason: reason.Text, Code: reason.Code,
 		Since:  g.Time(s.Since),
-		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: g.expectedVoters(s),
+		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: placement{s, g}.expectedVoters(),
 		Members: make([]status.Member, 0, len(s.Members)), Notes: notes.Texts(), NoteCodes: notes.Codes(),
 		Lineage: []status.Ancestor{}, LastBackup: g.metrics.lastBackupTime(),
 		Type: names.Line(s.Policy.Types.Last(), maxStatusTypeLen), NextType: names.Line(next, maxStatusTypeLen),

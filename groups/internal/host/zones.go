@@ -8,25 +8,31 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 )
 
-func (s *State) hasZones() bool {
-	return slices.ContainsFunc(s.Members, func(m core.Member) bool { return m.Zone != "" })
+// placement describes where the members of a group run, as one member sees it.
+type placement struct {
+	*State
+	group *Group
+}
+
+func (p placement) hasZones() bool {
+	return slices.ContainsFunc(p.Members, func(m core.Member) bool { return m.Zone != "" })
 }
 
 // expectedVoters returns the number of voters that the group has when all expected members are present.
-func (g *Group) expectedVoters(s *State) int {
-	if !s.hasZones() {
-		return member.TargetVoters(s.Policy.Expect, s.Policy.MaxVoters)
+func (p placement) expectedVoters() int {
+	if !p.hasZones() {
+		return member.TargetVoters(p.Policy.Expect, p.Policy.MaxVoters)
 	}
-	return member.ExpectedVoters(g.memberStates(s), s.Policy.Expect, s.Policy.MaxVoters)
+	return member.ExpectedVoters(p.group.memberStates(p.State), p.Policy.Expect, p.Policy.MaxVoters)
 }
 
 // zoneNote returns a note if the members are in several zones and the quorum depends on one zone. It is not a note of the
 // engine, because those suspend leader balancing.
-func (g *Group) zoneNote(s *State) string {
-	if !s.Online || !s.hasZones() {
+func (p placement) zoneNote() string {
+	if !p.Online || !p.hasZones() {
 		return ""
 	}
-	switch e, several := member.ZoneExposure(g.memberStates(s)); {
+	switch e, several := member.ZoneExposure(p.group.memberStates(p.State)); {
 	case !several || !e.LosesQuorum():
 		return ""
 	case 2*e.InZone >= e.Voters:
@@ -37,18 +43,18 @@ func (g *Group) zoneNote(s *State) string {
 }
 
 // missingZoneNote returns a note if this member could vote and has no zone, although other members have one.
-func (g *Group) missingZoneNote(s *State) string {
-	couldVote := func(m member.State) bool { return m.ID == uint64(s.Member) && !m.Observer }
-	if g.cfg.Engine.Zone != "" || !s.hasZones() || !slices.ContainsFunc(g.memberStates(s), couldVote) {
+func (p placement) missingZoneNote() string {
+	couldVote := func(m member.State) bool { return m.ID == uint64(p.Member) && !m.Observer }
+	if p.group.cfg.Engine.Zone != "" || !p.hasZones() || !slices.ContainsFunc(p.group.memberStates(p.State), couldVote) {
 		return ""
 	}
 	return "this member has no zone, unlike other members, so the group may have fewer voters than it could"
 }
 
 // preferredLeaderNote returns a note if this member leads without the preferred tag or zone, and no other member has it.
-func (g *Group) preferredLeaderNote(s *State) string {
+func (p placement) preferredLeaderNote() string {
 	preferred := func(m core.Member) bool { return m.Preference == core.Normal }
-	if !g.cfg.Engine.Standby || s.Role != core.RoleLeader || slices.ContainsFunc(s.Members, preferred) {
+	if !p.group.cfg.Engine.Standby || p.Role != core.RoleLeader || slices.ContainsFunc(p.Members, preferred) {
 		return ""
 	}
 	return "no member that can lead has the tag or zone of the preferred leader"
