@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -27,6 +29,7 @@ type tallyFaults struct {
 	mapOrder  atomic.Bool  // snapshots range over a map
 	fails     atomic.Bool  // Snapshot returns an error
 	writeTime atomic.Int64 // duration of WriteTo
+	padding   atomic.Int64 // spaces at the end of a snapshot
 
 	views, released atomic.Int64
 }
@@ -60,6 +63,7 @@ func (m *tally) Snapshot() (groups.View, error) {
 			data = append(data, key)
 		}
 	}
+	data = append(data, strings.Repeat(" ", int(m.faults.padding.Load()))...)
 	m.faults.views.Add(1)
 	return tallyView{data, m.faults}, err
 }
@@ -274,6 +278,47 @@ func TestUnstableEncodingIsReported(t *testing.T) {
 		}
 		c.wantVerify(0, true, "not canonical")
 	})
+}
+
+// The search for an unstable encoding stops after 32 encodings of a large state, and the difference is still reported.
+func TestEncodingsOfLargeStateAreLimited(t *testing.T) {
+	withTallies(t, func(t *testing.T, c *tallies) {
+		c.faults[1].padding.Store(64 << 10)
+		c.wantVerify(0, true, "node-1")
+		if n := c.faults[1].views.Load(); n < 32 || n > 34 {
+			t.Errorf("got %d views", n)
+		}
+	}, groups.WithoutStateComparison())
+}
+
+// fixedTally is a tally after a correction of its code.
+type fixedTally struct{ *tally }
+
+func (fixedTally) Signature() id.ID { return id.Of("tally 2") }
+
+// The manual's repair of a mistake in the code keeps the state of the chosen member, even if it is in the minority.
+func TestRepairFromBackupOfOneMember(t *testing.T) {
+	withTallies(t, func(t *testing.T, c *tallies) {
+		c.faults[1].skew.Store(40)
+		c.write()
+		file, err := os.Create(filepath.Join(t.TempDir(), "backup"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = c.members[1].Backup(t.Context(), file)
+		equal(t, "Backup", errors.Join(err, file.Close()), nil)
+		start := groups.StartFrom(groups.BackupIn(file.Name(), "tally"))
+		for i, f := range c.faults {
+			f.skew.Store(0)
+			c.members[i], err = groups.Join(c.Node(i), c.key, func() fixedTally { return fixedTally{&tally{faults: f}} }, start, groups.ExpectMembers(3))
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		waitForMembership(t, c.members)
+		equal(t, "the sum", execute(t, c.members[0], 0).Value, 42)
+		equal(t, "Verify", c.members[0].Verify(t.Context()), nil)
+	}, groups.WithName("tally"))
 }
 
 // An idle group is compared once, also if its leader changes.

@@ -32,9 +32,8 @@ func (fakeGroups) Backup(_ context.Context, what id.ID, w io.Writer) error {
 
 func (fakeGroups) Merge(context.Context, id.ID, string) error { return nil }
 
-// A node serves backups and merges only for processes of the same user on the same host.
-func TestBackupOf(t *testing.T) {
-	t.Setenv(local.Env, t.TempDir()+"/registry")
+// openWithFakeGroups returns a node that runs fakeGroups, and another node that knows its address.
+func openWithFakeGroups(t *testing.T) (n, other *node.Node) {
 	fabric, d := simnet.New(simnet.Options{}), new(eventLog)
 	open := func(key string) *node.Node {
 		cfg := config(fabric, d)
@@ -46,11 +45,18 @@ func TestBackupOf(t *testing.T) {
 		t.Cleanup(n.Kill)
 		return n
 	}
-	n, other := open("one"), open("other")
+	n, other = open("one"), open("other")
 	if _, err := node.Attach(n, "keeper", func(*node.Node) (fakeGroups, error) { return fakeGroups{&service{name: "keeper", events: d}}, nil }); err != nil {
 		t.Fatal(err)
 	}
 	other.Host.Learn(n.Host.Addr())
+	return n, other
+}
+
+// A node serves backups and merges only for processes of the same user on the same host.
+func TestBackupOf(t *testing.T) {
+	t.Setenv(local.Env, t.TempDir()+"/registry")
+	n, other := openWithFakeGroups(t)
 	var got bytes.Buffer
 	if err := other.BackupOf(t.Context(), n.ID(), id.Of("held"), &got); err != nil || got.String() != "the state" {
 		t.Errorf("got %q: %v", &got, err)

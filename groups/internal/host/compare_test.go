@@ -2,6 +2,7 @@ package host
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -24,5 +25,23 @@ func TestHashBudget(t *testing.T) {
 	}
 	if share := float64(total) / float64(length); share < 0.009 || share > 0.011 {
 		t.Errorf("hashing takes %.2f%% of the time", 100*share)
+	}
+}
+
+// A hash of 15 minutes would need a cooldown of 25 hours.
+func TestCooldownIsLimited(t *testing.T) {
+	var budget hashBudget
+	for range 2 {
+		if got := budget.spend(0, 15*time.Minute, 2); got != 24*time.Hour {
+			t.Errorf("got a cooldown of %v", got)
+		}
+	}
+}
+
+func TestReportCountsFurtherMembers(t *testing.T) {
+	for names, want := range map[string]string{"abcdefgh": "a, b, c, d, e, f, g, h", "abcdefghi": "a, b, c, d, e, f, g, h and 1 more"} {
+		if got := joinFirst(strings.Split(names, "")); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }
