@@ -17,9 +17,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// deployPage is the manual page that contains the Kubernetes manifest and the systemd unit.
-const deployPage = "../../docs/howto/deploy.md"
-
 // objectMeta is the metadata of a Kubernetes object.
 type objectMeta struct {
 	Name   string
@@ -126,16 +123,16 @@ type container struct {
 // mosaik accepts its flags and environment variables.
 func TestKubernetesManifest(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(deployPage)
-	if err != nil {
-		t.Fatal(err)
-	}
-	found := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1)
-	if len(found) != 1 {
-		t.Fatalf("got %d manifests, want 1", len(found))
+	var manifests []byte
+	for _, name := range []string{"nodes.yaml", "backup.yaml"} {
+		text, err := os.ReadFile("../../deploy/kubernetes/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		manifests = fmt.Appendf(manifests, "---\n%s", text)
 	}
 	objects := make(map[string]*kubeObject)
-	for in := yaml.NewDecoder(bytes.NewReader(found[0][1])); ; {
+	for in := yaml.NewDecoder(bytes.NewReader(manifests)); ; {
 		in.KnownFields(true)
 		o := new(kubeObject)
 		if err := in.Decode(o); errors.Is(err, io.EOF) {
@@ -151,7 +148,7 @@ func TestKubernetesManifest(t *testing.T) {
 		t.Fatalf("got objects %v, want two Services, a StatefulSet and a CronJob", objects)
 	}
 	steps := job.Spec.JobTemplate.Spec.Template.Spec.InitContainers
-	fetch, verify := steps[0], steps[1]
+	fetch, verify := steps[1], steps[2]
 	verifyCmd, _, _ := rootCommand().Find(verify.Args)
 	pod := set.Spec.Template
 	if len(pod.Spec.Containers) != 1 {
@@ -199,6 +196,7 @@ func TestKubernetesManifest(t *testing.T) {
 		"the API service selects the pods":    api.Spec.Selector.App == pod.Metadata.Labels["app"] && flags["http"] == fmt.Sprintf(":%d", api.Spec.Ports[0].Port),
 		"the job requests the API":            slices.Contains(fetch.Args, "http://"+api.Metadata.Name+flags["http"]+"/api/backup"),
 		"the job has the token of the nodes":  c.Env[len(c.Env)-1].Name == "MOSAIK_WEB_TOKEN" && fetch.Env[0].ValueFrom == c.Env[len(c.Env)-1].ValueFrom,
+		"the backup is private":               slices.Equal(steps[0].Args, []string{"install", "-m", "600", "/dev/null", verify.Args[1]}),
 		"the job verifies the backup":         verifyCmd.Name() == "verify" && slices.Contains(fetch.Args, verify.Args[1]),
 		"the process can write to the volume": pod.Spec.SecurityContext.FSGroup == pod.Spec.SecurityContext.RunAsUser,
 	} {
@@ -216,7 +214,7 @@ func TestKubernetesManifest(t *testing.T) {
 // TestDeployPageCommandsParse checks that mosaik accepts the flags of every command line on the deployment page.
 func TestDeployPageCommandsParse(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(deployPage)
+	page, err := os.ReadFile("../../docs/howto/deploy.md")
 	if err != nil {
 		t.Fatal(err)
 	}

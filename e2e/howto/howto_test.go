@@ -37,6 +37,10 @@ func TestPages(t *testing.T) {
 		t.Fatal("no pages", err)
 	}
 	bin := buildPrograms(t)
+	t.Run("systemd", func(t *testing.T) {
+		t.Parallel()
+		testUnits(t, bin)
+	})
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		if err != nil {

@@ -1,0 +1,33 @@
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: shop-backup}
+spec:
+  schedule: "0 3 * * *"
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      template:
+        spec:
+          restartPolicy: Never     # a retry starts again with the first step
+          securityContext: {runAsNonRoot: true, runAsUser: 1000, fsGroup: 1000}
+          initContainers:
+            - name: create         # curl keeps the mode of an existing file
+              image: busybox
+              args: [install, -m, "600", /dev/null, /backups/new.tar]
+              volumeMounts: [{name: backups, mountPath: /backups}]
+            - name: fetch
+              image: curlimages/curl
+              args: [-fsS, -H, "Authorization: Bearer $(TOKEN)", -o, /backups/new.tar, "http://shop-api:8080/api/backup"]
+              env:
+                - {name: TOKEN, valueFrom: {secretKeyRef: {name: shop, key: token}}}
+              volumeMounts: [{name: backups, mountPath: /backups}]
+            - name: verify
+              image: registry.example/mosaik:1
+              args: [verify, /backups/new.tar]
+              volumeMounts: [{name: backups, mountPath: /backups}]
+          containers:
+            - name: keep           # one backup per weekday; or upload it to object storage
+              image: busybox
+              args: [sh, -c, "sync && mv /backups/new.tar /backups/shop-`date +%a`.tar"]
+              volumeMounts: [{name: backups, mountPath: /backups}]
+          volumes: [{name: backups, persistentVolumeClaim: {claimName: shop-backups}}]

@@ -1,0 +1,58 @@
+apiVersion: v1
+kind: Service
+metadata: {name: shop}
+spec:
+  clusterIP: None                  # resolves to all pods
+  publishNotReadyAddresses: true   # pods must connect before they are ready
+  selector: {app: shop}
+  ports:
+    - {name: tcp, port: 4001, protocol: TCP}
+    - {name: quic, port: 4001, protocol: UDP}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: shop}
+spec:
+  serviceName: shop
+  replicas: 3
+  podManagementPolicy: Parallel    # readiness needs a quorum
+  selector: {matchLabels: {app: shop}}
+  template:
+    metadata: {labels: {app: shop}}
+    spec:
+      terminationGracePeriodSeconds: 30
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {app: shop}}
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {app: shop}}
+      securityContext: {runAsNonRoot: true, runAsUser: 1000, fsGroup: 1000}
+      containers:
+        - name: node
+          image: registry.example/mosaik:1
+          args: [node, shop, --map=stock, --members=3, --data=/data/mosaik, --http=:8080]
+          env:
+            - {name: MOSAIK_REACH, value: lan}
+            - {name: MOSAIK_PEERS, value: shop}
+            - {name: MOSAIK_SECRET, valueFrom: {secretKeyRef: {name: shop, key: secret}}}
+            - {name: MOSAIK_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+            - {name: MOSAIK_WEB_TOKEN, valueFrom: {secretKeyRef: {name: shop, key: token}}}
+          ports:
+            - {name: http, containerPort: 8080}
+          readinessProbe: {httpGet: {path: /ready, port: 8080}}
+          volumeMounts: [{name: data, mountPath: /data}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: shop-api}         # resolves to the pods that are ready
+spec:
+  selector: {app: shop}
+  ports:
+    - {name: http, port: 8080, protocol: TCP}
