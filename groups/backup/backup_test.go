@@ -225,7 +225,8 @@ func TestIncompleteBackupsAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, dir := t.Context(), t.TempDir()
 		net := testnet.Simulated(t, 1).Node(0)
-		must(join(t, []*mosaik.Network{net}, 2)[0][0].Execute(ctx, 5000))
+		handles := join(t, []*mosaik.Network{net}, 2)[0]
+		must(handles[0].Execute(ctx, 5000))
 		var archive bytes.Buffer
 		must(backup.Write(ctx, net, &archive))
 		end := bytes.LastIndexByte(archive.Bytes(), '}')
@@ -239,13 +240,25 @@ func TestIncompleteBackupsAreRejected(t *testing.T) {
 			}
 		}
 
-		must(backup.WriteDir(ctx, net, dir))
+		written := must(backup.WriteDir(ctx, net, dir))
 		manifest := filepath.Join(dir, backup.ManifestName)
 		os.Rename(manifest, manifest+".part")
 		if err := verify(t, dir); !errors.Is(err, backup.ErrDamaged) {
 			t.Errorf("an interrupted backup: %v", err)
 		}
 		os.Remove(manifest + ".part")
+		for i, g := range written.Groups {
+			if err := verify(t, dir); !errors.Is(err, backup.ErrDamaged) {
+				t.Errorf("a copy without its manifest: %v", err)
+			}
+			path := filepath.Join(dir, g.File.Name)
+			if err := verify(t, path); err != nil {
+				t.Errorf("a single file: %v", err)
+			}
+			var single bytes.Buffer // as from a release without manifests
+			must(handles[i].Backup(ctx, &single))
+			os.WriteFile(path, single.Bytes(), 0o600)
+		}
 		if m := must(backup.Open(dir)).Manifest(); m.Consistent || len(m.Groups) != 2 || verify(t, dir) != nil {
 			t.Errorf("a directory of an earlier release: %+v", m)
 		}

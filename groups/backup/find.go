@@ -47,7 +47,7 @@ func labels(groups []*Group) string {
 	return strings.Join(list, ", ")
 }
 
-// SkipTo advances to the group that [Manifest.Find] returns for name.
+// SkipTo advances to the group that [Manifest.Find] returns for name. It fails if the files of that group cannot be opened.
 func (r *Reader) SkipTo(name string) (*Group, error) {
 	want, err := r.manifest.Find(name)
 	if err != nil {
@@ -57,6 +57,8 @@ func (r *Reader) SkipTo(name string) (*Group, error) {
 		switch g, err := r.Next(); {
 		case errors.Is(err, io.EOF):
 			return nil, fmt.Errorf("backup: the reader has passed %s", want.Label())
+		case err == nil && g.ID == want.ID && r.openErr != nil:
+			return nil, fmt.Errorf("backup: %s: %w", g.Label(), r.openErr)
 		case err != nil || g.ID == want.ID:
 			return g, err
 		}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -9,8 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/zeebo/blake3"
+
 	format "github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
@@ -47,7 +51,7 @@ type Manifest struct {
 	Groups []Group `json:"groups"`
 
 	// Earlier holds the groups that an earlier backup in the same directory had and that this backup lacks, such as a
-	// deleted collection; see [Incremental]. They do not belong to the point in time.
+	// deleted collection or a service that was not running; see [Incremental]. They do not belong to the point in time.
 	Earlier []Group `json:"earlier,omitzero"`
 
 	Omitted []Omitted `json:"omitted,omitzero"` // known groups that were not saved
@@ -106,6 +110,10 @@ func (m *Manifest) Warnings() []string {
 	for _, o := range m.Omitted {
 		lines = append(lines, fmt.Sprintf("%s is not in the backup: %s", o.Label(), o.Reason))
 	}
+	for _, g := range m.Earlier {
+		lines = append(lines, fmt.Sprintf("%s was deleted, excluded or not running at the last backup; the directory has its state of %s, "+
+			"which a restore skips unless --only names the group", g.Label(), humanize.Timestamp(g.Time)))
+	}
 	for _, g := range slices.Concat(m.Groups, m.Earlier) {
 		for _, p := range g.Missing {
 			lines = append(lines, fmt.Sprintf("%s lacks %s, because no intact copy existed", g.Label(), p.Content))
@@ -139,6 +147,29 @@ func (g *Group) describe(h *format.Header) {
 	}
 }
 
+// manifestFile is the stored form of a manifest. Releases up to v0.7 neither write nor read the checksum.
+type manifestFile struct {
+	Checksum string `json:"checksum"`
+	*Manifest
+}
+
+// manifestChecksum returns the BLAKE3 hash of a manifest file without the value of its checksum and without indentation. It hashes
+// the text, so that it also covers the fields of later releases. data must be valid JSON.
+func manifestChecksum(data []byte, stored string) string {
+	var text bytes.Buffer
+	_ = json.Compact(&text, data)
+	return id.ID(blake3.Sum256(bytes.Replace(text.Bytes(), []byte(stored), nil, 1))).String()
+}
+
+func (m *Manifest) encode() ([]byte, error) {
+	data, err := json.Marshal(manifestFile{Manifest: m})
+	if err != nil {
+		return nil, err
+	}
+	data, err = json.MarshalIndent(manifestFile{manifestChecksum(data, ""), m}, "", "  ")
+	return append(data, '\n'), err
+}
+
 // decodeManifest reads and validates a manifest. It removes control characters from the texts, which are printed.
 func decodeManifest(r io.Reader) (*Manifest, error) {
 	data, err := io.ReadAll(io.LimitReader(r, maxManifestSize))
@@ -146,12 +177,15 @@ func decodeManifest(r io.Reader) (*Manifest, error) {
 		return nil, err
 	}
 	m := new(Manifest)
-	err = json.Unmarshal(data, m)
+	file := manifestFile{Manifest: m}
+	err = json.Unmarshal(data, &file)
 	switch {
 	case m.Format > manifestFormat:
 		return nil, fmt.Errorf("%w: the manifest has format %d, which needs a newer release", ErrDamaged, m.Format)
 	case err != nil:
 		return nil, fmt.Errorf("%w: invalid manifest: %w", ErrDamaged, err)
+	case file.Checksum != "" && file.Checksum != manifestChecksum(data, file.Checksum):
+		return nil, fmt.Errorf("%w: the manifest does not match its checksum", ErrDamaged)
 	case m.Format < 1 || len(m.Groups) == 0:
 		return nil, fmt.Errorf("%w: the manifest lists no groups", ErrDamaged)
 	}

@@ -20,8 +20,9 @@ type options struct {
 // is complete. Groups that no longer exist stay in the directory; see [Manifest.Earlier]. The backup fails if
 // a group has another history than in the directory, because the earlier backup may then be the only copy of its data.
 //
-// The files of an incremental backup can be used only together. Parts that the directory has are not read again, so
-// verify it regularly, and start a new directory if it is damaged.
+// The files of an incremental backup can be used only together. Each backup verifies the files in the directory, and
+// replaces a damaged file with data from the node. If the damaged file belongs to a group that the backup lacks, [WriteDir]
+// saves the other groups, and returns their manifest together with an error.
 func Incremental() Option { return func(o *options) { o.incremental = true } }
 
 // SkipDamaged saves a group even if no member has an intact copy of some of its parts, and lists those parts in

@@ -53,20 +53,28 @@ func openDir(path string) (*Manifest, input, error) {
 	if len(files) == 0 {
 		return nil, nil, fmt.Errorf("%w: the directory has neither %s nor *%s files", ErrDamaged, ManifestName, groupSuffix)
 	}
-	return openFiles(path, files)
+	return openFiles(path, files, true)
 }
 
-// openFiles derives a manifest from the headers of backup files.
-func openFiles(dir string, files []string) (*Manifest, input, error) {
+// openFiles derives a manifest from the headers of backup files. wholeDir reports that the files stand for a whole backup, so
+// none of them may have been written with a manifest.
+func openFiles(dir string, files []string, wholeDir bool) (*Manifest, input, error) {
 	d := directory(dir)
 	m := &Manifest{Consistent: len(files) == 1}
 	if !m.Consistent {
 		m.Reasons = []string{"it has no manifest, so its groups were saved one after another"}
 	}
+	if wholeDir {
+		m.Notes = []string{"the directory has no " + ManifestName + ", so a missing file cannot be detected; check the list of groups"}
+	}
 	for _, name := range files {
 		h, size, err := readFileHeader(d.path(name))
 		if err != nil {
 			return nil, nil, fmt.Errorf("%s: %w", name, err)
+		}
+		if wholeDir && !h.Manifest.IsZero() {
+			return nil, nil, fmt.Errorf("%w: %s is missing, and other files may be missing too; copy the whole directory again, "+
+				"or restore the %s files one at a time", ErrDamaged, ManifestName, groupSuffix)
 		}
 		if i := slices.IndexFunc(m.Groups, func(g Group) bool { return g.ID == h.Group }); i >= 0 {
 			return nil, nil, fmt.Errorf("%s and %s are backups of the same group; keep one of them in the directory", m.Groups[i].File.Name, name)
@@ -175,28 +183,37 @@ func (d directory) verify(ctx context.Context, g *Group) error {
 	stored := make(map[id.ID]bool)
 	var named []id.ID
 	for i, file := range g.files() {
-		err := d.use(file, func(f *os.File) error {
-			s, err := format.Check(format.Cancelable(ctx, f))
-			if err != nil {
-				return err
-			}
-			if i == 0 {
-				named = s.Named
-				return errors.Join(g.match(s.Header), file.match(s.Size, s.Hash))
-			}
-			for _, hash := range s.Stored {
-				stored[hash] = true
-			}
-			return file.match(s.Size, s.Hash)
-		})
+		s, err := d.check(ctx, file)
 		if err != nil {
 			return err
+		}
+		if i == 0 {
+			if err := g.match(s.Header); err != nil {
+				return fmt.Errorf("%s: %w", file.Name, err)
+			}
+			named = s.Named
+			continue
+		}
+		for _, hash := range s.Stored {
+			stored[hash] = true
 		}
 	}
 	if i := slices.IndexFunc(named, func(hash id.ID) bool { return !stored[hash] }); i >= 0 {
 		return errNoPart(named[i])
 	}
 	return nil
+}
+
+// check reads a whole file, and compares it with its checksums and the manifest.
+func (d directory) check(ctx context.Context, file File) (s *format.Summary, err error) {
+	err = d.use(file, func(f *os.File) (err error) {
+		s, err = format.Check(format.Cancelable(ctx, f))
+		if err != nil {
+			return err
+		}
+		return file.match(s.Size, s.Hash)
+	})
+	return s, err
 }
 
 func errNoPart(hash id.ID) error {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ type Reader struct {
 	input    input
 	pending  []*Group      // groups that Next has not returned
 	content  io.ReadCloser // content of the current group; nil if there is none
+	openErr  error         // reason why the current group has no content
 }
 
 // input is a directory or an archive. Its methods are called at most once per group, in the order of the manifest.
@@ -33,7 +35,8 @@ type input interface {
 }
 
 // Open opens the backup in a directory, in a file that [Write] wrote, or in a single *.backup file. A directory of
-// *.backup files without a manifest is read as a backup that is not consistent. The caller must close the Reader.
+// *.backup files without a manifest is read as a backup that is not consistent, unless the files were written with a
+// manifest; the error then wraps [ErrDamaged]. The caller must close the Reader.
 func Open(path string) (*Reader, error) {
 	m, in, err := openPath(path)
 	if err != nil {
@@ -59,7 +62,7 @@ func openPath(path string) (*Manifest, input, error) {
 	prefix := make([]byte, 32)
 	if n, _ := f.ReadAt(prefix, 0); format.HasMagic(prefix[:n]) { // a pipe fails here, and is read as an archive
 		f.Close()
-		return openFiles(filepath.Dir(path), []string{info.Name()})
+		return openFiles(filepath.Dir(path), []string{info.Name()}, false)
 	}
 	m, in, err := openArchive(f)
 	if err != nil {
@@ -82,7 +85,8 @@ func NewReader(r io.Reader) (*Reader, error) {
 func (r *Reader) Manifest() *Manifest { return r.manifest }
 
 // Next advances to the next group, and skips the unread content of the current group. It returns the groups of
-// [Manifest.Groups], then the groups of [Manifest.Earlier], and then [io.EOF].
+// [Manifest.Groups], then the groups of [Manifest.Earlier], and then [io.EOF]. If the files of a group are missing or
+// damaged, Read reports that, so the other groups remain readable.
 func (r *Reader) Next() (*Group, error) {
 	r.closeContent()
 	if len(r.pending) == 0 {
@@ -94,10 +98,14 @@ func (r *Reader) Next() (*Group, error) {
 	g := r.pending[0]
 	r.pending = r.pending[1:]
 	content, err := r.input.open(g)
-	if err != nil {
+	switch {
+	case errors.Is(err, errTruncated):
 		return nil, fmt.Errorf("backup: %s: %w", g.Label(), err)
+	case err != nil:
+		r.openErr = err
+	default:
+		r.content = content
 	}
-	r.content = content
 	return g, nil
 }
 
@@ -105,7 +113,7 @@ func (r *Reader) Next() (*Group, error) {
 // increments. Pass the Reader to groups.RestoreStore, groups.CheckBackup or groups.BackupFrom, which verify the content.
 func (r *Reader) Read(p []byte) (int, error) {
 	if r.content == nil {
-		return 0, io.EOF
+		return 0, cmp.Or(r.openErr, io.EOF)
 	}
 	return r.content.Read(p)
 }
@@ -144,6 +152,7 @@ func (r *Reader) Close() error {
 }
 
 func (r *Reader) closeContent() {
+	r.openErr = nil
 	if r.content != nil {
 		r.content.Close()
 		r.content = nil

@@ -17,7 +17,7 @@ import (
 // savedState is the state of one group on a provider. Call load, then optionally size, then write, and finally discard.
 type savedState interface {
 	// load prepares the state. Parts that are in stored need not be written.
-	load(ctx context.Context, stored partIndex, skipDamaged bool) error
+	load(ctx context.Context, c *cut, stored partIndex) error
 	// size returns the number of bytes that write will write, if no parts are stored.
 	size(ctx context.Context) (int64, error)
 	// write writes the group's file and returns its description, without the file's name.
@@ -50,10 +50,10 @@ func (s *markedState) isStored(ref snap.PartRef) bool {
 	return ok
 }
 
-func (s *markedState) load(ctx context.Context, stored partIndex, skipDamaged bool) error {
+func (s *markedState) load(ctx context.Context, c *cut, stored partIndex) error {
 	s.stored = stored
 	err := s.client.Call(ctx, s.request(capture.OpDescribe, 0), &s.Description)
-	if err == nil && skipDamaged {
+	if err == nil && c.skipDamaged {
 		err = s.Header.SkipDamaged(s.Parts, func(ref snap.PartRef) (bool, error) {
 			if s.isStored(ref) {
 				return false, nil
@@ -65,6 +65,7 @@ func (s *markedState) load(ctx context.Context, stored partIndex, skipDamaged bo
 			return false, err
 		})
 	}
+	s.Header.Manifest = c.manifest.ID
 	s.Header.Increment = slices.ContainsFunc(s.Parts, s.isStored)
 	return err
 }
@@ -118,7 +119,7 @@ type outdatedState struct {
 	spool *os.File // holds the file if size was called
 }
 
-func (*outdatedState) load(context.Context, partIndex, bool) error { return nil }
+func (*outdatedState) load(context.Context, *cut, partIndex) error { return nil }
 
 func (s *outdatedState) size(ctx context.Context) (_ int64, err error) {
 	if s.spool, err = os.CreateTemp("", "mosaik-backup-"); err != nil {

@@ -3,10 +3,10 @@ package backup
 import (
 	"archive/tar"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups/internal/capture"
@@ -16,7 +16,10 @@ import (
 // Extracting the archive gives a directory as from [WriteDir].
 //
 // If a group is offline or its state machine is not a Snapshotter, Write fails before it writes anything; see
-// [Exclude]. After any error, a [Reader] rejects the output. Check [Manifest.Warnings] after a success.
+// [Exclude]. A [Reader] rejects incomplete output. Check [Manifest.Warnings] after a success.
+//
+// Before and after the manifest, which ends the archive, Write syncs w if it is a regular file, and flushes w if it has
+// the method Flush() error. Only then do the members record the time of the backup.
 func Write(ctx context.Context, net *mosaik.Network, w io.Writer, opts ...Option) (*Manifest, error) {
 	o := applyOptions(opts)
 	if o.incremental {
@@ -27,15 +30,15 @@ func Write(ctx context.Context, net *mosaik.Network, w io.Writer, opts ...Option
 		return nil, fmt.Errorf("backup: %w", err)
 	}
 	defer c.close()
-	if err := writeArchive(ctx, c, tar.NewWriter(w)); err != nil {
+	if err := writeArchive(ctx, c, w); err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
 	c.record(ctx)
 	return c.manifest, nil
 }
 
-func writeArchive(ctx context.Context, c *cut, out *tar.Writer) error {
-	m := c.manifest
+func writeArchive(ctx context.Context, c *cut, w io.Writer) error {
+	m, out := c.manifest, tar.NewWriter(w)
 	if err := m.firstFailure(); err != nil {
 		return err
 	}
@@ -60,7 +63,7 @@ func writeArchive(ctx context.Context, c *cut, out *tar.Writer) error {
 	}
 	writeGroup := func(state savedState, name string) (g Group, err error) {
 		defer state.discard(ctx)
-		if err := state.load(ctx, nil, c.skipDamaged); err != nil {
+		if err := state.load(ctx, c, nil); err != nil {
 			return g, err
 		}
 		size, err := state.size(ctx)
@@ -80,13 +83,27 @@ func writeArchive(ctx context.Context, c *cut, out *tar.Writer) error {
 		}
 		m.Groups[i] = g
 	}
+	if err := flush(w); err != nil {
+		return err
+	}
 	if err := writeManifest(ManifestName); err != nil {
 		return err
 	}
-	return out.Close()
+	if err := out.Close(); err != nil {
+		return err
+	}
+	return flush(w)
 }
 
-func (m *Manifest) encode() ([]byte, error) {
-	data, err := json.MarshalIndent(m, "", "  ")
-	return append(data, '\n'), err
+// flush empties the buffers of w, so that a write error is known before the backup is recorded.
+func flush(w io.Writer) error {
+	switch w := w.(type) {
+	case interface{ Flush() error }:
+		return w.Flush()
+	case *os.File:
+		if info, err := w.Stat(); err == nil && info.Mode().IsRegular() {
+			return w.Sync()
+		}
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,6 +79,8 @@ func (w *dirWriter) loadOld() (err error) {
 	w.old, err = w.readManifest()
 	if errors.Is(err, fs.ErrNotExist) {
 		w.old, err = new(Manifest), nil
+	} else if errors.Is(err, ErrDamaged) {
+		err = fmt.Errorf("%s: %w; use a new directory", w.directory, err)
 	}
 	return err
 }
@@ -159,7 +162,7 @@ func (w *dirWriter) writeComplete(ctx context.Context, c *cut) (*Manifest, error
 	if failed > 0 {
 		return m, fmt.Errorf("failed to back up %d of %s", failed, humanize.Count(failed+len(m.Groups), "group"))
 	}
-	return m, nil
+	return m, w.verifyKept(ctx, m)
 }
 
 // addedTo returns the manifest of a directory that also holds the groups of another backup.
@@ -188,12 +191,7 @@ func (w *dirWriter) writeIncremental(ctx context.Context, c *cut) (*Manifest, er
 		return nil, err
 	}
 	for _, member := range c.members {
-		stored := make(partIndex)
-		if old := w.old.find(member.ID); old != nil {
-			for _, file := range old.files() {
-				_ = stored.add(w.directory, file) // the parts of an unreadable file are written again
-			}
-		}
+		stored, damage := w.intactParts(ctx, member.ID)
 		g, err := w.writeGroup(ctx, c, member, fileStem(member.Group)+"."+m.ID.Short()+incrementSuffix, stored)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", member.Name, err)
@@ -201,6 +199,12 @@ func (w *dirWriter) writeIncremental(ctx context.Context, c *cut) (*Manifest, er
 		if old := w.old.find(g.ID); old != nil && (old.History != g.History || old.Index > g.Index) {
 			return nil, errors.Join(fmt.Errorf("%s holds a backup of %s that its current state does not continue, as after a loss of data, "+
 				"a restore or a recovery; that backup is kept, so use a new directory", w.directory, g.Label()), w.removeObsolete(w.old))
+		}
+		if damage != nil && len(g.Missing) > 0 { // the damaged file may have the only copy of the missing parts
+			return nil, errors.Join(fmt.Errorf("%s is damaged both on the node and in %s; that backup is kept, so use a new directory: %w",
+				g.Label(), w.directory, damage), w.removeObsolete(w.old))
+		} else if damage != nil {
+			m.Notes = append(m.Notes, fmt.Sprintf("%s was copied again, because the previous backup was damaged; check the disk of the backup (%v)", g.Label(), damage))
 		}
 		m.Groups = append(m.Groups, g)
 	}
@@ -212,7 +216,34 @@ func (w *dirWriter) writeIncremental(ctx context.Context, c *cut) (*Manifest, er
 		return nil, err
 	}
 	c.record(ctx)
-	return m, w.removeObsolete(m)
+	return m, errors.Join(w.removeObsolete(m), w.verifyKept(ctx, m))
+}
+
+// intactParts returns the parts in the intact files of a group, and the error of the first other file.
+func (w *dirWriter) intactParts(ctx context.Context, group id.ID) (stored partIndex, damage error) {
+	old := w.old.find(group)
+	if old == nil {
+		return nil, nil
+	}
+	stored = make(partIndex)
+	for _, file := range old.files() {
+		_, err := w.check(ctx, file)
+		if err == nil {
+			err = stored.add(w.directory, file)
+		}
+		damage = cmp.Or(damage, err)
+	}
+	return stored, damage
+}
+
+// verifyKept verifies the groups that the directory keeps from earlier backups, because the new backup m lacks them.
+func (w *dirWriter) verifyKept(ctx context.Context, m *Manifest) error {
+	for _, g := range groupsNotIn(m, slices.Concat(w.old.Groups, w.old.Earlier)) {
+		if err := w.verify(ctx, &g); err != nil {
+			return fmt.Errorf("saved the running groups, but cannot read the earlier backup of %s; use a new directory: %w", g.Label(), err)
+		}
+	}
+	return nil
 }
 
 // removeObsolete removes the increments and the files of the replaced backup that the current manifest does not need.
@@ -241,7 +272,7 @@ func (m *Manifest) fileNames() map[string]bool {
 func (w *dirWriter) writeGroup(ctx context.Context, c *cut, m *member, name string, stored partIndex) (g Group, err error) {
 	state := m.provider.saved(m.ID)
 	defer state.discard(ctx)
-	if err := state.load(ctx, stored, c.skipDamaged); err != nil {
+	if err := state.load(ctx, c, stored); err != nil {
 		return g, err
 	}
 	err = fileutil.AtomicFile{Path: w.path(name), TempPath: w.path(name + ".part"), NoReplace: true}.Write(func(out io.Writer) error {

@@ -85,6 +85,10 @@ type Header struct {
 	Missing   []MissingPart `json:"missing,omitzero"`   // parts that were damaged, and are stored as empty parts
 	Increment bool          `json:"increment,omitzero"` // the file lacks the content of some parts
 
+	// Manifest is the ID of the manifest that was written with the file. It is zero for a backup of a single group, and in the
+	// files of releases up to v0.7.
+	Manifest id.ID `json:"manifest,omitzero"`
+
 	// From lists the ancestors of History, nearest first, or is nil if they are unknown. Only a backup with calls needs
 	// them.
 	From []Ancestor `json:"from,omitzero"`

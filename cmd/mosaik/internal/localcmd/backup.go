@@ -38,6 +38,7 @@ write began. If that cannot be ensured, the command warns that the backup is not
 
 With --incremental, the backup replaces the one in DIR, and copies only the new parts of logs. The
 earlier backup stays intact until the new one is complete. The files are then usable only together.
+Each run verifies the files in DIR, and copies the data of a damaged file again.
 
 Use "mosaik verify" to verify a backup, and "mosaik restore" to restore it.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
