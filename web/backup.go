@@ -2,10 +2,13 @@ package web
 
 import (
 	"context"
+	"errors"
 	"net/http"
+	"time"
 
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups/backup"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/scope"
 )
@@ -20,6 +23,10 @@ func Backups() Option {
 }
 
 const archiveType = "application/x-tar"
+
+// receiverGrace is the time that a client has to abort a download before it receives the manifest. A small archive fits into
+// the buffers of the connection, so successful writes do not show that the client could store it.
+const receiverGrace = time.Second
 
 func backupRoutes() []*route {
 	return []*route{
@@ -51,6 +58,7 @@ func serveBackup(w http.ResponseWriter, c *call) error {
 	ctx, cancel := context.WithCancel(c.http.Context())
 	defer cancel()
 	defer context.AfterFunc(c.baseCtx, cancel)()
+	out.clearDeadline()
 	m, err := backup.Write(ctx, c.net, out, opts...)
 	log := node.Of(c.net).Logger
 	switch {
@@ -72,6 +80,7 @@ type archiveWriter struct {
 	call    *call
 	to      http.ResponseWriter
 	started bool
+	waited  bool // receiverGrace has passed
 }
 
 func (a *archiveWriter) start() {
@@ -85,8 +94,29 @@ func (a *archiveWriter) Write(p []byte) (int, error) {
 	if !a.started {
 		a.start()
 	}
+	defer a.clearDeadline()
 	if err := writeSteadily(a.to, p, a.call.limits.writeTimeout); err != nil {
 		return 0, err
 	}
 	return len(p), nil
+}
+
+// Flush sends the buffered data. The first call, which precedes the manifest, fails if the client disconnects within receiverGrace.
+func (a *archiveWriter) Flush() error {
+	err := writeAndFlush(a.to, nil, a.call.limits.writeTimeout)
+	if err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return err
+	}
+	if a.waited {
+		return nil
+	}
+	a.waited = true
+	ctx := a.call.http.Context()
+	backoff.Sleep(ctx, receiverGrace)
+	return context.Cause(ctx)
+}
+
+// clearDeadline lets the backup take any time until its next write. HTTP/2 resets a stream at its deadline even if no write is pending.
+func (a *archiveWriter) clearDeadline() {
+	_ = http.NewResponseController(a.to).SetWriteDeadline(time.Time{})
 }
