@@ -171,7 +171,11 @@ func (x *captureSession) catchUp(ctx context.Context, group id.ID) (leader id.Pe
 	s := g.State()
 	switch {
 	case err != nil && !s.Online && s.Err == nil:
-		return leader, capture.Result{Problem: "the group is offline: " + g.OfflineReason(s), Permanent: true}
+		problem := "the group is offline: " + g.OfflineReason(s)
+		if g.cfg.Storage.Durable() {
+			problem += `; to save this member's copy without a quorum, stop the node and run "mosaik store backup"`
+		}
+		return leader, capture.Result{Problem: problem, Permanent: true}
 	case err != nil:
 		return leader, capture.Result{Problem: err.Error(), Permanent: true}
 	case s.Leader.IsZero():

@@ -2,8 +2,10 @@ package pebble_test
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -63,6 +65,21 @@ func TestRestoreAll(t *testing.T) {
 			if n != items {
 				d.Errorf("read %d items, want %d", n, items)
 			}
+		}
+	})
+}
+
+// A backup of a durable member without a quorum names the command that saves it.
+func TestBackupWithoutQuorum(t *testing.T) {
+	runDisaster(t, func(d *disaster, _ *mosaik.Network) {
+		store, err := pebble.Open("store", pebble.WithFS(vfs.NewMem()))
+		d.ok(store, err)
+		defer store.Close()
+		net := d.net.Add(mosaik.WithStorage(store))
+		defer net.Close()
+		d.ok(collections.NewLog[int](net, "alone", collections.WithGroup(groups.ExpectMembers(3))))
+		if _, err := backup.Write(d.Context(), net, io.Discard); err == nil || !strings.Contains(err.Error(), "mosaik store backup") {
+			d.Errorf("got %v", err)
 		}
 	})
 }
