@@ -2,6 +2,7 @@ package mosaik
 
 import (
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/restoring"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/transport/p2p"
 )
@@ -238,6 +240,9 @@ func WithStorage(store logstore.Store) Option {
 	return func(c *node.Config) error {
 		if store == nil {
 			return fmt.Errorf("WithStorage: the store is nil")
+		}
+		if err := restoring.Check(store); errors.Is(err, restoring.ErrUnfinished) { // the groups report a store that has failed
+			return err
 		}
 		c.Storage = store
 		return nil

@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/restoring"
 )
 
 // BackupInfo describes a backup.
@@ -236,7 +237,14 @@ func DeleteStored(ctx context.Context, store logstore.Store, group id.ID) error 
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %w", op, context.Cause(ctx))
 	}
-	if err := host.Forget(store, group); err != nil {
+	unfinished, err := restoring.Load(store)
+	if err == nil {
+		err = host.Forget(store, group)
+	}
+	if _, ok := unfinished[group]; ok && err == nil {
+		err = restoring.Remove(store, group)
+	}
+	if err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	return nil

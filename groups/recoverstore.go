@@ -79,6 +79,10 @@ func InspectStore(ctx context.Context, store logstore.Store) ([]StoredGroup, err
 		}
 		out = append(out, s)
 	}
+	out, err = withUnfinished(store, out)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", op, err)
+	}
 	return out, nil
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/mosaik-go/mosaik/groups/backup"
 	format "github.com/mosaik-go/mosaik/groups/internal/backup"
@@ -16,6 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/fileutil"
+	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/restoring"
 	"github.com/mosaik-go/mosaik/internal/rollback"
 )
 
@@ -33,21 +34,29 @@ type RestoreOptions struct {
 // their descriptions. It streams the backup, and verifies all selected groups before it restores any of them. If it fails, it
 // has restored no group. The error wraps [ErrStored] if the store already contains one of them.
 //
+// If the process or the store fails during a restore, mosaik.New and [Join] reject the store, provided that it is a
+// [logstore.Notebook]. Repeat the restore, or abandon it by calling [DeleteStored] for its groups, which [InspectStore] reports
+// with an error.
+//
 // Check the [backup.Manifest.Warnings] afterwards.
 //
 // The holders of the locks and jobs in the backup lose their leases, and fencing tokens continue above the lost ones.
 func RestoreAll(ctx context.Context, store logstore.Store, from *backup.Reader, opts RestoreOptions) (_ []BackupInfo, err error) {
-	var staged []*stagedRestore
+	var txn *restoreTxn
 	defer func() {
 		if err == nil {
 			return
 		}
-		for _, s := range staged {
-			err = errors.Join(err, s.discard())
+		if txn != nil {
+			err = errors.Join(err, txn.abort())
 		}
 		err = fmt.Errorf("groups: restore backup: %w", err)
 	}()
 	selected, err := opts.selection(from.Manifest())
+	if err != nil {
+		return nil, err
+	}
+	txn, err = beginRestore(store, selected)
 	if err != nil {
 		return nil, err
 	}
@@ -59,40 +68,36 @@ func RestoreAll(ctx context.Context, store logstore.Store, from *backup.Reader, 
 		if err != nil {
 			return nil, err
 		}
-		if !slices.Contains(selected, g.ID) {
+		if _, ok := selected[g.ID]; !ok {
 			continue
 		}
 		content := io.Reader(from)
 		if opts.Progress != nil {
 			content = fileutil.ProgressReader(from, func(read int64) { opts.Progress(g, read) })
 		}
-		s, err := stageRestore(ctx, store, id.ID{}, rollback.Reader{Reader: content})
+		in, err := format.NewReader(format.Cancelable(ctx, content))
+		if err == nil {
+			err = txn.stage(g.ID, in, rollback.Reader{Reader: content})
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", g.Label(), err)
 		}
-		staged = append(staged, s)
 	}
 	if _, err := opts.selection(from.Manifest()); err != nil { // the manifest of an archive is complete only now
 		return nil, err
 	}
-	var all []BackupInfo
-	for _, s := range staged {
-		if err := s.commit(); err != nil {
-			return nil, err
-		}
-		all = append(all, s.info)
-	}
-	return all, nil
+	return txn.commit()
 }
 
 // selection returns the groups to restore.
-func (o *RestoreOptions) selection(m *backup.Manifest) (selected []id.ID, err error) {
+func (o *RestoreOptions) selection(m *backup.Manifest) (restoring.Groups, error) {
+	selected := make(restoring.Groups)
 	for _, name := range o.Only {
 		g, err := m.Find(name)
 		if err != nil {
 			return nil, err
 		}
-		selected = append(selected, g.ID)
+		selected[g.ID] = g.Name
 	}
 	if len(selected) > 0 {
 		return selected, nil
@@ -103,7 +108,7 @@ func (o *RestoreOptions) selection(m *backup.Manifest) (selected []id.ID, err er
 		}
 	}
 	for i := range m.Groups {
-		selected = append(selected, m.Groups[i].ID)
+		selected[m.Groups[i].ID] = m.Groups[i].Name
 	}
 	return selected, nil
 }
@@ -132,18 +137,29 @@ func BackupIn(path, group string) Source {
 // quorum.
 //
 // If group is zero, the group id in the backup is used. RestoreStore verifies the whole backup before it takes effect.
+// After a crash, repeat or abandon the restore as with [RestoreAll].
 //
 // Prefer [RestoreAll]. With RestoreStore, the leases in the backup of a collection stay valid, and fencing tokens are not raised.
 func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (BackupInfo, error) {
 	const op = "groups: restore backup"
-	s, err := stageRestore(ctx, store, group, r)
+	in, err := format.NewReader(format.Cancelable(ctx, r))
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("%s: %w", op, err)
 	}
-	if err := s.commit(); err != nil {
-		return BackupInfo{}, fmt.Errorf("%s: %w", op, errors.Join(err, s.discard()))
+	group = cmp.Or(group, in.Header.Group)
+	txn, err := beginRestore(store, restoring.Groups{group: names.Clean(in.Header.Name)})
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("%s: %w", op, err)
 	}
-	return s.info, nil
+	var all []BackupInfo
+	err = txn.stage(group, in, r)
+	if err == nil {
+		all, err = txn.commit()
+	}
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("%s: %w", op, errors.Join(err, txn.abort()))
+	}
+	return all[0], nil
 }
 
 // stagedRestore is a verified backup in a store that had no data of its group. It has no effect until it is committed.
@@ -156,35 +172,28 @@ type stagedRestore struct {
 	meta   []byte // of image
 }
 
-// stageRestore copies a backup into a store. If group is zero, it uses the id in the backup.
-func stageRestore(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (*stagedRestore, error) {
-	in, err := format.NewReader(format.Cancelable(ctx, r))
-	if err != nil {
-		return nil, err
-	}
-	s := &stagedRestore{store: store, group: cmp.Or(group, in.Header.Group)}
+// stage copies the backup of a group into the store. r is the source of in.
+func (t *restoreTxn) stage(group id.ID, in *format.Reader, r io.Reader) error {
+	s := &stagedRestore{store: t.store, group: group}
 	if _, ok := r.(rollback.Reader); ok {
 		s.meta = []byte(transfer.RollbackMeta)
 	}
-	err = checkNotStored(store, s.group)
-	if err == nil {
-		err = withLog(store, s.group, func(log logstore.Log) (err error) {
-			s.images = log.Images()
-			s.image, err = host.Restore(log)
-			return err
-		})
-	}
+	err := withLog(t.store, group, func(log logstore.Log) (err error) {
+		s.images = log.Images()
+		s.image, err = host.Restore(log)
+		if err == nil {
+			t.staged = append(t.staged, s)
+		}
+		return err
+	})
 	if err == nil {
 		err = s.copy(in)
 	}
-	if err != nil && s.image != nil {
-		err = errors.Join(err, s.discard())
-	}
 	if err != nil {
-		return nil, fmt.Errorf("group %s: %w", s.group.Short(), err)
+		return fmt.Errorf("group %s: %w", group.Short(), err)
 	}
 	s.info = infoOf(in)
-	return s, nil
+	return nil
 }
 
 func (s *stagedRestore) copy(in *format.Reader) (err error) {

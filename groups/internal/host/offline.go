@@ -66,14 +66,19 @@ func Restore(log logstore.Log) (logstore.ImageWriter, error) {
 	if !images.Lasting() {
 		return nil, errors.New("the store is not durable")
 	}
-	list, err := images.List()
-	if err != nil {
+	if err := CheckEmpty(log); err != nil {
 		return nil, err
 	}
-	if len(log.Record()) > 0 || len(list) > 0 {
-		return nil, ErrNotEmpty
-	}
 	return images.Create(transfer.Backup)
+}
+
+// CheckEmpty returns [ErrNotEmpty] if the group has a history, a snapshot or a restored backup.
+func CheckEmpty(log logstore.Log) error {
+	list, err := log.Images().List()
+	if err == nil && (len(log.Record()) > 0 || len(list) > 0) {
+		return ErrNotEmpty
+	}
+	return err
 }
 
 // Forget deletes all data of a group whose log is not open. If the store is a logstore.Eraser, the log may be damaged.

@@ -17,6 +17,9 @@ import (
 const lockTimeout = time.Second
 
 func (s *store) openDB(memTableSize int) error {
+	if err := checkNoRestore(s.fs, s.dir); err != nil {
+		return err
+	}
 	if err := makeDir(s.fs, s.dir); err != nil {
 		return err
 	}

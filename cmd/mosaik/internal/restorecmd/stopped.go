@@ -7,14 +7,18 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/daemon"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/storecmd"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/backup"
+	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/platform"
+	"github.com/mosaik-go/mosaik/internal/restoring"
 )
 
 // restoreStopped restores a backup into the data directory of a stopped node.
@@ -36,6 +40,9 @@ func restoreStopped(ctx context.Context, from *backup.Reader, f *flags, p *progr
 		return errors.Join(err, store.Close())
 	}
 	dir := filepath.Join(f.data, daemon.StoreName)
+	if _, err := os.Lstat(dir + restoring.DirSuffix); err == nil {
+		_ = syscall.Rmdir(dir) // a program may have created the empty directory since the interrupted restore
+	}
 	_, err := os.Lstat(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		err = createAtomically(dir, restore)
@@ -49,29 +56,47 @@ func restoreStopped(ctx context.Context, from *backup.Reader, f *flags, p *progr
 		fmt.Fprintln(out, describe(names.Label(names.Clean(g.Name), g.Group.Short()), uint64(g.Index), g.Taken))
 	}
 	fmt.Fprintf(out, "restored %s into %s; start the node once a majority of the hosts has this backup\n", humanize.Count(len(restored), "group"), dir)
+	if data, _ := filepath.Abs(f.data); filepath.Base(data) == daemon.StoreName {
+		fmt.Fprintf(p.out, "warning: --data names the directory above the store; if the node's store is %s, "+
+			"move %s away and repeat the restore with --data %s\n", data, dir, filepath.Dir(data))
+	}
 	return nil
 }
 
 // createAtomically creates a directory with the content that fill writes, so that a crash leaves either all of it or nothing.
+// While the temporary directory exists, [pebble.Open] does not create dir.
 func createAtomically(dir string, fill func(dir string) error) error {
-	parent, temp := filepath.Dir(dir), dir+".restoring"
-	if err := platform.MkdirAllSynced(parent, 0o700); err != nil {
-		return err
-	}
-	if isStore, _ := storecmd.IsStore(temp); isStore { // an earlier run was killed, or is still running and holds the lock
-		store, err := storecmd.OpenStore(temp)
-		if err != nil {
-			return fmt.Errorf("cannot replace the directory of an earlier restore: %w", err)
+	parent, temp := filepath.Dir(dir), dir+restoring.DirSuffix
+	cleanUp := os.RemoveAll
+	if _, err := os.Lstat(temp); err == nil { // an earlier run was killed, or is still running and holds the lock
+		cleanUp = emptyDir
+		switch store, err := pebble.Open(temp); {
+		case errors.Is(err, logstore.ErrLocked):
+			return fmt.Errorf("another restore is writing to %s", temp)
+		case err == nil:
+			store.Close() // a damaged store is removed as well
 		}
-		if err := errors.Join(store.Close(), os.RemoveAll(temp)); err != nil {
+		if err := emptyDir(temp); err != nil {
 			return err
 		}
 	}
+	if err := platform.MkdirAllSynced(temp, 0o700); err != nil {
+		return err
+	}
 	if err := fill(temp); err != nil {
-		return errors.Join(err, os.RemoveAll(temp))
+		return errors.Join(err, cleanUp(temp))
 	}
 	if err := os.Rename(temp, dir); err != nil {
 		return err
 	}
 	return platform.SyncDir(parent)
+}
+
+// emptyDir removes the contents of a directory.
+func emptyDir(dir string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+	}
+	return err
 }
