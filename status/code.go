@@ -235,6 +235,14 @@ const CodeNoPreferredLeader Code = "no-preferred-leader"
 
 // Codes of the notes about stores.
 const (
+	// CodeDefinitionsOffline means that a "mosaik node" process has stored the definitions of run-time collections, and that they
+	// have not been online since it started. It appears in the notes of the node.
+	CodeDefinitionsOffline Code = "definitions-offline"
+	// CodeDefinitionsUnknown means that a "mosaik node" process has not reached a quorum, so it cannot tell whether run-time
+	// collections exist. It appears in the notes of the node.
+	CodeDefinitionsUnknown Code = "definitions-unknown"
+	// CodeRestoreUnused means that a node's store holds restored groups that no program has opened. It appears in the notes of the node.
+	CodeRestoreUnused Code = "restore-unused"
 	// CodeDiskFull means that the free space of a node's store is below its reserve. It appears in the notes of the node.
 	CodeDiskFull Code = "disk-full"
 	// CodeDataDamaged means that entry files or snapshots of a member are damaged or missing. It appears in the notes of the

@@ -143,6 +143,16 @@ var advice = map[status.Code]Advice{
 	status.CodeElectionTimeoutShort: {
 		Action: "Start the node with an ElectionTimeout of more than two of the leader's heartbeat intervals.",
 	},
+	status.CodeDefinitionsOffline: {
+		Action: "No action is needed if the nodes are still starting. Otherwise the status of map mosaik.meta shows why it is offline.",
+	},
+	status.CodeDefinitionsUnknown: {
+		Action: `Start a majority of the "mosaik node" processes, and check that they can reach each other.`,
+	},
+	status.CodeRestoreUnused: {
+		Action: `Open each group in a program, with a flag of "mosaik node", or with "mosaik collection create". ` +
+			`If a group is not needed, stop the node and remove it with "mosaik store delete".`,
+	},
 	status.CodeUnjoinedGroups: {
 		Action: "No action is needed if the program is still starting. Otherwise stop the node and list the groups with " +
 			`"mosaik store list".`,
@@ -400,6 +410,9 @@ var notes = map[status.Code]Note{
 	status.CodeSettingsDiffer:       {"settings", Info, "the settings of {who} differ from the settings of {group}"},
 	status.CodeElectionTimeoutShort: {"settings", Info, "the ElectionTimeout of {who} is too short for {group}"},
 	status.CodeUnjoinedGroups:       {"orphans", Info, "the store of {who} has groups that the node has not joined"},
+	status.CodeRestoreUnused:        {"orphans", Warn, "the store of {who} has restored groups that no program has opened"},
+	status.CodeDefinitionsOffline:   {OtherKind, Warn, "the stored run-time collections are not open on {who}"},
+	status.CodeDefinitionsUnknown:   {OtherKind, Warn, "the run-time collections are unavailable on {who}"},
 	status.CodeNameReused:           {OtherKind, Info, "{who} knows another group with the name of {group}"},
 	status.CodeTimeBehind:           {"clock", Warn, "the time of {group} is behind the clock of {who}"},
 	status.CodeTimeAhead:            {"clock", Warn, "the time of {group} is ahead of the clock of {who}"},
