@@ -220,7 +220,7 @@ func asBadBackup(err error) error {
 func (s *stagedRestore) commit() error {
 	err := s.image.Commit(s.meta)
 	if err == nil {
-		err = host.WriteNote(s.store, s.group, host.Note{Name: s.info.Name, ID: s.group})
+		err = host.WriteNote(s.store, s.group, host.Note{Name: s.info.Name, ID: s.group, Restored: true})
 	}
 	if err != nil {
 		return fmt.Errorf("group %s: %w", s.group.Short(), err)

@@ -18,6 +18,7 @@ type Note struct {
 	Online bool  // whether the group has been online on this node under that ID
 
 	TimeBehind bool // see [core.Config.TimeWasBehind]
+	Restored   bool // the store holds a backup, and the node has not joined the group since the restore
 }
 
 const noteHeaderSize = 1 + 1 + id.Size
@@ -26,6 +27,7 @@ const noteHeaderSize = 1 + 1 + id.Size
 const (
 	noteOnline = 1 << iota
 	noteTimeBehind
+	noteRestored
 )
 
 func (n *Note) encode() []byte {
@@ -36,6 +38,9 @@ func (n *Note) encode() []byte {
 	}
 	if n.TimeBehind {
 		b[1] |= noteTimeBehind
+	}
+	if n.Restored {
+		b[1] |= noteRestored
 	}
 	return append(append(b, n.ID[:]...), n.Name...)
 }
@@ -52,7 +57,7 @@ func ReadNote(store logstore.Store, group id.ID) (n Note, err error) {
 	}
 	return Note{
 		Name: string(b[noteHeaderSize:]), ID: id.ID(b[2:noteHeaderSize]),
-		Online: b[1]&noteOnline != 0, TimeBehind: b[1]&noteTimeBehind != 0,
+		Online: b[1]&noteOnline != 0, TimeBehind: b[1]&noteTimeBehind != 0, Restored: b[1]&noteRestored != 0,
 	}, nil
 }
 
