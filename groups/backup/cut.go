@@ -91,6 +91,9 @@ func (c *cut) noteUnusedExclusions() {
 	var known []capture.Group
 	for _, l := range c.listings {
 		known = slices.Concat(known, l.Joined, l.Elsewhere)
+		for _, g := range l.Stored {
+			known = append(known, g.Group)
+		}
 	}
 	for _, name := range c.excluded {
 		if !slices.ContainsFunc(known, func(g capture.Group) bool { return hasName(g, name) }) {
@@ -116,6 +119,7 @@ func (c *cut) close() {
 func (c *cut) attempt(ctx context.Context) error {
 	c.members = c.choose(ctx)
 	outdated, err := c.step(ctx, capture.Request{Op: capture.OpPrepare})
+	err = cmp.Or(err, c.checkStarted())
 	if err != nil {
 		return err
 	}
@@ -144,7 +148,7 @@ func (c *cut) choose(ctx context.Context) (members []*member) {
 	candidates, elsewhere := make(map[id.ID][]*member), make(map[id.ID]capture.Group)
 	for i, p := range c.providers {
 		l, err := p.list(ctx)
-		if err == nil {
+		if err == nil || c.listings[i].Joined == nil {
 			c.listings[i] = l
 		}
 		for _, g := range c.listings[i].Joined { // the groups of a node that has stopped are still expected
@@ -166,6 +170,10 @@ func (c *cut) choose(ctx context.Context) (members []*member) {
 		} else {
 			omitted = append(omitted, omission)
 		}
+	}
+	for group, g := range c.notRunning() {
+		delete(elsewhere, group)
+		omitted = append(omitted, c.omitStored(g))
 	}
 	for g := range maps.Values(elsewhere) {
 		if !c.excludes(g) {

@@ -10,10 +10,12 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/capture"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // provider is a node that provides the states of its groups.
 type provider interface {
+	// list returns the node's groups. With an error, it returns the groups that the node reported before the backup.
 	list(ctx context.Context) (capture.Listing, error)
 	// step sends capture.OpPrepare, OpHold or OpRelease.
 	step(ctx context.Context, req capture.Request) []capture.Result
@@ -33,43 +35,48 @@ func openProviders(ctx context.Context, net *mosaik.Network, o *options) (provid
 		}
 	}
 	if server, ok := n.BackupServer(); ok {
-		providers = append(providers, session{capture.Pipe(server.ServeBackup)})
+		providers = append(providers, &session{capture.Pipe(server.ServeBackup), net.Status().Groups})
 	}
 	for _, other := range others {
 		if other.Err != nil {
 			notes = append(notes, other.Err.Error())
-		}
-		if len(other.Groups) == 0 {
 			continue
 		}
 		switch conn, err := n.OpenBackupSession(ctx, other.ID); {
+		case err != nil && len(other.Groups) == 0: // a node accepts the session if it has stored groups
 		case errors.Is(err, node.ErrNoBackupSessions):
 			providers = append(providers, &outdatedNode{n, other})
 		case err != nil:
 			providers = append(providers, &unusableNode{outdatedNode{n, other}, fmt.Errorf("node %s: %w", other.ID.Short(), err)})
 		default:
-			providers = append(providers, session{capture.NewClient(conn)})
+			providers = append(providers, &session{capture.NewClient(conn), other.Groups})
 		}
 	}
 	return providers, notes, nil
 }
 
 // session is a provider that runs this release or a later one.
-type session struct{ *capture.Client }
-
-func (s session) list(ctx context.Context) (l capture.Listing, err error) {
-	err = s.Call(ctx, capture.Request{Op: capture.OpList}, &l)
-	return l, err
+type session struct {
+	*capture.Client
+	reported []status.Group // from the node's status before the backup
 }
 
-func (s session) step(ctx context.Context, req capture.Request) []capture.Result {
+func (s *session) list(ctx context.Context) (l capture.Listing, err error) {
+	err = s.Call(ctx, capture.Request{Op: capture.OpList}, &l)
+	if err != nil {
+		return listingOf(s.reported), err
+	}
+	return l, nil
+}
+
+func (s *session) step(ctx context.Context, req capture.Request) []capture.Result {
 	return s.Results(ctx, req)
 }
 
-func (s session) saved(group id.ID) savedState { return &markedState{client: s.Client, group: group} }
+func (s *session) saved(group id.ID) savedState { return &markedState{client: s.Client, group: group} }
 
 // record ignores errors, because the backup is complete.
-func (s session) record(ctx context.Context, groups []id.ID, at time.Time) {
+func (s *session) record(ctx context.Context, groups []id.ID, at time.Time) {
 	_ = s.Copy(ctx, capture.Request{Op: capture.OpRecord, Groups: groups, Time: at}, new(counter))
 }
 
@@ -79,11 +86,15 @@ type outdatedNode struct {
 	node.LocalNode
 }
 
-func (n *outdatedNode) list(context.Context) (l capture.Listing, _ error) {
-	for _, g := range n.Groups {
+func (n *outdatedNode) list(context.Context) (capture.Listing, error) {
+	return listingOf(n.Groups), nil
+}
+
+func listingOf(joined []status.Group) (l capture.Listing) {
+	for _, g := range joined {
 		l.Joined = append(l.Joined, capture.Group{ID: g.ID, Name: g.Name, Online: g.Online})
 	}
-	return l, nil
+	return l
 }
 
 func (n *outdatedNode) step(_ context.Context, req capture.Request) []capture.Result {

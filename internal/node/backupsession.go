@@ -49,9 +49,13 @@ type BackupServer interface {
 // ErrNoBackupSessions reports that a node runs a release that has only [Node.BackupOf].
 var ErrNoBackupSessions = errors.New("the node runs an earlier release")
 
-// BackupServer returns the node's group service, or false if the node has never joined a group.
+// BackupServer returns the node's group service, or false if the node has neither joined nor stored a group.
 func (n *Node) BackupServer() (server BackupServer, ok bool) {
-	err := withService(n, func(_ context.Context, s BackupServer) error {
+	_, err := n.LoadStoredGroups()
+	if err != nil {
+		n.Logger.Warn("cannot list the stored groups for a backup", "err", err)
+	}
+	err = withService(n, func(_ context.Context, s BackupServer) error {
 		server = s
 		return nil
 	})

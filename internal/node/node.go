@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -106,6 +107,9 @@ type Node struct {
 	Disc   *discovery.Discovery // the public side of discovery
 	Agent  agent.Agent          // the side of discovery that the node and its services use
 	Tracer *tracing.Tracer      // nil if tracing is disabled
+
+	// OpeningStored is set on a storage node until it has opened the run-time collections in its store, which needs a quorum.
+	OpeningStored atomic.Bool
 
 	metrics       *metrics
 	statusLimiter *statusLimiter // limits incoming status requests

@@ -45,6 +45,15 @@ type Request struct {
 type Listing struct {
 	Joined    []Group `json:"joined"`
 	Elsewhere []Group `json:"elsewhere"` // groups that only its peers have joined
+
+	Stored []StoredGroup `json:"stored,omitzero"` // groups in its stores that are not running
+}
+
+// StoredGroup is a group that a node has stored and does not run.
+type StoredGroup struct {
+	Group
+	Restored bool `json:"restored,omitzero"` // it is a backup that no program has opened
+	Starting bool `json:"starting,omitzero"` // the node is starting, and may be about to open it
 }
 
 // Group is a group in a Listing.

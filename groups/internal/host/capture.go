@@ -63,7 +63,7 @@ func (x *captureSession) reset() {
 func (x *captureSession) handle(ctx context.Context, req *capture.Request, w io.Writer) (any, error) {
 	switch req.Op {
 	case capture.OpList:
-		return x.list(), nil
+		return x.list()
 	case capture.OpPrepare:
 		return x.prepare(ctx, req), nil
 	case capture.OpHold:
@@ -116,10 +116,16 @@ func readSaved(ctx context.Context, m *mark, req *capture.Request, w io.Writer) 
 	return nil, fmt.Errorf("unknown operation %.20q", req.Op)
 }
 
-func (x *captureSession) list() *capture.Listing {
-	l := new(capture.Listing)
+func (x *captureSession) list() (*capture.Listing, error) {
+	starting := x.svc.starting() // read first, so that a group that opens during the listing counts as starting or running
+	running := x.svc.allGroups()
+	stored, err := x.svc.listStored(running, starting)
+	if err != nil {
+		return nil, err
+	}
+	l := &capture.Listing{Stored: stored}
 	known := make(map[id.ID]bool)
-	for _, g := range x.svc.allGroups() {
+	for _, g := range running {
 		known[g.ID()] = true
 		l.Joined = append(l.Joined, capture.Group{ID: g.ID(), Name: g.Name(), Online: g.State().Online})
 	}
@@ -131,7 +137,7 @@ func (x *captureSession) list() *capture.Listing {
 			}
 		}
 	}
-	return l
+	return l, nil
 }
 
 func (x *captureSession) prepare(ctx context.Context, req *capture.Request) []capture.Result {

@@ -60,6 +60,7 @@
 //	compare.go                  comparisons of states; compare_report.go has their messages
 //	storage.go, note.go         the log and the group's note in the store
 //	inventory.go, offline.go    stored groups that are not joined; stores of stopped nodes
+//	unjoined.go                 how the status and backups report those groups
 //	nameclash.go, normalize.go  groups with similar names and different IDs
 //	metrics.go, trace.go        metrics and spans
 //	capture.go, mark.go         states for a backup of several groups

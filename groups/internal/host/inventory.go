@@ -162,6 +162,11 @@ func (s *Service) warnOrphans(ctx context.Context, store logstore.Store) {
 	if !backoff.Sleep(ctx, orphanDelay) {
 		return
 	}
+	for s.node.OpeningStored.Load() {
+		if !backoff.Sleep(ctx, orphanDelay) {
+			return
+		}
+	}
 	if orphans, _ := s.stores.orphans(store); len(orphans) > 0 {
 		s.log.Warn("the store holds "+describeOrphans(orphans), "groups", orphans)
 	}
@@ -171,7 +176,7 @@ func (s *Service) warnOrphans(ctx context.Context, store logstore.Store) {
 // the store, and after orphanDelay otherwise.
 func (gs *groupStore) orphanNote() string {
 	others, delayPassed := gs.g.svc.stores.orphans(gs.g.cfg.Storage)
-	if len(others) == 0 || !gs.fresh && !delayPassed {
+	if len(others) == 0 || !gs.fresh && (!delayPassed || gs.g.svc.node.OpeningStored.Load()) {
 		return ""
 	}
 	if !gs.fresh {

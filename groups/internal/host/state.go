@@ -226,6 +226,9 @@ func (l *loop) bondsChanged() {
 // Describe adds the stores and the groups to the node's status. Offline groups come first and replaced groups last.
 func (s *Service) Describe(n *status.Node) {
 	s.describeStores(n)
+	if note := s.unusedRestoreNote(); note != "" {
+		n.Notes, n.NoteCodes = append(n.Notes, note), append(n.NoteCodes, status.CodeRestoreUnused)
+	}
 	for _, g := range s.allGroups() {
 		n.Groups = append(n.Groups, g.describe())
 	}

@@ -1,0 +1,46 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// StoredGroup is a group in one of a node's durable stores.
+type StoredGroup struct {
+	ID       id.ID
+	Name     string // such as "log orders"; empty if the store does not record it
+	Restored bool   // the store holds a backup that no program has opened
+}
+
+// StartGroups attaches the group service, and makes it list the groups in Config.Storage. Package groups sets this variable.
+var StartGroups func(*Node) error
+
+// LoadStoredGroups returns the ids of the groups in Config.Storage. If there are any, it starts the group service, which then
+// reports them although the node has not joined a group.
+func (n *Node) LoadStoredGroups() ([]id.ID, error) {
+	lister, ok := n.Storage.(logstore.Lister)
+	if !ok {
+		return nil, nil
+	}
+	all, err := lister.Groups()
+	if err == nil && len(all) > 0 && StartGroups != nil {
+		err = StartGroups(n)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list the groups of the store: %w", err)
+	}
+	return all, nil
+}
+
+// UnjoinedGroups returns the stored groups that the node has not joined since it started. The result is empty until the node
+// has joined a group or called [Node.LoadStoredGroups].
+func (n *Node) UnjoinedGroups() (groups []StoredGroup) {
+	_ = withService(n, func(_ context.Context, s interface{ UnjoinedGroups() []StoredGroup }) error {
+		groups = s.UnjoinedGroups()
+		return nil
+	})
+	return groups
+}
