@@ -201,12 +201,12 @@ func (hc *handleCache) drop(match func(collectionKey) bool) {
 
 // checkExists returns an error if no node has the collection, so that a mistyped name does not create a new collection.
 // Collections configured with [Collection] are exempt. If no node has any collection, the server cannot distinguish a wrong
-// name from an outage, and reports the outage.
+// name from an outage, and reports the outage. It does the same until it has read the definitions of run-time collections.
 func (s *server) checkExists(ctx context.Context, k *kind, key collectionKey) error {
 	if s.options.collections[key] != nil || s.isRuntime(key) {
 		return nil
 	}
-	return s.awaitDiscovery(ctx, func() error {
+	missing := s.awaitDiscovery(ctx, func() error {
 		what, names := strings.TrimSuffix(k.path, "s"), s.advertised(k.namesAt)
 		switch {
 		case slices.Contains(names, key.name):
@@ -216,4 +216,15 @@ func (s *server) checkExists(ctx context.Context, k *kind, key collectionKey) er
 		}
 		return unknownName(what, key.name, names)
 	})
+	if missing == nil {
+		return nil
+	}
+	defined, err := s.definedNames(ctx, k)
+	switch {
+	case err != nil || slices.Contains(defined, key.name):
+		return err
+	case slices.Contains(s.unopenedNames(k), key.name):
+		return errorf(functions.Unavailable, "the %s %.80q is in the store of this node, but no program has opened it", k.Name, key.name)
+	}
+	return missing
 }

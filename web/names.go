@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 const (
@@ -121,9 +122,36 @@ func (s *server) requiredCredentials(ctx context.Context, k *kind, name string) 
 
 // listRoute returns the route that lists the collections of kind k.
 func (k *kind) listRoute() *route {
-	return &route{method: "GET", path: "api/" + k.path, summary: "List the " + k.path + " of the network", response: names{}, serve: func(_ context.Context, c *call) (response, error) {
-		return response{value: names{c.visible(k.Name, c.advertised(k.namesAt))}}, nil
+	return &route{method: "GET", path: "api/" + k.path, summary: "List the " + k.path + " of the network", response: names{}, serve: func(ctx context.Context, c *call) (response, error) {
+		defined, err := c.definedNames(ctx, k)
+		if err != nil {
+			return response{}, err
+		}
+		all := append(c.advertised(k.namesAt), slices.Concat(defined, c.unopenedNames(k))...)
+		slices.Sort(all)
+		return response{value: names{c.visible(k.Name, slices.Compact(all))}}, nil
 	}}
+}
+
+// definedNames returns the run-time collections of kind k. It fails if the server cannot tell within definitionTimeout.
+func (s *server) definedNames(ctx context.Context, k *kind) ([]string, error) {
+	if s.meta == nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, definitionTimeout)
+	defer cancel()
+	defined, err := s.meta.Names(ctx, k.Name)
+	return defined, metastoreProblem(err)
+}
+
+// unopenedNames returns the collections of kind k that the node has stored, but has not opened since it started.
+func (s *server) unopenedNames(k *kind) (out []string) {
+	for _, g := range node.Of(s.net).UnjoinedGroups() {
+		if name, ok := strings.CutPrefix(g.Name, k.Name+" "); ok {
+			out = append(out, name)
+		}
+	}
+	return out
 }
 
 // remainingDiscovery returns how much of discoveryTimeout is left. The result is negative once it has elapsed.

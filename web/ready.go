@@ -22,7 +22,8 @@ const (
 
 // Ready reports whether a handler that [Handler] has returned can serve requests, for the readiness check of a load
 // balancer. It returns nil if a linearizable read of some collection succeeds within 1.5 s, or if the node has never seen a
-// collection. So one collection that has lost its quorum does not take all servers out of service.
+// collection. So one collection that has lost its quorum does not take all servers out of service. With [RuntimeCollections],
+// Ready also fails while the handler knows that definitions exist but has not read them.
 func Ready(ctx context.Context, handler http.Handler) error {
 	s, ok := handler.(*server)
 	if !ok {
@@ -38,12 +39,15 @@ func Ready(ctx context.Context, handler http.Handler) error {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	defer cancel()
+	_, err := s.definedNames(ctx, mapKind)
+	if err != nil {
+		return err
+	}
 	targets := s.readyTargets()
 	results := make(chan error, len(targets))
 	for key, k := range targets {
 		probes.Go(func() { results <- s.probe(ctx, k, key) })
 	}
-	var err error
 	for range targets {
 		err = <-results
 		if err == nil {

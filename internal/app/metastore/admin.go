@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -71,7 +72,10 @@ func (s *Store) List(ctx context.Context) ([]Definition, error) {
 	if err := s.Sync(ctx); err != nil {
 		return nil, err
 	}
-	replicated := s.replicated(ctx) // before the read, so that a new run-time collection is not mistaken for a flag
+	replicated, err := s.replicated(ctx) // before the read, so that a new run-time collection is not mistaken for a flag
+	if err != nil {
+		return nil, err
+	}
 	m, err := s.read(ctx)
 	if err != nil {
 		return nil, err
@@ -97,7 +101,8 @@ func (s *Store) Get(ctx context.Context, key Key) (Definition, error) {
 	if err := s.awaitStorageNode(ctx); err != nil {
 		return Definition{}, err
 	}
-	for flagged, probed := false, false; ; flagged, probed = s.replicated(ctx)[key], true {
+	var replicated map[Key]bool // nil until the storage nodes have been asked
+	for {
 		m, err := s.read(ctx)
 		if err != nil {
 			return Definition{}, err
@@ -109,10 +114,14 @@ func (s *Store) Get(ctx context.Context, key Key) (Definition, error) {
 		switch {
 		case r.exists():
 			return definitionOf(m, key, &r), nil
-		case r.State == 0 && flagged:
+		case r.State == 0 && replicated[key]:
 			return flagDefinition(key), nil
-		case r.State != 0 || probed:
+		case r.State != 0 || replicated != nil:
 			return Definition{}, fmt.Errorf("the %v %w", key, ErrNotFound)
+		}
+		replicated, err = s.replicated(ctx)
+		if err != nil {
+			return Definition{}, err
 		}
 	}
 }
@@ -128,6 +137,9 @@ func (s *Store) Create(ctx context.Context, key Key, config Config) (Definition,
 		return Definition{}, err
 	}
 	d, err := s.Get(ctx, key)
+	for errors.Is(err, ErrUnavailable) && !s.required.Load() && !s.view.Load().synced && backoff.Sleep(ctx, probeInterval) {
+		d, err = s.Get(ctx, key) // The nodes of a new network may still be starting.
+	}
 	switch existing := (Config{d.Values, d.Quota, d.Bound, d.Policy, d.KeepBytes, d.KeepFor}); {
 	case err == nil && !existing.includes(config):
 		return d, fmt.Errorf("the %v %w", key, ErrExists)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // KeeperConfig configures a [Keeper].
@@ -101,11 +102,17 @@ func (k *Keeper) dispatch(ctx context.Context, m *recordMap, wg *sync.WaitGroup,
 	k.started = true
 	k.mu.Unlock()
 	// Stored collections open first, because a node warns if it joins a new group while its store has unused groups.
+	n := node.Of(k.store.net)
+	unjoined := n.UnjoinedGroups()
 	for _, w := range added {
-		if r, _ := m.Get(w.key.mapKey()); r.State != stateRemoved && r.Epoch != 0 && k.epochs.get(w.key) == r.Epoch {
+		r, _ := m.Get(w.key.mapKey())
+		epoch, group := k.epochs.get(w.key), k.store.groupOf(w.key)
+		restored := epoch == 0 && slices.ContainsFunc(unjoined, func(g node.StoredGroup) bool { return g.ID == group })
+		if r.State != stateRemoved && r.Epoch != 0 && (epoch == r.Epoch || restored) {
 			_ = w.open(ctx, &r) // the worker repeats it and logs the error
 		}
 	}
+	n.OpeningStored.Store(false)
 	for _, w := range added {
 		wg.Go(func() { w.run(ctx) })
 	}
@@ -128,9 +135,12 @@ func (k *Keeper) Ready() error {
 	if err := k.store.Ready(); err != nil {
 		return err
 	}
+	if k.store.searching() {
+		return errors.New(searchingReason)
+	}
 	// A node that expects other members but has no flags exists for the run-time collections, and may not know them yet.
 	if k.store.opts.Members > 1 && len(k.config.Flagged) == 0 && !k.store.discovered() && !k.store.bootstrapping.Load() {
-		return errors.New("looking for the other nodes")
+		return errors.New(searchingReason)
 	}
 	k.mu.Lock()
 	started, workers := k.started, slices.Collect(maps.Values(k.workers))

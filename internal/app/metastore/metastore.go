@@ -21,7 +21,6 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
@@ -90,8 +89,9 @@ type view struct {
 	// synced is set once the replica has caught up. A replica below version has since been reset, and is replaying.
 	synced  bool
 	version collections.Version
-	// absent is set if no known node has bootstrapped the map.
+	// absent is set if no known node has bootstrapped or stored the map. checked lists the peers that advertised it then.
 	absent  bool
+	checked []id.PeerID
 	changed chan struct{} // closed when the view is replaced
 }
 
@@ -105,26 +105,27 @@ func Open(net *mosaik.Network, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	all, err := node.Of(net).LoadStoredGroups()
+	if err != nil {
+		return nil, err
+	}
+	stored := slices.Contains(all, group)
 	return node.Attach(node.Of(net), "metastore "+group.String(), func(n *node.Node) (*Store, error) {
-		stored := false
-		if lister, ok := n.Storage.(logstore.Lister); ok {
-			all, err := lister.Groups()
-			if err != nil {
-				return nil, fmt.Errorf("list the groups of the store: %w", err)
-			}
-			stored = slices.Contains(all, group)
-		}
 		ctx, cancel := context.WithCancel(context.Background())
 		s := &Store{net: net, opts: opts, log: n.Logger, group: group, started: time.Now(), cancel: cancel, demand: make(chan struct{}, 1)}
 		s.view.Store(&view{absent: !stored, changed: make(chan struct{})})
+		s.quorumSeen.Store(opts.Members <= 1)
+		if stored {
+			s.RequireRevocations()
+		}
+		if stored && opts.Voter {
+			n.OpeningStored.Store(true) // cleared by the Keeper
+		}
 		s.tasks.Go(func() { s.run(ctx, stored) })
 		s.tasks.Go(func() { s.watchForQuorum(ctx) })
 		return s, nil
 	})
 }
-
-// Describe implements node.Service. The store adds nothing to the node's status.
-func (*Store) Describe(*status.Node) {}
 
 // Close implements node.Service. The node closes the map together with its other groups.
 func (s *Store) Close(context.Context) error {
@@ -157,7 +158,7 @@ func (s *Store) run(ctx context.Context, stored bool) {
 		s.bootstrapping.Store(!stored && s.opts.Voter && !s.bootstrapped(ctx))
 		records, err := collections.NewMap[string, record](s.net, MapName, s.mapOptions()...)
 		if err == nil {
-			err = s.follow(ctx, records)
+			err = s.follow(ctx, records, stored)
 		}
 		if ctx.Err() != nil || errors.Is(err, node.ErrClosed) || errors.Is(err, groups.ErrClosed) {
 			return
@@ -169,9 +170,10 @@ func (s *Store) run(ctx context.Context, stored bool) {
 			}
 			continue
 		}
-		s.publish(view{absent: true})
-		_ = records.Close() // it has no state
-		stored, ignored = false, s.advertisers(s.group)
+		ignored = s.view.Load().checked
+		s.publish(view{absent: true, checked: ignored})
+		_ = records.Close()             // it has no state
+		ignored = slices.Clone(ignored) // awaitNeed modifies it
 	}
 }
 
@@ -224,8 +226,8 @@ func (s *Store) awaitNeed(ctx context.Context, ignored []id.PeerID) bool {
 }
 
 // follow publishes a view after each change of the map. It returns nil if the map should be closed, because no node has
-// bootstrapped it.
-func (s *Store) follow(ctx context.Context, records *recordMap) error {
+// bootstrapped it. A stored map is never absent, and stays open.
+func (s *Store) follow(ctx context.Context, records *recordMap, stored bool) error {
 	s.publish(view{records: records})
 	for lastUse := time.Now(); ; {
 		syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
@@ -242,11 +244,12 @@ func (s *Store) follow(ctx context.Context, records *recordMap) error {
 		if err != nil {
 			return err
 		}
-		absent := records.Status().Group.History == "" && !s.bootstrapped(ctx)
+		checked := s.advertisers(s.group)
+		absent := !stored && records.Status().Group.History == "" && !s.bootstrapped(ctx)
 		if !absent {
 			s.RequireRevocations() // they still exist when the peers that have them stop
 		}
-		s.publish(view{records: records, absent: absent})
+		s.publish(view{records: records, absent: absent, checked: checked})
 		if s.waiting.Load() > 0 {
 			lastUse = time.Now()
 		} else if time.Since(lastUse) > abandonAfter {
@@ -275,13 +278,13 @@ func (s *Store) followChanges(ctx context.Context, records *recordMap) error {
 	return groups.ErrClosed
 }
 
-// bootstrapped reports whether a peer that advertises the map has a history of it, or does not respond.
+// bootstrapped reports whether a peer that advertises the map has a history or a backup of it, or does not respond.
 func (s *Store) bootstrapped(ctx context.Context) bool {
 	peers := s.advertisers(s.group)
 	statuses := s.statusOf(ctx, peers)
 	return len(statuses) < len(peers) || slices.ContainsFunc(statuses, func(n status.Node) bool {
 		g := groupIn(&n, s.group)
-		return g != nil && g.History != ""
+		return g != nil && (g.History != "" || slices.Contains(n.NoteCodes, status.CodeDefinitionsOffline))
 	})
 }
 
@@ -294,6 +297,9 @@ func (s *Store) unavailable() error {
 		if reason := v.records.Status().Reason; reason != "" {
 			return fmt.Errorf("%w: %s", ErrUnavailable, reason)
 		}
+	}
+	if s.searching() {
+		return fmt.Errorf("%w: %s", ErrUnavailable, searchingReason)
 	}
 	return ErrUnavailable
 }
@@ -324,7 +330,7 @@ func (s *Store) settled(ctx context.Context) (*view, error) {
 			return nil, err
 		}
 	}
-	return s.await(ctx, func(v *view) bool { return v.absent && !s.required.Load() || v.current() })
+	return s.awaitKnown(ctx)
 }
 
 // discovered reports whether the replica has caught up, or the search for peers has found none that has the map.

@@ -26,6 +26,8 @@ const (
 	peersTimeout = 8 * time.Second
 	// peersInterval is the time between two status requests during that wait.
 	peersInterval = 25 * time.Millisecond
+	// probeInterval is the time between two status requests to storage nodes that have no quorum.
+	probeInterval = 250 * time.Millisecond
 )
 
 // ErrNoStorageNodes reports that the network has no node that could keep the shared state.
@@ -94,7 +96,10 @@ func (s *Store) watchForQuorum(ctx context.Context) {
 			return
 		}
 	}
-	s.quorumSeen.Store(true)
+	// A node that is starting appears in the catalog shortly before it advertises the groups in its store.
+	if backoff.Sleep(ctx, syncTimeout) {
+		s.quorumSeen.Store(true)
+	}
 }
 
 // statusOf returns the statuses of those nodes that respond.
@@ -168,17 +173,27 @@ func (s *Store) groupOf(key Key) id.ID {
 	return group
 }
 
-// replicated returns the collections that storage nodes with the same access options replicate.
-func (s *Store) replicated(ctx context.Context) map[Key]bool {
+// replicated returns the collections that storage nodes with the same access options replicate. It waits up to readTimeout
+// for a response from a node that knows its collections, and then fails with ErrUnavailable.
+func (s *Store) replicated(ctx context.Context) (map[Key]bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	statuses := s.statusOf(ctx, s.storageNodes())
+	for !slices.ContainsFunc(statuses, knowsDefinitions) {
+		if !backoff.Sleep(ctx, probeInterval) {
+			return nil, errNoQuorum
+		}
+		statuses = s.statusOf(ctx, s.storageNodes())
+	}
 	keys := make(map[Key]bool)
-	for _, n := range s.statusOf(ctx, s.storageNodes()) {
+	for _, n := range statuses {
 		for _, g := range n.Groups {
 			if key := (Key{g.Collection.Kind, g.Collection.Name}); key.Name != "" && g.Role != "observer" && g.ID != s.group && g.ID == s.groupOf(key) {
 				keys[key] = true
 			}
 		}
 	}
-	return keys
+	return keys, nil
 }
 
 // usedByProgram reports whether a peer other than a storage node has a collection open.

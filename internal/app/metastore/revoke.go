@@ -116,5 +116,6 @@ func (s *Store) warnWithoutStorageNodes() {
 
 // Settled reports whether [Store.Revoked] would return without waiting.
 func (s *Store) Settled() bool {
-	return s.view.Load().current() || s.discovered() && !s.expectsMap()
+	v := s.view.Load()
+	return v.current() || s.discovered() && !s.expectsMap() && s.isAbsent(v)
 }

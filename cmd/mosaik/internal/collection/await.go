@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -99,10 +100,19 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *j
 		case timedOut && o.nodes == 0:
 			return fmt.Errorf("no program in network %q serves a %s %q, and %w", c.Network, k.Name, c.Name, inspect.NotFound(net, c.Wait))
 		case timedOut:
+			_, err := metastore.Probe(ctx, net, metastore.Key{Kind: k.Name, Name: c.Name})
+			if err != nil {
+				return fmt.Errorf("cannot find the %s %q: %w", k.Name, c.Name, err)
+			}
 			return fmt.Errorf("no program in network %q serves a %s %q: %s", c.Network, k.Name, c.Name, o.alternatives(k.Name))
 		case !o.found() && o.nodes > 0 && !logged:
 			logged = true
-			fmt.Fprintf(c.Log, "mosaik: waiting %s for the %s %q: network %q does not have it; %s\n", humanize.Duration(c.Wait), k.Name, c.Name, c.Network, o.alternatives(k.Name))
+			why := fmt.Sprintf("network %q does not have it; %s", c.Network, o.alternatives(k.Name))
+			_, err := metastore.Probe(ctx, net, metastore.Key{Kind: k.Name, Name: c.Name})
+			if err != nil {
+				why = err.Error()
+			}
+			fmt.Fprintf(c.Log, "mosaik: waiting %s for the %s %q: %s\n", humanize.Duration(c.Wait), k.Name, c.Name, why)
 		}
 	}
 }
@@ -110,9 +120,29 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *j
 // maxKeeperSearch limits how long [IsKept] waits for the first round of discovery.
 const maxKeeperSearch = time.Second
 
-// IsKept reports whether a storage node replicates a collection. It returns false if no such node is known after the
+// IsKept reports whether a storage node replicates a collection. While the reachable storage nodes cannot tell, it logs the reason
+// and waits. If ctx ends that wait, the result is true, so that the caller does not bootstrap a second history.
+func IsKept(ctx context.Context, net *mosaik.Network, kind, name string, log io.Writer) bool {
+	if isAdvertised(ctx, net, kind, name) {
+		return true
+	}
+	for first := true; ; first = false {
+		kept, err := metastore.Probe(ctx, net, metastore.Key{Kind: kind, Name: input.Text(name)})
+		if err == nil {
+			return kept || !first && ctx.Err() != nil
+		}
+		if first {
+			fmt.Fprintf(log, "mosaik: waiting for the %s %q: %v\n", kind, name, err)
+		}
+		if !backoff.Sleep(ctx, checkInterval) {
+			return true
+		}
+	}
+}
+
+// isAdvertised reports whether a storage node advertises a collection. It returns false if no such node is known after the
 // first round of discovery or after one second, or if ctx is done first.
-func IsKept(ctx context.Context, net *mosaik.Network, kind, name string) bool {
+func isAdvertised(ctx context.Context, net *mosaik.Network, kind, name string) bool {
 	ctx, cancel := context.WithTimeout(ctx, maxKeeperSearch)
 	defer cancel()
 	for {

@@ -185,8 +185,15 @@ func (cfg *Config) optionsFor(kind string) []collections.Option {
 
 // openCollections opens the configured collections as a voter, without knowing their types.
 func (d *daemon) openCollections() error {
+	if err := d.checkRestoredDefinitions(); err != nil {
+		return err
+	}
 	for _, c := range d.cfg.Collections {
+		stored := d.unjoined(c)
 		h, err := jsoncollection.KindOf(c.Kind).Replica(d.net, c.Name, append(d.cfg.optionsFor(c.Kind), collections.Voter())...)
+		if err == nil && len(d.unjoined(c)) == len(stored) { // The collection uses none of them, not even under a former id.
+			err = rejectRestored(stored)
+		}
 		if err != nil {
 			return fmt.Errorf("open %s: %w", c.label(), err)
 		}

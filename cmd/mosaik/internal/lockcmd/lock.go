@@ -173,7 +173,7 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *l
 		}
 	}
 	// Any other member may be a command that is about to exit, so the holder then needs its own replica.
-	asClient := flags.join || collection.IsKept(waitCtx, lock.net, lock.kind().Name, lock.name)
+	asClient := flags.join || collection.IsKept(waitCtx, lock.net, lock.kind().Name, lock.name, cmd.ErrOrStderr())
 	var lease *collections.Lease
 	var err error
 	if asClient {
