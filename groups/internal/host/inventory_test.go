@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // listingStore is a durable store that lists a fixed set of groups.
@@ -32,7 +33,7 @@ func TestOrphanedGroupsAreReported(t *testing.T) {
 			logged bool
 		}{{[]id.ID{wrong}, true}, {[]id.ID{wrong, right}, false}} {
 			var log bytes.Buffer
-			s := &Service{log: slog.New(slog.NewTextHandler(&log, nil))}
+			s := &Service{node: new(node.Node), log: slog.New(slog.NewTextHandler(&log, nil))}
 			for i, g := range c.joins {
 				if x, err := s.stores.join(store, g, id.ID{}, nil); err != nil || x.first != (i == 0) || x.fresh {
 					t.Errorf("join %d: %+v, %v", i, x, err)
