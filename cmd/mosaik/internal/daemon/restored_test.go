@@ -140,6 +140,9 @@ func TestRestoredBehindFirewall(t *testing.T) {
 			t.Errorf("a backup without a quorum has succeeded: %+v", m)
 		}
 		checks.Wait()
+		if open := nodes[1].Status().Groups; len(open) != 2 || s.meta(nodes[1]).Ready() == nil {
+			t.Errorf("the node without peers no longer waits for its definitions; it has %d groups open", len(open))
+		}
 		if st := nodes[0].Status(); slices.Contains(st.NoteCodes, status.CodeRestoreUnused) || slices.Contains(st.Groups[0].NoteCodes, status.CodeUnjoinedGroups) {
 			t.Errorf("the status calls the waiting collection unused: %v", st)
 		}
