@@ -57,8 +57,18 @@ func Backend[B any](handle any) B { return handle.(interface{ adminBackend() any
 type Replica interface {
 	Configure(context.Context, Settings) error
 	GroupTime() time.Time
+	AdvanceTime(context.Context) error
 	Leave(context.Context) error
+	ServeClients(bool)
 }
+
+// AdvanceTime advances the time of a replica's group; see groups.Group.AdvanceTime.
+func AdvanceTime(ctx context.Context, handle any) error {
+	return Backend[Replica](handle).AdvanceTime(ctx)
+}
+
+// ServeClients sets whether clients can use an open replica, which is the default. Each call must change the setting.
+func ServeClients(handle any, serve bool) { Backend[Replica](handle).ServeClients(serve) }
 
 // Leave removes a replica from its group; see groups.Group.Leave.
 func Leave(ctx context.Context, handle any) error { return Backend[Replica](handle).Leave(ctx) }

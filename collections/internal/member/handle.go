@@ -84,6 +84,18 @@ type Txn interface {
 // GroupTime implements collectionadmin.Replica.
 func (c *member) GroupTime() time.Time { return c.group.Time() }
 
+// AdvanceTime implements collectionadmin.Replica.
+func (c *member) AdvanceTime(ctx context.Context) error { return c.group.AdvanceTime(ctx) }
+
+// ServeClients implements collectionadmin.Replica.
+func (c *member) ServeClients(serve bool) {
+	if serve {
+		c.startServing()
+	} else {
+		c.stopServing()
+	}
+}
+
 // Leave implements collectionadmin.Replica.
 func (c *member) Leave(ctx context.Context) error { return c.group.Leave(ctx) }
 
