@@ -199,7 +199,7 @@ func (s *Store) replicated(ctx context.Context) (map[Key]bool, error) {
 // usedByProgram reports whether a peer other than a storage node has a collection open.
 func (s *Store) usedByProgram(key Key) bool {
 	storageNodes := s.storageNodes()
-	return slices.ContainsFunc(s.advertisers(s.groupOf(key)), func(p id.PeerID) bool { return !slices.Contains(storageNodes, p) })
+	return slices.ContainsFunc(s.holders(s.groupOf(key)), func(p id.PeerID) bool { return !slices.Contains(storageNodes, p) })
 }
 
 // warnOfOtherAccess logs a warning and returns true if a storage node has the map with other access options. The caller

@@ -25,7 +25,8 @@ func (w *worker) storedByProgram() bool { return w.records.Has(w.key.programKey(
 
 // recordPrograms records that a program has stored the collection, if one of its members on disk is not a storage node.
 func (w *worker) recordPrograms(ctx context.Context) error {
-	known := slices.Concat(w.storageNodes, w.keeper.store.storageNodes(), w.keeper.store.restorers())
+	restore, _ := w.records.Get(w.key.restoreKey())
+	known := slices.Concat(w.storageNodes, w.keeper.store.storageNodes(), w.keeper.store.restorers(), restore.Flagged)
 	for _, m := range w.records.Status().Group.Members {
 		if m.Preference != groups.Observer {
 			known = append(known, m.Peer)

@@ -18,6 +18,9 @@ const (
 	collectionPrefix = "collection/"
 	// programPrefix is followed by KIND/NAME of a collection that a program has stored. The record is zero.
 	programPrefix = "program/"
+	// restorePrefix is followed by KIND/NAME of a restored collection. The record has the Epoch of the definition, and the
+	// restoring node in Flagged. Its State is stateCreating until the restore is committed, and then stateActive.
+	restorePrefix = "restore/"
 	// revokedPrefix is followed by the id of a token. The record has only a Revision, which is the expiry of the token in
 	// Unix seconds, or zero if that is unknown.
 	revokedPrefix = "revoked/"

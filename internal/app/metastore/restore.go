@@ -1,6 +1,7 @@
 package metastore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,10 +15,13 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // A backup becomes a run-time collection as follows. The restoring node bootstraps the collection from the backup, as its only
-// member. It then creates the definition, so that the storage nodes join and fetch the state, and finally leaves the group.
+// member. It then stages the definition, so that the storage nodes join and fetch the state. Finally it leaves the group and
+// commits the restore; see staging.go.
 
 // RestoreTag marks the peer entry of a node that calls [Store.Restore], so that it is not taken for a program.
 const RestoreTag = "mosaik-restore"
@@ -25,12 +29,12 @@ const RestoreTag = "mosaik-restore"
 const (
 	// restorePollInterval is the time between two checks of the storage nodes during a restore.
 	restorePollInterval = 200 * time.Millisecond
-	// rollbackTimeout limits the deletion of a collection whose restore has failed.
-	rollbackTimeout = 20 * time.Second
+	// finishTimeout limits each step that commits or discards a restore. Cancellation does not interrupt these steps.
+	finishTimeout = 20 * time.Second
 )
 
-// ErrRestoreUnfinished reports that the collection depends on [Restore.Scratch]. A further call of [Store.Restore] with that
-// store and the same node identity continues.
+// ErrRestoreUnfinished reports that the collection may depend on [Restore.Scratch]. A further call of [Store.Restore] with that
+// store and the same node identity completes the restore.
 var ErrRestoreUnfinished = errors.New("the restore is unfinished")
 
 // Restore describes the restore of one collection.
@@ -38,6 +42,8 @@ type Restore struct {
 	Key Key
 	// Scratch is a durable store that holds the collection until the storage nodes have it.
 	Scratch logstore.Store
+	// MinSize is a lower bound of the bytes that Load writes, so that a lack of space is detected earlier. It may be zero.
+	MinSize int64
 	// Load writes the backup into Scratch under a group id; see groups.RestoreStore.
 	Load func(group id.ID) error
 	// Timeout limits the steps whose duration does not depend on the size of the collection.
@@ -46,70 +52,83 @@ type Restore struct {
 	Waiting func(string)
 }
 
-// Restore creates a collection from a backup, and returns when all reachable storage nodes have it. The collection must not exist.
-// If Restore fails, it still does not exist, unless the error wraps [ErrRestoreUnfinished].
+// Restore creates a collection from a backup, and returns when all reachable storage nodes have it. The collection must not exist,
+// and must fit on the disk of each of them. If Restore fails, the collection still does not exist, unless the error wraps
+// [ErrRestoreUnfinished] or [groups.ErrOutcomeUnknown]. If this node stops before the commit, the storage nodes discard the collection.
 func (s *Store) Restore(ctx context.Context, r Restore) (Definition, error) {
-	group := s.groupOf(r.Key)
+	group, history := s.groupOf(r.Key), ""
 	stored, err := groups.InspectStore(ctx, r.Scratch)
 	if err != nil {
 		return Definition{}, err
 	}
-	started := slices.ContainsFunc(stored, func(g groups.StoredGroup) bool { return g.Group == group && g.History != "" })
+	if i := slices.IndexFunc(stored, func(g groups.StoredGroup) bool { return g.Group == group }); i >= 0 {
+		history = stored[i].History
+	}
 	checkCtx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	exists, err := s.checkRestore(checkCtx, r.Key, started)
-	if err != nil && started {
+	resume, err := s.checkRestore(checkCtx, r.Key, history)
+	if err == nil && !resume {
+		err = s.load(ctx, &r)
+	}
+	var epoch uint64
+	if err == nil {
+		epoch, err = s.handOver(ctx, &r, resume)
+	}
+	switch {
+	case err != nil && resume:
 		return Definition{}, fmt.Errorf("%w: %w", ErrRestoreUnfinished, err)
-	}
-	if err == nil && !exists {
-		err = groups.DeleteStored(ctx, r.Scratch, group)
-	}
-	if err == nil && !exists {
-		err = r.Load(group)
-	}
-	if err != nil {
+	case epoch == 0:
 		return Definition{}, err
+	default:
+		return s.finishRestore(ctx, r.Key, epoch, err)
 	}
-	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(1), collections.WithStorage(r.Scratch))
-	replica, err := jsoncollection.KindOf(r.Key.Kind).Replica(s.net, r.Key.Name, opts...)
-	if err != nil {
-		return Definition{}, err
-	}
-	defer replica.Close()
-	if err := awaitOnline(ctx, replica, r.Waiting); err != nil && exists {
-		return Definition{}, fmt.Errorf("%w: %w", ErrRestoreUnfinished, err)
-	} else if err != nil {
-		return Definition{}, err
-	}
-	if !isRestored(replica) {
-		return Definition{}, fmt.Errorf("the %v was created in the meantime", r.Key)
-	}
-	d, err := s.handOver(ctx, &r, replica)
-	cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
+}
+
+// finishRestore commits a staged restore, or discards it if cause is not nil.
+func (s *Store) finishRestore(ctx context.Context, key Key, epoch uint64, cause error) (Definition, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
-	var cleanupErr error
-	if err != nil && d.Name != "" {
-		_, cleanupErr = s.Delete(cleanupCtx, r.Key)
+	m, err := s.write(ctx)
+	switch {
+	case err != nil:
+	case cause != nil:
+		err = discardRestore(ctx, m, key, epoch)
+	default:
+		err = commitRestore(ctx, m, key, epoch)
 	}
-	if cleanupErr == nil {
-		cleanupErr = collectionadmin.Leave(cleanupCtx, replica)
+	switch {
+	case err != nil:
+		return Definition{}, errors.Join(cause, fmt.Errorf("%w: %w", ErrRestoreUnfinished, err))
+	case cause != nil:
+		s.awaitClosed(ctx, m, key)
+		return Definition{}, cause
 	}
-	if cleanupErr != nil {
-		return d, errors.Join(err, fmt.Errorf("%w: %w", ErrRestoreUnfinished, cleanupErr))
+	if r, _ := m.Get(key.mapKey()); r.Epoch != epoch || !r.exists() {
+		return Definition{}, errDiscarded
 	}
+	d, err := s.awaitDefinition(ctx, m, key, epoch)
+	s.awaitPeers(ctx, m.Version(), nil)
 	return d, err
 }
 
-// checkRestore fails if a collection cannot be restored. started reports that an earlier call has bootstrapped it, in which case
-// it may exist.
-func (s *Store) checkRestore(ctx context.Context, key Key, started bool) (exists bool, err error) {
+// checkRestore discards what an interrupted restore has staged, and fails if the collection cannot be restored. history is the
+// history in the scratch store, or empty. resume reports, even with an error, that the collection may be in use with that history:
+// storage nodes of earlier releases do not wait for the commit.
+func (s *Store) checkRestore(ctx context.Context, key Key, history string) (resume bool, err error) {
+	hasOtherHistory := func(n status.Node) bool {
+		h := valueOf(groupIn(&n, s.groupOf(key))).History
+		return h != "" && h != history
+	}
+	if err := s.discardInterrupted(ctx, key); err != nil {
+		return history != "", err
+	}
 	switch d, err := s.Get(ctx, key); {
 	case err == nil && d.Source == "flag":
 		return false, fmt.Errorf("the %v %w; restore it under another name", key, ErrFlagged)
-	case err == nil && !started:
+	case err == nil && (history == "" || slices.ContainsFunc(s.statusOf(ctx, s.storageNodes()), hasOtherHistory)):
 		return false, fmt.Errorf("the %v exists; delete it first, or restore it under another name", key)
 	case !errors.Is(err, ErrNotFound):
-		return err == nil, err
+		return history != "", err
 	}
 	m, err := s.write(ctx)
 	if err != nil {
@@ -136,6 +155,8 @@ func awaitOnline(ctx context.Context, replica jsoncollection.Handle, waiting fun
 			return g.Failed
 		case !backoff.Sleep(ctx, restorePollInterval):
 			return context.Cause(ctx)
+		case len(g.Bonds) == 0 && len(g.Refused) == 0 && g.History == "": // the reason would present the lack of peers as a problem
+			waiting("the temporary copy of the collection is starting")
 		default:
 			waiting(g.Reason)
 		}
@@ -147,57 +168,72 @@ func isRestored(replica jsoncollection.Handle) bool {
 	return slices.ContainsFunc(replica.Status().Group.Lineage, func(a groups.Ancestor) bool { return a.How == groups.BegunFrom })
 }
 
-// handOver creates the definition of a restored collection, and waits until the storage nodes have joined the replica. The result
-// has a name, even with an error, if the definition may exist.
-func (s *Store) handOver(ctx context.Context, r *Restore, replica jsoncollection.Handle) (Definition, error) {
-	defineCtx, cancel := context.WithTimeout(ctx, r.Timeout)
+// handOver opens the collection in the scratch store, stages it, and leaves its group once the storage nodes have joined. The epoch
+// is not zero, even with an error, if the definition may exist.
+func (s *Store) handOver(ctx context.Context, r *Restore, resume bool) (epoch uint64, err error) {
+	// The storage nodes may discard this history while this node is unreachable, so it must never merge with a later one.
+	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(1), collections.WithStorage(r.Scratch),
+		collections.WithGroup(groupaccess.WithMergeGuard[groups.Option](func() bool { return false })))
+	replica, err := jsoncollection.KindOf(r.Key.Kind).Replica(s.net, r.Key.Name, opts...)
+	if err != nil {
+		return 0, err
+	}
+	defer replica.Close()
+	collectionadmin.ServeClients(replica, false)
+	if err := awaitOnline(ctx, replica, r.Waiting); err != nil {
+		return 0, err
+	}
+	stageCtx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	m, err := s.write(defineCtx)
+	m, err := s.write(stageCtx)
+	switch {
+	case err != nil:
+	case resume:
+		existing, _ := m.Get(r.Key.mapKey())
+		epoch = existing.Epoch
+	case !isRestored(replica) || replica.Status().Group.Leader != s.net.ID():
+		err = errors.Join(fmt.Errorf("the %v was created in the meantime", r.Key), collectionadmin.Leave(stageCtx, replica))
+	default:
+		epoch, err = s.stage(stageCtx, m, r.Key, replica)
+	}
 	if err == nil {
-		err = replica.Strong(defineCtx)
+		err = s.awaitJoined(ctx, m, r, epoch, replica.Status().Group.History)
 	}
 	if err != nil {
-		return Definition{}, err
+		return epoch, err
 	}
-	config, unknown := configOf(replica), Definition{Name: r.Key.Name}
-	defined, err := update(defineCtx, m, r.Key, func(rec *record) error {
-		switch {
-		case rec.exists():
-			return errUnchanged
-		case rec.State != 0 && rec.State != stateRemoved:
-			return fmt.Errorf("the %v is being deleted", r.Key)
-		case countOpen(m) >= MaxCollections:
-			return ErrTooMany
-		}
-		rec.revise()
-		*rec = record{State: stateCreating, Config: config, Revision: rec.Revision, Applied: rec.Applied, Epoch: rec.Revision}
-		return nil
-	})
-	if err != nil {
-		return unknown, err
-	}
-	group, history := s.groupOf(r.Key), replica.Status().Group.History
+	leaveCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
+	defer cancel()
+	return epoch, collectionadmin.Leave(leaveCtx, replica)
+}
+
+// awaitJoined waits until all reachable storage nodes, and at least a quorum, have joined a history. It fails if a disk becomes full.
+func (s *Store) awaitJoined(ctx context.Context, m *recordMap, r *Restore, epoch uint64, history string) error {
+	group := s.groupOf(r.Key)
 	for backoff.Sleep(ctx, restorePollInterval) {
-		joined, pending := 0, ""
-		for _, n := range s.statusOf(ctx, s.storageNodes()) {
-			if g := groupIn(&n, group); hasJoined(g) && g.History == history {
+		if now, _ := m.Get(r.Key.mapKey()); now.Epoch > epoch || now.Epoch == epoch && !now.exists() {
+			return errDiscarded
+		}
+		nodes, joined, pending := s.statusOf(ctx, s.storageNodes()), 0, ""
+		for _, n := range nodes {
+			name := s.net.Discovery().Describe(n.ID)
+			switch g := groupIn(&n, group); {
+			case slices.ContainsFunc(n.Stores, func(store status.Store) bool { return store.Full }):
+				return fmt.Errorf("the %v does not fit: the disk of %s has become full; free space there", r.Key, name)
+			case hasJoined(g) && g.History == history:
 				joined++
-			} else {
-				pending = s.net.Discovery().Describe(n.ID) + " does not have the collection yet: " + valueOf(g).Reason
+			case valueOf(g).History == "":
+				pending = name + " has not joined the collection yet"
+			default:
+				pending = name + " does not have the collection yet: " + g.Reason
 			}
 		}
-		if pending != "" || joined <= m.Status().Group.Voters/2 {
-			r.Waiting(pending)
-			continue
+		if pending == "" && joined > m.Status().Group.Voters/2 {
+			return nil
 		}
-		d, err := s.awaitDefinition(ctx, m, r.Key, defined.Revision)
-		if err != nil {
-			return unknown, err
-		}
-		s.awaitPeers(ctx, m.Version(), nil)
-		return d, nil
+		r.Waiting(cmp.Or(pending, "a majority of the nodes does not respond"))
 	}
-	return unknown, context.Cause(ctx)
+	return context.Cause(ctx)
 }
 
 // configOf returns the settings that a collection has stored.
@@ -242,6 +278,17 @@ func milliseconds(d time.Duration) *float64 {
 func (s *Store) restorers() (peers []id.PeerID) {
 	for p := range s.net.Discovery().Catalog().Tagged(RestoreTag) {
 		peers = append(peers, p.ID())
+	}
+	return peers
+}
+
+// holders is like advertisers, but omits restoring nodes. Their entries remain in the catalog after a kill, and their copies never
+// merge with a later history.
+func (s *Store) holders(group id.ID) (peers []id.PeerID) {
+	for p := range s.net.Discovery().Catalog().InGroup(group) {
+		if p.ID() != s.net.ID() && !p.HasTag(RestoreTag) {
+			peers = append(peers, p.ID())
+		}
 	}
 	return peers
 }

@@ -51,6 +51,8 @@ type worker struct {
 	revision uint64                // the highest revision seen
 	// storageNodes lists the members that are known to be storage nodes, which they remain while they are down.
 	storageNodes []id.PeerID
+	// restorerSeen is when the restoring node was last a member of the map. It is zero unless the replica is staged.
+	restorerSeen time.Time
 }
 
 // run reconciles after each change of the map, until ctx is done or the collection has been removed.
@@ -86,6 +88,7 @@ func (w *worker) run(ctx context.Context) {
 // if a flag revives a deleted collection. The workers make these transitions:
 //
 //	state     condition                        action                            next state
+//	any       staged by a restore              see watchRestore                  unchanged or removed
 //	creating  pending                          clear if recreated, configure,    active
 //	                                           declare the types
 //	active    pending                          configure                         active
@@ -127,6 +130,13 @@ func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 		if err := w.open(lifetime, &r); err != nil {
 			return false, err
 		}
+	}
+	if isStaged(w.records, w.key, &r) {
+		return false, w.watchRestore(ctx, &r)
+	}
+	if !w.restorerSeen.IsZero() {
+		w.restorerSeen = time.Time{}
+		collectionadmin.ServeClients(w.replica, true)
 	}
 	if r.Applied < r.Revision {
 		return true, w.apply(ctx, &r)
@@ -218,7 +228,10 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 	meta := w.records.Status().Group
 	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(max(s.opts.Members, meta.Voters, 1)),
 		collections.WithGroup(groupaccess.WithMergeGuard[groups.Option](w.mayMerge)))
-	if r.State == stateCreating && !r.Adopted && slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == meta.Self && m.Voter }) {
+	staged := isStaged(w.records, w.key, r)
+	if staged {
+		opts = append(opts, collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: stagedBootstrapDelay})))
+	} else if r.State == stateCreating && !r.Adopted && slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == meta.Self && m.Voter }) {
 		opts = append(opts, fastBootstrap())
 	}
 	if w.flagged {
@@ -227,6 +240,11 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 	replica, err := jsoncollection.KindOf(w.key.Kind).Replica(s.net, w.key.Name, opts...)
 	if err != nil {
 		return err
+	}
+	w.restorerSeen = time.Time{}
+	if staged {
+		w.restorerSeen = time.Now()
+		collectionadmin.ServeClients(replica, false)
 	}
 	w.set(replica, w.joined)
 	w.tasks.Go(func() { watchFailure(lifetime, w.key, replica, w.fail) })
@@ -343,12 +361,12 @@ func (w *worker) removable() bool {
 	follows := func(peer id.PeerID) bool {
 		return slices.Contains(storageNodes, peer) && slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == peer && m.Reachable })
 	}
-	holders := s.advertisers(own.Group)
+	holders := s.holders(own.Group)
 	for _, m := range own.Members {
 		holders = append(holders, m.Peer)
 	}
 	for p := range s.net.Discovery().Catalog().Lost() {
-		if slices.Contains(p.Groups(), own.Group) {
+		if slices.Contains(p.Groups(), own.Group) && !p.HasTag(RestoreTag) {
 			return false
 		}
 	}

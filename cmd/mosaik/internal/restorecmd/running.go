@@ -41,7 +41,7 @@ func restoreRunning(ctx context.Context, from *backup.Reader, f *flags, p *progr
 	if err != nil {
 		return err
 	}
-	// The name does not depend on the run, so that a repeated command continues an unfinished restore.
+	// The name does not depend on the run, so that a repeated command replaces or continues an interrupted restore.
 	dir := filepath.Join(f.scratch, "mosaik-restore-"+id.Of(f.network+"\n"+key.String()).Short())
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("--scratch: %w", err)
@@ -51,7 +51,7 @@ func restoreRunning(ctx context.Context, from *backup.Reader, f *flags, p *progr
 		return err
 	}
 	summary := key.Kind + " " + key.Name + ": continued an unfinished restore"
-	r := metastore.Restore{Key: key, Scratch: store, Waiting: p.waiting, Load: func(group id.ID) error {
+	r := metastore.Restore{Key: key, Scratch: store, MinSize: g.File.Size, Waiting: p.waiting, Load: func(group id.ID) error {
 		content := fileutil.ProgressReader(from, func(n int64) { p.reading(g, n) })
 		info, err := groups.RestoreStore(ctx, store, group, rollback.Reader{Reader: content})
 		summary = describe(key.Kind+" "+key.Name, uint64(info.Index), info.Taken)
