@@ -147,7 +147,7 @@ tests:
               summary: "stock on host1: the group was bootstrapped more than once"
               description: >-
                 Two installations use the same network and group, and each has its own data. Give each its own network
-                name, or merge them if they belong together.
+                name, or merge them if they belong together. After a restore, stop the old hosts instead.
                 Manual: groups-operation.md, Two installations meet
 
   - name: queues without workers, a plain priority queue, and a large backlog that shrinks

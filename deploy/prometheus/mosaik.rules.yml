@@ -76,7 +76,7 @@ groups:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: the group was bootstrapped more than once"
           description: >-
             Two installations use the same network and group, and each has its own data. Give each its own network name,
-            or merge them if they belong together.
+            or merge them if they belong together. After a restore, stop the old hosts instead.
             Manual: groups-operation.md, Two installations meet
 
       - alert: MosaikBackupOld

@@ -48,6 +48,9 @@ var advice = map[status.Code]Advice{
 	status.CodeOnlyObservers: {
 		Action: "Start a member that can vote. Observers do not bootstrap groups.",
 	},
+	status.CodeRestoreBlocked: {
+		Action: "Stop the old hosts that the reason names. If it lists different backups, restore the same backup on all hosts.",
+	},
 	status.CodeBootstrapBlocked: {
 		Action: "Start the nodes that the reason names, or correct their settings. If they are permanently lost, start " +
 			"one node with groups.BootstrapAlone().",
@@ -108,8 +111,8 @@ var advice = map[status.Code]Advice{
 	},
 
 	status.CodeHistoryConflict: {
-		Action: "Give each installation its own network name. If the histories belong together, back up both and run " +
-			`"mosaik merge".`,
+		Action: "After a restore, stop the old hosts and move their data directories away. Otherwise, give each installation its " +
+			`own network name. If the histories belong together, back up both and run "mosaik merge".`,
 	},
 	status.CodeMerging: wait,
 	status.CodeMergeBlocked: {
