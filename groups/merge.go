@@ -187,6 +187,9 @@ func (w *countingWriter) Write(p []byte) (int, error) {
 // are applied after the commands of the winning history. If both logs were compacted, the loser's state is discarded;
 // see [Group.Divergences]. A merge cannot be undone, so back up both histories first.
 //
+// A history on disk that started from a saved state is also in conflict with unrelated histories on disk, however many
+// members it expects. Do not merge a restored history with the history that it replaces; stop the old hosts instead.
+//
 // Merge returns when the histories have merged. Members of the losing history go online again shortly afterwards. Merge
 // fails if the merge has not started within [Consensus.Patience] or 4 s, whichever is longer. Both histories need a
 // leader, and their members must support each other's commands. The error wraps [ErrNotApplied] if nothing has changed,

@@ -123,7 +123,7 @@ func (b *bootstrapper) persistBallot(try *genesis.Campaign, do func()) {
 
 // onPrepare promises to take part in another member's ballot, unless a higher ballot was promised.
 func (b *bootstrapper) onPrepare(from id.PeerID, m *wire.Prepare) {
-	if b.r.departure.active || !b.mayVote(m.Expect) || (b.cfg.HasSeed && !m.Seeded) {
+	if b.r.departure.active || !b.mayVote(m.Expect) || (b.cfg.HasSeed && !m.Seeded) || !b.r.joiner.mayPropose(from) {
 		return
 	}
 	promise := b.ballot.HandlePrepare(m, b.selfMember())

@@ -24,7 +24,8 @@ const (
 // A history is protected if it is on disk and expects more than one member. A quorum bootstraps such a group only once,
 // so two protected histories without a common ancestor belong to different installations: they are in conflict. Neither
 // leader freezes its history for the other or agrees to absorb it. This needs no extra state, because it follows from
-// the ancestry, the policy and the members, which every release stores.
+// the ancestry, the policy and the members, which every release stores. A restore also causes conflicts; see
+// restored_conflict.go.
 //
 // Example: a leads one history and c the other. An operator asks b, a follower of a, to merge them.
 //
@@ -46,6 +47,7 @@ type conflictDetector struct {
 type Conflict struct {
 	HistoryID HistoryID
 	Peers     []id.PeerID // its connected members, sorted by peer ID
+	Seeded    bool        // it or an ancestor started from a saved state
 }
 
 // protected reports whether this member's history is protected. A seeded history is not protected until a quorum has
@@ -91,7 +93,20 @@ func (e *env) related(h *wire.Hello, g wire.HistoryID, parents []wire.Parent) bo
 
 // conflictsWith reports whether the history of a peer conflicts with this member's history. h may be nil.
 func (c *conflictDetector) conflictsWith(h *wire.Hello) bool {
-	return c.peerProtected(h) && !c.related(h, c.historyID, c.ancestry.Parents) && c.protected()
+	if h == nil || h.HistoryID.IsZero() || c.related(h, c.historyID, c.ancestry.Parents) {
+		return false
+	}
+	return c.bothProtected(h) || c.separatedByRestore(c.ownOrigin(), c.originOf(h))
+}
+
+// bothProtected reports whether the histories of this member and of a peer are protected.
+func (c *conflictDetector) bothProtected(h *wire.Hello) bool {
+	return c.peerProtected(h) && c.protected()
+}
+
+// detectedBy reports whether the release of a peer detects its conflict with this member's history.
+func (c *conflictDetector) detectedBy(h *wire.Hello) bool {
+	return h.Condition&wire.DetectsRestores != 0 || (h.Condition&wire.DetectsConflicts != 0 && c.bothProtected(h))
 }
 
 // blocks reports whether a conflict prevents a merge with the history of a peer. h may be nil.
@@ -127,11 +142,14 @@ func (c *conflictDetector) annotateHello(m, theirs *wire.Hello) {
 	if c.cfg.Bugs.MergeAll {
 		return
 	}
-	m.Condition |= wire.DetectsConflicts
+	m.Condition |= wire.DetectsConflicts | wire.DetectsRestores
+	if c.rn != nil && !c.table.Durable() {
+		m.Condition |= wire.InMemory
+	}
 	if c.protected() {
 		m.Condition |= wire.Protected
 	}
-	if c.blocks(theirs) && theirs.Condition&wire.DetectsConflicts == 0 {
+	if c.blocks(theirs) && !c.detectedBy(theirs) {
 		m.Frozen = true
 	}
 }
@@ -154,7 +172,7 @@ func (c *conflictDetector) list() (out []Conflict) {
 		g := c.peers[peerID].hello.HistoryID
 		i := slices.IndexFunc(out, func(x Conflict) bool { return x.HistoryID == g })
 		if i < 0 {
-			i, out = len(out), append(out, Conflict{HistoryID: g})
+			i, out = len(out), append(out, Conflict{HistoryID: g, Seeded: !wire.SeedOf(c.peers[peerID].hello.Parents).IsZero()})
 		}
 		out[i].Peers = append(out[i].Peers, peerID)
 	}
@@ -166,7 +184,7 @@ func (c *conflictDetector) list() (out []Conflict) {
 // any. Otherwise it prefers its previous history, and then the histories of its bootstrap peers. If several conflicting
 // histories with leaders remain, it joins none, and tied lists them.
 func (c *conflictDetector) joinable() (may func(*wire.Hello) bool, tied []wire.HistoryID) {
-	peerIDs := c.bondedIf(func(p *peer) bool { return c.peerProtected(p.hello) })
+	peerIDs := c.bondedIf(func(p *peer) bool { return c.peerProtected(p.hello) || c.separatedFromPeer(p.hello) })
 	if len(c.unrelated(peerIDs)) == 0 {
 		return func(*wire.Hello) bool { return true }, nil
 	}
@@ -254,10 +272,10 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 }
 
 // conflictsText explains conflicts to an operator. joined reports whether this member is in a history.
-func (e *env) conflictsText(all []Conflict, joined bool) string {
+func (c *conflictDetector) conflictsText(all []Conflict, joined bool) string {
 	texts := make([]string, len(all))
 	for i, x := range all {
-		texts[i] = fmt.Sprintf("%x on %s", x.HistoryID[:5], e.cfg.PeerName(x.Peers[0]))
+		texts[i] = fmt.Sprintf("%x on %s", x.HistoryID[:5], c.cfg.PeerName(x.Peers[0]))
 		if n := len(x.Peers) - 1; n > 0 {
 			texts[i] += fmt.Sprintf(" and %d more", n)
 		}
@@ -267,6 +285,9 @@ func (e *env) conflictsText(all []Conflict, joined bool) string {
 		return "cannot join: history conflict: the group was bootstrapped more than once (" + list + "); " +
 			"give this node bootstrap peers of only one installation"
 	}
+	if advice := RestoreAdvice(&c.ancestry, all...); advice != "" {
+		return fmt.Sprintf("history conflict: this history, %x, does not merge with %s: %s", c.historyID[:5], list, advice)
+	}
 	return fmt.Sprintf("history conflict: this history, %x, does not merge with %s, because they are on disk and were bootstrapped separately; "+
-		`give each installation its own network name, or merge them with "mosaik merge" or Group.Merge`, e.historyID[:5], list)
+		`give each installation its own network name, or merge them with "mosaik merge" or Group.Merge`, c.historyID[:5], list)
 }

@@ -61,6 +61,7 @@
 //	reclaim.go                              the store's budget for logs, and purges
 //	merge.go, merge_tracker.go              merging two histories
 //	conflict.go                             histories that must not merge
+//	restored*.go                            restores: old hosts, replicas in memory, different backups
 //	recover.go, recovery_round.go, fork.go  recovery from quorum loss
 //	state.go, resume.go, offline.go         persistent state, restarts, logs of stopped nodes
 //	quiesce.go, direct.go                   work that the driver does without the engine

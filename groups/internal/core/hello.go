@@ -112,7 +112,10 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 		Expect: h.r.joiner.initialPolicy.Expect, Heartbeat: h.cfg.Heartbeat, Leaving: h.r.departure.isLeaving(),
 		Joining: h.joining(), Leader: h.leaderPeer(), Commands: h.userIndex, Forced: h.ancestry.Forced, Cut: h.compactedIndex(),
 		Parents: h.ancestry.Parents, Frozen: h.mergeState.Phase == genesis.Frozen, Gone: h.endedHistories,
-		Condition: h.condition() | wire.HasWall, Wall: h.clocks.Wall, Zone: h.cfg.Zone,
+		Condition: h.condition() | wire.HasWall, Wall: h.clocks.Wall, Zone: h.cfg.Zone, Backup: h.r.joiner.ownBackup(),
+	}
+	if m.Backup != nil {
+		m.Condition |= wire.HasBackup
 	}
 	p.sentClocks = h.clocks
 	h.r.conflicts.annotateHello(m, p.hello)

@@ -110,7 +110,8 @@ func (j *joiner) next() joinStep {
 		}
 	}
 	j.tickObstacles()
-	if j.cfg.Preference == Observer || silent || j.bootstrapBlocked() || voters < genesis.Quorum(j.r.bootstrapper.expected()) {
+	if j.cfg.Preference == Observer || silent || j.bootstrapBlocked() || voters < genesis.Quorum(j.r.bootstrapper.expected()) ||
+		!j.mayPropose(j.cfg.Self) {
 		return stepWait
 	}
 	wait, since := j.bootstrapDelay(), max(j.unjoinedSince, j.lastBlocked)

@@ -38,7 +38,7 @@ func (rc *recoverer) replacedByRestore() bool {
 	return len(rc.bondedIf(func(p *peer) bool {
 		h := p.hello
 		return h != nil && !h.Leader.IsZero() && rc.bondedWith(h.Leader) && !rc.related(h, rc.historyID, rc.ancestry.Parents) &&
-			slices.ContainsFunc(h.Parents, func(p wire.Parent) bool { return p.Reason == wire.Restored })
+			!wire.SeedOf(h.Parents).IsZero()
 	})) > 0
 }
 

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -60,11 +61,12 @@ func (s *Service) bootstrapPeers() (peers []id.PeerID) {
 // reportConflicts logs each conflict when it appears and when it disappears.
 func (l *loop) reportConflicts(before, after *State) {
 	was, now := before.ConflictNames(), after.ConflictNames()
-	for _, name := range now {
+	for i, name := range now {
 		if !slices.Contains(was, name) {
-			l.log.Error("history conflict: the group was bootstrapped more than once, and the histories do not merge; "+
-				`give each installation its own network name, or merge them with "mosaik merge" or Group.Merge`,
-				"history", HistoryName(after.HistoryID), "other", name, "peer", after.Conflicts[slices.Index(now, name)].Peers[0])
+			text := cmp.Or(core.RestoreAdvice(&after.Ancestry, after.Conflicts[i]),
+				"the group was bootstrapped more than once, and the histories do not merge; "+
+					`give each installation its own network name, or merge them with "mosaik merge" or Group.Merge`)
+			l.log.Error("history conflict: "+text, "history", HistoryName(after.HistoryID), "other", name, "peer", after.Conflicts[i].Peers[0])
 		}
 	}
 	for _, name := range was {

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // EventKind is the type of an [Event].
@@ -206,7 +207,7 @@ func (g *Group) Events(ctx context.Context, done <-chan struct{}) iter.Seq[Event
 
 // report emits events and log messages for the differences between two states.
 func (l *loop) report(before, after *State) {
-	if before.BootstrapBlocked != after.BootstrapBlocked {
+	if before.BootstrapBlocked != after.BootstrapBlocked || (after.Code == status.CodeRestoreBlocked && before.Reason != after.Reason) {
 		if after.BootstrapBlocked {
 			l.log.Warn("bootstrap blocked", "reason", after.Reason)
 		} else {

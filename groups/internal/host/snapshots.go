@@ -260,6 +260,7 @@ func prepareSeed(cfg *GroupConfig, log logstore.Log) (hasBackup bool, err error)
 		return false, fmt.Errorf("groups: open the backup of %s: %w", cfg.label(), err)
 	}
 	if backup != nil {
+		cfg.Engine.Backup = transfer.DescribeBackup(backup)
 		backup.Close()
 		if cfg.InitialState == nil {
 			return false, fmt.Errorf("groups: start %s from a backup: %w", cfg.label(), transfer.ErrNotSnapshotter)
@@ -287,11 +288,14 @@ func (l *loop) discardSeed(s *core.Status) {
 		return
 	}
 	l.seedPending = false
-	if !s.Ancestry.Seeded() {
+	const advice = "; to replace the group's data with this member's backup, stop all hosts, including old ones, and repeat the restore"
+	switch own, seed := l.cfg.Engine.Backup, wire.SeedOf(s.Ancestry.Parents); {
+	case own != nil && seed.IsZero():
+		l.log.Warn("the group already exists: this member's initial state is not used"+advice, "leader", s.Leader)
+	case own != nil && seed != own.ID:
+		l.log.Warn("the group has started from another backup than this member's"+advice, "leader", s.Leader)
+	case own == nil && !s.Ancestry.Seeded():
 		l.log.Warn("the group already exists: this member's initial state is not used")
-	} else if l.hasBackup && l.snapshots.HasOtherBackup(s.Ancestry.Parents[0].HistoryID) {
-		l.log.Warn("the group has started from another backup than this member's, so the groups may not be at one point in time; " +
-			"restore the same backup on all hosts")
 	}
 	if l.hasBackup {
 		if err := l.snapshots.DropBackup(); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/rollback"
@@ -40,16 +41,13 @@ func OpenBackup(store logstore.Images) (logstore.Image, error) {
 	return store.Open(Backup)
 }
 
-// HasOtherBackup reports whether the store holds a readable backup other than the one from which a history has started. source
-// is the parent of that history.
-func (s *Snapshots) HasOtherBackup(source core.HistoryID) bool {
-	stored, err := OpenBackup(s.store)
-	if stored == nil || err != nil {
-		return false
-	}
-	defer stored.Close()
+// DescribeBackup identifies a stored backup. It returns nil if the header is unreadable; [Snapshots.Seed] reports that error.
+func DescribeBackup(stored logstore.Image) *wire.Backup {
 	h, err := backup.ReadHeader(content(stored))
-	return err == nil && core.HistoryID(h.ID[:len(source)]) != source
+	if err != nil {
+		return nil
+	}
+	return &wire.Backup{ID: wire.HistoryID(h.ID[:]), Taken: clock.FromTime(h.Taken)}
 }
 
 // DropBackup deletes the backup from the store.

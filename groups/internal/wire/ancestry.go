@@ -39,6 +39,14 @@ const (
 // Seeded reports whether the history started from a state that was given to its bootstrapping member.
 func (a *Ancestry) Seeded() bool { return len(a.Parents) > 0 && a.Parents[0].Reason == Restored }
 
+// SeedOf returns the ID of the state from which the oldest ancestor started, or zero if it started empty.
+func SeedOf(parents []Parent) HistoryID {
+	if n := len(parents); n > 0 && parents[n-1].Reason == Restored {
+		return parents[n-1].HistoryID
+	}
+	return HistoryID{}
+}
+
 // MaxParents limits the number of parents in an Ancestry. The most distant parents are dropped.
 const MaxParents = 64
 

@@ -163,6 +163,13 @@ func (m *Hello) Fields(c *wirefmt.Coder) {
 	if m.Condition&HasZone != 0 {
 		c.Text(&m.Zone, maxZoneLen)
 	}
+	if m.Condition&HasBackup != 0 {
+		if m.Backup == nil {
+			m.Backup = new(Backup)
+		}
+		c.Array(m.Backup.ID[:])
+		groupTime(c, &m.Backup.Taken)
+	}
 }
 
 // Fields implements [wirefmt.Message].

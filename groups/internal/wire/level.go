@@ -21,13 +21,16 @@ const (
 	DiskFull                                  // the sender's store is below its reserve of free space
 	HasZone                                   // the hello has the field Zone; added in level 4
 	ComparesStates                            // the sender can hash its state, and understands the messages in compare.go
+	DetectsRestores                           // the sender's release sets InMemory, and does not merge a restored history with an old one
+	InMemory                                  // no member of the sender's history has a durable log
+	HasBackup                                 // the hello has the field Backup; added in level 4
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
 func ForLevel(level int, m Message) Message {
-	if h, ok := m.(*Hello); ok && level < 4 && h.Condition&HasZone != 0 {
+	if h, ok := m.(*Hello); ok && level < 4 && h.Condition&(HasZone|HasBackup) != 0 {
 		old := *h
-		old.Condition &^= HasZone
+		old.Condition &^= HasZone | HasBackup
 		m = &old
 	}
 	if h, ok := m.(*Hello); ok && level < 1 && h.Condition != 0 {

@@ -117,6 +117,14 @@ type Hello struct {
 
 	Wall clock.Time // the sender's wall clock; sent only with the condition HasWall
 	Zone string     // the sender's failure domain; sent only with the condition HasZone
+
+	Backup *Backup // the backup from which the sender can bootstrap a history; sent only with the condition HasBackup
+}
+
+// Backup describes a backup that was restored into the store of an unjoined member.
+type Backup struct {
+	ID    HistoryID  // the parent of a history that starts from the backup
+	Taken clock.Time // wall-clock time of the backup
 }
 
 // Gone records that the history From has ended and that its members have moved to the history Into.

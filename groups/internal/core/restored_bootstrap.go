@@ -1,0 +1,125 @@
+package core
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups/internal/genesis"
+	"github.com/mosaik-go/mosaik/groups/internal/member"
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// The groups of a service bootstrap independently, and must all start from the same backup. Unjoined members therefore announce
+// the backups in their stores. If the backups differ, only a backup that a quorum has may be used. At most one backup has a
+// quorum, so the choice does not depend on the ranks of the members or on the order in which they start.
+
+// maxNamedPeers limits the number of peers that the reason for a blocked restore names.
+const maxNamedPeers = 5
+
+// ownBackup returns the backup from which this member can bootstrap a history, or nil.
+func (j *joiner) ownBackup() *wire.Backup {
+	if !j.historyID.IsZero() || j.removed || j.cfg.Preference == Observer {
+		return nil
+	}
+	return j.cfg.Backup
+}
+
+// backupOf returns the backup of this member or of a bonded peer, or nil.
+func (j *joiner) backupOf(peerID id.PeerID) *wire.Backup {
+	if peerID == j.cfg.Self {
+		return j.ownBackup()
+	}
+	if h := j.peers[peerID].hello; h != nil {
+		return h.Backup
+	}
+	return nil
+}
+
+// backupHolders returns the connected members that have a backup, including this member.
+func (j *joiner) backupHolders() []id.PeerID {
+	holders := j.bondedIf(func(p *peer) bool { return p.hello != nil && p.hello.Backup != nil })
+	if j.ownBackup() != nil {
+		holders = append(holders, j.cfg.Self)
+	}
+	return holders
+}
+
+// chooseBackup returns the backup from which the group must start, or nil if the holders do not agree on one. If only one member
+// is expected, quorums do not overlap, so all holders must agree.
+func (j *joiner) chooseBackup(holders []id.PeerID) *wire.Backup {
+	need := len(holders)
+	if expect := j.r.bootstrapper.expected(); expect > 1 {
+		need = min(need, genesis.Quorum(max(expect, need)))
+	}
+	copies := make(map[wire.HistoryID]int)
+	for _, peerID := range holders {
+		b := j.backupOf(peerID)
+		copies[b.ID]++
+		if copies[b.ID] == need {
+			return b
+		}
+	}
+	return nil
+}
+
+// mayPropose reports whether the backups of the connected members allow this member or a bonded peer to propose a history.
+func (j *joiner) mayPropose(proposer id.PeerID) bool {
+	holders := j.backupHolders()
+	if len(holders) == 0 {
+		return true
+	}
+	own, chosen := j.backupOf(proposer), j.chooseBackup(holders)
+	return own != nil && chosen != nil && own.ID == chosen.ID
+}
+
+// whyRestoreBlocked explains why an operator must act before the group can start from a backup, or returns an empty string.
+func (j *joiner) whyRestoreBlocked() string {
+	holders := j.backupHolders()
+	if len(holders) == 0 {
+		return ""
+	}
+	old := j.bondedIf(func(p *peer) bool {
+		h := p.hello
+		return h != nil && !h.HistoryID.IsZero() && !j.hasEnded(h.HistoryID) && h.Condition&wire.Stranded == 0
+	})
+	switch {
+	case len(old) > 0 && j.reportedQuorumLoss() != nil && j.hasUnjoinedQuorum():
+		return "restore blocked: the old group still runs without a quorum on " + listPeers(old, j.cfg.PeerName) +
+			"; to start from the backup, stop each old host and move its data directory away; " +
+			"to keep the old group's data instead, stop the new hosts, recover an old host, and start the new hosts empty"
+	case len(old) == 0 && j.overdue && j.chooseBackup(holders) == nil:
+		return "restore blocked: the hosts have different backups: " + listPeers(holders, j.describeBackup) +
+			"; stop them, and repeat the restore with the same backup on all hosts"
+	}
+	return ""
+}
+
+// hasUnjoinedQuorum reports whether enough unjoined members are connected to bootstrap a history. With fewer of them, a history
+// without a quorum may be the restored one, whose members must keep their data.
+func (j *joiner) hasUnjoinedQuorum() bool {
+	voters := len(j.bondedIf(func(p *peer) bool {
+		return p.hello != nil && p.hello.HistoryID.IsZero() && p.hello.Preference != member.Observer
+	}))
+	if j.cfg.Preference != Observer {
+		voters++
+	}
+	return voters >= genesis.Quorum(j.r.bootstrapper.expected())
+}
+
+func (j *joiner) describeBackup(holder id.PeerID) string {
+	return j.cfg.PeerName(holder) + " has the backup of " + j.backupOf(holder).Taken.UTC().Format(time.RFC3339)
+}
+
+// listPeers joins the descriptions of up to maxNamedPeers peers.
+func listPeers(peers []id.PeerID, describe func(id.PeerID) string) string {
+	var texts []string
+	for _, peerID := range peers[:min(len(peers), maxNamedPeers)] {
+		texts = append(texts, describe(peerID))
+	}
+	if more := len(peers) - len(texts); more > 0 {
+		texts = append(texts, fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(texts, ", ")
+}

@@ -1,0 +1,77 @@
+package core
+
+import (
+	"slices"
+
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+)
+
+// A history that started from a backup replaces the history from which the backup was taken. A merge of the two would apply the
+// old commands on top of the newer ones, or discard one of the states. If both are on disk, they are therefore in conflict,
+// however many members they expect. The ancestry does not record where a seed came from, so this holds for all seeded histories.
+
+// origin holds the facts that decide whether a restore separates a history from another one.
+type origin struct {
+	seed wire.HistoryID // identifies the initial state; zero if the history started empty
+	// stored means that the history has data on disk. It is false for a stranded member, which follows a restore by itself.
+	stored bool
+	// settled means that the history does not wait for a bootstrap quorum.
+	settled bool
+}
+
+// ownOrigin describes this member's history.
+func (c *conflictDetector) ownOrigin() origin {
+	seed := wire.SeedOf(c.ancestry.Parents)
+	return origin{
+		seed:    seed,
+		stored:  c.rn != nil && c.table.Durable() && !c.r.recoverer.stranded() && (c.userIndex > 0 || !seed.IsZero()),
+		settled: !c.awaitingMembers(),
+	}
+}
+
+// originOf describes the history of a peer. Releases up to v0.7 do not set InMemory, so their histories count as on disk. h may
+// be nil.
+func (c *conflictDetector) originOf(h *wire.Hello) origin {
+	if h == nil || h.HistoryID.IsZero() || c.hasEnded(h.HistoryID) || c.cfg.Bugs.MergeAll {
+		return origin{}
+	}
+	seed := wire.SeedOf(h.Parents)
+	return origin{
+		seed:    seed,
+		stored:  h.Condition&(wire.InMemory|wire.Stranded) == 0 && (h.Commands > 0 || !seed.IsZero()),
+		settled: h.Expect <= 1 || c.peerProtected(h),
+	}
+}
+
+// separatedByRestore reports whether a restore puts two unrelated histories in conflict. Equal seeds mean that a backup was
+// restored twice, unless the members have repeated a bootstrap, or the program provides the seed at each start.
+func (c *conflictDetector) separatedByRestore(a, b origin) bool {
+	seededByProgram := c.cfg.HasSeed && !c.cfg.Restored
+	return a.stored && b.stored && (a.seed != b.seed || (!a.seed.IsZero() && a.settled && b.settled && !seededByProgram))
+}
+
+// separatedFromPeer reports whether a restore separates the history in h from the history of any bonded peer. h may be nil.
+func (c *conflictDetector) separatedFromPeer(h *wire.Hello) bool {
+	own := c.originOf(h)
+	return own.stored && len(c.bondedIf(func(p *peer) bool {
+		return c.separatedByRestore(own, c.originOf(p.hello)) && !c.related(p.hello, h.HistoryID, h.Parents)
+	})) > 0
+}
+
+// RestoreAdvice returns the cause and the remedy of conflicts in which a history started from a backup, and an empty string for
+// other conflicts. own is the ancestry of this member's history.
+func RestoreAdvice(own *wire.Ancestry, conflicts ...Conflict) string {
+	here, there := !wire.SeedOf(own.Parents).IsZero(), slices.ContainsFunc(conflicts, func(c Conflict) bool { return c.Seeded })
+	const remedy = ", or else give each installation its own network name; a merge can overwrite the writes since the restore"
+	switch {
+	case here && there:
+		return "the histories were restored separately; if one replaces the other, stop the old hosts and move their data directories away" + remedy
+	case here:
+		return "this history was restored from a backup; if it replaces the other history, stop the hosts of that history and move their data directories away" + remedy
+	case there && !own.HistoryID.IsZero():
+		return "the other history was restored from a backup; if it replaces this history, stop this host and move its data directory away" + remedy
+	case there:
+		return "one history was restored from a backup; if it replaces the other, stop the old hosts and move their data directories away" + remedy
+	}
+	return ""
+}

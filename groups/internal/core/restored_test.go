@@ -1,0 +1,77 @@
+package core
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/id"
+)
+
+const (
+	conditionV07     = wire.ConditionPresent | wire.DetectsConflicts
+	conditionCurrent = conditionV07 | wire.DetectsRestores
+)
+
+func seededFrom(seed byte) []wire.Parent {
+	return []wire.Parent{{HistoryID: HistoryID{seed}, Reason: wire.Restored}}
+}
+
+func TestConflictsOfRestoredHistory(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	c.formGroup("a")
+	r := c.node("a").eng
+	r.table.Get(r.self).Durable = true
+	r.ancestry.Parents = seededFrom(1)
+	fork := append([]wire.Parent{{HistoryID: r.historyID, Reason: wire.Ordered}}, seededFrom(1)...)
+	for name, x := range map[string]struct {
+		peer                        wire.Hello
+		startFrom, conflict, frozen bool
+	}{
+		"old host":             {peer: wire.Hello{Condition: conditionCurrent, Commands: 1}, conflict: true},
+		"old host with v0.7":   {peer: wire.Hello{Condition: conditionV07, Commands: 1}, conflict: true, frozen: true},
+		"old host with v0.2":   {peer: wire.Hello{Commands: 1}, conflict: true, frozen: true},
+		"old host, StartFrom":  {peer: wire.Hello{Condition: conditionCurrent, Commands: 1}, startFrom: true, conflict: true},
+		"empty":                {peer: wire.Hello{Condition: conditionCurrent}},
+		"in memory":            {peer: wire.Hello{Condition: conditionCurrent | wire.InMemory, Commands: 1}},
+		"stranded":             {peer: wire.Hello{Condition: conditionCurrent | wire.Stranded, Commands: 1}},
+		"fork":                 {peer: wire.Hello{Condition: conditionCurrent, Parents: fork}},
+		"other seed":           {peer: wire.Hello{Condition: conditionCurrent, Parents: seededFrom(2), Expect: 3}, conflict: true},
+		"same seed":            {peer: wire.Hello{Condition: conditionCurrent, Parents: seededFrom(1)}, conflict: true},
+		"same seed, StartFrom": {peer: wire.Hello{Condition: conditionCurrent, Parents: seededFrom(1)}, startFrom: true},
+		"same seed, no quorum": {peer: wire.Hello{Condition: conditionCurrent, Parents: seededFrom(1), Expect: 3}},
+	} {
+		x.peer.HistoryID, r.cfg.HasSeed = HistoryID{9}, x.startFrom
+		var sent wire.Hello
+		r.conflicts.annotateHello(&sent, &x.peer)
+		if conflict := r.conflicts.conflictsWith(&x.peer); conflict != x.conflict || sent.Frozen != x.frozen {
+			t.Errorf("%s: conflict: %v, announced as frozen: %v", name, conflict, sent.Frozen)
+		}
+	}
+}
+
+// A new member does not prefer the old host for its longer log.
+func TestJoinBetweenOldAndRestoredHost(t *testing.T) {
+	t.Parallel()
+	r := newCluster().start("a", nil).eng
+	old := &wire.Hello{HistoryID: HistoryID{2}, Leader: id.PeerID{2}, Commands: 9}
+	restored := &wire.Hello{HistoryID: HistoryID{3}, Leader: id.PeerID{3}, Parents: seededFrom(1)}
+	r.peers[old.Leader], r.peers[restored.Leader] = &peer{up: true, hello: old}, &peer{up: true, hello: restored}
+	if best := r.joiner.best(); best != nil {
+		t.Errorf("without bootstrap peers, the member joins %v", best)
+	}
+	r.cfg.BootstrapPeers = func() []id.PeerID { return []id.PeerID{restored.Leader} }
+	if best := r.joiner.best(); best != restored {
+		t.Errorf("the member joins %v instead of its bootstrap peer", best)
+	}
+}
+
+func TestListPeers(t *testing.T) {
+	t.Parallel()
+	for n, want := range map[int]string{maxNamedPeers: "p, p, p, p, p", maxNamedPeers + 1: "p, p, p, p, p, and 1 more"} {
+		if got := listPeers(slices.Repeat([]id.PeerID{{}}, n), func(id.PeerID) string { return "p" }); got != want {
+			t.Errorf("%d peers: %q", n, got)
+		}
+	}
+}
