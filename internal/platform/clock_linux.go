@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// ClockSynchronized reports whether the kernel confirms that NTP or a similar service keeps the clock of time.Now right.
+// ClockSynchronized reports whether the system confirms that NTP or a similar service keeps the clock of time.Now right.
 func ClockSynchronized() bool {
 	if adjtimexMayKill() {
-		return false
+		return touchedRecently("/run/systemd/timesync/synchronized")
 	}
 	var t syscall.Timex
 	state, err := syscall.Adjtimex(&t)
@@ -24,8 +24,20 @@ func ClockSynchronized() bool {
 	return time.Since(time.Unix(seconds, 0)).Abs() < time.Minute
 }
 
+// touchedRecently reports whether a file was modified within the last hour. systemd-timesyncd touches its file at each
+// synchronization, by default at least every 35 minutes.
+func touchedRecently(path string) bool {
+	info, err := os.Stat(path)
+	if err != nil {
+		return false
+	}
+	age := time.Since(info.ModTime())
+	return age > -time.Minute && age < time.Hour
+}
+
 // adjtimexMayKill reports whether a seccomp filter may kill the process for calling adjtimex. Android's filter does, and
 // so does systemd's SystemCallFilter by default. Container runtimes allow the call or return an error.
+// An unprivileged process cannot read its filters, so every filter of a systemd service counts.
 func adjtimexMayKill() bool {
 	if runtime.GOOS == "android" {
 		return true
