@@ -15,14 +15,17 @@ import (
 // member that kept running.
 //
 // If all members have restarted, the time continues from the latest time in the log, and jumps to the time that the
-// wall clocks of a quorum have reached. It jumps by at most 24 hours, or by at most 90 days if the clocks of two voters
-// agree or NTP confirms the leader's clock. Otherwise it stays behind until [Group.AdvanceTime] is called. A member
+// wall clocks of a quorum have reached. It jumps by at most 24 hours, by at most 30 days if there is only one voter
+// (see mosaik.WithMaxDowntime), or by at most 90 days if the clocks of two voters agree or NTP confirms the leader's
+// clock. Otherwise it stays behind until [Group.AdvanceTime] is called. A member
 // whose clock differs from the group's time by more than a minute has a note in its [Status].
 //
+// Until the group's first command, the time follows the clocks of a quorum when they are corrected, even backward.
+//
 // The result may lag behind the leader's time by the message latency. A member that is partitioned from the leader also
-// misses the leader's corrections. Unless messages are delayed, the result is at most a few milliseconds ahead. It
-// never decreases, unless the member switches to another history. A member that has not received a message since it
-// started returns the time of the last command that it has applied, or the zero time if there is none.
+// misses the leader's corrections. Unless messages are delayed, the result is at most a few milliseconds ahead. After
+// the first command it never decreases, unless the member switches to another history. A member that has not received a
+// message since it started returns the time of the last command that it has applied, or the zero time if there is none.
 func (g *handle) Time() time.Time { return g.host.Now() }
 
 // AdvanceTime makes a group's time that is behind jump to the wall clocks, and waits until the new time is committed. It

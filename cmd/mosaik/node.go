@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -29,6 +30,7 @@ func nodeCommand() *cobra.Command {
 	var name, level, quota, reserve, zone, leaderTag string
 	var noMapping, noComparison bool
 	var maxAttempts int
+	var maxDowntime time.Duration
 	var retention logRetentionFlags
 	cfg := daemon.Config{}
 	cmd := &cobra.Command{
@@ -66,6 +68,9 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 			}
 			if zone != "" {
 				opts = append(opts, netflags.Option("zone", mosaik.WithZone(zone)))
+			}
+			if cmd.Flags().Changed("max-downtime") {
+				opts = append(opts, netflags.Option("max-downtime", mosaik.WithMaxDowntime(maxDowntime)))
 			}
 			if noMapping {
 				opts = append(opts, mosaik.WithoutPortMapping())
@@ -137,6 +142,7 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 	flags.BoolVar(&noMapping, "no-port-mapping", false, "with --reach internet, do not request port mappings from the router (NAT-PMP, UPnP)")
 	flags.StringVar(&name, "name", "", "display name of the node (default HOSTNAME/PROGRAM)")
 	flags.StringArrayVar(&tags, "tag", nil, "`tag` that programs can use to select the node; may be repeated")
+	flags.DurationVar(&maxDowntime, "max-downtime", 0, "longest downtime after which a single voter trusts its clock without NTP, from 24h to 720h (default 720h)")
 	flags.StringVar(&zone, "zone", "", "`name` of the node's failure domain, such as an availability zone; voters are spread over the zones (default $"+mosaik.ZoneEnv+")")
 	flags.StringVar(&leaderTag, "prefer-leader", "", "`tag` or zone of the nodes that should lead the collections; use the same value on all nodes")
 	flags.BoolVar(&noComparison, "no-state-comparison", false, "do not compare the states of the collections automatically; use it on all nodes or on none")

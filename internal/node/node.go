@@ -44,7 +44,8 @@ type Config struct {
 	Zone        string       // failure domain of the node, in lower case; empty if it has none
 	Names       *names.Table // names of peers; if nil, Open creates a table
 	Key         ed25519.PrivateKey
-	Ephemeral   bool // Key was generated for this node and is not stored
+	MaxDowntime time.Duration // see mosaik.WithMaxDowntime; zero selects the default
+	Ephemeral   bool          // Key was generated for this node and is not stored
 	Reach       transport.Reach
 	Listen      []string
 	Advertise   []string

@@ -3,7 +3,7 @@
 // The leader determines the group time. A new leader continues from the time that the previous leader sent, advances it
 // with a monotonic clock, and slews it slowly toward the wall clocks of the voters; see [Walls]. Group time therefore
 // passes like real time, whichever member leads and whatever its wall clock shows. It jumps only if no member knows it,
-// for example after all members have restarted, or at a user's request.
+// for example after all members have restarted, before the first command, or at a user's request.
 package clock
 
 import "time"
@@ -141,6 +141,9 @@ func (c *Clock) Jump(mono time.Duration, t Time) {
 		c.set(mono, t)
 	}
 }
+
+// Reset sets the clock to t, even if it is past t. The log must not contain a time yet.
+func (c *Clock) Reset(mono time.Duration, t Time) { c.set(mono, t) }
 
 // SlewDue reports whether Lead would use the wall time of a reading.
 func (c Clock) SlewDue(mono time.Duration) bool { return c.elapsed(mono) >= minSlewInterval }

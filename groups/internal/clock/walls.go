@@ -11,6 +11,8 @@ const (
 	Tolerance = time.Minute
 	// MaxUnconfirmedJump is how far the time jumps after a restart if nothing confirms the wall clock.
 	MaxUnconfirmedJump = 24 * time.Hour
+	// MaxSingleVoterJump is how far it jumps by default if there is no other voter whose clock could confirm it.
+	MaxSingleVoterJump = 30 * 24 * time.Hour
 	// MaxConfirmedJump is how far it jumps if a second clock or NTP confirms the wall clock. A larger gap more likely
 	// results from a wrong time in the log, or from a fault that the hosts share, than from a downtime.
 	MaxConfirmedJump = 90 * 24 * time.Hour

@@ -121,7 +121,7 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 	h.r.conflicts.annotateHello(m, p.hello)
 	m.Committed, m.CommittedTerm = h.lastCommitted()
 	if !h.historyID.IsZero() {
-		m.Time = h.timeNow()
+		m.Time = h.settledTime()
 	}
 	if h.isOutsider(p) {
 		m.Types = h.policy.Types

@@ -315,6 +315,9 @@ const (
 	EventQuorumRestored
 	// EventSuperseded reports that this member is discarding From, which had Commands commands, for a restored backup.
 	EventSuperseded
+	// EventDowntime reports that the group time has jumped by more than clock.MaxUnconfirmedJump to a wall clock that
+	// nothing confirms. Reason is the size of the jump.
+	EventDowntime
 )
 
 // Event is a change to the group's history that is reported to users.

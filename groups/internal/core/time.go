@@ -36,12 +36,24 @@ func (e *env) timeNow() clock.Time {
 	return e.clock.LeaderTime(e.clocks.Monotonic)
 }
 
+// settledTime returns the group time for votes and hellos. It is zero until this member knows of a committed time, because
+// the leader may have set the time back without reaching this member.
+func (ms *membership) settledTime() clock.Time {
+	if ms.time == 0 {
+		return 0
+	}
+	return ms.timeNow()
+}
+
 // withTime wraps a raft message for sending, and adds the group time if its type carries one.
 func (ms *membership) withTime(m *raftpb.Message) *wire.Raft {
 	out := &wire.Raft{HistoryID: ms.historyID, Msg: m}
-	if leads, votes := carriesTime(m.GetType()); leads || votes {
+	switch leads, votes := carriesTime(m.GetType()); {
+	case leads:
 		out.Time = ms.timeNow()
-		if votes && out.Time != 0 {
+	case votes:
+		out.Time = ms.settledTime()
+		if out.Time != 0 {
 			out.TimeTerm = ms.clock.Term()
 		}
 	}

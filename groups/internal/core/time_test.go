@@ -50,6 +50,7 @@ func TestVotesDoNotSetTimeBack(t *testing.T) {
 		c.formGroup("a", "b", "c")
 		for _, n := range c.nodes {
 			n.eng.SetClocks(clock.Reading{Monotonic: time.Hour, Wall: 20000 * day})
+			n.eng.time = day // votes carry the time only after a command
 		}
 		c.advance(time.Second) // let all members learn the time
 		fs := c.followers()

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -37,6 +38,8 @@ const (
 // If the result does not agree with a quorum of the wall clocks, the time is provisional: the leader jumps as soon as a
 // jump becomes plausible, for example because another voter connects or NTP corrects a clock. The first command ends
 // that, because a later jump would expire its leases and data early. From then on only a RequestTime makes the time jump.
+//
+// While the log has no time, nothing depends on it, so it follows a quorum of the wall clocks in both directions.
 type timekeeper struct {
 	component
 	provisional bool
@@ -91,6 +94,9 @@ func (k *timekeeper) wallOf(member uint64) (wall clock.Time, heard bool) {
 // known.
 func (k *timekeeper) lead() clock.Time {
 	last, mono := k.r.leader.Time, k.clocks.Monotonic
+	if last == 0 && k.clock.Running() {
+		k.followWalls()
+	}
 	if k.provisional || !k.clock.Running() {
 		k.jumpIfPlausible(last)
 	}
@@ -102,11 +108,24 @@ func (k *timekeeper) lead() clock.Time {
 	return k.clock.Lead(target, last, k.term)
 }
 
+// followWalls sets the clock to the wall clocks if a quorum of them agree on another time.
+func (k *timekeeper) followWalls() {
+	if w, _ := k.walls(); w.Agreeing > 0 && !w.AgreeWith(k.timeNow()) {
+		k.clock.Reset(k.clocks.Monotonic, w.Low)
+	}
+}
+
 // jumpIfPlausible advances a stopped or provisional clock to the wall clocks. last is the latest time in the log.
 func (k *timekeeper) jumpIfPlausible(last clock.Time) {
-	w, _ := k.walls()
+	w, complete := k.walls()
 	now := max(k.clock.LeaderTime(k.clocks.Monotonic), last)
-	if w.Low > now && (last == 0 || k.plausible(w, time.Duration(w.Low-now))) {
+	gap := time.Duration(w.Low - now)
+	jump := gap > 0 && (last == 0 || k.plausible(w, gap))
+	if gap > 0 && !jump && complete && k.plausibleAlone(w, gap) {
+		jump = true
+		k.out.Events = append(k.out.Events, Event{Kind: EventDowntime, From: k.historyID, Reason: humanize.Duration(gap)})
+	}
+	if jump {
 		now = w.Low
 		k.clock.Jump(k.clocks.Monotonic, now)
 	}
@@ -123,6 +142,13 @@ func (k *timekeeper) plausible(w clock.Walls, gap time.Duration) bool {
 	default:
 		return w.Agreeing > 1 || (w.AgreeWith(k.clocks.Wall) && k.cfg.ClockSynchronized != nil && k.cfg.ClockSynchronized())
 	}
+}
+
+// plausibleAlone reports whether a gap can be taken for a downtime because no second clock can confirm it: the leader is
+// the only voter, or the others run a release that sends no wall clock. w must cover all voters.
+func (k *timekeeper) plausibleAlone(w clock.Walls, gap time.Duration) bool {
+	limit := cmp.Or(time.Duration(k.cfg.MaxDowntimeMinutes)*time.Minute, clock.MaxSingleVoterJump)
+	return w.Agreeing == 1 && gap <= limit && !k.cfg.TimeWasBehind && !k.awaitingMembers()
 }
 
 // stampCommands returns the time for the next commands, which makes a provisional time final. ok is false if the commands

@@ -80,6 +80,9 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 		l.log.Warn("the group was restored from a backup; this member discards its state, and the commands after the backup are lost", "from", ev.From, "commands", n.Commands)
 		l.clearOutage()
 		return // the reset emits an event
+	case core.EventDowntime:
+		l.log.Warn("the group's time has jumped to this node's clock after a downtime; no other clock confirms it, see docs/groups-time.md", "downtime", n.Reason)
+		return
 	case core.EventQuorumLost:
 		ev.Kind = QuorumLost
 		l.state.update(func(s *State) { l.metrics.quorumLost.Set(oneIf(!s.Fenced)) })

@@ -103,8 +103,12 @@ func TestTimeAfterRestartWithWrongClocks(t *testing.T) {
 		{"all past the limit", skews{91 * day, 91 * day, 91 * day}, nil, 0},
 		{"time was behind", skews{9 * day, 9 * day, 9 * day}, func(c *core.Config) { c.TimeWasBehind = true }, 0},
 		{"single, short downtime", skews{day - time.Minute}, nil, day - time.Minute},
-		{"single, past the limit", skews{day + time.Minute}, nil, 0},
-		{"single, confirmed by NTP", skews{9 * day}, synchronized, 9 * day},
+		{"single, past the limit", skews{30*day + time.Minute}, nil, 0},
+		{"single, long downtime", skews{30*day - time.Minute}, nil, 30*day - time.Minute},
+		{"single, time was behind", skews{3 * day}, func(c *core.Config) { c.TimeWasBehind = true }, 0},
+		{"single, past a lower limit", skews{day + time.Minute}, func(c *core.Config) { c.MaxDowntimeMinutes = 24 * 60 }, 0},
+		{"leader days ahead, a voter down", skews{9 * day, 0, down}, nil, 0},
+		{"single, confirmed by NTP", skews{40 * day}, synchronized, 40 * day},
 		{"single, confirmed by NTP, past the limit", skews{year}, synchronized, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -175,20 +179,20 @@ func TestCorrectedClock(t *testing.T) {
 
 	s, confirmed := stampedFixture(t, 1), false
 	s.Tune = func(c *core.Config) { c.ClockSynchronized = func() bool { return confirmed } }
-	s.restartWith(9 * day)
+	s.restartWith(40 * day)
 	s.Run(10 * time.Second)
 	confirmed = true
-	s.within(2*time.Minute, "the jump of an idle group", func() bool { return s.nodes[0].Time() > wallStart+clock.Time(9*day) })
+	s.within(2*time.Minute, "the jump of an idle group", func() bool { return s.nodes[0].Time() > wallStart+clock.Time(40*day) })
 }
 
 // An idle group stores its time, so that a restart does not take the idle period for a downtime.
 func TestIdleGroupStoresItsTime(t *testing.T) {
 	t.Parallel()
 	s := stampedFixture(t, 1)
-	s.nodes[0].uptime += 9 * day
-	s.setClock(0, 9*day)
-	s.restartWith(9 * day)
-	s.wantOffset(9 * day)
+	s.nodes[0].uptime += 40 * day
+	s.setClock(0, 40*day)
+	s.restartWith(40 * day)
+	s.wantOffset(40 * day)
 	if commands := len(s.nodes[0].Log); commands != 2 {
 		t.Errorf("%d commands, want 2", commands)
 	}
@@ -223,6 +227,8 @@ func TestTimeWithEarlierRelease(t *testing.T) {
 		want    time.Duration
 	}{
 		{[]int{1, 2}, []time.Duration{time.Hour, time.Hour, time.Hour}, time.Hour},
+		{[]int{1, 2}, []time.Duration{3 * day, 3 * day, 3 * day}, 3 * day},
+		{[]int{1}, []time.Duration{3 * day, 0, down}, 0},
 		{[]int{1, 2}, []time.Duration{year, 0, 0}, 0},
 		{[]int{1}, []time.Duration{time.Hour, time.Hour, down}, time.Hour},
 		{[]int{1}, []time.Duration{time.Hour, 0, 0}, 0},
@@ -237,4 +243,51 @@ func TestTimeWithEarlierRelease(t *testing.T) {
 		s.restartWith(c.skews...)
 		s.wantOffset(c.want)
 	}
+}
+
+// unstampedFixture returns a durable group without commands whose clocks all have the same skew.
+func unstampedFixture(t *testing.T, nodes int, skew time.Duration) *fixture {
+	s := emptyFixture(t, 1)
+	for i := range nodes {
+		s.Disks[i], s.Skews[i] = s.newDisk(), skew
+		s.Start(i, core.Normal, nodes)
+	}
+	s.within(time.Minute, "voters", func() bool { return s.Converged() && s.leader().Status.Voters == nodes })
+	s.Run(10 * time.Second)
+	return s
+}
+
+// A group without commands follows a quorum of the clocks in both directions, but not the leader's clock alone.
+func TestUnusedGroupFollowsCorrectedClocks(t *testing.T) {
+	t.Parallel()
+	for _, skew := range []time.Duration{year, -year} {
+		for _, nodes := range []int{1, 3} {
+			s := unstampedFixture(t, nodes, skew)
+			for i := range nodes {
+				s.setClock(i, 0)
+			}
+			s.wantOffset(0)
+		}
+		s := unstampedFixture(t, 3, 0)
+		s.setClock(s.leader().Index, skew)
+		s.wantOffset(0)
+	}
+}
+
+// A voter that has missed the correction does not pass the wrong time to the next leader.
+func TestMissedCorrectionDoesNotSpread(t *testing.T) {
+	t.Parallel()
+	s := unstampedFixture(t, 3, year)
+	leader := s.leader()
+	stale := s.other(leader)
+	s.Filter = func(from, to *Node, _ wire.Message) bool { return from != stale && to != stale }
+	for i := range 3 {
+		s.setClock(i, 0)
+	}
+	s.wantOffset(0)
+	s.Run(time.Second)
+	s.Crash(leader, false)
+	s.Filter = nil
+	s.within(time.Minute, "a leader", func() bool { return s.leader() != nil && s.leader().Status.Online })
+	s.wantOffset(0)
 }

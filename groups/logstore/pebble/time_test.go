@@ -2,6 +2,7 @@ package pebble_test
 
 import (
 	"bytes"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
@@ -31,11 +33,11 @@ type clockedNode struct {
 }
 
 // runWithClock runs a node on a disk, with a clock that is ahead of the start of every synctest bubble by offset.
-func runWithClock(t *testing.T, disk vfs.FS, offset time.Duration, run func(*clockedNode)) {
+func runWithClock(t *testing.T, disk vfs.FS, offset time.Duration, run func(*clockedNode), opts ...mosaik.Option) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(offset)
-		n := &clockedNode{T: t, net: testnet.Simulated(t, 1, testnet.Seed(1)), store: open(t, "store", pebble.WithFS(disk))}
+		n := &clockedNode{T: t, net: testnet.Simulated(t, 1, testnet.Seed(1), testnet.Nodes(opts...)), store: open(t, "store", pebble.WithFS(disk))}
 		defer n.store.Close()
 		defer n.net.Close(0)
 		n.orders, n.sessions = n.openLog("orders"), n.openMap("sessions")
@@ -99,6 +101,35 @@ func TestSingleNodeRestartsAYearAhead(t *testing.T) {
 		n.write("c")
 		n.want(3)
 	})
+}
+
+// A single node takes a gap up to its limit for a downtime, and logs that.
+func TestSingleNodeAfterDowntime(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewMem()
+	runWithClock(t, disk, 0, func(n *clockedNode) { n.write("a") })
+	var log bytes.Buffer
+	runWithClock(t, disk, 29*day, func(n *clockedNode) {
+		n.write("b")
+		n.want(1)
+	}, mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	if got := strings.Count(log.String(), "after a downtime"); got != 2 {
+		t.Errorf("%d groups have logged the jump, want 2:\n%s", got, &log)
+	}
+	runWithClock(t, disk, 39*day+time.Minute, func(n *clockedNode) {
+		n.write("c")
+		time.Sleep(time.Second) // a tick stores that the time is behind
+		n.want(2, status.CodeTimeBehind)
+	}, mosaik.WithMaxDowntime(10*day))
+	runWithClock(t, disk, 40*day, func(n *clockedNode) {
+		n.write("d")
+		n.want(3, status.CodeTimeBehind)
+	})
+	for _, d := range []time.Duration{0, day - 1, 30*day + 1} {
+		if _, err := mosaik.New(t.Context(), "downtime", mosaik.WithReach(mosaik.Host), mosaik.WithMaxDowntime(d)); err == nil {
+			t.Errorf("the limit %v was accepted", d)
+		}
+	}
 }
 
 // A store whose time is a year ahead keeps working and reports the difference. Copies of its collections have the right time.
