@@ -8,7 +8,11 @@ import (
 
 // Reader marks a backup for which the [Handler] is called. A backup from another reader keeps its leases, which the released
 // calls promise.
-type Reader struct{ io.Reader }
+type Reader struct {
+	io.Reader
+	// KeepExpired becomes [Backup.KeepExpired] when a group starts from the Reader.
+	KeepExpired bool
+}
 
 // Backup describes the backup from which a group starts.
 type Backup struct {
@@ -16,6 +20,8 @@ type Backup struct {
 	Taken time.Time
 	// GroupTime is the group's time at the backup. It is zero if it is unknown.
 	GroupTime time.Time
+	// KeepExpired asks the state machine to keep the data that has expired since GroupTime.
+	KeepExpired bool
 }
 
 // Handler is an optional interface of a state machine.

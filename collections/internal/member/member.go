@@ -275,6 +275,9 @@ func (m *stateMachine) RolledBack(b rollback.Backup) {
 	m.frozen = nil
 	if !m.kind.IsLock() {
 		m.data.RevokeClaims()
+		if b.KeepExpired && !b.GroupTime.IsZero() {
+			m.data.KeepExpired(b.GroupTime.UnixNano(), time.Now().UnixNano())
+		}
 		return
 	}
 	now, groupTime := time.Now(), int64(0)

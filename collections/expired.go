@@ -1,0 +1,29 @@
+package collections
+
+import (
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+)
+
+// CountExpired implements collectionadmin.CountExpired.
+func (*options) CountExpired(kind string, snapshot io.Reader, then, now time.Time) (none collectionadmin.Expired, _ error) {
+	kinds := []engine.Kind{engine.KindMap, engine.KindSet, engine.KindCell, engine.KindOnce, engine.KindQueue, engine.KindLog}
+	i := slices.IndexFunc(kinds, func(k engine.Kind) bool { return k.Name == kind })
+	if i < 0 {
+		return none, nil
+	}
+	if snapshot == nil {
+		return none, errors.ErrUnsupported
+	}
+	r := replica.New(kinds[i].Rows)
+	if err := r.Restore(snapshot); err != nil {
+		return none, err
+	}
+	return r.Expired(then.UnixNano(), now.UnixNano()), nil
+}
