@@ -176,7 +176,7 @@ type stagedRestore struct {
 func (t *restoreTxn) stage(group id.ID, in *format.Reader, r io.Reader) error {
 	s := &stagedRestore{store: t.store, group: group}
 	if _, ok := r.(rollback.Reader); ok {
-		s.meta = []byte(transfer.RollbackMeta)
+		s.meta = rollbackMeta(ctx)
 	}
 	err := withLog(t.store, group, func(log logstore.Log) (err error) {
 		s.images = log.Images()
@@ -187,7 +187,7 @@ func (t *restoreTxn) stage(group id.ID, in *format.Reader, r io.Reader) error {
 		return err
 	})
 	if err == nil {
-		err = s.copy(in)
+		err = s.copy(ctx, in)
 	}
 	if err != nil {
 		return fmt.Errorf("group %s: %w", group.Short(), err)
@@ -196,7 +196,7 @@ func (t *restoreTxn) stage(group id.ID, in *format.Reader, r io.Reader) error {
 	return nil
 }
 
-func (s *stagedRestore) copy(in *format.Reader) (err error) {
+func (s *stagedRestore) copy(ctx context.Context, in *format.Reader) (err error) {
 	var store logstore.Parts
 	if in.Header.Parts > 0 {
 		store, err = parts.Enable(s.images)
@@ -205,7 +205,9 @@ func (s *stagedRestore) copy(in *format.Reader) (err error) {
 		}
 	}
 	importer := parts.NewImporter(store)
-	err = format.CopyWithoutParts(s.image, in, importer.Add)
+	image, finish := withInspection(ctx, s.image)
+	defer finish()
+	err = format.CopyWithoutParts(image, in, importer.Add)
 	return asBadBackup(cmp.Or(err, importer.Wait()))
 }
 

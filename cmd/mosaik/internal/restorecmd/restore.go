@@ -78,6 +78,7 @@ See docs/howto/backup.md.`,
 	cmd.Flags().StringVar(&f.as, "as", "", "with --network, the `name` of the new collection (default: its name in the backup)")
 	cmd.Flags().StringVar(&f.scratch, "scratch", ".", "with --network, a `directory` with space for a temporary copy of the collection")
 	f.nodes.Add(cmd)
+	addRetention(cmd)
 	return cmd
 }
 

@@ -1,0 +1,70 @@
+package restorecmd
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/rollback"
+)
+
+// minUncountedAge is the age of a backup from which the command warns about data that it cannot count.
+const minUncountedAge = time.Hour
+
+// addRetention adds --keep-expired to the command, and makes its restores report the data that has expired since the backup.
+func addRetention(cmd *cobra.Command) {
+	keep := cmd.Flags().Bool("keep-expired", false, "keep the data that has expired since the backup, by extending its retention by the age of the backup")
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		report := func(g rollback.Group) {
+			switch name, what := names.Clean(g.Name), describeExpired(g, time.Now()); {
+			case what == "":
+			case *keep:
+				fmt.Fprintf(cmd.ErrOrStderr(), "%s: keeping %s; a program or flag that sets the earlier retention again removes that data\n", name, what)
+			default:
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s: retention will remove %s; to keep that data, delete the restored copy and restore with --keep-expired\n", name, what)
+			}
+		}
+		cmd.SetContext(rollback.WithRetention(cmd.Context(), rollback.Retention{Keep: *keep, Inspect: report}))
+		return run(cmd, args)
+	}
+}
+
+// describeExpired describes the data of a group that has expired since the backup, or returns an empty string if there is none.
+func describeExpired(g rollback.Group, now time.Time) string {
+	kind, name, _ := strings.Cut(g.Name, " ")
+	if name == collectionadmin.MetastoreName { // revocations outlast their tokens
+		return ""
+	}
+	e, err := collectionadmin.CountExpired[collections.Option](kind, g.State, g.Time, now)
+	age := now.Sub(g.Time)
+	var all []string
+	if errors.Is(err, errors.ErrUnsupported) && age >= minUncountedAge { // other errors mean damage, or another state machine
+		all = append(all, "any data")
+	}
+	if e.Items > 0 && e.Estimated {
+		all = append(all, "up to "+humanize.Count(e.Items, "item"))
+	} else if e.Items > 0 {
+		all = append(all, humanize.Count(e.Items, "item"))
+	}
+	if e.Entries > 0 {
+		all = append(all, humanize.Count(e.Entries, "element"))
+	}
+	if e.DeadLetters > 0 {
+		all = append(all, humanize.Count(e.DeadLetters, "dead letter"))
+	}
+	if e.Results > 0 {
+		all = append(all, humanize.Count(e.Results, "job result"))
+	}
+	if len(all) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s that expired in the %s since the backup", strings.Join(all, " and "), humanize.Duration(age))
+}
