@@ -113,7 +113,7 @@ func (g *handle) currentView(ctx context.Context, op string) (view View, index I
 			current = g.state.resetCount() == resets
 			if current { // retry if the member was reset
 				index = g.state.lastIndex()
-				view, failed = g.state.View()
+				view, failed = g.state.Peek()
 			}
 		})
 		switch {

@@ -31,7 +31,7 @@ type Snapshotter interface {
 	// View returns an immutable view of the current state. The applier calls it between two calls of Apply.
 	View() (View, error)
 
-	// Peek is like View, for a view that is only hashed.
+	// Peek is like View, for a view that is not stored as a snapshot.
 	Peek() (View, error)
 
 	// Prepare reads a state into a new state machine and returns it. It runs concurrently with the current state

@@ -16,12 +16,12 @@ type View interface {
 // errNoView reports a state machine that returned neither a view nor an error.
 var errNoView = errors.New("groups: the state machine's Snapshot returned no view")
 
-// View returns a view of the state machine. The applier calls it.
+// View returns a view of the state machine that is not stored as a snapshot. The applier calls it.
 func (s *Snapshots) View() (View, error) {
 	if s.machine == nil {
 		return nil, ErrNotSnapshotter
 	}
-	return s.takeView(s.machine.View)
+	return s.takeView(s.machine.Peek)
 }
 
 // takeView calls take, and converts a panic or a missing view into an error.

@@ -26,7 +26,7 @@ func (s *Snapshots) Take(m *core.Marker) {
 	if s.machine == nil || s.ctx.Err() != nil {
 		return
 	}
-	view, err := s.View()
+	view, err := s.takeView(s.machine.View)
 	if err != nil {
 		s.driver.Notify(Event{Kind: Written, ID: m.ID, Err: fmt.Errorf("the state machine's Snapshot: %w", err)})
 		return
