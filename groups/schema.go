@@ -22,6 +22,9 @@ type schema struct {
 	description string // description of the type; empty if the codec has none
 	signature   id.ID  // signature of the state machine; zero if unknown
 	untyped     bool   // whether payloads in the log lack a type header
+
+	guard        uint8 // format in the guard of a stored schema, or zero; see core.Formats
+	latestFormat uint8 // highest format that this program supports; not stored
 }
 
 func schemaOf[C any](c codec.Codec[C], signature id.ID) schema {
@@ -106,7 +109,9 @@ func (s *schema) Fields(c *wirefmt.Coder) {
 	if version > 1 {
 		c.Array(s.signature[:])
 	}
-	c.Text(&s.codec, math.MaxInt)
+	name := s.guardedCodec()
+	c.Text(&name, math.MaxInt)
+	s.codec, s.guard = cutGuard(name)
 	c.Rest(&description)
 	s.untyped, s.description = version < 3, string(description)
 }
@@ -186,6 +191,9 @@ func (s schema) checkStored(stored []byte) ([]byte, error) {
 	storedSchema, err := decodeSchema(stored)
 	if err != nil {
 		return nil, fmt.Errorf("%w: cannot decode the stored schema: %w", ErrSchemaMismatch, err)
+	}
+	if err := s.checkGuard(storedSchema); err != nil {
+		return nil, err
 	}
 	if !s.canRead(storedSchema) {
 		return nil, fmt.Errorf("%w: the log has %v, but this program has %v; give the state machine another Signature", ErrSchemaMismatch, storedSchema, s)

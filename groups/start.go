@@ -212,5 +212,5 @@ func (s schema) checkReplay(h *format.Header) error {
 	case !s.canRead(storedSchema):
 		return fmt.Errorf("%w: the backup has %v, but this program has %v", ErrSchemaMismatch, storedSchema, s)
 	}
-	return nil
+	return s.checkGuard(storedSchema)
 }

@@ -30,7 +30,7 @@ const (
 	currentRelease release = "current"
 )
 
-var commits = map[release]string{oldRelease: "4331a76", latestRelease: "dd843905"}
+var commits = map[release]string{oldRelease: "4331a76", "v0.4": "2e26e6d9", "v0.5": "d8b02154", latestRelease: "dd843905"}
 
 // binDir holds the source code of the earlier releases, and the programs, which are named after their releases.
 var binDir string

@@ -64,6 +64,22 @@ type VersionChecker interface {
 
 	// Peek returns the content of a snapshot for a caller that does not store it, so a snapshot that is due remains due.
 	Peek() io.WriterTo
+
+	// Formats returns the formats of the state machine. The result must remain valid like the result of PeerVersionCheck.
+	Formats() Formats
+}
+
+// Formats tells a group which stored data earlier releases cannot read. Format zero is readable for all releases that have
+// the state machine. The methods must not block, and are not called concurrently.
+type Formats interface {
+	// Latest returns the highest format that this release supports.
+	Latest() uint8
+	// OfCommand returns the format of an encoded command, and at least floor.
+	OfCommand(command []byte, floor uint8) uint8
+	// OfSnapshot returns the format of a snapshot, given up to eight of its first bytes.
+	OfSnapshot(prefix []byte) uint8
+	// SetGuarded reports whether the local log has a guard, which v0.7 and earlier releases refuse whatever its format.
+	SetGuarded(bool)
 }
 
 // Protocols maps each protocol to the version that introduced it. A test compares it with the source code. The hello

@@ -50,6 +50,7 @@ func (c *member) propose(ctx context.Context, p *proposal) (res proposalResult, 
 	if err != nil {
 		return res, err
 	}
+	defer c.awaitUnguarded(ctx, c.instance.Format.Load())
 	defer c.instance.usage.release(reserved)
 	switch p.kind {
 	case callerWrite:

@@ -77,7 +77,11 @@ func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **e
 	if out != nil {
 		*out = &exchange.Reply{Result: res, Type: m.data.Schema().Type(res.Value.Type)}
 	}
+	before := m.instance.Format.Load()
 	m.publish()
+	if m.instance.Format.Load() > before {
+		m.logFormat()
+	}
 }
 
 // Continue implements groups.Historian.

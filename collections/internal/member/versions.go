@@ -97,7 +97,7 @@ func (c *member) checkSupported(ctx context.Context, cmd *replica.Command) error
 }
 
 // prefersFormat5 reports whether a command should have replica.Format5 if the members support it. Other commands leave the
-// collection readable for v0.4.
+// collection readable for v0.4. Later formats have no such preference: only the use of a new feature raises them.
 func (c *member) prefersFormat5(cmd *replica.Command) bool {
 	switch {
 	case cmd.PreferredFormat() != 0:

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"encoding/binary"
+	"errors"
 	"sync"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -23,6 +24,9 @@ func (c commandCodec) Resolve(description string) (codec.Decoder[Command], error
 	return codec.Resolve(c.Codec, description)
 }
 
+// errNeedlessFormat enforces that only the use of a new feature prevents a rollback.
+var errNeedlessFormat = errors.New("the command uses no feature of its format")
+
 // Append implements codec.Codec. The rest of the command is followed by one of two trailers, or by none:
 //
 //	Identity, length (1 byte), levelIdentity
@@ -33,6 +37,8 @@ func (c commandCodec) Append(dst []byte, v *Command) ([]byte, error) {
 	switch {
 	case err != nil:
 		return dst, err
+	case v.Format > Format6 && v.Format > v.NeededFormat():
+		return dst, errNeedlessFormat
 	case v.Format != 0:
 		dst = wirefmt.Append(dst, &formatTrailer{v.Format, v.Identity})
 		return append(binary.BigEndian.AppendUint16(dst, uint16(len(dst)-start)), levelFormat), nil
@@ -147,10 +153,15 @@ func (c commandCodec) Decode(src []byte, v *Command) error {
 	return err
 }
 
+// formatTrailerBounds locates the formatTrailer in a command of at least three bytes. start is negative if it is malformed.
+func formatTrailerBounds(src []byte) (start, end int) {
+	end = len(src) - 3
+	return end - int(binary.BigEndian.Uint16(src[end:])), end
+}
+
 // decodeWithFormat decodes a command that ends with levelFormat.
 func (c commandCodec) decodeWithFormat(src []byte, v *Command) error {
-	end := len(src) - 3
-	start := end - int(binary.BigEndian.Uint16(src[end:]))
+	start, end := formatTrailerBounds(src)
 	if start < 0 {
 		return wirefmt.ErrMalformed
 	}

@@ -24,13 +24,14 @@ const (
 	// Format6 adds the features that docs/upgrading.md lists for it.
 	Format6 Format = 6
 
-	latestFormat = Format6
+	// LatestFormat is the highest format that this release supports. CONTRIBUTING.md describes how to add one.
+	LatestFormat = Format6
 )
 
 // Fields implements [wirefmt.Message].
 func (f *Format) Fields(c *wirefmt.Coder) {
 	wirefmt.Byte(c, f)
-	if *f < Format5 || *f > latestFormat {
+	if *f < Format5 || *f > LatestFormat {
 		c.Fail("unknown format %d", *f)
 	}
 }
@@ -53,6 +54,35 @@ func ImpliedFormat(managed, deduplicates bool) Format {
 // ResultingFormat returns the format that a collection has at least after the command.
 func (c *Command) ResultingFormat() Format {
 	return max(c.Format, ImpliedFormat(c.Managed, c.Identity != nil))
+}
+
+// CommandFormat returns the ResultingFormat of an encoded command, and at least floor. It decodes the command only if the
+// trailer indicates a higher format.
+func CommandFormat(src []byte, floor Format) Format {
+	if len(src) < 3 {
+		return floor
+	}
+	level := src[len(src)-1]
+	indicated := ImpliedFormat(level == levelManaged, level == levelIdentity)
+	if start, _ := formatTrailerBounds(src); level == levelFormat && start >= 0 {
+		indicated = Format(src[start])
+	}
+	if indicated <= floor || Codec().Decode(src, new(Command)) != nil { // a command of v0.2 can end with any byte
+		return floor
+	}
+	return indicated
+}
+
+// SnapshotFormat returns the format that a release must support to read a snapshot that starts with the given bytes.
+func SnapshotFormat(prefix []byte) Format {
+	switch {
+	case len(prefix) < 2:
+		return 0
+	case prefix[0] == snapshotWithFormat:
+		return Format(prefix[1])
+	default:
+		return ImpliedFormat(prefix[0] == snapshotManaged, prefix[0] == snapshotDeduplicated)
+	}
 }
 
 // raiseFormat converts the state to a higher format.

@@ -29,6 +29,7 @@ type disk struct {
 	stall                // lack of progress of the local disk
 	lastSeq uint64       // sequence number of the last batch that needs confirmation, or zero
 	waiters []syncWaiter // oldest first
+	guard   formatGuard
 }
 
 // syncWaiter is the work to do once all log batches up to seq are durable.

@@ -173,7 +173,9 @@ func (r *Replica) enterFork(to *wire.Ancestry, self, round uint64, entries []*ra
 	r.addEnded(wire.Gone{From: old, Into: to.HistoryID, Round: round})
 	// Write a single batch, so that a crash leaves either the old history or the new one. Peers leave the old history
 	// when they learn of the new one, so it is announced only once it is durable.
-	seq, ok := r.disk.submit(logstore.Batch{Begin: start, State: state, Entries: entries, Record: r.record()})
+	b := logstore.Batch{Begin: start, State: state, Entries: entries, Record: r.record()}
+	r.disk.addGuard(&b, &r.snapshots)
+	seq, ok := r.disk.submit(b)
 	if !ok {
 		return
 	}

@@ -118,9 +118,11 @@ func (ms *markers) exceeds(entries uint64, logged int64) bool {
 	return entries > uint64(ms.cfg.MaxLogEntries) || ms.r.snapshots.loggedBytes-logged > ms.cfg.MaxLogBytes/2
 }
 
-// interval returns the minimum time between two markers. It is short while large commands fill the log quickly.
+// interval returns the minimum time between two markers. It is short while large commands fill the log quickly, and
+// after a change of format, because a write then waits for the snapshot.
 func (ms *markers) interval() time.Duration {
-	if ms.exceeds(0, ms.r.snapshots.bytesAtMarker) && ms.table.Durable() {
+	formatChanged := ms.r.disk.guarded() && ms.cfg.SnapshotDue != nil && ms.cfg.SnapshotDue()
+	if formatChanged || (ms.exceeds(0, ms.r.snapshots.bytesAtMarker) && ms.table.Durable()) {
 		return ms.cfg.Tick
 	}
 	return markerInterval

@@ -126,6 +126,7 @@ func (r *Replica) persist(m *raftpb.Message) {
 		}
 	}
 	b.Entries = m.Entries
+	r.disk.addGuard(&b, &r.snapshots)
 	seq, ok := r.disk.submit(b)
 	if !ok {
 		return

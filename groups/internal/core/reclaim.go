@@ -59,7 +59,7 @@ func (r *Replica) Purge(now time.Duration) {
 func (rc *reclaimer) enabled() bool { return rc.r.snapshots.persistent && rc.r.compactor.enabled() }
 
 func (rc *reclaimer) idle() bool {
-	return !rc.enabled() || (!rc.requested && rc.purge == (purge{}) && rc.wantedAt == 0)
+	return !rc.enabled() || (!rc.requested && rc.purge == (purge{}) && rc.wantedAt == 0 && !rc.r.disk.guarded())
 }
 
 // restart abandons the purge in progress, whose entries have been replaced, and requests another.
@@ -73,7 +73,7 @@ func (rc *reclaimer) snapshotDue() bool { return rc.wantedAt != 0 && rc.now >= r
 
 // tick advances the purge, and requests the snapshots that are needed. It must run before invalid snapshots are dropped.
 func (rc *reclaimer) tick() {
-	if (!rc.requested && rc.purge == (purge{}) && rc.disk.LogShare == 0) || !rc.enabled() || !rc.r.online() {
+	if (!rc.requested && rc.purge == (purge{}) && rc.disk.LogShare == 0 && !rc.r.disk.guarded()) || !rc.enabled() || !rc.r.online() {
 		rc.wantedAt = 0
 		return
 	}
@@ -117,7 +117,8 @@ func (rc *reclaimer) advancePurge(first, last uint64) {
 	}
 }
 
-// needsSnapshot reports whether the purge or the share needs a newer snapshot than those that exist or are being written.
+// needsSnapshot reports whether the format guard, the purge or the share needs a newer snapshot than those that exist or are
+// being written.
 func (rc *reclaimer) needsSnapshot(first, last uint64) bool {
 	var newest snapshot
 	for _, sn := range rc.r.snapshots.all {
@@ -127,6 +128,9 @@ func (rc *reclaimer) needsSnapshot(first, last uint64) bool {
 		if sn.replacesLog() {
 			newest = *sn
 		}
+	}
+	if rc.r.disk.guarded() && newest.index < rc.delivered {
+		return true
 	}
 	if p := rc.purge; p.index != 0 && rc.delivered >= p.index && (newest.id <= p.snapshot || newest.index < p.index) {
 		return true

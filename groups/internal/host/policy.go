@@ -161,7 +161,11 @@ func (l *loop) recordType(before, after *State) {
 	if l.store.log == nil || l.cfg.SchemaOf == nil {
 		return
 	}
-	if err := storeSchema(l.store.log, l.cfg.SchemaOf(now)); err != nil {
+	schema := l.cfg.SchemaOf(now)
+	if f := l.cfg.Engine.Formats; f != nil {
+		schema = f.WithGuard(schema, f.Guard(l.store.log.Schema()))
+	}
+	if err := storeSchema(l.store.log, schema); err != nil {
 		l.log.Warn("cannot store the command type", "err", err)
 	}
 }

@@ -28,6 +28,7 @@ type snapshot struct {
 	readers int          // guarded by Snapshots.mu
 	dropped bool         // guarded by Snapshots.mu; if set, the last reader closes the snapshot
 	damaged bool         // guarded by Snapshots.mu; set by Verify
+	prefix  []byte       // guarded by Snapshots.mu; set by Prefix
 	used    atomic.Int64 // time of the latest Used event
 }
 
@@ -168,4 +169,24 @@ func (r *reader) close() {
 	r.snapshots.mu.Lock()
 	defer r.snapshots.mu.Unlock()
 	r.snapshots.releaseLocked(r.snapshot)
+}
+
+// prefixSize is the number of bytes that identify the format of a state.
+const prefixSize = 8
+
+// Prefix returns the first bytes of the state in the stored snapshot with a marker. The result is empty if they are not
+// available. Only the first call for a snapshot reads from the store.
+func (s *Snapshots) Prefix(marker uint64) []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x := s.byMarker[marker]
+	if x == nil || x.data == nil {
+		return nil
+	}
+	if x.prefix == nil {
+		buf := make([]byte, prefixSize)
+		n, _ := x.data.ReadAt(buf, 0)
+		x.prefix = buf[:n]
+	}
+	return x.prefix
 }

@@ -18,6 +18,16 @@ func init() {
 		_, err := s.queue.Enqueue(ctx, jobSpec{Key: key, Value: key})
 		return nil, err
 	}
+	commands["push-numbered"] = func(s *server, ctx context.Context, key string) (any, error) {
+		_, err := s.queue.Push(collections.WithSequence(ctx, key, 1), 0, key, key)
+		return nil, err
+	}
+	commands["SetPaused"] = func(s *server, ctx context.Context, _ string) (any, error) {
+		type pauser interface { // v0.5 lacks the method
+			SetPaused(context.Context, bool) error
+		}
+		return nil, any(s.queue).(pauser).SetPaused(ctx, true)
+	}
 	commands["SetPolicy"] = func(s *server, ctx context.Context, _ string) (any, error) {
 		return s.queue.SetPolicy(ctx, collections.JobPolicy{Backoff: 100 * time.Millisecond})
 	}

@@ -1,0 +1,80 @@
+package member
+
+import (
+	"context"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+// guardTimeout limits how long a write that has changed the format waits for the snapshot that replaces the log's guard.
+const guardTimeout = 2 * time.Second
+
+// formats implements transport.Formats.
+type formats struct {
+	instance *instance
+	base     replica.Format
+}
+
+// Formats implements transport.VersionChecker.
+func (m *stateMachine) Formats() transport.Formats { return formats{m.instance, baseFormat(m.kind)} }
+
+// baseFormat returns the highest format that excludes no release from a kind of collection.
+func baseFormat(k engine.Kind) replica.Format {
+	switch k.Rows {
+	case replica.KindQueue:
+		return 0
+	case replica.KindLog, replica.KindKeyedLock:
+		return replica.FormatDeduplicated
+	default:
+		return replica.FormatManaged
+	}
+}
+
+func (formats) Latest() uint8 { return uint8(replica.LatestFormat) }
+
+func (f formats) OfCommand(command []byte, floor uint8) uint8 {
+	if format := replica.CommandFormat(command, max(replica.Format(floor), f.base)); format > f.base {
+		return uint8(format)
+	}
+	return floor
+}
+
+func (formats) OfSnapshot(prefix []byte) uint8 { return uint8(replica.SnapshotFormat(prefix)) }
+
+func (f formats) SetGuarded(guarded bool) {
+	if guarded {
+		f.instance.unguarded.CompareAndSwap(nil, new(make(chan struct{})))
+		return
+	}
+	f.instance.memory.log.Info("a snapshot has replaced the format guard: all releases that support the format can open the collection")
+	done := f.instance.unguarded.Swap(nil)
+	if done != nil {
+		close(*done)
+	}
+}
+
+// awaitUnguarded delays the response to a write during which the format has risen above before, until all releases that
+// support the new format can open the local store again. The write is safe without that, so a timeout is not an error.
+func (c *member) awaitUnguarded(ctx context.Context, before uint32) {
+	done := c.instance.unguarded.Load()
+	if done == nil || c.instance.Format.Load() <= before {
+		return
+	}
+	select {
+	case <-*done:
+	case <-time.After(guardTimeout):
+	case <-ctx.Done():
+	case <-c.Lifetime.Done():
+	}
+}
+
+// logFormat logs that a command has raised the format.
+func (m *stateMachine) logFormat() {
+	if f, log := m.data.Format(), m.instance.memory.log; f > baseFormat(m.kind) && log != nil {
+		log.Info("the collection's format has changed, which limits rollbacks", "format", int(f), "detail", exchange.Formats[f].Rejection)
+	}
+}
