@@ -1,6 +1,7 @@
 package pebble
 
 import (
+	"crypto/rand"
 	"encoding/binary"
 	"fmt"
 
@@ -17,6 +18,7 @@ import (
 //	1 'f' number       entry file: its group, and the highest index in it
 //	1 'o'              identity of the node that owns the store
 //	1 'p' network      peer addresses, see logstore.AddressBook
+//	1 'u' random       purge request: the exclusive upper bound of a group's keys; every layout may have or ignore it
 //	2 group 'b'        position before the first entry, as a raftpb.SnapshotMetadata
 //	2 group 'h'        hard state: term, vote and commit index, 8 bytes each
 //	2 group 'n'        note, see logstore.Notebook
@@ -42,7 +44,12 @@ var (
 	ownerKey   = []byte{storeSpace, 'o'}
 	// filesEnd is the exclusive upper bound of the keys of entry files.
 	filesEnd = []byte{storeSpace, 'f' + 1}
+	// The keys of purge requests are in [purgesStart, purgesEnd).
+	purgesStart, purgesEnd = []byte{storeSpace, 'u'}, []byte{storeSpace, 'u' + 1}
 )
+
+// newPurgeKey returns a unique key, so that a running purge cannot delete a later request for the same group.
+func newPurgeKey() []byte { return []byte(string(purgesStart) + rand.Text()) }
 
 func peersKey(network id.ID) []byte { return append([]byte{storeSpace, 'p'}, network[:]...) }
 

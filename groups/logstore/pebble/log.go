@@ -93,7 +93,7 @@ func (s *store) EraseLog(group id.ID) error {
 		return err
 	}
 	b := logstore.Forget()
-	return s.finishLog(&job{log: l, clear: true, base: b.Begin, state: b.State, record: b.Record, schema: []byte{}})
+	return s.finishLog(&job{log: l, clear: true, base: b.Begin, state: b.State, record: b.Record, schema: []byte{}, purgeEnd: entriesEnd(group)})
 }
 
 // addLog returns the log of a group without loading it, and registers it as open.
@@ -337,7 +337,7 @@ func (l *log) Submit(b logstore.Batch) (seq uint64, safe bool, err error) {
 	oldNext := l.next
 	if b.Begin != nil {
 		j.wasEmpty = l.next == l.base.GetIndex()+1
-		if j.clear && (!j.wasEmpty || l.purgeIndex != 0) {
+		if j.clear && (l.next > 1 || l.purgeIndex != 0) { // The files may also hold entries that were compacted.
 			j.purgeEnd, l.purgeIndex = entriesEnd(l.group), 0
 		}
 		l.base = b.Begin

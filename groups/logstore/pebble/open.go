@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // lockTimeout is how long Open waits for the directory lock. Its holder may be a process that has just been killed.
@@ -161,7 +162,8 @@ func (s *store) load(memTableSize int) (err error) {
 	return nil
 }
 
-// loadContents reads the layout version, the owner and the list of entry files, and removes what a crash left behind.
+// loadContents reads the layout version, the owner, the purge requests and the list of entry files, and removes what a crash
+// left behind.
 func (s *store) loadContents() error {
 	if err := s.loadLayout(); err != nil {
 		return err
@@ -171,6 +173,13 @@ func (s *store) loadContents() error {
 		return err
 	}
 	copy(s.owner[:], owner)
+	purges, _, err := s.pendingPurges()
+	if err != nil {
+		return err
+	}
+	if len(purges) > 0 {
+		chans.Signal(s.purgeRequested)
+	}
 	s.files.fs, s.files.root, s.files.dir = s.guard, s.dir, s.fs.PathJoin(s.dir, entriesDir)
 	return errors.Join(s.files.load(s.scan), s.removeTempImages(imagesDir), s.removeTempImages(partsDir))
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -22,6 +22,8 @@ import (
 //   - An entry file stays until its last entry is compacted. Purge makes the group start a new file.
 //   - Pebble recycles its write-ahead logs without clearing them. The store flushes them and replaces them with empty files.
 //   - A table stays until one of Pebble's compactions rewrites it. The store compacts the keys of the entries.
+//
+// The batch that deletes the entries also stores the request for their purge, so a purge survives a restart.
 const (
 	purgeDelay    = 2 * time.Second  // from the first request until a purge, which serves all requests up to then
 	purgeInterval = 10 * time.Second // minimum time between two purges
@@ -50,57 +52,49 @@ func (l *log) takePurge() []byte {
 	return entryKey(l.group, l.base.GetIndex()+1)
 }
 
-// purgeQueue holds the purges whose entries have been deleted from the database. It is safe for concurrent use.
-type purgeQueue struct {
-	// added has capacity one.
-	added chan struct{}
-
-	mu sync.Mutex // guards ends
-	// ends holds the exclusive upper bound of the keys to purge for each group.
-	ends map[id.ID]string
+// pendingPurges returns the keys of the stored purge requests, and for each group the exclusive upper bound of the keys to
+// purge. The caller must have called startRead, or must be opening the database.
+func (s *store) pendingPurges() (requests [][]byte, ends map[id.ID]string, err error) {
+	ends = make(map[id.ID]string)
+	err = s.scan(purgesStart, purgesEnd, func(key, end []byte) error {
+		if len(end) < fieldKeySize {
+			return fmt.Errorf("%w: purge request of %d bytes", logstore.ErrCorrupt, len(end))
+		}
+		group := id.ID(end[1:])
+		requests, ends[group] = append(requests, slices.Clone(key)), max(ends[group], string(end))
+		return nil
+	})
+	return requests, ends, err
 }
 
-func (q *purgeQueue) add(group id.ID, end []byte) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.ends == nil {
-		q.ends = make(map[id.ID]string)
-		chans.Signal(q.added)
-	}
-	q.ends[group] = max(q.ends[group], string(end))
-}
-
-func (q *purgeQueue) take() map[id.ID]string {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	ends := q.ends
-	q.ends = nil
-	return ends
-}
-
-// runPurges runs the queued purges until ctx is done.
+// runPurges runs the requested purges until ctx is done.
 func (s *store) runPurges(ctx context.Context) {
 	for next := time.Now(); ; next = time.Now().Add(purgeInterval) {
-		if !chans.Wait(ctx, s.purges.added) {
+		if !chans.Wait(ctx, s.purgeRequested) {
 			return
 		}
 		if !backoff.Sleep(ctx, max(purgeDelay, time.Until(next))) {
 			return
 		}
-		err := s.purge(ctx, s.purges.take())
+		err := s.purge(ctx)
 		if err != nil && ctx.Err() == nil {
 			s.fail(fmt.Errorf("purge compacted entries: %w", err))
 		}
 	}
 }
 
-// purge removes the data of deleted entries from the write-ahead logs and the tables.
-func (s *store) purge(ctx context.Context, ends map[id.ID]string) error {
+// purge removes the data of deleted entries from the write-ahead logs and the tables, and then deletes the requests
+// that it has served.
+func (s *store) purge(ctx context.Context) error {
 	done, err := s.startRead()
 	if err != nil {
 		return err
 	}
 	defer done()
+	requests, ends, err := s.pendingPurges()
+	if err != nil || len(requests) == 0 {
+		return err
+	}
 	wals, err := s.guard.retireWALs(s.dir)
 	if err != nil {
 		return err
@@ -123,6 +117,9 @@ func (s *store) purge(ctx context.Context, ends map[id.ID]string) error {
 		if err := s.db.Compact(ctx, entryKey(group, 0), []byte(end), false); err != nil {
 			return err
 		}
+	}
+	for _, key := range requests {
+		s.queue.put(&job{kv: &keyValue{key: key}}) // If the store has stopped, the next start repeats the purge.
 	}
 	return nil
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // job is one queued write. Fields with a zero value are ignored, and fill applies the others.
@@ -222,7 +224,7 @@ func (s *store) commit(jobs []*job) (bytes int, err error) {
 	s.space.countWritten(bytes)
 	for _, j := range jobs {
 		if j.purgeEnd != nil {
-			s.purges.add(j.log.group, j.purgeEnd)
+			chans.Signal(s.purgeRequested)
 		}
 	}
 	return bytes, b.Close()
@@ -247,6 +249,11 @@ func (s *store) fill(b *pebble.Batch, j *job) error {
 	group := j.log.group
 	if j.sealFile {
 		s.files.seal(group)
+	}
+	if j.purgeEnd != nil {
+		if err := b.Set(newPurgeKey(), j.purgeEnd, nil); err != nil {
+			return err
+		}
 	}
 	if j.clear && !j.wasEmpty {
 		if err := b.DeleteRange(entryKey(group, 0), entriesEnd(group), nil); err != nil {
