@@ -43,3 +43,11 @@ type Verifier interface {
 	// stops if pace returns an error.
 	VerifyLog(group id.ID, pace func(bytes int) error) (damaged []uint64, err error)
 }
+
+// Evicter is an optional interface of an [Image] whose reads may be served from a cache. Groups use it to verify the data
+// on the disk instead of a copy in memory.
+type Evicter interface {
+	// Evict removes the image from the cache where the system allows that, and reads its metadata again. It fails if the
+	// metadata is damaged or unreadable. It must not be called concurrently with other methods of the image.
+	Evict() error
+}

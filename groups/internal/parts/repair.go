@@ -105,9 +105,14 @@ func (t *Table) repairAll(isNew bool) (remaining int) {
 	return remaining
 }
 
-// verify reads a whole stored file and compares it with its hash.
+// verify reads a whole stored file from the disk and compares it with its hash.
 func (t *Table) verify(hash id.ID) error {
 	return t.withImage(hash, func(im logstore.Image) error {
+		if cached, ok := im.(logstore.Evicter); ok {
+			if err := cached.Evict(); err != nil {
+				return err
+			}
+		}
 		h := blake3.New()
 		if _, err := io.CopyBuffer(h, io.NewSectionReader(im, 0, im.Size()), make([]byte, copyBufferSize)); err != nil {
 			return err

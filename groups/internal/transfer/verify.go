@@ -1,6 +1,9 @@
 package transfer
 
-import "github.com/mosaik-go/mosaik/groups/internal/snap"
+import (
+	"github.com/mosaik-go/mosaik/groups/internal/snap"
+	"github.com/mosaik-go/mosaik/groups/logstore"
+)
 
 // Verify reads the stored snapshots and parts once, and returns the number of snapshots that it has newly found damaged.
 // Damaged parts are repaired from other members. Verify calls pace with the size in bytes of each read, and stops if pace
@@ -40,6 +43,11 @@ func (s *Snapshots) verify(x *snapshot, pace func(bytes int) error) (intact bool
 		return false, nil
 	}
 	defer data.Close()
+	if cached, ok := data.(logstore.Evicter); ok {
+		if err := cached.Evict(); err != nil {
+			return false, nil
+		}
+	}
 	m, current := x.manifest, reader{snapshot: x, snapshots: s}
 	buf := make([]byte, min(m.Size, int64(m.Chunk)))
 	intact = snap.RootOf(data.Meta()) == x.root

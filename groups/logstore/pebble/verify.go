@@ -8,6 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
 var _ logstore.Verifier = (*store)(nil)
@@ -19,9 +20,12 @@ func (s *store) VerifyLog(group id.ID, pace func(bytes int) error) (damaged []ui
 		return nil, err
 	}
 	lastDamaged := make(map[uint64]uint64) // by file number
-	for _, e := range entries {
+	for i, e := range entries {
 		if err := pace(e.ref.size); err != nil {
 			return nil, err
+		}
+		if i == 0 || e.ref.file != entries[i-1].ref.file {
+			s.evictEntryFile(e.ref.file)
 		}
 		intact, err := s.verifyEntry(group, e)
 		if err != nil {
@@ -32,6 +36,23 @@ func (s *store) VerifyLog(group id.ID, pace func(bytes int) error) (damaged []ui
 		}
 	}
 	return slices.Sorted(maps.Values(lastDamaged)), nil
+}
+
+// evictEntryFile removes an entry file from the page cache. It leaves errors to the read that follows.
+func (s *store) evictEntryFile(number uint64) {
+	f, err := s.fs.Open(s.files.path(number))
+	if err == nil {
+		platform.EvictFile(f.Fd())
+		f.Close()
+	}
+}
+
+var _ logstore.Evicter = usedImage{}
+
+// Evict implements logstore.Evicter.
+func (im *image) Evict() error {
+	platform.EvictFile(im.file.Fd())
+	return im.load()
 }
 
 // fileEntries returns the entries of a group whose data is in entry files.

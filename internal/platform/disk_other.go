@@ -1,0 +1,6 @@
+//go:build !linux
+
+package platform
+
+// EvictFile has no effect on this system.
+func EvictFile(uintptr) {}
