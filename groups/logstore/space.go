@@ -19,8 +19,10 @@ type Space struct {
 	Size, Free int64
 	// Reserve is the free space in bytes that the store needs to keep working.
 	Reserve int64
-	// Full is true while the free space is below Reserve. Groups then reject commands that add data.
+	// Full is true while the free space is below Reserve, or while Shortage is set. Groups then reject commands that add data.
 	Full bool
+	// Shortage describes a limit other than Reserve that the store has reached, such as a quota. It is otherwise empty.
+	Shortage string
 }
 
 // SpaceReporter is an optional interface of a durable [Store] that monitors the free space on its disk.

@@ -4,3 +4,6 @@ package platform
 
 // EvictFile has no effect on this system.
 func EvictFile(uintptr) {}
+
+// Inodes returns zeros, because the numbers are unknown on this system.
+func Inodes(string) (free, total uint64) { return 0, 0 }

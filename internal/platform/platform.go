@@ -24,6 +24,9 @@ func IsTruncated(err error) bool { return isAny(err, truncated) }
 // IsReadOnlyFS reports whether err means that the file system is read-only.
 func IsReadOnlyFS(err error) bool { return isAny(err, readOnlyFS) }
 
+// IsOverQuota reports whether a write failed because of a disk quota.
+func IsOverQuota(err error) bool { return isAny(err, overQuota) }
+
 func isAny(err error, targets []error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }

@@ -13,6 +13,7 @@ var (
 	unreachable = []error{syscall.ENETUNREACH, syscall.EHOSTUNREACH}
 	brokenPipe  = []error{syscall.EPIPE}
 	readOnlyFS  = []error{syscall.EROFS}
+	overQuota   = []error{syscall.EDQUOT}
 	truncated   []error
 	inUse       []error
 )

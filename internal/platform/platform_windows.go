@@ -19,6 +19,7 @@ var (
 	}
 	brokenPipe = []error{windows.ERROR_NO_DATA, windows.ERROR_BROKEN_PIPE, syscall.EPIPE}
 	readOnlyFS = []error{windows.ERROR_WRITE_PROTECT, syscall.EROFS}
+	overQuota  = []error{windows.ERROR_DISK_QUOTA_EXCEEDED, syscall.EDQUOT}
 	truncated  = []error{windows.WSAEMSGSIZE}
 
 	// Access is denied if the target of a rename is open, or if the deletion of a file or its directory is pending.

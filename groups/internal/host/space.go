@@ -36,6 +36,9 @@ func (g *Group) RejectForSpace() error {
 
 // describeSpace describes a store whose disk is full.
 func describeSpace(s logstore.Space) string {
+	if s.Shortage != "" {
+		return s.Shortage + "; writes that add data are rejected until files are removed or the limit is raised"
+	}
 	return fmt.Sprintf("the store has %d MiB of free space and a reserve of %d MiB; writes that add data are rejected until space is freed",
 		s.Free>>20, s.Reserve>>20)
 }

@@ -121,7 +121,7 @@ func (imgs *images) Lasting() bool { return true }
 // Create implements logstore.Images.
 func (imgs *images) Create(index uint64) (logstore.ImageWriter, error) {
 	if err := imgs.fs.MkdirAll(imgs.dir, 0o700); err != nil {
-		return nil, fmt.Errorf("pebble: image %d: %w", index, err)
+		return nil, fmt.Errorf("pebble: image %d: %w", index, imgs.store.space.classify(err))
 	}
 	w, err := imgs.store.createImage(fmt.Sprint("image ", index), imgs.path(index), imgs.dir, imgs.root, imgs.store.dir)
 	if err != nil {

@@ -13,10 +13,14 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
 const (
 	maxDefaultReserve = 256 << 20
+	maxInodeReserve   = 1024
+	// overQuotaPeriod is how long the disk counts as full after a write has exceeded a quota. Writes are retried more often.
+	overQuotaPeriod = 3 * time.Second
 	// The free space is measured every spaceInterval, and whenever the logs have written spaceStepBytes.
 	spaceInterval  = 250 * time.Millisecond
 	spaceStepBytes = 1 << 20
@@ -24,8 +28,13 @@ const (
 
 // WithReserve sets the free space in bytes below which the groups of the store reject commands that add data; see
 // groups.ErrDiskFull. The default is 256 MiB, or a quarter of the file system plus 16 MiB if that is less. The store adds
-// the space that it needs to replace its largest snapshot. Zero disables the reserve. [Open] fails if bytes is negative.
+// the space that it needs to replace its largest snapshot. On Linux, it also reserves 1,024 inodes, or a quarter of all
+// inodes if that is less. Zero disables both reserves. [Open] fails if bytes is negative.
 func WithReserve(bytes int64) Option { return func(c *config) { c.reserve = &bytes } }
+
+// WaitForSpace makes [Open] log a warning and wait if the disk has no space to open an existing store. By default, Open
+// then fails. Open fails if ctx is done before the store is open; afterwards, ctx has no effect.
+func WaitForSpace(ctx context.Context) Option { return func(c *config) { c.openCtx = ctx } }
 
 // spaceMonitor measures the free space on the disk of a store, and makes writes wait while there is none. It is safe for
 // concurrent use.
@@ -39,14 +48,16 @@ type spaceMonitor struct {
 	// wake makes run measure immediately. It has capacity one.
 	wake chan struct{}
 
-	// latest is the latest measurement. It is nil while the store is being opened, and if the file system does not report
-	// its free space.
+	// latest is the latest measurement. It is nil while the store is being opened without WaitForSpace, and if the file
+	// system does not report its free space.
 	latest atomic.Pointer[logstore.Space]
 	// written counts the bytes that the logs have written since the latest measurement.
 	written atomic.Int64
 	// waiting is the number of writes that are waiting for space.
 	waiting atomic.Int32
-	images  imageSizes
+	// overQuotaAt is when a write last exceeded a quota, or nil.
+	overQuotaAt atomic.Pointer[time.Time]
+	images      imageSizes
 }
 
 var _ logstore.SpaceReporter = (*store)(nil)
@@ -73,20 +84,46 @@ func (m *spaceMonitor) measure() bool {
 	}
 	// The margin keeps the state from changing with each file that is created or removed.
 	margin := now.Reserve / 16
-	if now.Reserve > 0 {
-		now.Reserve += m.images.headroom()
-	}
 	before := m.latest.Load()
 	wasFull := before != nil && before.Full
-	now.Full = now.Free < now.Reserve || wasFull && now.Free < now.Reserve+margin
+	if now.Reserve > 0 {
+		now.Reserve += m.images.headroom()
+		now.Shortage = m.shortage(wasFull)
+	}
+	now.Full = now.Shortage != "" || now.Free < now.Reserve || wasFull && now.Free < now.Reserve+margin
 	m.latest.Store(&now)
 	switch {
+	case now.Shortage != "" && !wasFull:
+		m.log.Warn("the disk is full: writes that add data are rejected until space is freed", "why", now.Shortage)
 	case now.Full && !wasFull:
 		m.log.Warn("the disk is full: writes that add data are rejected until space is freed", "free", now.Free, "reserve", now.Reserve)
 	case wasFull && !now.Full:
 		m.log.Info("the disk has space again", "free", now.Free, "reserve", now.Reserve)
 	}
 	return true
+}
+
+// shortage returns the current logstore.Space.Shortage.
+func (m *spaceMonitor) shortage(wasFull bool) string {
+	if at := m.overQuotaAt.Load(); at != nil && time.Since(*at) < overQuotaPeriod {
+		return "the store has reached a disk quota"
+	}
+	if _, isDisk := m.fs.(diskFS); !isDisk {
+		return ""
+	}
+	free, total := platform.Inodes(m.dir)
+	reserve := min(maxInodeReserve, total/4)
+	if free < reserve || wasFull && free < reserve+reserve/16 {
+		return fmt.Sprintf("the store has %d free inodes and a reserve of %d", free, reserve)
+	}
+	return ""
+}
+
+// recordQuota records whether the result of a write reports a quota. The free space does not reflect the quotas of users.
+func (m *spaceMonitor) recordQuota(err error) {
+	if platform.IsOverQuota(err) {
+		m.overQuotaAt.Store(new(time.Now()))
+	}
 }
 
 // run measures the free space until ctx is done.
@@ -115,17 +152,18 @@ func (m *spaceMonitor) countWritten(bytes int) {
 // isLow reports whether the disk is full or nearly full.
 func (m *spaceMonitor) isLow() bool {
 	latest := m.latest.Load()
-	return latest != nil && latest.Free/2 < latest.Reserve
+	return latest != nil && (latest.Full || latest.Free/2 < latest.Reserve)
 }
 
 // isTemporary reports whether err is a lack of space that the store waits out.
 func (m *spaceMonitor) isTemporary(err error) bool {
-	return err != nil && vfs.IsNoSpaceError(err) && m.latest.Load() != nil
+	return err != nil && (vfs.IsNoSpaceError(err) || platform.IsOverQuota(err)) && m.latest.Load() != nil
 }
 
 // classify wraps a temporary lack of space in [logstore.ErrNoSpace].
 func (m *spaceMonitor) classify(err error) error {
 	if m.isTemporary(err) {
+		m.recordQuota(err)
 		return fmt.Errorf("%w: %w", logstore.ErrNoSpace, err)
 	}
 	return err
@@ -142,6 +180,7 @@ func (m *spaceMonitor) retry(ctx context.Context, write func() error) error {
 	m.waiting.Add(1)
 	defer m.waiting.Add(-1)
 	for m.isTemporary(err) {
+		m.recordQuota(err)
 		if !backoff.Sleep(ctx, spaceInterval) {
 			return err
 		}

@@ -106,7 +106,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
 			return err
 		}
-		storeOpts := []pebble.Option{pebble.WithMetrics(d.metrics), pebble.WithLogger(cfg.Log)}
+		storeOpts := []pebble.Option{pebble.WithMetrics(d.metrics), pebble.WithLogger(cfg.Log), pebble.WaitForSpace(ctx)}
 		if cfg.Reserve != nil {
 			storeOpts = append(storeOpts, pebble.WithReserve(*cfg.Reserve))
 		}
