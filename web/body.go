@@ -65,8 +65,14 @@ func (b *requestBody) readLarge(s *server, r *http.Request, in io.Reader) (free 
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), s.limits.uploadTimeout/2) // Leave half of the time for the rest.
 	defer cancel()
-	memory, err := s.memory.reserve(ctx, forBodies, bodyCopies*size)
+	memory := s.memory.request(forBodies, bodyCopies*size)
+	if r.ProtoMajor >= 2 {
+		in, err = s.readWhileWaiting(ctx, memory, in)
+	} else {
+		err = memory.wait(ctx)
+	}
 	if err != nil {
+		memory.release()
 		return nil, err
 	}
 	body := bytes.NewBuffer(make([]byte, 0, max(r.ContentLength, 0)+bytes.MinRead))
@@ -79,6 +85,31 @@ func (b *requestBody) readLarge(s *server, r *http.Request, in io.Reader) (free 
 	b.data = body.Bytes()
 	memory.resize(bodyCopies * len(b.data))
 	return memory.release, nil
+}
+
+// readAheadChunk is the unit in which a waiting request buffers its body, in bytes.
+const readAheadChunk = 32 << 10
+
+// readWhileWaiting buffers a body until its memory is granted, and returns a replacement for in. It fails if the buffers of
+// all requests are full. The requests of an HTTP/2 connection share one flow-control window, so a request that stopped
+// reading would block the others, including those whose memory it is waiting for.
+func (s *server) readWhileWaiting(ctx context.Context, memory *reservation, in io.Reader) (io.Reader, error) {
+	var chunks []io.Reader
+	var held int64
+	defer func() { s.memory.readAhead.Add(-held) }()
+	for more := true; more && !memory.isGranted() && ctx.Err() == nil; {
+		held += readAheadChunk
+		total := s.memory.readAhead.Add(readAheadChunk)
+		if total > int64(s.memory.limit/2) {
+			return nil, s.memory.errNoMemory()
+		}
+		chunk, err := io.ReadAll(io.LimitReader(in, readAheadChunk))
+		if err != nil {
+			return nil, bodyError(err, &s.limits)
+		}
+		chunks, more = append(chunks, bytes.NewReader(chunk)), len(chunk) == readAheadChunk
+	}
+	return io.MultiReader(append(chunks, in)...), memory.wait(ctx)
 }
 
 // bodyError converts an error from reading the request body.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/chans"
@@ -25,6 +26,9 @@ const (
 // Only the holder of memory forBodies may wait for a second reservation, and only forResults, so waiting cannot deadlock.
 type budget struct {
 	limit int // bytes
+	// readAhead counts the bytes that HTTP/2 requests have read while they wait. They do not count toward limit, because
+	// they would block the reservations that free them, and may take half as much again.
+	readAhead atomic.Int64
 
 	mu      sync.Mutex
 	used    [memoryUses]int
@@ -55,14 +59,22 @@ func (b *budget) request(use memoryUse, size int) *reservation {
 // reserve is like request, but waits until the memory is available. It fails with errNoMemory at the deadline of ctx.
 func (b *budget) reserve(ctx context.Context, use memoryUse, size int) (*reservation, error) {
 	r := b.request(use, size)
-	if chans.Wait(ctx, r.granted) {
-		return r, nil
+	if err := r.wait(ctx); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// wait blocks until the memory is available. When ctx is done, it withdraws the request and fails like reserve.
+func (r *reservation) wait(ctx context.Context) error {
+	if r.isGranted() || chans.Wait(ctx, r.granted) {
+		return nil
 	}
 	r.release()
 	if ctx.Err() == context.DeadlineExceeded {
-		return nil, b.errNoMemory()
+		return r.budget.errNoMemory()
 	}
-	return nil, context.Cause(ctx)
+	return context.Cause(ctx)
 }
 
 // charge accounts for memory that is already allocated. It may exceed the limit.
