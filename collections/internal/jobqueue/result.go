@@ -81,6 +81,8 @@ func (c *Claimer) JobStatus(ctx context.Context, key any, wait bool) (exchange.J
 		return s, fault.NotApplied(context.Cause(ctx))
 	case err == nil && s.State == replica.JobFailed:
 		return s, fmt.Errorf("collections: job %s: %w: %s", s.Key, fault.ErrJobFailed, s.LastError)
+	case err == nil && s.State == exchange.JobUnknown && s.LastError != "":
+		return s, fmt.Errorf("collections: job %s: %w: %s", s.Key, fault.ErrJobUnknown, s.LastError)
 	case err == nil && s.State == exchange.JobUnknown:
 		return s, fmt.Errorf("collections: job %s: %w; it keeps completed jobs only for the policy's ResultTTL", s.Key, fault.ErrJobUnknown)
 	}

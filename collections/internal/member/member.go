@@ -38,6 +38,8 @@ type member struct {
 	earlyClaims earlyClaims
 	// lengthConfirmed is set once a strong read has confirmed the length of a list; see preserveOverfull.
 	lengthConfirmed atomic.Bool
+	// resultWarningMinute is the Unix time of the last warning about dropped results, in minutes.
+	resultWarningMinute atomic.Uint32
 	// losses is not enabled in a proxy, whose clients have their own.
 	losses engine.LossDetector
 }

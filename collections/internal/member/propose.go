@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
@@ -52,14 +53,50 @@ func (c *member) propose(ctx context.Context, p *proposal) (res proposalResult, 
 	}
 	defer c.awaitUnguarded(ctx, c.instance.Format.Load())
 	defer c.instance.usage.release(reserved)
+	res, err = c.sendProposal(ctx, p)
+	if !errors.Is(err, groups.ErrDiskFull) {
+		return res, err
+	}
+	dropped := p.dropResults()
+	if dropped {
+		res, err = c.sendProposal(ctx, p)
+	}
+	if dropped && err == nil {
+		c.warnDroppedResults()
+	}
+	if p.kind == clientBatch && errors.Is(err, groups.ErrDiskFull) { // the batch may also have deletes, and repetitions of applied writes
+		err = fault.NotApplied(fault.ErrBatchRejected)
+	}
+	return res, err
+}
+
+// dropResults drops the large results of the jobs that a proposal completes, and reports whether it had any. If a full disk
+// rejected completions instead, workers would run each job again until it became a dead letter.
+func (p *proposal) dropResults() bool {
+	dropped := p.command.DropResults()
+	p.batch = slices.Clone(p.batch)
+	for i := range p.batch {
+		dropped = p.batch[i].DropResults() || dropped
+	}
+	return dropped
+}
+
+// warnDroppedResults logs a warning, at most once a minute.
+func (c *member) warnDroppedResults() {
+	minute := uint32(time.Now().Unix() / 60)
+	previous := c.resultWarningMinute.Swap(minute)
+	if previous != minute {
+		c.NewLogger().Warn("the disk is full: jobs are completed without their results; free space, or pause the queue")
+	}
+}
+
+// sendProposal executes an admitted proposal.
+func (c *member) sendProposal(ctx context.Context, p *proposal) (res proposalResult, err error) {
 	switch p.kind {
 	case callerWrite:
 		res.Value, res.Index, err = c.sendWrite(ctx, p.command)
 	case clientBatch, controlBatch:
 		res.Batch, err = c.group.ExecuteMany(ctx, p.batch...)
-		if p.kind == clientBatch && errors.Is(err, groups.ErrDiskFull) { // the batch may also have deletes, and repetitions of applied writes
-			err = fault.NotApplied(fault.ErrBatchRejected)
-		}
 	default:
 		res.Result, err = c.group.Execute(ctx, p.command)
 	}

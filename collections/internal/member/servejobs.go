@@ -155,6 +155,10 @@ func (c *member) readQueue(ctx context.Context, stale bool, read func(*replica.R
 // statusOf returns the status of the job with a key at a time.
 func statusOf(q *replica.Queue, key string, now int64) exchange.JobStatus {
 	if completed, ok := q.Completed(key, now); ok {
+		if completed.Result == replica.DroppedResult { // clients would take any completed job for a success with its result
+			completed.Result, completed.LastError = "", replica.DroppedResultReason
+			return exchange.JobStatus{CompletedJob: completed, State: exchange.JobUnknown}
+		}
 		return exchange.JobStatus{CompletedJob: completed, State: exchange.JobCompleted}
 	}
 	s := exchange.JobStatus{CompletedJob: replica.CompletedJob{Key: key}, State: exchange.JobUnknown}

@@ -2,9 +2,36 @@ package replica
 
 import "slices"
 
+// DroppedResultReason explains a DroppedResult.
+const DroppedResultReason = "the job was completed, but its result was dropped because the disk was full"
+
+// DroppedResult replaces the result of a job while the disk is full. Replicas store it like any result, so it needs no Format
+// and must not change. It is JSON that all releases can show, and its leading space distinguishes it from canonical results.
+const DroppedResult = ` "` + DroppedResultReason + `"`
+
+// maxExemptResult is the size in bytes up to which a result is kept on a full disk. DroppedResult is within it.
+const maxExemptResult = 128
+
+func hasLargeResult(op Op) bool { return op.Act == Complete && len(op.Value) > maxExemptResult }
+
+// DropResults replaces large results with DroppedResult if they are the only data that the command adds, and reports whether
+// it did. It does not modify the previous c.Do.
+func (c *Command) DropResults() bool {
+	if !slices.ContainsFunc(c.Do, hasLargeResult) || slices.ContainsFunc(c.Do, func(op Op) bool { return op.Act.addsData() }) {
+		return false
+	}
+	c.Do = slices.Clone(c.Do)
+	for i, op := range c.Do {
+		if hasLargeResult(op) {
+			c.Do[i].Value = DroppedResult
+		}
+	}
+	return true
+}
+
 // AddsData reports whether a command must be rejected while the disk is full.
 func (c *Command) AddsData() bool {
-	return slices.ContainsFunc(c.Do, func(op Op) bool { return op.Act.addsData() })
+	return slices.ContainsFunc(c.Do, func(op Op) bool { return op.Act.addsData() || hasLargeResult(op) })
 }
 
 // addsData reports whether an action may add a user's data to a collection. An action that is not listed here does. The
