@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -73,6 +76,40 @@ func TestLargeBodyRejectedWhenBudgetIsUsedUp(t *testing.T) {
 		c := serveHandler(t, gateway, h)
 		c.want(429, "MiB of memory", "PUT", "api/maps/m/a", "more than ten bytes")
 		c.want(400, "invalid result", "POST", "api/functions/f/calls/1/result", "small")
+	})
+}
+
+// HTTP/2 uploads that wait for memory do not block their connection, and their buffers are bounded.
+func TestWaitingUploadsDoNotBlockHTTP2(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		net := vtime.Net(t, 1)
+		m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(0), "m"))
+		if _, err := m.Put(t.Context(), "small", ""); err != nil {
+			t.Fatal(err)
+		}
+		h := Handler(net.Node(0)).(*server)
+		const uploads, buffered = 4, 512 << 10 // together twice the window of a connection
+		h.memory.limit = 2 * uploads * buffered
+		server, c := startServer(t, h, func(server *httptest.Server) {
+			server.EnableHTTP2 = true
+			server.StartTLS()
+		})
+		defer server.Close()
+		c.want(200, "", "PUT", "api/maps/m/small", "x")
+		busy := h.memory.charge(forBodies, h.memory.limit/2)
+		value := strings.Repeat("abcdefg", buffered)[:h.limits.smallBody+buffered-1]
+		var wg sync.WaitGroup
+		for range uploads {
+			wg.Go(func() { c.want(200, "", "PUT", "api/maps/m/large", value) })
+		}
+		net.WaitFor("the uploads to be buffered", func() bool { return h.memory.readAhead.Load() == uploads*buffered })
+		c.want(200, "", "PUT", "api/maps/m/small", "y")
+		c.want(429, "MiB of memory", "PUT", "api/maps/m/excess", value[:h.limits.smallBody])
+		busy.release()
+		wg.Wait()
+		c.want(200, `"`+value+`"`, "GET", "api/maps/m/large", "")
+		net.WaitFor("all memory to be released", func() bool { return h.memory.readAhead.Load() == 0 && h.memory.usage(forBodies) == 0 })
 	})
 }
 

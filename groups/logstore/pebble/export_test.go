@@ -1,6 +1,7 @@
 package pebble
 
 import (
+	"context"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -51,4 +52,15 @@ func OpenImage(fs vfs.FS, dir string, group id.ID, index uint64) (logstore.Image
 func MeasureSpace(s logstore.Store) logstore.Space {
 	s.(*store).space.measure()
 	return s.(*store).Space()
+}
+
+// PendingPurges returns the number of purge requests in a store.
+func PendingPurges(s logstore.Store) (int, error) {
+	requests, _, err := s.(*store).pendingPurges()
+	return len(requests), err
+}
+
+// CompactAll moves the contents of a store to the last level, where an idle database does not rewrite them.
+func CompactAll(ctx context.Context, s logstore.Store) error {
+	return s.(*store).db.Compact(ctx, []byte{0}, []byte{0xff}, false)
 }

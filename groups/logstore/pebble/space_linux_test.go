@@ -4,16 +4,20 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/platform"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
@@ -160,5 +164,45 @@ func TestFullDisks(t *testing.T) {
 	net.WaitFor("that member to catch up", func() bool { return logs[2].Status().Group.Online })
 	if info, err := logs[2].Info(ctx); err != nil || info.Next != appended+appendedByClient+1 {
 		t.Errorf("after %d appends, the member has %+v, %v", appended+appendedByClient, info, err)
+	}
+}
+
+// The disk is full below the reserve of inodes, until it has a sixteenth more.
+func TestInodeReserve(t *testing.T) {
+	t.Parallel()
+	if !inSubprocess() {
+		runWithPrivateMounts(t)
+		return
+	}
+	for total, reserve := range map[int]uint64{256: 64, 4200: 1024} {
+		dir := smallDisk(t)
+		if err := syscall.Mount("", dir, "", syscall.MS_REMOUNT, fmt.Sprint("nr_inodes=", total)); err != nil {
+			t.Fatal(err)
+		}
+		s, files := open(t, filepath.Join(dir, "store")), 0
+		expect := func(free uint64, full bool) {
+			t.Helper()
+			for now, _ := platform.Inodes(dir); now != free; now, _ = platform.Inodes(dir) {
+				var err error
+				if now > free {
+					files++
+					err = os.WriteFile(fmt.Sprint(dir, "/", files), nil, 0o600)
+				} else {
+					err = os.Remove(fmt.Sprint(dir, "/", files))
+					files--
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			if got := pebble.MeasureSpace(s); got.Full != full || strings.Contains(got.Shortage, "inodes") != full {
+				t.Errorf("with %d of %d inodes, the space is %+v", free, total, got)
+			}
+		}
+		closeAll(t, s) // Only the test may create files and measure.
+		expect(reserve, false)
+		expect(reserve-1, true)
+		expect(reserve+reserve/16-1, true)
+		expect(reserve+reserve/16, false)
 	}
 }

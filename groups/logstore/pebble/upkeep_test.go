@@ -12,11 +12,13 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -157,6 +159,48 @@ func TestTrimmedItemsLeaveTheDisk(t *testing.T) {
 		time.Sleep(130 * time.Second)
 		if a, b := filesWith(fs, trimmed), filesWith(fs, kept); len(a) > 0 || len(b) == 0 {
 			t.Errorf("the trimmed item is in %v, and the other item in %v", a, b)
+		}
+	})
+}
+
+// The entries of a deleted log leave the write-ahead logs and the tables, even if the power fails right after the deletion.
+func TestDeletedLogLeavesTheDisk(t *testing.T) {
+	simulatedWithStores(t, func(t *testing.T, _ *testnet.Sim) {
+		for _, c := range []struct{ inTable, crash bool }{{false, false}, {true, false}, {true, true}} {
+			fs, deleted, kept := vfs.NewCrashableMem(), randomBytes(32), randomBytes(32)
+			s := open(t, "store", pebble.WithFS(fs))
+			restart := func() {
+				fs = fs.CrashClone(vfs.CrashCloneCfg{})
+				closeAll(t, s)
+				s = open(t, "store", pebble.WithFS(fs))
+			}
+			for g, data := range map[id.ID][]byte{group: deleted, otherGroup: kept} {
+				l, n := openLog(t, s, g)
+				put(t, l, n, logstore.Batch{Entries: []*raftpb.Entry{entry(1, 1, string(data))}})
+				closeAll(t, l)
+				if c.inTable {
+					restart()
+				}
+			}
+			if c.inTable {
+				if err := pebble.CompactAll(t.Context(), s); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := s.(logstore.Eraser).EraseLog(group); err != nil {
+				t.Fatal(err)
+			}
+			if c.crash {
+				restart()
+			}
+			time.Sleep(2 * time.Minute)
+			if a, b := filesWith(fs, deleted), filesWith(fs, kept); len(a) > 0 || len(b) == 0 {
+				t.Errorf("%+v: the deleted entry is in %v, and the other entry in %v", c, a, b)
+			}
+			if n, err := pebble.PendingPurges(s); n != 0 || err != nil {
+				t.Errorf("%+v: %d purge requests remain, %v", c, n, err)
+			}
+			closeAll(t, s)
 		}
 	})
 }

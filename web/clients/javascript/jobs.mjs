@@ -140,7 +140,7 @@ export class Queue extends Collection {
       if (status.state === "failed") throw new JobFailedError(plainText(key), status.last_error ?? "");
       if (status.state === "unknown") {
         const message = `the queue has no job ${plainText(key)}; it keeps completed jobs only for the policy's resultTTL`;
-        throw new MosaikError(0, { code: "not_found", message, field: "key" });
+        throw new MosaikError(0, { code: "not_found", message: status.last_error || message, field: "key" });
       }
       if (performance.now() >= until) {
         const message = `the job ${plainText(key)} is still ${status.state}`;

@@ -134,7 +134,7 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
                 raise JobFailedError(key, status.get("last_error", ""))
             if status["state"] == "unknown":
                 message = f"the queue has no job {key}; it keeps completed jobs only for the policy's result_ttl"
-                raise Error("not_found", message, field="key")
+                raise Error("not_found", status.get("last_error") or message, field="key")
             if time.monotonic() >= until:
                 raise Error("deadline_exceeded", f"the job {key} is still {status['state']}")
 
