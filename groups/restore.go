@@ -77,7 +77,7 @@ func RestoreAll(ctx context.Context, store logstore.Store, from *backup.Reader, 
 		}
 		in, err := format.NewReader(format.Cancelable(ctx, content))
 		if err == nil {
-			err = txn.stage(g.ID, in, rollback.Reader{Reader: content})
+			err = txn.stage(ctx, g.ID, in, rollback.Reader{Reader: content})
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", g.Label(), err)
@@ -152,7 +152,7 @@ func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.R
 		return BackupInfo{}, fmt.Errorf("%s: %w", op, err)
 	}
 	var all []BackupInfo
-	err = txn.stage(group, in, r)
+	err = txn.stage(ctx, group, in, r)
 	if err == nil {
 		all, err = txn.commit()
 	}
@@ -173,7 +173,7 @@ type stagedRestore struct {
 }
 
 // stage copies the backup of a group into the store. r is the source of in.
-func (t *restoreTxn) stage(group id.ID, in *format.Reader, r io.Reader) error {
+func (t *restoreTxn) stage(ctx context.Context, group id.ID, in *format.Reader, r io.Reader) error {
 	s := &stagedRestore{store: t.store, group: group}
 	if _, ok := r.(rollback.Reader); ok {
 		s.meta = rollbackMeta(ctx)
