@@ -3,6 +3,7 @@
 package localcmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -57,7 +58,7 @@ Use "mosaik verify" to verify a backup, and "mosaik restore" to restore it.`,
 			err = writeBackup(cmd, net, args[1], opts)
 			if errors.Is(err, backup.ErrNoGroups) && len(excluded) == 0 {
 				_, notes, _ := strings.Cut(err.Error(), backup.ErrNoGroups.Error())
-				return fmt.Errorf("no node of this user on this host is a member of a group in network %q%s", args[0], notes)
+				return fmt.Errorf("no node of this user on this host is a member of a group in network %q%s", args[0], cmp.Or(notes, registryHint))
 			}
 			return err
 		},

@@ -90,7 +90,7 @@ func selectMembers(byGroup [][]localMember, names []string) (selected []localMem
 		all = append(all, members[max(online, 0)])
 	}
 	if len(all) == 0 {
-		return nil, errors.New("no node of this user on this host has a group in that network")
+		return nil, errors.New("no node of this user on this host has a group in that network" + registryHint)
 	}
 	if len(names) == 0 {
 		return all, nil

@@ -10,8 +10,13 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 	"github.com/mosaik-go/mosaik/status"
 )
+
+// registryHint ends the errors for a node that was not found.
+const registryHint = "; if the node has a private temporary directory, as in a sandboxed systemd service, set $" + local.Env +
+	" to the same directory for the node and this command"
 
 // openUnlisted opens a node that can query other nodes but does not appear in their catalogs.
 func openUnlisted(ctx context.Context, flags *netflags.Network, network string) (*mosaik.Network, error) {

@@ -78,7 +78,7 @@ func findConflict(members []localMember, history string) (localMember, error) {
 		}
 	}
 	if len(others) == 0 {
-		return localMember{}, errors.New("no node of this user on this host reports a history conflict in that network")
+		return localMember{}, errors.New("no node of this user on this host reports a history conflict in that network" + registryHint)
 	}
 	return localMember{}, fmt.Errorf("no node on this host is in conflict with history %q, only with %s", history, strings.Join(others, ", "))
 }
