@@ -23,6 +23,9 @@ func TestWholeOrReported(t *testing.T) {
 		seeds uint64
 		run   func(*testing.T, uint64)
 	}{
+		{"backup", tier.Pick[uint64](1, 1, 3), interruptBackups},
+		{"store", tier.Pick[uint64](1, 1, 3), interruptStoreRestore},
+		{"online", tier.Pick[uint64](1, 1, 10), interruptOnlineRestore},
 		{"start", tier.Pick[uint64](2, 6, 100), startRestoredHosts},
 	} {
 		for i := range part.seeds {
