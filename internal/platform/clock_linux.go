@@ -10,7 +10,7 @@ import (
 
 // ClockSynchronized reports whether the system confirms that NTP or a similar service keeps the clock of time.Now right.
 func ClockSynchronized() bool {
-	if adjtimexMayKill() {
+	if AdjtimexMayKill() {
 		return touchedRecently("/run/systemd/timesync/synchronized")
 	}
 	var t syscall.Timex
@@ -35,10 +35,10 @@ func touchedRecently(path string) bool {
 	return age > -time.Minute && age < time.Hour
 }
 
-// adjtimexMayKill reports whether a seccomp filter may kill the process for calling adjtimex. Android's filter does, and
+// AdjtimexMayKill reports whether a seccomp filter may kill the process for calling adjtimex. Android's filter does, and
 // so does systemd's SystemCallFilter by default. Container runtimes allow the call or return an error.
 // An unprivileged process cannot read its filters, so every filter of a systemd service counts.
-func adjtimexMayKill() bool {
+func AdjtimexMayKill() bool {
 	if runtime.GOOS == "android" {
 		return true
 	}

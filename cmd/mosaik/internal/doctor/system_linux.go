@@ -5,6 +5,8 @@ import (
 	"net"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
 // fileLimit returns the maximum number of file descriptors per process. The Go runtime raises the soft limit to the
@@ -34,8 +36,11 @@ func bufferSizes(conn *net.UDPConn) (size int, err error) {
 	return size, errors.Join(failed, err)
 }
 
-// clockError returns an error if the kernel reports that the clock is not synchronized.
+// clockError returns an error if the kernel reports that the clock is not synchronized. It returns nil if it cannot ask.
 func clockError() error {
+	if platform.AdjtimexMayKill() {
+		return nil
+	}
 	var t unix.Timex
 	state, err := unix.Adjtimex(&t)
 	const timeError = 5 // TIME_ERROR of adjtimex(2)
