@@ -23,7 +23,7 @@ type Formats interface {
 	Guard(schema []byte) uint8
 	// WithGuard returns the schema with a guard for a format, or without a guard if the format is zero.
 	WithGuard(schema []byte, format uint8) []byte
-	// SetGuarded reports that a guard is being written, or that its removal is durable.
+	// SetGuarded reports that a temporary guard is being written, or that its removal is durable.
 	SetGuarded(bool)
 }
 
@@ -49,6 +49,9 @@ func (d *disk) addGuard(b *logstore.Batch, s *snapshots) {
 		return
 	}
 	stored := s.storedFormat()
+	if !s.persistent { // the guard stays, so the commands in its format need not be decoded
+		stored = d.guard.format
+	}
 	for _, e := range b.Entries {
 		if e.GetType() != raftpb.EntryNormal || isControl(e.Data) {
 			continue
@@ -63,8 +66,10 @@ func (d *disk) addGuard(b *logstore.Batch, s *snapshots) {
 		}
 		if format > max(stored, d.guard.format) {
 			d.guard.format, b.Schema = format, formats.WithGuard(d.log.Schema(), format)
-			formats.SetGuarded(true)
 		}
+	}
+	if b.Schema != nil && s.persistent {
+		formats.SetGuarded(true)
 	}
 }
 

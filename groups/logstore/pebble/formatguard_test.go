@@ -22,6 +22,7 @@ import (
 // guardStore observes the format guard of one group.
 type guardStore struct {
 	logstore.Store
+	transient   bool         // makes snapshots count as lost at a restart
 	noSnapshots atomic.Bool  // makes snapshots fail
 	guard       atomic.Int32 // format in the current guard
 	added       atomic.Int32 // number of batches with a guard and entries
@@ -58,6 +59,8 @@ func (l guardLog) Submit(b logstore.Batch) (uint64, bool, error) {
 
 func (l guardLog) Images() logstore.Images { return guardImages{l.Log.Images(), l.store} }
 
+func (im guardImages) Lasting() bool { return !im.store.transient }
+
 func (im guardImages) Create(index uint64) (logstore.ImageWriter, error) {
 	if im.store.noSnapshots.Load() {
 		return nil, errors.New("injected failure")
@@ -73,10 +76,10 @@ type guardCluster struct {
 	maps   []*collections.Map[int, int]
 }
 
-func newGuardCluster(t *testing.T, n int) *guardCluster {
+func newGuardCluster(t *testing.T, n int, transient bool) *guardCluster {
 	c := &guardCluster{t: t}
 	for range n {
-		s := &guardStore{Store: open(t, t.TempDir())}
+		s := &guardStore{Store: open(t, t.TempDir()), transient: transient}
 		t.Cleanup(func() { s.Close() })
 		c.stores = append(c.stores, s)
 	}
@@ -136,7 +139,7 @@ func (c *guardCluster) expect(guard, added int32) {
 func TestFormatGuardLastsUntilSnapshot(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
-		c := newGuardCluster(t, 3)
+		c := newGuardCluster(t, 3, false)
 		c.expect(0, 0)
 		for _, s := range c.stores {
 			s.noSnapshots.Store(true)
@@ -166,7 +169,7 @@ func TestFormatGuardLastsUntilSnapshot(t *testing.T) {
 func TestFormatGuardIsRemovedBeforeResponse(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
-		c := newGuardCluster(t, 1)
+		c := newGuardCluster(t, 1, false)
 		start := time.Now()
 		c.put(collections.WithIdempotencyKey(t.Context(), "key"))
 		c.expect(0, 1)
@@ -180,6 +183,22 @@ func TestFormatGuardIsRemovedBeforeResponse(t *testing.T) {
 		c.expect(0, 2)
 		if out := c.stores[0].output.String(); strings.Count(out, "format=4") != 1 || strings.Count(out, "format=5") != 1 {
 			t.Errorf("want one message for each format, got:\n%s", out)
+		}
+	})
+}
+
+// A store whose snapshots do not survive a restart keeps the guard, so no write waits for its removal.
+func TestFormatGuardWithTransientSnapshots(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		c := newGuardCluster(t, 1, true)
+		start := time.Now()
+		c.put(collections.WithIdempotencyKey(t.Context(), "key"))
+		c.put(collections.WithSequence(t.Context(), "source", 1))
+		c.put(collections.WithSequence(t.Context(), "source", 2))
+		c.expect(5, 2)
+		if took := time.Since(start); vtime.Active() && took > 500*time.Millisecond {
+			t.Errorf("two changes of format took %v", took)
 		}
 	})
 }
