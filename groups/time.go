@@ -17,8 +17,8 @@ import (
 // If all members have restarted, the time continues from the latest time in the log, and jumps to the time that the
 // wall clocks of a quorum have reached. It jumps by at most 24 hours, by at most 30 days if there is only one voter
 // (see mosaik.WithMaxDowntime), or by at most 90 days if the clocks of two voters agree or NTP confirms the leader's
-// clock. Otherwise it stays behind until [Group.AdvanceTime] is called. A member
-// whose clock differs from the group's time by more than a minute has a note in its [Status].
+// clock. Otherwise it stays behind until [Group.AdvanceTime] is called. A member whose clock differs from the group's
+// time by more than a minute has a note in its [Status].
 //
 // Until the group's first command, the time follows the clocks of a quorum when they are corrected, even backward.
 //

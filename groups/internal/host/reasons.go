@@ -228,7 +228,7 @@ func (g *Group) notes(s *State) reason.List {
 		notes.Addf(status.CodeSnapshotFailed, "this member cannot write a snapshot for other members (failing for %s): %v",
 			humanize.Duration(g.svc.now()-u.Since), u.Err)
 	}
-	ahead, _ := g.clock.offset()
+	ahead, _ := reportedOffset(g, s)
 	if r := timeNote(ahead); !r.IsZero() {
 		notes = append(notes, r)
 	}

@@ -71,10 +71,26 @@ func timeNote(ahead time.Duration) reason.Reason {
 	}
 }
 
+// atBackup reports whether a group has started from a backup and has applied no command since. No data is then younger than its
+// time suggests. A predecessor does not count, because its time may have been behind.
+func atBackup(g *Group, s *State) bool {
+	return s.Ancestry.Seeded() && g.cfg.Predecessor.IsZero() && g.Applied() <= s.Ancestry.Parents[0].Commands
+}
+
+// reportedOffset is like [groupClock.offset], but treats the time as unknown while a restored group is starting. Its time
+// is behind until a second voter confirms the clock.
+func reportedOffset(g *Group, s *State) (ahead time.Duration, known bool) {
+	if !s.Online && atBackup(g, s) {
+		return 0, false
+	}
+	return g.clock.offset()
+}
+
 // checkTime runs on each tick. It logs when the group time starts or stops differing from the node's clock, and stores
 // whether it is far behind; see [core.Config.TimeWasBehind].
 func (l *loop) checkTime() {
-	ahead, known := l.clock.offset()
+	s := l.State()
+	ahead, known := reportedOffset(l.Group, s)
 	if !known {
 		return
 	}
@@ -88,7 +104,7 @@ func (l *loop) checkTime() {
 	}
 	l.loggedTimeNote = note.Code
 	stored := l.store.currentNote()
-	if behind := ahead < -clock.MaxUnconfirmedJump; behind != stored.TimeBehind {
+	if behind := ahead < -clock.MaxUnconfirmedJump; behind != stored.TimeBehind && (!behind || !atBackup(l.Group, s)) {
 		stored.TimeBehind = behind
 		l.store.writeNoteAsync(stored)
 	}

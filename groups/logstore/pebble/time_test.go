@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/groups/backup"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
@@ -197,6 +198,51 @@ func TestTimeThatWasBehindDoesNotJump(t *testing.T) {
 	run(10*day, 0)
 	run(365*day, 355*day)
 	run(20*day, 10*day)
+}
+
+// A restored group is behind until a second voter confirms the clock. A restart before that does not prevent the jump.
+func TestRestoredGroupJumpsAfterRestart(t *testing.T) {
+	t.Parallel()
+	var saved bytes.Buffer
+	runWithClock(t, vfs.NewMem(), 0, func(n *clockedNode) {
+		n.write("a")
+		n.check(backup.Write(n.Context(), n.net.Node(0), &saved))
+	})
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(10 * day)
+		n := &clockedNode{T: t, net: testnet.Simulated(t, 2, testnet.Seed(1))}
+		var stores [2]guardStore
+		for i := range stores {
+			stores[i].Store = open(t, "store", pebble.WithFS(vfs.NewMem()))
+			defer stores[i].Close()
+			defer n.net.Kill(i)
+		}
+		from, err := backup.NewReader(&saved)
+		n.check(from, err)
+		n.check(groups.RestoreAll(t.Context(), stores[0].Store, from, groups.RestoreOptions{Only: []string{"sessions"}}))
+		start := func() {
+			n.net.DiscoverAll(t.Context())
+			n.check(collections.NewMap[string, string](n.net.Node(1), "sessions", collections.WithStorage(&stores[1]), collections.ExpectMembers(2)))
+			n.sessions, err = collections.NewMap[string, string](n.net.Node(0), "sessions", collections.WithStorage(stores[0].Store), collections.ExpectMembers(2))
+			n.check(nil, err)
+		}
+		stores[1].noSnapshots.Store(true) // the second member cannot fetch the state
+		start()
+		time.Sleep(15 * time.Second)
+		if g := n.net.Node(0).Status().Groups[0]; g.History == "" || g.Online || slices.Contains(g.NoteCodes, status.CodeTimeBehind) {
+			t.Errorf("want a history that waits for a member and has no note about its time, got %+v", g)
+		}
+		n.net.Kill(0)
+		n.net.Kill(1)
+		stores[1].noSnapshots.Store(false)
+		n.net.Restart(0)
+		n.net.Restart(1)
+		start()
+		n.check(n.sessions.Put(t.Context(), "b", "v"))
+		if got := n.sessions.Len(); got != 1 {
+			t.Errorf("%d entries, want only the new one", got)
+		}
+	})
 }
 
 // sumMachine adds its commands.
