@@ -176,7 +176,8 @@ type stagedRestore struct {
 func (t *restoreTxn) stage(ctx context.Context, group id.ID, in *format.Reader, r io.Reader) error {
 	s := &stagedRestore{store: t.store, group: group}
 	if _, ok := r.(rollback.Reader); ok {
-		s.meta = rollbackMeta(ctx)
+		s.meta = []byte(transfer.RollbackMeta)
+		in.Header.KeepExpired = rollback.RetentionOf(ctx).Keep
 	}
 	err := withLog(t.store, group, func(log logstore.Log) (err error) {
 		s.images = log.Images()

@@ -3,22 +3,15 @@ package groups
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"sync"
+	"time"
 
 	format "github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
-	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/internal/rollback"
 )
-
-// rollbackMeta returns the metadata with which the backup in a rollback.Reader is stored.
-func rollbackMeta(ctx context.Context) []byte {
-	if rollback.RetentionOf(ctx).Keep {
-		return []byte(transfer.KeepExpiredMeta)
-	}
-	return []byte(transfer.RollbackMeta)
-}
 
 // withInspection returns a writer that passes a backup without parts to dst, and to the rollback.Retention of ctx. The caller
 // must call finish, which waits for the inspection.
@@ -42,16 +35,32 @@ func withInspection(ctx context.Context, dst io.Writer) (_ io.Writer, finish fun
 	}
 }
 
-// readForInspection reads a backup without parts up to its state.
+// readForInspection reads a backup without parts up to its state, or to its end if commands may follow the state.
 func readForInspection(r io.Reader) (rollback.Group, error) {
 	in, err := format.NewRestoredReader(r)
 	if err != nil {
 		return rollback.Group{}, err
 	}
 	h := &in.Header
-	g := rollback.Group{Name: h.Name, Time: h.Taken}
 	if h.State && h.From == nil { // only the backup of a stopped node has ancestors and commands
-		g.Time, g.State = cmp.Or(h.Time, h.Taken), in
+		g := rollback.Group{Name: h.Name, Time: cmp.Or(h.Time, h.Taken), State: in}
+		return g, in.ReadParts(func(snap.PartRef, io.Reader) error { return nil })
 	}
-	return g, in.ReadParts(func(snap.PartRef, io.Reader) error { return nil })
+	latest, err := latestTime(in) // the node may have stopped long before the backup was taken
+	return rollback.Group{Name: h.Name, Time: cmp.Or(latest, h.Taken)}, err
+}
+
+// latestTime reads a backup to its end, and returns the latest group time in it, or the zero time.
+func latestTime(in *format.Reader) (time.Time, error) {
+	latest := in.Header.Time
+	for {
+		switch call, err := in.Next(); {
+		case errors.Is(err, io.EOF):
+			return latest, nil
+		case err != nil:
+			return time.Time{}, err
+		case call.Time.After(latest):
+			latest = call.Time
+		}
+	}
 }

@@ -97,8 +97,8 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 			if err != nil {
 				return nil, err
 			}
-			r, rollsBack := restored.(rollback.Reader)
-			return readBackup(in, newRestorable(), own, rollsBack, r.KeepExpired)
+			_, rollsBack := restored.(rollback.Reader)
+			return readBackup(in, newRestorable(), own, rollsBack)
 		}
 		src, err := start.open(ctx)
 		if err != nil {
@@ -110,7 +110,7 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 			return nil, err
 		}
 		from, continued := src.(*predecessorReader)
-		b, err := readBackup(in, newRestorable(), own, start.rollsBack, false)
+		b, err := readBackup(in, newRestorable(), own, start.rollsBack)
 		if continued && err == nil {
 			b.Now = from.now
 		}
@@ -122,8 +122,8 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 }
 
 // readBackup restores a backup into a, applies its commands, and returns a view of the resulting state. rollsBack reports
-// whether to call a rollback.Handler, which receives keepExpired.
-func readBackup(in *format.Reader, a restorable, own schema, rollsBack, keepExpired bool) (*transfer.InitialState, error) {
+// whether to call a rollback.Handler.
+func readBackup(in *format.Reader, a restorable, own schema, rollsBack bool) (*transfer.InitialState, error) {
 	h := &in.Header
 	m, set := a.bind(h.Group, h.Network)
 	defer set.Release() // the view has its own references
@@ -173,7 +173,7 @@ func readBackup(in *format.Reader, a restorable, own schema, rollsBack, keepExpi
 		}
 	}
 	if x, ok := m.(rollback.Handler); ok && rollsBack {
-		x.RolledBack(rollback.Backup{Taken: h.Taken, GroupTime: latest, KeepExpired: keepExpired})
+		x.RolledBack(rollback.Backup{Taken: h.Taken, GroupTime: latest, KeepExpired: h.KeepExpired})
 	}
 	view, err := a.View()
 	if err != nil {

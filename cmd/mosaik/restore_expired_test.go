@@ -1,11 +1,14 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -14,9 +17,11 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/backup"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -121,6 +126,65 @@ func TestRestoreOfExpiredData(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The data of a stopped node ages from its last write, even if the backup is new.
+func TestRestoreOfExpiredDataFromStoppedNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d, ctx := &agingData{T: t}, t.Context()
+		old, err := pebble.Open(t.TempDir())
+		d.check(old, err)
+		defer old.Close()
+		net := testnet.Simulated(t, 1)
+		d.open(net.Node(0), collections.WithStorage(old))
+		d.check(d.sessions.Put(ctx, "short", "v", collections.TTL(agingLimit)))
+		all := net.Node(0).Status().Groups
+		group := all[slices.IndexFunc(all, func(g status.Group) bool { return g.Name == "map sessions" })].ID
+		net.Close(0)
+
+		restore := func(flags ...string) (data, text string) {
+			var content bytes.Buffer
+			d.check(groups.BackupStore(ctx, old, group, &content))
+			data = t.TempDir()
+			file := filepath.Join(data, "sessions.backup")
+			d.check(nil, os.WriteFile(file, content.Bytes(), 0o600))
+			text, err := run(t, append([]string{"restore", file, "--data", data}, flags...)...)
+			d.check(text, err)
+			return data, text
+		}
+		time.Sleep(59 * time.Minute)
+		_, text := restore()
+		if strings.Contains(text, "will remove") {
+			t.Errorf("output for a recent write:\n%s", text)
+		}
+		time.Sleep(2 * time.Minute)
+		_, text = restore()
+		mustContain(t, text, "warning: map sessions: retention will remove any data that expired in the 1h")
+		data, text := restore("--keep-expired")
+		mustContain(t, text, "keeping any data")
+		d.check(nil, old.Close())
+		time.Sleep(2 * agingLimit)
+
+		store, err := pebble.Open(filepath.Join(data, "store"))
+		d.check(store, err)
+		defer store.Close()
+		log, err := store.Open(group, func(uint64, error) {})
+		d.check(log, err)
+		image, err := log.Images().Open(0)
+		d.check(image, err)
+		if meta := string(image.Meta()); meta != "rollback" {
+			t.Errorf("the stored backup has the metadata %q, with which v0.7 does not raise fencing tokens", meta)
+		}
+		d.check(nil, errors.Join(image.Close(), log.Close()))
+		net = testnet.Simulated(t, 1)
+		defer net.Close(0)
+		d.open(net.Node(0), collections.WithStorage(store))
+		d.check(d.sessions.Put(ctx, "new", "v"))
+		if got := d.sessions.Len(); got != 2 {
+			t.Errorf("%d entries, want 2", got)
+		}
+	})
 }
 
 func TestRestoreOfExpiredDataIntoRunningNode(t *testing.T) {

@@ -17,7 +17,7 @@ type Retention struct {
 // Group is a group in a backup that is not verified yet.
 type Group struct {
 	Name string
-	// Time is the group's time at the backup, or else the wall-clock time.
+	// Time is the latest group time in the backup, or else the wall-clock time of the backup.
 	Time time.Time
 	// State is the snapshot of the state machine. It is nil if the state depends on commands that follow the snapshot.
 	State io.Reader

@@ -8,11 +8,7 @@ import (
 
 // Reader marks a backup for which the [Handler] is called. A backup from another reader keeps its leases, which the released
 // calls promise.
-type Reader struct {
-	io.Reader
-	// KeepExpired becomes [Backup.KeepExpired] when a group starts from the Reader.
-	KeepExpired bool
-}
+type Reader struct{ io.Reader }
 
 // Backup describes the backup from which a group starts.
 type Backup struct {

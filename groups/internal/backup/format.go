@@ -89,6 +89,10 @@ type Header struct {
 	// files of releases up to v0.7.
 	Manifest id.ID `json:"manifest,omitzero"`
 
+	// KeepExpired becomes rollback.Backup.KeepExpired. Only the copy that a restore writes into a store has it. Releases up to
+	// v0.7 ignore it.
+	KeepExpired bool `json:"keep_expired,omitzero"`
+
 	// From lists the ancestors of History, nearest first, or is nil if they are unknown. Only a backup with calls needs
 	// them.
 	From []Ancestor `json:"from,omitzero"`

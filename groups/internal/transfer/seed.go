@@ -29,9 +29,6 @@ const Backup = 0
 // RollbackMeta is the metadata of a stored backup that is read as a [rollback.Reader].
 const RollbackMeta = "rollback"
 
-// KeepExpiredMeta replaces RollbackMeta if the reader has KeepExpired.
-const KeepExpiredMeta = "rollback, keep expired"
-
 // OpenBackup returns the backup in a group's store, or nil if there is none.
 func OpenBackup(store logstore.Images) (logstore.Image, error) {
 	if !store.Lasting() {
@@ -106,8 +103,8 @@ func (s *Snapshots) readSeed(ctx context.Context) (*InitialState, error) {
 	if backup != nil {
 		defer backup.Close()
 		restored = content(backup)
-		if meta := string(backup.Meta()); meta == RollbackMeta || meta == KeepExpiredMeta {
-			restored = rollback.Reader{Reader: restored, KeepExpired: meta == KeepExpiredMeta}
+		if string(backup.Meta()) == RollbackMeta {
+			restored = rollback.Reader{Reader: restored}
 		}
 	}
 	return s.driver.InitialState(ctx, restored)

@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rollback"
 )
 
-// minUncountedAge is the age of a backup from which the command warns about data that it cannot count.
+// minUncountedAge is the age of the last write from which the command warns about data that it cannot count.
 const minUncountedAge = time.Hour
 
 // addRetention adds --keep-expired to the command, and makes its restores report the data that has expired since the backup.
@@ -45,10 +45,10 @@ func describeExpired(g rollback.Group, now time.Time) string {
 	}
 	e, err := collectionadmin.CountExpired[collections.Option](kind, g.State, g.Time, now)
 	age := now.Sub(g.Time)
-	var all []string
 	if errors.Is(err, errors.ErrUnsupported) && age >= minUncountedAge { // other errors mean damage, or another state machine
-		all = append(all, "any data")
+		return fmt.Sprintf("any data that expired in the %s since the collection's last write", humanize.Duration(age))
 	}
+	var all []string
 	if e.Items > 0 && e.Estimated {
 		all = append(all, "up to "+humanize.Count(e.Items, "item"))
 	} else if e.Items > 0 {
