@@ -38,6 +38,8 @@ type RestoreOptions struct {
 // [logstore.Notebook]. Repeat the restore, or abandon it by calling [DeleteStored] for its groups, which [InspectStore] reports
 // with an error.
 //
+// If other nodes have bootstrapped one of the groups anew and empty, the node keeps the backup and waits. Its [Status] names them.
+//
 // Check the [backup.Manifest.Warnings] afterwards.
 //
 // The holders of the locks and jobs in the backup lose their leases, and fencing tokens continue above the lost ones.

@@ -37,7 +37,7 @@ const (
 	CodeOnlyObservers Code = "only-observers"
 	// CodeBootstrapBlocked means that the member does not bootstrap the group, because it may exist on an unreachable peer.
 	CodeBootstrapBlocked Code = "bootstrap-blocked"
-	// CodeRestoreBlocked means that the group does not start from a backup, because an old host runs or the backups differ.
+	// CodeRestoreBlocked means that the group does not start from a backup, because other nodes run it or the backups differ.
 	CodeRestoreBlocked Code = "restore-blocked"
 	// CodeBootstrapVoteHeld means that the member has voted for a bootstrap by a peer that has become unreachable.
 	CodeBootstrapVoteHeld Code = "bootstrap-vote-held"

@@ -49,7 +49,7 @@ var advice = map[status.Code]Advice{
 		Action: "Start a member that can vote. Observers do not bootstrap groups.",
 	},
 	status.CodeRestoreBlocked: {
-		Action: "Stop the old hosts that the reason names. If it lists different backups, restore the same backup on all hosts.",
+		Action: "Stop the nodes that the reason names, and follow its advice. If it lists different backups, restore the same backup on all hosts.",
 	},
 	status.CodeBootstrapBlocked: {
 		Action: "Start the nodes that the reason names, or correct their settings. If they are permanently lost, start " +

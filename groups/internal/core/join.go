@@ -200,7 +200,7 @@ func (j *joiner) best() (best *wire.Hello) {
 		h := j.peers[peerID].hello
 		if h == nil || h.HistoryID.IsZero() || h.Leader.IsZero() || j.hasEnded(h.HistoryID) ||
 			!j.bondedWith(h.Leader) || j.canApply(h.Types.Last()) != nil ||
-			!joinable(h) {
+			!joinable(h) || j.lacksBackup(h) {
 			continue
 		}
 		if h.HistoryID == successor {

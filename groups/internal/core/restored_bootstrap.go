@@ -1,7 +1,9 @@
 package core
 
 import (
+	"encoding/hex"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,12 +20,20 @@ import (
 // maxNamedPeers limits the number of peers that the reason for a blocked restore names.
 const maxNamedPeers = 5
 
+// Backup describes the backup in a member's store.
+type Backup struct {
+	wire.Backup
+	// Source is a prefix of the ID of the history that was backed up, in hexadecimal. If it is empty, the member discards the
+	// backup for any history.
+	Source string
+}
+
 // ownBackup returns the backup from which this member can bootstrap a history, or nil.
 func (j *joiner) ownBackup() *wire.Backup {
-	if !j.historyID.IsZero() || j.removed || j.cfg.Preference == Observer {
+	if j.cfg.Backup == nil || !j.historyID.IsZero() || j.removed || j.cfg.Preference == Observer {
 		return nil
 	}
-	return j.cfg.Backup
+	return &j.cfg.Backup.Backup
 }
 
 // backupOf returns the backup of this member or of a bonded peer, or nil.
@@ -74,6 +84,16 @@ func (j *joiner) mayPropose(proposer id.PeerID) bool {
 	return own != nil && chosen != nil && own.ID == chosen.ID
 }
 
+// lacksBackup reports whether the history of a peer started empty, and is not known to continue the history that was backed up.
+// Joining it would discard the restored data.
+func (j *joiner) lacksBackup(h *wire.Hello) bool {
+	if j.ownBackup() == nil || !j.lastHistory.IsZero() || len(h.Parents) > 0 {
+		return false
+	}
+	isSource := func(g wire.HistoryID) bool { return strings.HasPrefix(hex.EncodeToString(g[:]), j.cfg.Backup.Source) }
+	return !isSource(h.HistoryID) && !slices.ContainsFunc(h.Gone, func(g wire.Gone) bool { return isSource(g.From) })
+}
+
 // whyRestoreBlocked explains why an operator must act before the group can start from a backup, or returns an empty string.
 func (j *joiner) whyRestoreBlocked() string {
 	holders := j.backupHolders()
@@ -85,13 +105,17 @@ func (j *joiner) whyRestoreBlocked() string {
 		return h != nil && !h.HistoryID.IsZero() && !j.hasEnded(h.HistoryID) && h.Condition&wire.Stranded == 0
 	})
 	switch {
+	case len(old) > 0 && !slices.ContainsFunc(old, func(p id.PeerID) bool { return !j.lacksBackup(j.peers[p].hello) }):
+		return "restore blocked: the group was bootstrapped without the backup on " + listPeers(old, j.cfg.PeerName) +
+			`; to start from the backup, stop all of those nodes, remove the group from their stores with "mosaik store delete", ` +
+			"and start them again; to keep their data instead, do that on the restored hosts"
 	case len(old) > 0 && j.reportedQuorumLoss() != nil && j.hasUnjoinedQuorum():
 		return "restore blocked: the old group still runs without a quorum on " + listPeers(old, j.cfg.PeerName) +
 			"; to start from the backup, stop each old host and move its data directory away; " +
 			"to keep the old group's data instead, stop the new hosts, recover an old host, and start the new hosts empty"
 	case len(old) == 0 && j.overdue && j.chooseBackup(holders) == nil:
 		return "restore blocked: the hosts have different backups: " + listPeers(holders, j.describeBackup) +
-			"; stop them, and repeat the restore with the same backup on all hosts"
+			"; stop them, move their data directories away, and restore the same backup on all hosts"
 	}
 	return ""
 }

@@ -288,7 +288,8 @@ func (l *loop) discardSeed(s *core.Status) {
 		return
 	}
 	l.seedPending = false
-	const advice = "; to replace the group's data with this member's backup, stop all hosts, including old ones, and repeat the restore"
+	const advice = "; to replace the group's data with this member's backup, stop all hosts, including old ones, " +
+		"move their data directories away, and repeat the restore"
 	switch own, seed := l.cfg.Engine.Backup, wire.SeedOf(s.Ancestry.Parents); {
 	case own != nil && seed.IsZero():
 		l.log.Warn("the group already exists: this member's initial state is not used"+advice, "leader", s.Leader)

@@ -42,12 +42,16 @@ func OpenBackup(store logstore.Images) (logstore.Image, error) {
 }
 
 // DescribeBackup identifies a stored backup. It returns nil if the header is unreadable; [Snapshots.Seed] reports that error.
-func DescribeBackup(stored logstore.Image) *wire.Backup {
+func DescribeBackup(stored logstore.Image) *core.Backup {
 	h, err := backup.ReadHeader(content(stored))
 	if err != nil {
 		return nil
 	}
-	return &wire.Backup{ID: wire.HistoryID(h.ID[:]), Taken: clock.FromTime(h.Taken)}
+	b := &core.Backup{Backup: wire.Backup{ID: wire.HistoryID(h.ID[:]), Taken: clock.FromTime(h.Taken)}}
+	if meta := string(stored.Meta()); meta == RollbackMeta || meta == KeepExpiredMeta {
+		b.Source = h.History // groups.RestoreStore promises that the member joins any history
+	}
+	return b
 }
 
 // DropBackup deletes the backup from the store.

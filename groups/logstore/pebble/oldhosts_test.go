@@ -249,3 +249,29 @@ func TestEmptyHostsDoNotOutvoteBackup(t *testing.T) {
 		s.wantValue(1, 3, 4, 5)
 	})
 }
+
+func TestRestoredHostJoinsRunningOldHost(t *testing.T) {
+	runMapService(t, 1, 1, func(s *mapService) {
+		dir := s.backUp(1)
+		s.put(2, 0)
+		s.start(dir)
+		s.wantValue(2, 0, 1)
+		s.stop(0, 1)
+		s.start(dir)
+		s.wantValue(1, 2)
+	})
+}
+
+func TestEmptyHostsStartBeforeRestoredHost(t *testing.T) {
+	runMapService(t, 3, 1, func(s *mapService) {
+		dir := s.backUp(1)
+		s.stop(0, 1, 2)
+		s.start("", "")
+		s.put(2, 3)
+		s.start(dir)
+		s.wantReport(5, "bootstrapped without the backup", "host3", "host4")
+		s.stop(3, 4)
+		s.start("", "")
+		s.wantValue(1, 5, 6, 7)
+	})
+}
