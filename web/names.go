@@ -147,7 +147,7 @@ func (s *server) definedNames(ctx context.Context, k *kind) ([]string, error) {
 // unopenedNames returns the collections of kind k that the node has stored, but has not opened since it started.
 func (s *server) unopenedNames(k *kind) (out []string) {
 	for _, g := range node.Of(s.net).UnjoinedGroups() {
-		if name, ok := strings.CutPrefix(g.Name, k.Name+" "); ok {
+		if name, ok := strings.CutPrefix(g.Name, k.Name+" "); ok && name != metastore.MapName {
 			out = append(out, name)
 		}
 	}
