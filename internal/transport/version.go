@@ -46,6 +46,9 @@ const VersionFormat5 = 8
 // VersionFormat6 is the first version whose collections can have format 6.
 const VersionFormat6 = 9
 
+// VersionStagedRestore is the first version whose storage nodes serve a restored collection only after its commit.
+const VersionStagedRestore = 10
+
 // VersionCheck returns an error if a peer that supports the given versions must be rejected. The peer displays the text
 // of the error. A VersionCheck must accept [SupportedVersions], must not block, and must be safe for concurrent use. Its
 // result may change over time.

@@ -63,14 +63,19 @@ func (s *Store) checkSupported(ctx context.Context, c Config) error {
 		return nil
 	}
 	for _, peer := range s.storageNodes() {
-		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-		version, err := node.Of(s.net).VersionOf(ctx, peer)
-		cancel()
-		if err == nil && version < transport.VersionFormat6 {
+		if s.predates(ctx, peer, transport.VersionFormat6) {
 			return invalidf("the node %s runs an earlier release, which cannot keep results; upgrade it first", s.net.Discovery().Describe(peer))
 		}
 	}
 	return nil
+}
+
+// predates reports whether a peer is known to have an earlier protocol version than the given one.
+func (s *Store) predates(ctx context.Context, peer id.PeerID, version uint8) bool {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	latest, err := node.Of(s.net).VersionOf(ctx, peer)
+	return err == nil && latest < version
 }
 
 // awaitStorageNode returns ErrNoStorageNodes if discovery finds no storage node, and the map is not known to exist. If
@@ -87,18 +92,23 @@ func (s *Store) awaitStorageNode(ctx context.Context) error {
 	return nil
 }
 
-// watchForQuorum sets s.quorumSeen once the catalog has a quorum of the expected storage nodes, unless ctx is done first.
+// watchForQuorum sets s.quorumSeen once a quorum of the expected storage nodes has responded, unless ctx is done first. A node that
+// has the map counts only once the catalog shows that.
 func (s *Store) watchForQuorum(ctx context.Context) {
 	changed, stop := s.net.Discovery().Watch()
 	defer stop()
-	for s.opts.Members > 1 && len(s.storageNodes()) <= s.opts.Members/2 {
-		if !chans.Wait(ctx, changed) {
-			return
-		}
+	unadvertised := func(n status.Node) bool {
+		hasMap := groupIn(&n, s.group) != nil || slices.Contains(n.NoteCodes, status.CodeDefinitionsOffline)
+		return hasMap && n.ID != s.net.ID() && !slices.Contains(s.advertisers(s.group), n.ID)
 	}
-	// A node that is starting appears in the catalog shortly before it advertises the groups in its store.
-	if backoff.Sleep(ctx, syncTimeout) {
-		s.quorumSeen.Store(true)
+	for !s.quorumSeen.Load() && ctx.Err() == nil {
+		if len(s.storageNodes()) <= s.opts.Members/2 {
+			chans.Wait(ctx, changed)
+			continue
+		}
+		backoff.Sleep(ctx, syncTimeout) // Nodes of earlier releases have the tag before they report the map in their store.
+		nodes := slices.DeleteFunc(s.statusOf(ctx, s.storageNodes()), unadvertised)
+		s.quorumSeen.Store(len(nodes) > s.opts.Members/2)
 	}
 }
 

@@ -84,7 +84,7 @@ func (s *Store) Restore(ctx context.Context, r Restore) (Definition, error) {
 	}
 }
 
-// finishRestore commits a staged restore, or discards it if cause is not nil.
+// finishRestore commits a staged restore, or aborts it if cause is not nil.
 func (s *Store) finishRestore(ctx context.Context, key Key, epoch uint64, cause error) (Definition, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
@@ -92,18 +92,21 @@ func (s *Store) finishRestore(ctx context.Context, key Key, epoch uint64, cause 
 	switch {
 	case err != nil:
 	case cause != nil:
-		err = discardRestore(ctx, m, key, epoch)
+		err = s.abortRestore(ctx, m, key, epoch)
 	default:
 		err = commitRestore(ctx, m, key, epoch)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return Definition{}, errors.Join(cause, fmt.Errorf("%w: %w", ErrRestoreUnfinished, err))
+	}
+	r, _ := m.Get(key.mapKey())
+	switch kept := r.Epoch == epoch && r.exists(); {
+	case cause != nil && kept:
+		return Definition{}, fmt.Errorf("%w; %w, and a program or a node of an earlier release already uses the collection", cause, ErrRestoreUnfinished)
 	case cause != nil:
 		s.awaitClosed(ctx, m, key)
 		return Definition{}, cause
-	}
-	if r, _ := m.Get(key.mapKey()); r.Epoch != epoch || !r.exists() {
+	case !kept:
 		return Definition{}, errDiscarded
 	}
 	d, err := s.awaitDefinition(ctx, m, key, epoch)
@@ -113,13 +116,13 @@ func (s *Store) finishRestore(ctx context.Context, key Key, epoch uint64, cause 
 
 // checkRestore discards what an interrupted restore has staged, and fails if the collection cannot be restored. history is the
 // history in the scratch store, or empty. resume reports, even with an error, that the collection may be in use with that history:
-// storage nodes of earlier releases do not wait for the commit.
+// programs and storage nodes of earlier releases do not wait for the commit.
 func (s *Store) checkRestore(ctx context.Context, key Key, history string) (resume bool, err error) {
 	hasOtherHistory := func(n status.Node) bool {
 		h := valueOf(groupIn(&n, s.groupOf(key))).History
 		return h != "" && h != history
 	}
-	if err := s.discardInterrupted(ctx, key); err != nil {
+	if err := s.abortInterrupted(ctx, key); err != nil {
 		return history != "", err
 	}
 	switch d, err := s.Get(ctx, key); {
@@ -148,11 +151,13 @@ func (s *Store) checkRestore(ctx context.Context, key Key, history string) (resu
 	return false, nil
 }
 
-func awaitOnline(ctx context.Context, replica jsoncollection.Handle, waiting func(string)) error {
+func (s *Store) awaitOnline(ctx context.Context, replica jsoncollection.Handle, waiting func(string)) error {
 	for {
 		switch g := replica.Status().Group; {
 		case g.Failed != nil || g.Online:
 			return g.Failed
+		case valueOf(groupIn(new(s.net.Status()), g.Group)).Code == status.CodeRestoreBlocked:
+			return errors.New("the collection was created in the meantime")
 		case !backoff.Sleep(ctx, restorePollInterval):
 			return context.Cause(ctx)
 		case len(g.Bonds) == 0 && len(g.Refused) == 0 && g.History == "": // the reason would present the lack of peers as a problem
@@ -180,7 +185,7 @@ func (s *Store) handOver(ctx context.Context, r *Restore, resume bool) (epoch ui
 	}
 	defer replica.Close()
 	collectionadmin.ServeClients(replica, false)
-	if err := awaitOnline(ctx, replica, r.Waiting); err != nil {
+	if err := s.awaitOnline(ctx, replica, r.Waiting); err != nil {
 		return 0, err
 	}
 	stageCtx, cancel := context.WithTimeout(ctx, r.Timeout)

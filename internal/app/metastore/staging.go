@@ -12,12 +12,16 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/status"
 )
 
 // A restored collection is staged while its quorum may depend on the restoring node. The storage nodes replicate a staged
 // collection, but they do not bootstrap it, apply its definition or serve its clients. One transaction on the map then commits or
 // discards it, so neither step needs a quorum of the collection.
+//
+// Programs with a replica and storage nodes of earlier releases do not wait for the commit. Once such a peer has the state, it may
+// acknowledge writes, so the restore is committed early.
 
 const (
 	// restorerTimeout is how long the storage nodes wait for a restoring node after the map has removed it as unreachable.
@@ -75,12 +79,13 @@ func commitRestore(ctx context.Context, m *recordMap, key Key, epoch uint64) err
 	return err
 }
 
-// discardRestore makes the storage nodes remove the collection with the given epoch, unless its restore has been committed.
+// discardRestore makes the storage nodes remove the collection with the given epoch, unless its restore has been committed or a node
+// has applied its definition.
 func discardRestore(ctx context.Context, m *recordMap, key Key, epoch uint64) error {
 	_, err := m.Tx(ctx, func(tx *collections.Tx[string, record]) error {
 		r, _ := tx.Get(key.mapKey())
 		restore, _ := tx.Get(key.restoreKey())
-		if restore.State == stateCreating && restore.Epoch == epoch && r.Epoch == epoch && r.State != stateRemoved {
+		if restore.State == stateCreating && restore.Epoch == epoch && r.Epoch == epoch && r.Applied < epoch {
 			r.revise()
 			tx.Put(key.mapKey(), record{State: stateRemoved, Revision: r.Revision, Applied: r.Revision, Epoch: epoch}, collections.TTL(tombstoneTTL))
 			// The record remains, so that a worker that has just read the old definition does not take it for committed.
@@ -91,8 +96,29 @@ func discardRestore(ctx context.Context, m *recordMap, key Key, epoch uint64) er
 	return err
 }
 
-// discardInterrupted discards a staged collection without waiting for restorerTimeout. It fails if another node is restoring it.
-func (s *Store) discardInterrupted(ctx context.Context, key Key) error {
+// mayHaveWrites reports whether a peer that does not wait for the commit may have the state of a staged collection.
+func (s *Store) mayHaveWrites(ctx context.Context, key Key) bool {
+	group, storageNodes := s.groupOf(key), s.storageNodes()
+	peers := slices.DeleteFunc(s.holders(group), func(p id.PeerID) bool {
+		return slices.Contains(storageNodes, p) && !s.predates(ctx, p, transport.VersionStagedRestore)
+	})
+	statuses := s.statusOf(ctx, peers)
+	return len(statuses) < len(peers) || slices.ContainsFunc(statuses, func(n status.Node) bool {
+		g := valueOf(groupIn(&n, group))
+		return g.Online || g.Applied > 0
+	})
+}
+
+// abortRestore discards a staged collection, or commits it if it may have acknowledged writes.
+func (s *Store) abortRestore(ctx context.Context, m *recordMap, key Key, epoch uint64) error {
+	if s.mayHaveWrites(ctx, key) {
+		return commitRestore(ctx, m, key, epoch)
+	}
+	return discardRestore(ctx, m, key, epoch)
+}
+
+// abortInterrupted aborts a staged restore without waiting for restorerTimeout. It fails if another node is restoring it.
+func (s *Store) abortInterrupted(ctx context.Context, key Key) error {
 	if err := s.awaitStorageNode(ctx); err != nil {
 		return err
 	}
@@ -107,11 +133,15 @@ func (s *Store) discardInterrupted(ctx context.Context, key Key) error {
 	if !isStaged(m, key, &r) {
 		return nil
 	}
-	return discardRestore(ctx, m, key, r.Epoch)
+	return s.abortRestore(ctx, m, key, r.Epoch)
 }
 
-// watchRestore discards a staged collection if it has been deleted, or if the restoring node is gone.
+// watchRestore discards a staged collection if it has been deleted, or if the restoring node is gone. It commits a collection
+// that may have acknowledged writes.
 func (w *worker) watchRestore(ctx context.Context, r *record) error {
+	if r.Revision == r.Epoch && w.keeper.store.mayHaveWrites(ctx, w.key) {
+		return commitRestore(ctx, w.records, w.key, r.Epoch)
+	}
 	restore, _ := w.records.Get(w.key.restoreKey())
 	if slices.ContainsFunc(w.records.Status().Group.Members, func(m groups.Member) bool { return slices.Contains(restore.Flagged, m.Peer) }) {
 		w.restorerSeen = time.Now()

@@ -177,8 +177,9 @@ func (l *onlineLab) newStore() logstore.Store {
 	return store
 }
 
-func (l *onlineLab) addNode(members int, disk logstore.Store) {
-	store, err := metastore.Open(l.Add(mosaik.WithTags(metastore.NodeTag), mosaik.WithStorage(disk)), metastore.Options{Voter: true, Members: members})
+func (l *onlineLab) addNode(members int, disk logstore.Store, opts ...mosaik.Option) {
+	opts = append(opts, mosaik.WithTags(metastore.NodeTag), mosaik.WithStorage(disk))
+	store, err := metastore.Open(l.Add(opts...), metastore.Options{Voter: true, Members: members})
 	l.check(err)
 	keeper, err := metastore.NewKeeper(store, metastore.KeeperConfig{})
 	l.check(err)

@@ -1,6 +1,7 @@
 package restoretest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -13,6 +14,9 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // onlineDisk is a store that reports a chosen number of bytes above its reserve.
@@ -89,21 +93,26 @@ func TestOnlineRestoreAdvancesTime(t *testing.T) {
 	}
 }
 
+// holdUntil delays the commit of a restore until proceed is closed.
+func (l *onlineLab) holdUntil(proceed <-chan struct{}) func(*metastore.Restore) {
+	return func(r *metastore.Restore) {
+		r.Waiting = func(text string) {
+			if strings.Contains(text, "the collection yet") {
+				select {
+				case <-proceed:
+				case <-l.ctx.Done():
+				}
+			}
+		}
+	}
+}
+
 // Until the commit, the nodes may discard the collection, so they must not acknowledge writes.
 func TestOnlineRestoreIsExclusive(t *testing.T) {
 	onlineSimulate(t, 1, func(l *onlineLab) {
 		l.addNode(1, l.newStore())
 		proceed := make(chan struct{})
-		r := l.start(func(r *metastore.Restore) {
-			r.Waiting = func(text string) {
-				if strings.Contains(text, "the collection yet") {
-					select {
-					case <-proceed:
-					case <-l.ctx.Done():
-					}
-				}
-			}
-		})
+		r := l.start(l.holdUntil(proceed))
 		r.await("joined")
 		client := l.client(0)
 		defer client.Close()
@@ -138,5 +147,90 @@ func TestDiscardedOnlineRestoreDoesNotReturn(t *testing.T) {
 		if g := l.group(0); !g.Online || g.Collection.Elements != 0 {
 			l.t.Errorf("the new log is %+v, want it online and empty", g)
 		}
+	})
+}
+
+// A program does not wait for the commit, so its acknowledged writes must outlast an interruption.
+func TestInterruptedOnlineRestoreKeepsWrites(t *testing.T) {
+	for _, fault := range []string{"cancel", "kill"} {
+		t.Run(fault, func(t *testing.T) {
+			onlineSimulate(t, 1, func(l *onlineLab) {
+				l.addNode(1, l.newStore())
+				proceed := make(chan struct{})
+				r := l.start(l.holdUntil(proceed))
+				r.await("joined")
+				program := must(collections.NewLog[string](l.Add(), onlineKey.Name))(l.t)
+				l.DiscoverAll(l.ctx)
+				must(program.Append(l.timeout(), "early"))(l.t)
+				if fault == "kill" {
+					l.Kill(r.node)
+				}
+				r.cancel()
+				close(proceed)
+				if err := r.wait(); fault == "cancel" && !errors.Is(err, metastore.ErrRestoreUnfinished) {
+					l.t.Errorf("the canceled restore returned %v", err)
+				}
+				time.Sleep(time.Minute)
+				l.Restart(r.node)
+				l.check(l.startOn(r.node, r.scratch).wait())
+				if g := l.group(0); !g.Online || g.Collection.Elements != onlineItems+1 {
+					l.t.Errorf("the log is %+v, want it online with the appended item", g)
+				}
+			})
+		})
+	}
+}
+
+func TestCanceledOnlineRestoreOnEarlierRelease(t *testing.T) {
+	onlineSimulate(t, 1, func(l *onlineLab) {
+		l.addNode(1, l.newStore(), func(c *node.Config) error {
+			open := c.NewHost
+			c.NewHost = func(cfg transport.Config) (transport.Host, error) {
+				cfg.Versions = transport.Versions{Min: 1, Max: transport.VersionStagedRestore - 1}
+				return open(cfg)
+			}
+			return nil
+		})
+		proceed := make(chan struct{})
+		r := l.start(l.holdUntil(proceed))
+		r.await("joined")
+		r.cancel()
+		close(proceed)
+		if err := r.wait(); !errors.Is(err, metastore.ErrRestoreUnfinished) || !l.exists() {
+			l.t.Errorf("the restore returned %v, and the log exists: %v", err, l.exists())
+		}
+	})
+}
+
+func TestCollectionCreatedDuringOnlineRestore(t *testing.T) {
+	onlineSimulate(t, 1, func(l *onlineLab) {
+		l.addNode(1, l.newStore())
+		l.start(func(r *metastore.Restore) {
+			load := r.Load
+			r.Load = func(group id.ID) error {
+				_, err := l.store.Create(l.ctx, onlineKey, metastore.Config{})
+				return errors.Join(err, load(group))
+			}
+		}).wantError("created in the meantime")
+	})
+}
+
+// skewedClock is a service that shifts the time in the status of its node.
+type skewedClock struct{ offset atomic.Int64 }
+
+func (c *skewedClock) Describe(n *status.Node)   { n.At = n.At.Add(time.Duration(c.offset.Load())) }
+func (*skewedClock) Close(context.Context) error { return nil }
+func (*skewedClock) Kill()                       {}
+
+func TestOnlineRestoreChecksClock(t *testing.T) {
+	onlineSimulate(t, 1, func(l *onlineLab) {
+		l.addNode(1, l.newStore())
+		clock := must(node.Attach(node.Of(l.Node(0)), "clock", func(*node.Node) (*skewedClock, error) { return new(skewedClock), nil }))(l.t)
+		for _, offset := range []time.Duration{-61 * time.Second, 61 * time.Second} {
+			clock.offset.Store(int64(offset))
+			l.start().wantError("the clock of this host")
+		}
+		clock.offset.Store(int64(59 * time.Second))
+		l.check(l.start().wait())
 	})
 }

@@ -101,7 +101,7 @@ const epochFileName = "collections.json"
 // server fails, or if a collection fails on this node. A restart may repair the collection.
 func Run(ctx context.Context, cfg Config) (err error) {
 	d := &daemon{cfg: cfg, metrics: prometheus.NewRegistry()}
-	opts := append([]mosaik.Option{mosaik.WithMetrics(d.metrics), mosaik.WithLogger(cfg.Log), mosaik.WithTags(metastore.NodeTag)}, cfg.Options...)
+	opts := append([]mosaik.Option{mosaik.WithMetrics(d.metrics), mosaik.WithLogger(cfg.Log)}, cfg.Options...)
 	if cfg.Data != "" {
 		if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
 			return err
@@ -126,10 +126,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.net.Close()) }()
-	if err := d.openCollections(); err != nil {
-		return err
-	}
-	if err := d.openKeeper(); err != nil {
+	if err := d.open(); err != nil {
 		return err
 	}
 	runCtx, stop := context.WithCancelCause(ctx)
@@ -183,11 +180,23 @@ func (cfg *Config) optionsFor(kind string) []collections.Option {
 	return opts
 }
 
-// openCollections opens the configured collections as a voter, without knowing their types.
-func (d *daemon) openCollections() error {
+// open makes the node a storage node. It adds the tag only once the status shows whether the store has run-time collections,
+// because an empty peer would otherwise conclude that there are none.
+func (d *daemon) open() error {
 	if err := d.checkRestoredDefinitions(); err != nil {
 		return err
 	}
+	if err := d.openKeeper(); err != nil {
+		return err
+	}
+	if err := d.net.Discovery().AddTags(metastore.NodeTag); err != nil {
+		return err
+	}
+	return d.openCollections()
+}
+
+// openCollections opens the configured collections as a voter, without knowing their types.
+func (d *daemon) openCollections() error {
 	for _, c := range d.cfg.Collections {
 		stored := d.unjoined(c)
 		h, err := jsoncollection.KindOf(c.Kind).Replica(d.net, c.Name, append(d.cfg.optionsFor(c.Kind), collections.Voter())...)

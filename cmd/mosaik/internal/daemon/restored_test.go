@@ -41,14 +41,15 @@ func withLostService(t *testing.T, test func(*testing.T, *lostService)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := &lostService{t: t}
+		t.TempDir() // The first call registers the removal, which must run after the stores have closed.
 		t.Cleanup(func() {
 			for _, store := range s.stores {
-				store.Close()
+				must(0, store.Close())(t)
 			}
 		})
 		s.Sim = testnet.Simulated(t, 0, testnet.Patience(5*time.Minute))
 		t.Cleanup(s.keepers.Wait)
-		d := must(s.start(s.Add(mosaik.WithTags(metastore.NodeTag)), Config{Members: 1, Collections: stockFlag}))(t)
+		d := must(s.start(s.Add(), Config{Members: 1, Collections: stockFlag}))(t)
 		must(s.meta(d.net).Create(t.Context(), prices, metastore.Config{}))(t)
 		must(0, s.meta(d.net).Revoke(t.Context(), "stolen", time.Time{}))(t)
 		s.want(d, 200, "PUT maps/prices?key=k", "PUT maps/stock?key=k")
@@ -65,15 +66,14 @@ func (s *lostService) addRestored(only ...string) *mosaik.Network {
 	from := must(backup.NewReader(bytes.NewReader(s.archive.Bytes())))(s.t)
 	defer from.Close()
 	must(groups.RestoreAll(s.t.Context(), store, from, groups.RestoreOptions{Only: only}))(s.t)
-	return s.Add(mosaik.WithStorage(store), mosaik.WithTags(metastore.NodeTag))
+	return s.Add(mosaik.WithStorage(store))
 }
 
 func (s *lostService) start(net *mosaik.Network, cfg Config) (*daemon, error) {
 	d := &daemon{net: net, cfg: cfg}
-	if err := d.openCollections(); err != nil {
+	if err := d.open(); err != nil {
 		return nil, err
 	}
-	must(0, d.openKeeper())(s.t)
 	s.keepers.Go(func() { _ = d.keeper.Run(s.t.Context()) }) // It fails when a test stops its node.
 	return d, nil
 }
@@ -106,7 +106,7 @@ func (s *lostService) want(d *daemon, code int, requests ...string) {
 func TestRestoredBehindFirewall(t *testing.T) {
 	withLostService(t, func(t *testing.T, s *lostService) {
 		ctx := t.Context()
-		nodes := []*mosaik.Network{s.addRestored(), s.addRestored(), s.Add(mosaik.WithTags(metastore.NodeTag))}
+		nodes := []*mosaik.Network{s.addRestored(), s.addRestored(), s.Add()}
 		commands := map[int]*mosaik.Network{1: s.Add(), 3: s.Add()}
 		s.Partition([]int{1, 4}, []int{2}, []int{3, 5})
 		var daemons []*daemon
@@ -214,5 +214,43 @@ func TestRestoredGroupIsNotOpened(t *testing.T) {
 		if m := must(backup.Write(ctx, d.net, io.Discard))(t); len(m.Omitted) != 1 || noted() {
 			t.Errorf("after the group was opened and closed, the backup has the warnings %q; noted: %v", m.Warnings(), noted())
 		}
+	})
+}
+
+// A restored peer is in the catalog, but becomes unreachable before it advertises its groups.
+func TestEmptyHostNeedsResponses(t *testing.T) {
+	withLostService(t, func(t *testing.T, s *lostService) {
+		restored, empty := s.addRestored(), s.addRestored("stock") // The second store has no definitions.
+		must(0, restored.Discovery().AddTags(metastore.NodeTag))(t)
+		s.DiscoverAll(t.Context())
+		s.Isolate(1)
+		d := must(s.start(empty, Config{Members: 3}))(t)
+		time.Sleep(5 * time.Second)
+		if d.keeper.Ready() == nil || s.meta(empty).Settled() {
+			t.Error("the empty host has concluded that there are no definitions")
+		}
+		must(s.start(restored, Config{Members: 3}))(t)
+		s.Heal()
+		s.awaitReady(d)
+		s.want(d, 200, "GET maps/prices?key=k")
+	})
+}
+
+// A program bootstraps a run-time collection while the restored nodes wait for their definitions.
+func TestProgramStartsBeforeRestoredQuorum(t *testing.T) {
+	withLostService(t, func(t *testing.T, s *lostService) {
+		d := must(s.start(s.addRestored(), Config{Members: 3}))(t)
+		early := must(collections.NewMap[string, any](s.Add(mosaik.WithName("early")), prices.Name))(t)
+		must(0, early.When().Online(t.Context()))(t)
+		must(s.start(s.addRestored(), Config{Members: 3}))(t)
+		s.DiscoverAll(t.Context())
+		s.WaitFor("the node names the program", func() bool {
+			err := d.keeper.Ready()
+			return err != nil && strings.Contains(err.Error(), "bootstrapped without the backup on early")
+		})
+		time.Sleep(10 * time.Second)
+		_ = early.Close() // reports that the last copy is lost
+		s.awaitReady(d)
+		s.want(d, 200, "GET maps/prices?key=k")
 	})
 }
