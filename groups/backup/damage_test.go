@@ -112,3 +112,19 @@ func TestBufferedArchiveIsNotRecorded(t *testing.T) {
 		}
 	})
 }
+
+func TestIncrementsWithoutManifestAreKept(t *testing.T) {
+	withBackup(t, func(t *testing.T, net *mosaik.Network, _ []*group, dir string, m *backup.Manifest) {
+		os.Remove(filepath.Join(dir, backup.ManifestName))
+		for _, opts := range [][]backup.Option{nil, {backup.Incremental()}} {
+			if _, err := backup.WriteDir(t.Context(), net, dir, opts...); err == nil || !strings.Contains(err.Error(), "use a new directory") {
+				t.Errorf("with %d options: %v", len(opts), err)
+			}
+		}
+		r := must(backup.Open(filepath.Join(dir, m.Groups[0].File.Name)))
+		defer r.Close()
+		if w := strings.Join(r.Manifest().Warnings(), ""); !strings.Contains(w, "may have a newer state") {
+			t.Errorf("a single increment has the warnings %q", w)
+		}
+	})
+}

@@ -112,7 +112,7 @@ func (m *Manifest) Warnings() []string {
 	}
 	for _, g := range m.Earlier {
 		lines = append(lines, fmt.Sprintf("%s was deleted, excluded or not running at the last backup; the directory has its state of %s, "+
-			"which a restore skips unless --only names the group", g.Label(), humanize.Timestamp(g.Time)))
+			"which is restored only if --only names the group", g.Label(), humanize.Timestamp(g.Time)))
 	}
 	for _, g := range slices.Concat(m.Groups, m.Earlier) {
 		for _, p := range g.Missing {
@@ -185,7 +185,7 @@ func decodeManifest(r io.Reader) (*Manifest, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%w: invalid manifest: %w", ErrDamaged, err)
 	case file.Checksum != "" && file.Checksum != manifestChecksum(data, file.Checksum):
-		return nil, fmt.Errorf("%w: the manifest does not match its checksum", ErrDamaged)
+		return nil, fmt.Errorf("%w: the manifest does not match its checksum; use another copy of it, or remove its field \"checksum\" if it was only reformatted", ErrDamaged)
 	case m.Format < 1 || len(m.Groups) == 0:
 		return nil, fmt.Errorf("%w: the manifest lists no groups", ErrDamaged)
 	}

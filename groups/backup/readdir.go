@@ -66,6 +66,8 @@ func openFiles(dir string, files []string, wholeDir bool) (*Manifest, input, err
 	}
 	if wholeDir {
 		m.Notes = []string{"the directory has no " + ManifestName + ", so a missing file cannot be detected; check the list of groups"}
+	} else if strings.HasSuffix(files[0], incrementSuffix) {
+		m.Notes = []string{"the file is part of an incremental backup, whose directory may have a newer state"}
 	}
 	for _, name := range files {
 		h, size, err := readFileHeader(d.path(name))

@@ -25,6 +25,8 @@ import (
 const (
 	lockName        = ".lock"
 	incrementSuffix = ".increment"
+	// firstRunName marks a directory whose increments have never had a manifest, so they are from an interrupted backup.
+	firstRunName = ".first-run"
 )
 
 // incrementName matches the files that an incremental backup writes, including incomplete ones.
@@ -78,9 +80,24 @@ func (w *dirWriter) write(ctx context.Context, net *mosaik.Network, o options) (
 func (w *dirWriter) loadOld() (err error) {
 	w.old, err = w.readManifest()
 	if errors.Is(err, fs.ErrNotExist) {
-		w.old, err = new(Manifest), nil
+		w.old, err = new(Manifest), w.checkNoIncrements()
 	} else if errors.Is(err, ErrDamaged) {
 		err = fmt.Errorf("%s: %w; use a new directory", w.directory, err)
+	}
+	return err
+}
+
+// checkNoIncrements fails if the directory has lost its manifest, because its increments would be removed as obsolete.
+func (w *dirWriter) checkNoIncrements() error {
+	entries, err := os.ReadDir(string(w.directory))
+	has := func(suffix string) bool {
+		return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasSuffix(e.Name(), suffix) })
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case has(incrementSuffix) && !has(firstRunName):
+		return fmt.Errorf("%s has the files of an incremental backup, but no %s; they are kept, so use a new directory", w.directory, ManifestName)
 	}
 	return err
 }
@@ -190,6 +207,11 @@ func (w *dirWriter) writeIncremental(ctx context.Context, c *cut) (*Manifest, er
 	if err := w.removeObsolete(w.old); err != nil { // the files of an interrupted backup
 		return nil, err
 	}
+	if len(w.old.Groups) == 0 {
+		if err := os.WriteFile(w.path(firstRunName), nil, 0o600); err != nil {
+			return nil, err
+		}
+	}
 	for _, member := range c.members {
 		stored, damage := w.intactParts(ctx, member.ID)
 		g, err := w.writeGroup(ctx, c, member, fileStem(member.Group)+"."+m.ID.Short()+incrementSuffix, stored)
@@ -293,7 +315,9 @@ func (w *dirWriter) commit(m *Manifest) error {
 	if err := (fileutil.AtomicFile{Path: w.path(ManifestName), TempPath: w.path(ManifestName + ".new")}).WriteBytes(data); err != nil {
 		return err
 	}
-	_ = platform.Remove(w.path(pendingName)) // it has no meaning next to a manifest
+	for _, mark := range []string{pendingName, firstRunName} {
+		_ = platform.Remove(w.path(mark)) // it has no meaning next to a manifest
+	}
 	return nil
 }
 
