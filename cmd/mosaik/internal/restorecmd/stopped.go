@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/daemon"
@@ -15,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/backup"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/platform"
@@ -44,7 +46,8 @@ func restoreStopped(ctx context.Context, from *backup.Reader, f *flags, p *progr
 		_ = syscall.Rmdir(dir) // a program may have created the empty directory since the interrupted restore
 	}
 	_, err := os.Lstat(dir)
-	if errors.Is(err, os.ErrNotExist) {
+	isNew := errors.Is(err, os.ErrNotExist)
+	if isNew {
 		err = createAtomically(dir, restore)
 	} else if err == nil {
 		err = restore(dir)
@@ -56,11 +59,21 @@ func restoreStopped(ctx context.Context, from *backup.Reader, f *flags, p *progr
 		fmt.Fprintln(out, describe(names.Label(names.Clean(g.Name), g.Group.Short()), uint64(g.Index), g.Taken))
 	}
 	fmt.Fprintf(out, "restored %s into %s; start the node once a majority of the hosts has this backup\n", humanize.Count(len(restored), "group"), dir)
+	if isNew && omitsDefinitions(from.Manifest(), restored) {
+		fmt.Fprintf(p.out, "warning: the store lacks the definitions of run-time collections and the revoked tokens; "+
+			"to add them, run the restore again with just --only %s\n", collectionadmin.MetastoreName)
+	}
 	if data, _ := filepath.Abs(f.data); filepath.Base(data) == daemon.StoreName {
 		fmt.Fprintf(p.out, "warning: --data names the directory above the store; if the node's store is %s, "+
 			"move %s away and repeat the restore with --data %s\n", data, dir, filepath.Dir(data))
 	}
 	return nil
+}
+
+// omitsDefinitions reports whether a backup has the definitions of run-time collections, and they were not restored.
+func omitsDefinitions(m *backup.Manifest, restored []groups.BackupInfo) bool {
+	meta, err := m.Find(collectionadmin.MetastoreName)
+	return err == nil && !slices.ContainsFunc(restored, func(g groups.BackupInfo) bool { return g.Group == meta.ID })
 }
 
 // createAtomically creates a directory with the content that fill writes, so that a crash leaves either all of it or nothing.
