@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
-	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/collections/internal/member"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 )
 
@@ -21,9 +21,5 @@ func (*options) CountExpired(kind string, snapshot io.Reader, then, now time.Tim
 	if snapshot == nil {
 		return none, errors.ErrUnsupported
 	}
-	r := replica.New(kinds[i].Rows)
-	if err := r.Restore(snapshot); err != nil {
-		return none, err
-	}
-	return r.Expired(then.UnixNano(), now.UnixNano()), nil
+	return member.CountExpired(kinds[i], snapshot, then, now)
 }
