@@ -125,6 +125,7 @@ var layers = []layer{
 	{81, "internal/testutil/vtime", "selects the clock and the network of a test"},
 	{80, "internal/arch", "checks the import graph and imports nothing"},
 	{80, "deploy", "alerts and dashboards; it has no code"},
+	{80, "internal/app/restoretest", "a test of backups and restores across packages"},
 	{80, "internal/app/demo", "a program that two main packages share"},
 	{90, "examples/...", "programs"},
 	{90, "cmd/...", "programs"},

@@ -1,6 +1,8 @@
 package restoretest
 
 import (
+	"bytes"
+	"fmt"
 	"runtime"
 	"sync"
 	"testing"
@@ -91,6 +93,8 @@ func filesSupervise(listener uintptr, f *filesFault) {
 			errno, flags int32
 		}{id: call.id}
 		switch {
+		case call.number == unix.SYS_WRITE && isTestLog(call.args[0]):
+			response.flags = unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE
 		case f.next() != nil:
 			response.errno = -int32(unix.EIO)
 		case call.number != unix.SYS_FSYNC: // skipping a sync only saves time
@@ -100,4 +104,11 @@ func filesSupervise(listener uintptr, f *filesFault) {
 			_, _, errno = unix.Syscall(unix.SYS_IOCTL, listener, unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&response)))
 		}
 	}
+}
+
+// isTestLog reports whether fd is the file in which package os lists the opened files for the cache of go test.
+func isTestLog(fd uint64) bool {
+	path := make([]byte, unix.PathMax)
+	n, err := unix.Readlink(fmt.Sprint("/proc/self/fd/", fd), path)
+	return err == nil && bytes.HasSuffix(path[:n], []byte("/testlog.txt"))
 }

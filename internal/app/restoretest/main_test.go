@@ -23,7 +23,7 @@ func TestWholeOrReported(t *testing.T) {
 		seeds uint64
 		run   func(*testing.T, uint64)
 	}{
-		{"backup", tier.Pick[uint64](1, 1, 3), interruptBackups},
+		{"backup", tier.Pick[uint64](0, 1, 3), interruptBackups}, // needs Linux 5.5
 		{"store", tier.Pick[uint64](1, 1, 3), interruptStoreRestore},
 		{"online", tier.Pick[uint64](1, 1, 10), interruptOnlineRestore},
 		{"start", tier.Pick[uint64](2, 6, 100), startRestoredHosts},
