@@ -11,7 +11,7 @@ import (
 
 // A release skips the commands whose format it does not know, but fails on a snapshot in such a format. The batch that stores
 // a command in a higher format than the newest snapshot therefore also adds a guard to the log's schema, which such a release
-// refuses. The guard is removed once a snapshot has replaced it. See docs/decisions/0034-format-guard.md.
+// refuses. The guard is removed once a snapshot has replaced it. See docs/decisions/0033-format-guard.md.
 
 // Formats interprets the formats of a state machine. Format zero is readable for all releases.
 type Formats interface {
