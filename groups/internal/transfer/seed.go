@@ -48,7 +48,7 @@ func DescribeBackup(stored logstore.Image) *core.Backup {
 		return nil
 	}
 	b := &core.Backup{Backup: wire.Backup{ID: wire.HistoryID(h.ID[:]), Taken: clock.FromTime(h.Taken)}}
-	if meta := string(stored.Meta()); meta == RollbackMeta || meta == KeepExpiredMeta {
+	if meta := string(stored.Meta()); meta == RollbackMeta {
 		b.Source = h.History // groups.RestoreStore promises that the member joins any history
 	}
 	return b
