@@ -243,6 +243,9 @@ const (
 	// CodeDefinitionsUnknown means that a "mosaik node" process has not reached a quorum, so it cannot tell whether run-time
 	// collections exist. It appears in the notes of the node.
 	CodeDefinitionsUnknown Code = "definitions-unknown"
+	// CodeRestoreDiscarded means that a member has joined a history that did not start from the backup in its store. It appears
+	// in the notes of the group until the member restarts.
+	CodeRestoreDiscarded Code = "restore-discarded"
 	// CodeRestoreUnused means that a node's store holds restored groups that no program has opened. It appears in the notes of the node.
 	CodeRestoreUnused Code = "restore-unused"
 	// CodeDiskFull means that the free space of a node's store is below its reserve. It appears in the notes of the node.

@@ -145,8 +145,14 @@ func mergeViews(nodes []Peer, views []view) Group {
 	if i := slices.Index(g.NoteCodes, CodeMemberDiverged); i >= 0 && selfReported(views, g.Notes[i]) {
 		g.Notes, g.NoteCodes = slices.Delete(g.Notes, i, i+1), slices.Delete(g.NoteCodes, i, i+1)
 	}
-	if i := slices.Index(g.NoteCodes, CodeStateDiverged); i >= 0 {
-		g.Notes[i] = first.node.Label() + ": " + g.Notes[i]
+	for i, code := range g.NoteCodes {
+		if code == CodeStateDiverged || code == CodeRestoreDiscarded {
+			g.Notes[i] = first.node.Label() + ": " + g.Notes[i]
+		}
+	}
+	// An old member does not know of the restore, and would recommend a recovery.
+	if i := slices.IndexFunc(views, func(v view) bool { return v.Code == CodeRestoreBlocked }); i >= 0 && !g.Online && !g.Replaced && first.Failed == "" {
+		g.Reason, g.Code = views[i].Reason, CodeRestoreBlocked
 	}
 	if first.Failed != "" {
 		g.Online, g.Reason = false, first.Failed

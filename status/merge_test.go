@@ -189,3 +189,17 @@ func TestMergeNamesDivergedMember(t *testing.T) {
 		}
 	}
 }
+
+func TestMergePrefersBlockedRestore(t *testing.T) {
+	t.Parallel()
+	restored := report(b, Group{Code: CodeRestoreBlocked, Reason: "restore blocked"})
+	for want, old := range map[string]Group{
+		"restore blocked": {Role: "follower", History: "h1", Term: 3, Reason: "no quorum"},
+		"":                onlineGroup("leader", a, 1),
+	} {
+		g := Merge([]Peer{{ID: a}, {ID: b}}, []Node{report(a, old, a), restored}).Groups[0]
+		if g.Reason != want || !slices.Contains(append(g.NoteCodes, g.Code), CodeRestoreBlocked) {
+			t.Errorf("got the reason %q and the notes %q, want the reason %q and the code restore-blocked", g.Reason, g.Notes, want)
+		}
+	}
+}

@@ -49,7 +49,8 @@ var advice = map[status.Code]Advice{
 		Action: "Start a member that can vote. Observers do not bootstrap groups.",
 	},
 	status.CodeRestoreBlocked: {
-		Action: "Stop the nodes that the reason names, and follow its advice. If it lists different backups, restore the same backup on all hosts.",
+		Action: "Follow the advice in the reason. If the backups differ, stop all hosts, including those that started empty, " +
+			"move their data directories away, and restore the same backup on all hosts.",
 	},
 	status.CodeBootstrapBlocked: {
 		Action: "Start the nodes that the reason names, or correct their settings. If they are permanently lost, start " +
@@ -151,6 +152,10 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeDefinitionsUnknown: {
 		Action: `Start a majority of the "mosaik node" processes, and check that they can reach each other.`,
+	},
+	status.CodeRestoreDiscarded: {
+		Action: "If the group has the right data, restart the node to clear the note. Otherwise stop all hosts, including those that " +
+			"started empty, move their data directories away, and restore the same backup on all hosts.",
 	},
 	status.CodeRestoreUnused: {
 		Action: `Open each group in a program, with a flag of "mosaik node", or with "mosaik collection create". ` +
@@ -414,6 +419,7 @@ var notes = map[status.Code]Note{
 	status.CodeElectionTimeoutShort: {"settings", Info, "the ElectionTimeout of {who} is too short for {group}"},
 	status.CodeUnjoinedGroups:       {"orphans", Info, "the store of {who} has groups that the node has not joined"},
 	status.CodeRestoreUnused:        {"orphans", Warn, "the store of {who} has restored groups that no program has opened"},
+	status.CodeRestoreDiscarded:     {OtherKind, Warn, "the backup of {group} was discarded on {who}"},
 	status.CodeDefinitionsOffline:   {OtherKind, Warn, "the stored run-time collections are not open on {who}"},
 	status.CodeDefinitionsUnknown:   {OtherKind, Warn, "the run-time collections are unavailable on {who}"},
 	status.CodeNameReused:           {OtherKind, Info, "{who} knows another group with the name of {group}"},

@@ -92,6 +92,10 @@ func actions(n status.Network) (out []string) {
 			codes = append(append(codes, g.Code), g.NoteCodes...)
 		}
 	}
+	// Restored hosts open their run-time collections last, so an old host reports only a lost quorum for those.
+	if slices.Contains(codes, status.CodeRestoreBlocked) {
+		codes = slices.DeleteFunc(codes, func(c status.Code) bool { return c == status.CodeQuorumLost })
+	}
 	for _, code := range append(codes, n.NoteCodes...) {
 		advice := diagnose.For(code)
 		if text := "-> " + advice.Text(n.Name); code != "" && !advice.Transient && !slices.Contains(out, text) {

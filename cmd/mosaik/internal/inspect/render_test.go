@@ -87,3 +87,13 @@ func TestFormatHelpers(t *testing.T) {
 		}
 	}
 }
+
+func TestNoRecoveryAdviceDuringRestore(t *testing.T) {
+	t.Parallel()
+	for other, want := range map[status.Code]bool{"": true, status.CodeRestoreBlocked: false} {
+		got := strings.Join(actions(status.Network{Groups: []status.Group{{Code: status.CodeQuorumLost}, {Code: other}}}), " ")
+		if strings.Contains(got, "store recover") != want {
+			t.Errorf("with the code %q the advice is %q", other, got)
+		}
+	}
+}
