@@ -117,6 +117,9 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 	if m.Backup != nil {
 		m.Condition |= wire.HasBackup
 	}
+	if b := h.cfg.Backup; b != nil && b.ID == wire.SeedOf(h.ancestry.Parents) {
+		m.Condition |= wire.HadBackup
+	}
 	p.sentClocks = h.clocks
 	h.r.conflicts.annotateHello(m, p.hello)
 	m.Committed, m.CommittedTerm = h.lastCommitted()
@@ -222,6 +225,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 	}
 	switch {
 	case h.historyID.IsZero():
+		h.r.joiner.compareBackups(m.Backup)
 		if !m.HistoryID.IsZero() {
 			h.r.joiner.onHistorySeen()
 		}

@@ -50,6 +50,7 @@ type joiner struct {
 	lastBlocked time.Duration // last time an obstacle without the Listed flag blocked the bootstrap
 	overdue     bool          // the bootstrap delay has expired
 	blocked     bool          // the bootstrap is overdue because of obstacles
+	disputed    bool          // connected members have had different backups since this member started
 
 	// delayedTo is when the bootstrap delay would have started in order to end with the first round of discovery. The
 	// timeout of calls and reads counts from then, so that slow discovery does not make them fail.

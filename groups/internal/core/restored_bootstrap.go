@@ -15,7 +15,12 @@ import (
 
 // The groups of a service bootstrap independently, and must all start from the same backup. Unjoined members therefore announce
 // the backups in their stores. If the backups differ, only a backup that a quorum has may be used. At most one backup has a
-// quorum, so the choice does not depend on the ranks of the members or on the order in which they start.
+// quorum, so the choice does not depend on the ranks of the members or on the order in which they start. A member remembers
+// that the backups differ until it restarts, so a holder that disconnects does not settle the choice.
+
+// RepeatRestoreAdvice tells an operator how to start all groups from one backup.
+const RepeatRestoreAdvice = "stop all hosts, including old hosts and those that started empty, move their data directories away, " +
+	"and restore the same backup on all hosts"
 
 // maxNamedPeers limits the number of peers that the reason for a blocked restore names.
 const maxNamedPeers = 5
@@ -56,12 +61,30 @@ func (j *joiner) backupHolders() []id.PeerID {
 	return holders
 }
 
+// compareBackups records whether the backup of a peer differs from the backup of another connected member. b may be nil.
+func (j *joiner) compareBackups(b *wire.Backup) {
+	if b != nil && slices.ContainsFunc(j.backupHolders(), func(p id.PeerID) bool { return j.backupOf(p).ID != b.ID }) {
+		j.disputed = true
+	}
+}
+
+// backupQuorum returns the number of members that must have a backup for it to win against a different backup.
+func (j *joiner) backupQuorum() int { return max(2, genesis.Quorum(j.r.bootstrapper.expected())) }
+
+// awaitsBackup reports whether the group may start only from a backup.
+func (j *joiner) awaitsBackup(holders []id.PeerID) bool {
+	return len(holders) > 0 || (j.disputed && j.lastHistory.IsZero())
+}
+
 // chooseBackup returns the backup from which the group must start, or nil if the holders do not agree on one. If only one member
 // is expected, quorums do not overlap, so all holders must agree.
 func (j *joiner) chooseBackup(holders []id.PeerID) *wire.Backup {
 	need := len(holders)
 	if expect := j.r.bootstrapper.expected(); expect > 1 {
 		need = min(need, genesis.Quorum(max(expect, need)))
+	}
+	if j.disputed {
+		need = max(need, j.backupQuorum())
 	}
 	copies := make(map[wire.HistoryID]int)
 	for _, peerID := range holders {
@@ -77,35 +100,52 @@ func (j *joiner) chooseBackup(holders []id.PeerID) *wire.Backup {
 // mayPropose reports whether the backups of the connected members allow this member or a bonded peer to propose a history.
 func (j *joiner) mayPropose(proposer id.PeerID) bool {
 	holders := j.backupHolders()
-	if len(holders) == 0 {
+	if !j.awaitsBackup(holders) {
 		return true
 	}
 	own, chosen := j.backupOf(proposer), j.chooseBackup(holders)
 	return own != nil && chosen != nil && own.ID == chosen.ID
 }
 
-// lacksBackup reports whether the history of a peer started empty, and is not known to continue the history that was backed up.
-// Joining it would discard the restored data.
+// lacksBackup reports whether the history of a peer started empty or from another backup that no quorum had, and is not known to
+// continue the history that was backed up. Joining it would discard the restored data.
 func (j *joiner) lacksBackup(h *wire.Hello) bool {
-	if j.ownBackup() == nil || !j.lastHistory.IsZero() || len(h.Parents) > 0 {
+	if j.ownBackup() == nil || !j.lastHistory.IsZero() {
+		return false
+	}
+	if seed := wire.SeedOf(h.Parents); len(h.Parents) > 0 && (seed.IsZero() || seed == j.cfg.Backup.ID || j.quorumHad(seed)) {
 		return false
 	}
 	isSource := func(g wire.HistoryID) bool { return strings.HasPrefix(hex.EncodeToString(g[:]), j.cfg.Backup.Source) }
-	return !isSource(h.HistoryID) && !slices.ContainsFunc(h.Gone, func(g wire.Gone) bool { return isSource(g.From) })
+	return !isSource(h.HistoryID) && !slices.ContainsFunc(h.Gone, func(g wire.Gone) bool { return isSource(g.From) }) &&
+		!slices.ContainsFunc(h.Parents, func(p wire.Parent) bool { return isSource(p.HistoryID) })
+}
+
+// quorumHad reports whether a quorum of connected peers has started with a backup in their stores.
+func (j *joiner) quorumHad(backup wire.HistoryID) bool {
+	return len(j.bondedIf(func(p *peer) bool {
+		h := p.hello
+		return h != nil && ((h.Backup != nil && h.Backup.ID == backup) || (h.Condition&wire.HadBackup != 0 && wire.SeedOf(h.Parents) == backup))
+	})) >= j.backupQuorum()
 }
 
 // whyRestoreBlocked explains why an operator must act before the group can start from a backup, or returns an empty string.
 func (j *joiner) whyRestoreBlocked() string {
 	holders := j.backupHolders()
-	if len(holders) == 0 {
+	if !j.awaitsBackup(holders) {
 		return ""
 	}
 	old := j.bondedIf(func(p *peer) bool {
 		h := p.hello
 		return h != nil && !h.HistoryID.IsZero() && !j.hasEnded(h.HistoryID) && h.Condition&wire.Stranded == 0
 	})
+	lacking := len(old) > 0 && !slices.ContainsFunc(old, func(p id.PeerID) bool { return !j.lacksBackup(j.peers[p].hello) })
 	switch {
-	case len(old) > 0 && !slices.ContainsFunc(old, func(p id.PeerID) bool { return !j.lacksBackup(j.peers[p].hello) }):
+	case lacking && len(j.peers[old[0]].hello.Parents) > 0:
+		return "restore blocked: " + j.describeBackup(j.cfg.Self) + ", but the group has started from another backup on " +
+			listPeers(old, j.cfg.PeerName) + "; " + RepeatRestoreAdvice + "; to keep the group's data instead, start " +
+			j.cfg.PeerName(j.cfg.Self) + " with an empty data directory"
+	case lacking:
 		return "restore blocked: the group was bootstrapped without the backup on " + listPeers(old, j.cfg.PeerName) +
 			`; to start from the backup, stop all of those nodes, remove the group from their stores with "mosaik store delete", ` +
 			"and start them again; to keep their data instead, do that on the restored hosts"
@@ -114,8 +154,11 @@ func (j *joiner) whyRestoreBlocked() string {
 			"; to start from the backup, stop each old host and move its data directory away; " +
 			"to keep the old group's data instead, stop the new hosts, recover an old host, and start the new hosts empty"
 	case len(old) == 0 && j.overdue && j.chooseBackup(holders) == nil:
-		return "restore blocked: the hosts have different backups: " + listPeers(holders, j.describeBackup) +
-			"; stop them, move their data directories away, and restore the same backup on all hosts"
+		backups := "a host with another backup was connected earlier"
+		if slices.ContainsFunc(holders, func(p id.PeerID) bool { return j.backupOf(p).ID != j.backupOf(holders[0]).ID }) {
+			backups = listPeers(holders, j.describeBackup)
+		}
+		return "restore blocked: the hosts have different backups: " + backups + "; " + RepeatRestoreAdvice
 	}
 	return ""
 }

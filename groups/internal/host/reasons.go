@@ -212,6 +212,7 @@ func (g *Group) notes(s *State) reason.List {
 			humanize.Count(n, "part"))
 	}
 	notes = append(notes, s.damageNote(g.cfg.Engine.Snapshots)...)
+	notes.Add(status.CodeRestoreDiscarded, s.discardedBackupNote(g.cfg.Engine.Backup))
 	notes.Add(status.CodeUnjoinedGroups, g.store.orphanNote())
 	if s.Mismatch != "" {
 		notes.Add(status.CodeStateDiverged, "this member's state may have diverged from the group: "+s.Mismatch)

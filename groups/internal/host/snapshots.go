@@ -281,6 +281,17 @@ func (l *loop) seedFinished(err error) {
 	}
 }
 
+const discardedAdvice = "; to replace the group's data with this member's backup, " + core.RepeatRestoreAdvice
+
+// discardedBackupNote returns a note if the member has joined a history that did not start from its backup. own may be nil.
+func (s *State) discardedBackupNote(own *core.Backup) string {
+	if own == nil || s.HistoryID.IsZero() || wire.SeedOf(s.Ancestry.Parents) == own.ID {
+		return ""
+	}
+	return "this member has discarded its backup of " + own.Taken.UTC().Format(time.RFC3339) +
+		", because the group did not start from it" + discardedAdvice
+}
+
 // discardSeed deletes the backup from the store once the member is online, because its membership in a history is then
 // durable.
 func (l *loop) discardSeed(s *core.Status) {
@@ -288,13 +299,11 @@ func (l *loop) discardSeed(s *core.Status) {
 		return
 	}
 	l.seedPending = false
-	const advice = "; to replace the group's data with this member's backup, stop all hosts, including old ones, " +
-		"move their data directories away, and repeat the restore"
 	switch own, seed := l.cfg.Engine.Backup, wire.SeedOf(s.Ancestry.Parents); {
 	case own != nil && seed.IsZero():
-		l.log.Warn("the group already exists: this member's initial state is not used"+advice, "leader", s.Leader)
+		l.log.Warn("the group already exists: this member's initial state is not used"+discardedAdvice, "leader", s.Leader)
 	case own != nil && seed != own.ID:
-		l.log.Warn("the group has started from another backup than this member's"+advice, "leader", s.Leader)
+		l.log.Warn("the group has started from another backup than this member's"+discardedAdvice, "leader", s.Leader)
 	case own == nil && !s.Ancestry.Seeded():
 		l.log.Warn("the group already exists: this member's initial state is not used")
 	}

@@ -24,6 +24,7 @@ const (
 	DetectsRestores                           // the sender's release sets InMemory, and does not merge a restored history with an old one
 	InMemory                                  // no member of the sender's history has a durable log
 	HasBackup                                 // the hello has the field Backup; added in level 4
+	HadBackup                                 // when the sender started, its store had the backup from which its history has started
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.

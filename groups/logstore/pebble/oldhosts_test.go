@@ -222,6 +222,10 @@ func TestBackupOfTheQuorumIsUsed(t *testing.T) {
 		s.wantReport(3, "different backups", "host3", "host4")
 		s.start(tuesday)
 		s.wantValue(2, 3, 4, 5)
+		s.wantReport(3, "discarded its backup")
+		if note := s.maps[4][0].Status().Group.Note; strings.Contains(note, "discarded") {
+			s.Errorf("a host whose backup was used has the note %q", note)
+		}
 	})
 }
 
@@ -256,6 +260,7 @@ func TestRestoredHostJoinsRunningOldHost(t *testing.T) {
 		s.put(2, 0)
 		s.start(dir)
 		s.wantValue(2, 0, 1)
+		s.wantReport(1, "discarded its backup")
 		s.stop(0, 1)
 		s.start(dir)
 		s.wantValue(1, 2)
@@ -273,5 +278,41 @@ func TestEmptyHostsStartBeforeRestoredHost(t *testing.T) {
 		s.stop(3, 4)
 		s.start("", "")
 		s.wantValue(1, 5, 6, 7)
+	})
+}
+
+func TestDifferentBackupsAreRemembered(t *testing.T) {
+	runMapService(t, 3, 2, func(s *mapService) {
+		monday, tuesday := s.backUp(1), s.backUp(2)
+		s.stop(0, 1, 2)
+		s.start(monday, tuesday, "")
+		s.wantReport(5, "different backups")
+		s.stop(4)
+		s.wantReport(3, "connected earlier", "those that started empty")
+		s.stop(3)
+		s.restart(3) // now only the empty host remembers
+		s.wantReport(5, "connected earlier")
+		s.stop(3)
+		s.restart(4)
+		s.start(tuesday)
+		s.wantValue(2, 4, 5, 6)
+	})
+}
+
+func TestLateHostKeepsItsBackup(t *testing.T) {
+	runMapService(t, 3, 1, func(s *mapService) {
+		monday, tuesday := s.backUp(1), s.backUp(2)
+		s.stop(0, 1, 2)
+		s.start(monday, "")
+		s.wantValue(1, 3, 4)
+		s.start(tuesday)
+		s.wantReport(5, "restore blocked", "another backup", "host3", "host4")
+		s.stop(3, 4, 5)
+		s.restart(5)
+		s.start(tuesday)
+		s.wantValue(2, 5, 6)
+		s.start(monday) // a quorum had the other backup
+		s.wantValue(2, 7)
+		s.wantReport(7, "discarded its backup")
 	})
 }
