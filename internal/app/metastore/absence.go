@@ -76,8 +76,11 @@ func (s *Store) Names(ctx context.Context, kind string) (names []string, _ error
 }
 
 // Probe asks the storage nodes whether they replicate a collection, without opening the map. The first node that knows the
-// run-time collections decides. Probe fails with [ErrUnavailable] if nodes respond but none of them knows.
+// run-time collections decides, but an empty node does not overrule a node that has stored the map. Probe fails with
+// [ErrUnavailable] if nodes respond but none of them knows.
 func Probe(ctx context.Context, net *mosaik.Network, key Key) (replicated bool, unknown error) {
+	mapExpected := mapAdvertised(net)
+	var absent, stored bool // a node knows of no map; a node has stored the map, but has not read it
 	for p := range net.Discovery().Catalog().Tagged(NodeTag) {
 		statusCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 		n, err := net.StatusOf(statusCtx, p.ID())
@@ -86,12 +89,38 @@ func Probe(ctx context.Context, net *mosaik.Network, key Key) (replicated bool, 
 			continue
 		}
 		replicated = slices.ContainsFunc(n.Groups, func(g status.Group) bool { return key == Key{g.Collection.Kind, g.Collection.Name} })
-		if replicated || knowsDefinitions(n) {
-			return replicated, nil
+		var meta status.Group
+		if i := slices.IndexFunc(n.Groups, func(g status.Group) bool { return g.Name == mapLabel }); i >= 0 {
+			meta = n.Groups[i]
 		}
-		unknown = errNoQuorum
+		switch {
+		case replicated, knowsDefinitions(n) && (!mapExpected || meta.History != ""):
+			return replicated, nil
+		case meta.Code == status.CodeRestoreBlocked:
+			unknown = fmt.Errorf("%w: %s", ErrUnavailable, meta.Reason)
+		case unknown == nil:
+			unknown = errNoQuorum
+		}
+		absent = absent || knowsDefinitions(n)
+		stored = stored || meta.Code == status.CodeRestoreBlocked || slices.Contains(n.NoteCodes, status.CodeDefinitionsOffline)
+	}
+	if absent && !stored {
+		return false, nil
 	}
 	return false, unknown
+}
+
+// mapLabel is the name of the map's group in the catalog and in the status.
+const mapLabel = "map " + MapName
+
+// mapAdvertised reports whether a storage node has opened the map.
+func mapAdvertised(net *mosaik.Network) bool {
+	for p := range net.Discovery().Catalog().Tagged(NodeTag) {
+		if slices.ContainsFunc(p.Groups(), func(g id.ID) bool { return p.NameOf(g) == mapLabel }) {
+			return true
+		}
+	}
+	return false
 }
 
 var errNoQuorum = fmt.Errorf(`%w: no reachable "mosaik node" process has had a quorum since it started`, ErrUnavailable)
