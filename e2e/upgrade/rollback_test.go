@@ -31,7 +31,8 @@ func TestRollbackAfterFormatChange(t *testing.T) {
 				n.restart(r)
 			}
 			n.retry(tc.write)
-			n.restart(tc.refuses)
+			n.stop()
+			n.start(tc.refuses)
 			t.Log(c.awaitLine(n.logFile, "damaged"))
 			n.restart(tc.reads)
 			expectKeys(t, n, tc.keys)

@@ -7,11 +7,18 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// guardTimeout limits how long a write that has changed the format waits for the snapshot that replaces the log's guard.
+// guardTimeout is the time after a change of format until which closing waits for the snapshot that replaces the log's guard.
 const guardTimeout = 2 * time.Second
+
+// formatGuard is a guard that this process has added to the local log.
+type formatGuard struct {
+	added   time.Time
+	removed chan struct{}
+}
 
 // formats implements transport.Formats.
 type formats struct {
@@ -47,29 +54,26 @@ func (formats) OfSnapshot(prefix []byte) uint8 { return uint8(replica.SnapshotFo
 
 func (f formats) SetGuarded(guarded bool) {
 	if guarded {
-		f.instance.unguarded.CompareAndSwap(nil, new(make(chan struct{})))
+		f.instance.guard.CompareAndSwap(nil, &formatGuard{time.Now(), make(chan struct{})})
 		return
 	}
 	f.instance.memory.log.Info("a snapshot has replaced the format guard: all releases that support the format can open the collection")
-	done := f.instance.unguarded.Swap(nil)
-	if done != nil {
-		close(*done)
+	g := f.instance.guard.Swap(nil)
+	if g != nil {
+		close(g.removed)
 	}
 }
 
-// awaitUnguarded delays the response to a write during which the format has risen above before, until all releases that
-// support the new format can open the local store again. The write is safe without that, so a timeout is not an error.
-func (c *member) awaitUnguarded(ctx context.Context, before uint32) {
-	done := c.instance.unguarded.Load()
-	if done == nil || c.instance.Format.Load() <= before {
+// awaitUnguarded delays closing until all releases that support the format can open the local store again. The data is safe
+// without that, so a timeout is not an error.
+func (i *instance) awaitUnguarded(ctx context.Context) {
+	g := i.guard.Load()
+	if g == nil {
 		return
 	}
-	select {
-	case <-*done:
-	case <-time.After(guardTimeout):
-	case <-ctx.Done():
-	case <-c.Lifetime.Done():
-	}
+	ctx, cancel := context.WithDeadline(ctx, g.added.Add(guardTimeout))
+	defer cancel()
+	chans.Wait(ctx, g.removed)
 }
 
 // logFormat logs that a command has raised the format.

@@ -43,8 +43,8 @@ type instance struct {
 	earlierVersions atomic.Uint64
 	// snapshotFormat is the format of the latest snapshot that this node took or restored.
 	snapshotFormat atomic.Uint32
-	// unguarded is closed when the format guard of the local log is removed. It is nil unless this process has added a guard.
-	unguarded atomic.Pointer[chan struct{}]
+	// guard is nil unless the local log has a guard that this process has added.
+	guard atomic.Pointer[formatGuard]
 	// restorePoint describes the history of the local replica. It is nil while that is unknown.
 	restorePoint atomic.Pointer[remote.RestorePoint]
 	// pushesInFlight is the number of rows that this node is pushing to a queue.

@@ -132,6 +132,7 @@ func (c *member) Close() error {
 			})
 		}
 		if last {
+			c.instance.awaitUnguarded(context.Background())
 			c.service.unregister(c.instance, c.group.ID())
 		}
 	}

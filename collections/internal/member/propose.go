@@ -51,7 +51,6 @@ func (c *member) propose(ctx context.Context, p *proposal) (res proposalResult, 
 	if err != nil {
 		return res, err
 	}
-	defer c.awaitUnguarded(ctx, c.instance.Format.Load())
 	defer c.instance.usage.release(reserved)
 	res, err = c.sendProposal(ctx, p)
 	if !errors.Is(err, groups.ErrDiskFull) {

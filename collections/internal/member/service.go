@@ -89,7 +89,10 @@ func (s *nodeService) Close(ctx context.Context) error {
 	closing.Wait()
 	s.groupsMu.Lock()
 	for _, i := range s.groups {
-		closing.Go(i.stopServing)
+		closing.Go(func() {
+			i.stopServing()
+			i.awaitUnguarded(ctx)
+		})
 	}
 	s.groupsMu.Unlock()
 	closing.Wait()

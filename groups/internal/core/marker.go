@@ -119,7 +119,7 @@ func (ms *markers) exceeds(entries uint64, logged int64) bool {
 }
 
 // interval returns the minimum time between two markers. It is short while large commands fill the log quickly, and
-// after a change of format, because a write then waits for the snapshot.
+// after a change of format, because a closing member waits for the snapshot.
 func (ms *markers) interval() time.Duration {
 	formatChanged := ms.r.disk.guarded() && ms.cfg.SnapshotDue != nil && ms.cfg.SnapshotDue()
 	if formatChanged || (ms.exceeds(0, ms.r.snapshots.bytesAtMarker) && ms.table.Durable()) {

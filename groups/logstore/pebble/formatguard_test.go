@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
@@ -23,6 +24,7 @@ import (
 type guardStore struct {
 	logstore.Store
 	transient   bool         // makes snapshots count as lost at a restart
+	slow        atomic.Bool  // delays snapshots
 	noSnapshots atomic.Bool  // makes snapshots fail
 	guard       atomic.Int32 // format in the current guard
 	added       atomic.Int32 // number of batches with a guard and entries
@@ -64,6 +66,9 @@ func (im guardImages) Lasting() bool { return !im.store.transient }
 func (im guardImages) Create(index uint64) (logstore.ImageWriter, error) {
 	if im.store.noSnapshots.Load() {
 		return nil, errors.New("injected failure")
+	}
+	if im.store.slow.Load() {
+		time.Sleep(500 * time.Millisecond)
 	}
 	return im.Images.Create(index)
 }
@@ -166,19 +171,20 @@ func TestFormatGuardLastsUntilSnapshot(t *testing.T) {
 }
 
 // A change of format is logged once, and leaves no guard that would keep out a release that supports the format.
-func TestFormatGuardIsRemovedBeforeResponse(t *testing.T) {
+func TestFormatGuardIsRemovedBeforeClose(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
 		c := newGuardCluster(t, 1, false)
-		start := time.Now()
+		c.stores[0].slow.Store(true)
 		c.put(collections.WithIdempotencyKey(t.Context(), "key"))
+		c.maps[0].Close()
 		c.expect(0, 1)
-		c.put(collections.WithSequence(t.Context(), "source", 1))
-		c.expect(0, 2)
-		if took := time.Since(start); vtime.Active() && took > 500*time.Millisecond {
-			t.Errorf("two changes of format took %v", took)
-		}
 		c.crash()
+		c.put(collections.WithSequence(t.Context(), "source", 1))
+		c.net.Close(0)
+		c.expect(0, 2)
+		c.net.Restart(0)
+		c.openMaps()
 		c.put(collections.WithSequence(t.Context(), "source", 2))
 		c.expect(0, 2)
 		if out := c.stores[0].output.String(); strings.Count(out, "format=4") != 1 || strings.Count(out, "format=5") != 1 {
@@ -187,7 +193,7 @@ func TestFormatGuardIsRemovedBeforeResponse(t *testing.T) {
 	})
 }
 
-// A store whose snapshots do not survive a restart keeps the guard, so no write waits for its removal.
+// A store whose snapshots do not survive a restart keeps the guard, so closing does not wait for its removal.
 func TestFormatGuardWithTransientSnapshots(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
@@ -196,9 +202,27 @@ func TestFormatGuardWithTransientSnapshots(t *testing.T) {
 		c.put(collections.WithIdempotencyKey(t.Context(), "key"))
 		c.put(collections.WithSequence(t.Context(), "source", 1))
 		c.put(collections.WithSequence(t.Context(), "source", 2))
+		c.maps[0].Close()
 		c.expect(5, 2)
 		if took := time.Since(start); vtime.Active() && took > 500*time.Millisecond {
 			t.Errorf("two changes of format took %v", took)
 		}
+	})
+}
+
+// If the snapshot fails, the write is not delayed, and closing is delayed by two seconds.
+func TestFormatGuardLimitsClose(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newGuardCluster(t, 1, false)
+		c.stores[0].noSnapshots.Store(true)
+		start := time.Now()
+		c.put(collections.WithSequence(t.Context(), "source", 1))
+		written := time.Since(start).Round(time.Second)
+		c.maps[0].Close()
+		if closed := time.Since(start).Round(time.Second); written != 0 || closed != 2*time.Second {
+			t.Errorf("the write returned after %v, and Close after %v", written, closed)
+		}
+		c.expect(5, 1)
 	})
 }
