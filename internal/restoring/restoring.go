@@ -30,18 +30,21 @@ var (
 	updateMu sync.Mutex // serializes the changes of the note
 )
 
-// Load returns the groups whose restore has not finished. A store that is not a [logstore.Notebook] has none.
+// Load returns the groups whose restore has not finished. A store that is not a durable [logstore.Notebook] has none.
 func Load(store logstore.Store) (Groups, error) {
 	all := make(Groups)
 	book, ok := store.(logstore.Notebook)
-	if !ok {
+	if !ok || !store.Durable() {
 		return all, nil
 	}
 	note, err := book.LoadNote(noteKey)
 	if err == nil && len(note) > 0 {
 		err = json.Unmarshal(note, &all)
 	}
-	return all, err
+	if err != nil {
+		return nil, fmt.Errorf("read the list of unfinished restores: %w", err)
+	}
+	return all, nil
 }
 
 // Add records that the restore of groups has started, and blocks until the record is safe.
