@@ -167,7 +167,8 @@ func TestTrimmedItemsLeaveTheDisk(t *testing.T) {
 func TestDeletedLogLeavesTheDisk(t *testing.T) {
 	simulatedWithStores(t, func(t *testing.T, _ *testnet.Sim) {
 		for _, c := range []struct{ inTable, crash bool }{{false, false}, {true, false}, {true, true}} {
-			fs, deleted, kept := vfs.NewCrashableMem(), randomBytes(32), randomBytes(32)
+			// Pebble may compress a block with less random data, and filesWith would then miss it.
+			fs, deleted, kept := vfs.NewCrashableMem(), randomBytes(2048), randomBytes(2048)
 			s := open(t, "store", pebble.WithFS(fs))
 			restart := func() {
 				fs = fs.CrashClone(vfs.CrashCloneCfg{})
@@ -197,6 +198,11 @@ func TestDeletedLogLeavesTheDisk(t *testing.T) {
 			if a, b := filesWith(fs, deleted), filesWith(fs, kept); len(a) > 0 || len(b) == 0 {
 				t.Errorf("%+v: the deleted entry is in %v, and the other entry in %v", c, a, b)
 			}
+			l, _ := openLog(t, s, otherGroup)
+			if got, err := l.Entries(1, 2, 1<<20); err != nil || !bytes.Equal(got[0].Data, kept) {
+				t.Errorf("%+v: the other log has lost its entry: %v", c, err)
+			}
+			closeAll(t, l)
 			if n, err := pebble.PendingPurges(s); n != 0 || err != nil {
 				t.Errorf("%+v: %d purge requests remain, %v", c, n, err)
 			}
