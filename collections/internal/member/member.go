@@ -277,9 +277,9 @@ func (p *proxy) PrepareUndeclared(ctx context.Context) error { return p.Declare(
 func (m *stateMachine) RolledBack(b rollback.Backup) {
 	m.frozen = nil
 	if !m.kind.IsLock() {
-		m.data.RevokeClaims()
+		replica.RevokeClaims(m.data)
 		if b.KeepExpired && !b.GroupTime.IsZero() {
-			m.data.KeepExpired(b.GroupTime.UnixNano(), time.Now().UnixNano())
+			replica.KeepExpired(m.data, b.GroupTime.UnixNano(), time.Now().UnixNano())
 		}
 		return
 	}
@@ -287,7 +287,7 @@ func (m *stateMachine) RolledBack(b rollback.Backup) {
 	if !b.GroupTime.IsZero() {
 		groupTime = b.GroupTime.UnixNano()
 	}
-	m.data.RevokeLocks(groupTime, now.Sub(b.Taken), now.UnixNano())
+	replica.RevokeLocks(m.data, groupTime, now.Sub(b.Taken), now.UnixNano())
 }
 
 // restorePointOf returns the restore point of a history with the given ancestors, nearest first.

@@ -16,7 +16,7 @@ func (h *History) RolledBack() bool {
 
 // RevokeClaims makes all workers lose their jobs, because what they have written for a job may be missing from the backup. A
 // taken job keeps its lease, so that it does not run again before its worker has had time to stop.
-func (r *Replica) RevokeClaims() {
+func RevokeClaims(r *Replica) {
 	switch rows := r.rows.(type) {
 	case *Queue:
 		rows.revokeClaims(r)
@@ -43,7 +43,7 @@ func (q *Queue) revokeClaims(r *Replica) {
 //
 // A token is the group's time or the successor of the previous token, so it grows by at most one per nanosecond. The exception is
 // a jump of the group's time, which does not pass the wall clock.
-func (r *Replica) RevokeLocks(groupTime int64, elapsed time.Duration, now int64) {
+func RevokeLocks(r *Replica, groupTime int64, elapsed time.Duration, now int64) {
 	last := max(r.token, uint64(max(groupTime, r.applied.Time, 0)))
 	r.token = max(r.token, min(max(last+uint64(max(elapsed, 0)), uint64(max(now, 0))), maxTokenFloor))
 	t := r.Table()
