@@ -113,7 +113,7 @@ func (j *joiner) lacksBackup(h *wire.Hello) bool {
 	if j.ownBackup() == nil || !j.lastHistory.IsZero() {
 		return false
 	}
-	if seed := wire.SeedOf(h.Parents); len(h.Parents) > 0 && (seed.IsZero() || seed == j.cfg.Backup.ID || j.quorumHad(seed)) {
+	if seed := wire.SeedOf(h.Parents); !seed.IsZero() && (seed == j.cfg.Backup.ID || j.quorumHad(seed)) {
 		return false
 	}
 	isSource := func(g wire.HistoryID) bool { return strings.HasPrefix(hex.EncodeToString(g[:]), j.cfg.Backup.Source) }
@@ -141,7 +141,7 @@ func (j *joiner) whyRestoreBlocked() string {
 	})
 	lacking := len(old) > 0 && !slices.ContainsFunc(old, func(p id.PeerID) bool { return !j.lacksBackup(j.peers[p].hello) })
 	switch {
-	case lacking && len(j.peers[old[0]].hello.Parents) > 0:
+	case lacking && !wire.SeedOf(j.peers[old[0]].hello.Parents).IsZero():
 		return "restore blocked: " + j.describeBackup(j.cfg.Self) + ", but the group has started from another backup on " +
 			listPeers(old, j.cfg.PeerName) + "; " + RepeatRestoreAdvice + "; to keep the group's data instead, start " +
 			j.cfg.PeerName(j.cfg.Self) + " with an empty data directory"
