@@ -38,7 +38,8 @@ type RestoreOptions struct {
 // [logstore.Notebook]. Repeat the restore, or abandon it by calling [DeleteStored] for its groups, which [InspectStore] reports
 // with an error.
 //
-// If other nodes have bootstrapped one of the groups anew and empty, the node keeps the backup and waits. Its [Status] names them.
+// If other nodes have already bootstrapped one of the groups with an empty state, the node keeps the backup and waits. The group's
+// [Status] names those nodes.
 //
 // Check the [backup.Manifest.Warnings] afterwards.
 //

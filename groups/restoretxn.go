@@ -84,7 +84,7 @@ func (t *restoreTxn) abort() (err error) {
 	return restoring.Remove(t.store, t.added...)
 }
 
-// withUnfinished reports the groups of an interrupted restore as unreadable, including those of which the store has no data yet.
+// withUnfinished reports the groups of an interrupted restore as unreadable, even if the store has no data for them yet.
 func withUnfinished(store logstore.Store, all []StoredGroup) ([]StoredGroup, error) {
 	unfinished, err := restoring.Load(store)
 	for group, name := range unfinished {
