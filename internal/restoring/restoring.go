@@ -80,13 +80,31 @@ func update(store logstore.Store, change func(Groups)) error {
 	return book.SaveNote(noteKey, note)
 }
 
-// Check returns an error that wraps [ErrUnfinished] if the restore of a group has not finished.
+// Check returns an error that wraps [ErrUnfinished] if the restore of a group has not finished. It first removes the marks
+// of groups that have a history: an earlier release has started them, so they may have acknowledged writes.
 func Check(store logstore.Store) error {
 	all, err := Load(store)
 	if err != nil || len(all) == 0 {
 		return err
 	}
+	err = update(store, func(marked Groups) {
+		maps.DeleteFunc(marked, func(group id.ID, _ string) bool { return hasHistory(store, group) })
+		all = marked
+	})
+	if len(all) == 0 {
+		return err
+	}
 	first := slices.MinFunc(slices.Collect(maps.Keys(all)), id.ID.Compare)
 	return fmt.Errorf(`%w for %s, such as %s; repeat the restore, or abandon it: "mosaik store list" shows these groups, `+
 		`and "mosaik store delete" removes them`, ErrUnfinished, humanize.Count(len(all), "group"), names.Label(all[first], first.Short()))
+}
+
+// hasHistory reports whether a node has started a group. It returns false if the log cannot be opened.
+func hasHistory(store logstore.Store, group id.ID) bool {
+	log, err := store.Open(group, func(uint64, error) {})
+	if err != nil {
+		return false
+	}
+	defer log.Close()
+	return len(log.Record()) > 0
 }

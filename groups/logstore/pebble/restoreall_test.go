@@ -2,11 +2,13 @@ package pebble_test
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -15,6 +17,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/backup"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/restoring"
 )
 
 // RestoreAll restores no group if one is damaged. A log with parts then starts from the store, and under another name.
@@ -82,4 +86,24 @@ func TestBackupWithoutQuorum(t *testing.T) {
 			d.Errorf("got %v", err)
 		}
 	})
+}
+
+// An earlier release ignores the marks of an interrupted restore. The groups that it has started keep their writes after an upgrade.
+func TestUpgradeAfterInterruptedRestore(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewMem()
+	runWithClock(t, disk, 0, func(n *clockedNode) {
+		n.write("a")
+		missing := id.Of("missing")
+		marked := restoring.Groups{missing: "missing"}
+		for _, g := range n.net.Node(0).Status().Groups {
+			marked[g.ID] = g.Name
+		}
+		n.check(nil, errors.Join(n.orders.Close(), n.sessions.Close(), restoring.Add(n.store, marked)))
+		if _, err := collections.NewLog[int](n.net.Node(0), "orders", collections.WithStorage(n.store)); !errors.Is(err, restoring.ErrUnfinished) {
+			n.Errorf("with a group that is still missing, NewLog returned %v", err)
+		}
+		n.check(nil, groups.DeleteStored(n.Context(), n.store, missing))
+	})
+	runWithClock(t, disk, time.Hour, func(n *clockedNode) { n.want(1) })
 }
