@@ -3,14 +3,17 @@ package pebble_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
@@ -36,7 +39,11 @@ func TestQuotaCountsAsFullDisk(t *testing.T) {
 		if err := errors.Join(err, n.wait(seq)); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(3 * time.Second)
+		time.Sleep(2500 * time.Millisecond)
+		if space := pebble.MeasureSpace(s); !space.Full {
+			t.Errorf("within 3 s of the last rejected write, the space is %+v", space)
+		}
+		time.Sleep(500 * time.Millisecond)
 		if space := pebble.MeasureSpace(s); space.Full {
 			t.Errorf("below the quota, the space is %+v", space)
 		}
@@ -99,7 +106,9 @@ func TestFullDiskDropsLargeResults(t *testing.T) {
 		setFreeSpace(fs, 1<<30)
 		store := open(t, "store", pebble.WithFS(fs))
 		defer store.Close()
-		q, err := collections.NewPriorityQueue[int, string, int](sim.Add(), "jobs", collections.ExpectMembers(1), collections.WithStorage(store))
+		var log strings.Builder
+		member := sim.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		q, err := collections.NewPriorityQueue[int, string, int](member, "jobs", collections.ExpectMembers(1), collections.WithStorage(store))
 		must(q, err)
 		defer sim.Kill(0)
 		client, err := collections.NewPriorityQueueClient[int, string, int](sim.Add(), "jobs")
@@ -107,6 +116,7 @@ func TestFullDiskDropsLargeResults(t *testing.T) {
 		sim.DiscoverAll(ctx)
 		must(q.SetPolicy(ctx, collections.JobPolicy{ResultTTL: time.Hour}))
 		for _, take := range []func(context.Context, time.Duration) (*collections.Job[int, string, int], error){q.Take, client.Take} {
+			time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute)))
 			for _, size := range []int{128, 129, collections.MaxResultSize} {
 				setFreeSpace(fs, 1<<30)
 				must(q.Enqueue(ctx, collections.JobSpec[int, string, int]{Key: "job"}))
@@ -122,6 +132,11 @@ func TestFullDiskDropsLargeResults(t *testing.T) {
 					t.Errorf("for a result of %d bytes, Wait returned %d bytes and %v", size, len(status.Result), err)
 				}
 			}
+		}
+		sim.Close(0)
+		synctest.Wait()
+		if got := strings.Count(log.String(), "without their results"); got != 2 {
+			t.Errorf("the member logged %d warnings in two minutes, want 2", got)
 		}
 	})
 }
