@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// The id of a collection depends on its secret and its ticket validators. With other settings than those of a restored backup,
-// the node would serve empty collections under the restored names, so it does not start.
+// The id of a collection depends on its secret and its ticket validators. The node does not start if a restored backup has
+// different settings, because it would serve empty collections under the restored names.
 
 // checkRestoredDefinitions fails if the store has the definitions of run-time collections only in a backup with other settings.
 func (d *daemon) checkRestoredDefinitions() error {
