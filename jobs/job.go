@@ -15,8 +15,12 @@ type Job[T any] struct {
 // Value returns the value with which the job was enqueued.
 func (j *Job[T]) Value() T { return j.claimed.Entry().Value }
 
-// Key returns the key of the job. It is the same in all attempts, so it can serve as an idempotency key.
+// Key returns the key of the job. Other jobs may have the same key before or after it, so it is not an idempotency key.
+// Use [collections.Step] for writes to collections, and [Job.ID] for external APIs.
 func (j *Job[T]) Key() string { return j.claimed.Entry().Key }
+
+// ID returns text that is the same in all attempts of the job, and differs for every other job; see [collections.Job.ID].
+func (j *Job[T]) ID(ctx context.Context) (string, error) { return j.claimed.ID(ctx) }
 
 // Attempt returns the number of the current attempt, starting at 1.
 func (j *Job[T]) Attempt() int { return j.claimed.Attempt() }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/writeid"
 )
 
 type (
@@ -60,15 +61,29 @@ func Connect[T any](net *mosaik.Network, name string, opts ...collections.Option
 }
 
 // Enqueue adds a job and returns its key, which is random unless an option sets it. If a [collections.Bounded] queue is
-// full, Enqueue fails with [collections.ErrQueueFull]. It is not an error if a unique job is skipped.
+// full, Enqueue fails with [collections.ErrQueueFull]. It is not an error if a unique job is skipped; see [Queue.TryEnqueue].
 //
 // Enqueue also returns the key with an error. After [collections.ErrOutcomeUnknown], it is safe to repeat a call that has
-// [UniqueFor]. If ctx has an idempotency key or another identity, set the job's key, so that a repetition describes the
-// same job.
+// [UniqueFor]. With a [collections.Step], the default key is the same in all retries. If ctx has another identity, such as an
+// idempotency key, set the job's key, so that a repetition describes the same job.
 func (q *Queue[T]) Enqueue(ctx context.Context, value T, opts ...EnqueueOption) (key string, err error) {
-	job := New(value, opts...)
-	_, err = q.EnqueueAll(ctx, job)
-	return job.Key, err
+	key, _, err = q.TryEnqueue(ctx, value, opts...)
+	return key, err
+}
+
+// TryEnqueue is like [Queue.Enqueue], and also reports whether the job was added. A unique job is skipped while another job with
+// its key is ready, delayed or running.
+func (q *Queue[T]) TryEnqueue(ctx context.Context, value T, opts ...EnqueueOption) (key string, added bool, err error) {
+	job := specOf(value, opts)
+	if job.Key == "" {
+		job.Key, err = writeid.StableText(ctx)
+	}
+	job = withKey(job)
+	if err != nil {
+		return job.Key, false, err
+	}
+	n, err := q.EnqueueAll(ctx, job)
+	return job.Key, n > 0, err
 }
 
 // EnqueueAll adds all jobs or none, in one write of at most 1 MiB. It returns the number of jobs that were not skipped as

@@ -12,8 +12,10 @@ type Spec[T any] = collections.JobSpec[int, string, T]
 
 // New describes a job for [Queue.EnqueueAll] or [Job.DoneAndEnqueue]. Its key is random unless an option sets a key that
 // is not empty.
-func New[T any](value T, opts ...EnqueueOption) Spec[T] {
-	job := specOf(value, opts)
+func New[T any](value T, opts ...EnqueueOption) Spec[T] { return withKey(specOf(value, opts)) }
+
+// withKey gives a random key to a job that has none.
+func withKey[T any](job Spec[T]) Spec[T] {
 	if job.Key == "" {
 		job.Key = rand.Text()
 	}

@@ -32,6 +32,7 @@ var layers = []layer{
 	{0, "internal/testutil/parallel", "the parallelism of tests"},
 	{0, "internal/memory", "heap usage and the memory limit"},
 	{0, "internal/inplace", "applying the commands of collections with fewer allocations"},
+	{0, "internal/writeid", "the identity that a context gives to a write"},
 	{0, "internal/fingerprint", "the identity of an HTTP request with an idempotency key"},
 	{0, "internal/rollback", "notifies a collection that it starts from a backup"},
 	{0, "internal/sentinel", "errors that match across packages"},

@@ -31,7 +31,7 @@ func splitBatches(k Kind, ops []replica.Op, id *WriteID) (batches []batch) {
 	var first *replica.Identity
 	switch {
 	case id == nil || len(ops) == 0:
-	case id.Mode == replica.BySource: // a sequence number identifies one command
+	case id.Mode == replica.BySource && id.call == nil: // a sequence number identifies one command
 		return []batch{{ops, id.Identity(nil, 0)}}
 	default:
 		if k.Rows == replica.KindTable { // a repetition may iterate over a Go map in another order
@@ -42,6 +42,9 @@ func splitBatches(k Kind, ops []replica.Op, id *WriteID) (batches []batch) {
 			request.Do[i].TTL = 0
 		}
 		first = id.Identity(&request, 0)
+		if id.call != nil { // a step identifies one command
+			return []batch{{ops, first}}
+		}
 	}
 	for len(ops) > 0 {
 		n, size := 0, 0

@@ -96,6 +96,15 @@ func batchWritesOf(ctx context.Context, o *replica.Identity) *BatchWrites {
 
 // executeReserved executes a command between reserveBatch and, unless the command has used up its offsets, the release.
 func executeReserved(ctx context.Context, c *Collection, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+	if cmd.Identity != nil && cmd.Identity.Call != nil {
+		done, err := useStep(c, cmd.Identity)
+		if err != nil {
+			return new(exchange.Reply), 0, err
+		}
+		res, version, err := c.Backend.Execute(ctx, cmd)
+		done(err == nil && (res.Replayed || cmd.IsFinal(&res.Result)), err)
+		return res, version, err
+	}
 	if batchWritesOf(ctx, cmd.Identity) == nil {
 		return c.Backend.Execute(ctx, cmd)
 	}

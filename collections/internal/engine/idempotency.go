@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/fingerprint"
+	"github.com/mosaik-go/mosaik/internal/writeid"
 )
 
 // DuplicateKey is the context key of the *atomic.Bool of DetectDuplicate.
@@ -33,10 +34,12 @@ type WriteID struct {
 	Mode     replica.IdentityMode
 	Name     string
 	Sequence uint64
-	// after, Item and batch are the fields of replica.Identity.
+	// after, Item, batch, step and call are the fields of replica.Identity.
 	after uint64
 	Item  *replica.ItemMark
 	batch *replica.BatchMark
+	step  *replica.StepMark
+	call  *stepCall
 	// fingerprint replaces the digest of the request, unless it is nil; see package fingerprint.
 	fingerprint *uint64
 	// tentative sets replica.Identity.Tentative; see fingerprint.Tentative.
@@ -46,8 +49,8 @@ type WriteID struct {
 // MaxIdentityName limits the name of a WriteID, in bytes.
 const MaxIdentityName = 1024
 
-// WriteIDKey is the context key of a *WriteID or a WriteIDFunc.
-type WriteIDKey struct{}
+// WriteIDKey is the context key of a *WriteID, a WriteIDFunc or a *step.
+type WriteIDKey = writeid.Key
 
 // WithWriteID returns a context whose write has an identity. after and sequence are zero for a key.
 func WithWriteID(ctx context.Context, mode replica.IdentityMode, name string, after, sequence uint64) context.Context {
@@ -75,6 +78,8 @@ func WriteIDOf(ctx context.Context) (id *WriteID, err error) {
 		id, err = v, v.checkName()
 	case WriteIDFunc:
 		id, err = v(ctx)
+	case *step:
+		id, err = v.writeID(ctx)
 	}
 	if id == nil || err != nil {
 		return nil, err
@@ -101,17 +106,25 @@ func (id *WriteID) checkName() error {
 const MaxStepSuffix = 32
 
 // Identity returns the replica.Identity for a command of the write, or nil if id is nil. request describes the whole write, and
-// step numbers its commands from zero.
-func (id *WriteID) Identity(request *replica.Command, step uint64) *replica.Identity {
+// part numbers its commands from zero.
+func (id *WriteID) Identity(request *replica.Command, part uint64) *replica.Identity {
 	if id == nil {
 		return nil
 	}
-	o := &replica.Identity{Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.Name, step), Sequence: id.Sequence, Tentative: id.tentative, Batch: id.batch}
+	if id.step != nil {
+		if part == 0 {
+			id.call.digest = request.RequestDigest()
+		}
+		return &replica.Identity{
+			Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.call.name, part), Tentative: id.tentative, Name: id.Name, Step: id.step, Call: id.call,
+		}
+	}
+	o := &replica.Identity{Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.Name, part), Sequence: id.Sequence, Tentative: id.tentative, Batch: id.batch}
 	switch {
-	case id.Mode == replica.BySource && step == 0:
+	case id.Mode == replica.BySource && part == 0:
 		o.Name, o.After, o.Item = id.Name, id.after, id.Item
 	case id.Item != nil:
-		o.Name, o.Item = fmt.Sprintf("%s\x00%d", id.Name, step), id.Item
+		o.Name, o.Item = fmt.Sprintf("%s\x00%d", id.Name, part), id.Item
 	case id.Mode != replica.ByKey:
 	case id.fingerprint != nil:
 		o.Digest = *id.fingerprint
@@ -130,6 +143,9 @@ func (id *WriteID) TentativeIdentity(key *replica.Text) *replica.Identity {
 	o := id.Identity(&request, 0)
 	if o != nil {
 		o.Tentative, o.Echo = true, key != nil
+	}
+	if o != nil && id.call != nil {
+		id.call.opaque = true
 	}
 	return o
 }
@@ -156,9 +172,15 @@ func (c *Collection) Recorded(ctx context.Context, o *replica.Identity, consiste
 	}
 	x := &exchange.ReadRecorded{Identity: *o, Stale: consistency == groups.Weak}
 	err = c.Backend.Perform(ctx, x, exchange.ModeOf(x.Stale))
-	if err == nil && x.Result != nil { // the write ends as a duplicate, without a command
-		_, err = reserveBatch(ctx, c, o)
+	if err != nil || x.Result == nil {
+		return x.Result, err
 	}
+	done, err := useStep(c, o) // the write ends as a duplicate, without a command
+	if err != nil {
+		return nil, err
+	}
+	done(true, nil)
+	_, err = reserveBatch(ctx, c, o)
 	return x.Result, err
 }
 

@@ -38,6 +38,7 @@ type cursorGrant struct {
 	fresh bool
 	// estimated reports that offset is only a lower bound, because the cursor was moved to a time whose items are trimmed.
 	estimated bool
+	pinned    replica.PinnedBatches
 	// sentAt is the reading of the handle's clock before the command was sent.
 	sentAt time.Duration
 }
@@ -68,6 +69,7 @@ func (c *cursor) acquire(ctx context.Context, credential *leasing.Credential, le
 			g.offset = res.Offset()
 			g.fresh = res.Added > 0 && start.At.Offset < start.End
 			g.estimated = res.Estimated()
+			g.pinned = res.PinnedBatches()
 			return g, nil
 		}
 		for x := (&exchange.CursorWait{Name: c.name}); err == nil && !x.Free; {
@@ -114,7 +116,8 @@ type cursorReader struct {
 	deadline atomic.Int64
 	// renewed receives a value after deadline has increased.
 	renewed chan struct{}
-	// writes is used only by Cursor.Run.
+	// pinned and writes are used only by Cursor.Run. pinned is from the grant.
+	pinned replica.PinnedBatches
 	writes engine.BatchWrites
 }
 
@@ -152,7 +155,7 @@ func holdCursor(ctx context.Context, c *cursor, read readFunc) error {
 	})
 	switch {
 	case err == nil:
-		r.ref = g.ref
+		r.ref, r.pinned = g.ref, g.pinned
 		err = runReader(ctx, r, g, read)
 	case maybeGranted:
 		r.release(ctx)

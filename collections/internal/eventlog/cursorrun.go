@@ -1,6 +1,8 @@
 package eventlog
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/logread"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 )
@@ -55,7 +58,11 @@ func (s *stage) read(ctx context.Context, r *cursorReader, scan *logread.Scan) (
 		var failed error
 		_, err = s.log.scanBatch(ctx, scan, true, func(item *RawItem, loss error) bool {
 			item.Reader, batch, failed = r, append(batch, *item), loss
-			if loss == nil && len(batch) == s.batchSize {
+			pinned := r.pinned.Contains(item.Offset)
+			if pinned { // the batch may outlive the response
+				batch[len(batch)-1].value = bytes.Clone(item.value)
+			}
+			if loss == nil && (r.pinned.CutsAfter(item.Offset) || len(batch) == s.batchSize && !pinned) {
 				batch, failed = batch[:0], s.process(ctx, r, batch)
 			}
 			return failed == nil
@@ -63,10 +70,10 @@ func (s *stage) read(ctx context.Context, r *cursorReader, scan *logread.Scan) (
 		switch {
 		case failed != nil:
 			err = failed
-		case err == nil && len(batch) > 0:
+		case err == nil && len(batch) > 0 && !r.pinned.Contains(batch[0].Offset):
 			batch, err = batch[:0], s.process(ctx, r, batch)
 		}
-		clear(batch[:cap(batch)]) // an idle stage must not keep its latest items in memory
+		clear(batch[len(batch):cap(batch)]) // an idle stage must not keep its latest items in memory
 	}
 	switch cause := context.Cause(ctx); cause {
 	case nil:
@@ -80,24 +87,32 @@ func (s *stage) read(ctx context.Context, r *cursorReader, scan *logread.Scan) (
 
 // process handles and commits a batch, if necessary in parts.
 func (s *stage) process(ctx context.Context, r *cursorReader, batch []RawItem) error {
+	first, last := &batch[0], &batch[len(batch)-1]
+	unit := replica.Unit{Range: replica.Range{First: first.Offset, Last: last.Offset}, FirstTime: first.Time.UnixNano(), LastTime: last.Time.UnixNano()}
 	for attempt := 1; ; attempt++ {
 		if err := r.awaitLease(ctx); err != nil || ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		leased, stop := r.whileLeased(ctx)
-		split, err := s.handle(r.writes.Begin(leased), batch)
+		a := &engine.Attempt{Source: s.log.coll, Delivery: replica.BatchDelivery(r.ref, unit)}
+		split, err := s.handle(a.Context(r.writes.Begin(leased)), batch)
 		interrupted := leased.Err() != nil
 		stop()
-		secondWrite := r.writes.End()
+		secondWrite := cmp.Or(r.writes.End(), a.Steps.End())
 		if secondWrite != nil {
 			return secondWrite
 		}
-		if errors.Is(err, fault.ErrBatchOverlap) || errors.Is(err, groups.ErrTooLarge) {
+		switch needsSplit := fault.NeedsSplit(err); {
+		case needsSplit && a.Steps.MayHaveOutcome(), split > 0 && r.pinned.Contains(first.Offset):
+			return fmt.Errorf("%w; the batch from offset %d to %d cannot be split, because a step may have an outcome for it", err, first.Offset, last.Offset)
+		case needsSplit:
 			split = len(batch) / 2
+		case errors.Is(err, fault.ErrLost): // a step may notice before a renewal does
+			_ = r.commit(ctx, 0) // stops the reader if the loss concerns this cursor
 		}
 		switch {
 		case err == nil:
-			return s.commit(ctx, r, batch[len(batch)-1].Offset)
+			return s.commit(ctx, r, last.Offset)
 		case split > 0:
 			if err := s.process(ctx, r, batch[:split]); err != nil {
 				return err

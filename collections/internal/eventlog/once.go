@@ -44,20 +44,17 @@ func decodeText(text string, m wirefmt.Message) bool {
 	return err == nil && wirefmt.Decode(encoded, m) == nil
 }
 
-// sourceEscaper keeps the parts of a source's name apart.
-var sourceEscaper = strings.NewReplacer("%", "%25", "/", "%2F")
-
 // withItem returns a context whose write calls identify to learn its identity.
 func withItem(ctx context.Context, step string, identify func(context.Context) (*claimedItem, error)) context.Context {
 	return context.WithValue(ctx, engine.WriteIDKey{}, engine.WriteIDFunc(func(ctx context.Context) (*engine.WriteID, error) {
-		if step == "" || len(step) > replica.MaxNameSize {
-			return nil, fault.Rejected(fmt.Errorf("a step must have 1 to %d bytes, not %d", replica.MaxNameSize, len(step)))
+		if err := engine.CheckStepName(step); err != nil {
+			return nil, err
 		}
 		item, err := identify(ctx)
 		if err != nil {
 			return nil, err
 		}
-		name := sourceEscaper.Replace(item.log) + "/" + sourceEscaper.Replace(item.group) + "/" + step
+		name := engine.SourceEscaper.Replace(item.log) + "/" + engine.SourceEscaper.Replace(item.group) + "/" + step
 		if len(name) > replica.MaxSourceName-engine.MaxStepSuffix {
 			return nil, fault.Rejected(errors.New("the name of the log is too long for a source"))
 		}

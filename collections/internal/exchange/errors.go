@@ -21,6 +21,7 @@ var wireErrors = []error{
 	fault.ErrBatchOverlap, fault.ErrOffsetReused,
 	groups.ErrDiskFull,
 	fault.ErrLogFull,
+	fault.ErrAlreadyFinished,
 }
 
 // MemberError is an error that a member has returned.

@@ -46,6 +46,7 @@ const (
 	methodCompletedJobs method = 14
 	methodPolicy        method = 15
 	methodSchedules     method = 16
+	methodStepMark      method = 17
 
 	MethodLogLocate    method = 32
 	methodLogRead      method = 33
@@ -76,6 +77,7 @@ var Methods = map[method]func() Exchange{
 	methodCompletedJobs: func() Exchange { return new(ReadCompleted) },
 	methodPolicy:        func() Exchange { return new(ReadPolicy) },
 	methodSchedules:     func() Exchange { return new(ReadSchedules) },
+	methodStepMark:      func() Exchange { return new(ReadStepMark) },
 
 	MethodLogLocate:    func() Exchange { return new(LogLocate) },
 	methodLogRead:      func() Exchange { return &LogRead{new(logread.Batch)} },
@@ -188,6 +190,7 @@ var Formats = [...]struct {
 	replica.FormatDeduplicated: {transport.VersionDeduplication, "deduplication", "the collection deduplicates writes, which earlier releases do not support"},
 	replica.Format5:            {transport.VersionFormat5, "format 5", "the collection has format 5, which v0.4 and earlier releases do not support"},
 	replica.Format6:            {transport.VersionFormat6, "format 6", "the collection has format 6, which v0.5 and earlier releases do not support"},
+	replica.Format7:            {transport.VersionFormat7, "format 7", "the collection has format 7, which v0.7 and earlier releases do not support"},
 }
 
 // AdaptToMember prepares a client's exchange for a member with a protocol version. The member decides whether a command keeps its
@@ -214,7 +217,11 @@ func AdaptToMember(x Exchange, version uint8) error {
 	case *AwaitTurn:
 		return adapt(&x.Command)
 	case *ReadRecorded:
-		return adapt(&replica.Command{Identity: &replica.Identity{Batch: x.Identity.Batch}})
+		return adapt(&replica.Command{Identity: &replica.Identity{Batch: x.Identity.Batch, Step: x.Identity.Step}})
+	case *ReadStepMark:
+		if version < transport.VersionFormat7 {
+			return fault.ErrEarlierMember
+		}
 	case *ReadJobStatus, *ReadCompleted, *ReadPolicy, *ReadSchedules, *LogTrimPoint:
 		if version < transport.VersionFormat6 {
 			return fault.ErrEarlierMember

@@ -14,6 +14,7 @@ import (
 
 // Package collections exports and documents the following errors.
 var (
+	ErrAlreadyFinished   = fmt.Errorf("%w: the job or item was finished before, and the outcomes of its steps are gone", groups.ErrNotApplied)
 	ErrBatchOverlap      = fmt.Errorf("%w: the collection has accepted only a part of the batch; split it", groups.ErrNotApplied)
 	ErrHistoryChanged    = errors.New("collections: the log has another history than the reader has seen")
 	ErrJobFailed         = errors.New("the job has failed")
@@ -29,6 +30,7 @@ var (
 	ErrResultDropped     = errors.New("collections: an earlier attempt applied the write, and its result is no longer available")
 	ErrSequenceForgotten = fmt.Errorf("%w: the collection no longer knows whether it has accepted this sequence number", groups.ErrNotApplied)
 	ErrSequenceMissing   = fmt.Errorf("%w: the collection does not have the previous write of the source", groups.ErrNotApplied)
+	ErrStepReused        = fmt.Errorf("%w: the attempt has already used this step for another write", groups.ErrNotApplied)
 	ErrSuperseded        = fmt.Errorf("%w: the job was replaced or removed", ErrLost)
 	ErrTypeMismatch      = errors.New("collections: the collection has another type")
 	ErrUndecodable       = errors.New("collections: the item cannot be decoded")
@@ -41,6 +43,8 @@ var (
 		groups.ErrOverloaded, replica.MaxRecords, replica.MinRecordTTL)
 	ErrTooManySources = fmt.Errorf("%w: the collection has reached its limit of %d sources; delete those whose producers have finished",
 		groups.ErrNotApplied, replica.MaxSources)
+	errTooManySteps = fmt.Errorf("%w: the collection has reached its limit of %d outcomes of steps or %d MiB; purge dead letters, or delete the sources that are not in use",
+		groups.ErrOverloaded, replica.MaxStepOutcomes, replica.MaxStepBytes>>20)
 	errTooManyGaps = fmt.Errorf("%w: the collection tracks too many items of worker groups; delete the sources that are not in use", groups.ErrOverloaded)
 )
 
@@ -84,6 +88,10 @@ func DeduplicationError(res *replica.Result) error {
 		return ErrSequenceMissing
 	case replica.Overlap:
 		return ErrBatchOverlap
+	case replica.TooManySteps:
+		return errTooManySteps
+	case replica.UnitFinished:
+		return fmt.Errorf("%w; skip it, or delete the source %q in the target to apply all such steps again", ErrAlreadyFinished, res.Key)
 	case replica.Reused:
 		return ErrOffsetReused
 	default:
@@ -124,6 +132,11 @@ func AsNotApplied(err error) error {
 	default:
 		return NotApplied(err)
 	}
+}
+
+// NeedsSplit reports whether the write for a batch has failed, but may succeed for smaller batches.
+func NeedsSplit(err error) bool {
+	return errors.Is(err, ErrBatchOverlap) || errors.Is(err, groups.ErrTooLarge)
 }
 
 // IsTransient reports whether a write failed only because the group was unavailable.

@@ -55,12 +55,26 @@ func (j *ClaimedJob) RunHandler(ctx context.Context, timeout time.Duration, hand
 	if keeper := startLeaseKeeper(j, cancel); keeper == nil {
 		a.err = fault.ErrLost
 	} else {
-		a.err = callHandler(handlerCtx, handler)
+		err := callHandler(j.attempt.Context(handlerCtx), handler)
+		reused := j.attempt.Steps.End()
+		a.err = withReuse(err, reused)
 		a.claim = keeper.stop()
 	}
 	a.stopped = ctx.Err() != nil
 	endSpan(a.err)
 	return a.report
+}
+
+// withReuse returns the result of an attempt from the handler's error and the error for a reused step. Both may be nil.
+func withReuse(err, reused error) error {
+	switch _, snoozed := errors.AsType[snoozeError](err); {
+	case reused == nil || errors.Is(err, reused):
+		return err
+	case snoozed:
+		return reused
+	default:
+		return errors.Join(reused, err)
+	}
 }
 
 // callHandler calls handler and turns a panic into an error. The handler has its own goroutine, so that runtime.Goexit
@@ -211,7 +225,7 @@ func FailureOp(claim replica.JobRef, err error) replica.Op {
 
 func isPermanent(err error) bool {
 	_, ok := errors.AsType[permanentError](err)
-	return ok
+	return ok || errors.Is(err, fault.ErrAlreadyFinished)
 }
 
 // errorMessage returns the text of err as valid UTF-8 that fits into a job's state.

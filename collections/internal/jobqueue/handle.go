@@ -44,6 +44,8 @@ type Queue interface {
 type Job interface {
 	// Claim describes the claim. The caller must not modify it.
 	Claim() *Claim
+	// Attempt identifies the steps of this claim.
+	Attempt() *engine.Attempt
 	SetResult(any) error
 	Extend(ctx context.Context, lease time.Duration) error
 	Done(context.Context) error

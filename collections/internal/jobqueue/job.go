@@ -27,6 +27,7 @@ type ClaimedJob struct {
 	lease time.Duration
 
 	running engine.RunningJob
+	attempt engine.Attempt
 	// keepsResult reports whether the queue kept results at the time of the claim. result is nil until SetResult has set one.
 	keepsResult bool
 	result      atomic.Pointer[string]
@@ -64,11 +65,19 @@ type Claim struct {
 
 // NewJob returns the job for a claim. deadline is the reading of the claimer's clock at which its lease may expire.
 func (c *Claimer) NewJob(claim Claim, lease, deadline time.Duration) *ClaimedJob {
-	return &ClaimedJob{
+	j := &ClaimedJob{
 		claimer: c, claim: claim, lease: lease, running: engine.RunningJob{Queue: c.Collection.Local, Key: claim.Row.Key},
 		extendSem: make(chan struct{}, 1), deadline: deadline, shortened: make(chan struct{}),
 	}
+	j.attempt.Source, j.attempt.Delivery = c.Collection, replica.Delivery{Claim: j.Ref()}
+	if c.Collection.Kind == engine.KindLog {
+		j.attempt.Delivery = replica.ItemDelivery(j.Ref(), claim.Origin.EnqueuedAt, claim.History)
+	}
+	return j
 }
+
+// Attempt implements Job.
+func (j *ClaimedJob) Attempt() *engine.Attempt { return &j.attempt }
 
 // Claim implements Job.
 func (j *ClaimedJob) Claim() *Claim { return &j.claim }
@@ -203,6 +212,9 @@ func (j *ClaimedJob) Ref() replica.JobRef {
 // Repeated calls share one command.
 func (j *ClaimedJob) settle(ctx context.Context, ops ...replica.Op) error {
 	c := j.claimer
+	if err := j.attempt.Steps.Err(); err != nil && ops[0].Act == replica.Complete {
+		return err
+	}
 	if t := c.Collection.TxnOf(ctx); t != nil {
 		return c.settleInTxn(t, j, ops)
 	}

@@ -65,6 +65,8 @@ func serveExchange(ctx context.Context, m *member, x exchange.Exchange, flush fu
 		return serveLogTrimPoint(ctx, m, x)
 	case *exchange.ReadSources:
 		return serveSources(ctx, m, x)
+	case *exchange.ReadStepMark:
+		return m.runQuery(ctx, queryFunc(func(sm *stateMachine) { x.Mark, x.Problem = x.Delivery.Mark(sm.data, x.Choice) }), consistencyOf(x.Stale))
 	default:
 		panic(fmt.Sprintf("member: no function serves %T", x))
 	}

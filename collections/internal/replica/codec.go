@@ -68,7 +68,10 @@ func (t *formatTrailer) Fields(c *wirefmt.Coder) {
 		t.identity = new(Identity)
 	}
 	t.identity.Fields(c)
-	if t.identity.Mode == BySource && t.identity.Item == nil {
+	if t.identity.Step != nil && t.format < Format7 {
+		c.Fail("a step in format %d", t.format)
+	}
+	if t.identity.Mode == BySource && t.identity.Item == nil && t.identity.Step == nil {
 		c.Text(&t.identity.Name, MaxSourceName)
 		wirefmt.Uint(c, &t.identity.After)
 	}
@@ -145,7 +148,7 @@ func (c commandCodec) Decode(src []byte, v *Command) error {
 	if err := wirefmt.Decode(src[start:end], identity); err != nil {
 		return err
 	}
-	if identity.Item != nil || identity.Batch != nil {
+	if identity.Item != nil || identity.Batch != nil || identity.Step != nil {
 		return wirefmt.ErrMalformed
 	}
 	err := c.decodeBody(src[:start], v)

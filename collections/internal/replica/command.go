@@ -224,6 +224,8 @@ const (
 	Reused                  // the source has accepted the number of Identity.Batch for an earlier item
 	LogFull                 // a log has no room for an append without removing unread items; see Result.Blocker
 	WrongOffset             // the log does not end at the offset of an AppendIf
+	UnitFinished            // the unit of Identity.Step is finished, and its outcomes are gone; the result's Key names the source
+	TooManySteps            // there is no room for the outcome of a step
 )
 
 // TooManyConsumers means that a log has no room for a new cursor or worker group. It has the encoding of QueueFull.

@@ -51,6 +51,9 @@ type dedupTable struct {
 	sources   btree.Map[string, sourceInfo] // by id
 	itemTimes btree.Map[string, int64]      // by itemKey
 
+	// steps is empty below Format7; see step.go.
+	steps stepOutcomes
+
 	// scratch and buffer are used by encode.
 	scratch record
 	buffer  []byte
@@ -330,7 +333,7 @@ func (t *dedupTable) nextDue() int64 {
 func (t *dedupTable) copy() *dedupTable {
 	return &dedupTable{
 		records: *t.records.Copy(), expiring: *t.expiring.Copy(), large: *t.large.Copy(), largeBytes: t.largeBytes, accepted: t.accepted.copy(),
-		forgets: t.forgets, forgotten: t.forgotten.copy(), sources: *t.sources.Copy(), itemTimes: *t.itemTimes.Copy(),
+		forgets: t.forgets, forgotten: t.forgotten.copy(), sources: *t.sources.Copy(), itemTimes: *t.itemTimes.Copy(), steps: t.steps.copy(),
 	}
 }
 

@@ -23,9 +23,11 @@ const (
 	Format5 Format = 5
 	// Format6 adds the features that docs/upgrading.md lists for it.
 	Format6 Format = 6
+	// Format7 adds the features that docs/upgrading.md lists for it.
+	Format7 Format = 7
 
 	// LatestFormat is the highest format that this release supports. CONTRIBUTING.md describes how to add one.
-	LatestFormat = Format6
+	LatestFormat = Format7
 )
 
 // Fields implements [wirefmt.Message].
@@ -103,6 +105,9 @@ func (r *Replica) raiseFormat(f Format) {
 
 // NeededFormat returns the format without which the command cannot be executed.
 func (c *Command) NeededFormat() Format {
+	if (c.Identity != nil && c.Identity.Step != nil) || (len(c.Do) > 0 && (c.Do[0].Act == NumberJobs || c.Do[0].Act == PinBatch)) {
+		return Format7
+	}
 	if c.hasFormat6QueueOp() || c.needsLogFormat6() {
 		return Format6
 	}
@@ -145,5 +150,16 @@ func (r *Replica) extensionFields(c *wirefmt.Coder) {
 		}
 	case *Log:
 		rows.extensionFields(c)
+	}
+}
+
+// format7Fields reads or writes what a snapshot of Format7 has after its extensionFields.
+func format7Fields(r *Replica, c *wirefmt.Coder) {
+	r.dedup.steps.fields(c)
+	switch rows := r.rows.(type) {
+	case *Queue:
+		rows.numberFields(c)
+	case *Log:
+		rows.pinFields(c)
 	}
 }

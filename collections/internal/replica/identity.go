@@ -25,9 +25,10 @@ const (
 
 	numIdentityModes
 
-	// byItem and byBatch are the encoded modes of a BySource with an Item and with a Batch.
+	// These are the encoded modes of a BySource with an Item, a Batch or a Step.
 	byItem  IdentityMode = 4
 	byBatch IdentityMode = 5
+	byStep  IdentityMode = 6
 )
 
 // RecordID identifies a key, a slot or a source within a collection.
@@ -67,32 +68,46 @@ type Identity struct {
 	Item *ItemMark
 	// Batch is set if Sequence is the last of several numbers. It needs Format6, and excludes Item.
 	Batch *BatchMark
+	// Step replaces Sequence. It needs Format7, and excludes After, Item and Batch.
+	Step *StepMark
+
+	// Call belongs to the sender, and is not encoded.
+	Call any
 }
 
-// Fields implements [wirefmt.Message]. It covers what a lookup needs, which earlier releases can read unless Item or Batch is
-// set.
+// Fields implements [wirefmt.Message]. It covers what a lookup needs, which earlier releases can read unless Item, Batch or
+// Step is set.
 func (o *Identity) Fields(c *wirefmt.Coder) {
 	mode := o.Mode
-	if o.Item != nil {
+	switch {
+	case o.Item != nil:
 		mode = byItem
-	} else if o.Batch != nil {
+	case o.Batch != nil:
 		mode = byBatch
+	case o.Step != nil:
+		mode = byStep
 	}
 	wirefmt.Byte(c, &mode)
 	switch {
-	case mode > byBatch:
+	case mode > byStep:
 		c.Fail("invalid deduplication mode %d", mode)
 	case c.Writes():
 	case mode == byItem:
 		o.Mode, o.Item = BySource, new(ItemMark)
 	case mode == byBatch:
 		o.Mode, o.Batch = BySource, new(BatchMark)
+	case mode == byStep:
+		o.Mode, o.Step = BySource, new(StepMark)
 	default:
 		o.Mode = mode
 	}
 	if o.Item != nil {
 		c.Text(&o.Name, MaxSourceName)
 		o.Item.Fields(c)
+	}
+	if o.Step != nil {
+		c.Text(&o.Name, MaxSourceName)
+		o.Step.Fields(c)
 	}
 	c.Array(o.ID[:])
 	wirefmt.Uint(c, &o.Sequence)
@@ -146,6 +161,8 @@ func (c *Command) IsFinal(res *Result) bool {
 	case o.Tentative, o.Item != nil, o.Batch != nil:
 		claims := len(c.Do) > 0 && (c.Do[0].Act == Claim || c.Do[0].Act == Grant || c.Do[0].Act == ClaimItems)
 		return res.Problem == None && (!claims || res.Token != 0)
+	case res.Problem == WrongOffset:
+		return o.Step != nil
 	default:
 		return res.Problem == None || res.Problem == CheckFailed || res.Problem == ClaimLost || res.Problem == Superseded
 	}
@@ -160,6 +177,9 @@ func (r *Replica) Deduplicates() bool { return r.dedup != nil }
 func (r *Replica) Recorded(o *Identity) (Result, bool) {
 	if r.dedup == nil || o.Mode == ActivateOnly {
 		return Result{}, false
+	}
+	if o.Step != nil {
+		return r.dedup.judgeStep(stepSource(o), o)
 	}
 	_, res, decided := r.dedup.judge(o)
 	return res, decided
@@ -191,28 +211,42 @@ func (r *Replica) applyIdentified(c *Command) Result {
 	if o.Mode == ActivateOnly {
 		return r.dispatch(c)
 	}
+	if o.Step != nil {
+		return r.dedup.applyStep(r, c)
+	}
 	o, res, decided := r.dedup.judge(o)
 	if decided {
-		if c.Turn != 0 { // the caller has nothing to wait for any more
-			r.dispatch(new(LeaveCommand(c.Turn, Text(c.lockKey()))))
-		}
+		r.leaveWaitQueue(c)
 		return res
 	}
 	if problem := r.dedup.makeRoom(o, now); problem != None {
 		return Result{Problem: problem}
 	}
-	res = r.dispatch(c)
-	if o.Echo && res.Problem == None && len(c.Do) > 0 {
-		op := &c.Do[len(c.Do)-1]
-		res.OK, res.Value = op.Act != Delete, (Value{})
-		if res.OK {
-			res.Value = Value{string(op.Value), r.schema.find(c.Type)}
-		}
-	}
+	res = r.executeIdentified(c)
 	if c.IsFinal(&res) {
 		r.dedup.add(o, LogPosition{r.applied.Version, now}, &res)
 		if c.Format >= Format5 && o.Name != "" {
 			r.dedup.noteSource(o)
+		}
+	}
+	return res
+}
+
+// leaveWaitQueue ends the wait of a command that deduplication has decided.
+func (r *Replica) leaveWaitQueue(c *Command) {
+	if c.Turn != 0 {
+		r.dispatch(new(LeaveCommand(c.Turn, Text(c.lockKey()))))
+	}
+}
+
+// executeIdentified executes a command with an Identity that is not a repetition.
+func (r *Replica) executeIdentified(c *Command) Result {
+	res := r.dispatch(c)
+	if c.Identity.Echo && res.Problem == None && len(c.Do) > 0 {
+		op := &c.Do[len(c.Do)-1]
+		res.OK, res.Value = op.Act != Delete, (Value{})
+		if res.OK {
+			res.Value = Value{string(op.Value), r.schema.find(c.Type)}
 		}
 	}
 	return res

@@ -103,7 +103,7 @@ func (l *Log) apply(r *Replica, op *operation, typ uint16, res *Result) {
 		l.clear(r)
 	case SetRetention:
 		l.setRetention(r, op)
-	case AcquireCursor, CommitCursor, ReleaseCursor, SeekCursor, DeleteCursor:
+	case AcquireCursor, CommitCursor, ReleaseCursor, SeekCursor, DeleteCursor, PinBatch:
 		l.applyCursorOp(r, op, res)
 	default:
 		l.applyWorkersOp(r, op, res)

@@ -21,6 +21,7 @@ type Cursor struct {
 	// fenced reports whether a seek has moved the cursor away from its reader. The lease keeps running, so that the next
 	// reader does not start before this one has stopped.
 	fenced bool
+	pinned PinnedBatches
 }
 
 // Held reports whether a reader's lease is running at a time.
@@ -43,13 +44,22 @@ func (l *Log) applyCursorOp(r *Replica, op *operation, res *Result) {
 		if !exists {
 			c.Next, res.Added = min(max(op.offset(), l.floor), l.Next()), 1
 		}
-		c = Cursor{Next: c.Next, Estimated: c.Estimated, Reader: strings.Clone(op.worker()), Until: r.deadline(op.ttl), proof: strings.Clone(op.value), lease: max(op.ttl, 0)}
+		c = Cursor{
+			Next: c.Next, Estimated: c.Estimated, pinned: c.pinned,
+			Reader: strings.Clone(op.worker()), Until: r.deadline(op.ttl), proof: strings.Clone(op.value), lease: max(op.ttl, 0),
+		}
+		res.setPinnedBatches(c.pinned)
 		res.setOffset(c.Next)
 		res.setCursorHistory(r.history.Of(r.applied.Version))
 		res.setEstimated(c.Estimated)
 	case CommitCursor:
 		res.Problem = l.commit(r, op, &c, isReader)
 		reportRenewal(op, res)
+		if res.Problem != None {
+			return
+		}
+	case PinBatch:
+		res.Problem = l.pin(r, op, &c, isReader)
 		if res.Problem != None {
 			return
 		}

@@ -11,6 +11,8 @@ type Queue struct {
 	queueRows
 	// managed is nil until the first command that has Command.Managed.
 	managed *managedState
+	// numbers is nil until the first NumberJobs.
+	numbers *jobNumbers
 	// restoredAt is the time of the snapshot that is being restored. It stands in for enqueue times that it lacks.
 	restoredAt int64
 }
@@ -182,6 +184,8 @@ func (q *Queue) apply(r *Replica, op *operation, typ uint16, res *Result) {
 		q.clear(r, res)
 	case Claim:
 		q.claim(r, op, typ, res)
+	case NumberJobs:
+		q.numberJobs(r)
 	case Retry:
 		q.retry(r, op.key, res)
 	case Complete, Extend, Release:
@@ -228,6 +232,12 @@ func (q *Queue) push(r *Replica, op *operation, v Value, res *Result) (grew bool
 		p.job = new(j)
 	}
 	q.put(&p)
+	if q.numbers != nil {
+		if had {
+			q.numbers.finish(&old)
+		}
+		q.numbers.add(&p, r.sequence())
+	}
 	res.OK, res.Value = had, old.Value
 	res.Count++
 	r.emit(Change{Kind: ChangePut, Key: p.key, Priority: p.priority(), OldPriority: oldPriority, New: p.Value, Old: old.Value})
@@ -270,6 +280,9 @@ func (q *Queue) modify(r *Replica, op *operation, typ uint16, res *Result) {
 	}
 	q.unlink(&old)
 	q.put(&p)
+	if q.numbers != nil {
+		q.numbers.add(&p, q.numbers.of(&old))
+	}
 	res.OK, res.Value = true, old.Value
 	res.Count++
 	r.emit(Change{Kind: ChangePut, Key: p.key, Priority: p.priority(), OldPriority: old.priority(), New: p.Value, Old: old.Value})
@@ -292,6 +305,9 @@ func (q *Queue) remove(r *Replica, key string, kind ChangeKind, res *Result) {
 	q.unlink(&p)
 	res.OK, res.Value = true, p.Value
 	res.Count++
+	if q.numbers != nil {
+		q.numbers.finish(&p)
+	}
 	if r.onRemove != nil {
 		r.onRemove(key)
 	}
@@ -310,6 +326,9 @@ func (q *Queue) clear(r *Replica, res *Result) {
 	})
 	res.Count += q.Len()
 	q.queueRows = newQueueRows()
+	if q.numbers != nil {
+		q.numbers.clear()
+	}
 	r.emit(Change{Kind: ChangeCleared})
 }
 
@@ -322,6 +341,9 @@ func (q *Queue) frozen() rows {
 	}
 	if q.managed != nil {
 		f.managed = q.managed.copy()
+	}
+	if q.numbers != nil {
+		f.numbers = q.numbers.copy()
 	}
 	return f
 }

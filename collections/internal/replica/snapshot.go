@@ -97,6 +97,9 @@ func (r *Replica) Fields(c *wirefmt.Coder) {
 	if r.format != 0 && c.Err() == nil {
 		r.extensionFields(c)
 	}
+	if r.format >= Format7 && c.Err() == nil {
+		format7Fields(r, c)
+	}
 }
 
 // baseFields reads or writes what all formats have.

@@ -37,6 +37,14 @@ const (
 // Range is an inclusive range of offsets.
 type Range struct{ First, Last uint64 }
 
+func (r *Range) fields(c *wirefmt.Coder) {
+	wirefmt.Uint(c, &r.First)
+	wirefmt.Uint(c, &r.Last)
+	if r.Last < r.First {
+		c.Fail("invalid range of offsets")
+	}
+}
+
 // ItemMark makes the sequence number of an [Identity] the offset of an item in a worker group.
 //
 // An offset identifies an item only within one history of a log, so a name has a source for each history. An item of another
@@ -54,13 +62,7 @@ type ItemMark struct {
 func (m *ItemMark) Fields(c *wirefmt.Coder) {
 	c.Fixed64(&m.History)
 	timeField(c, &m.Time)
-	wirefmt.List(c, &m.Finished, MaxFinished, 2, func(r *Range, c *wirefmt.Coder) {
-		wirefmt.Uint(c, &r.First)
-		wirefmt.Uint(c, &r.Last)
-		if r.Last < r.First {
-			c.Fail("invalid range of finished offsets")
-		}
-	})
+	wirefmt.List(c, &m.Finished, MaxFinished, 2, (*Range).fields)
 }
 
 // sourceInfo is what Format5 stores for a source in addition to its record.
@@ -239,6 +241,7 @@ func (t *dedupTable) deleteSources(op *operation, res *Result) {
 		t.sources.Delete(string(id[:]))
 		t.accepted.remove(id)
 		t.forgotten.remove(id)
+		t.steps.removeConsumer(id)
 		t.removeItemTimes(sequenceRange{id, 0, math.MaxUint64})
 		res.OK, res.Count = true, res.Count+1
 	}

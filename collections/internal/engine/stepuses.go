@@ -1,0 +1,131 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
+)
+
+// StepUses tracks the writes of one attempt by step. A collection cannot tell a second write with a step from the first write of
+// a retry, and would drop it as a repetition. The zero value is ready to use, and it is safe for concurrent use.
+type StepUses struct {
+	mu     sync.Mutex
+	byName map[string]*stepUse
+	ended  bool
+	// mayHaveOutcome is set once a step has not been rejected as one for a batch that must be split.
+	mayHaveOutcome bool
+	// err is the error of the first reuse.
+	err error
+}
+
+// stepCall is one call of a write with a step, which may send several commands. It is the replica.Identity.Call of each.
+type stepCall struct {
+	uses *StepUses
+	name string
+	// batch is set if the step covers several items.
+	batch bool
+	// digest describes the request. opaque is set if it does not describe all of it, because the request has a function.
+	digest uint64
+	opaque bool
+}
+
+// stepUse is the latest call with a step.
+type stepUse struct {
+	call   *stepCall
+	target id.ID
+	// inFlight counts the commands without a response.
+	inFlight int
+	// decided is set once a call has received the outcome, and unknown once a command may have been applied.
+	decided, unknown bool
+}
+
+// admits reports whether a call may use the step. Equal requests of a batch are likely to come from a loop over its items.
+func (u *stepUse) admits(call *stepCall, target id.ID) bool {
+	idle := u.inFlight == 0 && !u.decided
+	repeats := u.target == target && u.call.digest == call.digest
+	return u.call == call || (idle && !u.unknown) || (repeats && (idle || !call.opaque && !call.batch))
+}
+
+// useStep must be called before a command with o is sent to c. It fails if another write has the same step. Otherwise the caller
+// must call done, which records whether the step has its outcome.
+func useStep(c *Collection, o *replica.Identity) (done func(decided bool, err error), _ error) {
+	if o == nil || o.Call == nil {
+		return func(bool, error) {}, nil
+	}
+	call := o.Call.(*stepCall)
+	s, target := call.uses, c.Local.Access.Group
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	u := s.byName[call.name]
+	if u == nil {
+		if s.byName == nil {
+			s.byName = make(map[string]*stepUse)
+		}
+		u = &stepUse{call: call}
+		s.byName[call.name] = u
+	}
+	if !u.admits(call, target) {
+		err := call.reuseError()
+		if s.err == nil {
+			s.err = err
+		}
+		return nil, err
+	}
+	u.call, u.target = call, target
+	u.inFlight++
+	return func(decided bool, err error) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		u.inFlight--
+		u.decided = u.decided || decided
+		u.unknown = u.unknown || (err != nil && !errors.Is(err, groups.ErrNotApplied))
+		s.mayHaveOutcome = s.mayHaveOutcome || !(fault.NeedsSplit(err) || errors.Is(err, fault.ErrAlreadyFinished))
+	}, nil
+}
+
+func (call *stepCall) reuseError() error {
+	advice := "keep that name for the first write, and give each further write its own"
+	if call.batch {
+		advice = "its first write counts for the whole batch, so a corrected handler must write the rest of this batch with other names"
+	}
+	return sentinel.Invalid(fmt.Errorf("collections: %w: %q; %s", fault.ErrStepReused, call.name, advice))
+}
+
+// End must be called when the handler has returned. Later steps fail. It returns the result of Err.
+func (s *StepUses) End() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ended = true
+	return s.err
+}
+
+// Err returns the error with which the attempt must fail because it has reused a step, or nil.
+func (s *StepUses) Err() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.err
+}
+
+func (s *StepUses) hasEnded() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ended
+}
+
+// MayHaveOutcome reports whether a step may have an outcome, so that its batch must stay whole.
+func (s *StepUses) MayHaveOutcome() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, u := range s.byName {
+		if u.inFlight > 0 {
+			return true
+		}
+	}
+	return s.mayHaveOutcome
+}
