@@ -217,8 +217,9 @@ func (h *host) setDialAddrs(peerID id.PeerID) error {
 		return err
 	}
 	peerstore := h.stack.swarm.Peerstore()
-	peerstore.ClearAddrs(p)
-	peerstore.AddAddrs(p, addrs, addrTTL)
+	obsolete := slices.DeleteFunc(peerstore.Addrs(p), func(a ma.Multiaddr) bool { return ma.Contains(addrs, a) })
+	peerstore.AddAddrs(p, addrs, addrTTL) // The new addresses come first, so that a concurrent dial always finds some.
+	peerstore.SetAddrs(p, obsolete, 0)
 	return nil
 }
 

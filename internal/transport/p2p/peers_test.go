@@ -488,3 +488,29 @@ func TestLibp2pErrorCodes(t *testing.T) {
 		}
 	}
 }
+
+// A dial reads the peerstore while another dial to the same peer replaces the addresses.
+func TestDialAddrsAreNeverEmpty(t *testing.T) {
+	t.Parallel()
+	h, other := openHost(t, id.Of(t.Name()), "/ip4/127.0.0.1/tcp/0"), openHost(t, id.Of(t.Name()), "/ip4/127.0.0.1/tcp/0")
+	p, _ := toLibp2pID(other.self)
+	store, done := h.stack.swarm.Peerstore(), make(chan struct{})
+	store.AddAddrs(p, parseDirectAddrs([]string{"/ip4/127.0.0.1/tcp/1"}), addrTTL)
+	h.Learn(id.PeerAddr{ID: other.self, Addrs: []string{"/ip4/127.0.0.1/tcp/2"}})
+	go func() {
+		defer close(done)
+		for range 10_000 {
+			h.setDialAddrs(other.self)
+		}
+	}()
+	for empty := false; ; empty = empty || len(store.Addrs(p)) == 0 {
+		select {
+		case <-done:
+			if got := fmt.Sprint(store.Addrs(p)); empty || got != "[/ip4/127.0.0.1/tcp/2]" {
+				t.Errorf("the addresses are %s; empty in between: %v", got, empty)
+			}
+			return
+		default:
+		}
+	}
+}
