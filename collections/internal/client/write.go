@@ -131,18 +131,23 @@ func (cl *Client) RemoveJSON(context.Context, replica.Op) (*exchange.Reply, grou
 		cl.Kind.Name, cl.Name, groups.ErrUnsupportedByMember)
 }
 
-// attemptChecked is Client.attempt with the detection of lost writes, unless the member is too old to report restore points.
+// attemptChecked is Client.attempt with the detection of lost writes and inputs, unless the member is too old to report restore points.
 func (cl *Client) attemptChecked(ctx context.Context, r *routing.Route, x exchange.Exchange, mode exchange.CallMode, each func() bool) error {
 	w, isWrite := x.(*exchange.Write)
 	covered := func(cmd replica.Command) bool { return cl.losses.Covers(cl.Kind, &cmd) }
-	if !isWrite || !slices.ContainsFunc(w.Commands, covered) || r.Local == nil && r.Session.Version() < transport.VersionFormat6 {
+	if !isWrite || r.Local == nil && r.Session.Version() < transport.VersionFormat6 {
 		return cl.attempt(ctx, r, x, mode, each)
 	}
-	point := r.Health().Restore
-	if err := cl.losses.Check(point); err != nil {
-		return fmt.Errorf("collections: %s %q: %w", cl.Kind.Name, cl.Name, err)
+	point, detects := r.Health().Restore, slices.ContainsFunc(w.Commands, covered)
+	if detects {
+		if err := cl.losses.Check(point); err != nil {
+			return fmt.Errorf("collections: %s %q: %w", cl.Kind.Name, cl.Name, err)
+		}
 	}
-	if err := cl.attempt(ctx, r, x, mode, each); err != nil {
+	if err := cl.losses.CheckInput(ctx, point, w.Commands[0].Identity); err != nil { // a write with an input is never batched
+		return err
+	}
+	if err := cl.attempt(ctx, r, x, mode, each); err != nil || !detects {
 		return err
 	}
 	for i := range w.Results {

@@ -19,6 +19,9 @@ import (
 // BatchWrites tracks the writes with WithBatch during a call of the handler of Cursor.Run. A collection cannot tell a second
 // write for the same items from a repetition, and would drop it as a duplicate. It is safe for concurrent use.
 type BatchWrites struct {
+	// Input is constant once the reader has its cursor.
+	Input Input
+
 	mu sync.Mutex
 	// reserved holds the writes that are in flight or have succeeded. It is nil between the calls of the handler.
 	reserved map[batchTarget][]*replica.Identity
@@ -124,6 +127,9 @@ var errInvalidBatch = errors.New("a batch needs at least one item, and offsets f
 // WithBatch implements WithBatch for the offsets of a batch and the time of its last item.
 func WithBatch(ctx context.Context, source string, first, last uint64, lastTime time.Time) context.Context {
 	id := &WriteID{Mode: replica.BySource, Name: source, Sequence: last, batch: &replica.BatchMark{First: first, Time: logread.AtTime(lastTime).Time}}
+	if w, ok := ctx.Value(batchWritesKey{}).(*BatchWrites); ok {
+		id.Input = w.Input
+	}
 	return context.WithValue(ctx, WriteIDKey{}, WriteIDFunc(func(context.Context) (*WriteID, error) {
 		if first == 0 || first > last {
 			return nil, fault.Rejected(errInvalidBatch)

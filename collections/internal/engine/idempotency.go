@@ -34,12 +34,13 @@ type WriteID struct {
 	Mode     replica.IdentityMode
 	Name     string
 	Sequence uint64
-	// after, Item, batch, step and call are the fields of replica.Identity.
+	// after, Item, batch, step, call and Input are the fields of replica.Identity.
 	after uint64
 	Item  *replica.ItemMark
 	batch *replica.BatchMark
 	step  *replica.StepMark
 	call  *stepCall
+	Input Input
 	// fingerprint replaces the digest of the request, unless it is nil; see package fingerprint.
 	fingerprint *uint64
 	// tentative sets replica.Identity.Tentative; see fingerprint.Tentative.
@@ -117,9 +118,11 @@ func (id *WriteID) Identity(request *replica.Command, part uint64) *replica.Iden
 		}
 		return &replica.Identity{
 			Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.call.name, part), Tentative: id.tentative, Name: id.Name, Step: id.step, Call: id.call,
+			Input: &id.Input,
 		}
 	}
 	o := &replica.Identity{Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.Name, part), Sequence: id.Sequence, Tentative: id.tentative, Batch: id.batch}
+	o.Input = &id.Input
 	switch {
 	case id.Mode == replica.BySource && part == 0:
 		o.Name, o.After, o.Item = id.Name, id.after, id.Item

@@ -165,6 +165,8 @@ type LossDetector struct {
 	restore uint64     // remote.RestorePoint.ID of the history that has acknowledged latest
 	latest  uint64     // highest acknowledged version
 	lost    bool       // a loss has not been reported yet
+	// confirmed is the cache of CheckInput. It is nil unless the collection was restored.
+	confirmed map[confirmation]bool
 }
 
 // Covers reports whether the detector applies to a command. The commands of leases, workers and cursors have their own errors, and

@@ -23,6 +23,8 @@ type claimedItem struct {
 	log, group string
 	offset     uint64
 	mark       replica.ItemMark
+	// input is zero for an item that was decoded from its identity.
+	input engine.Input
 }
 
 // Fields implements [wirefmt.Message]. It covers what all deliveries of the item share.
@@ -58,7 +60,7 @@ func withItem(ctx context.Context, step string, identify func(context.Context) (
 		if len(name) > replica.MaxSourceName-engine.MaxStepSuffix {
 			return nil, fault.Rejected(errors.New("the name of the log is too long for a source"))
 		}
-		return &engine.WriteID{Mode: replica.BySource, Name: name, Sequence: item.offset, Item: &item.mark}, nil
+		return &engine.WriteID{Mode: replica.BySource, Name: name, Sequence: item.offset, Item: &item.mark, Input: item.input}, nil
 	}))
 }
 
@@ -97,5 +99,5 @@ func identifyItem(ctx context.Context, log *engine.Collection, claim replica.Job
 		return nil, fault.NotApplied(fmt.Errorf("%w: the log has changed its history since the item was claimed", fault.ErrLost))
 	}
 	x.Mark.Time = itemTime
-	return &claimedItem{log.Name, group, offset, x.Mark}, nil
+	return &claimedItem{log.Name, group, offset, x.Mark, engine.Input{Source: log, History: history}}, nil
 }

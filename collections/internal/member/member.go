@@ -156,7 +156,7 @@ func (c *member) Declare(ctx context.Context) error {
 func (*member) Abort(error) {}
 
 // Execute implements engine.Backend. It detects writes that a restore has lost. A command that is waiting when the member enters
-// the restored history is applied there, and the next command reports the loss.
+// the restored history is applied there unless checkInput rejects it, and the next command reports the loss.
 func (c *member) Execute(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
 	covered := c.losses.Covers(c.Kind, &cmd)
 	if covered {
@@ -172,6 +172,31 @@ func (c *member) Execute(ctx context.Context, cmd replica.Command) (*exchange.Re
 		c.losses.Acknowledge(c.instance.currentRestorePoint(), res.Index)
 	}
 	return res.Value, res.Index, nil
+}
+
+// noWait is a context that is done.
+var noWait = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
+
+// checkInput rejects the write of a handler that would cross a restore. The group sends a waiting command to whichever history
+// the member joins next, so such a write waits for a leader here instead.
+func (c *member) checkInput(ctx context.Context, o *replica.Identity) error {
+	if o == nil || (o.Item == nil && o.Batch == nil && o.Step == nil) {
+		return nil
+	}
+	if c.group.When().Online(noWait) != nil {
+		before := c.instance.currentRestorePoint()
+		if err := c.runQuery(ctx, queryFunc(func(*stateMachine) {}), groups.Strong); err != nil {
+			return fault.AsNotApplied(err)
+		}
+		if o.Input == nil && c.instance.currentRestorePoint() != before { // the remote client checks the input, and retries
+			return fmt.Errorf("collections: %w: the collection was restored during the write", groups.ErrOffline)
+		}
+	}
+	return c.losses.CheckInput(ctx, c.instance.currentRestorePoint(), o)
 }
 
 // ExecuteMany implements engine.Backend.

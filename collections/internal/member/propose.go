@@ -135,6 +135,9 @@ func (c *member) sendWrite(ctx context.Context, cmd replica.Command) (*exchange.
 		c.attachTrace(ctx, &cmd)
 	}
 	for {
+		if err := c.checkInput(ctx, cmd.Identity); err != nil {
+			return nil, 0, err
+		}
 		cmd.Type = c.Types.CurrentDigest(cmd.Type)
 		newer := cmd.V3 || cmd.Turn != 0
 		if newer && !c.supportsV3() {

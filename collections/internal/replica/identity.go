@@ -71,8 +71,8 @@ type Identity struct {
 	// Step replaces Sequence. It needs Format7, and excludes After, Item and Batch.
 	Step *StepMark
 
-	// Call belongs to the sender, and is not encoded.
-	Call any
+	// Call and Input belong to the sender, and are not encoded.
+	Call, Input any
 }
 
 // Fields implements [wirefmt.Message]. It covers what a lookup needs, which earlier releases can read unless Item, Batch or
