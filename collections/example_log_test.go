@@ -72,7 +72,7 @@ func ExampleWorkers_RunPool() {
 }
 
 // The first attempt fails after its write, and the second attempt does not repeat that write.
-func ExampleLogJob_ExactlyOnce() {
+func ExampleStep_workerGroup() {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	net, fastBootstrap := exampleNode("example exactly once")
@@ -82,7 +82,7 @@ func ExampleLogJob_ExactlyOnce() {
 	must(fills.Append(ctx, 5))
 
 	check(fills.Workers("settlement").RunPool(ctx, collections.Pool{Workers: 8}, func(ctx context.Context, job *collections.LogJob[int]) error {
-		fee, err := fees.Add(job.ExactlyOnce(ctx, "fee"), "total", job.Item().Value)
+		fee, err := fees.Add(collections.Step(ctx, "fee"), "total", job.Item().Value)
 		if err != nil {
 			return err
 		}
@@ -118,7 +118,7 @@ func ExampleLog_fileToLog() {
 	// 3 c
 }
 
-// The first run fails before its commit. The second run has a larger batch, and appends only the output of the new line.
+// The first run fails before its commit. The second run receives both lines, but appends only the output of the new line.
 func ExampleLog_logToLog() {
 	ctx := context.Background()
 	net, fastBootstrap := exampleNode("example log to log")
@@ -131,7 +131,7 @@ func ExampleLog_logToLog() {
 		for _, line := range batch {
 			output = append(output, strings.Fields(line.Value)...)
 		}
-		_, err := words.Append(collections.WithBatch(ctx, "split", batch), output...)
+		_, err := words.Append(collections.Step(ctx, "words"), output...)
 		return err
 	}
 	for _, line := range []string{"to be", "or not"} {
@@ -172,7 +172,7 @@ func ExampleLog_logToMap() {
 		for _, visit := range batch {
 			pages[visit.Value]++
 		}
-		_, err := counts.Apply(collections.WithBatch(ctx, "count", batch), collections.MapWrite[string, int]{Add: pages})
+		_, err := counts.Apply(collections.Step(ctx, "count"), collections.MapWrite[string, int]{Add: pages})
 		return err
 	}
 	for range 2 {
@@ -182,37 +182,63 @@ func ExampleLog_logToMap() {
 	// Output: 4 true
 }
 
+// position identifies an item of a log. Time is in Unix milliseconds.
+type position struct {
+	Time   int64
+	Offset uint64
+}
+
+// before orders by time first, because a log that was restored or recreated uses its offsets again.
+func (p position) before(q position) bool {
+	return p.Time < q.Time || p.Time == q.Time && p.Offset < q.Offset
+}
+
+type deposit struct {
+	At     position
+	Amount int
+}
+
 // ledger is a state machine that turns deposits into balances.
 type ledger struct {
 	balance int
-	// last is the offset of the latest deposit, and output holds the balance after each deposit that may be uncommitted.
-	last   uint64
-	output map[uint64]int
+	// last is the position of the latest deposit, and output holds the balance after each deposit that may be uncommitted.
+	last   position
+	output map[position]int
 }
 
-// deposits is a batch of amounts, which have the offsets from First on.
-type deposits struct {
-	First   uint64
-	Amounts []int
-}
+func newLedger() *ledger { return &ledger{output: make(map[position]int)} }
 
-func newLedger() *ledger { return &ledger{output: make(map[uint64]int)} }
-
-func (*ledger) Signature() id.ID     { return id.Of("ledger v1") }
+func (*ledger) Signature() id.ID     { return id.Of("ledger v2") }
 func (*ledger) Query(struct{}) []int { return nil }
 
-// Apply applies each offset once. It repeats the output that a crashed reader may not have appended.
-func (l *ledger) Apply(_ groups.ApplyContext, d deposits) (output []int) {
-	maps.DeleteFunc(l.output, func(offset uint64, _ int) bool { return offset < d.First })
-	for i, amount := range d.Amounts {
-		offset := d.First + uint64(i)
-		if offset > l.last {
-			l.balance += amount
-			l.last, l.output[offset] = offset, l.balance
+// Apply applies each deposit once. It repeats the output that a crashed reader may not have appended.
+func (l *ledger) Apply(_ groups.ApplyContext, batch []deposit) (output []int) {
+	maps.DeleteFunc(l.output, func(at position, _ int) bool { return len(batch) > 0 && at.before(batch[0].At) })
+	for _, d := range batch {
+		if l.last.before(d.At) {
+			l.balance += d.Amount
+			l.last, l.output[d.At] = d.At, l.balance
 		}
-		output = append(output, l.output[offset])
+		if balance, ok := l.output[d.At]; ok {
+			output = append(output, balance)
+		}
 	}
 	return output
+}
+
+// bookDeposits returns the handler that passes deposits to a ledger and appends its output.
+func bookDeposits(engine *groups.Group[[]deposit, struct{}, []int], balances *collections.Log[int]) func(context.Context, []collections.Item[int]) error {
+	return func(ctx context.Context, batch []collections.Item[int]) error {
+		var deposits []deposit
+		for _, item := range batch {
+			deposits = append(deposits, deposit{position{item.Time.UnixMilli(), item.Offset}, item.Value})
+		}
+		output, err := engine.Execute(ctx, deposits)
+		if err == nil {
+			_, err = balances.Append(collections.Step(ctx, "balances"), output.Value...)
+		}
+		return err
+	}
 }
 
 func ExampleLog_logToStateMachineToLog() {
@@ -224,17 +250,7 @@ func ExampleLog_logToStateMachineToLog() {
 	engine := must(groups.Join(net, groups.KeyFrom("a long secret"), newLedger,
 		groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond})))
 
-	book := func(ctx context.Context, batch []collections.Item[int]) error {
-		d := deposits{First: batch[0].Offset}
-		for _, item := range batch {
-			d.Amounts = append(d.Amounts, item.Value)
-		}
-		output, err := engine.Execute(ctx, d)
-		if err == nil {
-			_, err = balances.Append(collections.WithBatch(ctx, "ledger", batch), output.Value...)
-		}
-		return err
-	}
+	book := bookDeposits(engine, balances)
 	runUntilCrash(amounts.Cursor("ledger"), must(amounts.Append(ctx, 10, 5)).Last, book)
 	runUntilCrash(amounts.Cursor("ledger"), must(amounts.Append(ctx, 1)).Last, book)
 	printLog(balances)

@@ -9,7 +9,8 @@ import (
 
 func TestExampleMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		batches := []deposits{{1, []int{5, 7}}, {1, []int{5, 7, 2}}, {4, []int{1}}}
+		all := []deposit{{position{1, 1}, 5}, {position{1, 2}, 7}, {position{2, 3}, 2}, {position{3, 1}, 1}}
+		batches := [][]deposit{all[:2], all[:3], all[3:]}
 		if err := machinetest.Check(newLedger, batches, nil); err != nil {
 			t.Error(err)
 		}

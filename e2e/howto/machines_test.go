@@ -32,11 +32,11 @@ var machineChecks = map[string][]string{
 		{"a", 1, 0, 1, 600}, {"b", 1, 0, 2, 600}, {"a", 1, 1, 2, 5}, {"b", 2, -1, 99, 5}}, []struct{}{{}}`},
 	"examples/counter/main.go":  {counterArguments},
 	"examples/election/main.go": {`newStateless, []struct{}{{}}, []struct{}{{}}`},
-	"examples/orderbook/book.go": {`newBook, []command{
-		{1, []Order{{"ann", true, 10, 5}, {"bob", true, 11, 5}}},
-		{3, []Order{{"eve", false, 10, 7}}},
-		{3, []Order{{"eve", false, 10, 7}, {"eve", false, 9, 7}}},
-		{5, []Order{{"ann", true, 12, 4}}}}, []struct{}{{}}`},
+	"examples/orderbook/book.go": {`newBook, [][]input{
+		{{position{1, 1}, Order{"ann", true, 10, 5}}, {position{1, 2}, Order{"bob", true, 11, 5}}},
+		{{position{2, 3}, Order{"eve", false, 10, 7}}},
+		{{position{2, 3}, Order{"eve", false, 10, 7}}, {position{2, 4}, Order{"eve", false, 9, 7}}},
+		{{position{3, 1}, Order{"ann", true, 12, 4}}}}, []struct{}{{}}`},
 	"examples/statemachine/main.go": {counterArguments},
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"io"
-	"maps"
 	"slices"
 
 	"github.com/mosaik-go/mosaik/groups"
@@ -25,22 +24,39 @@ type Fill struct {
 	Price, Amount int64
 }
 
-// command places a batch of orders, which have the offsets from First on in the log of orders.
-type command struct {
-	First  uint64
-	Orders []Order
+// position identifies an item of the log of orders. Time is in Unix milliseconds.
+type position struct {
+	Time   int64
+	Offset uint64
+}
+
+// compare orders by time first, because a log that was restored or recreated uses its offsets again.
+func (p position) compare(q position) int {
+	return cmp.Or(cmp.Compare(p.Time, q.Time), cmp.Compare(p.Offset, q.Offset))
+}
+
+// input is an order with its position.
+type input struct {
+	At    position
+	Order Order
+}
+
+// output holds the fills of the order at a position.
+type output struct {
+	At    position
+	Fills []Fill
 }
 
 // book is the state machine of the matching engine.
 type book struct {
-	Bids, Asks []Order           // resting orders, by price-time priority
-	Last       uint64            // offset of the latest order
-	Recent     map[uint64][]Fill // fills of the uncommitted orders, which a matcher that takes over needs again
+	Bids, Asks []Order  // resting orders, by price-time priority
+	Last       position // position of the latest order
+	Recent     []output // fills of the uncommitted orders, which a matcher that takes over needs again
 }
 
-func newBook() *book { return &book{Recent: make(map[uint64][]Fill)} }
+func newBook() *book { return new(book) }
 
-func (*book) Signature() id.ID            { return id.Of("example order book v3") }
+func (*book) Signature() id.ID            { return id.Of("example order book v4") }
 func (*book) Query(struct{}) []Fill       { return nil }
 func (b *book) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(b) }
 
@@ -50,14 +66,16 @@ func (b *book) Snapshot() (groups.View, error) {
 }
 
 // Apply implements groups.Machine. It places each order once, and returns the fills of the whole batch.
-func (b *book) Apply(_ groups.ApplyContext, c command) (fills []Fill) {
-	maps.DeleteFunc(b.Recent, func(offset uint64, _ []Fill) bool { return offset < c.First })
-	for i, o := range c.Orders {
-		offset := c.First + uint64(i)
-		if offset > b.Last {
-			b.Last, b.Recent[offset] = offset, b.place(o)
+func (b *book) Apply(_ groups.ApplyContext, batch []input) (fills []Fill) {
+	b.Recent = slices.DeleteFunc(b.Recent, func(o output) bool { return len(batch) > 0 && o.At.compare(batch[0].At) < 0 })
+	for _, in := range batch {
+		if in.At.compare(b.Last) > 0 {
+			b.Last, b.Recent = in.At, append(b.Recent, output{in.At, b.place(in.Order)})
 		}
-		fills = append(fills, b.Recent[offset]...)
+		i, found := slices.BinarySearchFunc(b.Recent, in.At, func(o output, at position) int { return o.At.compare(at) })
+		if found {
+			fills = append(fills, b.Recent[i].Fills...)
+		}
 	}
 	return fills
 }

@@ -32,13 +32,13 @@ func serve(ctx context.Context, net *mosaik.Network) error {
 		return err
 	}
 	return in.Cursor("matcher").Run(ctx, func(ctx context.Context, batch []collections.Item[Order]) error {
-		c := command{First: batch[0].Offset}
+		var inputs []input
 		for _, item := range batch {
-			c.Orders = append(c.Orders, item.Value)
+			inputs = append(inputs, input{position{item.Time.UnixMilli(), item.Offset}, item.Value})
 		}
-		result, err := engine.Execute(ctx, c)
+		result, err := engine.Execute(ctx, inputs)
 		if err == nil && len(result.Value) > 0 {
-			_, err = out.Append(collections.WithBatch(ctx, "matcher", batch), result.Value...)
+			_, err = out.Append(collections.Step(ctx, "fills"), result.Value...)
 		}
 		return err
 	})
@@ -58,7 +58,7 @@ func settle(ctx context.Context, net *mosaik.Network) error {
 			changes[f.Buyer] -= f.Price * f.Amount
 			changes[f.Seller] += f.Price * f.Amount
 		}
-		_, err := accounts.Apply(collections.WithBatch(ctx, "settlement", batch), collections.MapWrite[string, int64]{Add: changes})
+		_, err := accounts.Apply(collections.Step(ctx, "transfer"), collections.MapWrite[string, int64]{Add: changes})
 		return err
 	})
 }

@@ -3,8 +3,8 @@
 //	go run ./examples/workers
 //
 // The parent process hosts the queue and enqueues the jobs. Each worker runs a pool of four handlers. The jobs of the
-// killed worker are retried when their leases expire, so a job can run twice. The workers therefore record results with
-// PutIfAbsent, which makes the effect idempotent. A keyed lock keeps two jobs of one customer from running at once.
+// killed worker are retried when their leases expire, so a job can run twice. The workers therefore count each invoice in
+// a step, which happens once per job. A keyed lock keeps two jobs of one customer from running at once.
 package main
 
 import (
@@ -32,8 +32,8 @@ type invoice struct {
 // shop holds the collections that all processes share.
 type shop struct {
 	invoices *jobs.Queue[invoice]
-	// charged maps each invoice number to the worker that charged it.
-	charged *collections.Map[int, string]
+	// charged counts the invoices that each worker has charged.
+	charged *collections.Map[string, int]
 	// customers has one lock per customer.
 	customers *collections.KeyedLock
 }
@@ -68,7 +68,7 @@ func openShop(net *mosaik.Network) (s shop, err error) {
 	alone := collections.ExpectMembers(1)
 	var errs [3]error
 	s.invoices, errs[0] = jobs.Open[invoice](net, "invoices", alone)
-	s.charged, errs[1] = collections.NewMap[int, string](net, "charged", alone)
+	s.charged, errs[1] = collections.NewMap[string, int](net, "charged", alone)
 	s.customers, errs[2] = collections.NewKeyedLock(net, "customers", alone)
 	return s, errors.Join(errs[:]...)
 }
@@ -82,7 +82,7 @@ func runWorker(ctx context.Context, network, name string) error {
 	defer net.Close()
 	// Workers come and go, so they are clients, which have neither a replica nor a vote.
 	invoices, queueErr := jobs.Connect[invoice](net, "invoices")
-	charged, mapErr := collections.NewMapClient[int, string](net, "charged")
+	charged, mapErr := collections.NewMapClient[string, int](net, "charged")
 	customers, lockErr := collections.NewKeyedLockClient(net, "customers", collections.LeaseTime(lease))
 	if err := errors.Join(queueErr, mapErr, lockErr); err != nil {
 		return err
@@ -105,7 +105,7 @@ func runWorker(ctx context.Context, network, name string) error {
 		}
 		defer held.Release(ctx)
 		time.Sleep(50 * time.Millisecond) // simulates the payment
-		_, err = charged.PutIfAbsent(ctx, job.Value().Number, name)
+		_, err = charged.Add(collections.Step(ctx, "charge"), name, 1)
 		return err
 	})
 }
@@ -154,7 +154,7 @@ func runParent(ctx context.Context, out io.Writer) error {
 			return err
 		}
 	}
-	if err := waitUntil(ctx, func() bool { return s.jobsByWorker()[workerNames[0]] >= 5 || s.charged.Len() == jobCount }); err != nil {
+	if err := waitUntil(ctx, func() bool { return s.jobsOf(workerNames[0]) >= 5 || s.jobsOf(workerNames...) == jobCount }); err != nil {
 		return err
 	}
 	workers[0].Process.Kill()
@@ -168,19 +168,20 @@ func runParent(ctx context.Context, out io.Writer) error {
 	}
 
 	for _, name := range workerNames {
-		fmt.Fprintf(out, "%s did %d jobs\n", name, s.jobsByWorker()[name])
+		fmt.Fprintf(out, "%s did %d jobs\n", name, s.jobsOf(name))
 	}
 	fmt.Fprintf(out, "%s was killed during %d jobs, which others repeated: %d of %d are done\n",
-		workerNames[0], stats.FailedAttempts, s.charged.Len(), jobCount)
+		workerNames[0], stats.FailedAttempts, s.jobsOf(workerNames...), jobCount)
 	return nil
 }
 
-func (s shop) jobsByWorker() map[string]int {
-	counts := make(map[string]int)
-	for name := range s.charged.Values() {
-		counts[name]++
+// jobsOf returns the number of invoices that the given workers have charged.
+func (s shop) jobsOf(workers ...string) (total int) {
+	for _, name := range workers {
+		n, _ := s.charged.Get(name)
+		total += n
 	}
-	return counts
+	return total
 }
 
 // waitUntil polls a condition until it holds or ctx is done.
