@@ -69,6 +69,7 @@ func (c *Cell[T]) CompareAndClear(ctx context.Context, old T) (Outcome[T], error
 }
 
 // Update sets the value to the result of a function, as [Map.Update] does for a key.
+// A write to another collection inside change is not part of the update.
 func (c *Cell[T]) Update(ctx context.Context, change func(value T, ok bool) (T, bool)) (Outcome[T], error) {
 	return update(ctx, c.handle, nil, change)
 }

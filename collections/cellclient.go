@@ -62,7 +62,7 @@ func (c *CellClient[T]) CompareAndClear(ctx context.Context, old T) (Outcome[T],
 	return c.writer.CompareAndClear(ctx, old)
 }
 
-// Update is [Cell.Update].
+// Update is [Cell.Update]. A write to another collection inside change is not part of the update.
 func (c *CellClient[T]) Update(ctx context.Context, change func(value T, ok bool) (T, bool)) (Outcome[T], error) {
 	return c.writer.Update(ctx, change)
 }

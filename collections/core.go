@@ -160,7 +160,7 @@ type Outcome[T any] struct {
 	Evicted bool
 
 	// Duplicate reports that the write was not applied, because an earlier attempt with the same identity was; see
-	// [WithIdempotencyKey], [WithSequence] and [LogJob.ExactlyOnce]. That attempt may be one that a client has made for this call.
+	// [Step], [WithIdempotencyKey] and [WithSequence]. That attempt may be one that a client has made for this call.
 	Duplicate bool
 }
 

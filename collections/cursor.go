@@ -101,15 +101,16 @@ func (c cursorOps) ReleaseLease(ctx context.Context, token LeaseToken) error {
 // It commits each batch after handle has returned nil. A batch has the items that are available, up to [BatchSize] and about 1 MiB;
 // Run never waits to fill it. The handler may keep or modify the slice.
 //
-// Items are processed at least once, and may come in other batches the next time. Use [WithBatch] to write their output exactly
-// once. The handler's error decides what happens next:
+// Items are processed at least once. Use [Step] to write their output exactly once. A batch that has made a step is repeated with
+// the same items, and other items may come in other batches the next time. The handler's error decides what happens next:
 //   - After an outage of a collection or a group, such as groups.ErrOffline, [ErrOutcomeUnknown] or [ErrDiskFull], Run logs a
 //     warning and repeats the batch with backoff.
-//   - After [ErrBatchOverlap] or groups.ErrTooLarge, Run splits the batch in half and continues with the first half.
+//   - After [ErrBatchOverlap] or groups.ErrTooLarge, Run splits the batch in half and continues with the first half. It returns the
+//     error instead if a step may have an outcome for the batch.
 //   - Run returns any other error, and does not commit the batch.
 //
-// If a second write with [WithBatch] for the same items was rejected, Run returns that error without a commit, whatever the
-// handler returns.
+// After [ErrStepReused], or if a second write with [WithBatch] for the same items was rejected, Run returns that error without a
+// commit, whatever the handler returns.
 //
 // The handler's context is canceled when ctx is done, and with the cause [ErrLost] when another reader may take over. Run then
 // ignores the handler's error. It waits while the log is offline. After a takeover, a Seek or a Delete, it waits for the cursor

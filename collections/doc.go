@@ -72,7 +72,8 @@
 //
 // Constructors do not wait for other nodes, but a write waits until the collection is online. The error of a failed write
 // wraps [ErrNotApplied] if the write had no effect, and [ErrOutcomeUnknown] if it may have been applied. To make a
-// repetition safe in the second case, give the write an identity with [WithIdempotencyKey] or [WithSequence].
+// repetition safe in the second case, give the write an identity: [Step] in a handler, and [WithIdempotencyKey] or
+// [WithSequence] in a producer.
 //
 // # Reads
 //
@@ -87,7 +88,7 @@
 //
 // [PriorityQueue.Enqueue] adds a [JobSpec], and [PriorityQueue.RunPool] runs a handler for each [Job] with the settings
 // of a [Pool]. A job whose handler fails is retried according to the queue's [JobPolicy]; a handler can also return
-// [Permanent] or [Snooze]. A job runs again if its worker crashes, so handlers must be idempotent.
+// [Permanent] or [Snooze]. A job runs again if its worker crashes, so give each write of a handler a [Step].
 //
 // [PriorityQueue.SetSchedule] stores a schedule, for which the queue itself enqueues a job at each tick. Use
 // [PriorityQueue.RunPeriodic] only if your program must compute the job for each tick.

@@ -58,7 +58,7 @@ func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 
 // WithSequence returns a context with which a write or a transaction takes effect at most once, without a time limit.
 // The collection accepts each sequence number of a source once, in any order. Use it for a producer that numbers its input,
-// such as the lines of a file. The handler of [Cursor.Run] uses [WithBatch] instead, and workers use [LogJob.ExactlyOnce].
+// such as the lines of a file. Handlers use [Step] instead.
 //
 // A write whose number was already accepted has no effect, returns no error and sets Outcome.Duplicate. If that number is the
 // source's highest, the write returns the first outcome. Otherwise only Version and Duplicate are meaningful. A write that
@@ -87,7 +87,7 @@ func DetectDuplicate(ctx context.Context) (_ context.Context, duplicate func() b
 	return context.WithValue(ctx, engine.DuplicateKey{}, detected), detected.Load
 }
 
-// Source describes a source of sequence numbers; see [WithSequence] and [LogJob.ExactlyOnce].
+// Source describes a source of sequence numbers, or the consumer whose handlers make steps; see [WithSequence] and [Step].
 type Source struct {
 	// Name is the name of the source. If the collection has not stored the name, it is "#" followed by a hash.
 	Name string

@@ -169,6 +169,8 @@ func (m *Map[K, V]) CompareAndDelete(ctx context.Context, key K, old V) (Outcome
 // whether the key exists. It returns the new value and true, or false to remove the key. If another write changes the
 // key concurrently, Update calls the function again, so the function must have no side effects and must not update the
 // same key. The entry keeps its expiry. The outcome holds the last result of the function.
+//
+// A write to another collection inside change is not part of the update; see [Map.Tx].
 func (m *Map[K, V]) Update(ctx context.Context, key K, change func(value V, ok bool) (V, bool)) (Outcome[V], error) {
 	return update(ctx, m.handle, &key, change)
 }

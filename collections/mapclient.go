@@ -128,7 +128,7 @@ func (m *MapClient[K, V]) CompareAndDelete(ctx context.Context, key K, old V) (O
 	return m.writer.CompareAndDelete(ctx, key, old)
 }
 
-// Update is [Map.Update].
+// Update is [Map.Update]. A write to another collection inside change is not part of the update.
 func (m *MapClient[K, V]) Update(ctx context.Context, key K, change func(value V, ok bool) (V, bool)) (Outcome[V], error) {
 	return m.writer.Update(ctx, key, change)
 }

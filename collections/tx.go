@@ -18,6 +18,9 @@ type Tx[K comparable, V any] struct{ m *Map[K, V] }
 // no side effects. If do returns an error, nothing is written, and Tx returns an error that wraps it and
 // [ErrNotApplied]. The entries that a transaction reads and writes are limited to 1 MiB together.
 //
+// A write to another collection inside do is not part of the transaction. It takes effect immediately, also if the
+// transaction fails, and again with each call of do. To change two collections, use a [Step] for each in a handler.
+//
 //	_, err := accounts.Tx(ctx, func(tx *collections.Tx[string, int]) error {
 //		a, _ := tx.Get("alice")
 //		b, _ := tx.Get("bob")
@@ -62,7 +65,8 @@ func (tx *Tx[K, V]) Delete(key K) {
 // do receives. This check covers only the innermost transaction: the context of a nested transaction on another
 // collection does not detect such writes.
 //
-// do may be called several times, so it must have no side effects.
+// do may be called several times, so it must have no side effects. A write to another collection inside do is not part
+// of the transaction, even if it uses the context that do receives; see [Map.Tx].
 func (s *Set[T]) Tx(ctx context.Context, do func(ctx context.Context, tx *Set[T]) error) (Version, error) {
 	return s.local.Transact(ctx, func(ctx context.Context, c member.Handle, jobs jobqueue.Queue) error {
 		return do(ctx, &Set[T]{SetReader[T]{replicaHandle(c, jobs)}})
@@ -70,7 +74,7 @@ func (s *Set[T]) Tx(ctx context.Context, do func(ctx context.Context, tx *Set[T]
 }
 
 // Tx runs do as an optimistic transaction over several elements, like [Set.Tx]. Any concurrent change of the list
-// causes a retry.
+// causes a retry. A write to another collection inside do is not part of the transaction.
 //
 //	_, err := jobs.Tx(ctx, func(ctx context.Context, tx *collections.Vec[string]) error {
 //		job, err := tx.PopFront(ctx)
@@ -87,7 +91,7 @@ func (v *Vec[T]) Tx(ctx context.Context, do func(ctx context.Context, tx *Vec[T]
 }
 
 // Tx runs do as an optimistic transaction over several entries, like [Set.Tx]. Any concurrent change of the queue
-// causes a retry.
+// causes a retry. A write to another collection inside do is not part of the transaction.
 func (q *PriorityQueue[P, K, V]) Tx(ctx context.Context, do func(ctx context.Context, tx *PriorityQueue[P, K, V]) error) (Version, error) {
 	return q.local.Transact(ctx, func(ctx context.Context, c member.Handle, jobs jobqueue.Queue) error {
 		return do(ctx, &PriorityQueue[P, K, V]{PriorityQueueReader[P, K, V]{replicaHandle(c, jobs)}})

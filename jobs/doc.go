@@ -6,7 +6,8 @@
 //		return charge(ctx, job.Value())
 //	})
 //
-// Each job runs at least once, so handlers must be idempotent.
+// Each job runs at least once. Use [collections.Step] to make a write to a collection happen once, and [Job.ID] as the
+// idempotency key for an external API.
 //
 // A [Queue] is a [collections.PriorityQueue] with integer priorities and string keys, and returns the errors of package
 // collections. The HTTP API, its Python and JavaScript clients, the mosaik command and the dashboard use the same queue
