@@ -15,6 +15,16 @@ import (
 	"github.com/mosaik-go/mosaik/jobs"
 )
 
+// signUp gives a free name the initial credit, and then enqueues its welcome mail.
+func signUp(ctx context.Context, credits *collections.MapClient[string, int], mails *jobs.Queue[string], name string) error {
+	created, err := credits.PutIfAbsent(collections.Step(ctx, "account"), name, 100)
+	if err != nil || !created.OK {
+		return err
+	}
+	_, err = mails.Enqueue(collections.Step(ctx, "mail"), name)
+	return err
+}
+
 // throttle returns nil at most limit times per second and customer, and otherwise snoozes the job.
 func throttle(ctx context.Context, counts *collections.MapClient[string, int], customer string, limit int) error {
 	window := time.Now().Truncate(time.Second)
@@ -53,8 +63,8 @@ func collect(ctx context.Context, outputs *collections.MapClient[string, int], b
 // The manual shows the recipes as they are tested here.
 func TestManualShowsRecipes(t *testing.T) {
 	manual := string(must(os.ReadFile("../docs/job-recipes.md")))
-	recipes := regexp.MustCompile(`(?ms)^// (throttle|savePart|collect) .*?^}`).FindAllString(string(must(os.ReadFile("recipes_test.go"))), -1)
-	if len(recipes) != 3 {
+	recipes := regexp.MustCompile(`(?ms)^// (signUp|throttle|savePart|collect) .*?^}`).FindAllString(string(must(os.ReadFile("recipes_test.go"))), -1)
+	if len(recipes) != 4 {
 		t.Fatalf("found %d recipes", len(recipes))
 	}
 	for _, recipe := range recipes {
@@ -131,6 +141,32 @@ func TestFanIn(t *testing.T) {
 		}
 		if _, err := collect(ctx, outputs, "report 2", 2, time.Now().Add(-2*time.Hour)); err == nil || !strings.Contains(err.Error(), "only 1 of 2") {
 			t.Errorf("an incomplete batch returned %v", err)
+		}
+	})
+}
+
+// Each new name gets one mail, although attempts fail between the writes and after the mail was sent.
+func TestChangeMapAndEnqueue(t *testing.T) {
+	withCluster(t, func(t *testing.T, c cluster) {
+		ctx, credits := t.Context(), c.openMap()
+		mails := must(jobs.Open[string](c.Node(0), "mails", collections.ExpectMembers(1)))
+		closed := must(jobs.Connect[string](c.Node(1), "mails"))
+		check(closed.Close())
+		must(c.client.EnqueueAll(ctx, jobs.New("ann"), jobs.New("bob"), jobs.New("ann")))
+		startPool(t, mails, 1, func(context.Context, *jobs.Job[string]) error { return nil })
+		startPool(t, c.client, 2, func(ctx context.Context, job *jobs.Job[string]) error {
+			switch job.Attempt() {
+			case 1:
+				return signUp(ctx, credits, closed, job.Value())
+			case 2:
+				return errors.Join(signUp(ctx, credits, mails, job.Value()), errors.New("the worker has failed after its writes"))
+			default:
+				return signUp(ctx, credits, mails, job.Value())
+			}
+		})
+		c.awaitFinished(ctx, 3, 0)
+		if s := must(mails.Stats(ctx)); s.Completed != 2 || s.Ready+s.Taken > 0 {
+			t.Errorf("want two completed mails, got %+v", s)
 		}
 	})
 }
