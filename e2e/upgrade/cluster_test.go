@@ -91,6 +91,7 @@ func checkOut(t *testing.T, r release) string {
 	err := errors.Join(
 		os.RemoveAll(source),
 		os.CopyFS(server, os.DirFS(filepath.Join("testdata", "server"))),
+		os.Remove(filepath.Join(server, "step.go")), // no release has Step
 		runIn(build.Root(), "git", "archive", "-o", archive, commits[r]),
 		runIn(source, "tar", "-xf", archive),
 	)

@@ -1,5 +1,5 @@
 // Command server opens a queue and a lock. It reads commands from stdin and writes one line for each: "ok" with the
-// result, or an error. This file compiles with v0.3; current.go adds the commands that need a later release.
+// result, or an error. This file compiles with v0.3; the other files add the commands that need a later release.
 package main
 
 import (
