@@ -275,4 +275,6 @@ const (
 	CodeDeadLettersDropped Code = "dead-letters-dropped"
 	// CodeHandlerOverdue means that a handler in a worker pool of the node is still running after its timeout.
 	CodeHandlerOverdue Code = "handler-overdue"
+	// CodeOnlyDuplicates means that all writes of a cursor's reader on the node to some collection have been duplicates.
+	CodeOnlyDuplicates Code = "only-duplicates"
 )

@@ -373,6 +373,10 @@ var advice = map[status.Code]Advice{
 	status.CodeHandlerOverdue: {
 		Action: "The node's log names the jobs. Make the handler return when its context is done, and restart the program to release them.",
 	},
+	status.CodeOnlyDuplicates: {
+		Action: "This is expected after a crash or a seek. To rebuild the target, delete the source in it and seek again. " +
+			"If two stages share the source, give each its own name.",
+	},
 	status.CodeDeadLettersDropped: {
 		Action: `Retry or purge dead letters earlier, or raise the limit with "mosaik queue policy --max-failed".`,
 	},
@@ -433,4 +437,5 @@ var notes = map[status.Code]Note{
 	status.CodeSourcesNearLimit:     {OtherKind, Warn, "{group} is close to its limit of sources"},
 	status.CodeDeadLettersDropped:   {OtherKind, Info, "{group} has dropped dead letters"},
 	status.CodeHandlerOverdue:       {OtherKind, Warn, "{who} has job handlers that ignore their timeout"},
+	status.CodeOnlyDuplicates:       {OtherKind, Info, "{who} has a stage whose writes are all duplicates"},
 }
