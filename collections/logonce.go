@@ -17,11 +17,17 @@ import (
 // The write may be to any collection, and may be a transaction or a batch of up to 1 MiB. A step has 1 to 256 bytes and covers one
 // write to each collection, so a second write to the same collection needs another step. A repetition has no effect and sets
 // Outcome.Duplicate; its Value may be zero. A conditional write uses up its step only if its condition holds, and a repetition then
-// has OK set.
+// has OK set. A handler that uses an outcome or branches on a condition therefore needs [Step].
+//
+// Within one call of a pool's handler, a different write with a step that is used up fails with [ErrStepReused], and so does the
+// attempt. Functions, TTLs, delays and the keys of jobs that are not unique are not compared.
 //
 // Handlers may skip items and finish in any order, and a dead letter may be retried at any time. The collection has a [Source]
 // named "log/group/step", and each write tells it which items the group has finished, so that it needs memory only for the others.
-// A write for a finished item, as after a Seek or a restore of the log, is therefore either recognized or fails with [ErrSequenceForgotten].
+// A repetition for a finished item, as after a Seek or a restore of the log, is therefore either recognized or fails with
+// [ErrSequenceForgotten]. A write that was skipped or whose condition was false is not a repetition, and may then take effect.
+//
+// The write fails with [ErrLost] if the log and the collection were restored after the item was delivered.
 func (j *LogJob[T]) ExactlyOnce(ctx context.Context, step string) context.Context {
 	return eventlog.WithJob(ctx, step, j.held, j.item.Time)
 }
@@ -51,11 +57,13 @@ var ErrBatchOverlap = fault.ErrBatchOverlap
 // [ErrBatchOverlap]. A conditional write uses up the numbers only if its condition holds.
 //
 // A source covers one write to each collection. Within one call of the handler, a second write for any of the same items fails
-// with [ErrNotApplied] and ends Run, unless the first has failed. Use one write for the batch, another source name, or a batch of
-// one item for each write. Outside of a handler, such a write is a duplicate.
+// with [ErrNotApplied] and ends Run, unless the first has failed. The first write still counts for all of its items, so their
+// missing output needs another source name. Outside of a handler, such a write is a duplicate.
 //
 // A source belongs to one input log. If that log has given an accepted offset to a later item, as after a restore, the write fails
-// with [ErrHistoryChanged].
+// with [ErrHistoryChanged]. A duplicate fails with [ErrNotApplied] and ends Run if this node made the source's latest write for
+// another log. If all writes of a reader are duplicates, the node logs a warning and has a note with the code only-duplicates.
+// The write fails with [ErrLost] if the log and the collection were restored after a cursor delivered the items.
 //
 // The write fails with [ErrNotApplied] if items is empty.
 func WithBatch[T any](ctx context.Context, source string, items []Item[T]) context.Context {

@@ -32,7 +32,7 @@ func splitBatches(k Kind, ops []replica.Op, id *WriteID) (batches []batch) {
 	switch {
 	case id == nil || len(ops) == 0:
 	case id.Mode == replica.BySource && id.call == nil: // a sequence number identifies one command
-		return []batch{{ops, id.Identity(nil, 0)}}
+		return []batch{{ops, id.Identity(&replica.Command{Do: ops}, 0)}}
 	default:
 		if k.Rows == replica.KindTable { // a repetition may iterate over a Go map in another order
 			slices.SortStableFunc(ops, func(a, b replica.Op) int { return cmp.Compare(a.Key, b.Key) })

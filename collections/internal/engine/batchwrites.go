@@ -19,8 +19,9 @@ import (
 // BatchWrites tracks the writes with WithBatch during a call of the handler of Cursor.Run. A collection cannot tell a second
 // write for the same items from a repetition, and would drop it as a duplicate. It is safe for concurrent use.
 type BatchWrites struct {
-	// Input is constant once the reader has its cursor.
-	Input Input
+	// Input and Reader are constant once the reader has its cursor.
+	Input  Input
+	Reader replica.CursorRef
 
 	mu sync.Mutex
 	// reserved holds the writes that are in flight or have succeeded. It is nil between the calls of the handler.
@@ -76,7 +77,9 @@ func reserveBatch(ctx context.Context, c *Collection, o *replica.Identity) (rele
 	for _, other := range reserved[target] {
 		if other.Batch.First <= o.Sequence && o.Batch.First <= other.Sequence {
 			w.err = fault.Rejected(fmt.Errorf("the handler has already written to %q with the source %q for these items; "+
-				"use one write for the batch, another source name, or a batch of one item for each write", c.Name, o.Name))
+				"the first write counts for all offsets from %d to %d, so this source will skip them even in a corrected handler: "+
+				"write their missing output with another source name, and use one write for each later batch",
+				c.Name, o.Name, other.Batch.First, other.Sequence))
 			return nil, w.err
 		}
 	}

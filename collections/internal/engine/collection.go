@@ -147,7 +147,7 @@ func (c *Collection) Apply(ctx context.Context, cmd replica.Command) (res *excha
 		err = c.EnsureDeclared(ctx)
 	}
 	if err == nil {
-		res, version, err = executeReserved(ctx, c, cmd)
+		res, version, err = executeChecked(ctx, c, cmd)
 	} else {
 		res = new(exchange.Reply)
 	}

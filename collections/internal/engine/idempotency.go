@@ -123,6 +123,9 @@ func (id *WriteID) Identity(request *replica.Command, part uint64) *replica.Iden
 	}
 	o := &replica.Identity{Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.Name, part), Sequence: id.Sequence, Tentative: id.tentative, Batch: id.batch}
 	o.Input = &id.Input
+	if id.Input.Uses != nil && part == 0 {
+		id.Input.digest, id.Input.conditional = looseDigest(request), len(request.If) > 0
+	}
 	switch {
 	case id.Mode == replica.BySource && part == 0:
 		o.Name, o.After, o.Item = id.Name, id.after, id.Item
@@ -184,6 +187,9 @@ func (c *Collection) Recorded(ctx context.Context, o *replica.Identity, consiste
 	}
 	done(true, nil)
 	_, err = reserveBatch(ctx, c, o)
+	if err == nil {
+		err = checkAccepted(ctx, c, o, x.Result, 0)
+	}
 	return x.Result, err
 }
 

@@ -18,6 +18,11 @@ type Input struct {
 	Source *Collection
 	// History is the replica.History.Number of the delivery, or zero if it is unknown.
 	History uint64
+
+	// Uses is set for a write with LogJob.ExactlyOnce, which has its own Input. digest and conditional then describe its request.
+	Uses        *StepUses
+	digest      uint64
+	conditional bool
 }
 
 // confirmation states that a source was still in a history after a restore of the target.

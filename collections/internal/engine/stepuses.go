@@ -17,10 +17,14 @@ import (
 type StepUses struct {
 	mu     sync.Mutex
 	byName map[string]*stepUse
-	ended  bool
+	// itemWrites holds the first accepted write of each ExactlyOnce step between Begin and End. conditionHeld is set once a
+	// conditional write with ExactlyOnce was applied.
+	itemWrites    map[sourceKey]*Input
+	conditionHeld bool
+	begun, ended  bool
 	// mayHaveOutcome is set once a step has not been rejected as one for a batch that must be split.
 	mayHaveOutcome bool
-	// err is the error of the first reuse.
+	// err is the error of a reuse.
 	err error
 }
 
@@ -89,12 +93,21 @@ func useStep(c *Collection, o *replica.Identity) (done func(decided bool, err er
 	}, nil
 }
 
+const reuseAdvice = "keep that name for the first write, and give each further write its own"
+
 func (call *stepCall) reuseError() error {
-	advice := "keep that name for the first write, and give each further write its own"
+	advice := reuseAdvice
 	if call.batch {
 		advice = "its first write counts for the whole batch, so a corrected handler must write the rest of this batch with other names"
 	}
 	return sentinel.Invalid(fmt.Errorf("collections: %w: %q; %s", fault.ErrStepReused, call.name, advice))
+}
+
+// Begin must be called before the handler of a worker starts. Outside of a handler, a second write with ExactlyOnce is a duplicate.
+func (s *StepUses) Begin() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.begun = true
 }
 
 // End must be called when the handler has returned. Later steps fail. It returns the result of Err.

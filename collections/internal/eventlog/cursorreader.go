@@ -156,7 +156,7 @@ func holdCursor(ctx context.Context, c *cursor, read readFunc) error {
 	switch {
 	case err == nil:
 		r.ref, r.pinned = g.ref, g.pinned
-		r.writes.Input = engine.Input{Source: l.coll, History: g.ref.History}
+		r.writes.Reader, r.writes.Input = g.ref, engine.Input{Source: l.coll, History: g.ref.History}
 		err = runReader(ctx, r, g, read)
 	case maybeGranted:
 		r.release(ctx)

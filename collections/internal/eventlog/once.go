@@ -68,7 +68,11 @@ func withItem(ctx context.Context, step string, identify func(context.Context) (
 func WithJob(ctx context.Context, step string, j jobqueue.Job, itemTime time.Time) context.Context {
 	return withItem(ctx, step, func(ctx context.Context) (*claimedItem, error) {
 		log, claim := j.(*jobqueue.ClaimedJob).Collection(), j.Claim()
-		return identifyItem(ctx, log, replica.JobRef{Key: claim.Row.Key, Token: claim.Token}, claim.History, itemTime.UnixNano())
+		item, err := identifyItem(ctx, log, replica.JobRef{Key: claim.Row.Key, Token: claim.Token}, claim.History, itemTime.UnixNano())
+		if err == nil {
+			item.input.Uses = &j.Attempt().Steps
+		}
+		return item, err
 	})
 }
 

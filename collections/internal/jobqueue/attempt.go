@@ -55,6 +55,7 @@ func (j *ClaimedJob) RunHandler(ctx context.Context, timeout time.Duration, hand
 	if keeper := startLeaseKeeper(j, cancel); keeper == nil {
 		a.err = fault.ErrLost
 	} else {
+		j.attempt.Steps.Begin()
 		err := callHandler(j.attempt.Context(handlerCtx), handler)
 		reused := j.attempt.Steps.End()
 		a.err = withReuse(err, reused)
