@@ -100,15 +100,20 @@ func write[V any](ctx context.Context, h *handle, r engine.Request) (Outcome[V],
 func writeIf[V any](ctx context.Context, h *handle, old any, r engine.Request, written V) (Outcome[V], error) {
 	var value V
 	out, err := h.core.WriteIf(ctx, old, r, &value)
-	if out.OK {
-		value = written
+	return conditionalOutcome(ctx, out, value, written), err
+}
+
+// conditionalOutcome returns the outcome of a write with a condition. The retry of a step receives the value of the first attempt.
+func conditionalOutcome[V any](ctx context.Context, out engine.Outcome, received, written V) Outcome[V] {
+	if !out.OK || out.Duplicate && engine.IsStep(ctx) {
+		return withValue(out, received)
 	}
-	return withValue(out, value), err
+	return withValue(out, written)
 }
 
 // writeKeys applies an action to the rows with the given keys.
 func writeKeys[K any](ctx context.Context, h *handle, act replica.Action, keys []K) (Outcome[int], error) {
-	return counted(h.core.WriteMany(ctx, func(yield func(engine.Request) bool) {
+	return counted(h.core.WriteMany(ctx, act, func(yield func(engine.Request) bool) {
 		for i := range keys {
 			if !yield(engine.Request{Act: act, Key: &keys[i]}) {
 				return

@@ -128,7 +128,7 @@ func (m *Map[K, V]) PutIfAbsent(ctx context.Context, key K, value V, opts ...Put
 // error, it counts the completed batches.
 func (m *Map[K, V]) PutAll(ctx context.Context, entries iter.Seq2[K, V], opts ...PutOption) (Outcome[int], error) {
 	ttl := ttlOf(opts)
-	return counted(m.core.WriteMany(ctx, func(yield func(engine.Request) bool) {
+	return counted(m.core.WriteMany(ctx, replica.Put, func(yield func(engine.Request) bool) {
 		for key, value := range entries {
 			if !yield(engine.Request{Act: replica.Put, Key: &key, Value: &value, TTL: ttl}) {
 				return

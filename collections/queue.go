@@ -160,7 +160,7 @@ func (q *PriorityQueue[P, K, V]) push(ctx context.Context, r engine.Request) (Ou
 // is set if a full [Bounded] queue had no room for some entry. If all entries of the queue are taken or failed jobs,
 // PushAll also fails with [ErrQueueFull].
 func (q *PriorityQueue[P, K, V]) PushAll(ctx context.Context, entries ...Entry[P, K, V]) (Outcome[int], error) {
-	return counted(q.core.WriteMany(ctx, func(yield func(engine.Request) bool) {
+	return counted(q.core.WriteMany(ctx, replica.Push, func(yield func(engine.Request) bool) {
 		for i := range entries {
 			e := &entries[i]
 			if !yield(engine.Request{Act: replica.Push, Priority: &e.Priority, Key: &e.Key, Value: &e.Value}) {

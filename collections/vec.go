@@ -119,7 +119,7 @@ func (v *Vec[T]) Set(ctx context.Context, i int, x T) (Outcome[T], error) {
 // Extend appends elements in order and in batches, like [Map.PutAll]. Elements of other writers may be inserted between
 // two batches. Outcome.Value is the number of added elements.
 func (v *Vec[T]) Extend(ctx context.Context, elements ...T) (Outcome[int], error) {
-	return counted(v.core.WriteMany(ctx, func(yield func(engine.Request) bool) {
+	return counted(v.core.WriteMany(ctx, replica.Insert, func(yield func(engine.Request) bool) {
 		for i := range elements {
 			if !yield(engine.Request{Act: replica.Insert, Index: replica.Last, Value: &elements[i]}) {
 				return

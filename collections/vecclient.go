@@ -71,10 +71,7 @@ func (v *VecClient[T]) CompareAndRemove(ctx context.Context, i int, old T) (Outc
 func (v *VecClient[T]) writeIf(ctx context.Context, old T, r engine.Request, written T) (Outcome[T], error) {
 	var value T
 	out, err := v.core.WriteAtIf(ctx, &old, r, &value)
-	if out.OK {
-		value = written
-	}
-	return withValue(out, value), err
+	return conditionalOutcome(ctx, out, value, written), err
 }
 
 // Watch returns the changes after a version; see [MapClient.Watch]. They have the position in At and no Key.

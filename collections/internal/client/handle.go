@@ -92,6 +92,7 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 		return engine.Outcome{}, err
 	}
 	identity := id.Identity(&replica.Command{If: []replica.Check{{Value: &expected}}, Do: []replica.Op{op}}, 0)
+	isStep := engine.IsStep(ctx)
 	if identity != nil {
 		identity.Tentative = true
 	}
@@ -102,7 +103,13 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 		}
 		cmd := cl.Command(op)
 		cmd.Since, cmd.History, cmd.V3, cmd.Identity = x.Since, x.History, true, identity
-		if !x.Found || !cl.Types.Equals(x.Type, x.Row.Value.Data, string(expected)) {
+		switch matches := x.Found && cl.Types.Equals(x.Type, x.Row.Value.Data, string(expected)); {
+		case isStep:
+			identity.Echo = matches && op.Act == replica.Replace
+			if !matches {
+				cmd.Do = []replica.Op{replica.ListOp(replica.Peek, r.Index, "")}
+			}
+		case !matches:
 			if engine.IdentifiesItem(ctx) {
 				if first, err := cl.Recorded(ctx, identity, groups.Strong); err != nil || first != nil {
 					engine.NoteDuplicate(ctx, identity)
@@ -118,6 +125,9 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 			return engine.Outcome{Version: x.Version}, nil
 		}
 		if res, version, err := cl.Apply(ctx, cmd); err != nil || !res.Conflicted() {
+			if isStep {
+				cl.DecodeResult(res, value)
+			}
 			out := engine.OutcomeOf(res, version)
 			out.OK = out.OK || out.Duplicate && engine.IdentifiesItem(ctx)
 			return out, err

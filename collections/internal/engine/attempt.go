@@ -120,6 +120,12 @@ func WithStep(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, WriteIDKey{}, &step{a, name})
 }
 
+// IsStep reports whether ctx is the result of Step.
+func IsStep(ctx context.Context) bool {
+	_, ok := ctx.Value(WriteIDKey{}).(*step)
+	return ok
+}
+
 var errNoHandler = errors.New("a step needs the context of a running handler of a job queue, a worker group or Cursor.Run")
 
 // CheckStepName fails if the name of a step is empty or too long.

@@ -106,7 +106,7 @@ type Handle interface {
 	WriteAll(ctx context.Context, conditions []Condition, requests []Request, failedKey any) (Outcome, error)
 
 	// WriteMany executes operations in batches. Outcome.Value is the number of added or removed rows.
-	WriteMany(context.Context, iter.Seq[Request]) (Outcome, error)
+	WriteMany(context.Context, replica.Action, iter.Seq[Request]) (Outcome, error)
 
 	// Count executes an operation. Outcome.Value is the number of changed rows.
 	Count(context.Context, Request) (Outcome, error)

@@ -30,7 +30,7 @@ type batch struct {
 func splitBatches(k Kind, ops []replica.Op, id *WriteID) (batches []batch) {
 	var first *replica.Identity
 	switch {
-	case id == nil || len(ops) == 0:
+	case id == nil || len(ops) == 0 && id.step == nil: // an empty step has an outcome too
 	case id.Mode == replica.BySource && id.call == nil: // a sequence number identifies one command
 		return []batch{{ops, id.Identity(&replica.Command{Do: ops}, 0)}}
 	default:
@@ -72,8 +72,8 @@ func fitsCommand(digest uint64, op replica.Op) bool {
 	return err == nil && len(encoded) <= groups.MaxCallBytes
 }
 
-// WriteMany implements Handle. If a request cannot be encoded, nothing is written.
-func (c *Collection) WriteMany(ctx context.Context, all iter.Seq[Request]) (Outcome, error) {
+// WriteMany implements Handle. All requests have the action act. If a request cannot be encoded, nothing is written.
+func (c *Collection) WriteMany(ctx context.Context, act replica.Action, all iter.Seq[Request]) (Outcome, error) {
 	if err := c.PrepareWrite(ctx); err != nil {
 		return Outcome{}, err
 	}
@@ -85,12 +85,12 @@ func (c *Collection) WriteMany(ctx context.Context, all iter.Seq[Request]) (Outc
 		}
 		ops = append(ops, op)
 	}
-	return c.writeBatches(ctx, ops)
+	return c.writeBatches(ctx, ops, act == replica.Delete || act == replica.RetryJob)
 }
 
-// writeBatches executes operations in batches. Outcome.Value is the number of rows that the completed batches removed
-// or retried, and otherwise added. If an operation is too large for a command, nothing is written.
-func (c *Collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcome, error) {
+// writeBatches executes operations in batches. Outcome.Value is the number of rows that the completed batches added or,
+// with countChanged, changed. If an operation is too large for a command, nothing is written.
+func (c *Collection) writeBatches(ctx context.Context, ops []replica.Op, countChanged bool) (Outcome, error) {
 	id, err := c.WriteID(ctx)
 	if err != nil {
 		return Outcome{}, err
@@ -105,7 +105,7 @@ func (c *Collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcom
 	for _, b := range batches {
 		var a *exchange.Reply
 		var v groups.Index
-		if act := b.ops[0].Act; act == replica.Push || act == replica.Schedule {
+		if len(b.ops) > 0 && (b.ops[0].Act == replica.Push || b.ops[0].Act == replica.Schedule) {
 			var full bool
 			if a, full, v, err = c.Backend.PushAll(ctx, replica.Command{Do: b.ops, Identity: b.identity}); full && err == nil {
 				evicted, err = true, c.Reject(fault.ErrQueueFull)
@@ -118,7 +118,7 @@ func (c *Collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcom
 		if err != nil {
 			break
 		}
-		if act := b.ops[0].Act; act == replica.Delete || act == replica.RetryJob {
+		if countChanged {
 			sum += a.Count
 		} else {
 			sum += a.Added

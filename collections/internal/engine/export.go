@@ -125,7 +125,7 @@ func (c *Collection) ImportLines(ctx context.Context, r io.Reader) (Outcome, err
 	if err != nil {
 		return Outcome{}, fmt.Errorf("collections: import into %s %q: %w: %w", c.Kind.Name, c.Name, groups.ErrNotApplied, sentinel.Nested(err, groups.ErrNotApplied))
 	}
-	return c.writeBatches(ctx, ops)
+	return c.writeBatches(ctx, ops, false)
 }
 
 // parseExport reads an export and returns the operations that add its elements.

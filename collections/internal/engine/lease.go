@@ -70,7 +70,7 @@ func Acquire(ctx context.Context, semaphore chan<- struct{}) error {
 
 // LeaseIdentity returns the Identity for the attempts to take a job or to acquire a key, or nil if ctx has no identity.
 func LeaseIdentity(ctx context.Context, act replica.Action, key replica.Text) (*replica.Identity, error) {
-	if _, isStep := ctx.Value(WriteIDKey{}).(*step); isStep {
+	if IsStep(ctx) {
 		return nil, fault.Rejected(errors.New("a step cannot acquire a lease, because a retry may come after its expiry"))
 	}
 	id, err := WriteIDOf(ctx)

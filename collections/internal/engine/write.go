@@ -92,7 +92,7 @@ func (c *Collection) WriteIf(ctx context.Context, old any, r Request, value any)
 	if err != nil {
 		return Outcome{}, err
 	}
-	if res.Problem != replica.None {
+	if res.Problem != replica.None || res.Replayed && IsStep(ctx) {
 		c.DecodeResult(res, value)
 	}
 	out := OutcomeOf(res, version)
@@ -125,12 +125,12 @@ func (c *Collection) ApplyIf(ctx context.Context, old any, r Request) (*exchange
 	}
 	cmd := c.Command(op)
 	cmd.If = []replica.Check{check}
-	return c.applyChecked(ctx, cmd)
+	return c.applyChecked(ctx, cmd, op.Act != replica.Delete && !op.Act.Pushes())
 }
 
 // applyChecked executes a write with checks. If a check fails only because of the form of the stored value, it repeats the
-// command; see adjustExpected.
-func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
+// command; see adjustExpected. echo makes the written value the outcome of a step, whose retry may have another value.
+func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, echo bool) (*exchange.Reply, groups.Index, error) {
 	id, err := c.WriteID(ctx)
 	if err != nil {
 		return new(exchange.Reply), 0, err
@@ -138,6 +138,7 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command) (*ex
 	cmd.Identity = id.Identity(&cmd, 0)
 	if cmd.Identity != nil && cmd.Identity.Item == nil && cmd.Identity.Batch == nil { // such a failure must not be recorded
 		cmd.Identity.Tentative = !c.Backend.ValuesHaveOneForm()
+		cmd.Identity.Echo = echo && cmd.Identity.Step != nil
 	}
 	for given := cmd.Do; ; {
 		res, version, err := c.Apply(ctx, cmd)
@@ -302,7 +303,7 @@ func (c *Collection) WriteAll(ctx context.Context, conditions []Condition, reque
 		}
 		cmd.If = append(cmd.If, check)
 	}
-	res, version, err := c.applyChecked(ctx, cmd)
+	res, version, err := c.applyChecked(ctx, cmd, false)
 	if err == nil {
 		err = c.sumError(res.Problem)
 	}

@@ -121,10 +121,10 @@ func (w jobWriter) enqueueJobs(ctx context.Context, jobs []Request, announce fun
 		}
 	}
 	ops, err := w.appendEnqueues(nil, jobs)
-	if err != nil || len(ops) == 0 {
+	if err != nil || len(ops) == 0 && !engine.IsStep(ctx) {
 		return engine.CountOutcome(0, w.Collection.Backend.Version(), false), err
 	}
-	if w.Collection.Local.HasFormat(replica.FormatManaged) && ops[0].TTL == 0 {
+	if w.Collection.Local.HasFormat(replica.FormatManaged) && len(ops) > 0 && ops[0].TTL == 0 {
 		announce(len(ops))
 	}
 	res, version, err := w.Collection.ApplyIdentified(ctx, w.Collection.Command(ops...))

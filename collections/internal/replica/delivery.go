@@ -10,6 +10,7 @@ import (
 const (
 	NumberJobs Action = 84 // makes a queue keep its jobNumbers
 	PinBatch   Action = 85 // see Delivery.PrepareOp
+	Peek       Action = 86 // returns an element of a list without setting OK, as the outcome of a failed comparison
 )
 
 // Delivery describes how a handler has received its [Unit].

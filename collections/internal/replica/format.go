@@ -105,7 +105,7 @@ func (r *Replica) raiseFormat(f Format) {
 
 // NeededFormat returns the format without which the command cannot be executed.
 func (c *Command) NeededFormat() Format {
-	if (c.Identity != nil && c.Identity.Step != nil) || (len(c.Do) > 0 && (c.Do[0].Act == NumberJobs || c.Do[0].Act == PinBatch)) {
+	if (c.Identity != nil && c.Identity.Step != nil) || (len(c.Do) > 0 && NumberJobs <= c.Do[0].Act && c.Do[0].Act <= Peek) {
 		return Format7
 	}
 	if c.hasFormat6QueueOp() || c.needsLogFormat6() {

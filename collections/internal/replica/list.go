@@ -56,6 +56,10 @@ func (l *List) apply(r *Replica, op *operation, typ uint16, res *Result) {
 		if at < n {
 			l.replace(r, int(at), r.preserveFields("", l.values.Get(int(at)), Value{op.value, typ}), res)
 		}
+	case Peek:
+		if at < n && r.format >= Format7 {
+			res.Value = l.values.Get(int(at))
+		}
 	case Swap:
 		if at >= n || op.otherIndex() >= n {
 			return
