@@ -41,6 +41,14 @@ func FuzzExchange(f *testing.F) {
 			add(engine.KindQueue, exchange.Methods[number]())
 		}
 	}
+	for _, k := range kinds {
+		for _, d := range []replica.Delivery{{Claim: replica.JobRef{Key: replica.JobKey("w", 1), Token: 1}}, {Cursor: replica.CursorRef{Name: "c"}}} {
+			add(k, &exchange.ReadStepMark{Delivery: d})
+			add(k, write(d.PrepareOp()))
+		}
+	}
+	step := replica.Identity{Mode: replica.BySource, Name: "c", Step: &replica.StepMark{Finished: []replica.Range{{First: 1, Last: 2}}}}
+	add(engine.KindMap, &exchange.ReadRecorded{Identity: step})
 	f.Fuzz(func(t *testing.T, kindIndex uint8, request, response []byte) {
 		synctest.Test(t, func(t *testing.T) { // a request may have a deadline, so time must not pass while it is encoded
 			var first, second exchange.RequestMessage

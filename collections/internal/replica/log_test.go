@@ -319,7 +319,7 @@ func TestLogIgnoresOffsetsOfOtherHistories(t *testing.T) {
 
 // No operation makes a replica panic, or write a snapshot that it cannot restore.
 func FuzzLogOps(f *testing.F) {
-	for act := Append; act <= SetKeepUnread; act++ {
+	for act := Append; act <= Peek; act++ {
 		f.Add(uint8(act), "w", "\x01a\x05b", uint64(1<<63), int64(-1))
 		f.Add(uint8(act), "w", strings.Repeat("\x00", ProofSize), uint64(2), int64(1<<63-1))
 	}

@@ -395,6 +395,9 @@ func FuzzRestore(f *testing.F) {
 		r.Apply(LogPosition{6, 6}, new(NewCommand(typ, ClaimOp("w", 100, 0), EnqueueOp(Op{Key: "2", To: "r"}, false, 0))))
 		f.Add([]byte(snapshotOf(f, r)))
 	}
+	for _, snapshot := range format7Snapshots(f) {
+		f.Add([]byte(snapshot))
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for kind := KindTable; kind <= KindKeyedLock; kind++ {
 			r := New(kind)

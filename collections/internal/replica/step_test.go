@@ -1,0 +1,226 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+)
+
+// stepCommand returns a Put of the key "k" as a step of the consumer "c".
+func stepCommand(typ uint64, m StepMark, name string, value Text) *Command {
+	c := NewCommand(typ, Op{Act: Put, Key: "k", Value: value})
+	c.Format, c.Identity = Format7, &Identity{Mode: BySource, ID: NewRecordID(BySource, name, 0), Name: "c", Step: &m}
+	return &c
+}
+
+func (d *dedupTest) applyStep(m StepMark, value Text) Result {
+	return d.Apply(LogPosition{d.Applied().Version + 1, int64(d.now)}, stepCommand(d.typ, m, "s", value))
+}
+
+func jobMark(n uint64, finished ...Range) StepMark {
+	return StepMark{Unit: Unit{Range: Range{n, n}}, Finished: finished}
+}
+
+// format7Snapshots returns snapshots with the outcomes of steps, and with the numbers of jobs.
+func format7Snapshots(t testing.TB) (all []string) {
+	for _, kind := range []Kind{KindTable, KindQueue} {
+		r, typ := newDeclared(kind, 0)
+		for n := uint64(2); n < 5; n++ {
+			c := stepCommand(typ, jobMark(n, Range{3, 3}), "s", "v")
+			c.Do = append(c.Do, Op{Act: NumberJobs}, Op{Act: Push, Key: Text(fmt.Sprint(n % 2)), To: "p"})
+			r.Apply(LogPosition{n, int64(n)}, c)
+		}
+		all = append(all, snapshotOf(t, r))
+	}
+	return all
+}
+
+func TestStepVerdicts(t *testing.T) {
+	const restored = 1 << 32
+	// mark describes the elements from first to last, which were added and delivered at a time.
+	mark := func(first, last uint64, time int64, history uint64, finished ...Range) StepMark {
+		return StepMark{Unit: Unit{Range{first, last}, time, time}, Batch: true, Time: time, History: history, Finished: finished}
+	}
+	recreated, straddling := mark(1, 4, 10, 0), mark(1, 4, 30, restored)
+	recreated.Created, straddling.Unit.FirstTime = 5, 10
+	for name, c := range map[string]struct {
+		mark StepMark
+		want string
+	}{
+		"unfinished":                   {mark(5, 8, 20, 0), "duplicate"},
+		"new":                          {mark(9, 9, 20, 0), "applied"},
+		"finished":                     {mark(1, 4, 10, 0), "finished"},
+		"part of a finished batch":     {mark(2, 2, 10, 0), "finished"},
+		"part of the latest batch":     {mark(6, 7, 20, 0), "finished"},
+		"two batches":                  {mark(4, 5, 20, 0), "overlap"},
+		"old and new items":            {mark(8, 9, 20, 0), "overlap"},
+		"restored and unfinished":      {mark(5, 8, 20, restored), "duplicate"},
+		"restored and finished":        {mark(1, 4, 10, restored), "finished"},
+		"reused finished numbers":      {mark(1, 4, 30, restored), "applied"},
+		"reused unfinished numbers":    {mark(5, 8, 30, restored), "applied"},
+		"restored and reused numbers":  {straddling, "overlap"},
+		"recreated with the same time": {recreated, "applied"},
+	} {
+		d := newDedupTest()
+		d.applyStep(mark(1, 4, 10, 0), "")
+		d.applyStep(mark(5, 8, 20, 0, Range{0, 4}), "")
+		d.reload(t)
+		var cmd Command
+		encoded, _ := Codec().Append(nil, stepCommand(d.typ, c.mark, "s", ""))
+		if err := Codec().Decode(encoded, &cmd); err != nil {
+			t.Fatal(err)
+		}
+		res := d.Apply(LogPosition{Version: 9}, &cmd)
+		got := verdict(res)
+		if res.Problem == UnitFinished {
+			got = "finished"
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// A late step from before a restore must not remove the outcome of a new job that has the number of a finished one.
+func TestStepOfLostHistoryKeepsNewOutcomes(t *testing.T) {
+	d, reused := newDedupTest(), StepMark{Unit: Unit{Range{1, 1}, 30, 30}, Time: 30, History: 1 << 32}
+	d.applyStep(reused, "")
+	d.applyStep(jobMark(2, Range{1, 1}), "")
+	if res := d.applyStep(reused, ""); !res.Replayed {
+		t.Errorf("got %+v", res)
+	}
+}
+
+// checkFull expects that the target, in which job 2 has an outcome, takes job n but no further one until a job is finished.
+func (d *dedupTest) checkFull(t *testing.T, n uint64, value Text) {
+	t.Helper()
+	if res := d.applyStep(jobMark(n), value); res.Problem != None {
+		t.Fatalf("the last step has the problem %d", res.Problem)
+	}
+	res := d.applyStep(jobMark(n+1), "rejected")
+	if row, _ := d.Table().Get("k"); res.Problem != TooManySteps || row.Value.Data != string(value) {
+		t.Fatalf("the step past the limit has the problem %d and leaves %.10q", res.Problem, row.Value.Data)
+	}
+	if res := d.applyStep(jobMark(2), ""); !res.Replayed || res.Value.Data != string(value) {
+		t.Error("a retry does not get its outcome")
+	}
+	if res := d.applyStep(jobMark(n+1, Range{2, 2}), value); verdict(res) != "applied" {
+		t.Error("a finished job does not make room")
+	}
+}
+
+func TestStepOutcomeLimit(t *testing.T) {
+	tier.Need(t, tier.Long, "it stores a million outcomes")
+	d := newDedupTest()
+	for n := uint64(1); n < MaxStepOutcomes; n++ {
+		d.applyStep(jobMark(n), "v")
+	}
+	d.checkFull(t, MaxStepOutcomes, "v")
+}
+
+func TestStepByteLimit(t *testing.T) {
+	const size = 1 << 20
+	d, value := newDedupTest(), Text(strings.Repeat("v", size))
+	last := tier.Pick[uint64](3, 3, MaxStepBytes/size)
+	d.put(ByKey, "first", 0, string(value)) // the outcome of a Put has the previous value
+	d.dedup.steps.bytes = MaxStepBytes - int(last)*size
+	for n := uint64(1); n < last; n++ {
+		d.applyStep(jobMark(n), value)
+	}
+	d.checkFull(t, last, value)
+}
+
+// Under all operations and across snapshots, a job keeps its number, and the finished ranges hold exactly the jobs that are gone.
+func TestJobNumbersMatchModel(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		r, typ := newDeclared(KindQueue, uint64(rapid.SampledFrom([]int{0, 3}).Draw(rt, "capacity")))
+		start := rapid.IntRange(0, 10).Draw(rt, "start")
+		var claims []JobRef
+		units := make(map[string]Unit) // by the job's value
+		for i := range tier.Pick(40, 40, 200) {
+			at := LogPosition{uint64(i + 2), 1e15 + int64(i)*3e8}
+			c := NewCommand(typ, Op{Act: NumberJobs})
+			if i != start {
+				c = NewCommand(typ, drawQueueOps(rt, claims, at.Time, i > start && i%2 == 0)...)
+			}
+			if last := &c.Do[len(c.Do)-1]; last.Act.Pushes() {
+				last.Value = Text(fmt.Sprint(i))
+			}
+			c.Format = c.NeededFormat()
+			res := r.Apply(at, &c)
+			if c.Do[0].Act == Claim && res.OK {
+				claims = append(claims, JobRef{res.Key, res.Token})
+			}
+			if i%7 == 0 {
+				saved := snapshotOf(rt, r)
+				r = New(KindQueue)
+				if err := r.Restore(strings.NewReader(saved)); err != nil || snapshotOf(rt, r) != saved {
+					rt.Fatalf("the snapshot changed in a round trip: %v", err)
+				}
+			}
+			if i >= start {
+				checkJobNumbers(rt, r.Queue(), units)
+			}
+		}
+	})
+}
+
+// checkJobNumbers compares a queue with the units that its jobs have had, and adds those of new jobs.
+func checkJobNumbers(t *rapid.T, q *Queue, units map[string]Unit) {
+	present := make(map[string]bool)
+	for row := range q.all().ascend("") {
+		p := row.queueItem()
+		unit := Unit{Range: Range{First: q.numbers.of(&p)}, FirstTime: q.originOf(&p).EnqueuedAt}
+		if old, ok := units[p.Data]; ok && old != unit {
+			t.Fatalf("job %s has changed from %v to %v", p.Data, old, unit)
+		}
+		units[p.Data], present[p.Data] = unit, true
+	}
+	finished := q.numbers.finished(uint64(len(units)))
+	for job, u := range units {
+		if slices.ContainsFunc(finished, func(r Range) bool { return r.First <= u.First && u.First <= r.Last }) == present[job] {
+			t.Fatalf("job %s has the number %d, present is %v, and %v are finished", job, u.First, present[job], finished)
+		}
+	}
+	if q.numbers.unfinished.Len() != q.Len() || len(finished) > q.Len()+1 {
+		t.Fatalf("%d jobs have %d numbers and %d gaps", q.Len(), q.numbers.unfinished.Len(), len(finished))
+	}
+}
+
+// The furthest batch stays pinned across seeks and snapshots, until the cursor reaches it again.
+func TestPinnedBatches(t *testing.T) {
+	l, reader := newTestLog(t), CursorRef{Name: "c", Proof: strings.Repeat("p", ProofSize)}
+	l.append(make([]string, 9)...)
+	acquire := AcquireCursorOp(reader, "node", time.Minute, 1)
+	for _, c := range []struct {
+		position uint64
+		batch    Range
+		problem  Problem
+		want     PinnedBatches
+	}{
+		{6, Range{6, 10}, CheckFailed, PinnedBatches{}},
+		{6, Range{7, 8}, ClaimLost, PinnedBatches{}},
+		{6, Range{6, 8}, None, PinnedBatches{{6, 8}}},
+		{3, Range{3, 4}, None, PinnedBatches{{3, 4}, {6, 8}}},
+		{1, Range{1, 2}, None, PinnedBatches{{1, 2}, {6, 8}}},
+		{6, Range{6, 8}, None, PinnedBatches{{6, 8}}},
+		{9, Range{9, 9}, None, PinnedBatches{{9, 9}}},
+	} {
+		l.do(SeekOp(SeekCursor, "c", c.position, false))
+		l.do(acquire)
+		d := BatchDelivery(reader, Unit{Range: c.batch})
+		res := l.do(d.PrepareOp())
+		l.restore()
+		grant := l.do(acquire)
+		_, problem := d.Mark(l.replicas[1], 0)
+		if res.Problem != c.problem || grant.PinnedBatches() != c.want || (problem == None) != (c.problem == None) {
+			t.Errorf("%+v: got the problems %d and %d, and %v", c, res.Problem, problem, grant.PinnedBatches())
+		}
+	}
+}
