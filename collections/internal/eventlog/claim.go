@@ -302,7 +302,7 @@ func (w *itemClaims) claimBatch(ctx context.Context, batch []*claiming.Call[take
 			cl.ReleaseUntried(j.Ref(), 0)
 		}
 	}
-	w.poll.Ready = claims.More
+	w.poll.Ready = claims.More && len(claims.Jobs) > 0 // a lookahead from an earlier history never yields a job
 	return batch, len(claims.Jobs) > 0 || len(ahead.Keys) > 0 || claims.Lost > 0, err
 }
 
