@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/fingerprint"
 )
 
 // Handle is the untyped interface of a *Client; see engine.Handle.
@@ -115,7 +116,7 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 					engine.NoteDuplicate(ctx, identity)
 					return engine.Outcome{OK: err == nil, Version: x.Version, Duplicate: err == nil}, err
 				}
-			} else if identity != nil { // the repetitions must not write either, unless an earlier attempt has written
+			} else if identity != nil && !fingerprint.IsTentative(ctx) { // the repetitions must not write either, unless an earlier attempt has written
 				res, version, err := cl.Apply(ctx, replica.Command{Identity: identity})
 				if err != nil || res.OK {
 					return engine.OutcomeOf(res, version), err
@@ -124,7 +125,7 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 			cl.DecodeResult(new(x.Result()), value)
 			return engine.Outcome{Version: x.Version}, nil
 		}
-		if res, version, err := cl.Apply(ctx, cmd); err != nil || !res.Conflicted() {
+		if res, version, err := cl.Apply(ctx, cmd); err != nil || !res.Conflicted() || res.Replayed {
 			if isStep {
 				cl.DecodeResult(res, value)
 			}
