@@ -17,7 +17,7 @@ import (
 type clientHandle struct {
 	baseHandle
 	core client.Handle
-	// leases is set for a queue.
+	// leases is set for a queue and a log.
 	leases jobqueue.Leaser
 }
 

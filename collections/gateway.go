@@ -70,6 +70,11 @@ func (a *clientAdmin) Skip(ctx context.Context) (clientopt.Outcome, error) {
 	return clientopt.Outcome{Applied: out.OK, Value: string(value), Evicted: out.Evicted, Version: uint64(out.Version)}, err
 }
 
+// AttemptOf implements clientopt.StepSource.
+func (a *clientAdmin) AttemptOf(ctx context.Context, d clientopt.Delivery) (clientopt.Attempt, error) {
+	return a.leases.AttemptOf(ctx, d)
+}
+
 // ReadyJobs implements clientopt.JobBatcher.
 func (a *clientAdmin) ReadyJobs() int { return a.leases.ReadyCount() }
 

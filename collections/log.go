@@ -239,8 +239,9 @@ func openLogClient(net *mosaik.Network, name string, pair coding.Pair, opts []Op
 	if err != nil {
 		return nil, nil, err
 	}
-	h := clientHandleOf(cl, nil)
-	return &logHandle{h.baseHandle, eventlog.New(jobqueue.NewClientClaims(cl, o).Claimer, cl, o, newTrimmedError)}, h, nil
+	claims := jobqueue.NewClientClaims(cl, o)
+	h := clientHandleOf(cl, claims)
+	return &logHandle{h.baseHandle, eventlog.New(claims.Claimer, cl, o, newTrimmedError)}, h, nil
 }
 
 // Len returns the number of retained items.

@@ -19,16 +19,10 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 )
 
 var errCursorLost = fmt.Errorf("%w: the cursor has another reader, or was moved or deleted", fault.ErrLost)
-
-// cursorRefOf returns the reader that a credential from leasing.ForGrant identifies. The credential's number is the
-// replica.CursorRef.History, which the reader learns with the grant.
-func cursorRefOf(credential *leasing.Credential) replica.CursorRef {
-	proof := credential.Proof()
-	return replica.CursorRef{Name: credential.Key, Proof: string(proof[:]), History: credential.Number}
-}
 
 // cursorGrant is the result of acquiring a cursor.
 type cursorGrant struct {
@@ -49,7 +43,7 @@ func (c *cursor) acquire(ctx context.Context, credential *leasing.Credential, le
 	if c.invalid != nil {
 		return nil, c.invalid
 	}
-	l, g := c.log, &cursorGrant{ref: cursorRefOf(credential)}
+	l, g := c.log, &cursorGrant{ref: credential.CursorRef()}
 	waitCtx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for {
@@ -145,7 +139,7 @@ func (c *cursor) Tail(ctx context.Context, yield ItemFunc) {
 func holdCursor(ctx context.Context, c *cursor, read readFunc) error {
 	l := c.log
 	credential := leasing.ForGrant(l.coll.Local.Access.Group, c.name, nil)
-	r := &cursorReader{cursor: c, ref: cursorRefOf(credential), renewed: make(chan struct{}, 1)}
+	r := &cursorReader{cursor: c, ref: credential.CursorRef(), renewed: make(chan struct{}, 1)}
 	var g *cursorGrant
 	maybeGranted := false
 	err := l.persist(ctx, func() (err error) {
@@ -348,6 +342,9 @@ func (c *cursor) AcquireLease(ctx context.Context, lease, wait time.Duration) (C
 		return CursorLease{}, false, err
 	}
 	credential.Number = g.ref.History
+	for _, batch := range g.pinned {
+		clientopt.NotePinned(ctx, clientopt.Batch(batch))
+	}
 	from := logread.AtOffset(g.offset)
 	if g.estimated {
 		from = logread.AtTime(time.Time{}) // resolves to offset 1, like the position of the Seek
@@ -372,7 +369,7 @@ func (c *cursor) bearer(token string) (replica.CursorRef, error) {
 	if credential.Key != c.name {
 		return replica.CursorRef{}, fault.NotApplied(fault.ErrInvalidLeaseToken)
 	}
-	return cursorRefOf(credential), nil
+	return credential.CursorRef(), nil
 }
 
 // CursorLease mirrors the type of package collections, which documents the fields.

@@ -209,3 +209,23 @@ func (c *clientClaims) deliver(r *exchange.WriteResult, accept AcceptFunc) bool 
 	c.ReleaseUntried(claim, undecodableDelay)
 	return false
 }
+
+// AttemptOf implements Leaser.
+func (c *clientClaims) AttemptOf(ctx context.Context, d clientopt.Delivery) (clientopt.Attempt, error) {
+	credential, err := engine.ParseLeaseToken(d.Token)
+	if err != nil {
+		return nil, err
+	}
+	a, claim := &engine.Attempt{Source: c.Collection}, replica.JobRef{Key: credential.Key, Token: credential.Number}
+	switch {
+	case d.First != 0:
+		batch := replica.Unit{Range: replica.Range{First: d.First, Last: d.Last}, FirstTime: d.FirstTime.UnixNano(), LastTime: d.LastTime.UnixNano()}
+		a.Delivery = replica.BatchDelivery(credential.CursorRef(), batch)
+		return a, nil // the log compares the proof
+	case c.Collection.Kind == engine.KindLog:
+		a.Delivery = replica.ItemDelivery(claim, d.LastTime.UnixNano(), 0)
+	default:
+		a.Delivery.Claim = claim
+	}
+	return a, c.verifyJobLease(ctx, credential)
+}

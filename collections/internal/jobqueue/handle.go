@@ -67,6 +67,8 @@ type Leaser interface {
 	// RunBatch and ReadyCount implement clientopt.JobBatcher.
 	RunBatch(context.Context, clientopt.JobBatch, AcceptFunc) (done []clientopt.CompletionState, ready int, err error)
 	ReadyCount() int
+	// StepSource is the only part that also applies to a log.
+	clientopt.StepSource
 }
 
 // AcceptFunc receives a job that was claimed for the bearer of a token. It returns false if it cannot decode the entry.

@@ -100,3 +100,10 @@ func (l *Credential) Matches(proof []byte) bool {
 	want := l.Proof()
 	return subtle.ConstantTimeCompare(want[:], proof) == 1
 }
+
+// CursorRef returns the reader that a credential from [ForGrant] identifies. The credential's number is the
+// replica.CursorRef.History, which the reader learns with the grant.
+func (l *Credential) CursorRef() replica.CursorRef {
+	proof := l.Proof()
+	return replica.CursorRef{Name: l.Key, Proof: string(proof[:]), History: l.Number}
+}
