@@ -132,6 +132,9 @@ func (c *call) writeIfMatch(ctx context.Context, w *writeOp, etag string) (write
 		}
 		// A conflict must not use up the idempotency key, because the next value may match too.
 		o, err := w.ifEqual(fingerprint.Tentative(ctx), old)
+		if err == nil && o.Duplicate && c.isStep() { // The first attempt may have replaced another value.
+			break
+		}
 		o.Value = cmp.Or(w.reported, old)
 		if err != nil || o.OK {
 			return o, err

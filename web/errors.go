@@ -48,6 +48,8 @@ type problem struct {
 	SequenceForgotten bool `json:"sequence_forgotten,omitempty"`
 	// BatchOverlap is set if a collection has accepted only some offsets of a batch. The client must split the batch.
 	BatchOverlap bool `json:"batch_overlap,omitempty"`
+	// AlreadyFinished is set if the job, item or batch of a step was finished before, and its outcomes are gone.
+	AlreadyFinished bool `json:"already_finished,omitempty"`
 	// DiskFull is set if the write was rejected because disks are full. It succeeds again once there is space.
 	DiskFull bool `json:"disk_full,omitempty"`
 

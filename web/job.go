@@ -85,6 +85,7 @@ func jobRoutes() []*route {
 			}},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/snooze", summary: "Release or postpone a job without counting the attempt", serve: snoozeJob, access: scope.Consume, response: outcome{}, params: delay},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/extend", summary: "Extend the lease of a job", serve: extendJob, access: scope.Consume, response: outcome{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/stable-id", summary: stableIDSummary, serve: getStableID, access: scope.Consume, response: stableID{}, repeatable: true, params: wait},
 		{method: "POST", path: "api/queues/{name}/jobs/failed/retry", summary: "Make all dead letters ready; this makes the queue managed", serve: allJobsHandler((*jsonQueue).RetryFailed), response: outcome{}, params: wait},
 		{method: "POST", path: "api/queues/{name}/jobs/failed/purge", summary: "Remove all dead letters; this makes the queue managed", serve: allJobsHandler((*jsonQueue).PurgeFailed), response: outcome{}, params: wait},
 		{method: "GET", path: "api/queues/{name}/jobs/stats", summary: "Count the jobs in each state", serve: getJobStats, response: jobStats{}, params: read},

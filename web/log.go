@@ -194,7 +194,7 @@ func appendValues(ctx context.Context, c *call, values []collections.JSON) (coll
 		return span, err
 	}
 	p := preconditionFailed("", fmt.Sprintf("the log's next offset is %d, not %d", span.First, next))
-	p.Next, p.final = span.First, span.First > next // A shorter log may still reach the offset.
+	p.Next, p.final = span.First, span.First > next || c.isStep() // A shorter log may still reach the offset.
 	return span, p
 }
 

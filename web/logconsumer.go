@@ -56,6 +56,8 @@ type heldCursor struct {
 	Lease  int64                `json:"lease_ms"`
 	// ExtendWait is the recommended wait parameter of periodic renewals.
 	ExtendWait int64 `json:"extend_wait_ms"`
+	// Pinned holds the batches that the reader must process whole, because their steps may have outcomes.
+	Pinned []clientopt.Batch `json:"pinned,omitempty"`
 }
 
 // extendWait returns a wait that hardly shortens the time for a renewal. Readers renew three times per lease, so up to the
@@ -131,6 +133,7 @@ func workerRoutes() []*route {
 			}},
 		{method: "POST", path: group + "/jobs/{id}/snooze", summary: "Release or postpone a job without counting the attempt", serve: snoozeJob, response: outcome{}, params: delay},
 		{method: "POST", path: group + "/jobs/{id}/extend", summary: "Extend the lease of a job", serve: extendJob, response: outcome{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
+		{method: "POST", path: group + "/jobs/{id}/stable-id", summary: stableIDSummary, serve: getStableID, response: stableID{}, repeatable: true, params: []param{itemTimeParam, timeoutParam}},
 		{method: "GET", path: group + "/jobs/failed", summary: "List the dead letters", serve: listFailedItems, response: failedItems{}, neverStale: true,
 			params: []param{{"after", uint64Param, "Start after this offset. Pass the next field of the previous page."}, limitParam, timeoutParam}},
 		{method: "POST", path: group + "/jobs/failed/retry", summary: "Make one or all dead letters ready", serve: retryFailedItems, response: outcome{},
@@ -208,7 +211,8 @@ func showCursor(ctx context.Context, c *call) (response, error) {
 
 func acquireCursor(ctx context.Context, c *call) (response, error) {
 	cursor := c.cursor()
-	lease, ok, err := cursor.AcquireLease(ctx, c.params.lease(), c.params.wait())
+	var pinned []clientopt.Batch
+	lease, ok, err := cursor.AcquireLease(clientopt.CollectPinned(ctx, &pinned), c.params.lease(), c.params.wait())
 	switch {
 	case err != nil:
 		return response{}, err
@@ -217,7 +221,7 @@ func acquireCursor(ctx context.Context, c *call) (response, error) {
 	}
 	err = c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return cursor.ReleaseLease(ctx, lease.Token) })
 	leaseTime := c.params.lease()
-	return response{value: heldCursor{string(lease.Token), lease.From, lease.Offset, leaseTime.Milliseconds(), extendWait(leaseTime).Milliseconds()}}, err
+	return response{value: heldCursor{string(lease.Token), lease.From, lease.Offset, leaseTime.Milliseconds(), extendWait(leaseTime).Milliseconds(), pinned}}, err
 }
 
 // cursorResponse returns the response to an operation on the lease in the path.

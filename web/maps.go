@@ -17,7 +17,7 @@ type outcome struct {
 	OK      bool                `json:"ok"`
 	Version collections.Version `json:"version"`
 	Evicted bool                `json:"evicted,omitempty"` // a full queue did not keep the pushed entry
-	// Duplicate is set if an earlier write with the same item and step was applied instead.
+	// Duplicate is set if an earlier write with the same step was applied instead.
 	Duplicate bool `json:"duplicate,omitempty"`
 }
 
@@ -69,7 +69,7 @@ func mapRoutes() []*route {
 		{method: "GET", path: "api/maps/{name}/{key}", summary: "Read the value of a key", serve: getHandler[*jsonMap], response: anyValue{},
 			params: []param{strongParam, timeoutParam}},
 		{method: "PUT", path: "api/maps/{name}/{key}", summary: "Set the value of a key", serve: putEntry, request: anyValue{}, response: outcome{}, conditional: true,
-			params: []param{ttlParam, timeoutParam}},
+			params: []param{ttlParam, updateParam, timeoutParam}},
 		{method: "DELETE", path: "api/maps/{name}/{key}", summary: "Remove a key", serve: deleteEntry, response: outcome{}, conditional: true,
 			params: []param{timeoutParam}},
 		{method: "POST", path: "api/maps/{name}/{key}/add", summary: "Add the number in the request body to the value of a key", serve: addToEntry, request: numberValue{}, response: outcome{},
@@ -162,6 +162,9 @@ func putEntry(ctx context.Context, c *call) (response, error) {
 	key, value, err := c.keyAndValue(ctx)
 	if err != nil {
 		return response{}, err
+	}
+	if queryParam(c.params, updateParam.name, false) {
+		return updateEntry(ctx, c, key, value)
 	}
 	m, opts := handleOf[*jsonMap](c), c.putOptions()
 	return c.conditionalWrite(ctx, &writeOp{

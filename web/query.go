@@ -123,6 +123,11 @@ func queryParam[T any](q queryValues, name string, def T) T {
 	return def
 }
 
+// hasAny reports whether the request has one of the parameters.
+func (q queryValues) hasAny(params ...param) bool {
+	return slices.ContainsFunc(params, func(p param) bool { return q[p.name] != nil })
+}
+
 // wait returns how long the client wants to wait for a job or a lock.
 func (q queryValues) wait() time.Duration {
 	return min(queryParam(q, "wait", time.Duration(0)), maxTimeout)

@@ -115,7 +115,9 @@ type pushed struct {
 
 func pushNew(ctx context.Context, c *call) (response, error) {
 	key := rand.Text()
-	if c.keyed { // Every server must choose the same key.
+	if c.isStep() {
+		key = c.stepKey
+	} else if c.keyed { // Every server must choose the same key.
 		digest := digestOf(c)
 		sum := sha256.Sum256([]byte(cmp.Or(stableItemKey(c), string(digest[:])+c.idempotencyKey)))
 		key = base32.StdEncoding.EncodeToString(sum[:])[:len(key)]

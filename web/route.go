@@ -94,6 +94,7 @@ type call struct {
 	body       requestBody
 
 	idempotencyKey string // empty if the call has none or ignores it
+	stepKey        string // the default key of a job that a step pushes
 	dedup          dedupMode
 	keyed          bool // the collection stores the idempotency key, or another identity of the write
 	final          bool // every repetition of the request gets the same response
@@ -106,8 +107,11 @@ type call struct {
 
 // repeatable reports whether a write can be repeated at any server without an idempotency key.
 func (c *call) repeatable() bool {
-	return c.route.repeatable || c.params[sequenceParam.name] != nil || c.params[itemParam.name] != nil || c.params[firstOffsetParam.name] != nil
+	return c.route.repeatable || c.params.hasAny(sequenceParam, itemParam, firstOffsetParam, claimParam)
 }
+
+// isStep reports whether the write is a step of a handler.
+func (c *call) isStep() bool { return c.params.hasAny(claimParam) }
 
 // timeoutParam is accepted by every route that can block.
 var timeoutParam = param{"timeout", durationParam, "Timeout of the request. The default is 10s and the maximum is 5m."}

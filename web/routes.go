@@ -13,7 +13,7 @@ import (
 func routes() []*route {
 	return indexRoutes(slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(), backupRoutes(),
 		acceptingItems(slices.Concat(mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes())),
-		jobRoutes(), jobResultRoutes(), scheduleRoutes(), jobAdminRoutes(),
+		jobRoutes(), jobResultRoutes(), scheduleRoutes(), acceptingItems(jobAdminRoutes()),
 		lockRoutes(), logRoutes(), sourceRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes()))
 }
 

@@ -21,14 +21,14 @@ var (
 	previousParam = param{"previous", uint64Param, "Number of the source's previous append. If the log does not have it, the response is 409 with sequence_missing."}
 
 	itemParam = param{"item", stringParam, "The identity of an item that a worker group has delivered. The write takes effect once for that item and step, without a time limit. An Idempotency-Key is then ignored."}
-	stepParam = param{"step", stringParam, "Name of this write among the writes for the item."}
+	stepParam = param{"step", stringParam, "Name of this write among the writes for the job, item or batch."}
 
 	firstOffsetParam = param{"first_offset", uint64Param, "Offset of the first item of the batch whose output this write holds. The collection accepts each offset of the source once, without a time limit. If it has accepted only some, the response is 409 with batch_overlap. An Idempotency-Key is ignored."}
 	lastOffsetParam  = param{"last_offset", uint64Param, "Offset of the last item of that batch."}
 	lastTimeParam    = param{"last_time", stringParam, "Time of the last item of that batch. If the offset was accepted for an earlier item, the response is 409 with history_changed."}
 
-	// itemParams identify a write by the items of a log that have caused it.
-	itemParams = []param{itemParam, stepParam, sourceParam, firstOffsetParam, lastOffsetParam, lastTimeParam}
+	// itemParams identify a write by the job or the items that have caused it.
+	itemParams = []param{itemParam, stepParam, sourceParam, firstOffsetParam, lastOffsetParam, lastTimeParam, claimParam, firstTimeParam, itemTimeParam}
 )
 
 // acceptingItems adds itemParams to the writes among the routes, and returns the routes.
@@ -43,12 +43,16 @@ func acceptingItems(routes []*route) []*route {
 
 // identifyWrite returns ctx with the identity that the parameters of a call give to its write. It returns nil if they give none.
 func identifyWrite(ctx context.Context, c *call) (context.Context, error) {
-	has := func(p param) bool { return c.params[p.name] != nil }
+	has := c.params.hasAny
 	switch {
 	case !c.route.writes() || c.route.repeatable:
 		return nil, nil
+	case has(claimParam):
+		return identifyStep(ctx, c)
+	case has(firstTimeParam, itemTimeParam, updateParam):
+		return nil, invalidf(claimParam.name, "first_time, item_time and update require the parameter claim")
 	case has(firstOffsetParam) || has(lastOffsetParam) || has(lastTimeParam):
-		if slices.ContainsFunc([]param{itemParam, stepParam, sequenceParam, previousParam}, has) {
+		if has(itemParam, stepParam, sequenceParam, previousParam) {
 			return nil, invalidf(firstOffsetParam.name, "the parameters of a batch exclude item, step, sequence and previous")
 		}
 		return identifyBatch(ctx, c)
@@ -73,20 +77,45 @@ func identifyWrite(ctx context.Context, c *call) (context.Context, error) {
 
 // identifyBatch is identifyWrite for the output of a batch.
 func identifyBatch(ctx context.Context, c *call) (context.Context, error) {
-	first := collections.Item[collections.JSON]{Offset: queryParam(c.params, firstOffsetParam.name, uint64(0))}
-	last := collections.Item[collections.JSON]{Offset: queryParam(c.params, lastOffsetParam.name, uint64(0))}
-	if first.Offset == 0 || first.Offset > last.Offset {
-		return nil, invalidf(firstOffsetParam.name, "a batch requires a first_offset of at least 1, and a last_offset that is not lower")
+	var first, last collections.Item[collections.JSON]
+	var err error
+	first.Offset, last.Offset, err = c.params.batchOffsets()
+	if err == nil && c.params.hasAny(lastTimeParam) {
+		last.Time, err = c.params.time(lastTimeParam)
 	}
-	if text, ok := c.params[lastTimeParam.name].(string); ok {
-		var err error
-		last.Time, err = time.Parse(time.RFC3339Nano, strings.ReplaceAll(text, " ", "+")) // In a query, the plus of a time zone means a space.
-		if err != nil {
-			return nil, invalidf(lastTimeParam.name, "last_time must be a time in RFC 3339 format, not %.64q", text)
-		}
+	if err != nil {
+		return nil, err
 	}
 	source, err := sourceOf(c)
 	return collections.WithBatch(ctx, source, []collections.Item[collections.JSON]{first, last}), err
+}
+
+// batchOffsets returns the offsets of a batch, which are required.
+func (q queryValues) batchOffsets() (first, last uint64, err error) {
+	first, last = queryParam(q, firstOffsetParam.name, uint64(0)), queryParam(q, lastOffsetParam.name, uint64(0))
+	if first == 0 || first > last {
+		err = invalidf(firstOffsetParam.name, "a batch requires a first_offset of at least 1, and a last_offset that is not lower")
+	}
+	return first, last, err
+}
+
+// time returns the value of a required parameter that is a time.
+func (q queryValues) time(p param) (time.Time, error) {
+	text := queryParam(q, p.name, "")
+	t, err := time.Parse(time.RFC3339Nano, strings.ReplaceAll(text, " ", "+")) // In a query, the plus of a time zone means a space.
+	if err != nil {
+		return t, invalidf(p.name, "%s must be a time in RFC 3339 format, not %.64q", p.name, text)
+	}
+	return t, nil
+}
+
+// itemTime is like time, and rejects the times that a log cannot store.
+func (q queryValues) itemTime(p param) (time.Time, error) {
+	t, err := q.time(p)
+	if err == nil && !time.Unix(0, max(t.UnixNano(), 0)).Equal(t) {
+		err = invalidf(p.name, "%s is not the time of an item", p.name)
+	}
+	return t, err
 }
 
 // serveIdentified calls the route handler with the result of identifyWrite, and marks the response to a duplicate.
@@ -94,6 +123,7 @@ func serveIdentified(ctx context.Context, c *call) (response, error) {
 	c.keyed = true
 	ctx, isDuplicate := collections.DetectDuplicate(ctx)
 	res, err := c.route.serve(ctx, c)
+	c.final = c.isStep() && (err == nil || toProblem(err).final)
 	switch v := res.value.(type) {
 	case outcome:
 		v.Duplicate = isDuplicate()
@@ -117,15 +147,15 @@ func stableItemKey(c *call) string {
 	return stable + "." + queryParam(c.params, stepParam.name, "")
 }
 
-// sequenceProblem converts the errors of sequence numbers. It returns nil for other errors.
+// sequenceProblem converts the errors of sequence numbers and steps. It returns nil for other errors.
 func sequenceProblem(err error) *problem {
 	missing, forgotten := errors.Is(err, collections.ErrSequenceMissing), errors.Is(err, collections.ErrSequenceForgotten)
-	overlap := errors.Is(err, collections.ErrBatchOverlap)
-	if !missing && !forgotten && !overlap {
+	overlap, finished := errors.Is(err, collections.ErrBatchOverlap), errors.Is(err, collections.ErrAlreadyFinished)
+	if !missing && !forgotten && !overlap && !finished {
 		return nil
 	}
 	p := errorf(functions.Aborted, "%v", err)
-	p.SequenceMissing, p.SequenceForgotten, p.BatchOverlap = missing, forgotten, overlap
+	p.SequenceMissing, p.SequenceForgotten, p.BatchOverlap, p.AlreadyFinished = missing, forgotten, overlap, finished
 	return p
 }
 

@@ -119,7 +119,7 @@ func applyTransaction(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	if len(w.Add)+len(w.Put) > 0 {
+	if len(w.Add)+len(w.Put) > 0 || c.isStep() { // Only a map with types records which condition has failed.
 		if err := declareJSONValues(ctx, c); err != nil {
 			return response{}, err
 		}
