@@ -150,6 +150,7 @@ func (c *call) execute(free func()) (res response, err error) {
 // serveOnce calls the route handler with a context that makes its write take effect once, if the call has an
 // identity that the collection stores.
 func (c *call) serveOnce(ctx context.Context) (response, error) {
+	defer c.stepSource.release(&c.handles)
 	switch identified, err := identifyWrite(ctx, c); {
 	case err != nil:
 		return response{}, err

@@ -100,6 +100,7 @@ type call struct {
 	final          bool // every repetition of the request gets the same response
 
 	collection heldCollection // acquired by openCollection
+	stepSource heldCollection // the queue or the log of a step, during serveOnce
 	readMemory *reservation   // nil unless the call reads a page or may read a large value
 	waitEnd    time.Time      // when a call with a wait stops waiting for a quorum; zero for other calls
 	stale      bool           // reads may return stale data

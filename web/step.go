@@ -60,7 +60,8 @@ func attemptOf(ctx context.Context, c *call) (_ clientopt.Attempt, err error) {
 	return clientopt.Steps(c.collection.Client).AttemptOf(ctx, d)
 }
 
-// identifyStep is identifyWrite for a step. It sets c.stepKey. The caller needs the access with which it could extend the lease.
+// identifyStep is identifyWrite for a step. It sets c.stepKey and acquires c.stepSource. The client needs the access
+// with which it could extend the lease.
 func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 	if !c.params.hasAny(stepParam) || c.params.hasAny(itemParam, sourceParam, sequenceParam, previousParam) {
 		return nil, invalidf(claimParam.name, "the parameter claim requires step, and excludes item, source, sequence and previous")
@@ -73,8 +74,9 @@ func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 	if err := source.checkScope(); err != nil {
 		return nil, err
 	}
-	defer source.collection.release(&c.handles)
-	if err := source.openCollection(ctx, route.kind, pathParams["name"]); err != nil {
+	err = source.openCollection(ctx, route.kind, pathParams["name"])
+	c.stepSource = source.collection
+	if err != nil {
 		return nil, source.annotate(err, false)
 	}
 	attempt, err := attemptOf(ctx, source)
