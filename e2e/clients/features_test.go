@@ -35,6 +35,8 @@ func TestFeatures(t *testing.T) {
 		{python, "aio", "requests cancellation pool"},
 		{python, "stage", "blocking aio second_write"},
 		{node, "stage", "run"},
+		{python, "steps", "jobs stage aio"},
+		{node, "steps", "jobs stage"},
 		{node, "features", "collections pool retention log"},
 	} {
 		for scenario := range strings.FieldsSeq(x.scenarios) {

@@ -43,6 +43,50 @@ export type FollowOptions = {
      */
     signal?: AbortSignal | undefined;
 };
+/**
+ * Returns a collection or a log for one write, as in job.step(fees, "fee").add(account, 5). The write happens once, and
+ * every retry of the handler gets its first outcome. The name has 1 to 256 bytes; in a loop, include the index or key.
+ * The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/steps.md.
+ */
+export type Step = <T extends {
+    _forItem(query: ItemQuery, reserve?: undefined, steps?: StepUses): T;
+}>(target: T, name: string) => T;
+/**
+ * The steps of one attempt. It starts as an empty object, so that a child process can create it.
+ */
+export type StepUses = {
+    uses?: Map<string, StepUse> | undefined;
+    /**
+     * the handler has returned
+     */
+    ended?: boolean | undefined;
+    /**
+     * while there are any, a batch must stay whole
+     */
+    possibleOutcomes?: number | undefined;
+    /**
+     * of the first reuse
+     */
+    error?: MosaikError | undefined;
+};
+/**
+ * The latest write with a step.
+ */
+export type StepUse = {
+    /**
+     * describes the request
+     */
+    text: string;
+    inFlight: number;
+    /**
+     * a write has received the outcome
+     */
+    decided?: boolean | undefined;
+    /**
+     * a write may have been applied
+     */
+    unknown?: boolean | undefined;
+};
 export type PoolOptions = {
     /**
      * the number of handlers that run concurrently
@@ -92,10 +136,16 @@ export type JobSpec = JobOptions & {
     value: any;
 };
 /**
+ * The items for one call of a handler. The write of a step covers all of them.
+ */
+export type Batch = LogItem[] & {
+    step: Step;
+};
+/**
  * signal is aborted when the
  *   stage is stopped, and when another reader may hold the cursor.
  */
-export type BatchHandler = (items: LogItem[], context: {
+export type BatchHandler = (items: Batch, context: {
     signal: AbortSignal;
 }) => unknown;
 export type StageOptions = {
@@ -239,7 +289,7 @@ export type Outcome = {
     ok: boolean;
     version: number | bigint;
     /**
-     * an earlier write for the same item was applied instead; see Job.exactlyOnce
+     * an earlier write for the same step was applied instead; see Job.step
      */
     duplicate?: boolean | undefined;
 };
@@ -408,15 +458,21 @@ export type Job = {
      */
     signal: AbortSignal;
     /**
-     * returns a collection
-     * or a log whose write takes effect once for this item of a log and this step, as in
+     * returns a collection or a log for one write, which happens once for this job
+     */
+    step: Step;
+    /**
+     * requests an ID that is the same in all attempts and differs for every other job, even
+     * one with the same key. Use it as the idempotency key for an external API.
+     */
+    id: () => Promise<string>;
+    /**
+     * returns a collection or a log whose write takes effect once for this item of a log, as in
      * job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
      * If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
-     * docs/log.md describes the guarantee.
+     * A different second write throws StepReusedError. New code should use step.
      */
-    exactlyOnce: <T extends {
-        _forItem(query: ItemQuery): T;
-    }>(target: T, step: string) => T;
+    exactlyOnce: Step;
     /**
      * completes the job and adds
      * the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
@@ -564,6 +620,12 @@ export type Server = {
      */
     balanced: boolean;
 };
+/**
+ * The job, item or batch of a step was finished before and its outcomes are gone, as after a seek. Catch this to skip the
+ * finished work. Otherwise a job becomes a dead letter, and Cursor.run ends.
+ */
+export class AlreadyFinishedError extends MosaikError {
+}
 /** A single replicated value. */
 export class Cell extends Collection {
     /** Return the value, or undefined. @param {ReadOptions} [options] */
@@ -598,10 +660,11 @@ export class Cursor extends Consumer {
     /**
      * Wait for the cursor, call handler with batches of items, and commit each batch, until the signal is aborted.
      *
-     * Items are processed at least once; withBatch writes their output exactly once. If handler throws a MosaikError because
+     * Items are processed at least once; batch.step writes their output exactly once. If handler throws a MosaikError because
      * of an outage, a full log or a full disk, the batch is repeated. If the write overlaps an earlier batch or is too large,
-     * the batch is split. Any other exception ends run without a commit. So does a second write with withBatch for the same
-     * items, even if handler catches its error.
+     * the batch is split, unless a step may have an outcome for it. Such a batch keeps its bounds for every batchSize. Any
+     * other exception ends run without a commit. So does a reused step or a second write with withBatch for the same items,
+     * even if handler catches its error.
      *
      * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
      * items, and a MosaikError for an item without a value; seek beyond them to continue.
@@ -677,8 +740,11 @@ export class Log {
     /** @param {Transport} transport @param {string} name */
     constructor(transport: Transport, name: string);
     name: string;
-    /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @param {Reserve} [reserve] @returns {Log} */
-    _forItem(query: ItemQuery, reserve?: Reserve): Log;
+    /**
+     * Implement steps, Job.exactlyOnce and withBatch.
+     * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {Log}
+     */
+    _forItem(query: ItemQuery, reserve?: Reserve, steps?: StepUses): Log;
     /** Append an item. @param {any} value @param {AppendOptions} [options] */
     append(value: any, options?: AppendOptions): Promise<Span>;
     /**
@@ -960,11 +1026,13 @@ export class PermanentError extends Error {
  * @property {Trace} trace the trace context of the push
  * @property {AbortSignal} signal aborted when another worker may get the job, when a renewal finds that the job was
  *   replaced or removed, at the pool's timeout, and at the end of its grace period
- * @property {<T extends {_forItem(query: ItemQuery): T}>(target: T, step: string) => T} exactlyOnce returns a collection
- *   or a log whose write takes effect once for this item of a log and this step, as in
+ * @property {Step} step returns a collection or a log for one write, which happens once for this job
+ * @property {() => Promise<string>} id requests an ID that is the same in all attempts and differs for every other job, even
+ *   one with the same key. Use it as the idempotency key for an external API.
+ * @property {Step} exactlyOnce returns a collection or a log whose write takes effect once for this item of a log, as in
  *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
  *   If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
- *   docs/log.md describes the guarantee.
+ *   A different second write throws StepReusedError. New code should use step.
  * @property {(next: JobSpec[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
  *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
  *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
@@ -1116,6 +1184,13 @@ export class Snooze extends Error {
     constructor(delay: number);
     delay: number;
 }
+/**
+ * One attempt has used a step for two different writes. The attempt fails, even if the handler catches this. An equal write
+ * is a repetition, unless it is an update or belongs to a batch of several items: such a write may be repeated only after an
+ * error.
+ */
+export class StepReusedError extends MosaikError {
+}
 /** A stream of items. */
 export class Stream {
     /** @param {Transport} transport @param {string} name */
@@ -1144,7 +1219,9 @@ export class TrimmedError extends MosaikError {
     oldest: number;
 }
 /**
- * @typedef {(items: LogItem[], context: {signal: AbortSignal}) => unknown} BatchHandler signal is aborted when the
+ * @typedef {LogItem[] & {step: Step}} Batch The items for one call of a handler. The write of a step covers all of them.
+ *
+ * @typedef {(items: Batch, context: {signal: AbortSignal}) => unknown} BatchHandler signal is aborted when the
  *   stage is stopped, and when another reader may hold the cursor.
  *
  * @typedef {object} StageOptions
@@ -1160,8 +1237,7 @@ export class TrimmedError extends MosaikError {
  * the items, the write fails with the code "aborted", and Cursor.run splits the batch. docs/log.md describes the guarantee.
  *
  * Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them then
- * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed. Use one write for the batch,
- * another source name, or a batch of one item for each write.
+ * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed. New code should use batch.step.
  *
  * @template {{_forItem(query: ItemQuery, reserve?: Reserve): T}} T
  * @param {T} target @param {string} source @param {LogItem[]} items @returns {T}
@@ -1194,7 +1270,7 @@ export class Workers extends Consumer {
  * @property {any} value
  * @property {boolean} ok
  * @property {number | bigint} version
- * @property {boolean} [duplicate] an earlier write for the same item was applied instead; see Job.exactlyOnce
+ * @property {boolean} [duplicate] an earlier write for the same step was applied instead; see Job.step
  *
  * @typedef {object} ReadOptions
  * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,
@@ -1211,8 +1287,11 @@ declare class Collection {
     protected _transport: Transport;
     /** @protected */
     protected _path: string;
-    /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @param {Reserve} [reserve] @returns {this} */
-    _forItem(query: ItemQuery, reserve?: Reserve): this;
+    /**
+     * Implement steps, Job.exactlyOnce and withBatch.
+     * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {this}
+     */
+    _forItem(query: ItemQuery, reserve?: Reserve, steps?: StepUses): this;
     /** @protected @param {ReadOptions & Record<string, any>} [query] @param {string} [path] */
     protected _read({ strong, ...query }?: ReadOptions & Record<string, any>, path?: string): Promise<any>;
     /** @protected @param {string} method @param {string} path @param {Partial<APIRequest>} [request] @returns {Promise<Outcome>} */
@@ -1248,6 +1327,7 @@ declare class Transport {
     constructor(cluster: Cluster);
     cluster: Cluster;
     timeout: number;
+    isStep: boolean;
     /** Send a request, and return the decoded body of its response. @param {APIRequest} request @returns {Promise<any>} */
     ask(request: APIRequest): Promise<any>;
     /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */

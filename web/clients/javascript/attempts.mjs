@@ -19,6 +19,7 @@ const maxHedgeInterval = 2000;
 const maxInFlight = 10; // attempts of one request
 const maxRejections = 20; // by other servers, after which a write concludes that the server it is pinned to is gone
 const settleTime = 2500; // how long a failed write waits for its other attempts, which may still succeed
+const duplicateWait = 1000; // how long a duplicate waits for the other attempts, one of which may be the original
 const pinnedWindow = 50_000; // how long to retry after a lost response; a busy server keeps a key for only 60 s
 const replicatedWindow = 300_000; // the same for a collection, which keeps a key for 10 minutes
 
@@ -100,6 +101,8 @@ export class Attempts {
   #error;
   /** @type {APIResponse | MosaikError | undefined} the outcome of all attempts */
   #outcome;
+  /** @type {APIResponse | undefined} the outcome, unless an attempt in flight has applied the write */
+  #duplicate;
 
   /** @param {Cluster} cluster @param {APIRequest} request @param {number} deadline */
   constructor(cluster, request, deadline) {
@@ -149,6 +152,9 @@ export class Attempts {
           this.#wake = () => resolve(cancel());
         });
       }
+    } catch (e) {
+      if (this.#duplicate) return this.#duplicate;
+      throw e;
     } finally {
       forget();
       if (affinity && signal?.aborted && this.#inFlight.length > 0)
@@ -191,6 +197,10 @@ export class Attempts {
 
   #mayBeApplied() {
     return this.#uncertain || this.#inFlight.length > 0;
+  }
+
+  #mayBeDuplicate() {
+    return this.#write && Boolean(this.#request.query?.step || this.#request.query?.source);
   }
 
   #keyWindow() {
@@ -267,7 +277,13 @@ export class Attempts {
     this.#cluster.token.accepted = true;
     this.#prefer(server);
     if (!wait) this.#cluster.recordLatency(performance.now() - attempt.started);
-    this.#outcome = { value: result.body, http, attempt, repeated: this.#mayBeApplied() };
+    const response = { value: result.body, http, attempt, repeated: this.#mayBeApplied() };
+    if (this.#inFlight.length > 0 && this.#mayBeDuplicate() && result.body?.duplicate) {
+      [this.#duplicate, this.#final] = [response, true];
+      this.#deadline = Math.min(this.#deadline, performance.now() + duplicateWait);
+    } else {
+      this.#outcome = response;
+    }
   }
 
   /**
@@ -281,7 +297,7 @@ export class Attempts {
       if (!part) return text + decoder.decode();
       text += decoder.decode(part, { stream: true });
       if (text.length > maxResponseLength) throw new Error(`the response exceeds ${maxResponseLength} characters`);
-      if (http.status !== 200 || !this.#inFlight.includes(attempt)) continue;
+      if (http.status !== 200 || !this.#inFlight.includes(attempt) || this.#mayBeDuplicate()) continue;
       for (const other of this.#inFlight.filter((a) => a !== attempt)) this.#abandon(other);
       this.#hedges = 0;
       this.#activeAt = performance.now();

@@ -23,6 +23,7 @@ export async function runChild(process, require, load) {
   const describe = (/** @type {any} */ e) => {
     const kinds = [];
     for (let o = Object(e); o; o = Object.getPrototypeOf(o)) kinds.push(o.constructor?.name, o.name);
+    if ([e?.name, e?.cause?.name].includes("AlreadyFinishedError")) kinds.push("PermanentError");
     const kind = kinds.find((name) => name === "PermanentError" || name === "Snooze");
     return { kind, delay: Number(e?.delay), text: String(e), stack: require("util").inspect(e) };
   };
@@ -37,20 +38,32 @@ export async function runChild(process, require, load) {
 
   /** @type {(job: unknown) => unknown} */
   let handler;
-  const run = async (/** @type {any} */ { job, methods, identity, keepsResult }) => {
+  const run = async (/** @type {any} */ { job, methods, query, identity, keepsResult }) => {
     job.signal = new AbortController().signal; // The parent kills this process instead.
     const define = (/** @type {string} */ name, /** @type {Function} */ value) =>
       Object.defineProperty(job, name, { value, configurable: true });
-    for (const method of methods) define(method, (/** @type {unknown[]} */ ...args) => call(method, args));
+    /** @type {{ended?: boolean, error?: Error}} a StepUses */
+    const steps = {};
+    for (const method of methods)
+      define(method, (/** @type {unknown[]} */ ...args) =>
+        steps.error ? Promise.reject(steps.error) : call(method, args),
+      );
+    define("step", (/** @type {any} */ target, /** @type {string} */ step) =>
+      target._forItem({ ...query, step }, undefined, steps),
+    );
     define("exactlyOnce", (/** @type {any} */ target, /** @type {string} */ step) => {
-      if (identity) return target._forItem({ item: identity, step });
+      if (identity) return target._forItem({ item: identity, step }, undefined, steps);
       throw Object.assign(new Error("the job has no identity"), { code: "failed_precondition", effect: "none" });
     });
     let value;
     try {
       value = await handler(job);
+      if (steps.error) throw steps.error;
     } catch (e) {
-      return process.send({ failed: describe(e) });
+      const failed = describe(e);
+      return process.send({ failed: steps.error && failed.kind !== "PermanentError" ? describe(steps.error) : failed });
+    } finally {
+      steps.ended = true;
     }
     try {
       process.send({ value: keepsResult ? plain(value) : undefined });

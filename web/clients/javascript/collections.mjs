@@ -6,6 +6,7 @@ import { subscribe } from "./events.mjs";
 import { ItemTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { FollowOptions } from "./events.mjs" */
+/** @import { StepUses } from "./steps.mjs" */
 /** @import { ItemQuery, Reserve, Transport } from "./transport.mjs" */
 
 /**
@@ -13,7 +14,7 @@ import { ItemTransport } from "./transport.mjs";
  * @property {any} value
  * @property {boolean} ok
  * @property {number | bigint} version
- * @property {boolean} [duplicate] an earlier write for the same item was applied instead; see Job.exactlyOnce
+ * @property {boolean} [duplicate] an earlier write for the same step was applied instead; see Job.step
  *
  * @typedef {object} ReadOptions
  * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,
@@ -33,9 +34,12 @@ export class Collection {
     this._path = kind + "/" + quoted(name);
   }
 
-  /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @param {Reserve} [reserve] @returns {this} */
-  _forItem(query, reserve) {
-    const _transport = new ItemTransport(this._transport.cluster, query, reserve);
+  /**
+   * Implement steps, Job.exactlyOnce and withBatch.
+   * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {this}
+   */
+  _forItem(query, reserve, steps) {
+    const _transport = new ItemTransport(this._transport.cluster, query, reserve, steps);
     return Object.assign(Object.create(Object.getPrototypeOf(this)), this, { _transport });
   }
 
@@ -109,6 +113,12 @@ export class MosaikMap extends Collection {
    */
   async update(key, change) {
     const query = { key };
+    const { isStep } = this._transport;
+    /** Return undefined if the condition fails. @param {any} body @param {Record<string, string>} headers */
+    const swap = (body, headers) =>
+      this._write("PUT", "", { query: { key, update: isStep }, body, headers }).catch((e) => {
+        if (!isConflict(e)) throw e;
+      });
     for (;;) {
       let old;
       /** @type {Record<string, string>} */
@@ -128,13 +138,17 @@ export class MosaikMap extends Collection {
         const message = "the response has no ETag: the proxy must pass this header on";
         throw new MosaikError(0, { code: "failed_precondition", message });
       }
-      const value = await change(old);
+      let value;
       try {
-        await this._write("PUT", "", { query, body: value, headers });
-        return value;
+        value = await change(old);
       } catch (e) {
-        if (!isConflict(e)) throw e;
+        // The cause may be the step's own write in an earlier attempt.
+        const first = isStep && (await swap(null, { "If-Match": '"none"' }));
+        if (first) return first.value;
+        throw e;
       }
+      const written = await swap(value, headers);
+      if (written) return isStep ? written.value : value;
     }
   }
 

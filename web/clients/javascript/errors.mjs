@@ -45,6 +45,23 @@ export class LogFullError extends MosaikError {
   }
 }
 
+/**
+ * One attempt has used a step for two different writes. The attempt fails, even if the handler catches this. An equal write
+ * is a repetition, unless it is an update or belongs to a batch of several items: such a write may be repeated only after an
+ * error.
+ */
+export class StepReusedError extends MosaikError {
+  name = "StepReusedError";
+}
+
+/**
+ * The job, item or batch of a step was finished before and its outcomes are gone, as after a seek. Catch this to skip the
+ * finished work. Otherwise a job becomes a dead letter, and Cursor.run ends.
+ */
+export class AlreadyFinishedError extends MosaikError {
+  name = "AlreadyFinishedError";
+}
+
 /** The job whose result was requested is a dead letter. lastError is the error of its last attempt. */
 export class JobFailedError extends MosaikError {
   /** @param {string} key @param {string} lastError */
@@ -105,6 +122,13 @@ export const mayBeOutage = (e) => e.status === 404 && (!e._body.code || e.messag
 
 /** Report whether a write was not applied because of its condition. @param {unknown} e @returns {e is MosaikError} */
 export const isConflict = (e) => e instanceof MosaikError && e.status === 412 && e.effect === "none";
+
+/** Report whether the write for a batch has failed, but may succeed for smaller batches. @param {unknown} e */
+export const needsSplit = (e) => e instanceof MosaikError && (e._body.batch_overlap === true || e.status === 413);
+
+/** Report whether a handler's exception makes its job a dead letter. @param {any} e */
+export const isPermanent = (e) =>
+  e instanceof PermanentError || [e, e?.cause].some((x) => x instanceof AlreadyFinishedError);
 
 /** @param {unknown} e @param {...string} codes */
 export const hasCode = (e, ...codes) => e instanceof MosaikError && codes.includes(e.code);

@@ -17,13 +17,23 @@
  */
 
 import { Cell, List, MosaikMap, MosaikSet, Stream } from "./collections.mjs";
-import { JobFailedError, LogFullError, MosaikError, PermanentError, Snooze, TrimmedError } from "./errors.mjs";
+import {
+  AlreadyFinishedError,
+  JobFailedError,
+  LogFullError,
+  MosaikError,
+  PermanentError,
+  Snooze,
+  StepReusedError,
+  TrimmedError,
+} from "./errors.mjs";
 import { Queue } from "./jobs.mjs";
 import { Cursor, Log, Workers } from "./log.mjs";
 import { connect, Network } from "./network.mjs";
 import { withBatch } from "./stage.mjs";
 
 export {
+  AlreadyFinishedError,
   Cell,
   connect,
   Cursor,
@@ -38,6 +48,7 @@ export {
   PermanentError,
   Queue,
   Snooze,
+  StepReusedError,
   Stream,
   TrimmedError,
   withBatch,

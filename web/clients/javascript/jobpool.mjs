@@ -7,10 +7,12 @@ import { Claim } from "./leases.mjs";
 import { checkCount, PollLimit, runWorkers } from "./pool.mjs";
 import { ProcessRunner } from "./processes.mjs";
 import { completeJob, completionBody, failJob, succeedJob } from "./settle.mjs";
+import { withSteps } from "./steps.mjs";
 import { onAbort, watchdog } from "./timing.mjs";
 import { withdrawTimeout } from "./transport.mjs";
 /** @import { Job, JobHandler, JobPoolOptions } from "./jobs.mjs" */
 /** @import { Task } from "./pool.mjs" */
+/** @import { StepUses } from "./steps.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
 const minOverrun = 1000; // how long a handler has to react to its timeout
@@ -62,8 +64,10 @@ export async function runJobs(transport, path, query, handler, options) {
         console.warn(`skipping job ${plainText(grant.key)}: ${/** @type {Error} */ (e).message}`);
         return undefined;
       }
-      const run = (/** @type {Job} */ job) =>
-        child && runner ? runner.run(child, job, grant) : callHandler(/** @type {any} */ (handler), job, timeout);
+      const run = (/** @type {Job} */ job, /** @type {StepUses} */ steps) =>
+        child && runner
+          ? runner.run(child, job, grant, stepQuery(claim, grant))
+          : callHandler(() => withSteps(steps, () => /** @type {any} */ (handler)(job)), timeout);
       return (task = {
         timeout: timeout || Infinity,
         process: (controller, stopped) => processJob(claim, grant, run, batches, controller, stopped).finally(free),
@@ -106,12 +110,12 @@ class OverdueError extends Error {
 
 /**
  * Call a handler in this process, and throw OverdueError if it ignores its timeout.
- * @param {(job: Job) => unknown} handler @param {Job} job @param {number | undefined} timeout
+ * @param {() => Promise<unknown>} handler @param {number | undefined} timeout
  */
-function callHandler(handler, job, timeout) {
-  if (!timeout) return handler(job);
+function callHandler(handler, timeout) {
+  if (!timeout) return handler();
   return new Promise((resolve, reject) => {
-    const settled = (async () => handler(job))().then(resolve, reject);
+    const settled = handler().then(resolve, reject);
     const limit = timeout + Math.min(Math.max(timeout, minOverrun), maxOverrun);
     settled.then(watchdog(limit, () => reject(new OverdueError(timeout, settled))));
   });
@@ -133,17 +137,29 @@ const lazySignal = {
   },
 };
 
-/** @param {any} grant @param {AbortController} controller @param {Job["doneAndEnqueue"]} doneAndEnqueue @returns {Job} */
-function jobOf(grant, controller, doneAndEnqueue) {
+/** Return the parameters that all steps of a job share. @param {Claim} claim @param {any} grant */
+const stepQuery = (claim, grant) => ({ claim: claim.path, item_time: grant.time });
+
+/**
+ * @param {Claim} claim @param {any} grant @param {StepUses} steps @param {AbortController} controller
+ * @param {Job["doneAndEnqueue"]} doneAndEnqueue @returns {Job}
+ */
+function jobOf(claim, grant, steps, controller, doneAndEnqueue) {
   const { key, value, priority, attempt, enqueued = "", last_error: lastError = "", trace = {} } = grant;
   /** @type {Job["exactlyOnce"]} */
   const exactlyOnce = (target, step) => {
-    if (grant.identity) return target._forItem({ item: grant.identity, step });
+    if (grant.identity) return target._forItem({ item: grant.identity, step }, undefined, steps);
     const message = "the job has no identity: it is not the item of a log, or a node is down or not upgraded";
     throw new MosaikError(0, { code: "failed_precondition", message });
   };
+  /** @type {Job["step"]} */
+  const step = (target, name) => target._forItem({ ...stepQuery(claim, grant), step: name }, undefined, steps);
+  const id = async () =>
+    (await claim.ask("stable-id", { query: { item_time: grant.time }, delivery: "repeatable" })).stable_id;
   const job = { key, value, priority, attempt, enqueued, lastError, trace };
   // The methods are not enumerable, so that a job can be copied and compared as data.
+  Object.defineProperty(job, "step", { value: step, writable: true, configurable: true });
+  Object.defineProperty(job, "id", { value: id, writable: true, configurable: true });
   Object.defineProperty(job, "exactlyOnce", { value: exactlyOnce, writable: true, configurable: true });
   Object.defineProperty(job, "doneAndEnqueue", { value: doneAndEnqueue, writable: true, configurable: true });
   Object.defineProperty(job, controllerKey, { value: controller });
@@ -151,15 +167,18 @@ function jobOf(grant, controller, doneAndEnqueue) {
 }
 
 /**
- * @param {Claim} claim @param {any} grant @param {(job: Job) => unknown} run @param {JobBatcher} batcher
+ * @param {Claim} claim @param {any} grant @param {(job: Job, steps: StepUses) => unknown} run @param {JobBatcher} batcher
  * @param {AbortController} controller @param {AbortSignal} stopped
  */
 async function processJob(claim, grant, run, batcher, controller, stopped) {
   const warn = (/** @type {Error} */ e) => console.warn(`the job ${plainText(grant.key)} may run again: ${e.message}`);
   let settled = false;
+  /** @type {StepUses} */
+  const steps = {};
   /** @type {Job["doneAndEnqueue"]} */
   const doneAndEnqueue = async (next, { result } = {}) => {
     const body = await completionBody(grant, next, result);
+    if (steps.error) throw steps.error;
     settled = true;
     await completeJob(claim, body);
     return body.next.map((job) => job.key);
@@ -168,7 +187,7 @@ async function processJob(claim, grant, run, batcher, controller, stopped) {
   let value;
   try {
     if (grant.error) throw new PermanentError(grant.error); // The server cannot render the item as JSON.
-    value = await run(jobOf(grant, controller, doneAndEnqueue));
+    value = await run(jobOf(claim, grant, steps, controller, doneAndEnqueue), steps);
   } catch (error) {
     const interrupted = stopped.aborted && !(error instanceof Snooze || error instanceof PermanentError);
     const logged = error instanceof OverdueError ? error.message : error;

@@ -13,7 +13,7 @@ import { maxWait } from "./transport.mjs";
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { JobOptions, JobSpec } from "./jobspec.mjs" */
 /** @import { PoolOptions } from "./pool.mjs" */
-/** @import { ItemQuery } from "./transport.mjs" */
+/** @import { Step } from "./steps.mjs" */
 
 /**
  * @typedef {{traceparent?: string, tracestate?: string, baggage?: string}} Trace The W3C headers of a trace context.
@@ -28,11 +28,13 @@ import { maxWait } from "./transport.mjs";
  * @property {Trace} trace the trace context of the push
  * @property {AbortSignal} signal aborted when another worker may get the job, when a renewal finds that the job was
  *   replaced or removed, at the pool's timeout, and at the end of its grace period
- * @property {<T extends {_forItem(query: ItemQuery): T}>(target: T, step: string) => T} exactlyOnce returns a collection
- *   or a log whose write takes effect once for this item of a log and this step, as in
+ * @property {Step} step returns a collection or a log for one write, which happens once for this job
+ * @property {() => Promise<string>} id requests an ID that is the same in all attempts and differs for every other job, even
+ *   one with the same key. Use it as the idempotency key for an external API.
+ * @property {Step} exactlyOnce returns a collection or a log whose write takes effect once for this item of a log, as in
  *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
  *   If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
- *   docs/log.md describes the guarantee.
+ *   A different second write throws StepReusedError. New code should use step.
  * @property {(next: JobSpec[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
  *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
  *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.

@@ -57,6 +57,11 @@ export class Claim {
     this.duration = grant.lease_ms;
   }
 
+  /** The path of the lease, relative to the API's root. */
+  get path() {
+    return this.#path;
+  }
+
   /** The signal that is aborted before another process can get the claim. regain replaces it. */
   get signal() {
     return this.#lost.signal;

@@ -15,6 +15,7 @@ import { ItemTransport } from "./transport.mjs";
 /** @import { JobHandler, JobPoolOptions, Trace } from "./jobs.mjs" */
 /** @import { Claim, LockOptions } from "./leases.mjs" */
 /** @import { BatchHandler, StageOptions } from "./stage.mjs" */
+/** @import { StepUses } from "./steps.mjs" */
 /** @import { ItemQuery, Reserve, Transport } from "./transport.mjs" */
 
 /**
@@ -66,9 +67,12 @@ export class Log {
     this.#path = "logs/" + quoted(name);
   }
 
-  /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @param {Reserve} [reserve] @returns {Log} */
-  _forItem(query, reserve) {
-    return new Log(new ItemTransport(this.#transport.cluster, query, reserve), this.name);
+  /**
+   * Implement steps, Job.exactlyOnce and withBatch.
+   * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {Log}
+   */
+  _forItem(query, reserve, steps) {
+    return new Log(new ItemTransport(this.#transport.cluster, query, reserve, steps), this.name);
   }
 
   /** Append an item. @param {any} value @param {AppendOptions} [options] */
@@ -322,10 +326,11 @@ export class Cursor extends Consumer {
   /**
    * Wait for the cursor, call handler with batches of items, and commit each batch, until the signal is aborted.
    *
-   * Items are processed at least once; withBatch writes their output exactly once. If handler throws a MosaikError because
+   * Items are processed at least once; batch.step writes their output exactly once. If handler throws a MosaikError because
    * of an outage, a full log or a full disk, the batch is repeated. If the write overlaps an earlier batch or is too large,
-   * the batch is split. Any other exception ends run without a commit. So does a second write with withBatch for the same
-   * items, even if handler catches its error.
+   * the batch is split, unless a step may have an outcome for it. Such a batch keeps its bounds for every batchSize. Any
+   * other exception ends run without a commit. So does a reused step or a second write with withBatch for the same items,
+   * even if handler catches its error.
    *
    * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
    * items, and a MosaikError for an item without a value; seek beyond them to continue.
@@ -343,8 +348,14 @@ export class Cursor extends Consumer {
         this._path,
         {},
         { lease, signal },
-        async (claim, { from }) => {
-          await runBatches(claim, from, (at, stop) => this.#log._nextBatch(at, batchSize, stop), handler, signal);
+        async (claim, grant) => {
+          await runBatches(
+            claim,
+            grant,
+            (at, stop, limit = batchSize) => this.#log._nextBatch(at, limit, stop),
+            handler,
+            signal,
+          );
           finished = true;
         },
       ).catch((e) => {

@@ -160,13 +160,20 @@ export class ProcessRunner {
     else if (!child.exitReason) this.#idle.push(child);
   }
 
-  /** Run a job in a child, and return its result. @param {HandlerProcess} child @param {any} job @param {any} grant */
-  run(child, job, grant) {
+  /**
+   * Run a job in a child, and return its result.
+   * @param {HandlerProcess} child @param {any} job @param {any} grant @param {object} query of the job's steps
+   */
+  run(child, job, grant, query) {
     const { signal, ...data } = job;
     const methods = Object.getOwnPropertyNames(job).filter((name) => typeof job[name] === "function");
     for (const name of methods) delete data[name];
     child.jobs++;
-    return child.ask({ job: data, methods, identity: grant.identity, keepsResult: grant.keeps_result }, signal, job);
+    return child.ask(
+      { job: data, methods, query, identity: grant.identity, keepsResult: grant.keeps_result },
+      signal,
+      job,
+    );
   }
 
   /** Kill all children, which must have been released. */

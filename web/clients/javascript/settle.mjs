@@ -1,7 +1,7 @@
 // Reports the outcome of a job.
 
 import { encoded } from "./encoding.mjs";
-import { errorMessage, hasCode, MosaikError, PermanentError, Snooze } from "./errors.mjs";
+import { errorMessage, hasCode, isPermanent, MosaikError, PermanentError, Snooze } from "./errors.mjs";
 import { jobBody } from "./jobspec.mjs";
 import { randomKey } from "./platform.mjs";
 /** @import { JobSpec } from "./jobspec.mjs" */
@@ -57,7 +57,7 @@ export async function succeedJob(claim, grant, result) {
  */
 export async function failJob(claim, error) {
   const query = error instanceof Snooze ? { delay: delayParameter(error.delay) } : {};
-  const permanent = error instanceof PermanentError;
+  const permanent = isPermanent(error);
   try {
     if (error instanceof Snooze) await claim.ask("snooze", { query });
     else

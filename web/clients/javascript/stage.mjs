@@ -1,13 +1,17 @@
 // Stages: a cursor that passes batches of items to a handler.
 
-import { invalid, isTemporary, MosaikError } from "./errors.mjs";
+import { hasCode, invalid, isTemporary, MosaikError, needsSplit } from "./errors.mjs";
+import { withSteps } from "./steps.mjs";
 import { Backoff, onAbort, sleep } from "./timing.mjs";
 /** @import { Claim } from "./leases.mjs" */
 /** @import { LogItem } from "./log.mjs" */
+/** @import { Step, StepUses } from "./steps.mjs" */
 /** @import { ItemQuery, Reserve } from "./transport.mjs" */
 
 /**
- * @typedef {(items: LogItem[], context: {signal: AbortSignal}) => unknown} BatchHandler signal is aborted when the
+ * @typedef {LogItem[] & {step: Step}} Batch The items for one call of a handler. The write of a step covers all of them.
+ *
+ * @typedef {(items: Batch, context: {signal: AbortSignal}) => unknown} BatchHandler signal is aborted when the
  *   stage is stopped, and when another reader may hold the cursor.
  *
  * @typedef {object} StageOptions
@@ -24,8 +28,7 @@ import { Backoff, onAbort, sleep } from "./timing.mjs";
  * the items, the write fails with the code "aborted", and Cursor.run splits the batch. docs/log.md describes the guarantee.
  *
  * Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them then
- * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed. Use one write for the batch,
- * another source name, or a batch of one item for each write.
+ * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed. New code should use batch.step.
  *
  * @template {{_forItem(query: ItemQuery, reserve?: Reserve): T}} T
  * @param {T} target @param {string} source @param {LogItem[]} items @returns {T}
@@ -81,7 +84,7 @@ class BatchWrites {
       this.#error = invalid(
         "",
         `not applied: the handler has already written to ${collection} with the source "${source}" for these items; ` +
-          "use one write for the batch, another source name, or a batch of one item for each write",
+          "that write counts for all of them, so a corrected handler must write the rest of this batch with another source name",
       );
       throw this.#error;
     }
@@ -94,34 +97,85 @@ class BatchWrites {
 /** Report whether a request has failed only because a server or a collection was unavailable. @param {unknown} e */
 export const isStageOutage = (e) => isTemporary(e) || (e instanceof MosaikError && e.effect === "unknown");
 
+/** @param {LogItem[]} items @param {Claim} claim @param {StepUses} steps */
+function batchOf(items, claim, steps) {
+  const [first, last] = [items[0], items[items.length - 1]];
+  const offsets = { first_offset: String(first.offset), last_offset: String(last.offset) };
+  const query = { claim: claim.path, first_time: first.time, last_time: last.time, ...offsets };
+  /** @type {Step} */
+  const step = (target, name) => target._forItem({ ...query, step: name }, undefined, steps);
+  return /** @type {Batch} */ (Object.defineProperty(items, "step", { value: step }));
+}
+
 /**
  * Process batches under one lease. Return when the signal is aborted or the cursor is lost.
- * @param {Claim} claim @param {string} from the position after the latest commit
- * @param {(from: string, signal: AbortSignal) => Promise<LogItem[]>} nextBatch
+ * @param {Claim} claim @param {{from: string, pinned?: {first: number, last: number}[]}} grant from is the position after
+ *   the latest commit, and pinned holds the batches whose steps may have outcomes
+ * @param {(from: string, signal: AbortSignal, limit?: number) => Promise<LogItem[]>} nextBatch
  * @param {BatchHandler} handler @param {AbortSignal} [stop]
  */
-export async function runBatches(claim, from, nextBatch, handler, stop) {
+export async function runBatches(claim, { from, pinned = [] }, nextBatch, handler, stop) {
+  /** Wait for the next batch. It has either all items of a pinned batch, or none. @param {AbortSignal} signal */
+  async function readBatch(signal) {
+    const items = await nextBatch(from, signal);
+    const start = items[0].offset;
+    pinned = pinned.filter((pin) => pin.last >= start).sort((a, b) => a.last - b.last);
+    if (!pinned.length) return items;
+    if (pinned[0].first > start) return items.slice(0, pinned[0].first - start);
+    const size = pinned[0].last - start + 1;
+    while (items.length < size)
+      items.push(...(await nextBatch(items[items.length - 1].resume, signal, size - items.length)));
+    return items.slice(0, size);
+  }
+
+  /** Call the handler once. Return false if the batch must be split. @param {LogItem[]} batch @param {AbortSignal} signal */
+  async function attempt(batch, signal) {
+    const [first, last] = [batch[0].offset, batch[batch.length - 1].offset];
+    /** @type {StepUses} */
+    const steps = {};
+    try {
+      await withSteps(steps, () =>
+        new BatchWrites().track(batch, (items) => handler(batchOf(items, claim, steps), { signal })),
+      );
+      return true;
+    } catch (e) {
+      if (!(e instanceof MosaikError) || batch.length === 1 || !needsSplit(e)) throw e;
+      if (!steps.possibleOutcomes) return false;
+      const reason = `the batch from offset ${first} to ${last} cannot be split, because a step may have an outcome for it`;
+      throw new MosaikError(e.status, { code: e.code, message: `${e.message}; ${reason}` }, e);
+    } finally {
+      // An interruption makes the stage read again.
+      if (steps.possibleOutcomes) pinned = [{ first, last }, ...pinned.filter((pin) => pin.first > last)];
+    }
+  }
+
+  /** @param {number} offset */
+  const commit = (offset) =>
+    claim.askThroughOutages("commit", { offset: String(offset) }).catch((e) => {
+      fenced = e.code === "aborted";
+      throw e;
+    });
+
   /** Handle and commit a batch, if necessary in parts. @param {LogItem[]} batch @param {AbortSignal} signal */
   async function handleBatch(batch, signal) {
     for (const backoff = new Backoff(); !signal.aborted;) {
+      let handled;
       try {
-        await new BatchWrites().track(batch, (items) => handler(items, { signal }));
+        handled = await attempt(batch, signal);
       } catch (e) {
         if (!(e instanceof MosaikError)) throw e;
-        if (batch.length > 1 && (e._body.batch_overlap || e.status === 413)) {
-          await handleBatch(batch.slice(0, batch.length >> 1), signal);
-          await handleBatch(batch.slice(batch.length >> 1), signal);
-          return;
-        }
+        if (hasCode(e, "aborted")) await commit(0); // A step may notice before a renewal that the cursor is lost.
         if (!isStageOutage(e) && !e._body.log_full && !e._body.disk_full) throw e;
         await sleep(backoff.delay(e.message), signal);
         continue;
       }
+      if (!handled) {
+        await handleBatch(batch.slice(0, batch.length >> 1), signal);
+        await handleBatch(batch.slice(batch.length >> 1), signal);
+        return;
+      }
       const { offset, resume } = batch[batch.length - 1];
-      await claim.askThroughOutages("commit", { offset: String(offset) }).catch((e) => {
-        fenced = e.code === "aborted";
-        throw e;
-      });
+      await commit(offset);
       from = resume;
       return;
     }
@@ -138,7 +192,7 @@ export async function runBatches(claim, from, nextBatch, handler, stop) {
     const interrupted = new AbortController();
     const forget = [stop, claim.signal].map((signal) => onAbort(signal, () => interrupted.abort(signal?.reason)));
     try {
-      await handleBatch(await nextBatch(from, interrupted.signal), interrupted.signal);
+      await handleBatch(await readBatch(interrupted.signal), interrupted.signal);
     } catch (e) {
       if (!fenced && !interrupted.signal.aborted) throw e;
     } finally {

@@ -3,9 +3,11 @@
 import { Attempts, MustPinError } from "./attempts.mjs";
 import { hasCode, invalid, isTemporary, MosaikError } from "./errors.mjs";
 import { randomKey } from "./platform.mjs";
+import { useStep } from "./steps.mjs";
 import { Backoff, sleep, stopwatch } from "./timing.mjs";
 /** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Cluster } from "./cluster.mjs" */
+/** @import { StepUses } from "./steps.mjs" */
 
 /** @typedef {Record<string, string>} ItemQuery */
 /** @typedef {(url: string, path: string) => (() => void) | undefined} Reserve may reject a write, or return what undoes the reservation */
@@ -21,6 +23,7 @@ export class Transport {
   constructor(cluster) {
     this.cluster = cluster;
     this.timeout = cluster.timeout;
+    this.isStep = false;
   }
 
   /** Send a request, and return the decoded body of its response. @param {APIRequest} request @returns {Promise<any>} */
@@ -143,24 +146,29 @@ export class Transport {
   }
 }
 
-/** Sends writes that take effect once for an item of a worker group or for a batch. */
+/** Sends writes that take effect once for a job, an item or a batch. */
 export class ItemTransport extends Transport {
   #query;
   #reserve;
+  #steps;
 
-  /** @param {Cluster} cluster @param {ItemQuery} query @param {Reserve} [reserve] */
-  constructor(cluster, query, reserve) {
+  /** @param {Cluster} cluster @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] */
+  constructor(cluster, query, reserve, steps) {
     super(cluster);
     this.#reserve = reserve;
     this.#query = query;
+    this.#steps = steps;
+    this.isStep = "claim" in query;
   }
 
   /** @override @param {APIRequest} request */
   async send(request) {
     if (request.method === "GET") return super.send(request);
+    const send = () => super.send({ ...request, query: { ...request.query, ...this.#query }, delivery: "repeatable" });
+    if (this.#steps) return useStep(this.#steps, this.#query, this.cluster.servers[0].url, request, send);
     const release = this.#reserve?.(this.cluster.servers[0].url, request.path);
     try {
-      return await super.send({ ...request, query: { ...request.query, ...this.#query }, delivery: "repeatable" });
+      return await send();
     } catch (e) {
       release?.();
       throw e;

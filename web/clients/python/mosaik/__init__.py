@@ -24,17 +24,27 @@ from ._claimed_job import AsyncJob
 from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream, Outcome
 from ._command import run_command  # noqa: F401
 from ._config import CollectionInfo, JobPolicy
-from ._errors import Error, JobFailedError, LogFullError, PermanentError, Snooze, TrimmedError
+from ._errors import (
+    AlreadyFinishedError,
+    Error,
+    JobFailedError,
+    LogFullError,
+    PermanentError,
+    Snooze,
+    StepReusedError,
+    TrimmedError,
+)
 from ._events import Event
 from ._job_spec import JobSpec
 from ._jobs import AsyncQueue
 from ._leases import AsyncLease
-from ._log import AsyncCursor, AsyncLog, AsyncWorkers, LogItem, Span
+from ._log import AsyncCursor, AsyncLog, AsyncWorkers, Batch, LogItem, Span
 from ._network import AsyncNetwork, connect_async
 from ._runtime import AsyncFlag
 from ._stage import with_batch
 
 __all__ = [
+    "AlreadyFinishedError",
     "AsyncCell",
     "AsyncCursor",
     "AsyncFlag",
@@ -48,6 +58,7 @@ __all__ = [
     "AsyncSet",
     "AsyncStream",
     "AsyncWorkers",
+    "Batch",
     "Cell",
     "CollectionInfo",
     "Cursor",
@@ -70,6 +81,7 @@ __all__ = [
     "Set",
     "Snooze",
     "Span",
+    "StepReusedError",
     "Stream",
     "TrimmedError",
     "Workers",

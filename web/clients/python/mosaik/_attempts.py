@@ -32,6 +32,7 @@ _MAX_HEDGE_INTERVAL = 2.0  # seconds
 _MAX_IN_FLIGHT = 10  # attempts of one request
 _MAX_REJECTIONS = 20  # by other servers, after which a write concludes that the server it is pinned to is gone
 _SETTLE_TIME = 2.5  # seconds that a failed write waits for its other attempts, which may still succeed
+_DUPLICATE_WAIT = 1.0  # seconds that a duplicate waits for the other attempts, one of which may be the original
 _PINNED_WINDOW = 50.0  # seconds to retry after a lost response; a busy server keeps a key for only 60
 _REPLICATED_WINDOW = 300.0  # the same for a collection, which keeps a key for 600
 
@@ -151,8 +152,17 @@ class Attempts:
         self._error: Error | None = None  # of the latest attempt
         self._final = False  # no further attempt can change the error
         self._must_pin = self._reauthenticated = False
+        self._duplicate: Response | None = None  # the result, unless an attempt in flight has applied the write
 
     async def run(self) -> Response:
+        try:
+            return await self._run()
+        except Error:
+            if self._duplicate:
+                return self._duplicate
+            raise
+
+    async def _run(self) -> Response:
         request, runtime = self._request, self._cluster.runtime
         try:
             while True:
@@ -219,6 +229,9 @@ class Attempts:
     def _may_be_applied(self) -> bool:
         return self._uncertain or bool(self._in_flight)
 
+    def _may_be_duplicate(self) -> bool:
+        return self._write and ("step" in self._request.query or "source" in self._request.query)
+
     def _may_have_lost_key(self) -> bool:
         """Report whether another attempt could apply the write twice, as after this process was frozen or suspended."""
         keyed = self._delivery in (Delivery.REPLICATED, Delivery.PINNED)
@@ -262,6 +275,8 @@ class Attempts:
 
     def _keep_responsive(self, ready: list[_Attempt]) -> None:
         """If an attempt is receiving a successful response or heartbeats, abandon the others."""
+        if self._may_be_duplicate():
+            return
         for attempt in ready:
             if attempt in self._in_flight and attempt.exchange.status == 200:
                 for other in [a for a in self._in_flight if a is not attempt]:
@@ -299,7 +314,12 @@ class Attempts:
         self._prefer(exchange.server)
         if not self._request.wait:
             self._cluster.record_latency(time.monotonic() - attempt.started)
-        return Response(value, exchange, self._may_be_applied())
+        response = Response(value, exchange, self._may_be_applied())
+        if self._in_flight and self._may_be_duplicate() and value and value.get("duplicate"):
+            self._duplicate, self._final = response, True
+            self._deadline = min(self._deadline, time.monotonic() + _DUPLICATE_WAIT)
+            return None
+        return response
 
     def _trust_has_changed(self, attempt: _Attempt) -> bool:
         """Read the CA file again, and report whether the next attempt trusts other certificate authorities."""

@@ -53,13 +53,33 @@ class Job:
         self.lost: threading.Event = core.lost._flag
         self.canceled: threading.Event = core.canceled._flag
 
+    def step(self, target: _Target, name: str) -> _Target:
+        """Return a collection or a log for one write. It happens once, and every retry gets its first outcome.
+
+            number = job.step(counters, "number").add("invoice")
+
+        The name has 1 to 256 bytes; in a loop, include the index or key. Any thread can write while the handler or the
+        "with" block is running. See also StepReusedError, AlreadyFinishedError and docs/steps.md.
+        """
+        bound = copy.copy(target)
+        bound._core = self._core.step(target._core, name)
+        return bound
+
+    def id(self) -> str:
+        """Request an ID that is the same in all attempts and differs for every other job, even one with the same key.
+
+        Use it as the idempotency key for an external API.
+        """
+        return run_blocking(self._core.id())
+
     def exactly_once(self, target: _Target, step: str) -> _Target:
         """Return a collection or a log whose write takes effect once for this item of a log and this step.
 
             job.exactly_once(fees, "fee").add(account, 5)
 
         A step covers one write to each collection. A repetition has no effect. If the write returns an Outcome or a
-        Span, that has duplicate set; any other result, such as a sum, may be None. docs/log.md describes the guarantee.
+        Span, that has duplicate set; any other result, such as a sum, may be None. A different second write raises
+        StepReusedError. New code should use step.
         """
         bound = copy.copy(target)
         bound._core = self._core.exactly_once(target._core, step)

@@ -8,7 +8,7 @@ from types import TracebackType
 from typing import Any, Callable
 
 from ._blocking_jobs import JobSource
-from ._log import AsyncConsumer, AsyncCursor, AsyncLog, AsyncWorkers, LogItem, Position, Span
+from ._log import AsyncConsumer, AsyncCursor, AsyncLog, AsyncWorkers, Batch, LogItem, Position, Span
 from ._pool import StopEvent
 from ._runtime import iterate_blocking, run_blocking
 
@@ -187,15 +187,14 @@ class Cursor(Consumer):
         """Record that this item and all earlier ones are finished. This waits during outages."""
         run_blocking(self._core.commit(item))
 
-    def run(
-        self, handler: Callable[[list[LogItem]], object], *, batch_size: int = 1000, stop: StopEvent | None = None
-    ) -> None:
+    def run(self, handler: Callable[[Batch], object], *, batch_size: int = 1000, stop: StopEvent | None = None) -> None:
         """Wait for the cursor, call handler with batches of items, and commit each batch, until stop is set.
 
-        Do not use a "with" statement as well. Items are processed at least once; with_batch writes their output exactly
+        Do not use a "with" statement as well. Items are processed at least once; Batch.step writes their output exactly
         once. If handler raises an Error because of an outage, a full log or a full disk, the batch is repeated. If a
-        write overlaps an earlier batch or is too large, the batch is split. Any other exception ends run without a
-        commit. So does a second write with with_batch for the same items, even if handler catches its Error.
+        write overlaps an earlier batch or is too large, the batch is split, unless a step may have an outcome for it.
+        Such a batch keeps its bounds for every batch_size. Any other exception ends run without a commit. So does a
+        reused step or a second write with with_batch for the same items, even if handler catches its Error.
 
         run waits during outages, and waits for the cursor again after a takeover or a seek. It raises TrimmedError for
         lost items, and an Error for an item without a value; seek beyond them to continue.

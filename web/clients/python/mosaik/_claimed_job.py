@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import copy
 import dataclasses
 import time
 import uuid
@@ -11,13 +10,14 @@ from collections.abc import Mapping
 from types import TracebackType
 from typing import Any, Protocol, TypeVar
 
-from ._attempts import Request
+from ._attempts import Delivery, Request
 from ._encoding import encoded, parameters
-from ._errors import Error, PermanentError, Snooze, error_message, logger
+from ._errors import Error, PermanentError, Snooze, error_message, is_permanent, logger
 from ._job_spec import JobSpec, job_body
 from ._leases import Claim
 from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
-from ._transport import WITHDRAW_TIMEOUT, ItemTransport, Transport
+from ._steps import StepUses
+from ._transport import WITHDRAW_TIMEOUT, Transport
 
 
 class AsyncTarget(Protocol):
@@ -44,16 +44,27 @@ class AsyncJob:
         self.keeps_result: bool = grant.get("keeps_result", False)
         self.lost = self.canceled = AsyncFlag(claim.lost)
         self._identity: str = grant.get("identity", "")
+        self._steps = StepUses()
+
+    def step(self, target: _AsyncTarget, name: str) -> _AsyncTarget:
+        return self._steps.bind(target, {"claim": self._claim.path, "step": name, **self._item_query()})
+
+    async def id(self) -> str:
+        request = Request("POST", self._claim.path + "/stable-id", self._item_query(), delivery=Delivery.REPEATABLE)
+        return str((await self._claim.transport.ask(request))["stable_id"])
+
+    def _item_query(self) -> dict[str, str]:
+        grant = self._claim.grant
+        return {"item_time": grant["time"]} if "time" in grant else {}
 
     def exactly_once(self, target: _AsyncTarget, step: str) -> _AsyncTarget:
         if not self._identity:
             message = "the job has no identity: it is not the item of a log, or a node is down or not upgraded"
             raise Error("failed_precondition", message)
-        bound = copy.copy(target)
-        bound._transport = ItemTransport(target._transport.cluster, {"item": self._identity, "step": step})
-        return bound
+        return self._steps.bind(target, {"item": self._identity, "step": step})
 
     async def done(self, result: Any = None) -> None:
+        self._steps.check()
         if result is not None and self.keeps_result:
             await self.done_and_enqueue(result=result)
             return
@@ -61,6 +72,7 @@ class AsyncJob:
         await self._claim.ask("done")
 
     async def done_and_enqueue(self, *jobs: JobSpec, result: Any = None) -> list[Any]:
+        self._steps.check()
         keyed = [dataclasses.replace(job, key=uuid.uuid4().hex) if job.key is None else job for job in jobs]
         completion: dict[str, Any] = {"next": [job_body(job) for job in keyed]}
         if result is not None and self.keeps_result:
@@ -113,7 +125,7 @@ class AsyncJob:
         try:
             if isinstance(error, Snooze):
                 await self.snooze(error.delay)
-            elif isinstance(error, PermanentError):
+            elif is_permanent(error):
                 logger.warning("job %s failed permanently: %s", self.key, error)
                 await self.fail(error, permanent=True)
             elif isinstance(error, Exception):
@@ -129,14 +141,24 @@ class AsyncJob:
         if not self._claim.stopped.is_set():
             await self._claim.confirm()
         self._claim.start_renewing()
+        self._steps.__enter__()
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool | None:
+        try:
+            self._steps.__exit__(kind, error, trace)
+        except Error as reused:
+            await self._leave(reused)
+            raise
+        return await self._leave(error)
+
+    async def _leave(self, error: BaseException | None) -> bool | None:
+        """Settle the job at the end of its block, and return whether the exception is handled."""
         if self._claim.stopped.is_set() or self._claim.owner != process_id():
             return None  # The job is already finished, or this is a forked child and the parent still works on it.
-        if kind is None:
+        if error is None:
             await self.done()
             return None
         await self._report(error)

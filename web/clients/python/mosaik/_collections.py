@@ -17,7 +17,7 @@ from ._transport import Transport
 class Outcome:
     """The result of a write. docs/collections.md defines value and ok for each write.
 
-    duplicate reports that an earlier write for the same item was applied instead; see Job.exactly_once.
+    duplicate reports that an earlier write for the same step was applied instead; see Job.step.
     """
 
     value: Any
@@ -93,13 +93,27 @@ class AsyncMap(AsyncCollection):
                 old, condition = None, {"If-None-Match": "*"}
             if condition == {"If-Match": ""}:
                 raise Error("failed_precondition", "the response has no ETag: the proxy must pass this header on")
-            new = change(old)
             try:
-                await self._write("PUT", "", encoded(new), condition, key=key_string(key))
-                return new
-            except Error as e:
-                if e.status != 412 or e.effect != "none":
-                    raise
+                new = change(old)
+            except Exception:  # The cause may be the step's own write in an earlier attempt.
+                first = await self._swap(key, None, {"If-Match": '"none"'}) if self._transport.is_step else None
+                if first:
+                    return first.value
+                raise
+            written = await self._swap(key, new, condition)
+            if written:
+                return written.value if self._transport.is_step else new
+
+    async def _swap(self, key: Any, value: Any, condition: dict[str, str]) -> Outcome | None:
+        """Send the write of an update. Return None if its condition fails."""
+        try:
+            return await self._write(
+                "PUT", "", encoded(value), condition, key=key_string(key), update=self._transport.is_step
+            )
+        except Error as e:
+            if e.status != 412 or e.effect != "none":
+                raise
+            return None
 
     async def txn(
         self,

@@ -46,6 +46,25 @@ class LogFullError(Error):
     __module__ = "mosaik"
 
 
+class StepReusedError(Error):
+    """One attempt has used a step for two different writes. The attempt fails, even if the handler catches this.
+
+    An equal write is a repetition, unless it is an update or belongs to a batch of several items: such a write may be
+    repeated only after an error.
+    """
+
+    __module__ = "mosaik"
+
+
+class AlreadyFinishedError(Error):
+    """The job, item or batch of a step was finished before and its outcomes are gone, as after a seek.
+
+    Catch this to skip the finished work. Otherwise a job becomes a dead letter, and Cursor.run ends.
+    """
+
+    __module__ = "mosaik"
+
+
 class JobFailedError(Error):
     """The job whose result was requested is a dead letter. last_error is the error of its last attempt."""
 
@@ -83,7 +102,7 @@ def response_error(status: int, body: Any) -> Error:
     message = body.get("message") or f"the server responded with HTTP status {status}"
     effect = body.get("effect") or ("none" if status < 500 else "unknown")
     code = body.get("code", "unavailable" if status in (502, 503, 504) else "unknown")
-    kind = LogFullError if body.get("log_full") else Error
+    kind = LogFullError if body.get("log_full") else AlreadyFinishedError if body.get("already_finished") else Error
     error = kind(code, message, effect, body.get("field", ""), status)
     error._body = body
     return error
@@ -97,6 +116,17 @@ def is_temporary(error: Error) -> bool:
 def is_missing(error: Error) -> bool:
     """Report whether the collection exists but the element does not."""
     return error.status == 404 and bool(error.field)
+
+
+def needs_split(error: Error) -> bool:
+    """Report whether the write for a batch has failed, but may succeed for smaller batches."""
+    return bool(error._body.get("batch_overlap")) or error.status == 413
+
+
+def is_permanent(error: object) -> bool:
+    """Report whether a handler's exception makes its job a dead letter."""
+    cause = getattr(error, "__cause__", None)
+    return isinstance(error, (PermanentError, AlreadyFinishedError)) or isinstance(cause, AlreadyFinishedError)
 
 
 def may_be_outage(error: Error) -> bool:

@@ -31,7 +31,8 @@ async def call_handler(handler: Callable[[AsyncJob], object], job: AsyncJob, can
 
     runtime = job._claim.transport.runtime
     try:
-        return await runtime.run_handler(call, canceled)
+        with job._steps:
+            return await runtime.run_handler(call, canceled)
     except SystemExit as e:
         raise failure(e) from e
 

@@ -16,10 +16,11 @@ from ._encoding import encoded, milliseconds, parameters, quoted
 from ._errors import Error, TrimmedError, logger, response_error
 from ._events import closing, resumable_events
 from ._jobs import AsyncJobSource, trace_headers
-from ._leases import AsyncLease
+from ._leases import AsyncLease, Claim
 from ._pool import StopEvent
-from ._runtime import AsyncFlag, Flag
+from ._runtime import AsyncFlag, Flag, T
 from ._stage import Stage, is_stage_outage
+from ._steps import StepUses
 from ._transport import Transport
 
 Position = Union[int, str, datetime.datetime]
@@ -50,6 +51,20 @@ class LogItem:
     resume: str  # the position just after this item; unlike an offset, it detects a log whose history has changed
     trace: Mapping[str, str] = dataclasses.field(default_factory=dict)  # the trace context of the append
     error: str = ""  # why the server cannot render the value as JSON; value is then None
+
+
+class Batch(list[LogItem]):
+    """The list of items that Cursor.run passes to its handler. A copy is a plain list."""
+
+    _steps: StepUses
+    _query: dict[str, str]
+
+    def step(self, target: T, name: str) -> T:
+        """Return a collection or a log for one write that covers the whole batch; see Job.step."""
+        return self._steps.bind(target, {**self._query, "step": name})
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return list, (list(self),)
 
 
 class AsyncLog:
@@ -252,22 +267,30 @@ class AsyncCursor(AsyncConsumer):
         await claim.regain()  # The lease may have expired while the commit was waiting.
 
     async def run(
-        self, handler: Callable[[list[LogItem]], object], *, batch_size: int = 1000, stop: StopEvent | None = None
+        self, handler: Callable[[Batch], object], *, batch_size: int = 1000, stop: StopEvent | None = None
     ) -> None:
         await Stage(self._transport.runtime, self, handler, stop).run(batch_size)
 
-    async def _acquire(self, stop: Flag) -> Flag:
+    async def _acquire(self, stop: Flag) -> Claim:
         claim = (await self._lease._acquire(math.inf, stop))._claim
         self._from = claim.grant["from"]
-        return claim.lost
+        return claim
+
+    def _batch(self, items: list[LogItem], steps: StepUses) -> Batch:
+        batch, first, last = Batch(items), items[0], items[-1]
+        offsets = {"first_offset": str(first.offset), "last_offset": str(last.offset)}
+        batch._query = {"claim": self._lease._claim.path, "first_time": first.time, "last_time": last.time, **offsets}
+        batch._steps = steps
+        return batch
 
     async def _release(self) -> None:
         with contextlib.suppress(Error):  # The lease is lost or will expire.
             await self.__aexit__(None, None, None)
 
-    async def _next_batch(self, size: int, stop: Flag) -> list[LogItem]:
-        """Wait for the items after the latest commit. Raise StoppedError when stop is set."""
-        request = Request("GET", self._log._path + "/items", {"from": self._from, "limit": size}, stop=stop)
+    async def _next_batch(self, size: int, stop: Flag, start: str = "") -> list[LogItem]:
+        """Wait for the items at start or after the latest commit. Raise StoppedError when stop is set."""
+        start = start or self._from
+        request = Request("GET", self._log._path + "/items", {"from": start, "limit": size}, stop=stop)
         backoff = Backoff()
         while not stop.is_set():
             try:
@@ -281,7 +304,7 @@ class AsyncCursor(AsyncConsumer):
                 continue
             if items:
                 return _readable(items)
-            async with closing(self._log._tail(self._from, False, stop)) as tail:
+            async with closing(self._log._tail(start, False, stop)) as tail:
                 await tail.__anext__()
         raise StoppedError
 

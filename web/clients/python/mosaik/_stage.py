@@ -11,9 +11,11 @@ from typing import Any, Callable, Protocol
 
 from ._attempts import Backoff, Request, Response, StoppedError
 from ._cluster import Cluster
-from ._errors import Error, is_temporary
+from ._errors import Error, is_temporary, needs_split
+from ._leases import Claim
 from ._pool import StopEvent
 from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Runtime, T
+from ._steps import StepUses
 from ._transport import ItemTransport
 
 
@@ -37,8 +39,8 @@ def with_batch(target: T, source: str, items: Sequence[BatchItem]) -> T:
     guarantee.
 
     Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them
-    then fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed. Use one write for the
-    batch, another source name, or a batch of one item for each write.
+    then fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed. New code should use
+    Batch.step.
     """
     if not items:
         raise ValueError("a batch needs at least one item")
@@ -102,8 +104,8 @@ class BatchWrites:
                 self._error = Error(
                     "invalid_argument",
                     f"not applied: the handler has already written to {collection} with the source {source!r} for "
-                    "these items; use one write for the batch, another source name, or a batch of one item for each "
-                    "write",
+                    "these items; that write counts for all of them, so a corrected handler must write the rest of "
+                    "this batch with another source name",
                 )
                 raise self._error
             reserved.append((first.offset, last.offset))
@@ -121,14 +123,17 @@ _batch_writes: dict[int, BatchWrites] = {}  # by the id of each item that a runn
 class StageReader(Protocol):
     """One lease of a cursor."""
 
-    async def _acquire(self, stop: Flag) -> Flag:
-        """Wait for the cursor, and return the flag that is set when another reader may hold it."""
+    async def _acquire(self, stop: Flag) -> Claim:
+        """Wait for the cursor."""
+
+    def _batch(self, items: list[Any], steps: StepUses) -> object:
+        """Return the argument of the handler."""
 
     async def _release(self) -> None: ...
 
     async def _confirm(self) -> None: ...
 
-    async def _next_batch(self, size: int, stop: Flag) -> list[Any]: ...
+    async def _next_batch(self, size: int, stop: Flag, start: str = "") -> list[Any]: ...
 
     async def commit(self, item: Any) -> None: ...
 
@@ -137,10 +142,11 @@ class Stage:
     """One call of Cursor.run."""
 
     def __init__(
-        self, runtime: Runtime, reader: StageReader, handler: Callable[[list[Any]], Any], stop: StopEvent | None
+        self, runtime: Runtime, reader: StageReader, handler: Callable[[Any], Any], stop: StopEvent | None
     ) -> None:
         self._runtime, self._reader, self._handler = runtime, reader, handler
         self._stop, self._stopped = stop, Flag()
+        self._pinned: list[tuple[int, int]] = []  # the offsets of the batches whose steps may have outcomes
 
     async def run(self, batch_size: int) -> None:
         if batch_size < 1:
@@ -165,41 +171,84 @@ class Stage:
 
     async def _hold(self, batch_size: int) -> None:
         """Acquire the cursor, and process batches until the stage is stopped or the cursor is lost."""
-        lost = await self._reader._acquire(self._stopped)
+        claim = await self._reader._acquire(self._stopped)
+        lost, self._pinned = claim.lost, [(pin["first"], pin["last"]) for pin in claim.grant.get("pinned", ())]
         try:
             while not self._is_stopped():
                 await self._reader._confirm()
                 interrupted = Flag(lost, self._stopped)
                 try:
-                    await self._process(await self._reader._next_batch(batch_size, interrupted), interrupted)
+                    await self._process(await self._next_batch(batch_size, interrupted), interrupted)
                 except (StoppedError, HandlerCanceledError):
                     if not interrupted.is_set():
                         raise
                 finally:
                     interrupted.detach()
         except Error as e:
-            if e.code != "aborted" or not lost.is_set():
+            if e.code != "aborted" or not (lost.is_set() or await _is_fenced(claim)):
                 raise
         finally:
             await self._reader._release()
+
+    async def _next_batch(self, size: int, interrupted: Flag) -> list[Any]:
+        """Wait for the next batch. It has either all items of a pinned batch, or none."""
+        items = await self._reader._next_batch(size, interrupted)
+        start = items[0].offset
+        self._pinned = sorted({pin for pin in self._pinned if pin[1] >= start}, key=lambda pin: pin[1])
+        if not self._pinned:
+            return items
+        first, last = self._pinned[0]
+        if first > start:
+            return items[: first - start]
+        while items[-1].offset < last:
+            items += await self._reader._next_batch(last - items[-1].offset, interrupted, items[-1].resume)
+        return items[: last - start + 1]
+
+    async def _handle(self, batch: list[Any], interrupted: Flag) -> bool:
+        """Call the handler once. Return false if the batch must be split."""
+        steps, offsets = StepUses(), (batch[0].offset, batch[-1].offset)
+        try:
+            with steps, BatchWrites().track(batch) as items:
+                await self._runtime.run_handler(
+                    functools.partial(self._handler, self._reader._batch(items, steps)), interrupted
+                )
+        except Error as e:
+            if len(batch) == 1 or not needs_split(e):
+                raise
+            if steps.possible_outcomes:
+                reason = f"the batch from offset {offsets[0]} to {offsets[1]} cannot be split"
+                raise Error(e.code, f"{e}; {reason}, because a step may have an outcome for it", status=e.status) from e
+            return False
+        finally:
+            if steps.possible_outcomes and offsets not in self._pinned:  # An interruption makes the stage read again.
+                self._pinned.append(offsets)
+        return True
 
     async def _process(self, batch: list[Any], interrupted: Flag) -> None:
         """Handle and commit a batch, if necessary in parts."""
         backoff = Backoff()
         while not (self._is_stopped() or interrupted.is_set()):
             try:
-                with BatchWrites().track(batch) as items:
-                    await self._runtime.run_handler(functools.partial(self._handler, items), interrupted)
+                handled = await self._handle(batch, interrupted)
             except Error as e:
-                if len(batch) > 1 and (e._body.get("batch_overlap") or e.status == 413):
-                    await self._process(batch[: len(batch) // 2], interrupted)
-                    return await self._process(batch[len(batch) // 2 :], interrupted)
                 if not (is_stage_outage(e) or e._body.get("log_full") or e._body.get("disk_full")):
                     raise
                 await self._runtime.wait_flag(interrupted, backoff.delay(e))
             else:
-                return await self._reader.commit(batch[-1])
+                if handled:
+                    return await self._reader.commit(batch[-1])
+                await self._process(batch[: len(batch) // 2], interrupted)
+                return await self._process(batch[len(batch) // 2 :], interrupted)
         raise StoppedError
+
+
+async def _is_fenced(claim: Claim) -> bool:
+    """Ask whether a cursor is lost. A step may notice that before a renewal does."""
+    try:
+        await claim.ask_through_outages("commit", {"offset": 0})
+    except Error as e:
+        return e.code == "aborted"
+    return False
 
 
 def is_stage_outage(error: Error) -> bool:

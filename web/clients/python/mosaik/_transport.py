@@ -24,6 +24,8 @@ WITHDRAW_TIMEOUT = 2.0  # seconds for each request that releases a grant after a
 class Transport:
     """Sends the requests of one client."""
 
+    is_step = False
+
     def __init__(self, cluster: Cluster) -> None:
         self.cluster, self.runtime, self.timeout = cluster, cluster.runtime, cluster.timeout
 
