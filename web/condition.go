@@ -110,7 +110,7 @@ func (c *call) conditionalWrite(ctx context.Context, w *writeOp) (response, erro
 			err = preconditionFailed(w.key, "a value already exists")
 		}
 		o.Value = w.reported
-		return writeResponse(o, err)
+		return writeResponse(withFirstValue(ctx, c, o, err))
 	case etag == "":
 		return writeResponse(w.always())
 	case w.ifEqual == nil:
@@ -149,7 +149,10 @@ func (c *call) writeIfMatch(ctx context.Context, w *writeOp, etag string) (write
 	if err == nil && !applied {
 		err = preconditionFailed(w.key, fmt.Sprintf("the value does not match the ETag %s", etag))
 	}
-	o.Value, o.OK = cmp.Or(w.reported, o.Value), true
+	if !c.isStep() { // The outcome of a step already has the reported value.
+		o.Value = cmp.Or(w.reported, o.Value)
+	}
+	o.OK = true
 	return o, err
 }
 

@@ -272,7 +272,11 @@ func storeOnce(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	store := func() (writeResult, error) { return handleOf[*jsonOnce](c).Store(ctx, v) }
-	return c.conditionalWrite(ctx, &writeOp{reported: v, always: store, ifAbsent: store})
+	always := func() (writeResult, error) {
+		o, err := store()
+		return withFirstValue(ctx, c, o, err)
+	}
+	return c.conditionalWrite(ctx, &writeOp{reported: v, always: always, ifAbsent: store})
 }
 
 func addToCell(ctx context.Context, c *call) (response, error) {

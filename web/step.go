@@ -88,6 +88,16 @@ func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 	return ctx, err
 }
 
+// withFirstValue corrects the result of a write that reports the request body, because the retry of a step may have another body.
+func withFirstValue(ctx context.Context, c *call, o writeResult, err error) (writeResult, error) {
+	if err != nil || !o.OK || !o.Duplicate || o.Value == "" || !c.isStep() {
+		return o, err
+	}
+	first, _, err := c.skipWrite(ctx)
+	o.Value = first.Value
+	return o, err
+}
+
 // notJSON cannot be encoded. An Update whose function returns it writes nothing, and fails unless its step has an outcome.
 const notJSON collections.JSON = "!"
 

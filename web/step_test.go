@@ -46,7 +46,9 @@ func TestStepRetryGetsFirstResponse(t *testing.T) {
 			{200, "POST lists/c/pop?", "", ""},
 			{200, "PUT sets/c/a?", "", ""},
 			{200, "PUT onces/c?", "1", ""},
-			{200, "PUT cells/c?", "1", ""},
+			{200, "PUT cells/c?", "2", "If-None-Match *"},
+			{200, "PUT cells/c?", "1", "If-Match *"},
+			{200, "PUT queues/c/b?", "1", "If-None-Match *"},
 			{412, "DELETE cells/c?", "", nine},
 			{200, "DELETE cells/c?", "", one},
 			{200, "POST queues/c?", "1", ""},
@@ -63,6 +65,9 @@ func TestStepRetryGetsFirstResponse(t *testing.T) {
 			claim, query := c.takeClaim("logs/c/workers/w")
 			for i, w := range writes {
 				headers := append(strings.Fields(w.header), valuesHeader, "json", "Content-Type", "application/json")
+				if attempt == 1 && len(w.body) == 1 {
+					w.body = "7" // A retry may compute another value.
+				}
 				body := c.want(attempt*outsider, w.status, "", fmt.Sprint(w.request, query, i), w.body, headers...).body
 				first = append(first, body)
 				got := strings.Replace(body, `,"duplicate":true`, "", 1)
