@@ -251,14 +251,14 @@ func TestStepSplitsOnlyBatchesWithoutOutcomes(t *testing.T) {
 		if span := must(out.Append(w.Context(), "")); span.First != 5 {
 			w.Errorf("the output has %d items, want 4", span.First-1)
 		}
-		must(w.log.Append(w.Context(), 1, 2, 3, 4))
+		must(w.log.Append(w.Context(), 1, 2, 3, 4, 5)) // a new reader gets the first item alone
 		err := w.runCursor(4, func(ctx context.Context, b []collections.Item[int]) error {
 			return errors.Join(w.add(ctx, "sum", len(b)), expand(ctx, b))
 		})
 		if !errors.Is(err, groups.ErrTooLarge) || !strings.Contains(err.Error(), "cannot be split") {
 			w.Error(err)
 		}
-		w.wantSum("sum", 4)
+		w.wantSum("sum", 5)
 	})
 }
 
@@ -274,5 +274,26 @@ func TestStepInLoopOverBatch(t *testing.T) {
 		if !errors.Is(err, collections.ErrStepReused) {
 			w.Error(err)
 		}
+	})
+}
+
+// A stage that keeps up writes only its commit to the log, and a single item stays alone after a crash.
+func TestStepOfSingleItemNeedsNoPin(t *testing.T) {
+	withStepWorld(t, func(w *stepWorld) {
+		replica := must(collections.NewLog[int](w.net.Node(0), "in", collections.ExpectMembers(1)))
+		must(w.log.Append(w.Context(), 1, 1, 1, 1))
+		w.runCursor(1, func(ctx context.Context, b []collections.Item[int]) error {
+			before := replica.Status().Group.Committed
+			must(0, w.add(ctx, "sum", len(b)))
+			if b[0].Offset == 1 {
+				return nil
+			}
+			if n := replica.Status().Group.Committed - before; n != 0 {
+				w.Errorf("the step has sent %d commands to the log", n)
+			}
+			return errStepCrash
+		})
+		must(0, w.runCursor(10, func(ctx context.Context, b []collections.Item[int]) error { return w.add(ctx, "sum", len(b)) }))
+		w.wantSum("sum", 4)
 	})
 }

@@ -105,7 +105,7 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 		cmd := cl.Command(op)
 		cmd.Since, cmd.History, cmd.V3, cmd.Identity = x.Since, x.History, true, identity
 		switch matches := x.Found && cl.Types.Equals(x.Type, x.Row.Value.Data, string(expected)); {
-		case isStep:
+		case isStep && (matches || !fingerprint.IsTentative(ctx)):
 			identity.Echo = matches && op.Act == replica.Replace
 			if !matches {
 				cmd.Do = []replica.Op{replica.ListOp(replica.Peek, r.Index, "")}

@@ -99,7 +99,7 @@ func (d *Delivery) PrepareOp() Op {
 }
 
 // PinnedBatches holds the batches of a cursor that every reader must deliver whole, because they may have outcomes. The first is
-// the batch of the latest step. The second is the furthest such batch if the cursor was moved back since. Unused elements are zero.
+// the latest one. The second is the furthest such batch if the cursor was moved back since. Unused elements are zero.
 type PinnedBatches [2]Range
 
 // Fields implements [wirefmt.Message].
@@ -140,14 +140,26 @@ func (l *Log) pin(r *Replica, op *operation, c *Cursor, isReader bool) Problem {
 	case op.offset() < first || op.offset() >= l.Next():
 		return CheckFailed
 	}
+	c.pinned.add(Range{first, op.offset()})
+	return None
+}
+
+func (p *PinnedBatches) add(batch Range) {
 	var furthest Range
-	for _, batch := range c.pinned {
-		if batch.First > op.offset() {
-			furthest = batch
+	for _, other := range p {
+		if other.First > batch.Last {
+			furthest = other
 		}
 	}
-	c.pinned = PinnedBatches{{first, op.offset()}, furthest}
-	return None
+	*p = PinnedBatches{batch, furthest}
+}
+
+// advance follows a commit. If the cursor has had steps, it pins the next item alone, so that a reader that keeps up with the
+// appends needs no PinBatch. The active reader may replace that batch with a larger one.
+func (p *PinnedBatches) advance(next uint64) {
+	if p[0].Last != 0 && p[0].Last < next && !p.Contains(next) {
+		p.add(Range{next, next})
+	}
 }
 
 // pinFields reads or writes the pinned batches of all cursors.

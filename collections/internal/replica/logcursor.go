@@ -94,6 +94,7 @@ func (l *Log) commit(r *Replica, op *operation, c *Cursor, isReader bool) Proble
 		return CheckFailed
 	}
 	c.Next, c.Estimated = max(c.Next, op.offset()+1), c.Estimated && op.offset() < c.Next
+	c.pinned.advance(c.Next)
 	if isReader && c.Until != 0 {
 		if op.ttl > 0 {
 			c.lease = op.ttl
