@@ -23,6 +23,7 @@ import (
 // duplicateWorld is one node with a log of two items and a map. It records the node's log output.
 type duplicateWorld struct {
 	*testing.T
+	net  *testnet.Sim
 	node *mosaik.Network
 	in   *collections.Log[int]
 	sums *collections.Map[string, int]
@@ -34,8 +35,8 @@ type duplicateWorld struct {
 func withDuplicateWorld(t *testing.T, f func(*duplicateWorld)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := &duplicateWorld{T: t}
-		w.node = testnet.Simulated(t, 1).Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(w, nil))))
+		w := &duplicateWorld{T: t, net: testnet.Simulated(t, 1)}
+		w.node = w.net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(w, nil))))
 		w.in, w.sums = w.openLog("in"), must(collections.NewMap[string, int](w.node, "sums"))
 		f(w)
 	})
@@ -128,9 +129,12 @@ func TestExactlyOnceWarnsAboutOutcomes(t *testing.T) {
 				for next, ok := uint64(1), false; !ok && err == nil; next++ {
 					_, ok, err = out.AppendIf(ctx, next, int(next))
 				}
-				return err
+				if err != nil {
+					w.Error(err)
+				}
+				return collections.Snooze(time.Hour) // the condition of a completed item is not evaluated again
 			})
-			if lag != 0 {
+			if lag != 2 {
 				w.Errorf("the lag is %d", lag)
 			}
 			w.wantLogged("zero outcome", zeroOutcomes)

@@ -20,12 +20,13 @@ import (
 // has OK set. A handler that uses an outcome or branches on a condition therefore needs [Step].
 //
 // Within one call of a pool's handler, a different write with a step that is used up fails with [ErrStepReused], and so does the
-// attempt. Functions, TTLs, delays and the keys of jobs that are not unique are not compared.
+// attempt. Functions, conditions, TTLs, delays and the keys of jobs that are not unique are not compared.
 //
 // Handlers may skip items and finish in any order, and a dead letter may be retried at any time. The collection has a [Source]
 // named "log/group/step", and each write tells it which items the group has finished, so that it needs memory only for the others.
-// A repetition for a finished item, as after a Seek or a restore of the log, is therefore either recognized or fails with
-// [ErrSequenceForgotten]. A write that was skipped or whose condition was false is not a repetition, and may then take effect.
+// A write for a finished item, as after a Seek or a restore of the log, is therefore either recognized or fails with
+// [ErrSequenceForgotten]. If its condition was false, the worker records that with two more writes after it has completed the item.
+// The write may still take effect if a crash or an outage has prevented that, or if the handler has skipped the write.
 //
 // The write fails with [ErrLost] if the log and the collection were restored after the item was delivered.
 func (j *LogJob[T]) ExactlyOnce(ctx context.Context, step string) context.Context {
@@ -37,6 +38,7 @@ func (j *LogJob[T]) ExactlyOnce(ctx context.Context, step string) context.Contex
 type ItemIdentity string
 
 // ExactlyOnce is [LogJob.ExactlyOnce] for the item. If the identity is empty or malformed, the write fails with [ErrNotApplied].
+// It does not detect a reused step or a restore, and does not record a false condition.
 func (i ItemIdentity) ExactlyOnce(ctx context.Context, step string) context.Context {
 	return eventlog.WithIdentity(ctx, step, string(i))
 }

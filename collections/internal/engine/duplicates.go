@@ -22,11 +22,18 @@ type sourceKey struct {
 	name   string
 }
 
-// executeChecked is executeReserved followed by checkAccepted.
+// executeChecked is executeReserved followed by checkAccepted or addDeclined.
 func executeChecked(ctx context.Context, c *Collection, cmd replica.Command) (*exchange.Reply, groups.Index, error) {
 	res, version, err := executeReserved(ctx, c, cmd)
-	if err != nil || cmd.Identity == nil || !(res.Replayed || cmd.IsFinal(&res.Result)) {
+	if err != nil || cmd.Identity == nil {
 		return res, version, err
+	}
+	if !res.Replayed && !cmd.IsFinal(&res.Result) {
+		declined := res.Problem == replica.CheckFailed || res.Problem == replica.WrongOffset
+		if in, ok := cmd.Identity.Input.(*Input); ok && in.Uses != nil && declined && !c.Kind.IsLock() {
+			in.Uses.addDeclined(c, cmd.Identity)
+		}
+		return res, version, nil
 	}
 	if err := checkAccepted(ctx, c, cmd.Identity, res, version); err != nil {
 		return new(exchange.Reply), 0, err
@@ -69,6 +76,7 @@ func (s *StepUses) acceptItemWrite(c *Collection, source string, in *Input, res 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := sourceKey{c.Local.Access.Group, source}
+	delete(s.declined, key)
 	first := s.itemWrites[key]
 	if first == nil && s.begun && !s.ended {
 		if s.itemWrites == nil {

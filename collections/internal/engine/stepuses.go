@@ -22,6 +22,8 @@ type StepUses struct {
 	itemWrites    map[sourceKey]*Input
 	conditionHeld bool
 	begun, ended  bool
+	// declined holds the ExactlyOnce steps whose condition has not held.
+	declined map[sourceKey]declinedWrite
 	// mayHaveOutcome is set once a step has not been rejected as one for a batch that must be split.
 	mayHaveOutcome bool
 	// err is the error of a reuse.

@@ -146,7 +146,11 @@ func (j *ClaimedJob) remaining() (time.Duration, <-chan struct{}) {
 
 // Done implements Job.
 func (j *ClaimedJob) Done(ctx context.Context) error {
-	return j.settle(ctx, j.completeOp())
+	err := j.settle(ctx, j.completeOp())
+	if err == nil {
+		j.attempt.Steps.RecordDeclined(ctx)
+	}
+	return err
 }
 
 // Return implements Job.

@@ -290,6 +290,12 @@ func (r *Replica) Sources(after []byte) iter.Seq[Source] {
 				continue
 			}
 			s, _ := r.dedup.sources.Get(string(rec.id[:]))
+			if history := binary.BigEndian.Uint64(rec.id[nameHashSize:]); rec.sequence == companionSequence && rec.id == itemSourceID(s.name, history) {
+				if _, listed := r.dedup.get(itemSourceID(s.name, ^history)); listed {
+					continue
+				}
+				rec.sequence = 0 // all writes were declined
+			}
 			if !yield(Source{rec.id, s.name, rec.sequence, rec.at.Time}) {
 				return
 			}

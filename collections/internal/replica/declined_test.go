@@ -1,0 +1,30 @@
+package replica
+
+import "testing"
+
+// Every second item is declined, and the first item stays unfinished.
+func TestDeclineCommands(t *testing.T) {
+	r := New(KindTable)
+	item := func(offset uint64) *Identity {
+		return &Identity{Mode: BySource, Name: "s", Sequence: offset, Item: &ItemMark{History: 7, Time: int64(offset) * 1000, Finished: []Range{{2, offset + 2}}}}
+	}
+	want := func(offset uint64, want string) {
+		t.Helper()
+		if res, _ := r.Recorded(item(offset)); verdict(res) != want {
+			t.Fatalf("item %d is %s, want %s", offset, verdict(res), want)
+		}
+	}
+	for offset := uint64(2); offset < 2*MaxGaps+100; offset += 2 {
+		for _, cmd := range DeclineCommands(item(offset)) {
+			want(offset, "applied") // a crash leaves no false duplicate
+			cmd.Format = cmd.NeededFormat()
+			r.Apply(LogPosition{r.Applied().Version + 1, 1}, &cmd)
+		}
+		want(offset, "forgotten")
+	}
+	want(1, "applied")
+	want(2, "forgotten")
+	if n := r.dedup.entryCount(); n > 100 || r.format != Format5 {
+		t.Errorf("the replica has %d entries and format %d", n, r.format)
+	}
+}
