@@ -122,7 +122,7 @@ func pushNew(ctx context.Context, c *call) (response, error) {
 		sum := sha256.Sum256([]byte(cmp.Or(stableItemKey(c), string(digest[:])+c.idempotencyKey)))
 		key = base32.StdEncoding.EncodeToString(sum[:])[:len(key)]
 	}
-	res, err := c.push(ctx, key)
+	res, err := pushInScope(ctx, c, key)
 	if err == nil {
 		res.value = pushed{res.value.(outcome), key}
 	}
@@ -130,7 +130,13 @@ func pushNew(ctx context.Context, c *call) (response, error) {
 }
 
 func pushEntry(ctx context.Context, c *call) (response, error) {
-	res, err := c.push(ctx, c.pathParams[keyParam])
+	return pushInScope(ctx, c, c.pathParams[keyParam])
+}
+
+// pushInScope is like push, and omits the replaced entry unless the client may read the queue. Even the response for a new key can
+// have one, because a repetition gets the outcome of the first write.
+func pushInScope(ctx context.Context, c *call, keyText string) (response, error) {
+	res, err := c.push(ctx, keyText)
 	if o, ok := res.value.(outcome); ok && !scopesOf(c.http).Allows(scope.Read, queueKind.Name, c.collection.key.name) {
 		o.Value = nil // The replaced entry may belong to another producer.
 		res.value = o

@@ -124,3 +124,16 @@ func TestStepChecksItsClaim(t *testing.T) {
 		c.want(0, 409, `"effect":"none"`, add+query+"b", "1")
 	})
 }
+
+// Every route returns the first outcome of a step, which may hold the entry of another producer.
+func TestStepHidesReplacedEntryFromProducer(t *testing.T) {
+	withCluster(t, []*kind{logKind, queueKind}, func(c *cluster) {
+		c.want(0, 200, "", "PUT queues/c/k", `"private"`)
+		c.want(0, 200, "", "POST logs/c", "1")
+		_, query := c.takeClaim("logs/c/workers/w")
+		token := c.withScopes()("produce:queue/c consume:log/c")
+		for _, push := range []string{"PUT queues/c/k?", "POST queues/c?"} {
+			c.want(outsider, 200, `"value":null`, push+query+"a", `"new"`, token...)
+		}
+	})
+}
