@@ -33,8 +33,8 @@ var ErrStepReused = fault.ErrStepReused
 
 // ErrAlreadyFinished reports a [Step] for a job, item or batch that was finished before and whose outcomes are gone, as after a
 // Seek to an earlier position. If the handler returns the error, a job becomes a dead letter without further attempts, and
-// [Cursor.Run] stops. To skip the finished work, return nil instead. To apply it again, delete the [Source] that the error names.
-// The error wraps [ErrNotApplied].
+// [Cursor.Run] stops. To skip the finished work, return nil instead. To rebuild the target, clear it and delete the [Source] that
+// the error names. The error wraps [ErrNotApplied].
 var ErrAlreadyFinished = fault.ErrAlreadyFinished
 
 // ID returns 32 hexadecimal digits that are the same in all attempts of the job, and differ for every other job, even for one with

@@ -297,3 +297,33 @@ func TestStepOfSingleItemNeedsNoPin(t *testing.T) {
 		w.wantSum("sum", 4)
 	})
 }
+
+// Items that never ran must not be reported as finished, because a handler would skip them.
+func TestStepAfterForwardSeek(t *testing.T) {
+	withStepWorld(t, func(w *stepWorld) {
+		must(w.log.Append(w.Context(), make([]int, 20)...))
+		bad := uint64(18)
+		runFrom := func(offset uint64) error {
+			must(0, w.log.Cursor("c").Seek(w.Context(), collections.AtOffset(offset)))
+			return w.runCursor(5, func(ctx context.Context, b []collections.Item[int]) error {
+				for _, item := range b {
+					if item.Offset == bad {
+						return errStepCrash
+					}
+					_, err := w.sums.Add(collections.Step(ctx, fmt.Sprint(item.Offset)), "sum", 1)
+					if err != nil && !errors.Is(err, collections.ErrAlreadyFinished) {
+						return err
+					}
+				}
+				return nil
+			})
+		}
+		runFrom(11)
+		if err := runFrom(19); !strings.Contains(fmt.Sprint(err), "from offset 16 to 20") {
+			w.Errorf("within the batch: %v", err)
+		}
+		bad = 0
+		must(0, runFrom(3))
+		w.wantSum("sum", 18)
+	})
+}

@@ -102,6 +102,10 @@ func (a *Attempt) readMark(ctx context.Context) (*replica.StepMark, error) {
 			prepared = true
 		case stale:
 			stale = false
+		case x.Problem == replica.Overlap:
+			batch := x.Mark.Unit
+			return nil, fault.Rejected(fmt.Errorf("the cursor was moved into the batch from offset %d to %d, whose steps may have happened in part; "+
+				"seek to %[1]d and let the handler omit the unwanted items, or seek to %[3]d to skip the batch", batch.First, batch.Last, batch.Last+1))
 		default:
 			return nil, errUnitLost
 		}

@@ -91,7 +91,7 @@ func DeduplicationError(res *replica.Result) error {
 	case replica.TooManySteps:
 		return errTooManySteps
 	case replica.UnitFinished:
-		return fmt.Errorf("%w; skip it, or delete the source %q in the target to apply all such steps again", ErrAlreadyFinished, res.Key)
+		return fmt.Errorf("%w; skip it, or rebuild the target: clear it, delete its source %q, and start again", ErrAlreadyFinished, res.Key)
 	case replica.Reused:
 		return ErrOffsetReused
 	default:

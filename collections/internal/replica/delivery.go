@@ -49,14 +49,21 @@ func BatchDelivery(reader CursorRef, batch Unit) Delivery {
 func (d *Delivery) IsBatch() bool { return d.Cursor.Name != "" }
 
 // Mark returns the mark for the steps of the unit. The problem is [ClaimLost] if the handler has lost the unit, and [Missing] if
-// PrepareOp must be executed first. choice is as for [Workers.Finished].
+// PrepareOp must be executed first. It is [Overlap] if the cursor was moved into a pinned batch, which is then the mark's unit.
+// choice is as for [Workers.Finished].
 func (d *Delivery) Mark(r *Replica, choice uint64) (StepMark, Problem) {
 	m := StepMark{Unit: d.Unit, Batch: d.IsBatch(), Created: max(r.createdAt, 0), Time: max(r.applied.Time, 0), History: r.history.Number()}
 	switch {
 	case !d.isHeld(r):
 		return m, ClaimLost
 	case d.IsBatch():
-		if c, _ := r.Log().Cursor(d.Cursor.Name); c.pinned[0] != d.Unit.Range {
+		c, _ := r.Log().Cursor(d.Cursor.Name)
+		for _, batch := range c.pinned {
+			if batch.First < c.Next && c.Next <= batch.Last {
+				return StepMark{Unit: Unit{Range: batch}}, Overlap
+			}
+		}
+		if c.pinned[0] != d.Unit.Range {
 			return m, Missing
 		}
 		m.Finished = []Range{{0, max(d.Unit.First, 1) - 1}}
@@ -154,10 +161,10 @@ func (p *PinnedBatches) add(batch Range) {
 	*p = PinnedBatches{batch, furthest}
 }
 
-// advance follows a commit. If the cursor has had steps, it pins the next item alone, so that a reader that keeps up with the
-// appends needs no PinBatch. The active reader may replace that batch with a larger one.
+// advance follows a commit of further items. If the cursor has had steps, it pins the next item alone, so that a reader that
+// keeps up with the appends needs no PinBatch. The active reader may replace that batch with a larger one.
 func (p *PinnedBatches) advance(next uint64) {
-	if p[0].Last != 0 && p[0].Last < next && !p.Contains(next) {
+	if p[0].First != 0 && p[0].First < next && p[1].First != next {
 		p.add(Range{next, next})
 	}
 }

@@ -93,8 +93,10 @@ func (l *Log) commit(r *Replica, op *operation, c *Cursor, isReader bool) Proble
 	case op.offset() >= l.Next():
 		return CheckFailed
 	}
+	if op.offset() >= c.Next {
+		c.pinned.advance(op.offset() + 1)
+	}
 	c.Next, c.Estimated = max(c.Next, op.offset()+1), c.Estimated && op.offset() < c.Next
-	c.pinned.advance(c.Next)
 	if isReader && c.Until != 0 {
 		if op.ttl > 0 {
 			c.lease = op.ttl

@@ -113,13 +113,15 @@ func (s *stepOutcomes) ascend(from string, f func(key string) bool) {
 	s.byKey.Ascend(from, func(key, _ string) bool { return strings.HasPrefix(key, from[:consumerSize]) && f(key) })
 }
 
-// remove removes the outcomes of the units that end within a range and by a time. It reports whether there were any.
-func (s *stepOutcomes) remove(source RecordID, r Range, time int64) bool {
+// remove removes the outcomes of the units that end within a range and by a time. It returns their lowest number, or false
+// if there were none.
+func (s *stepOutcomes) remove(source RecordID, r Range, time int64) (lowest uint64, ok bool) {
+	lowest = math.MaxUint64
 	var keys []string
 	s.ascend(unitKey(source, Unit{Range: Range{Last: r.First}}), func(key string) bool {
 		u := unitOfKey(key)
 		if u.Last <= r.Last && u.LastTime <= time {
-			keys = append(keys, key)
+			keys, lowest = append(keys, key), min(lowest, u.First)
 		}
 		return u.Last <= r.Last
 	})
@@ -127,7 +129,7 @@ func (s *stepOutcomes) remove(source RecordID, r Range, time int64) bool {
 		outcome, _ := s.byKey.Delete(key)
 		s.bytes -= len(outcome)
 	}
-	return len(keys) > 0
+	return lowest, len(keys) > 0
 }
 
 func (s *stepOutcomes) removeConsumer(source RecordID) {
@@ -241,17 +243,20 @@ func (t *dedupTable) noteStep(source RecordID, o *Identity, at LogPosition) bool
 	return true
 }
 
-// forgetUnits removes the outcomes of finished units. It stores a range only if that replaces outcomes or other ranges.
+// forgetUnits removes the outcomes of finished units. It stores a range only from the first outcome or range that it replaces,
+// because a consumer that has started in the middle of a log may be moved to the earlier items.
 func (t *dedupTable) forgetUnits(source RecordID, m *StepMark) {
 	for _, r := range m.Finished {
-		finished := sequenceRange{source, r.First, r.Last}
-		known, overlaps := t.forgotten.highestIn(finished)
-		if overlaps && known == finished {
-			continue
+		first, removed := t.steps.remove(source, r, m.Time)
+		known, ok := t.forgotten.atOrBelow(source, r.First)
+		if !ok || known.last < r.First {
+			known, ok = t.forgotten.atOrAbove(source, r.First)
 		}
-		removed := t.steps.remove(source, r, m.Time)
-		if removed || overlaps {
-			t.forgotten.addRange(finished)
+		if ok {
+			first = min(first, known.first)
+		}
+		if removed || ok && known.last < r.Last {
+			t.forgotten.addRange(sequenceRange{source, first, r.Last})
 		}
 	}
 }
