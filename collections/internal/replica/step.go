@@ -255,7 +255,7 @@ func (t *dedupTable) forgetUnits(source RecordID, m *StepMark) {
 		if ok {
 			first = min(first, known.first)
 		}
-		if removed || ok && known.last < r.Last {
+		if removed || (ok && known.last < r.Last) {
 			t.forgotten.addRange(sequenceRange{source, first, r.Last})
 		}
 	}
