@@ -17,7 +17,7 @@ import ssl
 import time
 import urllib.parse
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Callable
 
 from ._cluster import Cluster
 from ._encoding import duration_string
@@ -128,7 +128,11 @@ class _Attempt:
 class Attempts:
     """Sends attempts of a request until one gets a final response or the deadline passes."""
 
-    def __init__(self, cluster: Cluster, request: Request, deadline: float) -> None:
+    def __init__(
+        self, cluster: Cluster, request: Request, deadline: float, expired: Callable[[], bool] | None = None
+    ) -> None:
+        """expired is polled, and ends the request like its deadline."""
+        self._expired = expired
         self._cluster, self._request, self._deadline = cluster, request, deadline
         self._write = request.method != "GET"
         self._delivery = request.delivery if self._write else Delivery.REPEATABLE
@@ -173,6 +177,8 @@ class Attempts:
                     and (now >= self._started + request.linger or not self._in_flight)
                 ):
                     raise StoppedError
+                if self._expired and self._expired():
+                    raise self._failure()
                 next_at = math.inf if self._final or self._next_at > self._retry_until else self._next_at
                 if now >= next_at:
                     if self._may_have_lost_key():
@@ -184,7 +190,7 @@ class Attempts:
                 until = min(self._deadline, self._silence_limit())
                 if now >= until or (next_at == math.inf and not self._in_flight):
                     raise self._failure()
-                timeout = min(min(until, next_at) - now, POLL_INTERVAL if request.stop else 3600)
+                timeout = min(min(until, next_at) - now, POLL_INTERVAL if request.stop or self._expired else 3600)
                 waiting = {attempt.exchange.fileno(): attempt for attempt in self._in_flight}
                 ready = await runtime.wait_sockets({fd: a.exchange.want for fd, a in waiting.items()}, timeout)
                 # A complete response takes precedence over a heartbeat of another attempt.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import dataclasses
+import json
 import math
 import time
 import uuid
@@ -14,12 +15,14 @@ from ._attempts import Backoff, Delivery, Request, StoppedError
 from ._claimed_job import AsyncJob
 from ._encoding import encoded, parameters
 from ._errors import Error, is_temporary, logger
+from ._failures import worker_header
 from ._handlers import complete_job
 from ._runtime import Flag, Stopwatch
 from ._transport import WITHDRAW_TIMEOUT, Transport
 
 _MAX_BATCH = 64  # claims of a request, and also its completions
 _MAX_BATCHED_RESULT = 4096  # bytes
+_MAX_BATCHED_CONTAINERS = 256  # lists and dicts of a result, so that a batch stays below the recursion limit
 _BATCH_LINGER = 0.002  # seconds for which a batch waits for the workers that the previous batch has served
 _BATCH_RETRY_DELAY = 60.0  # seconds without batches after a server has rejected one
 
@@ -58,11 +61,12 @@ class JobBatcher:
 
     async def complete(self, job: AsyncJob, value: object) -> None:
         """Complete a job with the next batch, or separately."""
-        if not self.backlog or self._draining.is_set() or not _fits_batch(job, value):
+        result = _batched_result(job, value) if self.backlog and not self._draining.is_set() else None
+        if result is None:
             await complete_job(job, value)
             return
         await job._claim.stop_renewing()
-        self._finished.append((job, value))
+        self._finished.append((job, json.loads(result)))  # The program may still change the original.
         if self._wanted == 1 and not self.backlog:  # The worker will not join the next batch.
             self._wake.set()
 
@@ -110,6 +114,7 @@ class JobBatcher:
             self._path + "/jobs/batch",
             parameters(lease=self._lease),
             encoded(body),
+            worker_header(),
             delivery=Delivery.REPEATABLE,
             stop=None if finished else self._draining,
             linger=WITHDRAW_TIMEOUT,
@@ -144,8 +149,11 @@ def _completion(job: AsyncJob, value: object) -> dict[str, object]:
     return {"id": job._claim.grant["id"], **({"result": value} if value is not None and job.keeps_result else {})}
 
 
-def _fits_batch(job: AsyncJob, value: object) -> bool:
+def _batched_result(job: AsyncJob, value: object) -> bytes | None:
+    """Return the result as JSON, or None if it needs a separate request."""
     try:
-        return "result" not in _completion(job, value) or len(encoded(value)) <= _MAX_BATCHED_RESULT
-    except (TypeError, ValueError, RecursionError):
-        return False
+        result = encoded(value) if value is not None and job.keeps_result else b"null"
+    except Exception:
+        return None
+    fits = len(result) <= _MAX_BATCHED_RESULT and result.count(b"[") + result.count(b"{") <= _MAX_BATCHED_CONTAINERS
+    return result if fits else None

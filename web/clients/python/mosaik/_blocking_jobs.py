@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import copy
 import threading
 from collections.abc import Iterable, Iterator, Mapping
 from types import TracebackType
-from typing import Any, Callable, Protocol, TypeVar
+from typing import Any, Callable, Protocol, TypeVar, cast
 
 from ._blocking_collections import Collection
+from ._callables import check_callable
 from ._claimed_job import AsyncJob
 from ._collections import Outcome
 from ._config import JobPolicy
@@ -61,9 +61,7 @@ class Job:
         The name has 1 to 256 bytes; in a loop, include the index or key. Any thread can write while the handler or the
         "with" block is running. See also StepReusedError, AlreadyFinishedError and docs/steps.md.
         """
-        bound = copy.copy(target)
-        bound._core = self._core.step(target._core, name)
-        return bound
+        return cast(_Target, self._core.step(cast(Any, target), name))
 
     def id(self) -> str:
         """Request an ID that is the same in all attempts and differs for every other job, even one with the same key.
@@ -81,9 +79,7 @@ class Job:
         Span, that has duplicate set; any other result, such as a sum, may be None. A different second write raises
         StepReusedError. New code should use step.
         """
-        bound = copy.copy(target)
-        bound._core = self._core.exactly_once(target._core, step)
-        return bound
+        return cast(_Target, self._core.exactly_once(cast(Any, target), step))
 
     def done(self, result: Any = None) -> None:
         """Complete the job, which removes it from the queue. Fails with the code "aborted" if the job was lost.
@@ -193,6 +189,8 @@ class JobSource:
         stop: StopEvent | None = None,
         processes: int | None = None,
         max_jobs_per_child: int | None = None,
+        on_child_start: Callable[[], object] | None = None,
+        on_child_exit: Callable[[], object] | None = None,
     ) -> None:
         """Call handler for each job, in up to workers threads at a time, and renew the leases of running jobs.
 
@@ -203,18 +201,25 @@ class JobSource:
         the leases. A child is killed after timeout seconds, at the end of the grace period, and when its job is lost. A
         child that crashes or exits costs its job one attempt. A child is replaced after max_jobs_per_child jobs.
 
+        Each child calls on_child_start before its first job; if that raises, the pool releases the job, drains and
+        raises OSError. A child that is replaced or drained calls on_child_exit, and has up to 5 s to exit.
+
         The pool drains when stop is set. If stop is None and this is the main thread, SIGINT and SIGTERM set it. The
         pool then takes no further jobs, and returns when all handlers have returned or were abandoned.
 
         A thread cannot be interrupted, so a long handler should check job.canceled and raise if it is set. That happens
         after timeout seconds, after grace_period seconds of draining, and when the job is lost. An exception after the
         grace period releases the job without using an attempt. A handler that is still running 1 to 5 s after its
-        timeout is abandoned: the pool logs its stack and fails the attempt, but its thread stays occupied.
+        timeout is abandoned: the pool logs its stack and fails the attempt, but its thread stays occupied. If it
+        succeeds later, its result completes the job when this pool gets a further attempt.
 
         The pool waits during outages. It drains and raises an Error if the queue was never found, if it is deleted, or
-        if access is denied.
+        if access is denied. It raises TypeError at the start if it cannot run the handler, such as a generator.
         """
-        options = PoolOptions(workers, lease, timeout, grace_period, processes, max_jobs_per_child)
+        check_callable("the handler", handler, allow_async=False)
+        options = PoolOptions(
+            workers, lease, timeout, grace_period, processes, max_jobs_per_child, on_child_start, on_child_exit
+        )
         with stop_on_signals(stop) as event:
             run_blocking(JobPool(self._core, lambda job: handler(Job(job)), options).run(event))
 

@@ -12,7 +12,8 @@ from typing import Any, Protocol, TypeVar
 
 from ._attempts import Delivery, Request
 from ._encoding import encoded, parameters
-from ._errors import Error, PermanentError, Snooze, error_message, is_permanent, logger
+from ._errors import Error, PermanentError, Snooze, is_permanent, log_failure, logger
+from ._failures import failure_message, worker_header
 from ._job_spec import JobSpec, job_body
 from ._leases import Claim
 from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
@@ -91,11 +92,13 @@ class AsyncJob:
         """Complete the job with what its handler has returned. A result that cannot be kept makes it a dead letter."""
         try:
             await self.done(result)
-        except (TypeError, ValueError, RecursionError) as e:
-            await self._report(PermanentError(f"cannot encode the job's result: {e}"))
         except Error as e:
             if e.status != 413:
                 raise
+        except Exception as e:  # Encoding can run the program's code, such as the method items of a dict.
+            if self._claim.stopped.is_set():
+                raise
+            await self._report(PermanentError(f"cannot encode the job's result: {e}"))
 
     async def give_back(self, delay: float = 0) -> None:
         await self._claim.stop_renewing()
@@ -103,7 +106,7 @@ class AsyncJob:
 
     async def fail(self, error: object, permanent: bool = False) -> None:
         backoff = {} if permanent else {"backoff": "true"}
-        await self._settle("fail", parameters(permanent=permanent), encoded(error_message(error)), 0, **backoff)
+        await self._settle("fail", parameters(permanent=permanent), encoded(failure_message(error)), 0, **backoff)
 
     async def snooze(self, delay: float) -> None:
         await self._settle("snooze", parameters(delay=max(delay, 0)), b"", max(delay, 0))
@@ -124,9 +127,14 @@ class AsyncJob:
         """Report an exception of the job's handler. None or an interruption releases the job without an attempt."""
         try:
             if isinstance(error, Snooze):
-                await self.snooze(error.delay)
-            elif is_permanent(error):
-                logger.warning("job %s failed permanently: %s", self.key, error)
+                try:
+                    await self.snooze(error.delay)
+                except (AttributeError, TypeError, ValueError, OverflowError):
+                    invalid = TypeError(f"the delay of {error!r} is not a finite number of seconds")
+                    log_failure("attempt %d of job %s failed", invalid, self.attempt, self.key)
+                    await self.fail(invalid.with_traceback(error.__traceback__))
+            elif error is not None and is_permanent(error):
+                log_failure("job %s failed permanently: %s", error, self.key, error)
                 await self.fail(error, permanent=True)
             elif isinstance(error, Exception):
                 await self.fail(error)
@@ -177,7 +185,9 @@ class JobClaimer:
         query = {**self._take_query, **parameters(lease=lease)}
         while True:
             try:
-                grant, age = await transport.claim(self._path + "/take", query, until, self._withdraw, stop)
+                grant, age = await transport.claim(
+                    self._path + "/take", query, until, self._withdraw, stop, worker_header()
+                )
             except Error as e:
                 if e.status != 410:
                     raise

@@ -27,6 +27,8 @@ class Outcome:
 
 
 class AsyncCollection:
+    _has_steps = True
+
     def __init__(self, transport: Transport, kind: str, name: str) -> None:
         self._transport, self.name, self._path = transport, name, kind + "/" + quoted(name)
 

@@ -137,8 +137,19 @@ def may_be_outage(error: Error) -> bool:
     return error.status == 404 and ("code" not in error._body or error.message.startswith("no node has "))
 
 
+def log_failure(message: str, error: BaseException, *arguments: object) -> None:
+    """Log an exception at the level that error trackers report, even if its traceback cannot be formatted."""
+    try:
+        logger.error(message, *arguments, exc_info=(type(error), error, error.__traceback__))
+    except Exception:
+        logger.error(message + ": %s", *arguments, error_message(error))
+
+
 def error_message(error: object) -> str:
     """Describe an exception or a message in a form that the server accepts."""
     if isinstance(error, BaseException):
-        error = "".join(traceback.format_exception_only(type(error), error)).strip()
+        try:
+            error = "".join(traceback.format_exception_only(type(error), error)).strip()
+        except Exception:  # Its __getattr__ may raise KeyError, for example.
+            error = type(error).__name__
     return str(error)[:_MAX_ERROR_LENGTH].encode(errors="replace").decode()  # replaces lone surrogates

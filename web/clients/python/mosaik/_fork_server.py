@@ -3,17 +3,23 @@
 A pool has threads, so forking it could copy a lock in the locked state. It therefore forks one process at its start,
 the fork server, which has a single thread and forks all children. The fork server runs no handlers, so it can always
 kill them: each child with its process group, when the parent asks for that or has died.
+
+A process can leave its group, so each child has a reaper between itself and the fork server. On Linux, the reaper
+adopts the orphans of that child. The fork server adopts them only when the reaper dies, and then kills them.
 """
 
 from __future__ import annotations
 
 import contextlib
+import glob
 import os
 import selectors
 import signal
 import socket
 import sys
+import time
 import traceback
+from collections.abc import Container
 from typing import Callable, NoReturn
 
 from ._runtime import select_sockets
@@ -22,6 +28,7 @@ from ._signals import STOP_SIGNALS, stop_on_signals
 NOT_STARTED = "could not be started"  # begins the exit reason of a child that never ran
 
 _PARENT_CHECK_INTERVAL = 0.5  # seconds; the parent's sockets stay open after its death if it has forked elsewhere
+_ORPHAN_TIMEOUT = 1.0  # seconds to wait for killed orphans, which may be stuck in the kernel
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36  # see prctl(2)
 
 
@@ -44,11 +51,11 @@ class ChildProcess:
         """Return a phrase such as "exited with code 2". The child must have exited."""
         with contextlib.suppress(OSError):
             if reason := self.lifeline.recv(1024):
-                return reason.decode(errors="replace")
+                return reason.decode(errors="replace").partition("\n")[0]  # A second line describes the reaper.
         return "was lost with the fork server"
 
     def kill(self) -> None:
-        """Start to kill the child and its process group."""
+        """Start to kill the child and its descendants."""
         with contextlib.suppress(OSError):
             self.lifeline.shutdown(socket.SHUT_WR)
 
@@ -141,25 +148,41 @@ class _Forker:
     def _fork(self, channel: socket.socket, lifeline: socket.socket) -> None:
         server = os.getpid()
         with channel:
-            try:
-                pid = os.fork()
-            except OSError as e:
-                _report_exit(lifeline, f"{NOT_STARTED}: {e}")
+            if (pid := _fork_or_report(lifeline)) is None:
                 return
-            self._lifelines[pid] = lifeline
             if not pid:
-                _run_and_exit(lambda: self._run_child(channel, server))
+                _run_and_exit(lambda: self._run_reaper(channel, lifeline, server))
+            self._lifelines[pid] = lifeline
 
-    def _run_child(self, channel: socket.socket, server: int) -> None:
+    def _run_reaper(self, channel: socket.socket, lifeline: socket.socket, server: int) -> None:
         os.setpgid(0, 0)
         _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+        _prctl(_PR_SET_CHILD_SUBREAPER, 1)
         signal.set_wakeup_fd(-1)
         for inherited in (self._control, self._woken, self._wake, *self._lifelines.values()):
             inherited.close()
+        if os.getppid() != server:
+            return
+        reaper = os.getpid()
+        if (child := _fork_or_report(lifeline)) is None:
+            return
+        if not child:
+            lifeline.close()
+            _run_and_exit(lambda: self._run_child(channel, reaper))
+        channel.close()
+        while (exited := os.wait())[0] != child:
+            pass
+        with contextlib.suppress(ChildProcessError):
+            os.waitpid(-1, os.WNOHANG)  # This raises if there are no orphans, which saves the search.
+            _kill_orphans(())
+        _report_exit(lifeline, _describe_exit(os.waitstatus_to_exitcode(exited[1])))
+
+    def _run_child(self, channel: socket.socket, reaper: int) -> None:
+        _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
         channel.set_inheritable(False)
         for number in (*STOP_SIGNALS, signal.SIGCHLD):
             signal.signal(number, signal.SIG_DFL)
-        if os.getppid() == server:
+        if os.getppid() == reaper:
             with stop_on_signals(None):  # systemd signals all processes of a service, but only the parent may react.
                 self._main(channel)
 
@@ -170,7 +193,31 @@ class _Forker:
                 if pid in self._lifelines:
                     self._killed.discard(pid)
                     _kill_group(pid)
+                    if status:
+                        _kill_orphans(self._lifelines)
                     _report_exit(self._lifelines.pop(pid), _describe_exit(os.waitstatus_to_exitcode(status)))
+
+
+def _fork_or_report(lifeline: socket.socket) -> int | None:
+    try:
+        return os.fork()
+    except OSError as e:
+        _report_exit(lifeline, f"{NOT_STARTED}: {e}")
+        return None
+
+
+def _kill_orphans(spared: Container[int]) -> None:
+    """Kill the children of this process, and then the children that it adopts from them. This needs Linux."""
+    deadline, found = time.monotonic() + _ORPHAN_TIMEOUT, True
+    while found and time.monotonic() < deadline:
+        found = False
+        for pid in [int(os.path.basename(path)) for path in glob.glob("/proc/[0-9]*")]:
+            if pid not in spared:
+                with contextlib.suppress(ChildProcessError, PermissionError):
+                    if not os.waitpid(pid, os.WNOHANG)[0]:  # This raises unless the process is a child.
+                        os.kill(pid, signal.SIGKILL)
+                    found = True
+        time.sleep(0.002)
 
 
 def _kill_child(pid: int) -> None:
@@ -185,7 +232,7 @@ def _kill_group(pid: int) -> None:
 
 def _report_exit(lifeline: socket.socket, reason: str) -> None:
     with lifeline, contextlib.suppress(OSError):
-        lifeline.sendall(reason.encode(errors="replace"))
+        lifeline.sendall(reason.encode(errors="replace") + b"\n")
 
 
 def _describe_exit(code: int) -> str:

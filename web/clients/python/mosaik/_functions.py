@@ -7,8 +7,9 @@ import time
 from typing import Any, Callable
 
 from ._attempts import Backoff, Delivery, Request
+from ._callables import call_guarded, check_callable
 from ._encoding import encoded, parameters, quoted
-from ._errors import Error, error_message, is_missing, is_temporary, logger
+from ._errors import Error, error_message, is_missing, is_temporary, log_failure, logger
 from ._leases import Claim
 from ._pool import PollLimit, Pool, StopEvent, handler_flag
 from ._runtime import Flag, HandlerCanceledError, Stopwatch
@@ -26,15 +27,16 @@ class FunctionServer:
     """Polls for the calls of one function, and sends their results."""
 
     def __init__(self, transport: Transport, name: str, function: Callable[[Any], object]) -> None:
-        self._transport, self._name, self._function = transport, name, function
+        check_callable("the function", function, allow_async=transport.runtime.suspends)
+        self._pool: Pool[_Call] = Pool(
+            transport.runtime, self._take, self._process, lambda call: self._send(call, {"declined": True})
+        )
+        self._transport, self._name, self._function = Transport(transport.cluster, self._pool.expired), name, function
         self._path = "functions/" + quoted(name)
         self._polls = PollLimit(transport.runtime)
 
     async def run(self, workers: int, grace_period: float, stop: StopEvent | None) -> None:
-        pool = Pool(
-            self._transport.runtime, self._take, self._process, lambda call: self._send(call, {"declined": True})
-        )
-        await pool.run(workers, grace_period, stop)
+        await self._pool.run(workers, grace_period, stop)
 
     async def _take(self, draining: Flag) -> _Call | None:
         async with self._polls:
@@ -72,18 +74,22 @@ class FunctionServer:
         canceled = handler_flag(call.claim.lost, aborted, call.timeout)
         call.claim.start_renewing()
         try:
-            value = await self._transport.runtime.run_handler(lambda: self._function(call.argument), canceled)
+            self._pool.handler_started(call)
+            try:
+                value = await call_guarded(self._transport.runtime, lambda: self._function(call.argument), canceled)
+            finally:
+                self._pool.handler_ended(call)
             await self._send(call, {"value": value})
         except BaseException as e:
             if isinstance(e, Error):
-                error = {"code": e.code, "message": error_message(e.message)}
+                error = {"code": e.code if isinstance(e.code, str) else "unknown", "message": error_message(e.message)}
             elif isinstance(e, HandlerCanceledError):
                 error = {
                     "code": "deadline_exceeded" if time.monotonic() >= canceled.deadline else "canceled",
                     "message": str(e),
                 }
             else:
-                logger.warning("the function %s failed", self._name, exc_info=e)
+                log_failure("the function %s failed", e, self._name)
                 error = {"code": "unknown", "message": error_message(e)}
             await self._send(call, {"error": error})
             if not isinstance(e, Exception):

@@ -2,39 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
 from typing import Callable
 
+from ._callables import call_guarded
 from ._claimed_job import AsyncJob
-from ._errors import Error, PermanentError, Snooze, logger
+from ._errors import Error, Snooze, is_permanent, log_failure, logger
+from ._libraries import close_old_connections
 from ._runtime import Flag, process_id
 
 
 async def call_handler(handler: Callable[[AsyncJob], object], job: AsyncJob, canceled: Flag) -> object:
-    """Return the handler's result. SystemExit becomes an ordinary exception, so that it only fails the attempt."""
-    owner = process_id()
-
-    def failure(error: SystemExit) -> BaseException:
-        if owner != process_id():  # The handler has forked, and this child wants to exit.
-            return error
-        return RuntimeError(f"the handler called sys.exit({error.code!r})")
-
-    async def finish(result: Awaitable[object]) -> object:
-        try:
-            return await result
-        except SystemExit as e:  # It would stop the event loop.
-            raise failure(e) from e
-
-    def call() -> object:
-        result = handler(job)
-        return finish(result) if runtime.suspends and isinstance(result, Awaitable) else result
-
-    runtime = job._claim.transport.runtime
+    """Return the handler's result. See call_guarded."""
+    runtime, owner = job._claim.transport.runtime, process_id()
+    if not runtime.suspends:
+        close_old_connections()
     try:
         with job._steps:
-            return await runtime.run_handler(call, canceled)
-    except SystemExit as e:
-        raise failure(e) from e
+            return await call_guarded(runtime, lambda: handler(job), canceled)
+    finally:
+        if not runtime.suspends and owner == process_id():
+            close_old_connections()
 
 
 async def complete_job(job: AsyncJob, value: object) -> None:
@@ -47,7 +34,9 @@ async def complete_job(job: AsyncJob, value: object) -> None:
 
 async def report_failure(job: AsyncJob, error: BaseException | None) -> None:
     """Log an exception, and report it unless the job is settled. None releases the job without using an attempt."""
-    if isinstance(error, Exception) and not isinstance(error, (Snooze, PermanentError)):
-        logger.warning("attempt %d of job %s failed", job.attempt, job.key, exc_info=error)
-    if not job._claim.stopped.is_set():
+    settled = job._claim.stopped.is_set()
+    # AsyncJob._report logs permanent errors.
+    if isinstance(error, Exception) and not isinstance(error, Snooze) and (settled or not is_permanent(error)):
+        log_failure("attempt %d of job %s failed", error, job.attempt, job.key)
+    if not settled:
         await job._report(error)

@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator, Awaitable, Iterable, Mapping
 from typing import Any, Callable
 
 from ._attempts import Request
+from ._callables import check_callable
 from ._claimed_job import AsyncJob, JobClaimer
 from ._collections import AsyncCollection, Outcome
 from ._config import JobPolicy, parse_policy, policy_body
@@ -54,12 +55,17 @@ class AsyncJobSource(JobClaimer):
         stop: StopEvent | None = None,
         processes: int | None = None,
         max_jobs_per_child: int | None = None,
+        on_child_start: Callable[[], object] | None = None,
+        on_child_exit: Callable[[], object] | None = None,
     ) -> None:
         """See JobSource.run_pool. Each handler runs in a task, which is canceled when job.canceled is set.
 
         The pool drains when stop is set or when this coroutine is canceled. It installs no signal handlers.
         """
-        options = PoolOptions(workers, lease, timeout, grace_period, processes, max_jobs_per_child)
+        check_callable("the handler", handler)
+        options = PoolOptions(
+            workers, lease, timeout, grace_period, processes, max_jobs_per_child, on_child_start, on_child_exit
+        )
         await JobPool(self, handler, options).run(stop)
 
 

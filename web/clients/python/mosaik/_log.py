@@ -70,6 +70,8 @@ class Batch(list[LogItem]):
 class AsyncLog:
     """The asyncio form of Log."""
 
+    _has_steps = True
+
     def __init__(self, transport: Transport, name: str) -> None:
         self._transport, self.name, self._path = transport, name, "logs/" + quoted(name)
 

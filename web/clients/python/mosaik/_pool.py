@@ -14,6 +14,8 @@ from ._runtime import POLL_INTERVAL, Flag, Runtime, T
 
 _MAX_POLLS = 4  # idle workers that wait at the server; the others wait for their turn in this process
 _MAX_WORKERS = 1 << 16
+_MIN_REPORT_TIME = 1.0  # seconds for requests after the stop and after each handler, however short the grace period is
+RELEASE_TIME = 2.0  # the same after a handler that was still running at the end of the grace period
 
 
 class StopEvent(Protocol):
@@ -70,6 +72,21 @@ class Pool(Generic[T]):
         self.draining, self._aborted = Flag(), Flag()
         self._failure: BaseException | None = None
         self._workers: list[tuple[Flag, Callable[[], Awaitable[None]]]] = []  # whether each is done, and its join
+        self._handlers: set[int] = set()  # the id of each task whose handler is running
+        self._deadline, self._report_until = math.inf, 0.0
+
+    def handler_started(self, task: T) -> None:
+        self._handlers.add(id(task))
+
+    def handler_ended(self, task: T, needs_time: bool = True) -> None:
+        """Record that a handler has returned or was abandoned, and whether its outcome needs time to be reported."""
+        if needs_time:
+            self._report_until = time.monotonic() + (RELEASE_TIME if self._aborted.is_set() else _MIN_REPORT_TIME)
+        self._handlers.discard(id(task))
+
+    def expired(self) -> bool:
+        """Report whether a draining pool must stop waiting for servers and for its child processes."""
+        return not self._handlers and time.monotonic() >= max(self._deadline, self._report_until)
 
     async def run(self, workers: int, grace_period: float, stop: StopEvent | None) -> None:
         """Run until stop is set or the caller is interrupted, and then drain."""
@@ -102,6 +119,8 @@ class Pool(Generic[T]):
                 await self._runtime.wait_flag(self.draining, POLL_INTERVAL)
         finally:
             self.draining.set()
+            # Noticing the stop, noticing this deadline and returning can each take one interval.
+            self._deadline = time.monotonic() + max(grace_period - 3 * POLL_INTERVAL, _MIN_REPORT_TIME)
             try:
                 await self._await_workers(time.monotonic() + grace_period)
             finally:  # A second interruption ends the grace period.

@@ -3,11 +3,13 @@
 The parent sends each grant as a line of JSON. The child uses its own connections for the methods of the job and to
 report a failure. It responds with lines of JSON: {"settling": true} before it settles the job, so that the parent stops
 renewing the lease, and a last line with "value", which is the result if the parent has to complete the job.
+A child that cannot continue sends "not_started" or "crashed" with the reason. It exits at the end of its input.
 """
 
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import contextlib
 import dataclasses
 import json
@@ -19,16 +21,29 @@ import time
 from collections.abc import Awaitable, Mapping
 from typing import Any, Callable
 
+from ._callables import call_guarded, child_loop
 from ._claimed_job import AsyncJob, JobClaimer
 from ._encoding import encoded
-from ._errors import Snooze, logger
+from ._errors import Snooze, error_message, log_failure, logger
 from ._fork_server import NOT_STARTED, ChildProcess, ForkServer, flush_output
 from ._handlers import call_handler, complete_job, report_failure
 from ._leases import Claim
-from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Stopwatch, process_id, run_blocking
+from ._libraries import close_old_async_connections, detach_from_parent, finalize_child, flush_buffers
+from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Stopwatch, T, process_id, run_blocking
 
 _KILL_TIMEOUT = 1.0  # seconds to wait for a killed child, which may be stuck in the kernel
+_CHILD_EXIT_TIMEOUT = 5.0  # seconds after which a child that was asked to exit is killed
 _FORK_RETRY_DELAY = 1.0  # seconds by which a job is postponed if no child can be started
+
+
+@dataclasses.dataclass(frozen=True)
+class ChildProgram:
+    """What each child runs."""
+
+    source: JobClaimer
+    handler: Callable[[AsyncJob], object]
+    on_start: Callable[[], object] | None
+    on_exit: Callable[[], object] | None
 
 
 @dataclasses.dataclass
@@ -40,11 +55,29 @@ class _Child:
 class ProcessRunner:
     """Runs each handler in a child process of its own, and reuses the children. It is safe for concurrent use."""
 
-    def __init__(self, source: JobClaimer, handler: Callable[[AsyncJob], object], max_jobs: int | None) -> None:
-        """A child is replaced after max_jobs jobs."""
-        self._runtime, self._max_jobs = source._transport.runtime, max_jobs or math.inf
-        self._server = ForkServer(lambda channel: _ChildWorker(source, handler, channel).run())
+    def __init__(self, program: ChildProgram, max_jobs: int | None, expired: Callable[[], bool]) -> None:
+        """A child is replaced after max_jobs jobs. Children that are exiting are killed when expired returns true."""
+        self._program, self._expired = program, expired
+        self._runtime, self._max_jobs = program.source._transport.runtime, max_jobs or math.inf
+        self._server: concurrent.futures.Future[ForkServer] = concurrent.futures.Future()
         self._idle: list[_Child] = []
+        self._exiting: list[tuple[ChildProcess, float]] = []  # with their deadlines
+
+    async def start(self) -> None:
+        """Start the fork server. The caller must call close even if this fails."""
+        if self._runtime.suspends:  # In CPython 3.14.0, a process that was forked in a task cannot run other tasks.
+            asyncio.get_running_loop().call_soon(self._fork)
+            await asyncio.sleep(0)
+        else:
+            self._fork()
+        self._server.result(0)
+
+    def _fork(self) -> None:
+        try:
+            flush_buffers()  # Otherwise each child would write their contents again.
+            self._server.set_result(ForkServer(lambda channel: _ChildWorker(self._program, channel).run()))
+        except BaseException as e:
+            self._server.set_exception(e)
 
     async def run(self, job: AsyncJob, canceled: Flag) -> object:
         """Return the handler's result. Kill the child when canceled is set, and raise HandlerCanceledError."""
@@ -58,14 +91,39 @@ class ProcessRunner:
         if child.jobs < self._max_jobs:
             self._idle.append(child)
         else:
-            child.process.close()
+            self._retire(child.process)
         return value
 
-    def close(self) -> None:
-        """Kill all children."""
-        while self._idle:
-            self._idle.pop().process.close()
-        self._server.close()
+    def retire_idle(self) -> None:
+        """Ask the idle children to exit."""
+        with contextlib.suppress(IndexError):
+            while True:
+                self._retire(self._idle.pop().process)
+
+    def _retire(self, process: ChildProcess) -> None:
+        with contextlib.suppress(OSError):
+            process.channel.shutdown(socket.SHUT_WR)
+        self._exiting.append((process, time.monotonic() + _CHILD_EXIT_TIMEOUT))
+
+    async def await_exits(self) -> None:
+        """Wait for the children that were asked to exit, and kill those that take too long."""
+        with contextlib.suppress(IndexError):
+            while self._exiting:
+                process, deadline = self._exiting.pop()
+                with contextlib.closing(process):
+                    wanted = {process.lifeline.fileno(): selectors.EVENT_READ}
+                    while not process.has_exited():
+                        if time.monotonic() >= deadline or self._expired():
+                            logger.warning("killing a child process that did not exit in time")
+                            break
+                        await self._runtime.wait_sockets(wanted, POLL_INTERVAL)
+
+    async def close(self) -> None:
+        """End all children."""
+        if self._server.exception(0) is None:
+            with contextlib.closing(self._server.result()):
+                self.retire_idle()
+                await self.await_exits()
 
     def _acquire(self) -> _Child:
         with contextlib.suppress(IndexError):
@@ -74,7 +132,7 @@ class ProcessRunner:
                 child.process.close()
             return child
         try:
-            return _Child(self._server.start_child())
+            return _Child(self._server.result().start_child())
         except OSError as e:
             raise PoolBrokenError(str(e)) from e
 
@@ -103,6 +161,10 @@ class ProcessRunner:
                     for message in map(json.loads, received.splitlines()):
                         if "value" in message:
                             return message["value"]
+                        if "not_started" in message:
+                            raise PoolBrokenError(f"a child process failed to start: {message['not_started']}")
+                        if "crashed" in message:
+                            raise ChildProcessError(f"the handler's process was ended by {message['crashed']}")
                         await claim.stop_renewing()
                     received.clear()
             elif lifeline in ready:
@@ -142,38 +204,60 @@ def _receive_some(channel: socket.socket) -> bytes:
 class _ChildWorker:
     """The program of a child process."""
 
-    def __init__(self, source: JobClaimer, handler: Callable[[AsyncJob], object], channel: socket.socket) -> None:
-        self._source, self._handler, self._channel = source, handler, channel
-        self._owner = process_id()
+    def __init__(self, program: ChildProgram, channel: socket.socket) -> None:
+        self._program, self._channel = program, channel
+        self._runtime, self._owner = program.source._transport.runtime, process_id()
 
     def run(self) -> None:
-        complete: Callable[[Awaitable[bytes]], bytes] = run_blocking
-        if self._source._transport.runtime.suspends:
-            loop = asyncio.new_event_loop()
-            asyncio.set_event_loop(loop)
-            complete = loop.run_until_complete
-        for line in self._channel.makefile("rb"):
-            result = complete(self._process(json.loads(line)))
-            flush_output()
-            if self._owner != process_id():  # The handler has forked, and has returned in both processes.
-                os._exit(0)
-            self._channel.sendall(b'{"value":' + result + b"}\n")
+        started = False
+        try:
+            for line in self._channel.makefile("rb"):
+                if not started:
+                    detach_from_parent()
+                    self._call_hook(self._program.on_start)
+                    started = True
+                result = self._complete(self._process(json.loads(line)))
+                flush_output()
+                if self._owner != process_id():  # The handler has forked, and has returned in both processes.
+                    os._exit(0)
+                self._channel.sendall(b'{"value":' + result + b"}\n")
+        except BaseException as e:
+            if self._owner != process_id():
+                raise
+            log_failure("a child process cannot continue", e)
+            self._channel.sendall(encoded({"crashed" if started else "not_started": error_message(e)}) + b"\n")
+            return
+        if started:
+            try:
+                self._call_hook(self._program.on_exit)
+            except Exception as e:
+                log_failure("on_child_exit failed", e)
+            finalize_child()
+
+    def _complete(self, work: Awaitable[T]) -> T:
+        return child_loop(self._owner).run_until_complete(work) if self._runtime.suspends else run_blocking(work)
+
+    def _call_hook(self, hook: Callable[[], object] | None) -> None:
+        if hook is not None:
+            self._complete(call_guarded(self._runtime, hook, Flag()))
 
     async def _process(self, grant: Mapping[str, Any]) -> bytes:
         """Run the handler, and return its result as JSON."""
-        job = self._source._job(grant, Stopwatch())
+        job = self._program.source._job(grant, Stopwatch())
         claim = job._claim
         claim.lost.expire_after(Stopwatch(), math.inf)  # The parent kills this process if the job is lost.
         claim.stopped.listeners.add(self._announce_settling)
         try:
-            value = await call_handler(self._handler, job, Flag())
+            if self._runtime.suspends:
+                await close_old_async_connections()
+            value = await call_handler(self._program.handler, job, Flag())
         except Exception as e:
             if self._owner == process_id():
                 await report_failure(job, e)
             return b"null"
         try:
             return encoded(value if job.keeps_result and not claim.stopped.is_set() else None)
-        except (TypeError, ValueError, RecursionError):
+        except Exception:
             await complete_job(job, value)  # It reports that the value is not JSON.
             return b"null"
 

@@ -16,6 +16,7 @@ import select
 import selectors
 import threading
 import time
+import types
 from collections.abc import AsyncGenerator, Awaitable, Coroutine, Iterator, Mapping
 from typing import Any, Callable, TypeVar
 
@@ -148,10 +149,10 @@ class BlockingRuntime(Runtime):
 
     async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
         result = handler()
-        if asyncio.iscoroutine(result):
+        if isinstance(result, types.CoroutineType):
             result.close()
             raise TypeError("the handler is a coroutine function: use mosaik.connect_async")
-        return result
+        return _finished_result(result)
 
 
 class AsyncioRuntime(Runtime):
@@ -207,7 +208,7 @@ class AsyncioRuntime(Runtime):
     async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
         awaitable = handler()
         if not isinstance(awaitable, Awaitable):
-            return awaitable
+            return _finished_result(awaitable)
         task, woken = asyncio.ensure_future(awaitable), Flag(canceled)
         task.add_done_callback(lambda _: woken.set())
         try:
@@ -216,9 +217,17 @@ class AsyncioRuntime(Runtime):
             woken.detach()
             task.cancel()
             await asyncio.wait([task])
-        if task.cancelled():
-            raise HandlerCanceledError("the handler was canceled")
-        return task.result()
+        try:
+            return _finished_result(task.result())
+        except asyncio.CancelledError as e:
+            raise HandlerCanceledError("the handler was canceled") from e
+
+
+def _finished_result(result: object) -> object:
+    """Return the result of a handler. Raise TypeError if it is code that has yet to run."""
+    if isinstance(result, (types.CoroutineType, types.GeneratorType, types.AsyncGeneratorType)):
+        raise TypeError(f"the handler returned {result!r} without running it")
+    return result
 
 
 class HandlerCanceledError(Exception):

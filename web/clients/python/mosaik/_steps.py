@@ -56,6 +56,9 @@ class StepUses:
 
     def bind(self, target: T, query: dict[str, str]) -> T:
         """Return a collection or a log whose writes have the step that query describes."""
+        if not getattr(type(getattr(target, "_core", target)), "_has_steps", False):
+            advice = "; the name of the step is the second argument" if isinstance(target, str) else ""
+            raise TypeError(f"the target of a step must be a collection or a log, not {type(target).__name__}{advice}")
         bound: Any = copy.copy(target)
         if hasattr(bound, "_core"):  # a blocking wrapper
             bound._core = self.bind(bound._core, query)

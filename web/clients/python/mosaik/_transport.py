@@ -26,7 +26,9 @@ class Transport:
 
     is_step = False
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, expired: Callable[[], bool] | None = None) -> None:
+        """All requests time out when expired returns true."""
+        self._expired = expired
         self.cluster, self.runtime, self.timeout = cluster, cluster.runtime, cluster.timeout
 
     async def ask(self, request: Request) -> Any:
@@ -43,11 +45,11 @@ class Transport:
         if now >= cluster.probe_at and (request.heartbeat or not repeatable):
             await self._probe(request, probe_deadline)
         if repeatable:
-            return await Attempts(cluster, request, deadline).run()
+            return await Attempts(cluster, request, deadline, self._expired).run()
         if request.delivery is Delivery.REPLICATED:
             if not cluster.legacy:
                 with contextlib.suppress(MustPinError):
-                    return await Attempts(cluster, request, deadline).run()
+                    return await Attempts(cluster, request, deadline, self._expired).run()
             request = dataclasses.replace(request, delivery=Delivery.PINNED)
         # This request cannot fail over once it is sent, so it must start at a server that is alive.
         has_others = len(cluster.servers) > 1 or cluster.servers[0].balanced
@@ -55,12 +57,14 @@ class Transport:
             has_others or request.delivery is Delivery.ONCE
         ) and time.monotonic() > cluster.responded_at + _FRESH_RESPONSE:
             await self._probe(request, probe_deadline)
-        return await Attempts(cluster, request, deadline).run()
+        return await Attempts(cluster, request, deadline, self._expired).run()
 
     async def _probe(self, request: Request, deadline: float) -> None:
         """Find a server that responds, and learn its features."""
         cluster = self.cluster
-        about = (await Attempts(cluster, Request("GET", "about", stop=request.stop), deadline).run()).value
+        about = (
+            await Attempts(cluster, Request("GET", "about", stop=request.stop), deadline, self._expired).run()
+        ).value
         cluster.legacy = "replicated-idempotency" not in about.get("features", ())
         cluster.probe_at = time.monotonic() + _PROBE_INTERVAL if cluster.legacy else math.inf
 
@@ -70,7 +74,9 @@ class Transport:
         if cluster.keeps_paths or not ("%2F" in path or {"", ".", ".."} & set(path.split("/"))):
             return
         try:  # This path does not exist. If a proxy decodes it, the server finds a route and rejects the request.
-            await Attempts(cluster, Request("GET", "maps%2Fprobe", {"limit": "0"}, stop=request.stop), deadline).run()
+            await Attempts(
+                cluster, Request("GET", "maps%2Fprobe", {"limit": "0"}, stop=request.stop), deadline, self._expired
+            ).run()
         except Error as e:
             if e.status == 404:
                 cluster.keeps_paths = True
@@ -88,6 +94,7 @@ class Transport:
         until: float,
         release: Callable[[Any], Awaitable[object]],
         stop: Flag | None = None,
+        headers: dict[str, str] | None = None,
     ) -> tuple[Any, Stopwatch]:
         """Poll for a job or a lock until the time "until", and return the grant and the greatest age of its lease.
 
@@ -106,6 +113,7 @@ class Transport:
                 "POST",
                 path,
                 {**query, **limits},
+                headers=headers or {},
                 timeout=wait + timeout,
                 wait=wait or 0.001,
                 heartbeat=True,
@@ -130,14 +138,14 @@ class Transport:
                     if time.monotonic() >= until or not (e.code == "aborted" or is_temporary(e)):
                         raise
                     if e.code != "aborted":
-                        await self.runtime.sleep(backoff.delay(e))
+                        await self.runtime.wait_flag(stop or Flag(), backoff.delay(e))
         except (Error, GeneratorExit):
             raise
         except BaseException:
             if not self.cluster.legacy:  # An earlier release withdraws the grant when the connection closes.
                 with contextlib.suppress(Error, MustPinError):
                     deadline = time.monotonic() + WITHDRAW_TIMEOUT
-                    if grant := (await Attempts(self.cluster, poll(0, 0, None), deadline).run()).value:
+                    if grant := (await Attempts(self.cluster, poll(0, 0, None), deadline, self._expired).run()).value:
                         await release(grant)
             raise
 

@@ -1,0 +1,58 @@
+"""What a queue records about an attempt: its worker, and the message of its failure."""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+import traceback
+
+from ._errors import error_message
+
+_MAX_FAILURE_SIZE = 1024  # bytes that a queue keeps
+_MAX_TRACE_ENTRY = 320  # bytes of one frame or cause
+_MAX_CAUSES = 3
+_MAX_WORKER_NAME = 128  # bytes
+_CLIENT_PATH = __file__.removesuffix("_failures.py")  # the package's directory, or the single file
+
+
+def worker_header() -> dict[str, str]:
+    """Return the header that names this process in a claim."""
+    host, pid = re.sub(r"[^!-~]", "?", socket.gethostname()), f":{os.getpid()}"
+    return {"Mosaik-Worker": host[: _MAX_WORKER_NAME - len(pid)] + pid}
+
+
+def failure_message(error: object) -> str:
+    """Return a summary line, followed by as many of the innermost frames of an exception as a queue keeps."""
+    if not isinstance(error, BaseException):
+        return _truncated(str(error), _MAX_FAILURE_SIZE)
+    summary, trace = _summary(error), ""
+    room = _MAX_FAILURE_SIZE - min(len(summary.encode()), _MAX_FAILURE_SIZE // 2)
+    for entry in reversed(_trace_entries(error, _MAX_CAUSES)):
+        longer = "\n" + _truncated(entry, _MAX_TRACE_ENTRY) + trace
+        if len(longer.encode()) > room:
+            break
+        trace = longer
+    return _truncated(summary, _MAX_FAILURE_SIZE - len(trace.encode())) + trace
+
+
+def _trace_entries(error: BaseException, causes: int) -> list[str]:
+    """Describe the frames outside this client, and then the cause or the first member of an exception group."""
+    entries = [
+        f'  File "{frame.filename}", line {frame.lineno}, in {frame.name}\n    {frame.line or ""}'.rstrip()
+        for frame in traceback.extract_tb(error.__traceback__)
+        if not frame.filename.startswith(_CLIENT_PATH)
+    ]
+    is_group = any(kind.__name__ == "BaseExceptionGroup" for kind in type(error).__mro__)
+    cause = error.exceptions[0] if is_group else error.__cause__  # type: ignore[attr-defined]
+    if cause is not None and causes:
+        entries += ["Caused by " + _summary(cause), *_trace_entries(cause, causes - 1)]
+    return entries
+
+
+def _summary(error: BaseException) -> str:
+    return " ".join(line.strip() for line in error_message(error).splitlines())
+
+
+def _truncated(text: str, size: int) -> str:
+    return text.encode(errors="replace")[:size].decode(errors="ignore")

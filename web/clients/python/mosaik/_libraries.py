@@ -1,0 +1,80 @@
+"""Maintains the state of other libraries across forks and jobs. It only uses libraries that the program has loaded."""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import gc
+import io
+import logging
+import os
+import sys
+import threading
+from typing import Any
+
+from ._errors import logger
+
+_inherited_connections: list[object] = []  # never freed, because a destructor could end the parent's session
+
+
+def _django_db() -> Any:
+    """Return the module django.db, or None if the program does not use it."""
+    db = sys.modules.get("django.db")
+    return db if hasattr(db, "close_old_connections") and sys.modules["django.conf"].settings.configured else None
+
+
+def close_old_connections() -> None:
+    """Close this thread's broken and expired database connections, as Django does before and after a request."""
+    if db := _django_db():
+        try:
+            db.close_old_connections()
+        except Exception:
+            logger.exception("cannot close Django's database connections")
+
+
+async def close_old_async_connections() -> None:
+    """Do the same in the thread that runs Django's asynchronous queries."""
+    if _django_db() and (sync := sys.modules.get("asgiref.sync")):
+        await sync.sync_to_async(close_old_connections)()
+
+
+def detach_from_parent() -> None:
+    """Make a forked child forget the exit handlers and the Django connections of its parent."""
+    atexit._clear()  # They may remove files that the parent still uses.
+    if not (db := _django_db()):
+        return
+    for wrapper in db.connections.all():
+        if wrapper.vendor == "sqlite" and wrapper.is_in_memory_db():
+            continue
+        pools = getattr(wrapper, "_connection_pools", {})
+        _inherited_connections.append((wrapper.connection, pools.copy()))
+        with contextlib.suppress(Exception), open(os.devnull) as null:  # An inherited cursor must fail.
+            os.dup2(null.fileno(), wrapper.connection.fileno(), inheritable=False)
+        wrapper.connection = None
+        pools.clear()
+    if cache := sys.modules.get("django.core.cache"):
+        cache.close_caches()
+
+
+def flush_buffers() -> None:
+    """Flush all logging handlers and open files."""
+    for reference in logging._handlerList[::-1]:  # type: ignore[attr-defined]
+        with contextlib.suppress(Exception):
+            reference().flush()
+    kinds = {id(io.TextIOWrapper), id(io.BufferedWriter), id(io.BufferedRandom)}  # A class may be unhashable.
+    for file in [candidate for candidate in gc.get_objects() if id(type(candidate)) in kinds]:
+        with contextlib.suppress(Exception):
+            if file.writable() and file.seekable():  # A pipe or a socket could block.
+                file.flush()
+
+
+def finalize_child() -> None:
+    """Do what the interpreter does at a normal exit, without destroying the objects of the parent."""
+    if any(not thread.daemon and thread is not threading.current_thread() for thread in threading.enumerate()):
+        flush_buffers()  # The child is killed if a thread does not end.
+    threading._shutdown()  # type: ignore[attr-defined]
+    atexit._run_exitfuncs()
+    flush_buffers()
+    if sentry := sys.modules.get("sentry_sdk"):
+        sentry.flush()
+    logging.shutdown()
