@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import atexit
 import contextlib
 import importlib
 import logging
@@ -33,6 +34,9 @@ def run_command(arguments: Sequence[str] | None = None) -> None:
     flags = parser.parse_args(arguments)
     if bool(flags.log) != bool(flags.group) or (flags.queue and (flags.order_by or flags.start)):
         worker.error("--log requires --group, and --group, --order-by and --start require --log")
+    if hasattr(signal, "SIGALRM"):
+        # After the program's exit handlers, Python resets signal handlers, and _limit_lifetime would kill the process.
+        atexit.register(signal.signal, signal.SIGALRM, signal.SIG_IGN)
     handler = _load_function(worker, flags.handler, 1)
     for hook in ("on_child_start", "on_child_exit"):
         if getattr(flags, hook) is not None:
