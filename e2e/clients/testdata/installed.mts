@@ -12,3 +12,21 @@ export async function typesOnly(): Promise<number | bigint> {
   const effect: "none" | "applied" | "unknown" = new MosaikError(0, {}).effect;
   return net.lock(effect, (held) => held.token);
 }
+
+type Mail = { to: string };
+
+export async function typedQueue(untyped: ReturnType<typeof net.queue>): Promise<Queue> {
+  const mails = net.queue<Mail>("mails");
+  await mails.runPool((job: Job<Mail>) => job.doneAndEnqueue([{ value: job.value }]));
+  // @ts-expect-error The value is not a Mail.
+  await mails.push({ to: 1 });
+  // @ts-expect-error A Mail has no such field.
+  await mails.runPool((job) => job.value.from);
+  await net
+    .log("mails")
+    .workers("send")
+    .runPool((job: Job<Mail>) => job.value.to);
+  await untyped.runPool((job) => job.value.anything);
+  await net.queue("other").runPool((job) => job.value.anything);
+  return mails;
+}

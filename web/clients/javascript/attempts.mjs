@@ -10,6 +10,7 @@ import { isUntrusted, neverSent, randomKey } from "./platform.mjs";
 import { Backoff, onAbort, stopwatch, watchdog } from "./timing.mjs";
 /** @import { Cluster, Server } from "./cluster.mjs" */
 /** @import { HTTPClient, HTTPResponse } from "./platform.mjs" */
+/** @import { Shutdown } from "./timing.mjs" */
 
 const heartbeatInterval = 400;
 export const maxSilence = 2000; // without a heartbeat, after which a connection that cannot be hedged is given up
@@ -44,6 +45,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {string} [key] the replicated idempotency key; random by default
  * @property {AbortSignal} [signal] abandons the request, which then throws the signal's reason
  * @property {number} [linger] how long after its start the request ignores the signal
+ * @property {Shutdown} [shutdown] of the pool that sends the request; it can shorten the timeout
  * @property {{server?: number}} [affinity] shared by requests; it has the index of the server at which one of them was
  *   abandoned, and the next one starts there
  *
@@ -125,17 +127,20 @@ export class Attempts {
 
   /** @returns {Promise<APIResponse>} */
   async run() {
-    const { signal, linger = 0, key, affinity } = this.#request;
+    const { signal, linger = 0, key, affinity, shutdown, wait = 0 } = this.#request;
     this.#client = await this.#cluster.client();
     if (this.#pinned) this.#key = await randomKey();
     else if (this.#delivery === "replicated") this.#key = key ?? (await randomKey());
-    const forget = onAbort(signal, () => this.#wake());
+    const wake = () => this.#wake();
+    const forget = onAbort(signal, wake);
+    shutdown?.listeners.add(wake);
     try {
       for (;;) {
         if (this.#outcome instanceof MosaikError) throw this.#outcome;
         if (this.#outcome) return this.#outcome;
         if (this.#tokenFailure) throw this.#tokenFailure.error;
         const now = performance.now();
+        if (shutdown) this.#deadline = Math.min(this.#deadline, shutdown.deadline(this.#started + wait));
         const stopAt = signal?.aborted ? this.#started + linger : Infinity;
         if (now >= stopAt || (signal?.aborted && this.#inFlight.length === 0)) throw signal?.reason;
         const due = this.#final || this.#nextAt > this.#retryUntil ? Infinity : this.#nextAt;
@@ -148,7 +153,7 @@ export class Attempts {
         const until = Math.min(this.#deadline, this.#silenceLimit());
         if (now >= until || (nextAt === Infinity && this.#inFlight.length === 0)) throw this.#failure();
         await new Promise((resolve) => {
-          const cancel = watchdog(Math.min(until, nextAt, stopAt) - now, () => this.#wake());
+          const cancel = watchdog(Math.min(until, nextAt, stopAt) - now, wake);
           this.#wake = () => resolve(cancel());
         });
       }
@@ -157,6 +162,7 @@ export class Attempts {
       throw e;
     } finally {
       forget();
+      shutdown?.listeners.delete(wake);
       if (affinity && signal?.aborted && this.#inFlight.length > 0)
         affinity.server = this.#cluster.servers.indexOf(this.#inFlight[0].server);
       for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();

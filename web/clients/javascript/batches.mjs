@@ -54,7 +54,7 @@ export class JobBatcher {
 
   /** Complete a job with the next batch, or separately. @param {any} grant @param {unknown} value @param {() => Promise<void>} separately */
   async complete(grant, value, separately) {
-    const entry = { id: grant.id, result: grant.keeps_result ? value : undefined };
+    const entry = { id: grant.id, result: value };
     if (!this.backlog || this.#draining.aborted || !fitsBatch(entry.result)) return separately();
     this.#finished.push({ entry, separately });
     this.#start(this.#senders[0]);
@@ -102,6 +102,7 @@ export class JobBatcher {
           method: "POST",
           path: this.#path + "/jobs/batch",
           query: { lease: this.#lease },
+          headers: this.#transport.claimHeaders,
           body: { worker, take, done: finished.map((completion) => completion.entry) },
           delivery: "repeatable",
           signal: finished.length > 0 ? undefined : this.#draining,
@@ -129,10 +130,4 @@ export class JobBatcher {
 }
 
 /** @param {unknown} result */
-function fitsBatch(result) {
-  try {
-    return result === undefined || encoded(result).length <= maxBatchedResult;
-  } catch {
-    return false;
-  }
-}
+const fitsBatch = (result) => result === undefined || encoded(result).length <= maxBatchedResult;

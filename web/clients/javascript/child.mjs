@@ -1,14 +1,69 @@
 // The program of a pool's child process.
 
+import { checkReturned, checkStep, failureText, handlerProblem } from "./handlers.mjs";
+
 /**
- * Load a handler, and run the jobs that the parent sends. The child evaluates the source of this function, so it must not
- * use anything else from this client. processes.mjs describes the messages.
+ * Return the source of the program. In the single file, each expression that is marked with "embed" is a string literal,
+ * because bundlers and coverage tools rewrite functions to call helpers that a child does not have.
+ */
+export const childProgram = () =>
+  [
+    /* embed */ String(checkReturned),
+    /* embed */ String(checkStep),
+    /* embed */ String(failureText),
+    /* embed */ String(handlerProblem),
+    /* embed */ String(killDescendants),
+    /* embed */ String(runChild),
+    "runChild(process, require, (url) => import(url));",
+  ].join("\n");
+
+/**
+ * On Linux, kill the descendants of a session leader and the other members of their sessions.
+ * @param {any} process @param {any} fs @param {number} leader
+ */
+export function killDescendants(process, fs, leader) {
+  const maxScans = 100; // A process of another user cannot be stopped, and may keep forking.
+  const ignoreErrors = (/** @type {() => any} */ call) => {
+    try {
+      return call();
+    } catch {
+      return undefined; // The process has exited or belongs to another user.
+    }
+  };
+  if (process.platform !== "linux") return;
+  const found = new Set([leader]);
+  for (let scans = 0, known = 0; known < found.size && scans < maxScans; scans++) {
+    known = found.size;
+    for (const pid of ignoreErrors(() => fs.readdirSync("/proc").map(Number).filter(Boolean)) ?? []) {
+      const stat = ignoreErrors(() => fs.readFileSync(`/proc/${pid}/stat`, "latin1")) ?? "";
+      const [, parent, , session] = stat
+        .slice(stat.lastIndexOf(")") + 2)
+        .split(" ", 4)
+        .map(Number);
+      if (found.has(pid) || !(found.has(parent) || found.has(session))) continue;
+      found.add(pid);
+      ignoreErrors(() => process.kill(pid, "SIGSTOP")); // It keeps its children for the next scan, and starts no more.
+    }
+  }
+  found.delete(leader);
+  for (const pid of found) ignoreErrors(() => process.kill(pid, "SIGKILL"));
+}
+
+/**
+ * Load a handler, and run the jobs that the parent sends. This function may use only those that childProgram lists.
+ * processes.mjs describes the messages.
  * @param {any} process @param {(name: string) => any} require @param {(url: string) => Promise<any>} load
  */
-export async function runChild(process, require, load) {
+function runChild(process, require, load) {
+  const exitDelay = 500; // for pending I/O, if open connections or timers keep the event loop alive
+  process.execArgv.splice(-2); // A handler may pass the flags on, so they must not include this program.
+  const sendToParent = process.send.bind(process);
+  const send = (/** @type {object} */ message) => sendToParent({ mosaikChild: message });
   // A thread watches the pipe to the parent, so that it also works while a handler blocks the event loop.
-  const watcher = `new (require("net").Socket)({ fd: 4, writable: false }).on("error", () => {}).on("close", () =>
-    process.kill(process.platform === "win32" ? process.pid : -process.pid, "SIGKILL")).resume()`;
+  const watcher = `new (require("net").Socket)({ fd: 4, writable: false }).on("error", () => {}).on("close", () => {
+    (${killDescendants})(process, require("fs"), process.pid);
+    process.kill(process.platform === "win32" ? process.pid : -process.pid, "SIGKILL");
+  }).resume()`;
   new (require("worker_threads").Worker)(watcher, { eval: true, execArgv: [] }).unref();
   // systemd signals all processes of a service, but only the parent may react.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => {});
@@ -21,23 +76,62 @@ export async function runChild(process, require, load) {
     return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, plain(member)]));
   };
   const describe = (/** @type {any} */ e) => {
-    const kinds = [];
-    for (let o = Object(e); o; o = Object.getPrototypeOf(o)) kinds.push(o.constructor?.name, o.name);
-    if ([e?.name, e?.cause?.name].includes("AlreadyFinishedError")) kinds.push("PermanentError");
-    const kind = kinds.find((name) => name === "PermanentError" || name === "Snooze");
-    return { kind, delay: Number(e?.delay), text: String(e), stack: require("util").inspect(e) };
+    const text = failureText(e);
+    try {
+      const kinds = [];
+      for (let o = Object(e); o; o = Object.getPrototypeOf(o)) kinds.push(o.constructor?.name, o.name);
+      if ([e?.name, e?.cause?.name].includes("AlreadyFinishedError")) kinds.push("PermanentError");
+      const kind = kinds.find((name) => name === "PermanentError" || name === "Snooze");
+      return { kind, delay: Number(e?.delay ?? 0), text, stack: require("util").inspect(e) };
+    } catch {
+      return { text, stack: text };
+    }
   };
+  process.on(
+    "uncaughtExceptionMonitor",
+    (/** @type {unknown} */ e) => process.connected && send({ uncaught: failureText(e) }),
+  );
+  // After this process has exited, the parent cannot find the descendants that have their own sessions.
+  const onUnexpectedExit = () => killDescendants(process, require("fs"), process.pid);
+  process.on("exit", onUnexpectedExit);
+
   /** @type {Map<number, {resolve: (value: unknown) => void, reject: (error: unknown) => void}>} */
   const calls = new Map();
   let lastCall = 0;
   const call = (/** @type {string} */ method, /** @type {unknown[]} */ args) =>
     new Promise((resolve, reject) => {
-      process.send({ call: ++lastCall, method, args: plain(args) });
+      send({ call: ++lastCall, method, args: plain(args) });
       calls.set(lastCall, { resolve, reject });
     });
 
   /** @type {(job: unknown) => unknown} */
   let handler;
+  /** @type {(() => unknown) | undefined} */
+  let onChildExit;
+  const start = async (/** @type {string} */ url) => {
+    const module = await load(url);
+    const exported = (/** @type {string} */ name) => module[name] ?? module.default?.[name];
+    // The default export of a CommonJS module is its exports object.
+    handler = typeof module.default === "function" ? module.default : module.default?.default;
+    if (handlerProblem(handler)) throw new TypeError(`its default export ${handlerProblem(handler)}`);
+    for (const name of ["onChildStart", "onChildExit"]) {
+      const problem = exported(name) && handlerProblem(exported(name));
+      if (problem) throw new TypeError(`its export ${name} ${problem}`);
+    }
+    onChildExit = exported("onChildExit");
+    await exported("onChildStart")?.();
+  };
+  const exit = async () => {
+    process.off("exit", onUnexpectedExit);
+    try {
+      await onChildExit?.();
+    } catch (e) {
+      console.error("onChildExit failed:", e);
+    }
+    process.channel?.unref();
+    const flushAndExit = () => process.stdout.write("", () => process.stderr.write("", () => process.exit()));
+    require("timers").setTimeout(flushAndExit, exitDelay).unref();
+  };
   const run = async (/** @type {any} */ { job, methods, query, identity, keepsResult }) => {
     job.signal = new AbortController().signal; // The parent kills this process instead.
     const define = (/** @type {string} */ name, /** @type {Function} */ value) =>
@@ -45,12 +139,15 @@ export async function runChild(process, require, load) {
     /** @type {{ended?: boolean, error?: Error}} a StepUses */
     const steps = {};
     for (const method of methods)
-      define(method, (/** @type {unknown[]} */ ...args) =>
-        steps.error ? Promise.reject(steps.error) : call(method, args),
-      );
-    define("step", (/** @type {any} */ target, /** @type {string} */ step) =>
-      target._forItem({ ...query, step }, undefined, steps),
-    );
+      define(method, async (/** @type {unknown[]} */ ...args) => {
+        if (steps.error) throw steps.error;
+        if (steps.ended) throw new Error(`job.${method} needs a running handler`); // The parent may have the next job.
+        return call(method, args);
+      });
+    define("step", (/** @type {any} */ target, /** @type {string} */ step) => {
+      checkStep(target, step);
+      return target._forItem({ ...query, step }, undefined, steps);
+    });
     define("exactlyOnce", (/** @type {any} */ target, /** @type {string} */ step) => {
       if (identity) return target._forItem({ item: identity, step }, undefined, steps);
       throw Object.assign(new Error("the job has no identity"), { code: "failed_precondition", effect: "none" });
@@ -58,21 +155,29 @@ export async function runChild(process, require, load) {
     let value;
     try {
       value = await handler(job);
+      checkReturned(value);
       if (steps.error) throw steps.error;
     } catch (e) {
       const failed = describe(e);
-      return process.send({ failed: steps.error && failed.kind !== "PermanentError" ? describe(steps.error) : failed });
+      return { failed: steps.error && failed.kind !== "PermanentError" ? describe(steps.error) : failed };
     } finally {
       steps.ended = true;
     }
+    return { value: keepsResult ? value : undefined };
+  };
+  const respond = (/** @type {object} */ outcome) => {
     try {
-      process.send({ value: keepsResult ? plain(value) : undefined });
+      send(plain(outcome));
     } catch (e) {
-      process.send({ failed: { ...describe(e), kind: "PermanentError", text: `the result is not JSON: ${e}` } });
+      const text = `the result is not JSON: ${failureText(e)}`;
+      send({ failed: { kind: "PermanentError", text, stack: text } });
     }
   };
-  process.on("message", async (/** @type {any} */ message) => {
-    if (message.job) return run(message);
+  process.on("message", async (/** @type {any} */ { mosaikParent: message }) => {
+    if (!message) return;
+    // A rejection that the handler has left unhandled ends the process before the response, and so fails the right job.
+    if (message.job) return require("timers").setImmediate(respond, await run(message));
+    if (message.exit) return exit();
     if (message.call) {
       const pending = calls.get(message.call);
       calls.delete(message.call);
@@ -80,11 +185,10 @@ export async function runChild(process, require, load) {
       return pending?.resolve(message.value);
     }
     try {
-      handler = (await load(message.module)).default;
-      if (typeof handler !== "function") throw new Error("its default export is not a function");
-      process.send({ value: undefined });
+      await start(message.module);
+      send({});
     } catch (e) {
-      process.send({ failed: describe(e) });
+      send({ failed: describe(e) });
     }
   });
 }

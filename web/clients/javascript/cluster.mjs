@@ -1,7 +1,7 @@
 // The servers of a client, and what the client has learned about them.
 
 import { Token } from "./credentials.mjs";
-import { invalid } from "./errors.mjs";
+import { invalid, warnUnknownOptions } from "./errors.mjs";
 import { defaultClient, environment, importBuiltin, privateCAClient } from "./platform.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { HTTPClient } from "./platform.mjs" */
@@ -36,7 +36,11 @@ export class Cluster {
   #ca;
 
   /** @param {string | string[] | undefined} address @param {ConnectOptions} options */
-  constructor(address, { token = "", tokenFile = "", timeout = 30_000, caFile = environment("MOSAIK_WEB_CA_FILE") }) {
+  constructor(
+    address,
+    { token = "", tokenFile = "", timeout = 30_000, caFile = environment("MOSAIK_WEB_CA_FILE"), ...unknown },
+  ) {
+    warnUnknownOptions("connect", unknown);
     const origin = /^https?:/.test(import.meta.url) ? new URL(".", import.meta.url).href : "";
     const choices = [address ?? "", origin, environment("MOSAIK_WEB_URL"), "http://127.0.0.1:7070"].map(splitURLs);
     const urls = choices.find((choice) => choice.length > 0) ?? [];

@@ -1,7 +1,7 @@
 // Maps, sets, lists, cells and streams.
 
 import { durationText, identifier, keyText, positionPath, quoted } from "./encoding.mjs";
-import { invalid, isConflict, isMissing, MosaikError } from "./errors.mjs";
+import { invalid, isConflict, isMissing, MosaikError, warnUnknownOptions } from "./errors.mjs";
 import { subscribe } from "./events.mjs";
 import { ItemTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
@@ -89,12 +89,14 @@ export class Collection {
 /** A replicated map. A key is a string, or the JSON form of the map's Go key type. */
 export class MosaikMap extends Collection {
   /** Return the value of a key, or undefined. @param {any} key @param {ReadOptions} [options] */
-  get(key, { strong } = {}) {
+  get(key, { strong, ...unknown } = {}) {
+    warnUnknownOptions("get", unknown);
     return this._read({ key, strong });
   }
 
   /** Set the value of a key, with an optional TTL. @param {any} key @param {any} value @param {{ttl?: number}} [options] */
-  put(key, value, { ttl = 0 } = {}) {
+  put(key, value, { ttl = 0, ...unknown } = {}) {
+    warnUnknownOptions("put", unknown);
     return this._write("PUT", "", { query: { key, ttl }, body: value });
   }
 
@@ -102,7 +104,8 @@ export class MosaikMap extends Collection {
    * Add to a number, and return the sum.
    * @param {any} key @param {number | bigint} [amount] @param {{ttl?: number}} [options]
    */
-  async add(key, amount = 1, { ttl = 0 } = {}) {
+  async add(key, amount = 1, { ttl = 0, ...unknown } = {}) {
+    warnUnknownOptions("add", unknown);
     return (await this._write("POST", "/add", { query: { key, ttl }, body: amount })).value;
   }
 
@@ -185,7 +188,8 @@ export class MosaikMap extends Collection {
    * Yield [key, value] in key order.
    * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, any], void, void>}
    */
-  async *items({ prefix, strong } = {}) {
+  async *items({ prefix, strong, ...unknown } = {}) {
+    warnUnknownOptions("items", unknown);
     for await (const { key, value } of this._pages("entries", { prefix, strong })) yield [key, value];
   }
 
@@ -208,12 +212,14 @@ function txnEntries(field, entries) {
 /** A replicated set. */
 export class MosaikSet extends Collection {
   /** Report whether the set contains an element. @param {any} element @param {ReadOptions} [options] */
-  async has(element, { strong } = {}) {
+  async has(element, { strong, ...unknown } = {}) {
+    warnUnknownOptions("has", unknown);
     return (await this._read({ key: element, strong })) === true;
   }
 
   /** Add an element with an optional TTL, and return whether it is new. @param {any} element @param {{ttl?: number}} [options] */
-  async add(element, { ttl = 0 } = {}) {
+  async add(element, { ttl = 0, ...unknown } = {}) {
+    warnUnknownOptions("add", unknown);
     return (await this._write("PUT", "", { query: { key: element, ttl } })).ok;
   }
 
@@ -223,7 +229,8 @@ export class MosaikSet extends Collection {
   }
 
   /** Yield the elements in order. @param {ReadOptions & {prefix?: string}} [options] */
-  items({ prefix, strong } = {}) {
+  items({ prefix, strong, ...unknown } = {}) {
+    warnUnknownOptions("items", unknown);
     return this._pages("elements", { prefix, strong });
   }
 }
@@ -236,7 +243,8 @@ export class List extends Collection {
   }
 
   /** Return the element at a position, or undefined. @param {number} position @param {ReadOptions} [options] */
-  async get(position, { strong } = {}) {
+  async get(position, { strong, ...unknown } = {}) {
+    warnUnknownOptions("get", unknown);
     return this._read({ strong }, positionPath(position));
   }
 
@@ -256,12 +264,14 @@ export class List extends Collection {
   }
 
   /** Remove the first or last element. ok is false if the list was empty. @param {{last?: boolean}} [options] */
-  pop({ last = false } = {}) {
+  pop({ last = false, ...unknown } = {}) {
+    warnUnknownOptions("pop", unknown);
     return this._write("POST", "/pop", { query: { last } });
   }
 
   /** Yield the elements in order. @param {ReadOptions} [options] */
-  items({ strong } = {}) {
+  items({ strong, ...unknown } = {}) {
+    warnUnknownOptions("items", unknown);
     return this._pages("elements", { strong });
   }
 }
@@ -269,7 +279,8 @@ export class List extends Collection {
 /** A single replicated value. */
 export class Cell extends Collection {
   /** Return the value, or undefined. @param {ReadOptions} [options] */
-  get({ strong } = {}) {
+  get({ strong, ...unknown } = {}) {
+    warnUnknownOptions("get", unknown);
     return this._read({ strong });
   }
 

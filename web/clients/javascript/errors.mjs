@@ -66,7 +66,11 @@ export class AlreadyFinishedError extends MosaikError {
 export class JobFailedError extends MosaikError {
   /** @param {string} key @param {string} lastError */
   constructor(key, lastError) {
-    super(0, { code: "unknown", effect: "applied", message: `the job ${key} has failed: ${lastError}` });
+    super(0, {
+      code: "unknown",
+      effect: "applied",
+      message: `the job ${key} has failed: ${lastError.split("\n", 1)[0]}`,
+    });
     this.name = "JobFailedError";
     this.lastError = lastError;
   }
@@ -84,6 +88,32 @@ export class Snooze extends Error {
     super(`job snoozed for ${delay} ms`);
     this.name = "Snooze";
     this.delay = delay;
+  }
+}
+
+// A child process recognizes subclasses by these names, which a minifier does not change.
+Object.defineProperty(PermanentError.prototype, "name", { value: "PermanentError", writable: true });
+Object.defineProperty(Snooze.prototype, "name", { value: "Snooze", writable: true });
+
+/** Remove stack frames that would show only the pool. @param {Error} error */
+export const withoutStack = (error) => Object.assign(error, { stack: String(error) });
+
+/** Log a failure at the level that error trackers report. @param {string} subject @param {unknown} error */
+export function logFailure(subject, error) {
+  try {
+    console.error(`${subject.replaceAll("%", "%%")} failed:`, error);
+  } catch {
+    console.error(`${subject} failed: ${errorMessage(error)}`); // The value cannot be inspected.
+  }
+}
+
+/** Return a thrown value, or a substitute if examining it throws, as with a revoked proxy. @param {unknown} error */
+export function examinable(error) {
+  try {
+    isPermanent(error);
+    return error;
+  } catch {
+    return withoutStack(new Error(errorMessage(error) || "the handler threw a value that cannot be examined"));
   }
 }
 

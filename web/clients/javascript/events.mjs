@@ -2,7 +2,7 @@
 
 import { maxResponseLength, maxSilence, noResponse } from "./attempts.mjs";
 import { decoded, quoted } from "./encoding.mjs";
-import { isTemporary, MosaikError } from "./errors.mjs";
+import { isTemporary, MosaikError, warnUnknownOptions } from "./errors.mjs";
 import { Backoff, onAbort, sleep, watchdog } from "./timing.mjs";
 /** @import { APIResponse } from "./attempts.mjs" */
 /** @import { Transport } from "./transport.mjs" */
@@ -122,7 +122,8 @@ export async function* resumableEvents(transport, path, query, signal) {
  * @param {Transport} transport @param {string[]} of @param {FollowOptions} [options]
  * @returns {AsyncGenerator<Event, void, void>}
  */
-export async function* subscribe(transport, of, { changes = false, signal } = {}) {
+export async function* subscribe(transport, of, { changes = false, signal, ...unknown } = {}) {
+  warnUnknownOptions("follow", unknown);
   /** @type {Set<string>} collections whose latest event was "offline" */
   const offline = new Set();
   for await (const event of resumableEvents(transport, "follow", { of, changes }, signal)) {

@@ -1,11 +1,19 @@
 // Serves a function to callers in any language.
 
 import { encoded, quoted } from "./encoding.mjs";
-import { errorMessage, isMissing, isTemporary, MosaikError } from "./errors.mjs";
+import {
+  errorMessage,
+  examinable,
+  isMissing,
+  isTemporary,
+  logFailure,
+  MosaikError,
+  warnUnknownOptions,
+} from "./errors.mjs";
 import { Claim } from "./leases.mjs";
-import { PollLimit, runWorkers } from "./pool.mjs";
+import { checkCallable, PollLimit, runWorkers } from "./pool.mjs";
 import { Backoff, sleep, stopwatch } from "./timing.mjs";
-import { maxWait } from "./transport.mjs";
+import { maxWait, PoolTransport } from "./transport.mjs";
 /** @import { PoolOptions, Task } from "./pool.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
@@ -18,9 +26,12 @@ import { maxWait } from "./transport.mjs";
 
 /**
  * Poll for the calls of a function, and send their results. See Network.serve.
- * @param {Transport} transport @param {string} name @param {ServedFunction} run @param {PoolOptions} options
+ * @param {Transport} client @param {string} name @param {ServedFunction} run @param {PoolOptions} options
  */
-export function serveFunction(transport, name, run, options) {
+export async function serveFunction(client, name, run, { workers, gracePeriod, signal, ...unknown }) {
+  warnUnknownOptions("serve", unknown);
+  checkCallable(run);
+  const transport = new PoolTransport(client.cluster);
   const path = "functions/" + quoted(name);
   const polls = new PollLimit();
 
@@ -38,7 +49,7 @@ export function serveFunction(transport, name, run, options) {
     const release = () => sendResult(claim, name, { declined: true });
     return { timeout: grant.timeout_ms ?? Infinity, process, release };
   };
-  return runWorkers(take, options);
+  return runWorkers(take, transport.shutdown, { workers, gracePeriod, signal });
 }
 
 /** @param {Transport} transport @param {string} path @param {AbortSignal} signal */
@@ -71,9 +82,10 @@ async function callResult(name, run) {
     const value = (await run()) ?? null;
     encoded(value); // A value that is not JSON is the function's error.
     return { value };
-  } catch (e) {
+  } catch (thrown) {
+    const e = examinable(thrown);
     if (e instanceof MosaikError) return { error: { code: e.code, message: errorMessage(e.message) } };
-    console.warn(`the function ${name} failed:`, e);
+    logFailure(`the function ${name}`, e);
     return { error: { code: "unknown", message: errorMessage(e) } };
   }
 }

@@ -2,14 +2,25 @@
 
 import { JobBatcher } from "./batches.mjs";
 import { plainText } from "./encoding.mjs";
-import { invalid, MosaikError, PermanentError, Snooze } from "./errors.mjs";
+import {
+  examinable,
+  invalid,
+  logFailure,
+  MosaikError,
+  PermanentError,
+  Snooze,
+  warnUnknownOptions,
+  withoutStack,
+} from "./errors.mjs";
+import { checkStep } from "./handlers.mjs";
 import { Claim } from "./leases.mjs";
-import { checkCount, PollLimit, runWorkers } from "./pool.mjs";
+import { workerHeaders } from "./platform.mjs";
+import { checkCallable, checkCount, PollLimit, runWorkers } from "./pool.mjs";
 import { ProcessRunner } from "./processes.mjs";
-import { completeJob, completionBody, failJob, succeedJob } from "./settle.mjs";
+import { completeJob, completionBody, failJob, keptResult, succeedJob } from "./settle.mjs";
 import { withSteps } from "./steps.mjs";
 import { onAbort, watchdog } from "./timing.mjs";
-import { withdrawTimeout } from "./transport.mjs";
+import { PoolTransport, withdrawTimeout } from "./transport.mjs";
 /** @import { Job, JobHandler, JobPoolOptions } from "./jobs.mjs" */
 /** @import { Task } from "./pool.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
@@ -17,16 +28,27 @@ import { withdrawTimeout } from "./transport.mjs";
 
 const minOverrun = 1000; // how long a handler has to react to its timeout
 const maxOverrun = 5000;
+const maxLateResults = 256; // that a pool keeps; the oldest is dropped
 
 /**
  * Run a pool for the jobs below a path that has the routes "take" and "jobs/ID".
- * @param {Transport} transport @param {string} path @param {Record<string, any>} query of each take
+ * @param {Transport} client @param {string} path @param {Record<string, any>} query of each take
  * @param {JobHandler} handler @param {JobPoolOptions} options
  */
-export async function runJobs(transport, path, query, handler, options) {
-  const { lease = 30_000, timeout, processes, maxJobsPerChild } = options;
+export async function runJobs(client, path, query, handler, options) {
+  const { lease = 30_000, timeout, processes, maxJobsPerChild, workers, gracePeriod, signal, ...unknown } = options;
   checkHandler(handler, options);
-  const runner = typeof handler === "function" ? undefined : new ProcessRunner(handler, maxJobsPerChild ?? Infinity);
+  for (const hook of ["onChildStart", "onChildExit"]) {
+    if (hook in unknown) throw invalid(hook, `${hook} is not an option; export it from the handler's module`);
+  }
+  warnUnknownOptions("runPool", unknown);
+  const transport = new PoolTransport(client.cluster);
+  transport.claimHeaders = await workerHeaders();
+  const runner =
+    typeof handler === "function"
+      ? undefined
+      : new ProcessRunner(handler, maxJobsPerChild ?? Infinity, transport.shutdown);
+  const lateResults = new LateResults();
   const polls = new PollLimit();
   /** @type {JobBatcher | undefined} */
   let batcher;
@@ -48,7 +70,9 @@ export async function runJobs(transport, path, query, handler, options) {
   const take = async (draining) => {
     const batches = (batcher ??= new JobBatcher(transport, path, lease, draining));
     const child = await runner?.acquire(draining); // first, so that a handler that cannot be loaded costs no attempts
-    const free = async () => child && runner?.release(child);
+    /** @type {Promise<void> | undefined} */
+    let freed;
+    const free = async () => child && (freed ??= runner?.release(child));
     /** @type {Task | undefined} */
     let task;
     try {
@@ -66,11 +90,12 @@ export async function runJobs(transport, path, query, handler, options) {
       }
       const run = (/** @type {Job} */ job, /** @type {StepUses} */ steps) =>
         child && runner
-          ? runner.run(child, job, grant, stepQuery(claim, grant))
+          ? runner.run(child, job, grant, stepQuery(claim, grant)).finally(() => void free())
           : callHandler(() => withSteps(steps, () => /** @type {any} */ (handler)(job)), timeout);
       return (task = {
         timeout: timeout || Infinity,
-        process: (controller, stopped) => processJob(claim, grant, run, batches, controller, stopped).finally(free),
+        process: (controller, stopped) =>
+          processJob(claim, grant, run, batches, lateResults, controller, stopped).finally(free),
         release: () => failJob(claim, new Snooze(0)).then(free, free), // After an error, the lease expires.
       });
     } finally {
@@ -78,7 +103,7 @@ export async function runJobs(transport, path, query, handler, options) {
     }
   };
   try {
-    await runWorkers(take, { ...options, workers: processes ?? options.workers });
+    await runWorkers(take, transport.shutdown, { workers: processes ?? workers, gracePeriod, signal });
   } finally {
     await Promise.all([batcher?.close(), runner?.close()]);
   }
@@ -90,6 +115,7 @@ function checkHandler(handler, { workers, processes, maxJobsPerChild }) {
   if (processes === undefined ? typeof handler !== "function" : !isModule) {
     throw invalid("handler", "the handler must be a function or, with the option processes, the URL of a module");
   }
+  if (!isModule) checkCallable(handler);
   if (processes !== undefined) checkCount("processes", processes);
   if (processes !== undefined && workers !== undefined) {
     throw invalid("workers", "pass either workers or processes: a child process runs one job at a time");
@@ -99,12 +125,13 @@ function checkHandler(handler, { workers, processes, maxJobsPerChild }) {
   }
 }
 
-/** A handler has ignored its timeout. settled resolves when it has returned or thrown. */
+/** A handler has ignored its timeout. outcome is the promise that it has returned. */
 class OverdueError extends Error {
-  /** @param {number} timeout @param {Promise<unknown>} settled */
-  constructor(timeout, settled) {
+  /** @param {number} timeout @param {Promise<unknown>} outcome */
+  constructor(timeout, outcome) {
     super(`the handler ignored its timeout of ${timeout} ms and is still running; only processes can kill a handler`);
-    this.settled = settled;
+    this.outcome = outcome;
+    Object.defineProperty(this, "outcome", { enumerable: false });
   }
 }
 
@@ -115,10 +142,33 @@ class OverdueError extends Error {
 function callHandler(handler, timeout) {
   if (!timeout) return handler();
   return new Promise((resolve, reject) => {
-    const settled = handler().then(resolve, reject);
+    const outcome = handler();
+    const settled = outcome.then(resolve, reject);
     const limit = timeout + Math.min(Math.max(timeout, minOverrun), maxOverrun);
-    settled.then(watchdog(limit, () => reject(new OverdueError(timeout, settled))));
+    settled.then(watchdog(limit, () => reject(withoutStack(new OverdueError(timeout, outcome)))));
   });
+}
+
+/** The results of handlers that succeeded after their attempts had failed. Only a later attempt can complete such a job. */
+class LateResults {
+  /** @type {{key: string, enqueued: string, attempt: number, value: unknown}[]} */
+  #results = [];
+
+  /** @param {any} grant @param {unknown} value */
+  add({ key, enqueued, attempt }, value) {
+    console.warn(`attempt ${attempt} of the job ${plainText(key)} succeeded after the pool had reported its timeout`);
+    // The time distinguishes a job from its replacement, which has the same key.
+    if (enqueued) this.#results.push({ key: plainText(key), enqueued, attempt, value });
+    if (this.#results.length > maxLateResults) this.#results.shift();
+  }
+
+  /** Remove and return the result of an earlier attempt. @param {any} grant */
+  take({ key, enqueued, attempt }) {
+    const i = this.#results.findIndex((late) => late.enqueued === enqueued && late.key === plainText(key));
+    if (i < 0) return undefined;
+    const [late] = this.#results.splice(i, 1);
+    return attempt > late.attempt ? late : undefined; // Otherwise a retry or a seek has asked for another run.
+  }
 }
 
 const controllerKey = Symbol("controller");
@@ -153,7 +203,10 @@ function jobOf(claim, grant, steps, controller, doneAndEnqueue) {
     throw new MosaikError(0, { code: "failed_precondition", message });
   };
   /** @type {Job["step"]} */
-  const step = (target, name) => target._forItem({ ...stepQuery(claim, grant), step: name }, undefined, steps);
+  const step = (target, name) => {
+    checkStep(target, name);
+    return target._forItem({ ...stepQuery(claim, grant), step: name }, undefined, steps);
+  };
   const id = async () =>
     (await claim.ask("stable-id", { query: { item_time: grant.time }, delivery: "repeatable" })).stable_id;
   const job = { key, value, priority, attempt, enqueued, lastError, trace };
@@ -168,15 +221,16 @@ function jobOf(claim, grant, steps, controller, doneAndEnqueue) {
 
 /**
  * @param {Claim} claim @param {any} grant @param {(job: Job, steps: StepUses) => unknown} run @param {JobBatcher} batcher
- * @param {AbortController} controller @param {AbortSignal} stopped
+ * @param {LateResults} lateResults @param {AbortController} controller @param {AbortSignal} stopped
  */
-async function processJob(claim, grant, run, batcher, controller, stopped) {
+async function processJob(claim, grant, run, batcher, lateResults, controller, stopped) {
   const warn = (/** @type {Error} */ e) => console.warn(`the job ${plainText(grant.key)} may run again: ${e.message}`);
   let settled = false;
   /** @type {StepUses} */
   const steps = {};
   /** @type {Job["doneAndEnqueue"]} */
-  const doneAndEnqueue = async (next, { result } = {}) => {
+  const doneAndEnqueue = async (next, { result, ...unknown } = {}) => {
+    warnUnknownOptions("doneAndEnqueue", unknown);
     const body = await completionBody(grant, next, result);
     if (steps.error) throw steps.error;
     settled = true;
@@ -187,16 +241,24 @@ async function processJob(claim, grant, run, batcher, controller, stopped) {
   let value;
   try {
     if (grant.error) throw new PermanentError(grant.error); // The server cannot render the item as JSON.
-    value = await run(jobOf(claim, grant, steps, controller, doneAndEnqueue), steps);
-  } catch (error) {
+    const late = lateResults.take(grant);
+    value = late ? late.value : await run(jobOf(claim, grant, steps, controller, doneAndEnqueue), steps);
+    if (!settled) value = keptResult(grant, value);
+  } catch (thrown) {
+    const error = examinable(thrown);
     const interrupted = stopped.aborted && !(error instanceof Snooze || error instanceof PermanentError);
-    const logged = error instanceof OverdueError ? error.message : error;
     if (error instanceof OverdueError || !(interrupted || error instanceof Snooze)) {
-      console.warn(`the job ${plainText(grant.key)} failed:`, logged);
+      logFailure(`the job ${plainText(grant.key)}`, error);
     }
     await claim.stopRenewing();
-    if (!settled) await failJob(claim, interrupted ? new Snooze(0) : error).catch(warn);
-    if (error instanceof OverdueError) await settledOrAborted(error.settled, stopped); // It still occupies its worker.
+    const late = !settled && lateResults.take(grant);
+    if (late) await succeedJob(claim, grant, late.value).catch(warn);
+    else if (!settled) await failJob(claim, interrupted ? new Snooze(0) : error).catch(warn);
+    if (!(error instanceof OverdueError)) return;
+    const returned = error.outcome
+      .then((result) => settled || late || lateResults.add(grant, keptResult(grant, result)))
+      .catch(() => {}); // The attempt has already failed.
+    await settledOrAborted(returned, stopped); // The handler still occupies its worker.
     return;
   }
   await claim.stopRenewing();

@@ -17,14 +17,17 @@ import { maxWait } from "./transport.mjs";
 
 /**
  * @typedef {{traceparent?: string, tracestate?: string, baggage?: string}} Trace The W3C headers of a trace context.
- *
+ */
+
+/**
+ * @template [T=any]
  * @typedef {object} Job A claimed job. enqueued, lastError and trace are empty unless the queue is managed.
  * @property {any} key
- * @property {any} value
+ * @property {T} value
  * @property {any} priority
  * @property {number} attempt
  * @property {string} enqueued the time of the push, in RFC 3339 format
- * @property {string} lastError the error of the latest failed attempt
+ * @property {string} lastError the error of the latest failed attempt: a summary line, followed by a stack trace
  * @property {Trace} trace the trace context of the push
  * @property {AbortSignal} signal aborted when another worker may get the job, when a renewal finds that the job was
  *   replaced or removed, at the pool's timeout, and at the end of its grace period
@@ -35,13 +38,19 @@ import { maxWait } from "./transport.mjs";
  *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
  *   If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
  *   A different second write throws StepReusedError. New code should use step.
- * @property {(next: JobSpec[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
+ * @property {(next: JobSpec<T>[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
  *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
  *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
- *
- * @typedef {((job: Job) => unknown) | URL | string} JobHandler A function or, with the option processes, the URL or the
- *   path of a module whose default export is that function.
- *
+ */
+
+/**
+ * @template [T=any]
+ * @typedef {((job: Job<T>) => unknown) | URL | string} JobHandler A function or, with the option processes, the URL or the
+ *   path of a module whose default export is that function. The module may also export the functions onChildStart and
+ *   onChildExit, which each child awaits before its first job and before a normal exit.
+ */
+
+/**
  * @typedef {PoolOptions & {lease?: number, timeout?: number, processes?: number, maxJobsPerChild?: number}} JobPoolOptions
  *   lease (30 s by default) is how long a job stays hidden from other workers after this process has crashed. timeout
  *   limits each attempt. processes replaces workers, and a child is replaced after maxJobsPerChild jobs.
@@ -49,11 +58,14 @@ import { maxWait } from "./transport.mjs";
  * @typedef {{priority?: any, delay?: number, trace?: Trace}} PushOptions A managed queue passes trace on to the worker.
  */
 
-/** A replicated job queue. The job with the highest priority is claimed first. */
+/**
+ * A replicated job queue. The job with the highest priority is claimed first.
+ * @template [T=any] the type of the values, which is not checked at run time
+ */
 export class Queue extends Collection {
   /**
    * Add a job and return its key, which is random by default. A job with the same key is replaced.
-   * @param {any} value @param {PushOptions & {key?: any}} [options] @returns {Promise<any>}
+   * @param {T} value @param {PushOptions & {key?: any}} [options] @returns {Promise<any>}
    */
   async push(value, { key, ...options } = {}) {
     if (key === undefined) {
@@ -65,15 +77,19 @@ export class Queue extends Collection {
 
   /**
    * Add a job and return true, unless a job with this key is waiting or running, or was completed within uniqueFor.
-   * @param {any} value @param {PushOptions & {key: any, uniqueFor?: number}} options
+   * @param {T} value @param {PushOptions & {key: any, uniqueFor?: number}} options
    */
   async pushUnique(value, { key, uniqueFor = 0, ...options }) {
     const query = { key, unique: !uniqueFor, unique_for: uniqueFor };
     return (await this._write("PUT", "", pushRequest(value, options, query))).ok;
   }
 
-  /** Return the value of a job, or undefined. @param {any} key @param {ReadOptions} [options] */
-  get(key, { strong } = {}) {
+  /**
+   * Return the value of a job, or undefined.
+   * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
+   */
+  get(key, { strong, ...unknown } = {}) {
+    warnUnknownOptions("get", unknown);
     return this._read({ key, strong });
   }
 
@@ -102,7 +118,8 @@ export class Queue extends Collection {
    * last_error and failed_at where they apply.
    * @param {ReadOptions & {state?: "ready" | "delayed" | "taken" | "failed"}} [options]
    */
-  items({ state, strong } = {}) {
+  items({ state, strong, ...unknown } = {}) {
+    warnUnknownOptions("items", unknown);
     return this._pages("entries", { state, strong });
   }
 
@@ -127,7 +144,8 @@ export class Queue extends Collection {
    * not know the key, and "deadline_exceeded" after the timeout.
    * @param {any} key @param {{timeout?: number, signal?: AbortSignal}} [options] @returns {Promise<any>}
    */
-  async result(key, { timeout = Infinity, signal } = {}) {
+  async result(key, { timeout = Infinity, signal, ...unknown } = {}) {
+    warnUnknownOptions("result", unknown);
     for (const until = performance.now() + timeout; ;) {
       const wait = Math.min(Math.max(until - performance.now(), 0), maxWait);
       const limits = { wait, timeout: wait + this._transport.timeout, heartbeat: wait > 0, signal };
@@ -157,7 +175,7 @@ export class Queue extends Collection {
    * Give either a cron expression with an IANA time zone (UTC by default), or an interval. After an outage, the latest
    * catchUp ticks are enqueued. A job's key is key or name, "@" and the tick, unless the job is unique. Repeating the call
    * is harmless. docs/schedules.md has the details.
-   * @param {string} name @param {any} value
+   * @param {string} name @param {T} value
    * @param {JobOptions & {cron?: string, timeZone?: string, every?: number, catchUp?: number}} options
    */
   async setSchedule(name, value, { cron, timeZone, every = 0, catchUp, ...options }) {
@@ -202,7 +220,8 @@ export class Queue extends Collection {
    * Remove all jobs. forgetCompleted also removes the results, and the keys that uniqueFor would skip.
    * @param {{forgetCompleted?: boolean}} [options]
    */
-  clear({ forgetCompleted = false } = {}) {
+  clear({ forgetCompleted = false, ...unknown } = {}) {
+    warnUnknownOptions("clear", unknown);
     return this._write("POST", "/clear", { query: { forget_completed: forgetCompleted } });
   }
 
@@ -259,7 +278,7 @@ export class Queue extends Collection {
    * The pool waits during outages. It drains and throws if the queue was never found, if it is deleted, or if access is
    * denied.
    *
-   * @param {JobHandler} handler @param {JobPoolOptions} [options]
+   * @param {JobHandler<T>} handler @param {JobPoolOptions} [options]
    */
   runPool(handler, options = {}) {
     return runJobs(this._transport, this._path, {}, handler, options);
@@ -267,7 +286,7 @@ export class Queue extends Collection {
 
   /**
    * This is runPool with an unlimited grace period by default, so aborting the signal does not affect a running job.
-   * @param {JobHandler} handler @param {JobPoolOptions} [options]
+   * @param {JobHandler<T>} handler @param {JobPoolOptions} [options]
    */
   work(handler, options) {
     return this.runPool(handler, { gracePeriod: Infinity, ...options });
@@ -275,7 +294,8 @@ export class Queue extends Collection {
 }
 
 /** @param {any} body @param {PushOptions} options @param {Record<string, any>} query */
-function pushRequest(body, { priority = 0, delay = 0, trace }, query) {
+function pushRequest(body, { priority = 0, delay = 0, trace, ...unknown }, query) {
+  warnUnknownOptions("unique" in query ? "pushUnique" : "push", unknown);
   return {
     query: { ...query, priority: plainText(priority), delay: delayParameter(delay) },
     body,

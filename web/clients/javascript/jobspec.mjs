@@ -1,6 +1,7 @@
 // The description of a job to enqueue.
 
 import { durationText } from "./encoding.mjs";
+import { warnUnknownOptions } from "./errors.mjs";
 
 /**
  * @typedef {object} JobOptions The fields mean the same as for Queue.push and Queue.pushUnique.
@@ -9,11 +10,15 @@ import { durationText } from "./encoding.mjs";
  * @property {number} [delay]
  * @property {boolean} [unique]
  * @property {number} [uniqueFor]
- *
- * @typedef {JobOptions & {value: any}} JobSpec A job for Job.doneAndEnqueue. Its key is random by default.
+ */
+
+/**
+ * @template [T=any]
+ * @typedef {JobOptions & {value: T}} JobSpec A job for Job.doneAndEnqueue. Its key is random by default.
  */
 
 /** Return a job in the API's form. @param {JobSpec} job */
-export function jobBody({ value, key, priority, delay = 0, unique, uniqueFor = 0 }) {
+export function jobBody({ value, key, priority, delay = 0, unique, uniqueFor = 0, ...unknown }) {
+  warnUnknownOptions("doneAndEnqueue", unknown);
   return { value, key, priority, unique, delay: durationText(Math.max(delay, 0)), unique_for: durationText(uniqueFor) };
 }

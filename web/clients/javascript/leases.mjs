@@ -1,6 +1,6 @@
 // The renewal of leases, and locks.
 
-import { hasCode, isTemporary, MosaikError } from "./errors.mjs";
+import { hasCode, isTemporary, MosaikError, warnUnknownOptions } from "./errors.mjs";
 import { Backoff, onAbort, sleep, stopwatch } from "./timing.mjs";
 import { withdrawTimeout } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
@@ -181,7 +181,8 @@ export class Claim {
  * @param {(claim: Claim, grant: any) => Promise<T> | T} run @returns {Promise<T>}
  */
 export async function withLease(transport, name, path, query, options, run) {
-  const { wait = Infinity, lease = 30_000, signal } = options ?? {};
+  const { wait = Infinity, lease = 30_000, signal, ...unknown } = options ?? {};
+  warnUnknownOptions("lock", unknown);
   const { claim, grant } = await acquire(transport, path, { ...query, lease }, performance.now() + wait, signal);
   claim.startRenewing();
   let result;

@@ -7,6 +7,7 @@ import { resumableEvents } from "./events.mjs";
 import { runJobs } from "./jobpool.mjs";
 import { traceHeaders } from "./jobs.mjs";
 import { withLease } from "./leases.mjs";
+import { checkCallable } from "./pool.mjs";
 import { isStageOutage, runBatches } from "./stage.mjs";
 import { Backoff, sleep } from "./timing.mjs";
 import { ItemTransport } from "./transport.mjs";
@@ -142,7 +143,8 @@ export class Log {
    * Yield the items from start up to, but not including, end.
    * @param {LogReadOptions & {start?: Position, end?: Position}} [options] @returns {AsyncGenerator<LogItem, void, void>}
    */
-  async *read({ start = "oldest", end = "next", skipTrimmed = false, signal } = {}) {
+  async *read({ start = "oldest", end = "next", skipTrimmed = false, signal, ...unknown } = {}) {
+    warnUnknownOptions("read", unknown);
     const query = { from: positionText(start), to: positionText(end) };
     for (let more = true; more && !signal?.aborted;) {
       let page;
@@ -163,7 +165,8 @@ export class Log {
    * Yield the items from start on, and wait for new ones. After a lost connection, resume at any server.
    * @param {LogReadOptions & {start?: Position}} [options] @returns {AsyncGenerator<LogItem, void, void>}
    */
-  async *tail({ start = "oldest", skipTrimmed = false, signal } = {}) {
+  async *tail({ start = "oldest", skipTrimmed = false, signal, ...unknown } = {}) {
+    warnUnknownOptions("tail", unknown);
     const events = resumableEvents(this.#transport, this.#path + "/tail", { from: positionText(start) }, signal);
     for await (const { kind, ...event } of events) {
       if (signal?.aborted) return;
@@ -238,7 +241,8 @@ export class Log {
    * hold, and wait is the default for hold.
    * @param {string} name @param {{lease?: number, wait?: number}} [options]
    */
-  cursor(name, { lease, wait } = {}) {
+  cursor(name, { lease, wait, ...unknown } = {}) {
+    warnUnknownOptions("cursor", unknown);
     return new Cursor(this.#transport, `${this.#path}/cursors`, name, this, { lease, wait });
   }
 
@@ -312,7 +316,8 @@ export class Cursor extends Consumer {
    * @param {(cursor: HeldCursor) => Promise<T> | T} run @param {LockOptions} [options]
    */
   hold(run, options) {
-    const { lease = this.#defaults.lease, wait = this.#defaults.wait, signal } = options ?? {};
+    const { lease = this.#defaults.lease, wait = this.#defaults.wait, signal, ...unknown } = options ?? {};
+    warnUnknownOptions("hold", unknown);
     return withLease(
       this._transport,
       "cursor " + this.name,
@@ -337,7 +342,9 @@ export class Cursor extends Consumer {
    *
    * @param {BatchHandler} handler @param {StageOptions} [options]
    */
-  async run(handler, { batchSize = 1000, lease = this.#defaults.lease, signal } = {}) {
+  async run(handler, { batchSize = 1000, lease = this.#defaults.lease, signal, ...unknown } = {}) {
+    warnUnknownOptions("run", unknown);
+    checkCallable(handler);
     if (!Number.isInteger(batchSize) || batchSize < 1)
       throw invalid("batchSize", "batchSize must be a positive integer");
     while (!signal?.aborted) {
@@ -389,7 +396,8 @@ function heldCursor(log, name, claim, committed) {
     get signal() {
       return (exposed ??= claim.signal);
     },
-    async *tail({ skipTrimmed } = {}) {
+    async *tail({ skipTrimmed, ...unknown } = {}) {
+      warnUnknownOptions("tail", unknown);
       for (let start = committed; ;) {
         await confirm();
         for await (const item of log.tail({ start, skipTrimmed, signal: claim.signal })) {

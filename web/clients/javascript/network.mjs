@@ -4,6 +4,7 @@ import { Cluster } from "./cluster.mjs";
 import { Cell, List, MosaikMap, MosaikSet, Stream } from "./collections.mjs";
 import { configBody, parseCollection } from "./config.mjs";
 import { quoted } from "./encoding.mjs";
+import { warnUnknownOptions } from "./errors.mjs";
 import { streamCall, subscribe } from "./events.mjs";
 import { serveFunction } from "./functions.mjs";
 import { Queue } from "./jobs.mjs";
@@ -64,7 +65,20 @@ export class Network {
     return new Cell(this._transport, "onces", name);
   }
 
-  /** Return a job queue. @param {string} name */
+  /**
+   * Return a job queue whose values have the type T.
+   * @template [T=any]
+   * @overload
+   * @param {string} name
+   * @returns {Queue<T>}
+   */
+  /**
+   * Return a job queue. With this overload, ReturnType yields Queue<any> instead of Queue<unknown>.
+   * @overload
+   * @param {string} name
+   * @returns {Queue}
+   */
+  /** @param {string} name */
   queue(name) {
     return new Queue(this._transport, "queues", name);
   }
@@ -151,7 +165,8 @@ export class Network {
    *
    * @param {string} name @param {any} [argument] @param {{timeout?: number}} [options]
    */
-  call(name, argument = null, { timeout = this._transport.timeout } = {}) {
+  call(name, argument = null, { timeout = this._transport.timeout, ...unknown } = {}) {
+    warnUnknownOptions("call", unknown);
     return this._transport.ask({
       method: "POST",
       path: "functions/" + quoted(name),
@@ -168,7 +183,8 @@ export class Network {
    * Call a streaming function and yield its items as they arrive.
    * @param {string} name @param {any} [argument] @param {{signal?: AbortSignal}} [options]
    */
-  callStream(name, argument = null, { signal } = {}) {
+  callStream(name, argument = null, { signal, ...unknown } = {}) {
+    warnUnknownOptions("callStream", unknown);
     return streamCall(this._transport, name, argument, signal);
   }
 

@@ -16,6 +16,7 @@
  */
 
 const maxRedirects = 20; // as in fetch
+const maxWorkerName = 128; // bytes
 const maxUnreadParts = 16; // of a body, at which a dispatcher stops reading from the connection
 
 /** Return an environment variable, or "". @param {string} name @returns {string} */
@@ -23,6 +24,18 @@ export const environment = (name) => /** @type {any} */ (globalThis).process?.en
 
 /** Import a module of Node.js in a way that bundlers do not resolve. @param {string} name @returns {Promise<any>} */
 export const importBuiltin = (name) => import(/* webpackIgnore: true */ /* @vite-ignore */ "node:" + name);
+
+/** Return the header that names this process as the worker of a job. Browsers send none. @returns {Promise<Record<string, string>>} */
+export async function workerHeaders() {
+  const { process, document } = /** @type {any} */ (globalThis);
+  if (document || !process?.versions?.node) return {};
+  try {
+    const [host, pid] = [(await importBuiltin("os")).hostname().replace(/[^!-~]/g, "?"), `:${process.pid}`];
+    return { "Mosaik-Worker": host.slice(0, maxWorkerName - pid.length) + pid };
+  } catch {
+    return {}; // The runtime does not reveal the host name.
+  }
+}
 
 /** Return a new idempotency key. crypto.randomUUID is missing on pages that were not loaded over TLS. */
 export async function randomKey() {

@@ -1,7 +1,9 @@
 // The worker pool, which serves jobs and function calls.
 
-import { invalid, MosaikError } from "./errors.mjs";
+import { invalid, MosaikError, withoutStack } from "./errors.mjs";
+import { handlerProblem } from "./handlers.mjs";
 import { onAbort, watchdog } from "./timing.mjs";
+/** @import { Shutdown } from "./timing.mjs" */
 
 const maxPolls = 4; // idle workers that wait at the server; the others wait for their turn in this process
 const maxWorkers = 1 << 16;
@@ -24,9 +26,9 @@ const maxWorkers = 1 << 16;
 /**
  * Run workers that each take a task and process it, until the pool is stopped. An exception from take stops the pool
  * and is thrown once it has drained.
- * @param {(draining: AbortSignal) => Promise<Task | undefined>} take @param {PoolOptions} options
+ * @param {(draining: AbortSignal) => Promise<Task | undefined>} take @param {Shutdown} shutdown @param {PoolOptions} options
  */
-export async function runWorkers(take, { workers = 1, gracePeriod = 25_000, signal }) {
+export async function runWorkers(take, shutdown, { workers = 1, gracePeriod = 25_000, signal }) {
   checkCount("workers", workers);
   const draining = new AbortController();
   const stopped = new AbortController();
@@ -39,7 +41,7 @@ export async function runWorkers(take, { workers = 1, gracePeriod = 25_000, sign
     const handler = new AbortController();
     const cancel = watchdog(task.timeout, () => {
       const message = `the handler exceeded its timeout of ${task.timeout} ms`;
-      handler.abort(new MosaikError(0, { code: "deadline_exceeded", message }));
+      handler.abort(withoutStack(new MosaikError(0, { code: "deadline_exceeded", message })));
     });
     handlers.add(handler);
     try {
@@ -64,6 +66,7 @@ export async function runWorkers(take, { workers = 1, gracePeriod = 25_000, sign
 
   let cancelGrace = () => {};
   onAbort(draining.signal, () => {
+    shutdown.start(gracePeriod);
     cancelGrace = watchdog(gracePeriod, () => {
       stopped.abort(new MosaikError(0, { code: "canceled", message: "the worker pool has stopped" }));
       for (const handler of handlers) handler.abort(stopped.signal.reason);
@@ -74,6 +77,12 @@ export async function runWorkers(take, { workers = 1, gracePeriod = 25_000, sign
   forget();
   cancelGrace();
   if (failures.length > 0) throw failures[0];
+}
+
+/** Throw unless a call of handler runs its body. @param {unknown} handler */
+export function checkCallable(handler) {
+  const problem = handlerProblem(handler);
+  if (problem) throw invalid("handler", `the handler ${problem}`);
 }
 
 /** Throw unless count is a valid number of workers. @param {string} name @param {number} count */

@@ -2,18 +2,24 @@
 //
 // The parent sends {module} once and then {job} for each job, and the child responds to both with {value} or {failed}.
 // While it runs a job, the child can send {call, method, args}, which the parent answers with {call, value or error}.
+// The child reports an uncaught exception with {uncaught}, and the parent ends a healthy child with {exit}. Handlers can use
+// the same channel, so each message is wrapped in {mosaikParent} or {mosaikChild}, depending on its sender.
 
-import { runChild } from "./child.mjs";
+import { childProgram, killDescendants } from "./child.mjs";
 import { invalid, MosaikError, PermanentError, Snooze } from "./errors.mjs";
 import { importBuiltin } from "./platform.mjs";
 import { onAbort, sleep } from "./timing.mjs";
+/** @import { Shutdown } from "./timing.mjs" */
 
 const startTimeout = 60_000; // for a child to import the handler
+const exitTimeout = 5000; // for a healthy child to exit
 const killTimeout = 1000; // how long to wait for a killed child, which may be stuck in the kernel
 
 /** One child process, which runs one job at a time. */
 class HandlerProcess {
   #child;
+  #fs;
+  #uncaught = ""; // describes an uncaught exception during the current request
   /** @type {(message: any) => void} */
   #receive = () => {};
   /** @type {Promise<void>} */
@@ -21,16 +27,21 @@ class HandlerProcess {
   exitReason = ""; // such as "exited with code 2"; empty while it runs
   jobs = 0; // that it has started
 
-  /** @param {any} childProcess the module child_process */
-  constructor(childProcess) {
+  /** @param {any} childProcess the module child_process @param {any} fs the module fs */
+  constructor(childProcess, fs) {
+    this.#fs = fs;
     const { execPath, execArgv, platform } = /** @type {any} */ (globalThis).process;
-    const program = `(${runChild})(process, require, (url) => import(url))`;
+    const program = `(() => {${childProgram()}})()`;
     this.#child = childProcess.spawn(execPath, [...inheritedFlags(execArgv), "-e", program], {
       stdio: ["ignore", "inherit", "inherit", "ipc", "pipe"],
       serialization: "advanced",
       detached: platform !== "win32", // It gets a process group, which includes the processes that a handler starts.
     });
-    this.#child.on("message", (/** @type {any} */ message) => this.#receive(message));
+    this.#child.on("message", (/** @type {any} */ envelope) => {
+      const message = envelope?.mosaikChild;
+      if (message?.uncaught !== undefined) this.#uncaught = message.uncaught;
+      else if (message) this.#receive(message);
+    });
     this.#exited = new Promise((resolve) => {
       const exit = (/** @type {string} */ reason) => {
         this.#signal();
@@ -52,10 +63,11 @@ class HandlerProcess {
    */
   async ask(request, signal, job) {
     let forget = () => {};
+    this.#uncaught = "";
     const response = await new Promise((resolve) => {
       this.#receive = (message) => {
-        if (message?.call) this.#relay(job, message);
-        else if (["value", "failed", "exited"].some((name) => name in Object(message))) resolve(message);
+        if (message.call) this.#relay(job, message);
+        else resolve(message);
       };
       forget = onAbort(signal, () => resolve({ aborted: true }));
       if (this.exitReason) resolve({ exited: true });
@@ -64,24 +76,44 @@ class HandlerProcess {
     forget();
     if (response.aborted) await this.kill();
     if (response.aborted) throw signal.reason;
-    if (response.exited) throw new Error(`the handler's process ${this.exitReason}`);
+    if (response.exited) {
+      const cause = this.#uncaught && ` after an uncaught exception: ${this.#uncaught}`;
+      throw restoreError({ text: `Error: the handler's process ${this.exitReason}${cause}` });
+    }
     if (response.failed) throw restoreError(response.failed);
     return response.value;
   }
 
-  /** Kill the child and its process group, and wait for it. */
+  /** Let an idle child exit, and kill it after the timeout. @param {number} timeout */
+  async stop(timeout) {
+    this.#send({ exit: true });
+    await this.#awaitExit(timeout);
+    if (this.exitReason) return;
+    console.warn(`killing a child process that has not exited within ${Math.round(timeout)} ms`);
+    await this.kill();
+  }
+
+  /** Kill the child and its descendants, and wait for it. */
   async kill() {
     this.#signal();
-    const done = new AbortController();
-    await Promise.race([this.#exited, sleep(killTimeout, done.signal)]);
-    done.abort();
+    await this.#awaitExit(killTimeout);
     this.exitReason ||= "was killed";
+  }
+
+  /** @param {number} timeout */
+  async #awaitExit(timeout) {
+    const done = new AbortController();
+    await Promise.race([this.#exited, sleep(timeout, done.signal)]);
+    done.abort();
   }
 
   #signal() {
     if (this.exitReason || !this.#child.pid) return;
+    const { process } = /** @type {any} */ (globalThis);
+    if (process.platform === "linux") this.#child.kill("SIGSTOP"); // It must not react to the end of its descendants.
+    killDescendants(process, this.#fs, this.#child.pid);
     try {
-      /** @type {any} */ (globalThis).process.kill(-this.#child.pid, "SIGKILL");
+      process.kill(-this.#child.pid, "SIGKILL");
     } catch {
       this.#child.kill("SIGKILL"); // The group is empty, or the platform has no process groups.
     }
@@ -89,7 +121,7 @@ class HandlerProcess {
 
   /** @param {object} message */
   #send(message) {
-    if (this.#child.connected) this.#child.send(message, () => {}); // After an error, the exit follows.
+    if (this.#child.connected) this.#child.send({ mosaikParent: message }, () => {}); // After an error, the exit follows.
   }
 
   /** @param {any} job @param {{call: number, method: string, args: unknown[]}} message */
@@ -110,22 +142,35 @@ function inheritedFlags(flags) {
   return flags.filter((flag, i) => !hasValue.test(flag) && !own.test(flag) && !hasValue.test(flags[i - 1] ?? ""));
 }
 
-/** @param {{kind?: string, delay: number, text: string, stack: string}} failure */
-function restoreError({ kind, delay, text, stack }) {
+/** @param {{kind?: string, delay?: number, text: string, stack?: string}} failure text is from failureText */
+function restoreError({ kind, delay = 0, text, stack = text }) {
   if (kind === "Snooze") return new Snooze(delay);
-  const error = kind ? new PermanentError(text) : new Error(text);
-  return Object.defineProperties(error, { stack: { value: stack }, toString: { value: () => text } });
+  const [summary] = text.split("\n", 1);
+  const error = kind ? new PermanentError(summary) : new Error(summary);
+  return Object.defineProperties(error, {
+    stack: { value: stack },
+    toString: { value: () => summary },
+    _failureText: { value: text },
+  });
 }
 
 /** The child processes of a pool. */
 export class ProcessRunner {
   #module;
   #maxJobs;
+  #shutdown;
+  /** @type {Promise<unknown> | undefined} */
+  #closed;
   /** @type {HandlerProcess[]} */
   #idle = [];
 
-  /** @param {string | URL} module a URL or a path @param {number} maxJobs after which a child is replaced */
-  constructor(module, maxJobs) {
+  /**
+   * @param {string | URL} module a URL or a path @param {number} maxJobs after which a child is replaced
+   * @param {Shutdown} shutdown
+   */
+  constructor(module, maxJobs, shutdown) {
+    this.#shutdown = shutdown;
+    shutdown.listeners.add(() => this.close());
     this.#module = String(module);
     this.#maxJobs = maxJobs;
   }
@@ -136,9 +181,9 @@ export class ProcessRunner {
       if (!child.exitReason) return child;
       console.warn(`an idle child process ${child.exitReason}`);
     }
-    const [childProcess, url] = await Promise.all([importBuiltin("child_process"), importBuiltin("url")]);
+    const [childProcess, fs, url] = await Promise.all(["child_process", "fs", "url"].map(importBuiltin));
     const module = /^(file|data):/.test(this.#module) ? this.#module : url.pathToFileURL(this.#module).href;
-    const child = new HandlerProcess(childProcess);
+    const child = new HandlerProcess(childProcess, fs);
     const giveUp = new AbortController();
     const timer = setTimeout(() => giveUp.abort(new Error(`it took more than ${startTimeout} ms`)), startTimeout);
     const forget = onAbort(draining, () => giveUp.abort(draining.reason));
@@ -147,7 +192,7 @@ export class ProcessRunner {
       return child;
     } catch (e) {
       await child.kill();
-      throw invalid("handler", `cannot load the handler ${this.#module}: ${e}`);
+      throw Object.assign(invalid("handler", `cannot load the handler ${this.#module}: ${e}`), { cause: e });
     } finally {
       clearTimeout(timer);
       forget();
@@ -156,7 +201,7 @@ export class ProcessRunner {
 
   /** Keep a child for further jobs, unless it has exited or has run enough of them. @param {HandlerProcess} child */
   async release(child) {
-    if (child.jobs >= this.#maxJobs) await child.kill();
+    if (child.jobs >= this.#maxJobs || this.#closed) await this.#stop(child);
     else if (!child.exitReason) this.#idle.push(child);
   }
 
@@ -176,8 +221,14 @@ export class ProcessRunner {
     );
   }
 
-  /** Kill all children, which must have been released. */
-  async close() {
-    await Promise.all(this.#idle.splice(0).map((child) => child.kill()));
+  /** Stop the idle children now, and the others when they are released. */
+  close() {
+    return (this.#closed ??= Promise.all(this.#idle.splice(0).map((child) => this.#stop(child))));
+  }
+
+  /** @param {HandlerProcess} child */
+  #stop(child) {
+    const now = performance.now();
+    return child.stop(Math.min(exitTimeout, this.#shutdown.deadline(now) - now));
   }
 }

@@ -1,7 +1,17 @@
 // Reports the outcome of a job.
 
-import { encoded } from "./encoding.mjs";
-import { errorMessage, hasCode, isPermanent, MosaikError, PermanentError, Snooze } from "./errors.mjs";
+import { decoded, encoded, plainText } from "./encoding.mjs";
+import {
+  errorMessage,
+  hasCode,
+  isPermanent,
+  logFailure,
+  MosaikError,
+  PermanentError,
+  Snooze,
+  withoutStack,
+} from "./errors.mjs";
+import { failureText } from "./handlers.mjs";
 import { jobBody } from "./jobspec.mjs";
 import { randomKey } from "./platform.mjs";
 /** @import { JobSpec } from "./jobspec.mjs" */
@@ -37,32 +47,46 @@ export async function completeJob(claim, body) {
 }
 
 /**
- * Complete a job with what its handler has returned. A result that cannot be kept makes it a dead letter.
+ * Return a copy of a handler's result, because another job may change the original before it is sent. Return undefined if
+ * the queue keeps no results, and throw a PermanentError if JSON cannot represent the result.
+ * @param {any} grant @param {unknown} result
+ */
+export function keptResult(grant, result) {
+  if (result === undefined || !grant.keeps_result) return undefined;
+  try {
+    return decoded(encoded(result));
+  } catch (e) {
+    throw withoutStack(new PermanentError(`cannot encode the job's result: ${errorMessage(e)}`));
+  }
+}
+
+/**
+ * Complete a job with the value of keptResult. A result that is too large makes it a dead letter.
  * @param {Claim} claim @param {any} grant @param {unknown} result
  */
 export async function succeedJob(claim, grant, result) {
-  if (result === undefined || !grant.keeps_result) return claim.ask("done");
-  return completionBody(grant, [], result).then(
-    (body) =>
-      completeJob(claim, body).catch((e) => {
-        if (e.status !== 413) throw e;
-      }),
-    (e) => failJob(claim, new PermanentError(`cannot encode the job's result: ${e.message}`)),
-  );
+  if (result === undefined) return claim.ask("done");
+  await completeJob(claim, { next: [], result }).catch((e) => {
+    if (e.status !== 413) throw e;
+    logFailure(`the job ${plainText(grant.key)}`, e);
+  });
 }
 
 /**
  * Report what a handler has thrown. If that is not supported, release the job instead.
- * @param {Claim} claim @param {unknown} error
+ * @param {Claim} claim @param {unknown} error @returns {Promise<void>}
  */
 export async function failJob(claim, error) {
   const query = error instanceof Snooze ? { delay: delayParameter(error.delay) } : {};
   const permanent = isPermanent(error);
   try {
     if (error instanceof Snooze) await claim.ask("snooze", { query });
-    else
-      await claim.ask("fail", { query: { permanent }, optional: { backoff: !permanent }, body: errorMessage(error) });
+    else await claim.ask("fail", { query: { permanent }, optional: { backoff: !permanent }, body: failureText(error) });
   } catch (e) {
+    if (error instanceof Snooze && hasCode(e, "invalid_argument")) {
+      logFailure("snoozing a job", e);
+      return failJob(claim, e);
+    }
     if (!hasCode(e, "not_found", "failed_precondition")) throw e;
     if (permanent) console.warn(`the job cannot become a dead letter and will be released: ${e}`);
     await claim.ask("return", { query });

@@ -1,6 +1,7 @@
 // Stages: a cursor that passes batches of items to a handler.
 
 import { hasCode, invalid, isTemporary, MosaikError, needsSplit } from "./errors.mjs";
+import { checkReturned, checkStep } from "./handlers.mjs";
 import { withSteps } from "./steps.mjs";
 import { Backoff, onAbort, sleep } from "./timing.mjs";
 /** @import { Claim } from "./leases.mjs" */
@@ -64,7 +65,7 @@ class BatchWrites {
     const items = structuredClone(batch);
     for (const item of items) batchWrites.set(item, this);
     try {
-      await handler([...items]);
+      checkReturned(await handler([...items]));
     } catch (e) {
       throw this.#error ?? e;
     } finally {
@@ -103,7 +104,10 @@ function batchOf(items, claim, steps) {
   const offsets = { first_offset: String(first.offset), last_offset: String(last.offset) };
   const query = { claim: claim.path, first_time: first.time, last_time: last.time, ...offsets };
   /** @type {Step} */
-  const step = (target, name) => target._forItem({ ...query, step: name }, undefined, steps);
+  const step = (target, name) => {
+    checkStep(target, name);
+    return target._forItem({ ...query, step: name }, undefined, steps);
+  };
   return /** @type {Batch} */ (Object.defineProperty(items, "step", { value: step }));
 }
 

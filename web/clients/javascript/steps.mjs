@@ -3,6 +3,7 @@
 import { encoded, queryText } from "./encoding.mjs";
 import {
   AlreadyFinishedError,
+  examinable,
   isConflict,
   isMissing,
   MosaikError,
@@ -10,6 +11,7 @@ import {
   PermanentError,
   StepReusedError,
 } from "./errors.mjs";
+import { checkReturned } from "./handlers.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { ItemQuery } from "./transport.mjs" */
 
@@ -36,10 +38,11 @@ import {
 export async function withSteps(steps, handler) {
   try {
     const value = await handler();
+    checkReturned(value);
     if (steps.error) throw steps.error;
     return value;
   } catch (e) {
-    throw e instanceof PermanentError ? e : (steps.error ?? e);
+    throw examinable(e) instanceof PermanentError ? e : (steps.error ?? e);
   } finally {
     steps.ended = true;
   }

@@ -4,7 +4,7 @@ import { Attempts, MustPinError } from "./attempts.mjs";
 import { hasCode, invalid, isTemporary, MosaikError } from "./errors.mjs";
 import { randomKey } from "./platform.mjs";
 import { useStep } from "./steps.mjs";
-import { Backoff, sleep, stopwatch } from "./timing.mjs";
+import { Backoff, Shutdown, sleep, stopwatch } from "./timing.mjs";
 /** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Cluster } from "./cluster.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
@@ -24,6 +24,8 @@ export class Transport {
     this.cluster = cluster;
     this.timeout = cluster.timeout;
     this.isStep = false;
+    /** @type {Record<string, string>} */
+    this.claimHeaders = {};
   }
 
   /** Send a request, and return the decoded body of its response. @param {APIRequest} request @returns {Promise<any>} */
@@ -56,9 +58,9 @@ export class Transport {
   }
 
   /** Find a server that responds, and learn its features. @param {APIRequest} request @param {number} deadline */
-  async #probe({ signal }, deadline) {
+  async #probe({ signal, shutdown }, deadline) {
     const { cluster } = this;
-    const { value } = await new Attempts(cluster, { method: "GET", path: "about", signal }, deadline).run();
+    const { value } = await new Attempts(cluster, { method: "GET", path: "about", signal, shutdown }, deadline).run();
     cluster.legacy = !value.features?.includes("replicated-idempotency");
     cluster.probeAt = cluster.legacy ? performance.now() + probeInterval : Infinity;
   }
@@ -111,6 +113,7 @@ export class Transport {
       method: "POST",
       path,
       query: { ...query, wait, timeout: 10_000 },
+      headers: this.claimHeaders,
       wait: wait || 1,
       heartbeat: true,
       key,
@@ -143,6 +146,16 @@ export class Transport {
         if (isTemporary(e)) await sleep(backoff.delay(/** @type {Error} */ (e).message), signal);
       }
     }
+  }
+}
+
+/** Sends the requests of one pool, which end with its grace period. */
+export class PoolTransport extends Transport {
+  shutdown = new Shutdown();
+
+  /** @override @param {APIRequest} request */
+  send(request) {
+    return super.send({ ...request, shutdown: this.shutdown });
   }
 }
 

@@ -1,0 +1,55 @@
+// Checks of handlers, and descriptions of their failures. Child processes evaluate the source of these functions, so they
+// must not use anything else from this client.
+
+/** Return why a value cannot be a handler, or "". @param {any} handler */
+export function handlerProblem(handler) {
+  if (typeof handler !== "function") return "is not a function";
+  if (/GeneratorFunction/.test(handler[Symbol.toStringTag]))
+    return "is a generator function, whose body would never run";
+  return handler.prototype && /^class\b/.test(Function.prototype.toString.call(handler)) ? "is a class" : "";
+}
+
+/** Throw if a handler has returned work that has not run. @param {any} value */
+export function checkReturned(value) {
+  if (typeof value?.next !== "function" || typeof value.throw !== "function") return;
+  throw new TypeError("the handler returned a generator, which does not run unless the handler iterates over it");
+}
+
+/** Throw unless these are valid arguments of step. @param {any} target @param {any} name */
+export function checkStep(target, name) {
+  let problem = "";
+  if (name?._forItem && !target?._forItem) problem = "the arguments are swapped";
+  else if (typeof target?._forItem !== "function") problem = "the target must be a collection or a log";
+  else if (typeof name !== "string" || !name) problem = "the name must be a string that is not empty";
+  if (problem) throw new TypeError(`step(target, name): ${problem}, as in step(net.map("fees"), "fee")`);
+}
+
+/**
+ * Describe any thrown value with a summary line, followed by its innermost stack frames and its causes. The result fits
+ * into the 1,024 bytes that a queue keeps.
+ * @param {any} error
+ */
+export function failureText(error) {
+  const [maxBytes, maxCauses, framesBeforeCause] = [1024, 3, 3];
+  const encode = (/** @type {string} */ text) => new TextEncoder().encode(text);
+  const truncate = (/** @type {string} */ text, /** @type {number} */ bytes) =>
+    new TextDecoder().decode(encode(text).subarray(0, bytes), { stream: true }); // It omits a partial character.
+  const lines = [];
+  try {
+    if (typeof error?._failureText === "string") return truncate(error._failureText, maxBytes); // from a child process
+    for (let e = error, depth = 0; depth === 0 || (e && depth <= maxCauses); e = e?.cause, depth++) {
+      const text = String(e) === "[object Object]" ? String(e.message ?? JSON.stringify(e)) : String(e);
+      lines.push((depth > 0 ? "caused by " : "") + text.slice(0, maxBytes).replace(/\s*[\r\n]\s*/g, " "));
+      const frames = String(e?.stack)
+        .replace(text, "")
+        .split("\n")
+        .filter((line) => /^\s+at |^[^@]*@.*:\d+$/.test(line) && !/node:internal|\[eval\]/.test(line));
+      lines.push(...frames.slice(0, e?.cause ? framesBeforeCause : undefined));
+    }
+  } catch {
+    // A getter or a conversion has thrown. The lines so far are still useful.
+  }
+  const [summary = "the handler threw a value without a string form", ...rest] = lines;
+  const trace = rest.map((line) => "\n" + line).join("");
+  return truncate(truncate(summary, Math.max(maxBytes - encode(trace).length, maxBytes / 2)) + trace, maxBytes);
+}
