@@ -15,7 +15,10 @@ export async function typesOnly(): Promise<number | bigint> {
 
 type Mail = { to: string };
 
-export async function typedQueue(untyped: ReturnType<typeof net.queue>): Promise<Queue> {
+export async function typedQueue(
+  untyped: ReturnType<typeof net.queue>,
+  instance: InstanceType<typeof Queue>,
+): Promise<Queue> {
   const mails = net.queue<Mail>("mails");
   await mails.runPool((job: Job<Mail>) => job.doneAndEnqueue([{ value: job.value }]));
   // @ts-expect-error The value is not a Mail.
@@ -26,6 +29,7 @@ export async function typedQueue(untyped: ReturnType<typeof net.queue>): Promise
     .log("mails")
     .workers("send")
     .runPool((job: Job<Mail>) => job.value.to);
+  await instance.runPool((job) => job.value.anything);
   await untyped.runPool((job) => job.value.anything);
   await net.queue("other").runPool((job) => job.value.anything);
   return mails;

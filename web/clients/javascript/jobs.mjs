@@ -60,7 +60,8 @@ import { maxWait } from "./transport.mjs";
 
 /**
  * A replicated job queue. The job with the highest priority is claimed first.
- * @template [T=any] the type of the values, which is not checked at run time
+ * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
+ * @template {[any]} [Bound=[any]] must be omitted; it gives InstanceType<typeof Queue> values of type any instead of unknown
  */
 export class Queue extends Collection {
   /**
