@@ -3,6 +3,7 @@
 package collectionadmin
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -40,6 +41,16 @@ type JobPolicy struct {
 	MaxFailed      int
 	ResultTTL      time.Duration
 	MaxResultBytes int64
+}
+
+// WithDefaults returns the policy of a queue with the default for each zero field.
+func (p JobPolicy) WithDefaults() JobPolicy {
+	p.Backoff = cmp.Or(p.Backoff, time.Second)
+	p.MaxBackoff = cmp.Or(p.MaxBackoff, max(5*time.Minute, p.Backoff))
+	p.Multiplier = cmp.Or(p.Multiplier, 2)
+	p.Jitter = cmp.Or(p.Jitter, 0.25)
+	p.MaxResultBytes = cmp.Or(p.MaxResultBytes, 64<<20)
+	return p
 }
 
 // Handle is embedded in all handles of package collections. It gives access to their backends without an exported method.

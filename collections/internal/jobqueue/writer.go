@@ -169,19 +169,12 @@ func (w jobWriter) Purge(ctx context.Context, state replica.JobState) (engine.Ou
 	}
 }
 
-const (
-	defaultResultBytes = 64 << 20
-	minResultBytes     = 1 << 20
-)
+const minResultBytes = 1 << 20
 
 // ResolvePolicy  validates the policy and fills in its defaults.
 func ResolvePolicy(p collectionadmin.JobPolicy) (replica.Policy, error) {
-	defaults := JobPolicyOf(replica.DefaultPolicy)
-	p.Backoff = cmp.Or(p.Backoff, defaults.Backoff)
-	p.MaxBackoff = cmp.Or(p.MaxBackoff, max(defaults.MaxBackoff, p.Backoff))
-	p.Multiplier = cmp.Or(p.Multiplier, defaults.Multiplier)
-	p.Jitter = max(cmp.Or(p.Jitter, defaults.Jitter), 0)
-	p.MaxResultBytes = cmp.Or(p.MaxResultBytes, defaultResultBytes)
+	p = p.WithDefaults()
+	p.Jitter = max(p.Jitter, 0)
 
 	var err error
 	switch {

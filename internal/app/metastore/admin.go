@@ -191,7 +191,6 @@ func (s *Store) Create(ctx context.Context, key Key, config Config) (Definition,
 
 // Configure changes the settings that are set in change, and waits until the collection has them.
 func (s *Store) Configure(ctx context.Context, key Key, change Config) (Definition, error) {
-	k := jsoncollection.KindOf(key.Kind)
 	m, r, err := s.openForChange(ctx, key)
 	if err == nil && r.State == stateCreating { // the creation may clear the collection, so it must be applied alone
 		_, err = s.awaitDefinition(ctx, m, key, r.Revision)
@@ -202,22 +201,20 @@ func (s *Store) Configure(ctx context.Context, key Key, change Config) (Definiti
 	if err == nil {
 		change, err = s.withCurrentRetention(ctx, key, &r, change)
 	}
+	policyApplied := false
+	if err == nil {
+		policyApplied, err = s.changeProgramPolicy(ctx, key, &r, change)
+	}
 	if err != nil {
 		return Definition{}, err
 	}
 	r, err = update(ctx, m, key, func(r *record) error {
-		config := r.Config.with(change)
-		if err := config.check(k); err != nil {
+		config, err := r.configWith(key, change)
+		if err != nil {
 			return err
 		}
-		switch {
-		case r.State != stateActive:
-			return fmt.Errorf("the %v %w", key, ErrNotFound)
-		case config.Values != r.Config.Values:
-			return invalidf("the types of a collection cannot be changed")
-		}
 		r.revise()
-		r.Config, r.PolicyChanged = config, r.PolicyChanged || change.Policy != nil
+		r.Config, r.PolicyChanged = config, r.PolicyChanged || (change.Policy != nil && !policyApplied)
 		return nil
 	})
 	if err != nil {
@@ -228,6 +225,20 @@ func (s *Store) Configure(ctx context.Context, key Key, change Config) (Definiti
 		s.awaitReplicas(ctx, m, key)
 	}
 	return d, err
+}
+
+// configWith returns the settings after a change, or an error if the change is not allowed.
+func (r *record) configWith(key Key, change Config) (Config, error) {
+	config := r.Config.with(change)
+	switch err := config.check(jsoncollection.KindOf(key.Kind)); {
+	case err != nil:
+		return config, err
+	case r.State != stateActive:
+		return config, fmt.Errorf("the %v %w", key, ErrNotFound)
+	case config.Values != r.Config.Values:
+		return config, invalidf("the types of a collection cannot be changed")
+	}
+	return config, nil
 }
 
 // Delete deletes a collection, and returns false if it did not exist. When Delete returns, the collection is empty. The

@@ -261,12 +261,7 @@ func configOf(replica jsoncollection.Handle) (c Config) {
 		c.Bound = &s.Bound
 	}
 	if q, ok := replica.(interface{ Policy() collections.JobPolicy }); ok && s.Jobs.Managed {
-		p := q.Policy()
-		c.Policy = &Policy{
-			MaxAttempts: &p.MaxAttempts, Backoff: milliseconds(p.Backoff), MaxBackoff: milliseconds(p.MaxBackoff), Multiplier: &p.Multiplier,
-			Jitter: new(max(p.Jitter, 0)), FailedTTL: milliseconds(p.FailedTTL), MaxFailed: &p.MaxFailed,
-			ResultTTL: milliseconds(p.ResultTTL), MaxResultBytes: &p.MaxResultBytes,
-		}
+		c.Policy = policyOf(q.Policy())
 	}
 	return c
 }
