@@ -255,6 +255,16 @@ const (
 	CodeDataDamaged Code = "data-damaged"
 )
 
+// Codes of the problems of jobs. They appear in the problems of the web page and its API.
+const (
+	// CodeDeadLetters means that a queue or a worker group has dead letters.
+	CodeDeadLetters Code = "dead-letters"
+	// CodeScheduleBlocked means that a queue cannot enqueue the due tick of a stored schedule.
+	CodeScheduleBlocked Code = "schedule-blocked"
+	// CodeResultsDropped means that a queue has removed results before their expiry because of its size limit.
+	CodeResultsDropped Code = "results-dropped"
+)
+
 // Codes of the problems of a log's consumers. They appear in the problems of the web page and its API.
 const (
 	// CodeLogConsumerBehind means that retention is about to remove items that a cursor or a worker group has not processed,

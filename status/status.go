@@ -206,7 +206,11 @@ type JobSummary struct {
 	FailedAttempts uint64 `json:"failed_attempts,omitempty"`
 	// Dropped is the number of dead letters that the queue has removed because it had too many.
 	Dropped uint64 `json:"dropped,omitempty"`
-	// LastError is the error of the latest failed attempt. In a [Node], it is one line of at most 256 bytes.
+	// ResultsDropped is the number of results that the queue has removed before their expiry because of its size limit.
+	ResultsDropped uint64 `json:"results_dropped,omitempty"`
+	// BlockedSchedules is the number of stored schedules whose due tick the node cannot enqueue.
+	BlockedSchedules int `json:"blocked_schedules,omitempty"`
+	// LastError is the error of the latest failed attempt. In a [Node], it is the first line, in at most 256 bytes.
 	LastError string `json:"last_error,omitempty"`
 	// LastErrorAt is the time of that attempt, on the group's clock.
 	LastErrorAt time.Time `json:"last_error_at,omitzero"`
@@ -223,6 +227,9 @@ func (s JobSummary) String() string {
 		humanize.Number(s.Ready), humanize.Number(s.Delayed), humanize.Number(s.Taken), humanize.Number(s.Failed))
 	if s.Paused {
 		text += "; paused"
+	}
+	if s.BlockedSchedules > 0 {
+		text += "; " + humanize.Count(s.BlockedSchedules, "blocked schedule")
 	}
 	if s.OldestReady > 0 {
 		text += "; the oldest ready job has waited " + humanize.Duration(s.OldestReadyAge())

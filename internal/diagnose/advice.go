@@ -355,6 +355,15 @@ var advice = map[status.Code]Advice{
 		Action: `Start workers, or raise their concurrency. If workers are running, "mosaik queue jobs" shows whether ` +
 			"their jobs fail or hang, and whether jobs of higher priority keep them busy.",
 	},
+	status.CodeDeadLetters: {
+		Action: `Read their errors with "mosaik queue jobs --state failed" or "mosaik log failed". Fix the cause, and then retry or purge them.`,
+	},
+	status.CodeScheduleBlocked: {
+		Action: `Read the reason with "mosaik queue schedules". Start workers, remove jobs, or raise the queue's bound or quota.`,
+	},
+	status.CodeResultsDropped: {
+		Action: `Return smaller results, keep them for a shorter time, or raise the limit with "mosaik queue policy --max-result-bytes".`,
+	},
 	status.CodeLogConsumerBehind: {
 		Action: `Start the consumer, make it faster, or raise the limits with "mosaik log retention". If it is no longer needed, delete it with "mosaik log forget". ` +
 			"In a log that keeps unread items, also resolve its dead letters.",

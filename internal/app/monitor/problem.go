@@ -23,7 +23,7 @@ const (
 
 // findings returns all faults of the current round.
 func (v *view) findings() []finding {
-	return slices.Concat(v.unresponsiveNodes(), v.nodeNotes(), v.partitions(), v.groupFindings(), v.queueFindings(), v.logFindings(),
+	return slices.Concat(v.unresponsiveNodes(), v.nodeNotes(), v.partitions(), v.groupFindings(), v.queueFindings(), v.jobFindings(), v.logFindings(),
 		v.streamsWithoutProducer(), v.streamFindings(), v.functionFindings())
 }
 

@@ -16,6 +16,8 @@ const (
 	maxJobWait = 10 * time.Minute
 	// backlogInterval is the time between two samples of a backlog.
 	backlogInterval = time.Minute
+	// droppedResultsWindow is how long dropped results are a problem after the monitor has noticed them.
+	droppedResultsWindow = 10 * time.Minute
 )
 
 // backlog tracks the ready jobs of a queue across rounds.
@@ -24,6 +26,9 @@ type backlog struct {
 	sampledAt time.Time
 	shrank    bool // the latest sample is lower than the previous sample
 	hadWorker bool // the queue is managed, or had claimed jobs or dead letters in some round
+
+	resultsDropped uint64
+	droppedAt      time.Time // when resultsDropped last increased
 }
 
 // trackBacklogs updates the backlogs of the online queues, and forgets all other queues.
@@ -39,6 +44,10 @@ func (an *Analyzer) trackBacklogs(v *view) {
 			b.ready, b.sampledAt, b.shrank = jobs.Ready, v.at, jobs.Ready < b.ready
 		}
 		b.hadWorker = b.hadWorker || jobs.Managed || jobs.Taken > 0 || jobs.Failed > 0
+		if jobs.ResultsDropped > b.resultsDropped {
+			b.droppedAt = v.at
+		}
+		b.resultsDropped = jobs.ResultsDropped
 		v.backlogs[g.ID] = b
 	}
 	an.backlogs = v.backlogs
@@ -60,6 +69,39 @@ func (v *view) queueFindings() (out []finding) {
 		v.setCause(&f, status.CodeQueueNotDraining, fmt.Sprintf("it has %s, the oldest has waited %s, and workers hold %s",
 			humanize.Count(jobs.Ready, "ready job"), humanize.Duration(jobs.OldestReadyAge()), humanize.Count(jobs.Taken, "job")))
 		out = append(out, f)
+	}
+	return out
+}
+
+// jobFindings returns the findings for dead letters, blocked schedules and dropped results.
+func (v *view) jobFindings() (out []finding) {
+	for i := range v.Groups {
+		g := &v.Groups[i]
+		if !g.Online {
+			continue
+		}
+		add := func(code status.Code, what, reason string) {
+			f := v.groupFinding(g, string(code), diagnose.Warn)
+			f.Text, f.plural = f.subject+" has "+what, "collections have "+what
+			f.node, f.resolveDelay = g.Leader, shortGrace
+			v.setCause(&f, code, reason)
+			out = append(out, f)
+		}
+		jobs := g.Collection.Jobs
+		if log := g.Collection.Log; log != nil {
+			for _, c := range log.Consumers {
+				jobs.Failed += c.Failed
+			}
+		}
+		if jobs.Failed > 0 {
+			add(status.CodeDeadLetters, "dead letters", humanize.Count(jobs.Failed, "job")+" failed and will not be retried")
+		}
+		if jobs.BlockedSchedules > 0 {
+			add(status.CodeScheduleBlocked, "blocked schedules", "it cannot enqueue the jobs of "+humanize.Count(jobs.BlockedSchedules, "schedule"))
+		}
+		if jobs.ResultsDropped > 0 && v.at.Sub(v.backlogs[g.ID].droppedAt) < droppedResultsWindow {
+			add(status.CodeResultsDropped, "dropped results", humanize.Count(jobs.ResultsDropped, "result")+" in total exceeded its size limit")
+		}
 	}
 	return out
 }

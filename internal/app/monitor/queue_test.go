@@ -58,3 +58,22 @@ func TestQueueNotDraining(t *testing.T) {
 		})
 	}
 }
+
+func TestJobProblems(t *testing.T) {
+	t.Parallel()
+	fx := newFixture("db1")
+	c := &fx.node("db1").Groups[0].Collection
+	show := func(jobs status.JobSummary, wait time.Duration, want ...string) {
+		t.Helper()
+		c.Kind, c.Name, c.Jobs = "queue", "orders", jobs
+		fx.after(wait)
+		fx.after(wait)
+		expect(t, "problems", fx.problems(), want...)
+	}
+	show(status.JobSummary{Failed: 34}, time.Minute, "warn: orders has dead letters; 34 jobs failed and will not be retried")
+	show(status.JobSummary{BlockedSchedules: 1}, time.Minute, "warn: orders has blocked schedules; it cannot enqueue the jobs of 1 schedule")
+	show(status.JobSummary{ResultsDropped: 2}, time.Minute, "warn: orders has dropped results; 2 results in total exceeded its size limit")
+	show(status.JobSummary{ResultsDropped: 2}, droppedResultsWindow)
+	c.Log = &status.LogSummary{Consumers: []status.LogConsumer{{Failed: 1}}}
+	show(status.JobSummary{}, time.Minute, "warn: orders has dead letters; 1 job failed and will not be retried")
+}
