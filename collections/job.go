@@ -110,7 +110,7 @@ type JobInfo[P cmp.Ordered, K comparable, V any] struct {
 	State JobState
 	// Attempts is the number of times that the job was claimed.
 	Attempts int
-	// Worker is the name of the node that last claimed the job.
+	// Worker is the name of the node that last claimed the job, or the name that an HTTP worker has sent.
 	Worker string
 	// Until is when a delayed job becomes ready or the lease of a taken job expires, on the group's clock. It is zero
 	// in other states.
@@ -121,6 +121,7 @@ type JobInfo[P cmp.Ordered, K comparable, V any] struct {
 	// Enqueued is when the job was pushed, or when the queue became managed if that was later.
 	Enqueued time.Time
 	// LastError describes the latest failed attempt, in at most 1,024 bytes. It is empty if no attempt has failed.
+	// After a panic, the lines after the first are the innermost part of the traceback.
 	LastError string
 	// FailedAt is when a dead letter failed. It is zero in other states.
 	FailedAt time.Time

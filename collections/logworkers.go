@@ -169,7 +169,7 @@ type FailedItem[T any] struct {
 	// Unavailable is [ErrTrimmed] or [ErrUndecodable] if Item has no value, and nil otherwise.
 	Unavailable error
 	Attempts    int
-	// Worker is the name of the node that made the last attempt, and LastError describes that attempt.
+	// Worker is the name of the node or the HTTP worker that made the last attempt, and LastError describes that attempt.
 	Worker, LastError string
 	// FailedAt is when the item became a dead letter, on the group's clock.
 	FailedAt time.Time

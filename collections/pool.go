@@ -47,7 +47,7 @@ var ErrPoolStopped = fault.ErrPoolStopped
 // When ctx is done, the pool drains: it stops claiming jobs and keeps renewing the leases of running handlers. After
 // the grace period, it cancels them with the cause [ErrPoolStopped]. If such a handler returns an error, its job is
 // released immediately and the attempt does not count. RunPool returns nil once all handlers have returned and their
-// results have been sent.
+// results have been sent. After the grace period, it waits for a response only until 1 s after the handler has returned.
 //
 // RunPool waits while the queue is offline, and keeps trying to send each result until its lease or the grace period
 // expires. It returns an error if the configuration is invalid, if the queue cannot become managed, or if the handle is

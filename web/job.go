@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
+	displaynames "github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
@@ -94,9 +95,20 @@ func jobRoutes() []*route {
 	}
 }
 
+const (
+	// workerHeader is the request header that names the process that claims a job.
+	workerHeader  = "Mosaik-Worker"
+	maxWorkerSize = 128 // in bytes
+)
+
+// withWorker returns the context for a claim. The name is only displayed, so an invalid name is sanitized instead of rejected.
+func (c *call) withWorker(ctx context.Context) context.Context {
+	return clientopt.WithWorker(ctx, displaynames.Line(c.http.Header.Get(workerHeader), maxWorkerSize))
+}
+
 func takeJob(ctx context.Context, c *call) (response, error) {
 	q := handleOf[*jsonQueue](c)
-	j, ok, err := q.TakeLease(ctx, c.params.lease(), c.params.wait())
+	j, ok, err := q.TakeLease(c.withWorker(ctx), c.params.lease(), c.params.wait())
 	if err != nil || !ok {
 		return response{}, grantError(err)
 	}

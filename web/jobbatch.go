@@ -61,7 +61,7 @@ func runJobBatch(ctx context.Context, c *call) (response, error) {
 		_, token, _ := strings.Cut(done.ID, ".")
 		batch.Done = append(batch.Done, clientopt.Completion{Token: token, Result: done.Result})
 	}
-	result, err := clientopt.Jobs[leasedJob](c.collection.Client).RunJobBatch(ctx, batch)
+	result, err := clientopt.Jobs[leasedJob](c.collection.Client).RunJobBatch(c.withWorker(ctx), batch)
 	out := jobBatchResult{Jobs: []job{}, Done: []string{}, Ready: result.Ready}
 	for _, j := range result.Jobs {
 		out.Jobs = append(out.Jobs, jobOf(j, batch.Lease))

@@ -51,3 +51,29 @@ func TestJobBatch(t *testing.T) {
 		c.want(400, "at most 64", "POST", "api/queues/q/jobs/batch", `{"worker":"w","take":[`+strings.Repeat("3,", maxBatchJobs)+`3]}`)
 	})
 }
+
+func TestClaimRecordsWorker(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		c, _ := serveQueue(t, true)
+		for _, x := range []struct{ route, body, name, want string }{
+			{"take", "", "web1:7", `"worker":"web1:7"`},
+			{"jobs/batch", `{"worker":"w","take":[1]}`, "web2:8", `"worker":"web2:8"`},
+			{"take", "", strings.Repeat("x", maxWorkerSize+1), `x…"`},
+		} {
+			c.want(200, "", "POST", "api/queues/q", "x")
+			c.want(200, "", "POST", "api/queues/q/"+x.route, x.body, workerHeader, x.name)
+			c.want(200, x.want, "GET", "api/queues/q", "")
+		}
+	})
+}
+
+func TestItemClaimRecordsWorker(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		const group = "logs/c/workers/w"
+		c.want(0, 200, "", "POST logs/c/batch", `[1]`)
+		job := c.want(outsider, 200, "", "POST "+group+"/take", "", workerHeader, "web1:7").id()
+		c.want(0, 200, "", "POST "+group+"/jobs/"+job+"/fail?permanent", `"invalid"`)
+		c.want(0, 200, `"worker":"web1:7"`, "GET "+group+"/jobs/failed", "")
+	})
+}

@@ -293,7 +293,7 @@ func takeItem(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	j, ok, err := w.TakeLease(ctx, c.params.lease(), c.params.wait())
+	j, ok, err := w.TakeLease(c.withWorker(ctx), c.params.lease(), c.params.wait())
 	if err != nil || !ok {
 		return response{}, err
 	}

@@ -51,3 +51,21 @@ type JobBatcher[J any] interface {
 
 // Jobs returns the backend of a queue's client with JSON values.
 func Jobs[J any](client any) JobBatcher[J] { return collectionadmin.Backend[JobBatcher[J]](client) }
+
+type workerKey struct{}
+
+// WithWorker returns a context whose calls of TakeLease and RunJobBatch record name as the worker, unless name is empty.
+func WithWorker(ctx context.Context, name string) context.Context {
+	if name == "" {
+		return ctx
+	}
+	return context.WithValue(ctx, workerKey{}, name)
+}
+
+// Worker returns the name from [WithWorker], or fallback if ctx has none.
+func Worker(ctx context.Context, fallback string) string {
+	if name, ok := ctx.Value(workerKey{}).(string); ok {
+		return name
+	}
+	return fallback
+}

@@ -107,3 +107,10 @@ func TestHandler(t *testing.T) {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
+
+func TestFirstLine(t *testing.T) {
+	t.Parallel()
+	if got := FirstLine("\nsummary\r\ntraceback", 100); got != "summary" {
+		t.Errorf("FirstLine returned %q", got)
+	}
+}

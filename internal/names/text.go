@@ -38,6 +38,12 @@ func Line(text string, limit int) string {
 	return strings.TrimRight(text[:end], " ") + ellipsis
 }
 
+// FirstLine is like [Line] for the first line of a message, which a traceback may follow.
+func FirstLine(text string, limit int) string {
+	first, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
+	return Line(first, limit)
+}
+
 // Valid reports whether text needs no cleaning. The empty string is valid and means no name.
 func Valid(text string) bool { return len(text) <= Max && isClean(text) }
 

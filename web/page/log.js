@@ -106,7 +106,7 @@ function deadLettersPanel(s) {
 			},
 			columns: [
 				{ title: "Value", class: "fill wide", cell: valueOf },
-				{ title: "Last error", class: "fill", cell: (f) => preview(f.last_error) },
+				{ title: "Last error", class: "fill", cell: (f) => preview(f.last_error?.trim().split("\n")[0]) },
 				{ title: "Attempts", class: "num wide", cell: (f) => number(f.attempts) },
 				{ title: "Failed", class: "num wide", cell: (f) => timestamp(f.failed_at) },
 				s.writable && actionsColumn((f) => button("Retry", () => s.retry(list.group, f.offset), { "aria-label": `Retry ${f.offset}` })),

@@ -141,7 +141,7 @@ function jobTable(s, now) {
 		first: editable && { title: checkbox("Select all jobs on this page", s.jobs), class: "check", cell: (job) => checkbox(`Select ${text(job.key)}`, [job]) },
 		columns: [
 			{ title: completed ? "Result" : "Payload", class: "fill wide", cell: (job) => (!completed ? preview(job.value) : job.result !== undefined && preview(job.result)) },
-			{ title: "State", class: "fill", cell: (job) => [stateOf(job, now), !completed && job.last_error && h("span", { class: "failure" }, preview(job.last_error))] },
+			{ title: "State", class: "fill", cell: (job) => [stateOf(job, now), !completed && job.last_error && h("span", { class: "failure" }, preview(job.last_error.trim().split("\n")[0]))] },
 			{ title: "Attempts", class: "num wide", cell: (job) => number(job.attempts) },
 			!completed && { title: "Age", class: "num wide", cell: (job) => (job.enqueued ? span(now - Date.parse(job.enqueued)) : "–") },
 			editable && actionsColumn((job) => [

@@ -138,13 +138,13 @@ func (w *workers) forget() {
 }
 
 // claimCommand returns a command that claims up to one item per lease.
-func (w *workers) claimCommand(ahead replica.Lookahead, leases []time.Duration) replica.Command {
+func (w *workers) claimCommand(worker string, ahead replica.Lookahead, leases []time.Duration) replica.Command {
 	l := w.log
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	req := replica.ClaimRequest{Lookahead: ahead, Leases: leases, MaxAttempts: l.claimer.MaxAttempts, Fresh: w.fresh}
 	w.fresh = false
-	return replica.NewCommand(0, replica.ClaimItemsOp(w.name, l.nodeName, &req))
+	return replica.NewCommand(0, replica.ClaimItemsOp(w.name, worker, &req))
 }
 
 // claimsOf decodes the result of a claim, and logs a loss.
@@ -261,7 +261,7 @@ func (w *itemClaims) claimBatch(ctx context.Context, batch []*claiming.Call[take
 	for i, r := range batch {
 		leases[i] = r.Lease
 	}
-	cmd, cl := w.claimCommand(ahead, leases), l.claimer
+	cmd, cl := w.claimCommand(l.nodeName, ahead, leases), l.claimer
 	w.slot.Sequence++
 	cmd.Identity = new(w.slot)
 	var res *exchange.Reply

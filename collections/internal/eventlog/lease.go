@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 )
 
 // TakeLease implements Workers.TakeLease. It returns a nil item if it has claimed none.
@@ -35,7 +36,7 @@ func (w *workers) TakeLease(ctx context.Context, lease, wait time.Duration, deco
 		if !x.Ready {
 			continue
 		}
-		cmd := w.claimCommand(x.Ahead, []time.Duration{lease})
+		cmd := w.claimCommand(clientopt.Worker(ctx, w.log.nodeName), x.Ahead, []time.Duration{lease})
 		cmd.Identity = identity
 		ref, item, err := w.claimLease(ctx, cmd, lease, decode)
 		switch {

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path"
 	"reflect"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -19,6 +21,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 )
 
@@ -87,7 +90,7 @@ func callHandler(ctx context.Context, handler func(context.Context) error) error
 		returned := false
 		defer func() {
 			if !returned {
-				p := &panicError{value: recover(), stack: debug.Stack()}
+				p := &panicError{value: recover(), stack: debug.Stack(), traceback: handlerTraceback()}
 				err = p
 				if p.value == nil {
 					p.value = "the handler called runtime.Goexit"
@@ -167,7 +170,9 @@ func (a *attempt) reportFailure() error {
 		if err := a.settle(a.fail); !errors.Is(err, groups.ErrUnsupportedByMember) {
 			x := &exchange.ReadRow{Key: j.claim.Row.Key, Stale: true}
 			if err == nil {
-				_ = j.claimer.Collection.Backend.Perform(a.ctx, x, exchange.CallRead) // only for the warning
+				ctx, cancel := context.WithTimeout(a.ctx, engine.SettleTimeout)
+				defer cancel()
+				_ = j.claimer.Collection.Backend.Perform(ctx, x, exchange.CallRead) // only for the warning
 			}
 			a.logger().Warn("a job failed", "err", a.err, "dead_letter", x.Row.Job.State == replica.JobFailed)
 			return err
@@ -212,16 +217,36 @@ func (e snoozeError) Error() string { return fmt.Sprintf("job snoozed for %v", e
 type panicError struct {
 	value any
 	stack []byte
+	// traceback is the compact form of stack that the job keeps.
+	traceback string
 }
 
 func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }
+
+// handlerTraceback returns the innermost calls of a panicking handler, each after a newline. The deferred function of callHandler
+// must call it directly.
+func handlerTraceback() string {
+	var callers [32]uintptr
+	var out strings.Builder
+	frames := runtime.CallersFrames(callers[:runtime.Callers(3, callers[:])])
+	for f, more := frames.Next(); more; f, more = frames.Next() { // the last frame belongs to the runtime
+		if !strings.HasPrefix(f.Function, "runtime.") {
+			fmt.Fprintf(&out, "\n%s\n\t%s:%d", path.Base(f.Function), f.File, f.Line)
+		}
+	}
+	return out.String()
+}
 
 // FailureOp returns the operation that reports a handler's error.
 func FailureOp(claim replica.JobRef, err error) replica.Op {
 	if snooze, ok := errors.AsType[snoozeError](err); ok {
 		return replica.ReleaseUntriedOp(claim, snooze.delay)
 	}
-	return replica.FailOp(claim, errorMessage(err), isPermanent(err))
+	permanent := isPermanent(err)
+	if p, ok := errors.AsType[*panicError](err); ok {
+		err = errors.New(names.Line(err.Error(), replica.MaxErrorSize/2) + p.traceback)
+	}
+	return replica.FailOp(claim, errorMessage(err), permanent)
 }
 
 func isPermanent(err error) bool {

@@ -42,7 +42,7 @@ func (c *clientClaims) TakeLease(ctx context.Context, lease, wait time.Duration,
 			return false, err
 		}
 		if identity != nil && identity.Mode == replica.ByKey && c.client.IsSettled() {
-			poll.Claim = new(c.claimCommand(lease, identity))
+			poll.Claim = new(c.claimCommand(ctx, lease, identity))
 		}
 		mode := exchange.CallRead
 		if time.Now().Before(deadline) {
@@ -103,7 +103,7 @@ func (c *clientClaims) claimFor(ctx context.Context, lease time.Duration, identi
 		defer cancel()
 		defer context.AfterFunc(caller, func() { time.AfterFunc(claimGrace, cancel) })()
 	}
-	x := &exchange.Write{Commands: []replica.Command{c.claimCommand(lease, identity)}}
+	x := &exchange.Write{Commands: []replica.Command{c.claimCommand(ctx, lease, identity)}}
 	if err := c.client.Submit(ctx, x); err != nil {
 		return nil, err
 	}
@@ -118,8 +118,8 @@ func (c *clientClaims) claimFor(ctx context.Context, lease time.Duration, identi
 }
 
 // claimCommand returns the command that claims a job. identity may be nil.
-func (c *clientClaims) claimCommand(lease time.Duration, identity *replica.Identity) replica.Command {
-	cmd := c.client.Command(replica.ClaimOp(c.worker, lease, c.MaxAttempts))
+func (c *clientClaims) claimCommand(ctx context.Context, lease time.Duration, identity *replica.Identity) replica.Command {
+	cmd := c.client.Command(replica.ClaimOp(clientopt.Worker(ctx, c.worker), lease, c.MaxAttempts))
 	cmd.Identity = identity
 	return cmd
 }
@@ -157,7 +157,7 @@ func (c *clientClaims) RunBatch(ctx context.Context, b clientopt.JobBatch, accep
 	// The claims come last. Otherwise they would take over the finished jobs whose leases have expired.
 	for i, sequence := range b.Take {
 		slot := &replica.Identity{Mode: replica.BySlot, ID: replica.NewRecordID(replica.BySlot, b.Worker, uint64(i)), Sequence: sequence}
-		x.Commands = append(x.Commands, c.claimCommand(min(b.Lease, engine.MaxLease), slot))
+		x.Commands = append(x.Commands, c.claimCommand(ctx, min(b.Lease, engine.MaxLease), slot))
 	}
 	if len(x.Commands) == 0 {
 		return done, ready, nil

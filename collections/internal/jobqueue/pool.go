@@ -20,6 +20,8 @@ const (
 	defaultPoolLease   = 30 * time.Second
 	defaultGracePeriod = 25 * time.Second
 	maxPoolWorkers     = 1 << 16
+	// minReportWait is how long a pool waits for the result of a handler to be stored, even beyond the grace period.
+	minReportWait = time.Second
 )
 
 func (p Pool) resolve() (Pool, error) {
@@ -77,16 +79,43 @@ func (c *Claimer) RunPool(ctx context.Context, pool Pool, take TakeFunc) error {
 // runWorker runs one handler at a time until take fails. It claims the next job while the result of the previous job is
 // in flight, so a worker needs one round trip per job.
 func (c *Claimer) runWorker(claimCtx, handlerCtx context.Context, pool Pool, take TakeFunc) error {
-	var reporting sync.WaitGroup
-	defer reporting.Wait()
+	var previous pendingReport
+	defer previous.wait(handlerCtx)
 	for {
 		j, handler, err := take(claimCtx, pool.Lease)
 		if err != nil {
 			return err
 		}
 		report := j.RunHandler(handlerCtx, pool.Timeout, handler)
-		reporting.Wait()
-		reporting.Go(report)
+		next := pendingReport{make(chan struct{}), time.Now()}
+		previous.wait(handlerCtx)
+		previous = next
+		go func() {
+			defer close(next.done)
+			report()
+		}()
+	}
+}
+
+// pendingReport is the result of a handler while it is in flight. The zero value stands for no result.
+type pendingReport struct {
+	done       chan struct{}
+	returnedAt time.Time
+}
+
+// wait waits until the result is reported, or until ctx is done and minReportWait has passed since the handler returned. The
+// command in flight then continues until it times out or the handle is closed.
+func (r *pendingReport) wait(ctx context.Context) {
+	if r.done == nil {
+		return
+	}
+	select {
+	case <-r.done:
+	case <-ctx.Done():
+		select {
+		case <-r.done:
+		case <-time.After(minReportWait - time.Since(r.returnedAt)):
+		}
 	}
 }
 

@@ -70,7 +70,7 @@ func jobTable(jobs iter.Seq[jobInfo], managed bool, now time.Time) string {
 		}
 		row := []string{string(j.Entry.Priority), string(j.Entry.Key), j.State.String(), strconv.Itoa(j.Attempts), j.Worker, until}
 		if managed {
-			row = append(row, humanize.Duration(now.Sub(j.Enqueued)), names.Line(j.LastError, maxErrorWidth))
+			row = append(row, humanize.Duration(now.Sub(j.Enqueued)), names.FirstLine(j.LastError, maxErrorWidth))
 		}
 		t.Row(row...)
 	}
@@ -124,7 +124,7 @@ func JobSummary(ctx context.Context, c Config, asJSON bool) error {
 			return writeJSON(c.Out, status.JobSummary{
 				Managed: s.Managed, Paused: s.Paused, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
 				OldestReady: float64(s.OldestReady.Milliseconds()), Completed: s.Completed, FailedAttempts: s.FailedAttempts,
-				LastError: s.LastError, LastErrorAt: s.LastErrorAt,
+				Dropped: s.Dropped, ResultsDropped: s.ResultsDropped, LastError: s.LastError, LastErrorAt: s.LastErrorAt,
 			})
 		}
 		_, err := io.WriteString(c.Out, summaryTable(s))
@@ -149,7 +149,7 @@ func summaryTable(s collections.JobStats) string {
 		t.Row("failed attempts", humanize.Number(s.FailedAttempts))
 	}
 	if !s.LastErrorAt.IsZero() {
-		t.Row("last error", humanize.Timestamp(s.LastErrorAt)+": "+names.Line(s.LastError, maxErrorWidth))
+		t.Row("last error", humanize.Timestamp(s.LastErrorAt)+": "+names.FirstLine(s.LastError, maxErrorWidth))
 	}
 	return t.String()
 }
