@@ -47,7 +47,7 @@ func Every(interval time.Duration) Schedule { return schedule.Interval(interval)
 // coincides with any tick at that time. If a change repeats an hour, an expression that names the hour has its ticks in
 // the first occurrence only.
 //
-// All processes must use the same time zone, because they would otherwise enqueue the ticks of each zone.
+// All processes must use the same time zone and rules, because they would otherwise enqueue the ticks of each zone.
 // [PriorityQueue.RunPeriodic] therefore logs a warning if the location is [time.Local].
 func Cron(expression string, location *time.Location) (Schedule, error) {
 	return schedule.ParseCron(expression, location)
@@ -96,9 +96,10 @@ type ScheduleInfo struct {
 	Job    JobSpec[JSON, JSON, JSON]
 	Paused bool
 	// Last is the latest tick that was enqueued, or zero. Next is the tick after it. Next is in the past while the queue has no
-	// room for the job, and zero if the schedule is paused or has an Error.
+	// room for the job, and zero if the schedule is paused or its ticks cannot be computed.
 	Last, Next time.Time
-	// Error is why the member that was asked cannot compute the ticks, such as an unknown time zone. It is usually empty.
+	// Error is why the member that was asked cannot compute or enqueue the ticks, such as an unknown time zone or a full
+	// queue. It is usually empty.
 	Error string
 }
 
@@ -115,6 +116,9 @@ func (s ScheduleSpec) Validate() error {
 // The key of each job is the template's key, "@" and the tick in RFC 3339 format, such as "report@2026-01-31T03:00:00Z". An
 // empty key stands for the schedule's name. A unique template keeps its key instead, so it skips the ticks at which the previous
 // job is unfinished. Keys that are not strings need a unique template.
+//
+// If another job has the key of a tick, "@" and the schedule's name are appended. Before a unique job with a string key replaces
+// a dead letter, the dead letter's value and priority are copied to a dead letter whose key ends with "@" and the time of the failure.
 //
 // A template has up to 256 KiB, and a queue stores up to 1,000 schedules with 4 MiB in total.
 func (q *PriorityQueue[P, K, V]) SetSchedule(ctx context.Context, spec ScheduleSpec, template JobSpec[P, K, V]) error {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
-	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/collections/internal/schedule"
@@ -123,6 +122,9 @@ func (x *maintainer) step() bool {
 		}
 		next, hasSchedules = m.data.NextCleanup(), m.data.HasSchedules()
 	})
+	if !hasSchedules {
+		c.instance.metrics.blockedSchedules.Store(nil)
+	}
 	if rejection != "" {
 		x.logger.Warn("a program with incompatible types cannot use the collection", "refused", rejection)
 	}
@@ -190,6 +192,10 @@ type knownSchedule struct {
 	// retryAt is the group's time before which a queue without room is not tried again. It is zero unless the latest attempt
 	// has found no room.
 	retryAt int64
+	// blocked is the error of that attempt. It is empty if the schedule has advanced since.
+	blocked string
+	// warnedOfKey is set once the member has logged that another schedule has the same unique key.
+	warnedOfKey bool
 }
 
 // enqueueDue enqueues the ticks that are due, and returns the time until it should be called again, at most engine.PollInterval.
@@ -216,7 +222,28 @@ func (t *scheduleTicker) enqueueDue(ctx context.Context) time.Duration {
 		}
 		wait = min(wait, until)
 	}
+	t.reportProblems(stored)
 	return wait
+}
+
+// reportProblems publishes the blocked schedules, and logs the schedules that share a unique key.
+func (t *scheduleTicker) reportProblems(stored []replica.StoredSchedule) {
+	blocked, owners := make(map[string]string), make(map[string]string)
+	for _, s := range stored {
+		k := t.known[s.Name]
+		if k.blocked != "" && !s.Paused {
+			blocked[s.Name] = k.blocked
+		}
+		if !s.Unique || s.Paused {
+			continue
+		}
+		if other := owners[s.Key]; other != "" && !k.warnedOfKey {
+			k.warnedOfKey = true
+			t.logger.Warn("two schedules have the same unique key, so each skips its ticks while the other's job is unfinished", "schedule", s.Name, "other", other)
+		}
+		owners[s.Key] = s.Name
+	}
+	t.coll.instance.metrics.blockedSchedules.Store(&blocked)
 }
 
 // refresh updates what is known about a schedule. k is nil if the schedule is new.
@@ -229,20 +256,25 @@ func (t *scheduleTicker) refresh(k *knownSchedule, s *replica.StoredSchedule) *k
 		k = &knownSchedule{timing: s.Timing, ticks: ticks, after: -1}
 	}
 	if k.ticks != nil && k.after != s.After {
-		k.after, k.next = s.After, schedule.NextTick(k.ticks, s.After)
+		pending := schedule.PendingAfter(k.ticks, s)
+		if pending != s.After {
+			t.logger.Warn("another member has different time zone rules; update the time zone databases and restart the nodes", "schedule", s.Name, "time_zone", s.TimeZone)
+		}
+		k.after, k.next = s.After, schedule.NextTick(k.ticks, pending)
+		k.blocked = ""
 	}
 	return k
 }
 
 // enqueueTicks enqueues the due ticks of a schedule in order, and returns how long to wait before the next attempt.
 func (t *scheduleTicker) enqueueTicks(ctx context.Context, schema *replica.Schema, s replica.StoredSchedule, k *knownSchedule) time.Duration {
-	after, now := time.Unix(0, s.After).UTC(), t.coll.Now()
+	after, now := time.Unix(0, schedule.PendingAfter(k.ticks, &s)).UTC(), t.coll.Now()
 	ticks, skipped, _ := schedule.DueTicks(k.ticks, after, time.Unix(0, now).UTC(), s.CatchUp) // schedule.Of limits the rate of the ticks
 	if len(ticks) == 0 {
 		return engine.PollInterval
 	}
 	for i, tick := range ticks[:min(len(ticks), maxTicksPerTurn)] {
-		res, err := t.enqueueTick(ctx, schema, &s, tick)
+		res, err := t.enqueueTick(ctx, schema, &s, k.ticks, tick)
 		switch {
 		case fault.IsTransient(err) || ctx.Err() != nil:
 			return engine.OfflineRetryDelay
@@ -250,30 +282,15 @@ func (t *scheduleTicker) enqueueTicks(ctx context.Context, schema *replica.Schem
 			if k.retryAt == 0 {
 				t.logger.Warn("cannot enqueue the job of a schedule; retrying", "schedule", s.Name, "err", err)
 			}
-			k.retryAt = now + int64(engine.PollInterval)
+			k.retryAt, k.blocked = now+int64(engine.PollInterval), "cannot enqueue the job: "+err.Error()
 			return engine.PollInterval
 		case res.Problem != replica.None: // another member was faster, the schedule has changed, or the tick is not yet due
 			return schedule.TickRetryDelay
 		case i == 0 && skipped:
+			t.coll.instance.metrics.scheduleSkips.Add(1)
 			t.logger.Warn("skipped missed ticks of a schedule", "schedule", s.Name, "after", after, "before", tick)
 		}
 		s.Revision, k.retryAt = res.Token, 0
 	}
 	return 0
-}
-
-// enqueueTick sends one tick with its job. The command has the types of the template, which need not be the handle's.
-func (t *scheduleTicker) enqueueTick(ctx context.Context, schema *replica.Schema, s *replica.StoredSchedule, tick time.Time) (_ *exchange.Reply, err error) {
-	c, key := t.coll, s.Key
-	if !s.Unique {
-		if key, err = coding.AppendToKey(schema.Key, key, "@"+tick.UTC().Format(time.RFC3339Nano)); err != nil {
-			return nil, err
-		}
-	}
-	cmd := s.TickCommand(schema, tick.UnixNano(), key)
-	res, err := c.propose(ctx, &proposal{kind: memberWrite, command: cmd})
-	if err == nil && res.Value.Problem == replica.QueueFull {
-		err = fault.ErrNoRoom
-	}
-	return res.Value, err
 }

@@ -26,6 +26,17 @@ type instanceMetrics struct {
 	jobs atomic.Pointer[status.JobSummary]
 	// log is the same for a log.
 	log atomic.Pointer[status.LogSummary]
+
+	blockedSchedules atomic.Pointer[map[string]string] // see blocked
+	scheduleSkips    metric.Number
+}
+
+// blocked returns the error of each schedule whose due tick this node cannot enqueue, by name. The map is immutable.
+func (m *instanceMetrics) blocked() map[string]string {
+	if p := m.blockedSchedules.Load(); p != nil {
+		return *p
+	}
+	return nil
 }
 
 // scrapeTimeout limits how long a scrape waits for the state machine of a queue, which may be busy.
@@ -57,6 +68,10 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	oldestReady := s.Desc("oldest_ready_job_seconds", "Time for which the longest-waiting ready job has been ready.")
 	completed := s.Desc("jobs_completed_total", "Jobs of a managed queue that any worker has completed.")
 	failedAttempts := s.Desc("job_attempts_failed_total", "Attempts of a managed queue that ended with an error, a panic or an expired lease.")
+	droppedLetters := s.Desc("dead_letters_dropped_total", "Dead letters that a queue has removed because it had too many.")
+	droppedResults := s.Desc("job_results_dropped_total", "Results that a queue has removed before their expiry because of its size limit.")
+	blocked := s.Desc("schedules_blocked", "Number of stored schedules whose due tick this node cannot enqueue.")
+	skips := s.Desc("schedule_skips_total", "Number of times this node has skipped the missed ticks of a stored schedule.")
 	held := s.Desc("lock_held", "Number of leases of the lock that this node holds: at most 1, or one per key of a keyed lock.")
 	waiting := s.Desc("lock_waiting", "Number of calls on this node that are waiting for the lock.")
 	collectLog := logMetrics(s)
@@ -95,6 +110,10 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 			out <- prometheus.MustNewConstMetric(oldestReady, prometheus.GaugeValue, stats.OldestReady.Seconds(), key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(completed, prometheus.CounterValue, float64(stats.Completed), key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(failedAttempts, prometheus.CounterValue, float64(stats.FailedAttempts), key.Name, key.ID)
+			out <- prometheus.MustNewConstMetric(droppedLetters, prometheus.CounterValue, float64(stats.Dropped), key.Name, key.ID)
+			out <- prometheus.MustNewConstMetric(droppedResults, prometheus.CounterValue, float64(stats.ResultsDropped), key.Name, key.ID)
+			out <- prometheus.MustNewConstMetric(blocked, prometheus.GaugeValue, float64(len(all[0].metrics.blocked())), key.Name, key.ID)
+			show(skips, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.metrics.scheduleSkips })
 			for state, n := range []int{replica.JobReady: stats.Ready, replica.JobDelayed: stats.Delayed, replica.JobTaken: stats.Taken, replica.JobFailed: stats.Failed} {
 				out <- prometheus.MustNewConstMetric(jobs, prometheus.GaugeValue, float64(n), key.Name, key.ID, exchange.JobStateName(replica.JobState(state)))
 			}

@@ -234,11 +234,13 @@ func serveSchedules(ctx context.Context, m *member, x *exchange.ReadSchedules) e
 	for i, s := range stored {
 		listed := &x.Schedules[i]
 		listed.StoredSchedule = s
+		listed.Last = schedule.LastTick(&s)
 		switch ticks, err := schedule.Of(s.Timing); {
 		case err != nil:
 			listed.Problem = err.Error()
 		case !s.Paused:
-			listed.Next = schedule.NextTick(ticks, s.After)
+			listed.Next = schedule.NextTick(ticks, schedule.PendingAfter(ticks, &s))
+			listed.Problem = m.instance.metrics.blocked()[s.Name]
 		}
 	}
 	return err

@@ -14,6 +14,8 @@ const (
 	MaxResultSize = 256 << 10
 	// completedJobOverhead is what a completed job counts toward ResultPolicy.MaxBytes in addition to its strings.
 	completedJobOverhead = 128
+	// maxOverflowBytes limits the size of resultStore.overflow.
+	maxOverflowBytes = 16 << 20
 )
 
 // ResultPolicy determines how a queue keeps completed jobs. The zero value keeps none, and other values need Format6.
@@ -52,9 +54,18 @@ type resultStore struct {
 	// size is the total size of the jobs, and dropped counts those that were removed because of ResultPolicy.MaxBytes.
 	size    int64
 	dropped uint64
+	// overflow holds the latest jobs that were dropped in favor of older jobs, which happens after the TTL was shortened. It
+	// is a local cache for reads: snapshots omit it, and no command may depend on it. It is nil while it is empty.
+	overflow *resultStore
 }
 
-func (s *resultStore) copy() resultStore { return resultStore{s.jobs.copy(), s.size, s.dropped} }
+func (s *resultStore) copy() resultStore {
+	out := resultStore{jobs: s.jobs.copy(), size: s.size, dropped: s.dropped}
+	if s.overflow != nil {
+		out.overflow = new(s.overflow.copy())
+	}
+	return out
+}
 
 func (s *resultStore) get(key string) (CompletedJob, bool) {
 	e, ok := s.jobs.get(key)
@@ -73,19 +84,46 @@ func (s *resultStore) remove(key string) {
 	if j, ok := s.get(key); ok {
 		s.size -= j.size()
 		s.jobs.remove(key)
+	} else if s.overflow != nil {
+		s.overflow.remove(key)
 	}
 }
 
 // trim removes the jobs that have expired at now, and those beyond the policy's size limit.
 func (s *resultStore) trim(now int64, p ResultPolicy) {
-	for at, key := earliest(&s.jobs.due); at != 0; at, key = earliest(&s.jobs.due) {
+	limit := p.MaxBytes
+	if p.TTL == 0 {
+		limit = math.MaxInt64
+	}
+	for at, key := earliest(&s.jobs.due); at != 0 && (at <= now || s.size > limit); at, key = earliest(&s.jobs.due) {
 		if at > now {
-			if p.TTL == 0 || s.size <= p.MaxBytes {
-				return
-			}
 			s.dropped++
+			s.addToOverflow(key, at)
 		}
 		s.remove(key)
+	}
+	for s.overflow != nil {
+		switch at, key := earliest(&s.overflow.jobs.due); {
+		case at == 0:
+			s.overflow = nil
+		case at <= now || s.overflow.size > min(limit, maxOverflowBytes):
+			s.overflow.remove(key)
+		default:
+			return
+		}
+	}
+}
+
+// addToOverflow copies a job to the overflow if it is newer than the job that expires last.
+func (s *resultStore) addToOverflow(key string, expires int64) {
+	cursor, _, _ := s.jobs.due.Max()
+	_, lastKey := splitDue(cursor)
+	last, _ := s.get(lastKey)
+	if j, _ := s.get(key); j.At > last.At {
+		if s.overflow == nil {
+			s.overflow = new(resultStore)
+		}
+		s.overflow.add(j, expires)
 	}
 }
 
@@ -123,10 +161,12 @@ func (q *Queue) Completed(key string, now int64) (CompletedJob, bool) {
 	if q.managed == nil {
 		return CompletedJob{}, false
 	}
-	if e, ok := q.managed.results.jobs.get(key); !ok || e.expires <= now {
-		return CompletedJob{}, false
+	for s := &q.managed.results; s != nil; s = s.overflow {
+		if e, ok := s.jobs.get(key); ok && e.expires > now {
+			return s.get(key)
+		}
 	}
-	return q.managed.results.get(key)
+	return CompletedJob{}, false
 }
 
 // CompletedAfter returns the completed jobs that have not expired at now, each with its cursor. It continues after a
