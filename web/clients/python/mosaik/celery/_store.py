@@ -1,0 +1,131 @@
+"""The client that the transport and the backend share, and the names of their collections."""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+import re
+import threading
+from collections.abc import Iterator, Mapping
+from typing import Any, Callable
+
+from .._attempts import Backoff, Request, Response, StoppedError
+from .._blocking import connect
+from .._blocking_collections import Map
+from .._errors import Error, is_temporary, logger
+from .._events import resumable_events
+from .._runtime import Flag, T, iterate_blocking, run_blocking
+
+MAX_VALUE_BYTES = 1_000_000  # of an encoded message or result; leaves room for its key in a write of 1 MiB
+_MAX_NAME_BYTES = 54
+_LOG_RETENTION: dict[str, Any] = {"keep_for": 300, "keep_bytes": 64 << 20}
+_REJECTION_DELAY = 5.0  # seconds before a background thread repeats a request that a server has rejected
+_OPTIONS = ("url", "token", "token_file", "ca_file", "tls", "timeout", "prefix")
+
+
+class Store:
+    """Creates collections on first use. It is safe for concurrent use, and in a forked child."""
+
+    def __init__(self, prefix: str = "celery.", **options: Any) -> None:
+        self._prefix, self._network = prefix, connect(**options)
+        self._names: dict[tuple[str, str], str] = {}  # of the collections that exist
+        self.transport = self._network._core._transport
+        self.uri = "mosaik://" + ",".join(server.authority for server in self.transport.cluster.servers)
+
+    def name(self, name: str) -> str:
+        """Return the name of a collection. A hash keeps it unique if it must be shortened or escaped."""
+        full = self._prefix + name
+        safe = re.sub(r"[^\w.@:-]", "_", full, flags=re.ASCII)
+        if safe == full and len(full) <= _MAX_NAME_BYTES:
+            return full
+        suffix = "-" + hashlib.sha256(full.encode()).hexdigest()[:12]
+        return safe[: _MAX_NAME_BYTES - len(suffix)] + suffix
+
+    def create(self, kind: str, name: str) -> str:
+        """Create a collection if necessary, and return its name."""
+        if known := self._names.get((kind, name)):
+            return known
+        full = self.name(name)
+        try:
+            self._network.create_collection(kind, full, **(_LOG_RETENTION if kind == "log" else {}))
+        except Error as e:
+            if e.status not in (403, 409):  # An administrator may have created it, possibly with other settings.
+                raise
+        self._names[kind, name] = full
+        return full
+
+    def exists(self, kind: str, name: str) -> bool:
+        """Report whether a collection is known to exist, without a request."""
+        return (kind, name) in self._names
+
+    def path(self, kind: str, name: str) -> str:
+        return f"{kind}s/{self.create(kind, name)}"
+
+    def map(self, name: str) -> Map:
+        return self._network.map(self.create("map", name))
+
+    def ask(self, request: Request) -> Any:
+        return self.send(request).value
+
+    def send(self, request: Request) -> Response:
+        return run_blocking(self.transport.send(request))
+
+    def events(self, path: str, query: dict[str, Any], stop: Flag) -> Iterator[dict[str, Any]]:
+        """Yield server-sent events through failovers, and raise StoppedError when stop is set."""
+        return iterate_blocking(resumable_events(self.transport, path, query, stop))
+
+    def note_failure(self, error: Error) -> None:
+        """Create the collections again if one of them may have been deleted."""
+        if error.status == 404:
+            self._names.clear()
+
+    def retry(self, operation: Callable[[], T], stop: Flag | None = None) -> T:
+        """Repeat an idempotent operation through outages.
+
+        Background threads pass stop, which ends the attempts with StoppedError. They have no caller that could handle
+        a permanent error, so that is logged and retried too.
+        """
+        backoff = Backoff()
+        while True:
+            try:
+                return operation()
+            except Error as e:
+                self.note_failure(e)
+                if not (is_temporary(e) or stop):
+                    raise
+                (logger.warning if is_temporary(e) else logger.error)("%s; retrying", e)
+                if (stop or Flag()).wait(backoff.delay(e) if is_temporary(e) else _REJECTION_DELAY):
+                    raise StoppedError from e
+
+
+_shared_store = functools.lru_cache(maxsize=32)(Store)
+
+
+def open_store(options: Mapping[str, Any], *urls: str | None) -> Store:
+    """Return the store for Celery's transport options. The first mosaik URL with hosts replaces the option "url"."""
+    known = {name: options[name] for name in _OPTIONS if name in options}
+    hosts = (url.removeprefix("mosaik://").strip("/") for url in urls if url and url.startswith("mosaik://"))
+    servers = next(filter(None, hosts), known.get("url", ""))
+    known["url"] = servers if isinstance(servers, str) else tuple(servers)
+    return _shared_store(**known)
+
+
+def start_thread(name: str, work: Callable[[], object]) -> threading.Thread:
+    """Run work in a daemon thread, until it returns or raises StoppedError."""
+
+    def run() -> None:
+        try:
+            work()
+        except StoppedError:
+            return
+
+    thread = threading.Thread(target=run, name="mosaik " + name, daemon=True)
+    thread.start()
+    return thread
+
+
+def too_large(what: str, size: int) -> str:
+    return (
+        f"{what} has {size:,} bytes when encoded, and the limit of mosaik is {MAX_VALUE_BYTES:,}; "
+        "store the data elsewhere and pass a reference"
+    )

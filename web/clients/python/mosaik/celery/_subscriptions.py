@@ -1,0 +1,83 @@
+"""Private queues, which carry control commands, their replies, events and broadcasts.
+
+A private queue has one consumer, and exists only in that process. It is a position in a log that all private queues of
+its exchange share, so a process that dies leaves nothing behind.
+"""
+
+from __future__ import annotations
+
+import functools
+import re
+import threading
+from collections.abc import Mapping
+from typing import Any, Callable
+
+from .._attempts import Request
+from .._errors import logger
+from .._runtime import POLL_INTERVAL, Flag
+from ._inbox import Inbox
+from ._store import Store, start_thread
+
+UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_MAX_UNDELIVERED = 256  # messages of a subscription that wait for the event loop
+
+
+def is_private(queue: str, declaration: Mapping[str, Any]) -> bool:
+    """Report whether a queue has one consumer. auto_delete is not sufficient, because workers can share such a queue."""
+    temporary = declaration.get("auto_delete") or "x-expires" in (declaration.get("arguments") or {})
+    return bool(declaration.get("exclusive") or queue.endswith(".pidbox") or (temporary and UUID.search(queue)))
+
+
+def log_of(exchange: str, routing_key: str) -> tuple[str, str]:
+    """Return the log that serves a binding, and the prefix of the routing keys that it receives."""
+    # Every worker subscribes to the events of the other workers, and must not have to read the events of all tasks.
+    return (exchange + ".workers", "worker.") if routing_key == "worker.#" else (exchange, "")
+
+
+class Subscription:
+    """Delivers the messages that a log receives after the creation of the subscription."""
+
+    def __init__(self, store: Store, log: str, matches: Callable[[str], bool]) -> None:
+        self._store, self._log, self._matches, self._stop = store, log, matches, Flag()
+        self._position = store.ask(Request("GET", store.path("log", log) + "/items", {"from": "next"}))["next"]
+
+    def start(self, inbox: Inbox, deliver: Callable[[str], bool]) -> None:
+        self.stop()
+        stop = self._stop = Flag()
+        room, position = threading.Semaphore(_MAX_UNDELIVERED), self._position
+
+        def deliver_item(item: Mapping[str, Any]) -> bool:
+            room.release()
+            if stop.is_set():
+                return False
+            self._position = item["resume"]
+            return deliver(item["value"]["message"])
+
+        def tail() -> None:
+            nonlocal position
+            for event in self._store.events(self._store.path("log", self._log) + "/tail", {"from": position}, stop):
+                if event["kind"] == "trimmed":
+                    logger.warning("messages of the exchange %s expired before they were read", self._log)
+                elif event["kind"] == "error" and event["error"].get("history_changed"):
+                    return
+                elif event["kind"] == "item":
+                    position = event["resume"]
+                    if self._wants(event.get("value")):
+                        while not room.acquire(timeout=POLL_INTERVAL):
+                            if stop.is_set():
+                                return
+                        inbox.put(functools.partial(deliver_item, event))
+
+        def run() -> None:
+            nonlocal position
+            while not stop.is_set():
+                self._store.retry(tail, stop)
+                position = "next"  # The log was restored, and its old commands must not run again.
+
+        start_thread("subscription", run)
+
+    def stop(self) -> None:
+        self._stop.set()
+
+    def _wants(self, value: object) -> bool:
+        return isinstance(value, dict) and "message" in value and self._matches(str(value.get("routing_key")))
