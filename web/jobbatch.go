@@ -1,9 +1,12 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"strings"
+	"sync"
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
@@ -12,7 +15,7 @@ import (
 
 // Limits of a jobBatch.
 const (
-	maxBatchJobs   = 64      // claims, and also completions
+	maxBatchJobs   = 64      // claims, completions and renewals each
 	maxBatchResult = 8 << 10 // bytes of a result
 )
 
@@ -21,6 +24,7 @@ type jobBatch struct {
 	Worker string          `json:"worker"`
 	Take   []uint64        `json:"take,omitempty"`
 	Done   []jobCompletion `json:"done,omitempty"`
+	Extend []string        `json:"extend,omitempty"` // IDs of jobs
 }
 
 type jobCompletion struct {
@@ -33,12 +37,14 @@ type jobBatchResult struct {
 	Jobs  []job    `json:"jobs"`
 	Done  []string `json:"done"` // completed, lost or rejected
 	Ready int      `json:"ready"`
+	// Extended is false for each job in Extend that was lost, replaced or removed.
+	Extended []bool `json:"extended,omitempty"`
 }
 
 type leasedJob = collections.LeasedJob[collections.JSON, collections.JSON, collections.JSON]
 
 func jobBatchRoute() *route {
-	return &route{method: "POST", path: "api/queues/{name}/jobs/batch", summary: "Complete and claim several jobs without waiting; this makes the queue managed",
+	return &route{method: "POST", path: "api/queues/{name}/jobs/batch", summary: "Extend, complete and claim several jobs without waiting; this makes the queue managed",
 		serve: runJobBatch, access: scope.Consume, request: jobBatch{}, response: jobBatchResult{}, repeatable: true, params: []param{leaseParam, timeoutParam}}
 }
 
@@ -50,8 +56,13 @@ func runJobBatch(ctx context.Context, c *call) (response, error) {
 	switch {
 	case in.Worker == "" || len(in.Worker) > maxIdempotencyKeyLen:
 		return response{}, invalidf("worker", "worker must be a random name of 1 to %d bytes", maxIdempotencyKeyLen)
-	case len(in.Take) > maxBatchJobs || len(in.Done) > maxBatchJobs:
-		return response{}, invalidf("", "a batch can claim and complete at most %d jobs each", maxBatchJobs)
+	case len(in.Take) > maxBatchJobs || len(in.Done) > maxBatchJobs || len(in.Extend) > maxBatchJobs:
+		return response{}, invalidf("", "a batch can claim, complete and extend at most %d jobs each", maxBatchJobs)
+	}
+	// The renewals come first, so that the claims do not take over a job whose lease has just expired.
+	extended, err := extendJobs(ctx, c, in.Extend)
+	if err != nil {
+		return response{}, err
 	}
 	batch := clientopt.JobBatch{Worker: in.Worker, Take: in.Take, Lease: c.params.lease()}
 	for _, done := range in.Done {
@@ -69,5 +80,25 @@ func runJobBatch(ctx context.Context, c *call) (response, error) {
 	for _, state := range result.Done {
 		out.Done = append(out.Done, string(state))
 	}
+	out.Extended = extended
 	return response{value: out}, c.managedError(err)
+}
+
+// extendJobs extends the leases concurrently, so that they share commits.
+func extendJobs(ctx context.Context, c *call, ids []string) ([]bool, error) {
+	queue, lease := c.jobs(), c.params.lease()
+	extended, errs := make([]bool, len(ids)), make([]error, len(ids))
+	var wg sync.WaitGroup
+	for i, id := range ids {
+		wg.Go(func() {
+			_, token, _ := strings.Cut(id, ".")
+			err := queue.ExtendLease(ctx, collections.LeaseToken(token), lease)
+			extended[i] = err == nil
+			if !errors.Is(err, collections.ErrLost) {
+				errs[i] = err
+			}
+		})
+	}
+	wg.Wait()
+	return extended, cmp.Or(errs...)
 }

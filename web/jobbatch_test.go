@@ -10,6 +10,27 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
+func TestJobBatchExtends(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		c, _ := serveQueue(t, true)
+		for _, key := range []string{"extended", "completed", "expired"} {
+			c.want(200, "", "PUT", "api/queues/q?key="+key, "x")
+		}
+		const path = "api/queues/q/jobs/batch"
+		var r jobBatchResult
+		if err := json.Unmarshal([]byte(c.want(200, "", "POST", path+"?lease=1s", `{"worker":"w","take":[1,1,1]}`)), &r); err != nil {
+			t.Fatal(err)
+		}
+		c.want(200, "", "POST", "api/queues/q/jobs/"+r.Jobs[1].ID+"/done", "")
+		body := fmt.Sprintf(`{"worker":"w","extend":[%q,%q,"1.invalid"]}`, r.Jobs[0].ID, r.Jobs[1].ID)
+		c.want(200, `"extended":[true,false,false]`, "POST", path+"?lease=1h", body)
+		c.want(200, `"key":"expired"`, "POST", "api/queues/q/take?wait=10s", "")
+		c.want(204, "", "POST", "api/queues/q/take?wait=1s", "")
+		c.want(400, "at most 64", "POST", path, `{"worker":"w","extend":[`+strings.Repeat(`"x",`, maxBatchJobs)+`"x"]}`)
+	})
+}
+
 func TestJobBatch(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
