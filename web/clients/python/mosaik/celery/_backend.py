@@ -42,7 +42,9 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
     """
 
     key_t = staticmethod(bytes_to_str)
-    supports_autoexpire = supports_native_join = supports_result_compression = is_async = True
+    supports_autoexpire = supports_failure_expires = supports_native_join = supports_result_compression = is_async = (
+        True
+    )
 
     def __init__(self, app: Any, url: str | None = None, **options: Any) -> None:
         super().__init__(app, url=url, **options)
@@ -98,7 +100,11 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
         self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **_: Any
     ) -> Any:
         key, value = self.get_key_for_task(task_id), self._encode_meta(task_id, result, state, traceback, request)
-        query, body = parameters(key=key, ttl=self.expires), encoded(value)
+        ttl = self.app.conf.get("result_failure_expires") if state == states.FAILURE else None
+        query, body = (
+            parameters(key=key, ttl=self.expires if ttl is None else self.prepare_expires(ttl)),
+            encoded(value),
+        )
 
         def write() -> None:
             """Write the state unless the task has succeeded. The first state of a task needs one request."""
@@ -177,7 +183,7 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
                     del latest[key]
                     yield pending.pop(key), meta
 
-        if len(pending) == 1 and self._store.exists("map", "results"):  # A read is cheaper than an event stream.
+        if len(pending) == 1 and self._store.is_known("map", "results"):  # A read is cheaper than an event stream.
             [key] = pending
             yield from observe(key, self._peek(key))
         while pending and time.monotonic() < deadline:
@@ -226,7 +232,10 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
     def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
         if not (request.group and request.id):
             return
-        chord, part = self._chord(request.group), self._encode_meta(request.id, self.encode_result(result, state), state)
+        chord, part = (
+            self._chord(request.group),
+            self._encode_meta(request.id, self.encode_result(result, state), state),
+        )
         if not self._store.retry(lambda: chord.add_part(request.id, request.group_index, part)):
             return
         stored, callback = self._store.retry(chord.read), maybe_signature(request.chord, app=self.app)

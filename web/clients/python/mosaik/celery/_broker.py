@@ -71,13 +71,15 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             self._store.create("queue", queue)
 
     def _has_queue(self, queue: str, **_: Any) -> bool:
-        names = self._store.ask(Request("GET", "collections"))["collections"]
-        return queue in self._transport.private or ("queue", self._store.name(queue)) in [
-            (c["kind"], c["name"]) for c in names
-        ]
+        return queue in self._transport.private or self._store.exists("queue", queue)
 
     def _size(self, queue: str) -> int:
-        return self._count(queue, "GET", "/jobs/stats", "ready")
+        try:
+            return self._count(queue, "GET", "/jobs/stats", "ready")
+        except Error as e:
+            if e.status != 403:
+                raise
+            return 0  # Every declaration asks for the size, which the token of a producer may not read.
 
     def _purge(self, queue: str) -> int:
         return self._count(queue, "POST", "/jobs/ready/purge", "value")
@@ -271,6 +273,10 @@ class Transport(virtual.Transport):  # type: ignore[misc]
     def inbox(self) -> Inbox:
         self._cleanup.callback(delattr, self, "inbox")
         return self._cleanup.enter_context(contextlib.closing(Inbox()))
+
+    @property
+    def default_connection_params(self) -> dict[str, str]:
+        return {}  # Kombu would warn that it uses a default host.
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
         return self.store.uri

@@ -43,7 +43,9 @@ class Chord:
         The sender gets True until it calls finish, so its redelivery completes the chord after a crash.
         """
         chords, part = self._store.map("chords"), f"{self._prefix}part/{task_id}"
-        added = chords.txn(absent=[self._sender, part], add={self._count: 1}, put={part: [index, result]}, ttl=self._ttl)
+        added = chords.txn(
+            absent=[self._sender, part], add={self._count: 1}, put={part: [index, result]}, ttl=self._ttl
+        )
         if added.ok or added.value == part:
             count = chords.add(self._count, 0, self._ttl)  # A transaction neither returns the sum nor sets its TTL.
             if count != chords.get(self._prefix + "size"):

@@ -244,19 +244,15 @@ class Claims:
     def _send_batch(self, queue: str, done: list[Lease], count: int) -> Any:
         self._sequence += 1
         body = {"take": [self._sequence] * count, "done": [{"id": lease.grant["id"]} for lease in done]}
-        response = self._batch(queue, body)
+        response = self._store.retry(lambda: self._ask(queue, "batch", body), self._closed)
         self._forget(done)
         return response
 
-    def _batch(self, queue: str, fields: dict[str, Any]) -> Any:
-        body = encoded({"worker": self._worker, **fields})
-
-        def send() -> Any:
-            path = self._store.path("queue", queue) + "/jobs/batch"
-            request = Request("POST", path, self._query, body, delivery=Delivery.REPEATABLE, stop=self._closed)
-            return self._store.ask(request)
-
-        return self._store.retry(send, self._closed)
+    def _ask(self, queue: str, route: str, batch: dict[str, Any] | None = None) -> Any:
+        path = f"{self._store.path('queue', queue)}/jobs/{route}"
+        body = encoded({"worker": self._worker, **batch}) if batch else b""
+        request = Request("POST", path, self._query, body, delivery=Delivery.REPEATABLE, stop=self._closed)
+        return self._store.ask(request)
 
     def _release(self, lease: Lease) -> None:
         path = f"{self._store.path('queue', lease.queue)}/jobs/{lease.grant['id']}/{lease.action}"
@@ -285,18 +281,27 @@ class Claims:
 
     def _renew(self, leases: list[Lease]) -> None:
         age, ids = Stopwatch(), [lease.grant["id"] for lease in leases]
-        extended = [self._store.retry(functools.partial(self._extend, leases[0].queue, i), self._closed) for i in ids]
+        extended = self._store.retry(lambda: self._extend(leases[0].queue, ids), self._closed)
         with self._changed:
             for lease, sent, ok in zip(leases, ids, extended):
                 if lease.grant["id"] == sent:
                     lease.age, lease.lost = age, not ok
         if lost := sum(lease.lost and not lease.action for lease in leases):
-            logger.warning("%d messages of the queue %s have lost their leases and may run twice", lost, leases[0].queue)
+            logger.warning(
+                "%d messages of the queue %s have lost their leases and may run twice", lost, leases[0].queue
+            )
 
-    def _extend(self, queue: str, job: str) -> bool:
-        path = f"{self._store.path('queue', queue)}/jobs/{job}/extend"
+    def _extend(self, queue: str, ids: list[str]) -> list[bool]:
         try:
-            self._store.ask(Request("POST", path, self._query, delivery=Delivery.REPEATABLE, stop=self._closed))
+            return list(self._ask(queue, "batch", {"extend": ids})["extended"])
+        except Error as e:
+            if e.status != 400:  # The batches of v0.7 have no renewals.
+                raise
+        return [self._extend_one(queue, job) for job in ids]
+
+    def _extend_one(self, queue: str, job: str) -> bool:
+        try:
+            self._ask(queue, job + "/extend")
         except Error as e:
             if e.code != "aborted":
                 raise

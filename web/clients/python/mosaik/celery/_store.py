@@ -49,12 +49,16 @@ class Store:
         try:
             self._network.create_collection(kind, full, **(_LOG_RETENTION if kind == "log" else {}))
         except Error as e:
-            if e.status not in (403, 409):  # An administrator may have created it, possibly with other settings.
+            # A flag or an administrator may have created it, possibly with other settings.
+            if e.status != 403 and (is_temporary(e) or not self.exists(kind, name)):
                 raise
         self._names[kind, name] = full
         return full
 
     def exists(self, kind: str, name: str) -> bool:
+        return any((c.kind, c.name) == (kind, self.name(name)) for c in self._network.list_collections())
+
+    def is_known(self, kind: str, name: str) -> bool:
         """Report whether a collection is known to exist, without a request."""
         return (kind, name) in self._names
 

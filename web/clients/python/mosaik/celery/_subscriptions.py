@@ -23,7 +23,7 @@ _MAX_UNDELIVERED = 256  # messages of a subscription that wait for the event loo
 
 
 def is_private(queue: str, declaration: Mapping[str, Any]) -> bool:
-    """Report whether a queue has one consumer. auto_delete is not sufficient, because workers can share such a queue."""
+    """Report whether a queue has one consumer. Workers can share a queue that only has auto_delete."""
     temporary = declaration.get("auto_delete") or "x-expires" in (declaration.get("arguments") or {})
     return bool(declaration.get("exclusive") or queue.endswith(".pidbox") or (temporary and UUID.search(queue)))
 

@@ -1,0 +1,151 @@
+"""Tests the transport through Kombu and the backend through Celery, without a worker."""
+
+import os
+import socket
+import time
+import unittest
+
+import celery
+import kombu
+import mosaik
+from celery.app.task import Context
+from celery.exceptions import ImproperlyConfigured
+
+TRANSPORT, TIMEOUT = "mosaik.celery:Transport", 60
+net = mosaik.connect()
+
+
+def wait_until(condition):
+    deadline = time.monotonic() + TIMEOUT
+    while not condition():
+        assert time.monotonic() < deadline, "timed out"
+        time.sleep(0.01)
+
+
+def connect(**options):
+    return kombu.Connection(transport=TRANSPORT, transport_options=options)
+
+
+class TransportTest(unittest.TestCase):
+    def setUp(self):
+        self.connection, self.messages, self.queue = connect(), [], net.queue("celery.a")
+        self.addCleanup(self.connection.close)
+        for name in "ab":
+            self.connection.default_channel.queue_purge(name)
+
+    def publish(self, queue, *bodies, **options):
+        for body in bodies:
+            self.connection.Producer().publish(body, routing_key=queue, **options)
+
+    def consume(self, queues, prefetch):
+        queues = [kombu.Queue(name) for name in queues]
+        self.connection.Consumer(queues, on_message=self.messages.append, prefetch_count=prefetch).consume()
+
+    def receive(self):
+        self.connection.drain_events(timeout=TIMEOUT)
+        return self.messages.pop()
+
+    def test_queues_take_turns_within_the_prefetch_count(self):
+        self.publish("a", *"aaa")
+        self.publish("b", *"bbb")
+        self.consume("ab", 1)
+        order = ""
+        for _ in range(6):
+            message = self.receive()
+            self.assertRaises(socket.timeout, self.connection.drain_events, timeout=0.02)
+            order += message.payload
+            message.ack()
+        self.assertIn(order, ("ababab", "bababa", "aababb"))
+
+    def test_reject_and_close(self):
+        self.publish("a", "x")
+        self.consume("a", 0)
+        first = self.receive()
+        first.requeue()
+        second = self.receive()
+        self.assertEqual([m.delivery_info["redelivered"] for m in (first, second)], [False, True])
+        self.connection.close()
+        self.assertEqual(self.queue.stats()["ready"], 1)
+
+    def test_unlimited_prefetch_is_bounded(self):
+        self.publish("a", *range(257))
+        self.consume("a", 0)
+        wait_until(lambda: self.queue.stats()["taken"] == 256)
+        for i in range(257):
+            message = self.receive()
+            self.assertEqual(message.payload, i)
+            message.ack()
+        wait_until(lambda: self.queue.stats()["taken"] == 0)
+
+    def test_forked_child_releases_nothing(self):
+        self.publish("a", "x")
+        self.consume("a", 0)
+        self.receive()
+        if not (child := os.fork()):
+            self.connection.close()
+            os._exit(0)
+        self.assertEqual(os.waitpid(child, 0)[1], 0)
+        self.publish("a", "y")
+        self.assertEqual(self.receive().payload, "y")
+
+    def test_foreign_job_becomes_a_dead_letter(self):
+        key = self.queue.push({"no": "message"})
+        self.publish("a", "x")
+        self.consume("a", 1)
+        with self.assertLogs("mosaik", "ERROR"):
+            self.assertEqual(self.receive().payload, "x")
+        wait_until(lambda: self.queue.status(key)["state"] == "failed")
+
+    def test_long_names_stay_distinct(self):
+        first, second = "q" * 47 + "1", "q" * 47 + "/"
+        self.publish(first, "x")
+        self.assertIsNone(self.connection.default_channel.basic_get(second))
+        self.assertEqual(self.connection.default_channel.basic_get(first, no_ack=True).payload, "x")
+
+    def test_invalid_lease(self):
+        for lease in (0.9, 3601, "30"):
+            self.assertRaises(ImproperlyConfigured, connect(lease=lease).connect)
+
+
+class BackendTest(unittest.TestCase):
+    def app(self, backend="mosaik://", **settings):
+        app = celery.Celery(backend=backend, broker_transport=TRANSPORT, task_default_queue="b", **settings)
+        self.addCleanup(app.close)
+        return app
+
+    def test_success_is_final(self):
+        app, task = self.app(result_serializer="pickle", accept_content=["pickle"]), celery.uuid()
+        app.backend.mark_as_started(task)
+        app.backend.mark_as_done(task, {b"\xff"})
+        app.backend.mark_as_failure(task, ValueError())
+        self.assertEqual(app.AsyncResult(task).get(TIMEOUT), {b"\xff"})
+
+    def test_rpc_is_rejected(self):
+        self.assertRaisesRegex(ImproperlyConfigured, "rpc://", self.app("rpc://").send_task, "task")
+
+    def test_chord_survives_redeliveries(self):
+        app, group, calls = self.app(), celery.uuid(), []
+
+        class Callback(celery.Signature):
+            def delay(self, results):
+                calls.append(results)
+                if len(calls) == 1:
+                    raise SystemExit  # The worker dies before it has sent the callback.
+
+        def finish(i):
+            request = Context(id=f"{group}-{i}", group=group, group_index=i, chord=Callback("callback", app=app))
+            app.backend.mark_as_done(request.id, i, request)
+
+        app.backend.set_chord_size(group, 2)
+        finish(1)
+        finish(1)
+        self.assertEqual(calls, [])
+        self.assertRaises(SystemExit, finish, 0)
+        for i in (1, 0, 0, 1):
+            finish(i)
+        self.assertEqual(calls, [[0, 1], [0, 1]])
+        self.assertEqual(len(list(net.map("celery.chords").items(group))), 1)
+
+
+if __name__ == "__main__":
+    unittest.main()
