@@ -51,6 +51,7 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
         conf, own = app.conf, app.conf.result_backend_transport_options or {}
         inherited = conf.broker_transport_options if "mosaik" in str(conf.broker_transport) else {}
         self._store = open_store({**inherited, **own}, url, None if "url" in own else str(conf.broker_url))
+        self._last_sent = ""
 
     def __reduce__(self, args: tuple[Any, ...] = (), kwargs: Any = None) -> Any:
         return super().__reduce__(args, {**(kwargs or {}), "url": self.url, "expires": self.expires})
@@ -135,6 +136,9 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
         etag = response.exchange.headers.get("etag")
         return response.value, {"If-Match": etag} if etag else {}
 
+    def on_task_call(self, producer: Any, task_id: str) -> None:
+        self._last_sent = task_id
+
     def wait_for_pending(self, result: Any, callback: Any = None, propagate: bool = True, **options: Any) -> Any:
         parents = [task.id for parent in result._parents() for task in _tasks(parent) if not task._cache]
         for _, meta in self._wait([result.id], parents if propagate else [], **options):
@@ -183,7 +187,8 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
                     del latest[key]
                     yield pending.pop(key), meta
 
-        if len(pending) == 1 and self._store.is_known("map", "results"):  # A read is cheaper than an event stream.
+        # A read is cheaper than an event stream, but the task that was sent last is probably unfinished.
+        if len(pending) == 1 and self._last_sent not in pending.values() and self._store.is_known("map", "results"):
             [key] = pending
             yield from observe(key, self._peek(key))
         while pending and time.monotonic() < deadline:
@@ -218,7 +223,7 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
     def apply_chord(self, header_result_args: Any, body: Any, **_: Any) -> None:
         group_id, members = header_result_args
         chord = self._chord(group_id)
-        chord.reopen()
+        chord.open()
         # A generator must stay lazy, so its results are flat.
         if not isinstance(members, _regen) and any(isinstance(member, GroupResult) for member in members):
             chord.put("header", self.encode(self.app.GroupResult(group_id, members).as_tuple()))

@@ -27,9 +27,11 @@ class Chord:
         self._count, self._sender = self._prefix + "count", self._prefix + "sender"
         self._ttl = max(expires, _MIN_TTL) if expires else 0
 
-    def reopen(self) -> None:
-        """Allow a finished chord to run again with the same ID."""
-        self._store.map("chords").txn(expect={self._sender: ""}, delete=[self._sender])
+    def open(self) -> None:
+        """Prepare the chord, which may have finished earlier with the same ID."""
+        chords = self._store.map("chords")
+        chords.txn(expect={self._sender: ""}, delete=[self._sender])
+        chords.add(self._count, 0, self._ttl)  # The additions of a transaction cannot set a TTL.
 
     def put(self, name: str, value: object) -> None:
         self._store.map("chords").put(self._prefix + name, value, self._ttl)
@@ -47,7 +49,7 @@ class Chord:
             absent=[self._sender, part], add={self._count: 1}, put={part: [index, result]}, ttl=self._ttl
         )
         if added.ok or added.value == part:
-            count = chords.add(self._count, 0, self._ttl)  # A transaction neither returns the sum nor sets its TTL.
+            count = chords.get(self._count, 0)
             if count != chords.get(self._prefix + "size"):
                 return False
             chords.txn(expect={self._count: count}, absent=[self._sender], put={self._sender: task_id}, ttl=self._ttl)
