@@ -25,10 +25,14 @@ def record(payload: str) -> int:
     return len(payload)
 
 
-if SYSTEM == "celery":
+if SYSTEM in ("celery-mosaik", "celery-redis"):
     import celery
 
-    app = celery.Celery("driver", broker=REDIS, backend=REDIS)
+    if SYSTEM == "celery-redis":
+        app = celery.Celery("driver", broker=REDIS, backend=REDIS)
+    else:  # The scheme mosaik:// is registered only if the package is installed.
+        app = celery.Celery("driver", backend="mosaik.celery:Backend")
+        app.conf.broker_transport = "mosaik.celery:Transport"
     app.conf.update(task_acks_late=True, task_default_queue=RUN)
     plain, kept = app.task(name="plain", ignore_result=True)(record), app.task(name="kept")(record)
 

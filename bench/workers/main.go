@@ -1,10 +1,10 @@
-// Command workers compares the Python and JavaScript clients with Celery, Dramatiq and BullMQ, and prints the medians as a
-// Markdown table.
+// Command workers compares the Python and JavaScript clients with Celery, Dramatiq and BullMQ, and Celery on mosaik with
+// Celery on Redis. It prints the medians as a Markdown table.
 //
 //	apt-get install redis-server
 //	pip install 'celery[redis]' 'dramatiq[redis]'
 //	npm install --prefix DIR bullmq ioredis
-//	cd bench && go run ./workers -modules DIR/node_modules [-python python3] [-rounds 1] [-jobs 3000] [-samples 100]
+//	cd bench && go run ./workers -modules DIR/node_modules [-python python3] [-rounds 1] [-jobs 3000] [-samples 100] [-only Celery]
 //
 // mosaik runs as three "mosaik node" processes, which sync each write on a quorum. The other systems use one Redis server
 // with "appendfsync always". All data is in a temporary directory; TMPDIR selects the disk, which must not be a tmpfs. The
@@ -46,6 +46,7 @@ var (
 	rounds  = flag.Int("rounds", 1, "number of rounds")
 	jobs    = flag.Int("jobs", 3000, "number of jobs in each throughput measurement; Node.js runs five times as many")
 	samples = flag.Int("samples", 100, "number of jobs in each latency measurement")
+	only    = flag.String("only", "", "measure only the systems whose name contains this `text`")
 	python  = flag.String("python", "python3", "Python interpreter that has Celery and Dramatiq")
 	modules = flag.String("modules", "node_modules", "`directory` that has BullMQ")
 	command = flag.String("mosaik", "", "the mosaik command (default: build it)")
@@ -54,16 +55,17 @@ var (
 //go:embed driver.py driver.mjs
 var drivers embed.FS
 
-// system is a library with the configuration of its worker. Each of mosaik's rows precedes the row that it is compared with.
-type system struct{ name, worker, driver, id string }
+// system is a library with the configuration of its worker. baseline is the id of the system that it is compared with.
+type system struct{ name, worker, driver, id, baseline string }
 
-var systems = []system{
-	{"mosaik, Python", "8 processes", "driver.py", "processes"},
-	{"Celery", "8 processes", "driver.py", "celery"},
-	{"mosaik, Python", "32 threads", "driver.py", "threads"},
-	{"Dramatiq", "32 threads", "driver.py", "dramatiq"},
-	{"mosaik, Node.js", "100 handlers", "driver.mjs", "mosaik"},
-	{"BullMQ", "100 handlers", "driver.mjs", "bullmq"},
+var allSystems = []system{
+	{"mosaik, Python", "8 processes", "driver.py", "processes", "celery-redis"},
+	{"Celery on mosaik", "8 processes", "driver.py", "celery-mosaik", "celery-redis"},
+	{"Celery on Redis", "8 processes", "driver.py", "celery-redis", ""},
+	{"mosaik, Python", "32 threads", "driver.py", "threads", "dramatiq"},
+	{"Dramatiq", "32 threads", "driver.py", "dramatiq", ""},
+	{"mosaik, Node.js", "100 handlers", "driver.mjs", "mosaik", "bullmq"},
+	{"BullMQ", "100 handlers", "driver.mjs", "bullmq", ""},
 }
 
 func main() { harness.Main(run) }
@@ -71,6 +73,10 @@ func main() { harness.Main(run) }
 func run(ctx context.Context) error {
 	if *rounds < 1 || *jobs < 10 || *samples < 1 {
 		return errors.New("-rounds and -samples must be at least 1, and -jobs at least 10")
+	}
+	systems := slices.DeleteFunc(slices.Clone(allSystems), func(s system) bool { return !strings.Contains(s.name, *only) })
+	if len(systems) == 0 {
+		return fmt.Errorf("-only %q matches no system", *only)
 	}
 	var c harness.Cleanup
 	defer c.Run()
@@ -96,14 +102,16 @@ func run(ctx context.Context) error {
 		log.Printf("round %d, %s, %s: %.0f/s, %.2f ms", round, systems[i].name, systems[i].worker, rate, latency)
 		rates[i], latencies[i] = append(rates[i], rate), append(latencies[i], latency)
 	}
-	fmt.Printf("\nMedians of %d rounds. In parentheses is mosaik's advantage as a factor; below 1, mosaik is behind.\n\n", *rounds)
+	fmt.Printf("\nMedians of %d rounds. In parentheses is mosaik's advantage over the next system on Redis, as a factor; below 1, mosaik is behind.\n\n", *rounds)
 	fmt.Print("| system | worker | jobs/s | push to result, p50 |\n|---|---|---|---|\n")
-	for i := 0; i < len(systems); i += 2 {
+	for i, s := range systems {
 		rate, latency := report.Median(rates[i]), report.Median(latencies[i])
-		otherRate, otherLatency := report.Median(rates[i+1]), report.Median(latencies[i+1])
-		fmt.Printf("| %s | %s | %s | %.2f ms |\n", systems[i].name, systems[i].worker, report.Thousands(rate), latency)
-		fmt.Printf("| %s | %s | %s (%.2f) | %.2f ms (%.2f) |\n", systems[i+1].name, systems[i+1].worker,
-			report.Thousands(otherRate), rate/otherRate, otherLatency, otherLatency/latency)
+		rateText, latencyText := report.Thousands(rate), fmt.Sprintf("%.2f ms", latency)
+		if j := slices.IndexFunc(systems, func(other system) bool { return other.id == s.baseline }); j >= 0 {
+			rateText += fmt.Sprintf(" (%.2f)", rate/report.Median(rates[j]))
+			latencyText += fmt.Sprintf(" (%.2f)", report.Median(latencies[j])/latency)
+		}
+		fmt.Printf("| %s | %s | %s | %s |\n", s.name, s.worker, rateText, latencyText)
 	}
 	return nil
 }
@@ -111,7 +119,7 @@ func run(ctx context.Context) error {
 // install puts the drivers, the clients and, unless it is given, the command into dir.
 func install(ctx context.Context, dir string) error {
 	errs := []error{os.CopyFS(dir, drivers)}
-	for name, target := range map[string]string{"mosaik.py": "../web/clients/mosaik.py", "mosaik.mjs": "../web/clients/mosaik.mjs", "node_modules": *modules} {
+	for name, target := range map[string]string{"mosaik": "../web/clients/python/mosaik", "mosaik.mjs": "../web/clients/mosaik.mjs", "node_modules": *modules} {
 		path, err := filepath.Abs(target)
 		errs = append(errs, err, os.Symlink(path, filepath.Join(dir, name)))
 	}
