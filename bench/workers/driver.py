@@ -85,9 +85,8 @@ else:
 
 @contextlib.contextmanager
 def running(queue: str) -> Any:
-    with subprocess.Popen(
-        [sys.executable, *worker(queue)], stdout=sys.stderr, env={**os.environ, "C_FORCE_ROOT": "1"}
-    ) as p:
+    env = {**os.environ, "C_FORCE_ROOT": "1", "PYTHONWARNINGS": "ignore:You're running the worker with superuser"}
+    with subprocess.Popen([sys.executable, *worker(queue)], stdout=sys.stderr, env=env) as p:
         try:
             yield p
         finally:
