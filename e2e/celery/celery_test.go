@@ -1,0 +1,103 @@
+//go:build linux
+
+package celery
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/e2e/internal/build"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+)
+
+func TestMain(m *testing.M) {
+	parallel.Tests(4) // The scenarios wait for leases.
+	os.Exit(leak.Check(m.Run()))
+}
+
+func TestCelery(t *testing.T) {
+	tier.Need(t, tier.CI, "it installs Celery and builds the command")
+	bin := install(t)
+	t.Run("kills", func(t *testing.T) {
+		t.Parallel()
+		startCluster(t, bin, 3).run("kills.py", tier.Pick("", "1", "8"))
+	})
+	for _, pool := range []string{"prefork", "threads"} {
+		t.Run(pool, func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, bin, tier.Pick(0, 1, 3))
+			c.startProxies()
+			c.run("features.py", pool)
+		})
+	}
+}
+
+// install returns a directory with the mosaik command and a Python interpreter that has Celery and the client.
+func install(t *testing.T) string {
+	python, dir := tier.Tool(t, "python3"), t.TempDir()
+	bin := filepath.Join(dir, "bin")
+	proctest.MustRun(t, exec.Command(python, "-m", "venv", dir))
+	built := make(chan error, 1)
+	go func() { built <- build.Programs(bin, nil, "./cmd/mosaik") }()
+	output, err := proctest.Run(t, exec.Command(filepath.Join(bin, "pip"), "install", "--quiet", "--no-compile", "--disable-pip-version-check",
+		"--constraint", "testdata/constraints.txt", filepath.Join(build.Root(), "web", "clients")+"[celery]"))
+	check(t, <-built)
+	if err != nil {
+		tier.Unavailable(t, "cannot install Celery: %v\n%s", err, output)
+	}
+	return bin
+}
+
+// run runs a script from testdata. The script prints commands, and reads one line in response to each.
+func (c *cluster) run(script string, args ...string) {
+	t, dir := c.t, c.t.TempDir()
+	check(t, os.CopyFS(dir, os.DirFS("testdata")))
+	cmd := exec.Command(filepath.Join(c.bin, "python"), append([]string{script}, args...)...)
+	cmd.Dir, cmd.Env = dir, append(c.env, "PYTHONDONTWRITEBYTECODE=") // Otherwise each process may compile Celery.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	commands := make(chan string, 1)
+	p := proctest.Start(t, cmd, proctest.OnLine(func(line string) { commands <- line }))
+	defer syscall.Kill(-p.Pid(), syscall.SIGKILL) // includes the workers
+	for {
+		select {
+		case command := <-commands:
+			p.Send(c.execute(command))
+		case <-p.Exited():
+			p.Finish()
+			return
+		}
+	}
+}
+
+// execute runs a script's command: "kill NODE", "start NODE" or "requests".
+func (c *cluster) execute(command string) (response string) {
+	verb, argument, _ := strings.Cut(command, " ")
+	node, _ := strconv.Atoi(argument)
+	switch verb {
+	case "kill":
+		c.nodes[node].Kill()
+	case "start":
+		c.startNode(node)
+		c.awaitReady()
+	case "requests":
+		return strings.Join(c.takeRequests(), " ")
+	default:
+		c.t.Fatalf("the script printed %q", command)
+	}
+	return ""
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

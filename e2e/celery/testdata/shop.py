@@ -1,0 +1,90 @@
+"""The Celery application. Workers record what they receive and run in a journal, which does not depend on mosaik."""
+
+import json
+import os
+import threading
+import time
+
+from celery import Celery, signals
+from celery.exceptions import Reject
+
+LEASE = 12  # seconds; long enough for an election on a busy host
+WORKER = os.environ.get("WORKER", "")
+
+app = Celery("shop", backend="mosaik://")
+app.conf.update(
+    broker_transport="mosaik.celery:Transport",
+    broker_transport_options={"lease": LEASE},
+    broker_connection_timeout=60,
+    worker_proc_alive_timeout=60,
+    task_acks_late=True,
+    task_routes={"shop.mail": {"queue": "mail"}},
+    beat_schedule={"tick": {"task": "shop.echo", "args": ["tick"], "schedule": 0.2}},
+)
+journal = os.open("journal", os.O_CREAT | os.O_APPEND | os.O_WRONLY, 0o600)
+
+
+def record(kind, **fields):
+    os.write(journal, json.dumps({"kind": kind, "worker": WORKER, "time": time.time(), **fields}).encode() + b"\n")
+
+
+@signals.worker_ready.connect
+def on_ready(**_):
+    record("ready")
+
+
+@signals.task_received.connect
+def on_received(request, **_):
+    record("received", id=request.id, task=request.name)
+
+
+@signals.task_prerun.connect
+def on_run(task_id, task, args, **_):
+    record("run", id=task_id, task=task.name, args=repr(list(args))[:40])
+
+
+@app.task
+def echo(value):
+    return value
+
+
+@app.task
+def multiply(value, factor):
+    return value * factor
+
+
+@app.task(bind=True)
+def mail(self):
+    return self.request.delivery_info["routing_key"]
+
+
+@app.task(throws=(ValueError,))
+def fail():
+    raise ValueError("out of stock")
+
+
+@app.task(bind=True)
+def retry_twice(self):
+    if self.request.retries < 2:
+        raise self.retry(countdown=0)
+    return self.request.retries
+
+
+@app.task
+def requeue_until(file):
+    if not os.path.exists(file):
+        raise Reject(requeue=True)
+
+
+@app.task
+def run_until(file):
+    while not os.path.exists(file):
+        time.sleep(0.1)
+
+
+@app.task
+def block_victim(value):
+    """Keep a task in progress on each worker that will be killed."""
+    if WORKER.startswith("victim"):
+        threading.Event().wait()
+    return value
