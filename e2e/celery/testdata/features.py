@@ -193,6 +193,7 @@ def idle():
 
 def shutdown():
     """A worker that stops returns the messages that it has not run."""
+    wait_for(lambda: not messages())
     result = echo.apply_async([1], countdown=3600)
     wait_for(lambda: records("received", id=result.id))
     stop(worker)

@@ -67,7 +67,11 @@ def check_journal():
     equal(published - workers.keys(), set())
     repeated = {task: names for task, names in workers.items() if len(names) > 1}
     assert len(repeated) >= len(POOLS), "the tasks of the victims did not run again"
-    equal({task: names for task, names in repeated.items() if sum(name in POOLS for name in names) > 1}, {})
+    for task, names in repeated.items():
+        # If a victim dies after it has sent the next task of a chain or chord, the redelivery sends that task again.
+        senders = [sent["worker"] for sent in records("sent", id=task)]
+        allowed = min(len(senders), 1 + sum(sender.startswith("victim") for sender in senders))
+        assert sum(name in POOLS for name in names) <= allowed, f"{task} was sent by {senders} and ran on {names}"
     log(f"{len(workers)} tasks ran, and {len(repeated)} of them ran again after a kill")
 
 

@@ -1,4 +1,4 @@
-"""The Celery application. Workers record what they receive and run in a journal, which does not depend on mosaik."""
+"""The Celery application. Its processes record the tasks that they send, receive and run in a journal file."""
 
 import json
 import os
@@ -31,6 +31,11 @@ def record(kind, **fields):
 @signals.worker_ready.connect
 def on_ready(**_):
     record("ready")
+
+
+@signals.before_task_publish.connect
+def on_send(headers, **_):
+    record("sent", id=headers["id"])
 
 
 @signals.task_received.connect
