@@ -30,6 +30,10 @@ func TestCelery(t *testing.T) {
 		t.Parallel()
 		startCluster(t, bin, 3).run("kills.py", tier.Pick("", "1", "8"))
 	})
+	t.Run("adapter", func(t *testing.T) {
+		t.Parallel()
+		startCluster(t, bin, 1).run("adapter.py")
+	})
 	for _, pool := range []string{"prefork", "threads"} {
 		t.Run(pool, func(t *testing.T) {
 			t.Parallel()

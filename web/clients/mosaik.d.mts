@@ -132,8 +132,8 @@ export type JobOptions = {
 /**
  * A job for Job.doneAndEnqueue. Its key is random by default.
  */
-export type JobSpec = JobOptions & {
-    value: any;
+export type JobSpec<T = any> = JobOptions & {
+    value: T;
 };
 /**
  * The items for one call of a handler. The write of a step covers all of them.
@@ -241,6 +241,10 @@ export type APIRequest = {
      * how long after its start the request ignores the signal
      */
     linger?: number | undefined;
+    /**
+     * of the pool that sends the request; it can shorten the timeout
+     */
+    shutdown?: Shutdown | undefined;
     /**
      * shared by requests; it has the index of the server at which one of them was
      * abandoned, and the next one starts there
@@ -435,9 +439,9 @@ export type Trace = {
 /**
  * A claimed job. enqueued, lastError and trace are empty unless the queue is managed.
  */
-export type Job = {
+export type Job<T = any> = {
     key: any;
-    value: any;
+    value: T;
     priority: any;
     attempt: number;
     /**
@@ -445,7 +449,7 @@ export type Job = {
      */
     enqueued: string;
     /**
-     * the error of the latest failed attempt
+     * the error of the latest failed attempt: a summary line, followed by a stack trace
      */
     lastError: string;
     /**
@@ -478,15 +482,16 @@ export type Job = {
      * the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
      * example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
      */
-    doneAndEnqueue: (next: JobSpec[], options?: {
+    doneAndEnqueue: (next: JobSpec<T>[], options?: {
         result?: any;
     }) => Promise<any[]>;
 };
 /**
  * A function or, with the option processes, the URL or the
- *   path of a module whose default export is that function.
+ *   path of a module whose default export is that function. The module may also export the functions onChildStart and
+ *   onChildExit, which each child awaits before its first job and before a normal exit.
  */
-export type JobHandler = ((job: Job) => unknown) | URL | string;
+export type JobHandler<T = any> = ((job: Job<T>) => unknown) | URL | string;
 /**
  * lease (30 s by default) is how long a job stays hidden from other workers after this process has crashed. timeout
  * limits each attempt. processes replaces workers, and a child is replaced after maxJobsPerChild jobs.
@@ -629,7 +634,7 @@ export class AlreadyFinishedError extends MosaikError {
 /** A single replicated value. */
 export class Cell extends Collection {
     /** Return the value, or undefined. @param {ReadOptions} [options] */
-    get({ strong }?: ReadOptions): Promise<any>;
+    get({ strong, ...unknown }?: ReadOptions): Promise<any>;
     /** Set the value. @param {any} value */
     put(value: any): Promise<Outcome>;
     /** Add to a number, and return the sum. @param {number | bigint} [amount] */
@@ -671,7 +676,7 @@ export class Cursor extends Consumer {
      *
      * @param {BatchHandler} handler @param {StageOptions} [options]
      */
-    run(handler: BatchHandler, { batchSize, lease, signal }?: StageOptions): Promise<void>;
+    run(handler: BatchHandler, { batchSize, lease, signal, ...unknown }?: StageOptions): Promise<void>;
     #private;
 }
 /** The job whose result was requested is a dead letter. lastError is the error of its last attempt. */
@@ -685,7 +690,7 @@ export class List extends Collection {
     /** Add an element at the end. @param {any} value */
     append(value: any): Promise<Outcome>;
     /** Return the element at a position, or undefined. @param {number} position @param {ReadOptions} [options] */
-    get(position: number, { strong }?: ReadOptions): Promise<any>;
+    get(position: number, { strong, ...unknown }?: ReadOptions): Promise<any>;
     /** Replace the element at a position. @param {number} position @param {any} value */
     put(position: number, value: any): Promise<Outcome>;
     /** Insert an element before a position. @param {number} position @param {any} value */
@@ -693,11 +698,11 @@ export class List extends Collection {
     /** Remove the element at a position. @param {number} position */
     delete(position: number): Promise<Outcome>;
     /** Remove the first or last element. ok is false if the list was empty. @param {{last?: boolean}} [options] */
-    pop({ last }?: {
+    pop({ last, ...unknown }?: {
         last?: boolean;
     }): Promise<Outcome>;
     /** Yield the elements in order. @param {ReadOptions} [options] */
-    items({ strong }?: ReadOptions): AsyncGenerator<any, void, void>;
+    items({ strong, ...unknown }?: ReadOptions): AsyncGenerator<any, void, void>;
 }
 /**
  * @typedef {number | string | Date} Position "oldest", "next", an offset, a time, or the resume field of an item.
@@ -767,7 +772,7 @@ export class Log {
      * Yield the items from start up to, but not including, end.
      * @param {LogReadOptions & {start?: Position, end?: Position}} [options] @returns {AsyncGenerator<LogItem, void, void>}
      */
-    read({ start, end, skipTrimmed, signal }?: LogReadOptions & {
+    read({ start, end, skipTrimmed, signal, ...unknown }?: LogReadOptions & {
         start?: Position;
         end?: Position;
     }): AsyncGenerator<LogItem, void, void>;
@@ -775,7 +780,7 @@ export class Log {
      * Yield the items from start on, and wait for new ones. After a lost connection, resume at any server.
      * @param {LogReadOptions & {start?: Position}} [options] @returns {AsyncGenerator<LogItem, void, void>}
      */
-    tail({ start, skipTrimmed, signal }?: LogReadOptions & {
+    tail({ start, skipTrimmed, signal, ...unknown }?: LogReadOptions & {
         start?: Position;
     }): AsyncGenerator<LogItem, void, void>;
     /**
@@ -806,7 +811,7 @@ export class Log {
      * hold, and wait is the default for hold.
      * @param {string} name @param {{lease?: number, wait?: number}} [options]
      */
-    cursor(name: string, { lease, wait }?: {
+    cursor(name: string, { lease, wait, ...unknown }?: {
         lease?: number;
         wait?: number;
     }): Cursor;
@@ -852,16 +857,16 @@ export class MosaikError extends Error {
 /** A replicated map. A key is a string, or the JSON form of the map's Go key type. */
 export class MosaikMap extends Collection {
     /** Return the value of a key, or undefined. @param {any} key @param {ReadOptions} [options] */
-    get(key: any, { strong }?: ReadOptions): Promise<any>;
+    get(key: any, { strong, ...unknown }?: ReadOptions): Promise<any>;
     /** Set the value of a key, with an optional TTL. @param {any} key @param {any} value @param {{ttl?: number}} [options] */
-    put(key: any, value: any, { ttl }?: {
+    put(key: any, value: any, { ttl, ...unknown }?: {
         ttl?: number;
     }): Promise<Outcome>;
     /**
      * Add to a number, and return the sum.
      * @param {any} key @param {number | bigint} [amount] @param {{ttl?: number}} [options]
      */
-    add(key: any, amount?: number | bigint, { ttl }?: {
+    add(key: any, amount?: number | bigint, { ttl, ...unknown }?: {
         ttl?: number;
     }): Promise<any>;
     /**
@@ -891,7 +896,7 @@ export class MosaikMap extends Collection {
      * Yield [key, value] in key order.
      * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, any], void, void>}
      */
-    items({ prefix, strong }?: ReadOptions & {
+    items({ prefix, strong, ...unknown }?: ReadOptions & {
         prefix?: string;
     }): AsyncGenerator<[any, any], void, void>;
     /** Yield the value of a key and then its changes. See Network.follow. @param {any} key @param {FollowOptions} [options] */
@@ -900,15 +905,15 @@ export class MosaikMap extends Collection {
 /** A replicated set. */
 export class MosaikSet extends Collection {
     /** Report whether the set contains an element. @param {any} element @param {ReadOptions} [options] */
-    has(element: any, { strong }?: ReadOptions): Promise<boolean>;
+    has(element: any, { strong, ...unknown }?: ReadOptions): Promise<boolean>;
     /** Add an element with an optional TTL, and return whether it is new. @param {any} element @param {{ttl?: number}} [options] */
-    add(element: any, { ttl }?: {
+    add(element: any, { ttl, ...unknown }?: {
         ttl?: number;
     }): Promise<boolean>;
     /** Remove an element and return whether it existed. @param {any} element */
     remove(element: any): Promise<boolean>;
     /** Yield the elements in order. @param {ReadOptions & {prefix?: string}} [options] */
-    items({ prefix, strong }?: ReadOptions & {
+    items({ prefix, strong, ...unknown }?: ReadOptions & {
         prefix?: string;
     }): AsyncGenerator<any, void, void>;
 }
@@ -928,7 +933,20 @@ export class Network {
     cell(name: string): Cell;
     /** Return a write-once cell. The ok of put reports whether that write set the value. @param {string} name */
     once(name: string): Cell;
-    /** Return a job queue. @param {string} name */
+    /**
+     * Return a job queue whose values have the type T.
+     * @template [T=any]
+     * @overload
+     * @param {string} name
+     * @returns {Queue<T>}
+     */
+    queue<T = any>(name: string): Queue<T>;
+    /**
+     * Return a job queue. With this overload, ReturnType yields Queue<any> instead of Queue<unknown>.
+     * @overload
+     * @param {string} name
+     * @returns {Queue}
+     */
     queue(name: string): Queue;
     /** Return a durable log. @param {string} name */
     log(name: string): Log;
@@ -978,14 +996,14 @@ export class Network {
      *
      * @param {string} name @param {any} [argument] @param {{timeout?: number}} [options]
      */
-    call(name: string, argument?: any, { timeout }?: {
+    call(name: string, argument?: any, { timeout, ...unknown }?: {
         timeout?: number;
     }): Promise<any>;
     /**
      * Call a streaming function and yield its items as they arrive.
      * @param {string} name @param {any} [argument] @param {{signal?: AbortSignal}} [options]
      */
-    callStream(name: string, argument?: any, { signal }?: {
+    callStream(name: string, argument?: any, { signal, ...unknown }?: {
         signal?: AbortSignal;
     }): AsyncGenerator<any, void, void>;
     /**
@@ -1015,14 +1033,16 @@ export class PermanentError extends Error {
 }
 /**
  * @typedef {{traceparent?: string, tracestate?: string, baggage?: string}} Trace The W3C headers of a trace context.
- *
+ */
+/**
+ * @template [T=any]
  * @typedef {object} Job A claimed job. enqueued, lastError and trace are empty unless the queue is managed.
  * @property {any} key
- * @property {any} value
+ * @property {T} value
  * @property {any} priority
  * @property {number} attempt
  * @property {string} enqueued the time of the push, in RFC 3339 format
- * @property {string} lastError the error of the latest failed attempt
+ * @property {string} lastError the error of the latest failed attempt: a summary line, followed by a stack trace
  * @property {Trace} trace the trace context of the push
  * @property {AbortSignal} signal aborted when another worker may get the job, when a renewal finds that the job was
  *   replaced or removed, at the pool's timeout, and at the end of its grace period
@@ -1033,38 +1053,51 @@ export class PermanentError extends Error {
  *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
  *   If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
  *   A different second write throws StepReusedError. New code should use step.
- * @property {(next: JobSpec[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
+ * @property {(next: JobSpec<T>[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
  *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
  *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
- *
- * @typedef {((job: Job) => unknown) | URL | string} JobHandler A function or, with the option processes, the URL or the
- *   path of a module whose default export is that function.
- *
+ */
+/**
+ * @template [T=any]
+ * @typedef {((job: Job<T>) => unknown) | URL | string} JobHandler A function or, with the option processes, the URL or the
+ *   path of a module whose default export is that function. The module may also export the functions onChildStart and
+ *   onChildExit, which each child awaits before its first job and before a normal exit.
+ */
+/**
  * @typedef {PoolOptions & {lease?: number, timeout?: number, processes?: number, maxJobsPerChild?: number}} JobPoolOptions
  *   lease (30 s by default) is how long a job stays hidden from other workers after this process has crashed. timeout
  *   limits each attempt. processes replaces workers, and a child is replaced after maxJobsPerChild jobs.
  *
  * @typedef {{priority?: any, delay?: number, trace?: Trace}} PushOptions A managed queue passes trace on to the worker.
  */
-/** A replicated job queue. The job with the highest priority is claimed first. */
-export class Queue extends Collection {
+/**
+ * A replicated job queue. The job with the highest priority is claimed first.
+ * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
+ * @template {[any]} [Bound=[any]] must be omitted; it gives InstanceType<typeof Queue> values of type any instead of unknown
+ */
+export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extends Collection {
+    /** @param {Transport} transport @param {string} kind @param {string} name */
+    constructor(transport: Transport, kind: string, name: string);
     /**
      * Add a job and return its key, which is random by default. A job with the same key is replaced.
-     * @param {any} value @param {PushOptions & {key?: any}} [options] @returns {Promise<any>}
+     * @param {T} value @param {PushOptions & {key?: any}} [options] @returns {Promise<any>}
      */
-    push(value: any, { key, ...options }?: PushOptions & {
+    push(value: T, { key, ...options }?: PushOptions & {
         key?: any;
     }): Promise<any>;
     /**
      * Add a job and return true, unless a job with this key is waiting or running, or was completed within uniqueFor.
-     * @param {any} value @param {PushOptions & {key: any, uniqueFor?: number}} options
+     * @param {T} value @param {PushOptions & {key: any, uniqueFor?: number}} options
      */
-    pushUnique(value: any, { key, uniqueFor, ...options }: PushOptions & {
+    pushUnique(value: T, { key, uniqueFor, ...options }: PushOptions & {
         key: any;
         uniqueFor?: number;
     }): Promise<boolean>;
-    /** Return the value of a job, or undefined. @param {any} key @param {ReadOptions} [options] */
-    get(key: any, { strong }?: ReadOptions): Promise<any>;
+    /**
+     * Return the value of a job, or undefined.
+     * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
+     */
+    get(key: any, { strong, ...unknown }?: ReadOptions): Promise<T | undefined>;
     /** Remove a job. The result's ok reports whether it existed. @param {any} key */
     delete(key: any): Promise<Outcome>;
     /** Make a failed (dead-letter) or delayed job ready. @param {any} key */
@@ -1078,7 +1111,7 @@ export class Queue extends Collection {
      * last_error and failed_at where they apply.
      * @param {ReadOptions & {state?: "ready" | "delayed" | "taken" | "failed"}} [options]
      */
-    items({ state, strong }?: ReadOptions & {
+    items({ state, strong, ...unknown }?: ReadOptions & {
         state?: "ready" | "delayed" | "taken" | "failed";
     }): AsyncGenerator<any, void, void>;
     /** Return the number of jobs in each state, and the other statistics that docs/http-jobs.md lists. */
@@ -1096,7 +1129,7 @@ export class Queue extends Collection {
      * not know the key, and "deadline_exceeded" after the timeout.
      * @param {any} key @param {{timeout?: number, signal?: AbortSignal}} [options] @returns {Promise<any>}
      */
-    result(key: any, { timeout, signal }?: {
+    result(key: any, { timeout, signal, ...unknown }?: {
         timeout?: number;
         signal?: AbortSignal;
     }): Promise<any>;
@@ -1106,10 +1139,10 @@ export class Queue extends Collection {
      * Give either a cron expression with an IANA time zone (UTC by default), or an interval. After an outage, the latest
      * catchUp ticks are enqueued. A job's key is key or name, "@" and the tick, unless the job is unique. Repeating the call
      * is harmless. docs/schedules.md has the details.
-     * @param {string} name @param {any} value
+     * @param {string} name @param {T} value
      * @param {JobOptions & {cron?: string, timeZone?: string, every?: number, catchUp?: number}} options
      */
-    setSchedule(name: string, value: any, { cron, timeZone, every, catchUp, ...options }: JobOptions & {
+    setSchedule(name: string, value: T, { cron, timeZone, every, catchUp, ...options }: JobOptions & {
         cron?: string;
         timeZone?: string;
         every?: number;
@@ -1131,7 +1164,7 @@ export class Queue extends Collection {
      * Remove all jobs. forgetCompleted also removes the results, and the keys that uniqueFor would skip.
      * @param {{forgetCompleted?: boolean}} [options]
      */
-    clear({ forgetCompleted }?: {
+    clear({ forgetCompleted, ...unknown }?: {
         forgetCompleted?: boolean;
     }): Promise<Outcome>;
     /**
@@ -1169,14 +1202,14 @@ export class Queue extends Collection {
      * The pool waits during outages. It drains and throws if the queue was never found, if it is deleted, or if access is
      * denied.
      *
-     * @param {JobHandler} handler @param {JobPoolOptions} [options]
+     * @param {JobHandler<T>} handler @param {JobPoolOptions} [options]
      */
-    runPool(handler: JobHandler, options?: JobPoolOptions): Promise<void>;
+    runPool(handler: JobHandler<T>, options?: JobPoolOptions): Promise<void>;
     /**
      * This is runPool with an unlimited grace period by default, so aborting the signal does not affect a running job.
-     * @param {JobHandler} handler @param {JobPoolOptions} [options]
+     * @param {JobHandler<T>} handler @param {JobPoolOptions} [options]
      */
-    work(handler: JobHandler, options?: JobPoolOptions): Promise<void>;
+    work(handler: JobHandler<T>, options?: JobPoolOptions): Promise<void>;
 }
 /** Throw this from a job's handler to postpone the job. The attempt does not count. */
 export class Snooze extends Error {
@@ -1265,6 +1298,16 @@ export class Workers extends Consumer {
     setPolicy(policy: JobPolicy): Promise<void>;
     #private;
 }
+/** Limits the requests and the other operations of a pool to its grace period. */
+declare class Shutdown {
+    /** @type {Set<() => void>} called when the grace period starts */
+    listeners: Set<() => void>;
+    /** @param {number} gracePeriod */
+    start(gracePeriod: number): void;
+    /** Return the deadline of an operation. @param {number} started */
+    deadline(started: number): number;
+    #private;
+}
 /**
  * @typedef {object} Outcome The result of a write. docs/collections.md defines value and ok for each write.
  * @property {any} value
@@ -1328,6 +1371,8 @@ declare class Transport {
     cluster: Cluster;
     timeout: number;
     isStep: boolean;
+    /** @type {Record<string, string>} */
+    claimHeaders: Record<string, string>;
     /** Send a request, and return the decoded body of its response. @param {APIRequest} request @returns {Promise<any>} */
     ask(request: APIRequest): Promise<any>;
     /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
@@ -1365,7 +1410,7 @@ declare class Transport {
 /** The configuration and the shared state of all requests. */
 declare class Cluster {
     /** @param {string | string[] | undefined} address @param {ConnectOptions} options */
-    constructor(address: string | string[] | undefined, { token, tokenFile, timeout, caFile }: ConnectOptions);
+    constructor(address: string | string[] | undefined, { token, tokenFile, timeout, caFile, ...unknown }: ConnectOptions);
     token: Token;
     timeout: number;
     /** @type {Server[]} */

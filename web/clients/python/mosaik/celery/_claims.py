@@ -18,6 +18,7 @@ from typing import Any, Callable
 from .._attempts import Delivery, Request, random_key
 from .._encoding import encoded, parameters
 from .._errors import Error, logger
+from .._failures import worker_header
 from .._runtime import Flag, Stopwatch, process_id, run_blocking
 from .._transport import MAX_WAIT, WITHDRAW_TIMEOUT
 from ._inbox import Inbox
@@ -179,7 +180,8 @@ class Claims:
         async def withdraw(grant: Any) -> None:
             await transport.ask(Request("POST", f"{path}/jobs/{grant['id']}/snooze", timeout=WITHDRAW_TIMEOUT))
 
-        return run_blocking(transport.claim(path + "/take", self._query, time.monotonic() + wait, withdraw, stop))
+        until = time.monotonic() + wait
+        return run_blocking(transport.claim(path + "/take", self._query, until, withdraw, stop, worker_header()))
 
     def _poll(self, consumer: _Consumer) -> None:
         claim = functools.partial(self._claim, consumer.queue, MAX_WAIT, consumer.stop)
@@ -251,7 +253,7 @@ class Claims:
     def _ask(self, queue: str, route: str, batch: dict[str, Any] | None = None) -> Any:
         path = f"{self._store.path('queue', queue)}/jobs/{route}"
         body = encoded({"worker": self._worker, **batch}) if batch else b""
-        request = Request("POST", path, self._query, body, delivery=Delivery.REPEATABLE, stop=self._closed)
+        request = Request("POST", path, self._query, body, worker_header(), Delivery.REPEATABLE, stop=self._closed)
         return self._store.ask(request)
 
     def _release(self, lease: Lease) -> None:
