@@ -47,7 +47,7 @@ def other_app(**settings):
 @contextlib.contextmanager
 def long_task_and_countdown():
     """Hold two messages for longer than a lease, while the other checks run."""
-    due = time.time() + LEASE * (3 if LONG else 1.2)
+    due = time.time() + LEASE * (3 if LONG else 1.1)
     running, delayed = run_until.delay("end"), echo.apply_async(["late"], countdown=due - time.time())
     wait_for(lambda: records("run", id=running.id))
     yield running
@@ -202,7 +202,7 @@ def shutdown():
 
 
 # Celery itself sends heartbeat events on a timer, with every broker.
-worker = start_worker("main", POOL, "--task-events", "--without-heartbeat")
+worker = start_worker("main", POOL, "--task-events", "--without-heartbeat", "--without-mingle")
 wait_for(lambda: records("ready"))
 with long_task_and_countdown() as long_task:
     for check in (
