@@ -5,7 +5,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// ReadStepMark serves replica.Delivery.Mark.
+// ReadStepMark serves replica.MarkOf.
 type ReadStepMark struct {
 	Delivery replica.Delivery
 	Choice   uint64

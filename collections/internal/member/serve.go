@@ -66,7 +66,7 @@ func serveExchange(ctx context.Context, m *member, x exchange.Exchange, flush fu
 	case *exchange.ReadSources:
 		return serveSources(ctx, m, x)
 	case *exchange.ReadStepMark:
-		return m.runQuery(ctx, queryFunc(func(sm *stateMachine) { x.Mark, x.Problem = x.Delivery.Mark(sm.data, x.Choice) }), consistencyOf(x.Stale))
+		return m.runQuery(ctx, queryFunc(func(sm *stateMachine) { x.Mark, x.Problem = replica.MarkOf(sm.data, &x.Delivery, x.Choice) }), consistencyOf(x.Stale))
 	default:
 		panic(fmt.Sprintf("member: no function serves %T", x))
 	}

@@ -48,13 +48,13 @@ func BatchDelivery(reader CursorRef, batch Unit) Delivery {
 // IsBatch reports whether a cursor has delivered the unit.
 func (d *Delivery) IsBatch() bool { return d.Cursor.Name != "" }
 
-// Mark returns the mark for the steps of the unit. The problem is [ClaimLost] if the handler has lost the unit, and [Missing] if
-// PrepareOp must be executed first. It is [Overlap] if the cursor was moved into a pinned batch, which is then the mark's unit.
+// MarkOf returns the mark for the steps of a unit. The problem is [ClaimLost] if the handler has lost the unit, and [Missing] if
+// [Delivery.PrepareOp] must be executed first. It is [Overlap] if the cursor was moved into a pinned batch, which is then the mark's unit.
 // choice is as for [Workers.Finished].
-func (d *Delivery) Mark(r *Replica, choice uint64) (StepMark, Problem) {
+func MarkOf(r *Replica, d *Delivery, choice uint64) (StepMark, Problem) {
 	m := StepMark{Unit: d.Unit, Batch: d.IsBatch(), Created: max(r.createdAt, 0), Time: max(r.applied.Time, 0), History: r.history.Number()}
 	switch {
-	case !d.isHeld(r):
+	case !isHeld(r, d):
 		return m, ClaimLost
 	case d.IsBatch():
 		c, _ := r.Log().Cursor(d.Cursor.Name)
@@ -82,7 +82,7 @@ func (d *Delivery) Mark(r *Replica, choice uint64) (StepMark, Problem) {
 }
 
 // isHeld reports whether no other handler has received the unit since.
-func (d *Delivery) isHeld(r *Replica) bool {
+func isHeld(r *Replica, d *Delivery) bool {
 	switch {
 	case d.History != 0 && d.History != r.history.Number():
 		return false

@@ -218,7 +218,7 @@ func TestPinnedBatches(t *testing.T) {
 		res := l.do(d.PrepareOp())
 		l.restore()
 		grant := l.do(acquire)
-		_, problem := d.Mark(l.replicas[1], 0)
+		_, problem := MarkOf(l.replicas[1], &d, 0)
 		if res.Problem != c.problem || grant.PinnedBatches() != c.want || (problem == None) != (c.problem == None) {
 			t.Errorf("%+v: got the problems %d and %d, and %v", c, res.Problem, problem, grant.PinnedBatches())
 		}
