@@ -143,12 +143,14 @@ type options struct {
 	created        *access // set by CreatedWith; nil selects key and validators
 	codec          any     // a codec.Codec[C], or nil
 	merge          core.MergePolicy
-	resolve        any           // a func(Divergence[C]) []C, or nil
-	mayMerge       func() bool   // see groupaccess.WithMergeGuard
-	forkAfter      time.Duration // set by AvailabilityFirst; zero means consistency first
-	waitForUpgrade bool          // set by WaitForUpgrade
-	leaseError     time.Duration // set by WithLeaseReads; zero disables lease reads
-	start          *Source       // set by StartFrom; nil starts with an empty state
+	resolve        any         // a func(Divergence[C]) []C, or nil
+	mayMerge       func() bool // see groupaccess.WithMergeGuard
+
+	deleted        func(wire.HistoryID) bool // see groupaccess.WithDeletedHistories
+	forkAfter      time.Duration             // set by AvailabilityFirst; zero means consistency first
+	waitForUpgrade bool                      // set by WaitForUpgrade
+	leaseError     time.Duration             // set by WithLeaseReads; zero disables lease reads
+	start          *Source                   // set by StartFrom; nil starts with an empty state
 
 	shared          core.Parts // shared settings that were set explicitly
 	local           []string   // names of the member-local options that were passed

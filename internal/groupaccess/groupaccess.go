@@ -38,6 +38,15 @@ func WithMergeGuard[O ~func(P) error, P interface{ SetMergeGuard(func() bool) }]
 	}
 }
 
+// WithDeletedHistories returns an option that makes the members of a deleted history discard it instead of merging it. deleted
+// receives the name of a history as in the status of a group, and must not block. O and P are as for [Of].
+func WithDeletedHistories[O ~func(P) error, P interface{ SetDeletedHistories(func(string) bool) }](deleted func(string) bool) O {
+	return func(options P) error {
+		options.SetDeletedHistories(deleted)
+		return nil
+	}
+}
+
 // Accepts reports whether two handles on one node may share a replica: they must have the same validators, and a secret
 // in common.
 func (a *Access) Accepts(other *Access) bool {

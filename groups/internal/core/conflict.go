@@ -122,7 +122,23 @@ func (c *conflictDetector) blocks(h *wire.Hello) bool {
 func (c *conflictDetector) vetoed() bool { return c.cfg.MayMerge != nil && !c.cfg.MayMerge() }
 
 // mayAbsorb reports whether this history may absorb a peer's history.
-func (c *conflictDetector) mayAbsorb(h *wire.Hello) bool { return !c.blocks(h) && !c.vetoed() }
+func (c *conflictDetector) mayAbsorb(h *wire.Hello) bool {
+	return !c.blocks(h) && !c.vetoed() && !c.isDeleted(h)
+}
+
+// isDeleted reports whether a peer has only deleted data, which a merge would bring back; see [Config.Deleted]. Histories
+// that are protected or in conflict are left to the operator.
+func (c *conflictDetector) isDeleted(h *wire.Hello) bool {
+	descends := func(g wire.HistoryID, parents []wire.Parent) bool {
+		return c.cfg.Deleted(g) || slices.ContainsFunc(parents, func(p wire.Parent) bool {
+			return p.Reason != wire.Restored && c.cfg.Deleted(p.HistoryID)
+		})
+	}
+	if c.cfg.Deleted == nil || c.peerProtected(h) || c.conflictsWith(h) {
+		return false
+	}
+	return descends(h.HistoryID, h.Parents) && !descends(c.historyID, c.ancestry.Parents)
+}
 
 // mayMergeInto reports whether this history may merge into a peer's history. During a conflict it does not merge into
 // an unrelated third history either, because the other side of the conflict could do the same.

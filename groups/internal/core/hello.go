@@ -239,7 +239,10 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 		}
 		h.learnCommitted(m)
 		h.clock.ObservePeer(h.clocks.Monotonic, m.Time, 0)
-	case !m.HistoryID.IsZero():
+	case !h.hasEnded(m.HistoryID) && h.r.conflicts.isDeleted(m):
+		h.r.recordEnded(wire.Gone{From: m.HistoryID, Into: h.historyID, Surfaced: true})
+		h.announce()
+	default:
 		h.r.merger.onRivalSeen()
 	}
 }

@@ -278,7 +278,9 @@ func TestPartitionedProgramDoesNotRestoreData(t *testing.T) {
 		must(c.stores[0].Delete(c.ctx, prices))(t)
 		c.WaitFor("the removal", func() bool { return len(c.groups(0)) == 1 })
 		must(c.stores[1].Create(c.ctx, prices, Config{}))(t)
-		c.put(0, "prices", "new")
+		for range 10 { // the longer history would absorb the program's commands
+			c.put(0, "prices", "new")
+		}
 		c.Heal()
 		c.WaitFor("the program", func() bool { return m.Has("new") })
 		time.Sleep(10 * time.Second) // long enough for a merge

@@ -54,6 +54,20 @@ func (w *worker) recordPrograms(ctx context.Context) error {
 	return err
 }
 
+// recordDeletedHistory records the history of a collection that is about to be removed. A program with a replica in memory may
+// have been partitioned since before the deletion.
+func (w *worker) recordDeletedHistory(ctx context.Context, epoch uint64) error {
+	_, err := w.records.Put(ctx, historyPrefix+w.replica.Status().Group.History, record{Epoch: epoch}, collections.TTL(tombstoneTTL))
+	return err
+}
+
+// isDeletedHistory reports whether a history belongs to an earlier epoch of the collection.
+func (w *worker) isDeletedHistory(history string) bool {
+	deleted, ok := w.records.Get(historyPrefix + history)
+	current, _ := w.records.Get(w.key.mapKey())
+	return ok && deleted.Epoch < current.Epoch
+}
+
 // ForgetPrograms lets the storage nodes remove a deleted collection although a program has stored it. If a program still has
 // it in its store, the old data can return. ForgetPrograms returns false if the nodes were not keeping the collection for
 // that reason. It has no effect on a collection that is not deleted.

@@ -227,7 +227,7 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 	}
 	meta := w.records.Status().Group
 	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(max(s.opts.Members, meta.Voters, 1)),
-		collections.WithGroup(groupaccess.WithMergeGuard[groups.Option](w.mayMerge)))
+		collections.WithGroup(groupaccess.WithMergeGuard[groups.Option](w.mayMerge), groupaccess.WithDeletedHistories[groups.Option](w.isDeletedHistory)))
 	staged := isStaged(w.records, w.key, r)
 	if staged {
 		opts = append(opts, collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: stagedBootstrapDelay})))
@@ -342,6 +342,11 @@ func (w *worker) finish(ctx context.Context, done *record, values string) error 
 	}
 	if next == done.State && done.Applied == done.Revision {
 		return nil
+	}
+	if next == stateRemoved {
+		if err := w.recordDeletedHistory(ctx, done.Epoch); err != nil {
+			return err
+		}
 	}
 	_, err := update(ctx, w.records, w.key, func(r *record) error {
 		if r.Revision != done.Revision || r.State == stateRemoved || r.Applied == r.Revision && r.State == next {
