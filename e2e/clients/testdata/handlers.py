@@ -116,6 +116,7 @@ def outcomes() -> None:
         "generatorexit": lambda: throw(GeneratorExit()),
         "responseerror": lambda: throw(ResponseError()),
         "finite number": lambda: throw(mosaik.Snooze(float("inf"))),
+        "too large": lambda: throw(mosaik.Snooze(1e30)),
         "no such user": lambda: throw(mosaik.PermanentError("no such user")),
         "without running it": lambda: generator(1),
         "cannot encode": lambda: Unreadable(a=1),
@@ -181,6 +182,29 @@ def lifecycle() -> None:
     queue.run_pool(id, processes=1, grace_period=600, stop=finished(queue), on_child_exit=lambda: time.sleep(600))
 
 
+def executors() -> None:
+    """A child does not wait for the executor threads of its parent."""
+    queue = new_queue("executors", "a")
+    with open("buffered", "a") as file, concurrent.futures.ThreadPoolExecutor(1) as threads:
+        threads.submit(queue.run_pool, lambda job: file.write(job.key), processes=1, stop=finished(queue)).result()
+    equal(Path("buffered").read_text(), "a")
+
+    state = SimpleNamespace(single_thread_executor=concurrent.futures.ThreadPoolExecutor(1))
+    state.single_thread_executor.submit(int).result()
+    libraries: dict[str, Any] = {
+        "django.conf": SimpleNamespace(settings=SimpleNamespace(configured=True)),
+        "django.db": SimpleNamespace(connections=SimpleNamespace(all=list), close_old_connections=int),
+        "asgiref.sync": SimpleNamespace(
+            SyncToAsync=state,
+            sync_to_async=lambda f: lambda: asyncio.wrap_future(state.single_thread_executor.submit(f)),
+        ),
+    }
+    sys.modules.update(libraries)
+    queue.push("", key="b")
+    asyncio.run(mosaik.connect_async().queue(queue.name).run_pool(Sender(), processes=1, stop=finished(queue)))
+    equal(queue.result("b"), "b")
+
+
 def descendants() -> None:
     """The end of a child kills its daemon, but not the daemon of another child."""
 
@@ -225,8 +249,23 @@ def late() -> None:
         queue.run_pool(handle, workers=workers, timeout=0.1, stop=finished(queue))
         equal(queue.result("a"), want)
 
-    with concurrent.futures.ThreadPoolExecutor(3) as threads:
+    def reuse_result() -> None:
+        queue, shared = new_queue("late-shared", "a", attempts=100), {}
+
+        def handle(job: mosaik.Job) -> object:
+            if job.key == "a":
+                queue.push("b", key="b", priority=1)  # It runs before the next attempt.
+                wait_until(lambda: queue.status("a").get("last_error"))
+            shared["key"] = job.key
+            return shared
+
+        queue.run_pool(handle, timeout=0.1, stop=finished(queue))
+        equal(queue.result("a"), {"key": "a"})
+
+    with concurrent.futures.ThreadPoolExecutor(4) as threads:
+        reused = threads.submit(reuse_result)
         list(threads.map(run, ("next", "running", "replaced"), (1, 2, 1), ("a", "a", "new")))
+        reused.result()
 
 
 def silence() -> None:

@@ -127,12 +127,7 @@ class AsyncJob:
         """Report an exception of the job's handler. None or an interruption releases the job without an attempt."""
         try:
             if isinstance(error, Snooze):
-                try:
-                    await self.snooze(error.delay)
-                except (AttributeError, TypeError, ValueError, OverflowError):
-                    invalid = TypeError(f"the delay of {error!r} is not a finite number of seconds")
-                    log_failure("attempt %d of job %s failed", invalid, self.attempt, self.key)
-                    await self.fail(invalid.with_traceback(error.__traceback__))
+                await self._report_snooze(error)
             elif error is not None and is_permanent(error):
                 log_failure("job %s failed permanently: %s", error, self.key, error)
                 await self.fail(error, permanent=True)
@@ -144,6 +139,17 @@ class AsyncJob:
                 await self.snooze(0)
         except Error as e:  # The lease will expire, and the handler's exception is more important.
             logger.warning("cannot release job %s: %s", self.key, e)
+
+    async def _report_snooze(self, snooze: Snooze) -> None:
+        """Postpone the job, or fail the attempt if the delay is invalid."""
+        try:
+            await self.snooze(snooze.delay)
+        except (Error, AttributeError, TypeError, ValueError, OverflowError) as e:
+            if isinstance(e, Error) and e.code != "invalid_argument":
+                raise
+            invalid = TypeError(f"the delay of {snooze!r} is too large or is not a finite number of seconds")
+            log_failure("attempt %d of job %s failed", invalid, self.attempt, self.key)
+            await self.fail(invalid.with_traceback(snooze.__traceback__))
 
     async def __aenter__(self) -> AsyncJob:
         if not self._claim.stopped.is_set():

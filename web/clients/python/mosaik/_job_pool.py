@@ -6,6 +6,7 @@ import collections
 import contextlib
 import copy
 import dataclasses
+import json
 import math
 import os
 import sys
@@ -17,6 +18,7 @@ from typing import Callable
 from ._batches import JobBatcher
 from ._callables import check_callable
 from ._claimed_job import AsyncJob, JobClaimer
+from ._encoding import encoded
 from ._errors import PermanentError, Snooze, logger
 from ._handlers import call_handler, complete_job, report_failure
 from ._pool import PollLimit, Pool, StopEvent, check_count, handler_flag
@@ -163,6 +165,8 @@ class JobPool:
 
     async def _accept_late(self, job: AsyncJob, value: object) -> None:
         """Accept the success of an abandoned handler. Its claim has ended, so this needs the claim of a retry."""
+        with contextlib.suppress(Exception):  # The completion reports a value that is not JSON.
+            value = json.loads(encoded(value)) if job.keeps_result else None  # Another job may change the original.
         logger.warning("attempt %d of job %s succeeded after the pool had reported its timeout", job.attempt, job.key)
         self._late_results.append((job, value))
         for retry in [running.job for running in list(self._running)]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import concurrent.futures.thread
 import contextlib
 import gc
 import io
@@ -39,8 +40,9 @@ async def close_old_async_connections() -> None:
 
 
 def detach_from_parent() -> None:
-    """Make a forked child forget the exit handlers and the Django connections of its parent."""
+    """Make a forked child forget the exit handlers, the threads and the Django connections of its parent."""
     atexit._clear()  # They may remove files that the parent still uses.
+    _forget_executor_threads()
     if not (db := _django_db()):
         return
     for wrapper in db.connections.all():
@@ -54,6 +56,16 @@ def detach_from_parent() -> None:
         pools.clear()
     if cache := sys.modules.get("django.core.cache"):
         cache.close_caches()
+
+
+def _forget_executor_threads() -> None:
+    # In CPython 3.11, a child that was forked in an executor's thread tries to join that thread at its exit.
+    concurrent.futures.thread._threads_queues.clear()  # type: ignore[attr-defined]
+    if sync := sys.modules.get("asgiref.sync"):  # sync_to_async would wait forever for a thread of the parent.
+        with contextlib.suppress(AttributeError):  # The attributes are not documented.
+            sync.SyncToAsync.single_thread_executor = concurrent.futures.ThreadPoolExecutor(1)
+            sync.SyncToAsync.context_to_thread_executor.clear()
+            sync.AsyncToSync.executors = sync.Local()
 
 
 def flush_buffers() -> None:
