@@ -37,6 +37,7 @@ const anywhere = {
     },
     /^Error: two lines\n +at \S*sendMail[^]*\ncaused by RangeError: inner\n/,
   ],
+  aggregate: [() => Promise.any([Promise.reject(new RangeError("inner"))]), /\ncaused by RangeError: inner/],
   large: [() => raise(new Error("€".repeat(1025))), /^Error: €+\n +at /],
   generator: [generator, /returned a generator/],
   bare: [() => raise(Object.create(null)), /without a string form/],

@@ -205,6 +205,21 @@ def executors() -> None:
     equal(queue.result("b"), "b")
 
 
+def library() -> None:
+    """The frames of a library do not displace the application's frame."""
+    module: dict[str, Any] = {}
+    exec(compile("def query(n): return query(n - 1) if n else 1 / 0", "/site-packages/orm.py", "exec"), module)
+    queue = new_queue("library", "a")
+
+    def save_order(job: mosaik.Job) -> None:
+        module["query"](50)
+
+    stop: Any = SimpleNamespace(is_set=lambda: queue.status("a")["state"] == "failed")
+    queue.run_pool(save_order, stop=stop)
+    error = queue.status("a")["last_error"]
+    assert "in save_order" in error and error.endswith("in query"), error
+
+
 def descendants() -> None:
     """The end of a child kills its daemon, but not the daemon of another child."""
 

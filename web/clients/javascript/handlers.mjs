@@ -34,17 +34,18 @@ export function failureText(error) {
   const encode = (/** @type {string} */ text) => new TextEncoder().encode(text);
   const truncate = (/** @type {string} */ text, /** @type {number} */ bytes) =>
     new TextDecoder().decode(encode(text).subarray(0, bytes), { stream: true }); // It omits a partial character.
+  const causeOf = (/** @type {any} */ e) => e?.cause ?? (e instanceof AggregateError ? e.errors[0] : undefined);
   const lines = [];
   try {
     if (typeof error?._failureText === "string") return truncate(error._failureText, maxBytes); // from a child process
-    for (let e = error, depth = 0; depth === 0 || (e && depth <= maxCauses); e = e?.cause, depth++) {
+    for (let e = error, depth = 0; depth === 0 || (e && depth <= maxCauses); e = causeOf(e), depth++) {
       const text = String(e) === "[object Object]" ? String(e.message ?? JSON.stringify(e)) : String(e);
       lines.push((depth > 0 ? "caused by " : "") + text.slice(0, maxBytes).replace(/\s*[\r\n]\s*/g, " "));
       const frames = String(e?.stack)
         .replace(text, "")
         .split("\n")
         .filter((line) => /^\s+at |^[^@]*@.*:\d+$/.test(line) && !/node:internal|\[eval\]/.test(line));
-      lines.push(...frames.slice(0, e?.cause ? framesBeforeCause : undefined));
+      lines.push(...frames.slice(0, causeOf(e) ? framesBeforeCause : undefined));
     }
   } catch {
     // A getter or a conversion has thrown. The lines so far are still useful.

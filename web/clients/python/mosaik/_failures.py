@@ -23,17 +23,24 @@ def worker_header() -> dict[str, str]:
 
 
 def failure_message(error: object) -> str:
-    """Return a summary line, followed by as many of the innermost frames of an exception as a queue keeps."""
+    """Return a summary line, the application's last frame, and as many of the innermost frames as a queue keeps."""
     if not isinstance(error, BaseException):
         return _truncated(str(error), _MAX_FAILURE_SIZE)
     summary, trace = _summary(error), ""
     room = _MAX_FAILURE_SIZE - min(len(summary.encode()), _MAX_FAILURE_SIZE // 2)
-    for entry in reversed(_trace_entries(error, _MAX_CAUSES)):
-        longer = "\n" + _truncated(entry, _MAX_TRACE_ENTRY) + trace
+    entries = ["\n" + _truncated(entry, _MAX_TRACE_ENTRY) for entry in _trace_entries(error, _MAX_CAUSES)]
+    own = max((i for i, entry in enumerate(entries) if _is_application_frame(entry)), default=0)
+    for start in range(len(entries), -1, -1):
+        longer = "".join(entries[own : min(own + 1, start)] + entries[start:])
         if len(longer.encode()) > room:
             break
         trace = longer
     return _truncated(summary, _MAX_FAILURE_SIZE - len(trace.encode())) + trace
+
+
+def _is_application_frame(entry: str) -> bool:
+    match = re.match(r'\s*File "([^"]*)', entry)
+    return bool(match and "-packages" not in match[1] and not match[1].startswith(("<", os.path.dirname(os.__file__))))
 
 
 def _trace_entries(error: BaseException, causes: int) -> list[str]:
