@@ -59,7 +59,8 @@ func TestBlockedScheduleIsReported(t *testing.T) {
 		checkNoError(t, q.SetSchedule(ctx, collections.ScheduleSpec{Name: "s", Every: time.Minute}, intSpec{}))
 		time.Sleep(190 * time.Second)
 		expect(t, "1 1 0")(reported())
-		expect(t, "true")(strings.Contains(must(q.Schedules(ctx))[0].Error, "no room"))
+		listed := must(q.Schedules(ctx))[0]
+		expect(t, "true true")(listed.Error == "", listed.Next.Before(time.Now()))
 		must(q.Purge(ctx, collections.JobReady))
 		time.Sleep(3 * time.Second)
 		expect(t, "0 0 1")(reported())
@@ -114,7 +115,7 @@ func TestPanicKeepsTraceback(t *testing.T) {
 		})
 		s, _ := q.Wait(ctx, "a")
 		_, traceback, _ := strings.Cut(s.LastError, "\n")
-		if len(s.LastError) > 1024 || !strings.HasPrefix(traceback, "collections_test.panicAtDepth\n") || !strings.Contains(traceback, "jobloss_test.go:") {
+		if len(s.LastError) > 1024 || !strings.HasPrefix(traceback, "    at collections_test.panicAtDepth (") || !strings.Contains(traceback, "jobloss_test.go:") {
 			t.Errorf("the last error is %q", s.LastError)
 		}
 	})

@@ -96,10 +96,9 @@ type ScheduleInfo struct {
 	Job    JobSpec[JSON, JSON, JSON]
 	Paused bool
 	// Last is the latest tick that was enqueued, or zero. Next is the tick after it. Next is in the past while the queue has no
-	// room for the job, and zero if the schedule is paused or its ticks cannot be computed.
+	// room for the job, and zero if the schedule is paused or has an Error.
 	Last, Next time.Time
-	// Error is why the member that was asked cannot compute or enqueue the ticks, such as an unknown time zone or a full
-	// queue. It is usually empty.
+	// Error is why the member that was asked cannot compute the ticks, such as an unknown time zone. It is usually empty.
 	Error string
 }
 

@@ -210,7 +210,7 @@ type JobSummary struct {
 	ResultsDropped uint64 `json:"results_dropped,omitempty"`
 	// BlockedSchedules is the number of stored schedules whose due tick the node cannot enqueue.
 	BlockedSchedules int `json:"blocked_schedules,omitempty"`
-	// LastError is the error of the latest failed attempt. In a [Node], it is the first line, in at most 256 bytes.
+	// LastError is the error of the latest failed attempt. In a [Node], it is one line of at most 256 bytes, without the traceback.
 	LastError string `json:"last_error,omitempty"`
 	// LastErrorAt is the time of that attempt, on the group's clock.
 	LastErrorAt time.Time `json:"last_error_at,omitzero"`

@@ -83,7 +83,7 @@ func workerMain() {
 	defer stop()
 	_ = q.RunPool(ctx, collections.Pool{Workers: 1}, func(context.Context, *collections.Job[int, string, string]) error {
 		stop()
-		return errors.New("no route\r\x1b[2Jto host\ntraceback")
+		return errors.New("no route\n\x1b[2Jto host")
 	})
 }
 
@@ -109,7 +109,7 @@ func logWorkerMain() {
 	for range n {
 		job, err := workers.Take(ctx, time.Minute)
 		check(err)
-		check(job.Fail(ctx, errors.New("no route\r\x1b[2Jto host\ntraceback")))
+		check(job.Fail(ctx, errors.New("no route\n\x1b[2Jto host")))
 	}
 }
 

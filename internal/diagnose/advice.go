@@ -359,7 +359,7 @@ var advice = map[status.Code]Advice{
 		Action: `Read their errors with "mosaik queue jobs --state failed" or "mosaik log failed". Fix the cause, and then retry or purge them.`,
 	},
 	status.CodeScheduleBlocked: {
-		Action: `Read the reason with "mosaik queue schedules". Start workers, remove jobs, or raise the queue's bound or quota.`,
+		Action: `In "mosaik queue schedules", their next tick is in the past. Start workers, remove jobs, or raise the queue's bound or quota.`,
 	},
 	status.CodeResultsDropped: {
 		Action: `Return smaller results, keep them for a shorter time, or raise the limit with "mosaik queue policy --max-result-bytes".`,

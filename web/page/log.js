@@ -5,7 +5,7 @@ import { h } from "./dom.js";
 import { count, exactTime, number, size, span } from "./format.js";
 import { emptyState, facts, mark, panel, table } from "./parts.js";
 import { checkPosition, parsePosition, positionHint } from "./position.js";
-import { actionsColumn, alert, button, expandableTable, inFull, outcome, pages, preview, timestamp } from "./rows.js";
+import { actionsColumn, alert, button, errorPreview, expandableTable, inFull, outcome, pages, preview, timestamp } from "./rows.js";
 
 /** @import {Consumer, DeadLetter, Info, Item, LogClient} from "./log-client.js" */
 
@@ -106,7 +106,7 @@ function deadLettersPanel(s) {
 			},
 			columns: [
 				{ title: "Value", class: "fill wide", cell: valueOf },
-				{ title: "Last error", class: "fill", cell: (f) => preview(f.last_error?.trim().split("\n")[0]) },
+				{ title: "Last error", class: "fill", cell: (f) => errorPreview(f.last_error ?? "") },
 				{ title: "Attempts", class: "num wide", cell: (f) => number(f.attempts) },
 				{ title: "Failed", class: "num wide", cell: (f) => timestamp(f.failed_at) },
 				s.writable && actionsColumn((f) => button("Retry", () => s.retry(list.group, f.offset), { "aria-label": `Retry ${f.offset}` })),

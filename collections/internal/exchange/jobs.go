@@ -158,7 +158,7 @@ type ReadSchedules struct {
 // ListedSchedule is a stored schedule with what the member has computed for it.
 type ListedSchedule struct {
 	replica.StoredSchedule
-	// Next is the first tick that is not enqueued, or zero. Problem is why the member cannot compute or enqueue it.
+	// Next is the first tick that is not enqueued, or zero. Problem is why the member cannot compute it.
 	Next    int64
 	Problem string
 }

@@ -224,14 +224,14 @@ type panicError struct {
 func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }
 
 // handlerTraceback returns the innermost calls of a panicking handler, each after a newline. The deferred function of callHandler
-// must call it directly.
+// must call it directly. [names.ErrorLine] recognizes the format.
 func handlerTraceback() string {
 	var callers [32]uintptr
 	var out strings.Builder
 	frames := runtime.CallersFrames(callers[:runtime.Callers(3, callers[:])])
 	for f, more := frames.Next(); more; f, more = frames.Next() { // the last frame belongs to the runtime
 		if !strings.HasPrefix(f.Function, "runtime.") {
-			fmt.Fprintf(&out, "\n%s\n\t%s:%d", path.Base(f.Function), f.File, f.Line)
+			fmt.Fprintf(&out, "\n    at %s (%s:%d)", path.Base(f.Function), f.File, f.Line)
 		}
 	}
 	return out.String()

@@ -49,7 +49,7 @@ func TestNodeStatusSummarizesJobs(t *testing.T) {
 		poolCtx, stop := context.WithCancel(ctx)
 		_ = q.RunPool(poolCtx, collections.Pool{}, func(context.Context, *collections.Job[int, string, string]) error {
 			stop()
-			return errors.New("line 1\t" + strings.Repeat("x", 500))
+			return errors.New("line 1\n" + strings.Repeat("x", 500))
 		})
 		for _, key := range []string{"a", "b", "c"} {
 			check(q.Push(ctx, 1, key, ""))

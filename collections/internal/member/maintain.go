@@ -123,7 +123,7 @@ func (x *maintainer) step() bool {
 		next, hasSchedules = m.data.NextCleanup(), m.data.HasSchedules()
 	})
 	if !hasSchedules {
-		c.instance.metrics.blockedSchedules.Store(nil)
+		c.instance.metrics.blockedSchedules.Store(0)
 	}
 	if rejection != "" {
 		x.logger.Warn("a program with incompatible types cannot use the collection", "refused", rejection)
@@ -192,8 +192,8 @@ type knownSchedule struct {
 	// retryAt is the group's time before which a queue without room is not tried again. It is zero unless the latest attempt
 	// has found no room.
 	retryAt int64
-	// blocked is the error of that attempt. It is empty if the schedule has advanced since.
-	blocked string
+	// blocked is set from that attempt until the schedule advances.
+	blocked bool
 	// warnedOfKey is set once the member has logged that another schedule has the same unique key.
 	warnedOfKey bool
 }
@@ -226,13 +226,13 @@ func (t *scheduleTicker) enqueueDue(ctx context.Context) time.Duration {
 	return wait
 }
 
-// reportProblems publishes the blocked schedules, and logs the schedules that share a unique key.
+// reportProblems counts the blocked schedules, and logs the schedules that share a unique key.
 func (t *scheduleTicker) reportProblems(stored []replica.StoredSchedule) {
-	blocked, owners := make(map[string]string), make(map[string]string)
+	blocked, owners := int64(0), make(map[string]string)
 	for _, s := range stored {
 		k := t.known[s.Name]
-		if k.blocked != "" && !s.Paused {
-			blocked[s.Name] = k.blocked
+		if k.blocked && !s.Paused {
+			blocked++
 		}
 		if !s.Unique || s.Paused {
 			continue
@@ -243,7 +243,7 @@ func (t *scheduleTicker) reportProblems(stored []replica.StoredSchedule) {
 		}
 		owners[s.Key] = s.Name
 	}
-	t.coll.instance.metrics.blockedSchedules.Store(&blocked)
+	t.coll.instance.metrics.blockedSchedules.Store(blocked)
 }
 
 // refresh updates what is known about a schedule. k is nil if the schedule is new.
@@ -261,7 +261,7 @@ func (t *scheduleTicker) refresh(k *knownSchedule, s *replica.StoredSchedule) *k
 			t.logger.Warn("another member has different time zone rules; update the time zone databases and restart the nodes", "schedule", s.Name, "time_zone", s.TimeZone)
 		}
 		k.after, k.next = s.After, schedule.NextTick(k.ticks, pending)
-		k.blocked = ""
+		k.blocked = false
 	}
 	return k
 }
@@ -282,7 +282,7 @@ func (t *scheduleTicker) enqueueTicks(ctx context.Context, schema *replica.Schem
 			if k.retryAt == 0 {
 				t.logger.Warn("cannot enqueue the job of a schedule; retrying", "schedule", s.Name, "err", err)
 			}
-			k.retryAt, k.blocked = now+int64(engine.PollInterval), "cannot enqueue the job: "+err.Error()
+			k.retryAt, k.blocked = now+int64(engine.PollInterval), true
 			return engine.PollInterval
 		case res.Problem != replica.None: // another member was faster, the schedule has changed, or the tick is not yet due
 			return schedule.TickRetryDelay

@@ -27,16 +27,8 @@ type instanceMetrics struct {
 	// log is the same for a log.
 	log atomic.Pointer[status.LogSummary]
 
-	blockedSchedules atomic.Pointer[map[string]string] // see blocked
+	blockedSchedules atomic.Int64 // stored schedules whose due tick this node cannot enqueue
 	scheduleSkips    metric.Number
-}
-
-// blocked returns the error of each schedule whose due tick this node cannot enqueue, by name. The map is immutable.
-func (m *instanceMetrics) blocked() map[string]string {
-	if p := m.blockedSchedules.Load(); p != nil {
-		return *p
-	}
-	return nil
 }
 
 // scrapeTimeout limits how long a scrape waits for the state machine of a queue, which may be busy.
@@ -112,7 +104,7 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 			out <- prometheus.MustNewConstMetric(failedAttempts, prometheus.CounterValue, float64(stats.FailedAttempts), key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(droppedLetters, prometheus.CounterValue, float64(stats.Dropped), key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(droppedResults, prometheus.CounterValue, float64(stats.ResultsDropped), key.Name, key.ID)
-			out <- prometheus.MustNewConstMetric(blocked, prometheus.GaugeValue, float64(len(all[0].metrics.blocked())), key.Name, key.ID)
+			out <- prometheus.MustNewConstMetric(blocked, prometheus.GaugeValue, float64(all[0].metrics.blockedSchedules.Load()), key.Name, key.ID)
 			show(skips, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.metrics.scheduleSkips })
 			for state, n := range []int{replica.JobReady: stats.Ready, replica.JobDelayed: stats.Delayed, replica.JobTaken: stats.Taken, replica.JobFailed: stats.Failed} {
 				out <- prometheus.MustNewConstMetric(jobs, prometheus.GaugeValue, float64(n), key.Name, key.ID, exchange.JobStateName(replica.JobState(state)))

@@ -240,7 +240,6 @@ func serveSchedules(ctx context.Context, m *member, x *exchange.ReadSchedules) e
 			listed.Problem = err.Error()
 		case !s.Paused:
 			listed.Next = schedule.NextTick(ticks, schedule.PendingAfter(ticks, &s))
-			listed.Problem = m.instance.metrics.blocked()[s.Name]
 		}
 	}
 	return err

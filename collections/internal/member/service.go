@@ -146,8 +146,8 @@ func (i *instance) jobSummary(timeout time.Duration) status.JobSummary {
 		i.metrics.jobs.Store(&status.JobSummary{
 			Managed: s.Managed, Paused: s.Paused, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
 			OldestReady: float64(s.OldestReady.Milliseconds()), Completed: s.Completed, FailedAttempts: s.FailedAttempts, Dropped: s.Dropped,
-			ResultsDropped: s.ResultsDropped, BlockedSchedules: len(i.metrics.blocked()),
-			LastError: names.FirstLine(s.LastError, maxStatusError), LastErrorAt: s.LastErrorAt,
+			ResultsDropped: s.ResultsDropped, BlockedSchedules: int(i.metrics.blockedSchedules.Load()),
+			LastError: names.ErrorLine(s.LastError, maxStatusError), LastErrorAt: s.LastErrorAt,
 		})
 	}
 	if latest := i.metrics.jobs.Load(); latest != nil {

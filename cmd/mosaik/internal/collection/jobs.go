@@ -70,7 +70,7 @@ func jobTable(jobs iter.Seq[jobInfo], managed bool, now time.Time) string {
 		}
 		row := []string{string(j.Entry.Priority), string(j.Entry.Key), j.State.String(), strconv.Itoa(j.Attempts), j.Worker, until}
 		if managed {
-			row = append(row, humanize.Duration(now.Sub(j.Enqueued)), names.FirstLine(j.LastError, maxErrorWidth))
+			row = append(row, humanize.Duration(now.Sub(j.Enqueued)), names.ErrorLine(j.LastError, maxErrorWidth))
 		}
 		t.Row(row...)
 	}
@@ -149,7 +149,7 @@ func summaryTable(s collections.JobStats) string {
 		t.Row("failed attempts", humanize.Number(s.FailedAttempts))
 	}
 	if !s.LastErrorAt.IsZero() {
-		t.Row("last error", humanize.Timestamp(s.LastErrorAt)+": "+names.FirstLine(s.LastError, maxErrorWidth))
+		t.Row("last error", humanize.Timestamp(s.LastErrorAt)+": "+names.ErrorLine(s.LastError, maxErrorWidth))
 	}
 	return t.String()
 }

@@ -211,7 +211,7 @@ func FailedItems(ctx context.Context, c Config, group string, asJSON bool) error
 			if err != nil {
 				return cmp.Or(out.Flush(), err)
 			}
-			t.Row(strconv.FormatUint(l.Offset, 10), strconv.Itoa(l.Attempts), names.Line(l.Worker, maxErrorWidth), humanize.Timestamp(l.FailedAt), names.FirstLine(l.LastError, maxErrorWidth))
+			t.Row(strconv.FormatUint(l.Offset, 10), strconv.Itoa(l.Attempts), names.Line(l.Worker, maxErrorWidth), humanize.Timestamp(l.FailedAt), names.ErrorLine(l.LastError, maxErrorWidth))
 		}
 		if !asJSON {
 			_, _ = out.WriteString(t.String()) // Flush returns the error.
