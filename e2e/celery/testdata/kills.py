@@ -7,8 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from celery import chord, signals
+from kombu.exceptions import OperationalError
 from shop import LEASE, app, block_victim, echo, multiply, run_until
-from support import LONG, TIMEOUT, ask, equal, log, messages, records, start_worker, stop, wait_for
+from support import LONG, TIMEOUT, ask, equal, log, messages, raises, records, start_worker, stop, wait_for
 
 POOLS = ("prefork", "threads")
 MAX_BACKLOG = 30  # more than the victims prefetch
@@ -100,3 +101,7 @@ replies = app.control.ping(limit=len(POOLS), timeout=TIMEOUT)
 equal({name for reply in replies for name in reply}, {pool + "@test" for pool in POOLS})
 stop(*survivors)
 check_journal()
+if LONG:  # The error is the response of the remaining node, whichever node was tried last.
+    ask("kill 0")
+    ask("kill 1")
+    raises(OperationalError, "quorum", echo.apply_async, [1], queue="new", retry=False)

@@ -398,6 +398,8 @@ class Attempts:
         """Schedule another attempt after a temporary failure."""
         if self._final and self._error:
             return
+        if not error.status and self._error and self._error.status == 503:
+            error = self._error  # The response names the cause of the outage, unlike a server that is down.
         self._error = error
         self._final = self._final or self._delivery is Delivery.ONCE
         if self._pinned and not self._may_be_applied():
