@@ -32,7 +32,9 @@ func TestCelery(t *testing.T) {
 	})
 	t.Run("adapter", func(t *testing.T) {
 		t.Parallel()
-		startCluster(t, bin, 1).run("adapter.py")
+		c := startCluster(t, bin, 1)
+		c.env = append(c.env, "TOKEN_OF_QUEUE_A="+c.mosaik("token", "issue", "key", "--scope", "write:celery.a", "--for", "1h"))
+		c.run("adapter.py")
 	})
 	for _, pool := range []string{"prefork", "threads"} {
 		t.Run(pool, func(t *testing.T) {

@@ -38,6 +38,7 @@ func startCluster(t *testing.T, bin string, nodes int) *cluster {
 	c := &cluster{t: t, bin: bin, dir: t.TempDir(), nodes: make([]*proctest.Process, nodes)}
 	c.env = append(os.Environ(), "MOSAIK_REGISTRY="+filepath.Join(c.dir, "registry"), "MOSAIK_REACH=host",
 		"MOSAIK_WEB_TOKEN=the-token-of-the-celery-test", "GOMAXPROCS=2")
+	c.mosaik("token", "keygen", "key")
 	for i := range nodes {
 		// On 127.0.0.1, an outgoing connection could take the port while the node is down.
 		c.addresses = append(c.addresses, fmt.Sprintf("127.0.0.%d:0", 2+i))
@@ -48,9 +49,18 @@ func startCluster(t *testing.T, bin string, nodes int) *cluster {
 	return c
 }
 
+// mosaik runs the command in the cluster's directory, and returns its standard output.
+func (c *cluster) mosaik(args ...string) string {
+	cmd := exec.CommandContext(c.t.Context(), filepath.Join(c.bin, "mosaik"), args...)
+	cmd.Dir, cmd.Env = c.dir, c.env
+	output, err := cmd.Output()
+	check(c.t, err)
+	return strings.TrimSpace(string(output))
+}
+
 func (c *cluster) startNode(i int) {
 	cmd := exec.Command(filepath.Join(c.bin, "mosaik"), "node", "shop", "--members", fmt.Sprint(len(c.nodes)),
-		"--data", filepath.Join(c.dir, fmt.Sprint(i)), "--http", c.addresses[i])
+		"--data", filepath.Join(c.dir, fmt.Sprint(i)), "--http", c.addresses[i], "--token-keys", filepath.Join(c.dir, "key.pub"))
 	cmd.Env = c.env
 	c.nodes[i] = proctest.Start(c.t, cmd, proctest.MergeStderr())
 	c.addresses[i] = c.nodes[i].Expect(`http://(127\.0\.0\.\d+:\d+)`)[1]

@@ -67,6 +67,16 @@ class TransportTest(unittest.TestCase):
         self.connection.close()
         self.assertEqual(self.queue.stats()["ready"], 1)
 
+    def test_inaccessible_queue_does_not_block_the_others(self):
+        self.publish("a", *"xyz")
+        self.connection = connect(token=os.environ["TOKEN_OF_QUEUE_A"])
+        self.addCleanup(self.connection.close)
+        with self.assertLogs("mosaik", "ERROR"):
+            self.consume("ba", 1)
+            for _ in range(3):
+                self.receive().ack()
+        wait_until(lambda: self.queue.stats()["taken"] == 0)
+
     def test_unlimited_prefetch_is_bounded(self):
         self.publish("a", *range(257))
         self.consume("a", 0)
@@ -119,6 +129,19 @@ class BackendTest(unittest.TestCase):
         app.backend.mark_as_done(task, {b"\xff"})
         app.backend.mark_as_failure(task, ValueError())
         self.assertEqual(app.AsyncResult(task).get(TIMEOUT), {b"\xff"})
+
+    def test_deleted_results_are_created_again(self):
+        app = self.app()
+        app.backend.mark_as_done("before", 1)
+        net.delete_collection("map", "celery.results")
+        app.backend.mark_as_done("after", 2)
+        self.assertEqual(app.AsyncResult("after").get(TIMEOUT), 2)
+
+    def test_broker_url(self):
+        app = self.app(broker="https://127.0.0.2:1,https://127.0.0.3:1")
+        self.assertEqual({app.connection().as_uri(), app.backend.as_uri()}, {"mosaik://127.0.0.2:1,127.0.0.3:1"})
+        with self.assertRaisesRegex(ImproperlyConfigured, 'remove "/0"'):
+            self.app(broker="mosaik://127.0.0.2:1/0").connection().as_uri()
 
     def test_rpc_is_rejected(self):
         self.assertRaisesRegex(ImproperlyConfigured, "rpc://", self.app("rpc://").send_task, "task")

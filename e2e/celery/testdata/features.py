@@ -11,7 +11,7 @@ import mosaik
 from celery import Celery, chord, group, uuid
 from celery.exceptions import TaskRevokedError
 from kombu.exceptions import EncodeError, OperationalError
-from shop import LEASE, app, echo, fail, mail, multiply, requeue_until, retry_twice, run_until
+from shop import LEASE, app, echo, fail, kill_worker, mail, multiply, requeue_until, retry_twice, run_until
 from support import (
     LONG,
     TIMEOUT,
@@ -135,11 +135,12 @@ def expiry():
 
 def credentials():
     other = other_app(broker_transport_options={"token": "not-the-right-one"})
-    raises(mosaik.Error, "token", other.send_task, echo.name, [1])
+    raises(mosaik.Error, "MOSAIK_WEB_TOKEN_FILE", other.send_task, echo.name, [1])
     raises(mosaik.Error, "token", get, other.AsyncResult(uuid()))
     other = other_app(broker_transport_options={"tls": ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)})
     raises(OperationalError, "certificate", other.connection().ensure_connection, max_retries=0)
     raises(mosaik.Error, "certificate", other.AsyncResult(uuid()).ready)
+    raises(mosaik.Error, "certificate", get, other.AsyncResult(uuid()))
 
 
 def oversized_payloads():
@@ -201,6 +202,13 @@ def shutdown():
     equal(messages(), [])
 
 
+def crash_without_acks_late(process):
+    """A task that has started does not return to its queue, however soon its worker dies."""
+    kill_worker.delay(process.pid)
+    process.wait(TIMEOUT)
+    equal(messages(), [])
+
+
 # Celery itself sends heartbeat events on a timer, with every broker.
 worker = start_worker("main", POOL, "--task-events", "--without-heartbeat", "--without-mingle")
 wait_for(lambda: records("ready"))
@@ -221,3 +229,5 @@ with long_task_and_countdown() as long_task:
         check()
 idle()
 shutdown()
+for pool in ["solo", POOL] if LONG else [POOL]:
+    crash_without_acks_late(start_worker("crashing", pool, "--without-mingle"))

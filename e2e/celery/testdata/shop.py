@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import threading
 import time
 
@@ -85,6 +86,11 @@ def requeue_until(file):
 def run_until(file):
     while not os.path.exists(file):
         time.sleep(0.1)
+
+
+@app.task(acks_late=False)
+def kill_worker(pid):
+    os.kill(pid, signal.SIGKILL)
 
 
 @app.task

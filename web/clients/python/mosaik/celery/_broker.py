@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from typing import Any, Callable
 
 from celery.exceptions import ImproperlyConfigured
+from celery.signals import task_prerun
 from celery.worker.consumer import Gossip, Mingle
 from kombu.transport import base, virtual
 from kombu.utils import json
@@ -21,6 +22,7 @@ from .._encoding import encoded
 from .._errors import Error, is_temporary, logger
 from .._runtime import process_id
 from ._claims import Claims, Lease
+from ._early_ack import CLAIM_PROPERTY, acknowledge_early
 from ._inbox import Inbox
 from ._store import MAX_VALUE_BYTES, Store, open_store, too_large
 from ._subscriptions import UUID, Subscription, is_private, log_of
@@ -30,6 +32,8 @@ _MIN_LEASE, _DEFAULT_LEASE, _MAX_LEASE = 1, 30, 3600  # seconds
 # Workers exchange revoked tasks and heartbeats only on the transports in these sets.
 Mingle.compatible_transports.add("mosaik")
 Gossip.compatible_transports.add("mosaik")
+
+task_prerun.connect(acknowledge_early)
 
 
 @contextlib.contextmanager
@@ -41,6 +45,9 @@ def _reporting_outages(store: Store) -> Iterator[None]:
         store.note_failure(e)
         if is_temporary(e):
             raise ConnectionError(str(e)) from e
+        if e.status == 401:
+            advice = "set MOSAIK_WEB_TOKEN_FILE, or token_file in broker_transport_options"
+            raise Error(e.code, f"the broker needs a valid token; {advice}", e.effect, status=e.status) from e
         raise
 
 
@@ -202,6 +209,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         message = self._decode(lease.queue, lease.grant.get("value"), lease.tag, lease.grant["attempt"] > 1)
         if message is None or no_ack:
             self._settle(lease.tag, "fail" if message is None else "done")
+        else:
+            message.properties[CLAIM_PROPERTY] = [lease.queue, lease.grant["id"]]
         return message
 
     def _decode(self, queue: str, text: Any, tag: str, redelivered: bool = False) -> Any:
@@ -229,7 +238,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             self._claims.set_prefetch(prefetch_count)
 
     def _settle(self, tag: str, action: str) -> None:
-        if self._claims:
+        if self._claims and self._owner == process_id():
             self._claims.settle(tag, action)
 
     def _open_claims(self) -> Claims:

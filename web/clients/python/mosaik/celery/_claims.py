@@ -22,7 +22,7 @@ from .._failures import worker_header
 from .._runtime import Flag, Stopwatch, process_id, run_blocking
 from .._transport import MAX_WAIT, WITHDRAW_TIMEOUT
 from ._inbox import Inbox
-from ._store import Store, start_thread
+from ._store import Store, is_inaccessible, start_thread
 
 _MAX_BATCH = 64  # claims, completions or renewals of a request
 _MAX_UNDELIVERED = 256  # messages that wait for the event loop, even if the prefetch count allows more
@@ -230,9 +230,20 @@ class Claims:
                     self._send_batch(done[0].queue, done, 0)
             for lease in settled:
                 if lease.action != "done":
-                    self._store.retry(functools.partial(self._release, lease), self._closed)
+                    self._retry(functools.partial(self._release, lease), None)
+                    self._forget([lease])
             if consumer:
                 self._refill(consumer, shared)
+
+    def _retry(self, operation: Callable[[], Any], fallback: Any) -> Any:
+        """Repeat a request, but return fallback if its queue is inaccessible, because the other queues would wait."""
+        try:
+            return self._store.retry(operation, self._closed, is_inaccessible)
+        except Error as e:
+            if not is_inaccessible(e):
+                raise
+            logger.error("%s", e)
+            return fallback
 
     def _refill(self, consumer: _Consumer, done: list[Lease]) -> None:
         age = Stopwatch()
@@ -246,7 +257,7 @@ class Claims:
     def _send_batch(self, queue: str, done: list[Lease], count: int) -> Any:
         self._sequence += 1
         body = {"take": [self._sequence] * count, "done": [{"id": lease.grant["id"]} for lease in done]}
-        response = self._store.retry(lambda: self._ask(queue, "batch", body), self._closed)
+        response = self._retry(lambda: self._ask(queue, "batch", body), {"jobs": []})
         self._forget(done)
         return response
 
@@ -266,7 +277,6 @@ class Claims:
         except Error as e:
             if e.code != "aborted":
                 raise
-        self._forget([lease])
 
     def _forget(self, leases: list[Lease]) -> None:
         with self._changed:
@@ -283,7 +293,7 @@ class Claims:
 
     def _renew(self, leases: list[Lease]) -> None:
         age, ids = Stopwatch(), [lease.grant["id"] for lease in leases]
-        extended = self._store.retry(lambda: self._extend(leases[0].queue, ids), self._closed)
+        extended = self._retry(lambda: self._extend(leases[0].queue, ids), [])
         with self._changed:
             for lease, sent, ok in zip(leases, ids, extended):
                 if lease.grant["id"] == sent:

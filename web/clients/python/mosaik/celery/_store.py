@@ -5,9 +5,12 @@ from __future__ import annotations
 import functools
 import hashlib
 import re
+import ssl
 import threading
 from collections.abc import Iterator, Mapping
 from typing import Any, Callable
+
+from celery.exceptions import ImproperlyConfigured
 
 from .._attempts import Backoff, Request, Response, StoppedError
 from .._blocking import connect
@@ -83,19 +86,24 @@ class Store:
         if error.status == 404:
             self._names.clear()
 
-    def retry(self, operation: Callable[[], T], stop: Flag | None = None) -> T:
-        """Repeat an idempotent operation through outages.
+    def retry(
+        self, operation: Callable[[], T], stop: Flag | None = None, final: Callable[[Error], bool] = lambda _: False
+    ) -> T:
+        """Repeat an idempotent operation through outages, unless final selects its error.
 
         Background threads pass stop, which ends the attempts with StoppedError. They have no caller that could handle
         a permanent error, so that is logged and retried too.
         """
-        backoff = Backoff()
+        backoff, recreated = Backoff(), False
         while True:
             try:
                 return operation()
             except Error as e:
                 self.note_failure(e)
-                if not (is_temporary(e) or stop):
+                if e.status == 404 and not recreated:
+                    recreated = True
+                    continue
+                if final(e) or not (is_temporary(e) or stop):
                     raise
                 (logger.warning if is_temporary(e) else logger.error)("%s; retrying", e)
                 if (stop or Flag()).wait(backoff.delay(e) if is_temporary(e) else _REJECTION_DELAY):
@@ -106,12 +114,29 @@ _shared_store = functools.lru_cache(maxsize=32)(Store)
 
 
 def open_store(options: Mapping[str, Any], *urls: str | None) -> Store:
-    """Return the store for Celery's transport options. The first mosaik URL with hosts replaces the option "url"."""
+    """Return the store for Celery's transport options. The first URL with servers replaces the option "url"."""
     known = {name: options[name] for name in _OPTIONS if name in options}
-    hosts = (url.removeprefix("mosaik://").strip("/") for url in urls if url and url.startswith("mosaik://"))
-    servers = next(filter(None, hosts), known.get("url", ""))
+    servers = next(filter(None, map(_servers_of, urls)), known.get("url", ""))
     known["url"] = servers if isinstance(servers, str) else tuple(servers)
     return _shared_store(**known)
+
+
+def _servers_of(url: str | None) -> str:
+    """Return the servers in a broker or backend URL. The URL of another broker has none."""
+    if not url or not url.startswith(("mosaik://", "http://", "https://")):
+        return ""
+    if url.startswith("mosaik://") and (number := re.search(r"/\d+/?$", url)):
+        raise ImproperlyConfigured(f'mosaik has no numbered databases; remove "{number[0]}" from the URL')
+    return url.removeprefix("mosaik://").strip("/")
+
+
+def is_untrusted(error: Error) -> bool:
+    return isinstance(error.__cause__, ssl.SSLCertVerificationError)
+
+
+def is_inaccessible(error: Error) -> bool:
+    """Report whether a collection is missing or outside the token's scopes, while others may work."""
+    return error.status in (403, 404) and not is_temporary(error)
 
 
 def start_thread(name: str, work: Callable[[], object]) -> threading.Thread:

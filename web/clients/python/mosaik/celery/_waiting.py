@@ -9,7 +9,7 @@ from collections.abc import Generator, Iterable
 
 from .._encoding import quoted
 from .._runtime import POLL_INTERVAL, Flag
-from ._store import Store, start_thread
+from ._store import Store, is_untrusted, start_thread
 
 MAX_WATCHED = 64  # keys of an event stream; their URL must fit into the 8 KiB that proxies accept
 
@@ -35,7 +35,7 @@ def watch(
 
     def run() -> None:
         try:
-            store.retry(follow)
+            store.retry(follow, final=is_untrusted)
         except Exception as e:
             report(e)
 
