@@ -356,7 +356,8 @@ var advice = map[status.Code]Advice{
 			"their jobs fail or hang, and whether jobs of higher priority keep them busy.",
 	},
 	status.CodeDeadLetters: {
-		Action: `Read their errors with "mosaik queue jobs --state failed" or "mosaik log failed". Fix the cause, and then retry or purge them.`,
+		Action: `Read their errors with "mosaik queue jobs NETWORK NAME --state failed --json", or for a log with ` +
+			`"mosaik log failed NETWORK NAME GROUP --json". Fix the cause, and then retry or purge them.`,
 	},
 	status.CodeScheduleBlocked: {
 		Action: `In "mosaik queue schedules", their next tick is in the past. Start workers, remove jobs, or raise the queue's bound or quota.`,
