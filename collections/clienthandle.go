@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/client"
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/ephemeral"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
@@ -32,6 +33,9 @@ func openClientHandle(net *mosaik.Network, k engine.Kind, name string, pair, pri
 		return nil, nil, err
 	}
 	writer := &handle{core: cl}
+	if k == engine.KindMap {
+		writer.ephemeral = ephemeral.New(cl.Collection, o.Lease)
+	}
 	if !k.Prioritized {
 		return clientHandleOf(cl, nil), writer, nil
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/ephemeral"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/member"
 	"github.com/mosaik-go/mosaik/groups"
@@ -23,6 +24,8 @@ type handle struct {
 	local member.Handle
 	// jobs is set for the writers of a queue.
 	jobs jobqueue.Queue
+	// ephemeral is set for the writers of a map.
+	ephemeral ephemeral.Handle
 	// buffers pools *coding.EntryBufferOf[K, V] values, so that reads by key do not allocate.
 	buffers sync.Pool
 }
@@ -38,6 +41,9 @@ func openHandle(net *mosaik.Network, k engine.Kind, name string, reader bool, pa
 		return nil, err
 	}
 	h := replicaHandle(m, nil)
+	if k == engine.KindMap && !reader {
+		h.ephemeral = ephemeral.New(m.Base(), o.Lease)
+	}
 	if k.Prioritized && !reader {
 		h.jobs = m.NewClaimer(o)
 	}

@@ -31,8 +31,8 @@ const defaultLeaseTime = 10 * time.Second
 // See docs/locks.md for the manual.
 type Lock struct{ lockHandle }
 
-// LeaseTime sets how long a [Lock], a key of a [KeyedLock] or a [Cursor] stays held after its holder's last renewal. The
-// default is 10 s, and the minimum is 100 ms. Nodes may use different values.
+// LeaseTime sets how long a [Lock], a key of a [KeyedLock], a [Cursor] or an entry from [Map.PutEphemeral] stays held after its
+// holder's last renewal. The default is 10 s, and the minimum is 100 ms. Nodes may use different values.
 //
 // A lock's first renewal happens 100 ms after the grant. The initial lease is shorter, so that a caller that is partitioned
 // before it learns of the grant does not block the lock for long. It lasts a quarter of d or 1 s, whichever is longer,
@@ -132,9 +132,11 @@ func openLock(net *mosaik.Network, k engine.Kind, name string, pair coding.Pair,
 }
 
 // Lease is the right to hold a [Lock], or a key of a [KeyedLock], until the lease is released or expires. Its methods are safe for concurrent use.
+//
+// The lease from [Map.PutEphemeral] works in the same way, with the entry in place of the lock.
 type Lease struct{ held locks.Lease }
 
-// ErrLost reports that the lease of a lock or a job is no longer held, for example because it has expired.
+// ErrLost reports that the lease of a lock, an ephemeral entry or a job is no longer held, for example because it has expired.
 var ErrLost = fault.ErrLost
 
 // Token returns the fencing token of the lease. It is higher than the token of every earlier lease of the lock, on any
@@ -152,7 +154,7 @@ func (ls *Lease) Done() <-chan struct{} { return ls.held.Done() }
 // [LeaseTime].
 func (ls *Lease) Release(ctx context.Context) error { return ls.held.Release(ctx) }
 
-// LeaseToken identifies a detached lease of a job, a lock or a cursor; see [Job.Detach] and [Lease.Detach]. Any writer or
+// LeaseToken identifies a detached lease of a job, a lock, an entry or a cursor; see [Job.Detach] and [Lease.Detach]. Any writer or
 // client of the collection can use it. It is opaque and URL-safe.
 //
 // A token prevents mistakes, such as settling a job that another worker has since claimed. It is not access control,
@@ -161,7 +163,7 @@ func (ls *Lease) Release(ctx context.Context) error { return ls.held.Release(ctx
 // tickets, and its HTTP API with scopes.
 type LeaseToken string
 
-// FencingToken returns the fencing token of a lock's lease; see [Lease.Token]. It returns zero if t is malformed.
+// FencingToken returns the fencing token of the lease of a lock or an entry; see [Lease.Token]. It returns zero if t is malformed.
 func (t LeaseToken) FencingToken() uint64 {
 	credential, err := engine.ParseLeaseToken(string(t))
 	if err != nil {

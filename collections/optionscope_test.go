@@ -33,7 +33,7 @@ func TestOptionScopes(t *testing.T) {
 		"ExpectMembers":      {ExpectMembers(3), all, "client"},
 		"KeepBytes":          {KeepBytes(0), "log", ""},
 		"KeepFor":            {KeepFor(time.Hour), "log", ""},
-		"LeaseTime":          {LeaseTime(defaultLeaseTime), "log lock keyedlock", ""},
+		"LeaseTime":          {LeaseTime(defaultLeaseTime), "map log lock keyedlock", ""},
 		"MaxAttempts":        {MaxAttempts(1), "queue log", "reader"},
 		"Observer":           {Observer(), all, "client"},
 		"Quota":              {Quota(0), "map set vec cell once queue", "reader client"},

@@ -111,6 +111,7 @@ var layers = []layer{
 	{68, "collections/internal/engine", "what the handles of all roles share"},
 	{69, "collections/internal/client", "the backend of a handle without a replica"},
 	{69, "collections/internal/locks", "locks, on any backend"},
+	{69, "collections/internal/ephemeral", "ephemeral entries, on any backend"},
 	{70, "collections/internal/jobqueue", "jobs, on any backend; claims through a client in a special way"},
 	{71, "collections/internal/eventlog", "logs, on any backend; worker groups use the claimer of jobs"},
 	{71, "collections/internal/member", "the backends with a replica; they serve clients and the claims of jobs"},

@@ -53,7 +53,7 @@ func (cl *Client) isBatchable(ctx context.Context, x *exchange.Write) bool {
 		return false
 	}
 	isAppend := cmd.Do[0].Act == replica.Append && cmd.NeededFormat() == 0 // a missing format would fail the whole batch
-	isRowWrite := cl.Kind.Rows == replica.KindTable && !cl.Kind.IsLock() && cmd.Identity.Mode == replica.BySlot
+	isRowWrite := cl.Kind.Rows == replica.KindTable && !cl.Kind.IsLock() && cmd.Identity.Mode == replica.BySlot && cmd.NeededFormat() == 0
 	return (isAppend || isRowWrite) && v.Online() && v.Route.Local == nil && ctx.Err() == nil && !cl.Tracer.Traces(ctx)
 }
 

@@ -34,6 +34,7 @@ var operationNames = map[replica.Action]string{
 	replica.ReleaseCursor: "release cursor", replica.SeekCursor: "seek cursor", replica.DeleteCursor: "delete cursor",
 	replica.OpenWorkers: "open workers", replica.ClaimItems: "take", replica.SeekWorkers: "seek workers", replica.DeleteWorkers: "delete workers",
 	replica.AppendIf: "append", replica.Trim: "trim", replica.SetKeepUnread: "set retention",
+	replica.PutEphemeral: "put ephemeral", replica.RenewEntries: "update leases", replica.ExtendEntry: "update lease",
 }
 
 // operationName returns the name of a command in spans.

@@ -5,6 +5,14 @@ import (
 	"time"
 )
 
+// Lease is the lease of a lock or an ephemeral entry. The type Lease of package collections documents the methods.
+type Lease interface {
+	Token() uint64
+	Done() <-chan struct{}
+	Release(context.Context) error
+	Detach(ctx context.Context, lease time.Duration) (token string, err error)
+}
+
 // Result is the result of an attempt to renew a lease.
 type Result uint8
 

@@ -15,13 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
-// Lease is the lease of a key. The type Lease of package collections documents the methods.
-type Lease interface {
-	Token() uint64
-	Done() <-chan struct{}
-	Release(context.Context) error
-	Detach(ctx context.Context, lease time.Duration) (token string, err error)
-}
+// Lease is the lease of a key.
+type Lease = leasing.Lease
 
 // heldLease implements Lease.
 type heldLease struct {

@@ -301,16 +301,17 @@ func (p *proxy) PrepareUndeclared(ctx context.Context) error { return p.Declare(
 // RolledBack implements rollback.Handler. Cursors need no change, because their leases are valid in only one history.
 func (m *stateMachine) RolledBack(b rollback.Backup) {
 	m.frozen = nil
+	now, groupTime := time.Now(), int64(0)
+	if !b.GroupTime.IsZero() {
+		groupTime = b.GroupTime.UnixNano()
+	}
 	if !m.kind.IsLock() {
 		replica.RevokeClaims(m.data)
+		replica.RevokeEntries(m.data, groupTime, now.Sub(b.Taken), now.UnixNano())
 		if b.KeepExpired && !b.GroupTime.IsZero() {
 			replica.KeepExpired(m.data, b.GroupTime.UnixNano(), time.Now().UnixNano())
 		}
 		return
-	}
-	now, groupTime := time.Now(), int64(0)
-	if !b.GroupTime.IsZero() {
-		groupTime = b.GroupTime.UnixNano()
 	}
 	replica.RevokeLocks(m.data, groupTime, now.Sub(b.Taken), now.UnixNano())
 }

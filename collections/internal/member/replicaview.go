@@ -93,7 +93,7 @@ func (c *replicaView) Export(ctx context.Context, w io.Writer) error {
 	if f == nil {
 		return groups.ErrClosed
 	}
-	return c.WriteExport(ctx, w, f.Schema(), f.Rows(), func(key string) replica.Job { return f.Queue().Job(key) })
+	return c.WriteExport(ctx, w, f.Schema(), f.ExportedRows(), func(key string) replica.Job { return f.Queue().Job(key) })
 }
 
 // Prepare implements eventlog.Role.

@@ -82,6 +82,9 @@ func (c *replicaView) supportsV3() bool { return c.group.Supports(replica.Comman
 // checkSupported sets the format of a command, and checks that all members can apply it. Otherwise the error wraps
 // groups.ErrUnsupportedByMember.
 func (c *member) checkSupported(ctx context.Context, cmd *replica.Command) error {
+	if err := checkLeaseFormat(ctx, c, cmd); err != nil {
+		return err
+	}
 	cmd.Format = cmd.NeededFormat()
 	if cmd.Format == 0 && c.prefersFormat5(cmd) {
 		supported, err := c.supportsFormat5(ctx)

@@ -21,6 +21,9 @@ const (
 // AwaitTurn waits until a rejected command should be sent again: when no caller is ahead of it, when the callers ahead
 // must be probed, or when a probe must be answered. A Grant also waits until its key is free.
 func (c *replicaView) AwaitTurn(ctx context.Context, cmd *replica.Command) error {
+	if c.Kind == engine.KindMap && cmd.StartsWith(replica.PutEphemeral, replica.RenewEntries) {
+		return awaitLeaseEvent(ctx, c, &cmd.Do[0])
+	}
 	var first uint64    // turn of the first caller ahead
 	var since time.Time // when that caller became able to proceed
 	var keyEvents <-chan struct{}

@@ -105,7 +105,7 @@ func (r *Replica) raiseFormat(f Format) {
 
 // NeededFormat returns the format without which the command cannot be executed.
 func (c *Command) NeededFormat() Format {
-	if (c.Identity != nil && c.Identity.Step != nil) || (len(c.Do) > 0 && NumberJobs <= c.Do[0].Act && c.Do[0].Act <= Peek) {
+	if (c.Identity != nil && c.Identity.Step != nil) || (len(c.Do) > 0 && NumberJobs <= c.Do[0].Act && c.Do[0].Act <= ExtendEntry) {
 		return Format7
 	}
 	if c.hasFormat6QueueOp() || c.needsLogFormat6() {
@@ -157,6 +157,8 @@ func (r *Replica) extensionFields(c *wirefmt.Coder) {
 func format7Fields(r *Replica, c *wirefmt.Coder) {
 	r.dedup.steps.fields(c)
 	switch rows := r.rows.(type) {
+	case *Table:
+		rows.leaseFields(c)
 	case *Queue:
 		rows.numberFields(c)
 	case *Log:

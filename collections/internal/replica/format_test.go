@@ -9,7 +9,7 @@ import (
 // releasedActions has the actions of each format since Format6, which includes the earlier ones. A released row must not change.
 var releasedActions = map[Format][][2]Action{
 	Format6: {{1, 44}, {64, 78}, {80, 83}},
-	Format7: {{84, 86}},
+	Format7: {{84, 89}},
 }
 
 // A program that uses no new feature must stay able to roll back.

@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// All actions share the fields of Op, whose encoding is fixed. This file is the only place that knows what At and With
+// All actions share the fields of Op, whose encoding is fixed. This table shows what At and With
 // mean for each action:
 //
 //	action            At                        With
@@ -30,6 +30,9 @@ import (
 //	PauseSchedule     not zero: pause
 //	PurgeJobs         JobState
 //	FailedJobsOp                                latest failure time
+//	PutEphemeral      owner                     token floor
+//	RenewEntries      owner
+//	ExtendEntry                                 fencing token
 
 // DeclareOp returns an operation that adds a writer's types to the schema. The first declaration also sets the
 // capacity of a queue or a list; zero means unlimited.
@@ -203,6 +206,10 @@ func (o *operation) uniqueFor() int64    { return int64(min(o.with, math.MaxInt6
 func (o *operation) instant() int64      { return int64(min(o.with, math.MaxInt64)) }
 func (o *operation) untried() bool       { return o.at != 0 }
 func (o *operation) resets() bool        { return o.at != 0 }
+
+func (o *operation) owner() uint64 { return o.at }
+func (o *operation) token() uint64 { return o.with }
+func (o *operation) proof() string { return o.to }
 
 func (o *operation) pauses() bool         { return o.at != 0 }
 func (o *operation) state() uint64        { return o.at }

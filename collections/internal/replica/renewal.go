@@ -33,7 +33,7 @@ func RenewCursorsCommand(renewals []Renewal) Command {
 	return cmd
 }
 
-// Renewed reports whether the result of a [RenewCursorsCommand] confirms the renewal for the reader with an index.
+// Renewed reports whether the result of a [RenewCursorsCommand] or a [RenewEntriesCommand] confirms the renewal with an index.
 func (r *Result) Renewed(i int) bool { return i < len(r.Key) && r.Key[i] == renewalSucceeded }
 
 // reportRenewal adds the outcome of a CommitCursor to the result, if the operation asks for that.

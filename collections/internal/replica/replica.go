@@ -91,7 +91,7 @@ type Replica struct {
 	// change.
 	Sink func(*Change)
 	// Notify is called by Apply with the key of a taken job that is replaced or removed, with a free key of a keyed
-	// lock whose waiters may have to act, and with ScheduleEvent. It may be nil.
+	// lock whose waiters may have to act, with an Op.LeaseEvent, and with ScheduleEvent. It may be nil.
 	Notify func(key string)
 	// Finished is called by Apply with the key of a job that has failed or is removed, except by a Clear. It may be nil.
 	Finished func(key string)
@@ -145,7 +145,7 @@ func (r *Replica) Len() int { return r.rows.len() }
 func (r *Replica) NextDue() int64 {
 	switch rows := r.rows.(type) {
 	case *Table:
-		return earlier(rows.NextDue(), r.keyQueues.nextDue())
+		return earlier(earlier(rows.NextDue(), r.keyQueues.nextDue()), rows.leases.nextDue())
 	case *Queue:
 		return rows.nextDue()
 	case *Log:

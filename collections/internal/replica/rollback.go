@@ -44,8 +44,7 @@ func (q *Queue) revokeClaims(r *Replica) {
 // A token is the group's time or the successor of the previous token, so it grows by at most one per nanosecond. The exception is
 // a jump of the group's time, which does not pass the wall clock.
 func RevokeLocks(r *Replica, groupTime int64, elapsed time.Duration, now int64) {
-	last := max(r.token, uint64(max(groupTime, r.applied.Time, 0)))
-	r.token = max(r.token, min(max(last+uint64(max(elapsed, 0)), uint64(max(now, 0))), maxTokenFloor))
+	skipTokens(r, groupTime, elapsed, now)
 	t := r.Table()
 	for _, row := range slices.Collect(t.Range("", "")) {
 		r.token++
@@ -56,6 +55,26 @@ func RevokeLocks(r *Replica, groupTime int64, elapsed time.Duration, now int64) 
 			r.keyQueues.set(row.Key, waitQueue{waiters: e.value.waiters}, 0)
 		}
 	}
+}
+
+// RevokeEntries is RevokeLocks for the ephemeral rows of a table. A row remains until its lease expires, so that watchers see its
+// removal.
+func RevokeEntries(r *Replica, groupTime int64, elapsed time.Duration, now int64) {
+	if r.kind != KindTable || r.token == 0 {
+		return
+	}
+	skipTokens(r, groupTime, elapsed, now)
+	leases := r.Table().leases
+	for _, e := range leases.all() {
+		if !e.value.revoked {
+			leases.byKey.set(e.key, entryLease{token: e.value.token}, e.expires)
+		}
+	}
+}
+
+func skipTokens(r *Replica, groupTime int64, elapsed time.Duration, now int64) {
+	last := max(r.token, uint64(max(groupTime, r.applied.Time, 0)))
+	r.token = max(r.token, min(max(last+uint64(max(elapsed, 0)), uint64(max(now, 0))), maxTokenFloor))
 }
 
 // WritesData reports whether an action changes the elements of a collection, rather than its leases, consumers or settings.

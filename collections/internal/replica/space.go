@@ -43,7 +43,8 @@ func (a Action) addsData() bool {
 		Claim, Complete, Extend, Release, Retry, Fail, Detach, RetryFailed, PurgeFailed,
 		Pause, PurgeJobs, PurgeCompleted, RetryJob, RetryDelayed, PauseSchedule, DeleteSchedule,
 		SetRetention, AcquireCursor, CommitCursor, ReleaseCursor, SeekCursor, DeleteCursor,
-		OpenWorkers, ClaimItems, SeekWorkers, DeleteWorkers, Trim, RewritePart, SetKeepUnread, NumberJobs, PinBatch, Peek:
+		OpenWorkers, ClaimItems, SeekWorkers, DeleteWorkers, Trim, RewritePart, SetKeepUnread, NumberJobs, PinBatch, Peek,
+		RenewEntries, ExtendEntry:
 		return false
 	default:
 		return true

@@ -14,6 +14,8 @@ import (
 type Table struct {
 	tree tree
 	due  btree.Map[string, struct{}] // dueKey of each row with an expiry
+	// leases is nil until the first ephemeral row.
+	leases *entryLeases
 }
 
 // Row is a row of a table or a queue.
@@ -107,6 +109,8 @@ func (t *Table) apply(r *Replica, op *operation, typ uint16, res *Result) {
 		r.token = max(r.token+1, uint64(r.applied.Time))
 		res.Token = r.token
 		t.put(r, op, Value{string(binary.BigEndian.AppendUint64(nil, r.token)) + op.value, typ}, res)
+	case PutEphemeral, RenewEntries, ExtendEntry:
+		t.applyEphemeral(r, op, typ, res)
 	case Edit:
 		old, _ := t.cell(op.key)
 		t.set(r, op.key, cell{r.preserveFields(op.key, old.Value, Value{op.value, typ}), old.expires}, res)
@@ -116,6 +120,7 @@ func (t *Table) apply(r *Replica, op *operation, typ uint16, res *Result) {
 		if old, ok := t.remove(op.key); ok {
 			res.OK, res.Value = true, old
 			res.Count++
+			t.leases.revoke(r, op.key)
 			r.emit(Change{Kind: ChangeDeleted, Key: op.key, Old: old})
 		}
 	case DeleteRange:
@@ -125,13 +130,17 @@ func (t *Table) apply(r *Replica, op *operation, typ uint16, res *Result) {
 		}
 		for _, k := range keys {
 			old, _ := t.remove(k)
+			t.leases.revoke(r, k)
 			r.emit(Change{Kind: ChangeDeleted, Key: k, Old: old})
 		}
 		res.Count += len(keys)
 	case Clear:
 		if t.tree.len > 0 {
 			res.Count += t.tree.len
-			*t = Table{}
+			*t = Table{leases: t.leases}
+			for _, e := range t.leases.all() {
+				t.leases.revoke(r, e.key)
+			}
 			r.emit(Change{Kind: ChangeCleared})
 		}
 	}
@@ -155,6 +164,9 @@ func (r *Replica) expiry(ttl int64) int64 {
 }
 
 func (t *Table) set(r *Replica, key string, c cell, res *Result) {
+	if t.leases != nil {
+		t.leases.revoke(r, key)
+	}
 	if c.expires != 0 {
 		t.due.Set(dueKey(c.expires, key), struct{}{})
 	}
@@ -190,6 +202,9 @@ func (t *Table) remove(key string) (Value, bool) {
 }
 
 func (t *Table) expire(r *Replica, now int64) {
+	if t.leases != nil {
+		t.expireLeases(r, now)
+	}
 	for {
 		at := t.NextDue()
 		if at == 0 || at > now {
@@ -202,7 +217,7 @@ func (t *Table) expire(r *Replica, now int64) {
 }
 
 // frozen returns an immutable copy. It marks shared nodes of the tree, so it must not be called concurrently.
-func (t *Table) frozen() rows { return &Table{t.tree.copy(), *t.due.Copy()} }
+func (t *Table) frozen() rows { return &Table{t.tree.copy(), *t.due.Copy(), t.leases.copy()} }
 
 func (t *Table) fields(c *wirefmt.Coder) {
 	last := ""

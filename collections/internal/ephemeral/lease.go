@@ -1,0 +1,112 @@
+package ephemeral
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
+)
+
+// lease implements leasing.Lease.
+type lease struct {
+	handle     *entries
+	keeper     *keeper
+	credential *leasing.Credential
+	done       chan struct{}
+
+	// deadline is the reading of the keeper's clock until which the lease is guaranteed, and timer ends the lease then. keeper.mu
+	// guards both.
+	deadline time.Duration
+	timer    *time.Timer
+
+	mu sync.Mutex // guards the following fields
+	// release is the latest attempt to release the lease, or nil.
+	release *engine.Future
+	// mustRelease is set from when Release or Detach stops the renewals until one of them reports a final result.
+	mustRelease bool
+}
+
+func (l *lease) Token() uint64 { return l.credential.Number }
+
+func (l *lease) Done() <-chan struct{} {
+	l.keeper.mu.Lock()
+	defer l.keeper.mu.Unlock()
+	l.remainingLocked()
+	return l.done
+}
+
+// remainingLocked returns how much longer the lease is guaranteed. If the deadline has passed, it ends the lease.
+func (l *lease) remainingLocked() time.Duration {
+	now, _ := l.keeper.clock.Read()
+	if now >= l.deadline || chans.Ready(l.done) {
+		l.endLocked()
+		return 0
+	}
+	return l.deadline - now
+}
+
+// end closes done and stops the renewals. It reports whether the lease was valid until then.
+func (l *lease) end() bool {
+	l.keeper.mu.Lock()
+	defer l.keeper.mu.Unlock()
+	defer l.endLocked()
+	return l.remainingLocked() > 0
+}
+
+func (l *lease) endLocked() {
+	if !chans.Ready(l.done) {
+		close(l.done)
+		l.timer.Stop()
+		delete(l.keeper.leases, l)
+		l.keeper.unreserve()
+	}
+}
+
+func (l *lease) Release(ctx context.Context) error {
+	l.mu.Lock()
+	l.mustRelease = l.end() || l.mustRelease
+	if !l.mustRelease {
+		l.mu.Unlock()
+		return errLost
+	}
+	if l.release == nil {
+		l.release = l.handle.startRelease(l.credential)
+	}
+	release := l.release
+	l.mu.Unlock()
+
+	resolved, err := release.Wait(ctx)
+	if !resolved {
+		cause := sentinel.Nested(context.Cause(ctx), groups.ErrOutcomeUnknown)
+		return fmt.Errorf("collections: map %q: %w: %w", l.handle.coll.Name, groups.ErrOutcomeUnknown, cause)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.release, l.mustRelease = nil, err != nil && !errors.Is(err, fault.ErrLost)
+	return err
+}
+
+func (l *lease) Detach(ctx context.Context, d time.Duration) (string, error) {
+	if err := engine.CheckLease(d); err != nil {
+		return "", err
+	}
+	valid := l.end()
+	if !valid {
+		return "", errLost
+	}
+	if err := l.handle.extend(ctx, l.credential, d, nil); err != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.mustRelease = true
+		return "", err
+	}
+	return l.credential.Token(), nil
+}
