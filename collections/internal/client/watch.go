@@ -8,13 +8,32 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 )
 
 // Changes implements Handle.
 func (cl *Client) Changes(ctx context.Context, from groups.Index, follow bool, yield func(*engine.Event) bool) error {
+	return cl.streamChanges(ctx, replica.KeyFilter{}, from, follow, yield)
+}
+
+// WatchKeys implements engine.Handle.
+func (cl *Client) WatchKeys(ctx context.Context, key any, prefix bool, from groups.Index, yield func(*engine.Event) bool) {
+	for cl.Types.Current.Load() == nil { // a JSON handle needs the schema to encode the key
+		_ = cl.Prepare(ctx) // Connection and When report the causes of errors
+		if cl.Types.Current.Load() == nil && !cl.Sleep(ctx, engine.PollInterval) {
+			return
+		}
+	}
+	if filter, ok := cl.Types.EncodeFilter(key, prefix); ok {
+		_ = cl.streamChanges(ctx, filter, from, true, yield)
+	}
+}
+
+// streamChanges is Changes with a filter.
+func (cl *Client) streamChanges(ctx context.Context, filter replica.KeyFilter, from groups.Index, follow bool, yield func(*engine.Event) bool) error {
 	// The request is updated after each change, so that another member can continue the stream.
-	x := &exchange.Watch{From: from, Sync: !exchange.IsStale(ctx) && (from == 0 || !follow), Follow: follow}
+	x := &exchange.Watch{From: from, Sync: !exchange.IsStale(ctx) && (from == 0 || !follow), Follow: follow, Filter: filter}
 	deliver := cl.EventsOf(yield)
 	var partial partialWrite
 	var mismatch error
@@ -28,15 +47,14 @@ func (cl *Client) Changes(ctx context.Context, from groups.Index, follow bool, y
 		}
 		for i := range x.Changes {
 			w := &x.Changes[i]
-			if partial.isRepetition(w, x.From) {
-				continue
-			}
+			matches := w.Kind == exchange.ChangeReset || filter.Matches(&w.Change)
+			skip := !matches || partial.isRepetition(w, x.From)
 			x.From = w.Resume
-			if !deliver(&x.Schema, &w.Change, w.Resume) {
+			if !skip && !deliver(&x.Schema, &w.Change, w.Resume) {
 				return false
 			}
 		}
-		if x.CaughtUp && partial.delivered == 0 {
+		if x.CaughtUp && (partial.delivered == 0 || !filter.IsZero()) {
 			x.From = x.Reached
 		}
 		return true
@@ -63,8 +81,9 @@ func (p *partialWrite) isRepetition(w *exchange.WatchedChange, from groups.Index
 		*p = partialWrite{version: w.Version}
 	}
 	if w.Resume != from || w.Resume == exchange.ResumeWithReset { // the write is complete, or another member will start with a Reset
+		repeated := p.seen < p.delivered // a member that does not filter may not have marked this change as the last
 		*p = partialWrite{}
-		return false
+		return repeated
 	}
 	p.seen++
 	if p.seen <= p.delivered {

@@ -93,6 +93,8 @@ type Handle interface {
 	ImportLines(context.Context, io.Reader) (Outcome, error)
 	// Watch calls yield with the changes after a version, in order, until yield returns false.
 	Watch(ctx context.Context, from groups.Index, yield func(*Event) bool)
+	// WatchKeys is Watch for one key of a map or, if prefix is set, for the keys that start with it.
+	WatchKeys(ctx context.Context, key any, prefix bool, from groups.Index, yield func(*Event) bool)
 
 	// Write executes an operation and decodes the value of its result into value, unless value is nil.
 	Write(ctx context.Context, r Request, value any) (Outcome, error)

@@ -214,6 +214,8 @@ func AdaptToMember(x Exchange, version uint8) error {
 				return err
 			}
 		}
+	case *Watch:
+		x.omitFilter = version < transport.VersionFormat7
 	case *AwaitTurn:
 		return adapt(&x.Command)
 	case *ReadRecorded:

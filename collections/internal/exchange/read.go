@@ -204,6 +204,9 @@ type Watch struct {
 	From groups.Index
 	// Sync makes the member catch up with the leader first. Follow makes it wait for further changes.
 	Sync, Follow bool
+	// Filter selects keys of a map. It is not sent if omitFilter is set, so the client must filter as well.
+	Filter     replica.KeyFilter
+	omitFilter bool
 
 	Schema  replica.Schema
 	Changes []WatchedChange
@@ -224,6 +227,10 @@ func (x *Watch) request(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &x.From)
 	c.Bool(&x.Sync)
 	c.Bool(&x.Follow)
+	if c.Writes() && !x.Filter.IsZero() && !x.omitFilter || !c.Writes() && c.Remaining() > 0 {
+		c.Text(&x.Filter.Key, maxWireText)
+		c.Bool(&x.Filter.Exact)
+	}
 }
 
 func (x *Watch) response(c *wirefmt.Coder) {

@@ -35,6 +35,8 @@ type instance struct {
 	// finished has the events of replica.Replica.Finished.
 	finished engine.KeyWatchers
 	parked   parkedMaintainers
+	// watches is the latest stateMachine.watches, or nil.
+	watches atomic.Pointer[watchIndex]
 	// sources is the number of sources in the local replica.
 	sources metric.Number
 	// formatFailedAt is when the members were last found not to support a higher format, or nil.

@@ -26,9 +26,11 @@ type stateMachine struct {
 	// parts holds the sealed items of a log. It is nil for other kinds.
 	parts *groups.Parts
 
-	// mu guards frozen, calls of data.Freeze and writes to indexed among concurrent queries.
+	// mu guards frozen, watches, calls of data.Freeze and writes to indexed among concurrent queries.
 	mu     sync.Mutex
 	frozen *replica.Frozen
+	// watches is nil until a key or a prefix is watched.
+	watches *watchIndex
 }
 
 func newStateMachine(k engine.Kind, i *instance) *stateMachine {
@@ -37,9 +39,17 @@ func newStateMachine(k engine.Kind, i *instance) *stateMachine {
 	m.data.Notify = i.Keys.Notify
 	m.data.Finished = i.finished.Notify
 	if k.Indexed {
-		m.data.Sink = m.updateIndexes
+		m.data.Sink = m.onChange
 	}
 	return m
+}
+
+// onChange passes a change to the indexes and to the watchers of its key.
+func (m *stateMachine) onChange(c *replica.Change) {
+	m.updateIndexes(c)
+	if m.watches != nil {
+		m.watches.notify(m.data, c)
+	}
 }
 
 // queryFunc adapts a function to the query interface.
@@ -93,6 +103,9 @@ func (m *stateMachine) Continue(history string, from []groups.Ancestor) {
 	m.frozen = nil
 	m.data.SetHistory(replica.NewHistory(history, forks))
 	m.instance.parked.follow(m)
+	if x := m.instance.watches.Load(); x != nil {
+		x.wakeAll() // the history has changed, or m replaces the watched state machine
+	}
 	m.instance.restorePoint.Store(new(restorePointOf(history, from)))
 }
 

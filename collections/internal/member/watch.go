@@ -13,7 +13,21 @@ import (
 
 // Watch implements engine.Handle.
 func (c *replicaView) Watch(ctx context.Context, from groups.Index, yield func(*engine.Event) bool) {
-	c.streamChanges(ctx, from, c.EventsOf(yield), func(groups.Index) bool { return true })
+	c.streamChanges(ctx, replica.KeyFilter{}, from, c.EventsOf(yield), func(groups.Index) bool { return true })
+}
+
+// WatchKeys implements engine.Handle.
+func (c *replicaView) WatchKeys(ctx context.Context, key any, prefix bool, from groups.Index, yield func(*engine.Event) bool) {
+	for c.Types.Current.Load() == nil { // a JSON handle needs the schema to encode the key
+		committed := c.group.When().Committed()
+		c.Types.AdoptSchema(new(c.Schema()))
+		if c.Types.Current.Load() == nil && !awaitChange(ctx, committed, false) {
+			return
+		}
+	}
+	if filter, ok := c.Types.EncodeFilter(key, prefix); ok {
+		c.streamChanges(ctx, filter, from, c.EventsOf(yield), func(groups.Index) bool { return true })
+	}
 }
 
 // Resume implements Handle.
@@ -23,13 +37,15 @@ func (c *replicaView) Resume() groups.Index {
 	return at
 }
 
-// streamChanges calls yield with the changes after a version, until yield returns false, ctx is done or the handle is
+// streamChanges calls yield with the matching changes after a version, until yield returns false, ctx is done or the handle is
 // closed. Before it waits for further changes, it calls CaughtUp with the position that it has reached, and stops if that
 // returns false.
-func (c *replicaView) streamChanges(ctx context.Context, from groups.Index, yield func(*replica.Schema, *replica.Change, groups.Index) bool, caughtUp func(groups.Index) bool) {
+func (c *replicaView) streamChanges(ctx context.Context, filter replica.KeyFilter, from groups.Index, yield func(*replica.Schema, *replica.Change, groups.Index) bool, caughtUp func(groups.Index) bool) {
 	n := &c.instance.metrics
 	n.watchers.Add(1)
 	defer n.watchers.Add(-1)
+	watcher := &keyWatcher{filter: filter}
+	defer watcher.unsubscribe()
 	var last *stateMachine // state machine of the previous iteration
 	for {
 		committed := c.group.When().Committed()
@@ -39,12 +55,18 @@ func (c *replicaView) streamChanges(ctx context.Context, from groups.Index, yiel
 		var schema replica.Schema
 		var history *replica.History
 		var ahead bool
+		var applied uint64
 		c.state.inspect(func(m *stateMachine) {
 			var ok bool
 			current = m
 			schema = *m.data.Schema()
 			history = m.data.History()
-			changes, ok = m.data.ChangesAfter(uint64(from))
+			applied = m.data.Applied().Version
+			if filter.IsZero() {
+				changes, ok = m.data.ChangesAfter(uint64(from))
+			} else {
+				changes, ok = watcher.subscribe(ctx, m).ChangesAfter(m.data, uint64(from))
+			}
 			ahead = ok && !m.data.Reaches(uint64(from))
 			fromStart := last == nil && from == 0
 			replaced := last != nil && last != m // the node has installed a snapshot
@@ -59,10 +81,10 @@ func (c *replicaView) streamChanges(ctx context.Context, from groups.Index, yiel
 			if from != 0 {
 				n.resets.Inc()
 			}
-			if !c.yieldSnapshot(frozen, from, yield) {
+			if !c.yieldSnapshot(frozen, filter, from, yield) {
 				return
 			}
-			from = groups.Index(history.Position(frozen.Applied().Version))
+			from = groups.Index(history.Position(applied))
 		default:
 			if from == 0 && len(changes) > 0 {
 				from = exchange.ResumeWithReset // resuming from zero would deliver the elements without a Reset
@@ -77,7 +99,16 @@ func (c *replicaView) streamChanges(ctx context.Context, from groups.Index, yiel
 			}
 		}
 		last = current
-		if !caughtUp(from) || !awaitChange(ctx, committed, ahead) {
+		var more bool
+		if filter.IsZero() {
+			more = caughtUp(from) && awaitChange(ctx, committed, ahead)
+		} else {
+			if !ahead && history != nil {
+				from = groups.Index(history.Position(applied)) // skips the changes of other keys
+			}
+			more = caughtUp(from) && watcher.wait(ctx, committed)
+		}
+		if !more {
 			return
 		}
 	}
@@ -97,11 +128,11 @@ func awaitChange(ctx context.Context, committed groups.Watch, ahead bool) bool {
 }
 
 // yieldSnapshot yields the current elements, preceded by a Reset if the loop has seen earlier changes.
-func (c *replicaView) yieldSnapshot(f *replica.Frozen, from groups.Index, yield func(*replica.Schema, *replica.Change, groups.Index) bool) bool {
+func (c *replicaView) yieldSnapshot(f *replica.Frozen, filter replica.KeyFilter, from groups.Index, yield func(*replica.Schema, *replica.Change, groups.Index) bool) bool {
 	version := f.Applied().Version
 	// one element is held back, because the last has a different Resume
 	next, now := replica.Change{Kind: exchange.ChangeReset, Version: version}, c.Now()
-	for x := range f.Rows() {
+	for x := range filter.Rows(f) {
 		if x.Expires != 0 && x.Expires <= now {
 			continue
 		}
@@ -114,6 +145,9 @@ func (c *replicaView) yieldSnapshot(f *replica.Frozen, from groups.Index, yield 
 }
 
 func serveWatch(ctx context.Context, m *member, x *exchange.Watch, flush func() error) (err error) {
+	if !x.Filter.IsZero() && m.Kind != engine.KindMap {
+		return fault.NotApplied(errors.New("only the keys of a map can be watched"))
+	}
 	if x.Sync {
 		if err := m.Strong(ctx); err != nil {
 			return err
@@ -125,11 +159,12 @@ func serveWatch(ctx context.Context, m *member, x *exchange.Watch, flush func() 
 	send := func() bool {
 		err = flush()
 		clear(x.Changes)
+		x.Schema = replica.Schema{} // a chunk without changes needs no schema
 		x.Changes, size = x.Changes[:0], 0
 		return err == nil
 	}
 	x.Changes = nil
-	m.streamChanges(ctx, x.From, func(s *replica.Schema, change *replica.Change, resume groups.Index) bool {
+	m.streamChanges(ctx, x.Filter, x.From, func(s *replica.Schema, change *replica.Change, resume groups.Index) bool {
 		x.Schema = *s
 		x.Changes = append(x.Changes, exchange.WatchedChange{Change: *change, Resume: resume})
 		x.CaughtUp = false

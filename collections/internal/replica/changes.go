@@ -32,8 +32,8 @@ type Change struct {
 	New, Old    Value
 }
 
-// size estimates the memory that a change uses, in bytes.
-func (c *Change) size() int {
+// Size estimates the memory that a change uses, in bytes.
+func (c *Change) Size() int {
 	return 160 + len(c.Key) + len(c.Priority) + len(c.New.Data) + len(c.Old.Data)
 }
 
@@ -67,7 +67,7 @@ type block struct {
 func (c *changeLog) add(x *Change) *Change {
 	b := c.last()
 	b.list = append(b.list, *x)
-	size := x.size()
+	size := x.Size()
 	b.size += size
 	c.size += size
 	c.len++
@@ -114,16 +114,21 @@ func (c *changeLog) drop() {
 	}
 }
 
+// firstBlockAfter returns the index of the first block with a change after a version, or the number of blocks.
+func (c *changeLog) firstBlockAfter(version uint64) int {
+	return sort.Search(len(c.blocks), func(i int) bool {
+		list := c.blocks[i].list
+		return list[len(list)-1].Version > version
+	})
+}
+
 // after returns the changes after a version. The caller must not modify them. It returns false if some of them were
 // dropped.
 func (c *changeLog) after(version uint64) ([]Change, bool) {
 	if version < c.floor {
 		return nil, false
 	}
-	first := sort.Search(len(c.blocks), func(i int) bool {
-		list := c.blocks[i].list
-		return list[len(list)-1].Version > version
-	})
+	first := c.firstBlockAfter(version)
 	if first == len(c.blocks) {
 		return nil, true
 	}
