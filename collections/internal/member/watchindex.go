@@ -47,12 +47,6 @@ type watchedFilter struct {
 	idle     *list.Element                      // nil while the filter has watchers
 }
 
-func (f *watchedFilter) wake() {
-	for _, wake := range f.watchers {
-		wake()
-	}
-}
-
 // ensureWatchIndex returns the index of the state machine, which it creates on first use.
 func (m *stateMachine) ensureWatchIndex() *watchIndex {
 	m.mu.Lock()
@@ -75,7 +69,9 @@ func (x *watchIndex) notify(r *replica.Replica, c *replica.Change) {
 	record := func(f *watchedFilter) {
 		if f != nil {
 			f.log.Record(r)
-			f.wake()
+			for _, wake := range f.watchers {
+				wake()
+			}
 		}
 	}
 	if c.Kind == replica.ChangeCleared {
@@ -103,12 +99,17 @@ func (x *watchIndex) notify(r *replica.Replica, c *replica.Change) {
 	}
 }
 
+// wakeAll wakes all watchers. It releases the lock for each of them, so that writes do not wait for the whole pass.
 func (x *watchIndex) wakeAll() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.unreported, x.reportedAt = 0, time.Now()
 	for _, f := range x.filters {
-		f.wake()
+		for _, wake := range f.watchers {
+			x.mu.Unlock()
+			wake()
+			x.mu.Lock()
+		}
 	}
 }
 
