@@ -132,7 +132,7 @@ func (c *replicaView) yieldSnapshot(f *replica.Frozen, filter replica.KeyFilter,
 	version := f.Applied().Version
 	// one element is held back, because the last has a different Resume
 	next, now := replica.Change{Kind: exchange.ChangeReset, Version: version}, c.Now()
-	for x := range filter.Rows(f) {
+	for x := range f.MatchingRows(filter) {
 		if x.Expires != 0 && x.Expires <= now {
 			continue
 		}

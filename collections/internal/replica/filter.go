@@ -19,18 +19,18 @@ func (f KeyFilter) IsZero() bool { return f == KeyFilter{} }
 
 // Matches reports whether a change concerns the selected keys.
 func (f KeyFilter) Matches(c *Change) bool {
-	return c.Kind == ChangeCleared || c.Key == f.Key || !f.Exact && strings.HasPrefix(c.Key, f.Key)
+	return c.Kind == ChangeCleared || c.Key == f.Key || (!f.Exact && strings.HasPrefix(c.Key, f.Key))
 }
 
-// Rows is like [Frozen.Rows] for the selected keys.
-func (f KeyFilter) Rows(from *Frozen) iter.Seq[Change] {
-	if f.IsZero() {
-		return from.Rows()
+// MatchingRows is like [Frozen.Rows] for the selected keys.
+func (f *Frozen) MatchingRows(filter KeyFilter) iter.Seq[Change] {
+	if filter.IsZero() {
+		return f.Rows()
 	}
 	return func(yield func(Change) bool) {
-		for r := range from.Table().Range(f.Key, "") {
+		for r := range f.Table().Range(filter.Key, "") {
 			c := Change{Kind: ChangePut, Key: r.Key, New: r.Value, Expires: r.Expires}
-			if !f.Matches(&c) || !yield(c) {
+			if !filter.Matches(&c) || !yield(c) {
 				return
 			}
 		}
