@@ -3,8 +3,8 @@
 //	cd bench && go run ./watch [-rounds 3] [-watchers 1,1000] [-puts 1000]
 //
 // Each system runs three members and one client in this process, connected over loopback. Both sync a write on a quorum.
-// TMPDIR selects the disk. mosaik encrypts its traffic, and etcd does not. mosaik's client chooses its member, and etcd's
-// client is connected to the leader. The client watches distinct prefixes, and puts one 64-byte value at a time under
+// TMPDIR selects the disk. mosaik encrypts its traffic, and etcd does not. Both clients are connected to the leader.
+// The client watches distinct prefixes, and puts one 64-byte value at a time under
 // each prefix in turn. The systems alternate within each round.
 package main
 

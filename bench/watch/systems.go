@@ -38,11 +38,7 @@ func startMosaik(ctx context.Context, dir string, c *harness.Cleanup) (client, e
 	}); err != nil {
 		return client{}, err
 	}
-	net, err := nodes.Start(ctx, c, dir, "")
-	if err != nil {
-		return client{}, err
-	}
-	m, err := collections.NewMapClient[string, string](net, "bench")
+	m, err := connectToLeader(ctx, dir, replica, c)
 	return client{
 		put: func(ctx context.Context, key string) error {
 			_, err := m.Put(ctx, key, value)
@@ -54,6 +50,25 @@ func startMosaik(ctx context.Context, dir string, c *harness.Cleanup) (client, e
 			}
 		},
 	}, err
+}
+
+// connectToLeader starts client nodes until one of them chooses the leader as its member.
+func connectToLeader(ctx context.Context, network string, replica *collections.Map[string, string], c *harness.Cleanup) (*collections.MapClient[string, string], error) {
+	for range 100 {
+		net, err := nodes.Start(ctx, c, network, "")
+		if err != nil {
+			return nil, err
+		}
+		m, err := collections.NewMapClient[string, string](net, "bench")
+		if err != nil {
+			return nil, err
+		}
+		if err := m.When().Online(ctx); err != nil || m.Connection().Member == replica.Status().Group.Leader {
+			return m, err
+		}
+		net.Close()
+	}
+	return nil, errors.New("no client has chosen the leader")
 }
 
 func startEtcd(ctx context.Context, dir string, c *harness.Cleanup) (client, error) {
