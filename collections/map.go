@@ -175,6 +175,14 @@ func (m *Map[K, V]) Update(ctx context.Context, key K, change func(value V, ok b
 	return update(ctx, m.handle, &key, change)
 }
 
+// DeletePrefix removes the entries whose key starts with p in one atomic write; see [MapReader.Prefix]. Outcome.Value is
+// the number of removed entries. An empty prefix, which would match every key, is an error that wraps [ErrNotApplied].
+//
+// Each removed entry is a change, so a watcher receives a [Reset] if there are more than the map retains.
+func (m *Map[K, V]) DeletePrefix(ctx context.Context, p K) (Outcome[int], error) {
+	return counted(m.core.DeletePrefix(ctx, &p))
+}
+
 // Clear removes all entries. Outcome.Value is the number of removed entries.
 func (m *Map[K, V]) Clear(ctx context.Context) (Outcome[int], error) {
 	return counted(m.core.Count(ctx, engine.Request{Act: replica.Clear}))

@@ -143,6 +143,11 @@ func (m *MapClient[K, V]) Apply(ctx context.Context, w MapWrite[K, V]) (Outcome[
 	return m.writer.Apply(ctx, w)
 }
 
+// DeletePrefix is [Map.DeletePrefix].
+func (m *MapClient[K, V]) DeletePrefix(ctx context.Context, p K) (Outcome[int], error) {
+	return m.writer.DeletePrefix(ctx, p)
+}
+
 // Clear is [Map.Clear].
 func (m *MapClient[K, V]) Clear(ctx context.Context) (Outcome[int], error) {
 	return m.writer.Clear(ctx)

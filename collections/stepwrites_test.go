@@ -65,6 +65,7 @@ func stepKinds() map[string]stepKind {
 		"map": {stepTarget(collections.NewMap[string, int], one), stepTarget(collections.NewMapClient[string, int]), []methodCall{{"Clear"}, {"Put", "a", 1}}, []methodCall{
 			{"Put", "a", 2}, {"Put", "b", 3, collections.TTL(time.Hour)}, {"PutIfAbsent", "a", 2}, {"PutIfAbsent", "b", 3}, {"PutIfAbsent", "b", 4},
 			{"PutAll", maps.All(many)}, {"PutAll", maps.All(map[string]int{})}, {"Delete", "a"}, {"Delete", "b"}, {"DeleteMany", "a", "b"}, {"DeleteMany"},
+			{"DeletePrefix", "a"}, {"DeletePrefix", "b"},
 			{"CompareAndSwap", "a", 1, 2}, {"CompareAndSwap", "a", 2, 3}, {"CompareAndDelete", "a", 1}, {"CompareAndDelete", "a", 2},
 			{"Update", "a", increment}, {"Update", "a", remove}, {"Add", "a", 1}, {"Add", "b", 5}, {"Clear"}, {"Import", `{"key":"b","value":2}`}, {"Import", ""},
 			{"Apply", write{Add: many}}, {"Apply", write{If: []collections.Condition[string, int]{{Key: "a", Absent: true}}, Add: many}}, {"Apply", write{}},

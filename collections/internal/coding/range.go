@@ -2,6 +2,7 @@ package coding
 
 import (
 	"encoding/json"
+	"errors"
 	"strings"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -57,6 +58,9 @@ func encodeJSONBound(quoted string) (string, error) {
 	var text string
 	if err := json.Unmarshal([]byte(quoted), &text); err != nil {
 		return "", err
+	}
+	if !strings.Contains(quoted, `"`) {
+		return "", errors.New("the key must be a string, not null")
 	}
 	if !strings.Contains(quoted, `\`) {
 		text = strings.Trim(quoted, " \t\r\n")

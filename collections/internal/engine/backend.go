@@ -113,6 +113,9 @@ type Handle interface {
 	// Count executes an operation. Outcome.Value is the number of changed rows.
 	Count(context.Context, Request) (Outcome, error)
 
+	// DeletePrefix removes the rows of a table whose keys start with a prefix. Outcome.Value is their number.
+	DeletePrefix(ctx context.Context, prefix any) (Outcome, error)
+
 	// Update performs a read-modify-write on the row with a key. OK reports whether the row exists afterwards.
 	Update(ctx context.Context, key any, e UpdateFunc) (Outcome, error)
 
