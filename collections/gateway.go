@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
@@ -68,6 +69,16 @@ func (a *clientAdmin) Skip(ctx context.Context) (clientopt.Outcome, error) {
 	var value JSON
 	out, err := a.core.Skip(ctx, &value)
 	return clientopt.Outcome{Applied: out.OK, Value: string(value), Evicted: out.Evicted, Version: uint64(out.Version)}, err
+}
+
+// WatchKeys implements clientopt.KeyWatcher.
+func (a *clientAdmin) WatchKeys(ctx context.Context, w clientopt.KeyWatch, yield func(Change[JSON, JSON]) bool) error {
+	return a.core.KeyChanges(ctx, new(JSON(w.Key)), w.Prefix, Version(w.From), w.Follow, func(e *engine.Event) bool {
+		change, ok := decodeChange[JSON, JSON](e)
+		return !ok || yield(change)
+	}, func(position Version) bool {
+		return yield(Change[JSON, JSON]{Version: Version(replica.VersionOf(uint64(position))), Resume: position})
+	})
 }
 
 // AttemptOf implements clientopt.StepSource.

@@ -38,6 +38,9 @@ type Handle interface {
 	// Changes is watch with an error. Unless follow is set, it returns when it has caught up.
 	Changes(ctx context.Context, from groups.Index, follow bool, yield func(*engine.Event) bool) error
 
+	// KeyChanges is Changes for a key or a prefix. It calls caughtUp with each position up to which it has delivered all changes.
+	KeyChanges(ctx context.Context, key any, prefix bool, from groups.Index, follow bool, yield func(*engine.Event) bool, caughtUp func(groups.Index) bool) error
+
 	// WriteAtIf executes an operation on a list if the element at its index equals old. Otherwise OK is false and value
 	// receives the existing element.
 	WriteAtIf(ctx context.Context, old any, r engine.Request, value any) (engine.Outcome, error)

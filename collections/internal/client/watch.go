@@ -14,7 +14,7 @@ import (
 
 // Changes implements Handle.
 func (cl *Client) Changes(ctx context.Context, from groups.Index, follow bool, yield func(*engine.Event) bool) error {
-	return cl.streamChanges(ctx, replica.KeyFilter{}, from, follow, yield)
+	return cl.streamChanges(ctx, replica.KeyFilter{}, from, follow, yield, nil)
 }
 
 // WatchKeys implements engine.Handle.
@@ -26,12 +26,24 @@ func (cl *Client) WatchKeys(ctx context.Context, key any, prefix bool, from grou
 		}
 	}
 	if filter, ok := cl.Types.EncodeFilter(key, prefix); ok {
-		_ = cl.streamChanges(ctx, filter, from, true, yield)
+		_ = cl.streamChanges(ctx, filter, from, true, yield, nil)
 	}
 }
 
-// streamChanges is Changes with a filter.
-func (cl *Client) streamChanges(ctx context.Context, filter replica.KeyFilter, from groups.Index, follow bool, yield func(*engine.Event) bool) error {
+// KeyChanges implements Handle.
+func (cl *Client) KeyChanges(ctx context.Context, key any, prefix bool, from groups.Index, follow bool, yield func(*engine.Event) bool, caughtUp func(groups.Index) bool) error {
+	if err := cl.Prepare(ctx); err != nil {
+		return err
+	}
+	filter, ok := cl.Types.EncodeFilter(key, prefix)
+	if !ok {
+		return fault.NotApplied(errors.New("the key does not match the key type"))
+	}
+	return cl.streamChanges(ctx, filter, from, follow, yield, caughtUp)
+}
+
+// streamChanges is KeyChanges with an encoded filter. caughtUp may be nil.
+func (cl *Client) streamChanges(ctx context.Context, filter replica.KeyFilter, from groups.Index, follow bool, yield func(*engine.Event) bool, caughtUp func(groups.Index) bool) error {
 	// The request is updated after each change, so that another member can continue the stream.
 	x := &exchange.Watch{From: from, Sync: !exchange.IsStale(ctx) && (from == 0 || !follow), Follow: follow, Filter: filter}
 	deliver := cl.EventsOf(yield)
@@ -56,6 +68,7 @@ func (cl *Client) streamChanges(ctx context.Context, filter replica.KeyFilter, f
 		}
 		if x.CaughtUp && (partial.delivered == 0 || !filter.IsZero()) {
 			x.From = x.Reached
+			return caughtUp == nil || x.From == exchange.ResumeWithReset || caughtUp(x.From)
 		}
 		return true
 	}

@@ -101,6 +101,9 @@ func (h *History) Position(version uint64) uint64 {
 	return mark(h.name)<<markShift | markedBit | version
 }
 
+// VersionOf returns the version of a position, regardless of its history.
+func VersionOf(position uint64) uint64 { return position & maxVersion }
+
 // version returns the version of a position. It returns false if the position belongs to another history, unless that
 // history is an ancestor with the same changes up to the position. Before the first command the history is unknown, and
 // every position is assumed to belong to it.
