@@ -41,6 +41,7 @@ type cachedCollection struct {
 	declaredTypes atomic.Pointer[collections.Status] // cached by heldCollection.loadTypes; nil until the types are declared
 	largeValues   occurrence                         // a large value was read or written
 	deduplicates  atomic.Bool                        // the collection stores idempotency keys, or this server has sent one
+	filters       atomic.Int32                       // running watches with a filter; see maxFilteredWatches
 }
 
 const (

@@ -3,10 +3,8 @@ package web
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -101,18 +99,8 @@ func (h *heldCollection) declareTypes(ctx context.Context, choose func() (jsonco
 func (h *heldCollection) canonicalKey(part string) (collections.JSON, error) {
 	keys := h.types.Keys
 	key, err := parseKey(keys, part)
-	if err != nil || keys == "" {
+	if err != nil {
 		return key, err
 	}
-	name, description, _ := strings.Cut(keys, " ")
-	types, err := codec.JSON(name, description)
-	if err != nil {
-		return "", err
-	}
-	text := json.RawMessage(key)
-	encoded, err := types.Append(nil, &text)
-	if err == nil {
-		err = types.Decode(encoded, &text)
-	}
-	return collections.JSON(text), err
+	return jsoncollection.CanonicalKey(keys, key)
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 )
 
 // outcome is the response to a write. See [collections.Outcome].
@@ -74,6 +73,8 @@ func mapRoutes() []*route {
 			params: []param{timeoutParam}},
 		{method: "POST", path: "api/maps/{name}/{key}/add", summary: "Add the number in the request body to the value of a key", serve: addToEntry, request: numberValue{}, response: outcome{},
 			params: []param{ttlParam, timeoutParam}},
+		{method: "POST", path: "api/maps/{name}/delete-prefix", summary: "Remove the keys with a prefix atomically", serve: deletePrefix, response: outcome{},
+			params: []param{requiredPrefixParam, timeoutParam}},
 		{method: "POST", path: "api/maps/{name}/clear", summary: "Remove all entries", serve: clearHandler[*jsonMap], response: outcome{},
 			params: []param{timeoutParam}},
 		{method: "POST", path: "api/maps/{name}/txn", summary: "Add to, put and delete several keys atomically; responds with 412 if a condition does not hold", serve: applyTransaction, request: transaction{}, response: outcome{},
@@ -104,10 +105,7 @@ func (c *call) pageQuery() (query collections.PageQuery[collections.JSON], err e
 		return query, nil
 	}
 	if prefix := queryParam(c.params, "prefix", ""); prefix != "" {
-		if typ := jsoncollection.TypeDescription(c.collection.types.Keys); typ != "string" {
-			return query, invalidf("prefix", "prefix requires string keys, but the key type is %s", typ)
-		}
-		text, err := jsonString(prefix)
+		text, err := c.collection.parsePrefix(prefix)
 		if err != nil {
 			return query, err
 		}

@@ -138,7 +138,11 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 			"description": "The key: unquoted if the collection has string keys, and JSON otherwise."})
 	}
 	for _, p := range r.params {
-		params = append(params, object{"name": p.name, "in": "query", "description": p.description, "schema": p.kind.schema()})
+		query := object{"name": p.name, "in": "query", "description": p.description, "schema": p.kind.schema()}
+		if p == requiredPrefixParam {
+			query["required"] = true
+		}
+		params = append(params, query)
 	}
 	if r.conditional {
 		params = append(params,

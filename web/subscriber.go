@@ -18,9 +18,9 @@ const followPath = "api/follow"
 
 func followRoutes() []*route {
 	return []*route{
-		{method: "GET", path: followPath, summary: "Subscribe to collections, single keys, streams or the status as server-sent events", stream: serveEvents, response: eventStreamBody{},
+		{method: "GET", path: followPath, summary: "Subscribe to collections, single keys, prefixes, streams or the status as server-sent events", stream: serveEvents, response: eventStreamBody{},
 			params: []param{
-				{"of", stringsParam, "A path below api/ to subscribe to, such as maps/visits, maps/visits/home, streams/prices or status. May be repeated."},
+				{"of", stringsParam, "A path below api/ to subscribe to, such as maps/visits, maps/visits/home, maps/visits/prefix/ho, streams/prices or status. May be repeated."},
 				{"after", stringParam, "The ID of the last event received. An alternative to the Last-Event-ID header."},
 				{"changes", boolParam, "Skip the current contents and send only changes."},
 				briefParam, heartbeatParam, tokenParam,
@@ -46,6 +46,7 @@ type subscription struct {
 	source     *source
 	feed       *feed
 	collection *cachedCollection   // nil unless the source is a collection
+	selection  selection           // keys of the collection
 	prefix     string              // start of each event's JSON object, including the "of" member
 	next       uint64              // sequence number of the next event to read
 	seen       collections.Version // events up to this version were already sent
@@ -55,7 +56,7 @@ type subscription struct {
 	// catchUp brings the client up to date. It is called once with fresh set when the subscription starts, and again
 	// whenever the feed has dropped unread events.
 	catchUp func(sub *subscription, lost uint64, fresh bool) error
-	// cleanup releases the feed of a single key. It is nil for other subscriptions.
+	// cleanup releases the feed of a key or a prefix. It is nil for other subscriptions.
 	cleanup func()
 }
 
@@ -180,13 +181,15 @@ func (s *subscriber) subscribe(ctx context.Context, path, at string) (*subscript
 		return nil, invalidf("of", "a log has its own event stream at %s", tailPath)
 	case len(parts) == 2 && parts[0] == "streams" && parts[1] != "":
 		return s.subscribeStream(parts[1], at)
+	case len(parts) == 4 && parts[0] == mapKind.path && parts[1] != "" && parts[2] == prefixSegment:
+		return s.subscribeCollection(ctx, mapKind, parts[1:], at)
 	}
 	for _, k := range kinds {
 		if parts[0] == k.path && k.changes != nil && (len(parts) == 2 || len(parts) == 3 && k.get != nil) && parts[1] != "" {
 			return s.subscribeCollection(ctx, k, parts[1:], at)
 		}
 	}
-	return nil, invalidf("of", "cannot subscribe to %.80q; use status, streams/NAME, maps/NAME, maps/NAME/KEY, lists/NAME for a vec, or the path of another collection", path)
+	return nil, invalidf("of", "cannot subscribe to %.80q; use status, streams/NAME, maps/NAME, maps/NAME/KEY, maps/NAME/prefix/PREFIX with slashes in PREFIX encoded twice, lists/NAME for a vec, or the path of another collection", path)
 }
 
 func (s *subscriber) unsubscribeAll() {
@@ -219,7 +222,11 @@ func (s *subscriber) run() error {
 		heartbeat.Reset(s.commentInterval())
 		select {
 		case <-s.wakeup:
+			s.advancePrefixes()
 		case <-heartbeat.C:
+			if s.advancePrefixes() {
+				s.bufferID()
+			}
 			s.buffer(heartbeatComment)
 		case <-s.ctx.Done():
 			return context.Cause(s.ctx)
@@ -272,14 +279,8 @@ func (sub *subscription) write(e event) error {
 		sub.position = e.position
 	}
 	s := sub.client
-	s.buffer("id: ")
-	for i, other := range s.subscriptions {
-		if i > 0 {
-			s.buffer(",")
-		}
-		s.buffer(other.position)
-	}
-	s.buffer("\ndata: ")
+	s.bufferID()
+	s.buffer("data: ")
 	s.buffer(sub.prefix)
 	body := e.body
 	for ; len(body) > flushThreshold; body = body[flushThreshold:] { // Subscribers share a large event instead of copying it.
@@ -294,6 +295,18 @@ func (sub *subscription) write(e event) error {
 		return nil
 	}
 	return s.flush()
+}
+
+// bufferID buffers the line with the event ID.
+func (s *subscriber) bufferID() {
+	s.buffer("id: ")
+	for i, other := range s.subscriptions {
+		if i > 0 {
+			s.buffer(",")
+		}
+		s.buffer(other.position)
+	}
+	s.buffer("\n")
 }
 
 // buffers holds empty output buffers.

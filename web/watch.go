@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,21 +18,31 @@ type collectionWatch struct {
 	kind       *kind
 	collection *cachedCollection
 	source     *source
+	filter     selection // the keys that the member sends
 	// published is the version of the latest change that the watch has received.
 	published atomic.Uint64
 
-	mu      sync.Mutex
-	keys    map[collections.JSON]*keyFeed // feeds for subscribers of a single key
-	offline string                        // why the collection is offline; empty while it is online
+	mu            sync.Mutex
+	keys          map[selection]*keyFeed // feeds for subscribers of a key or a prefix
+	prefixLengths map[int]int            // number of prefixes in keys, by length
+	reached       event                  // position and version up to which the feeds are complete
+	offline       string                 // why the collection is offline; empty while it is online
 }
 
-// keyFeed is the feed of changes to one key. Its users count is guarded by collectionWatch.mu.
+// keyFeed is the feed of changes to one key or prefix. Its users count is guarded by collectionWatch.mu.
 type keyFeed struct {
 	*feed
 	users int
 }
 
-const maxKeyEvents = 64 // size of a keyFeed
+const (
+	maxKeyEvents = 64 // size of the feed of a key
+	// maxFilteredWatches is the number of keys and prefixes of a map that get their own watch. Further ones share the watch of
+	// the whole map, which limits the streams that a member serves.
+	maxFilteredWatches = 32
+)
+
+var errTooManyFilters = errors.New("too many filtered watches")
 
 // noPosition is a position that no collection has. Watch responds to it with a Reset and all elements.
 const noPosition = ^collections.Version(0)
@@ -72,7 +83,7 @@ func parsePosition(at string) (resume, version collections.Version) {
 	return collections.Version(r), collections.Version(v)
 }
 
-// subscribeCollection subscribes to the collection named parts[0] or, if parts[1] exists, to that key in it.
+// subscribeCollection subscribes to the collection named parts[0], or to the key or the prefix in the other parts.
 func (s *subscriber) subscribeCollection(ctx context.Context, k *kind, parts []string, at string) (*subscription, error) {
 	defer s.collection.release(&s.handles)
 	s.stale = s.heartbeat == 0 // Without heartbeats, an event stream stays open while the quorum is unreachable.
@@ -81,39 +92,55 @@ func (s *subscriber) subscribeCollection(ctx context.Context, k *kind, parts []s
 		return nil, s.annotate(err, false)
 	}
 	o := s.collection.cachedCollection
-	source, err := s.hub.open(k.path+"/"+o.key.name, func(src *source) error {
-		s.handles.retain(o) // released when the source closes
-		w := &collectionWatch{kind: k, collection: o, source: src}
-		src.impl = w
-		s.hub.spawn(src, func() {
-			defer s.handles.put(o)
-			w.run(from)
-		})
-		s.server.spawn(w.reportOffline)
-		return nil
-	})
+	keys, err := s.collection.parseSelection(parts[1:])
+	if err != nil {
+		return nil, err
+	}
+	source, err := s.openWatch(k, o, keys, from)
+	if err == errTooManyFilters {
+		source, err = s.openWatch(k, o, selection{}, from)
+	}
 	if err != nil {
 		return nil, err
 	}
 	w := source.impl.(*collectionWatch)
-	sub := &subscription{source: source, feed: source.feed, position: at, collection: o}
+	sub := &subscription{source: source, feed: source.feed, position: at, collection: o, selection: keys}
 	sub.catchUp = func(sub *subscription, _ uint64, fresh bool) error {
-		return catchUpWithinBudget(sub, func(write func(event) error) error { return w.catchUp(sub, write, fresh) })
+		return catchUpWithinBudget(sub, func(write func(event) error) error {
+			if keys.key != "" {
+				return w.catchUpKey(sub, write, keys.key)
+			}
+			return w.catchUp(sub, write, fresh)
+		})
 	}
-	if len(parts) == 1 {
-		return sub, nil
-	}
-	key, err := s.collection.canonicalKey(parts[1])
-	if err != nil {
-		s.hub.release(source)
-		return nil, err
-	}
-	kf := w.acquireKey(key)
-	sub.feed, sub.cleanup = kf.feed, func() { w.releaseKey(key) }
-	sub.catchUp = func(sub *subscription, _ uint64, _ bool) error {
-		return catchUpWithinBudget(sub, func(write func(event) error) error { return w.catchUpKey(sub, write, key) })
+	if !keys.isAll() {
+		sub.feed, sub.cleanup = w.acquireKey(keys).feed, func() { w.releaseKey(keys) }
 	}
 	return sub, nil
+}
+
+// openWatch returns a source that has the changes of the selected keys. A new source starts at the position from.
+func (s *server) openWatch(k *kind, o *cachedCollection, keys selection, from collections.Version) (*source, error) {
+	w := &collectionWatch{kind: k, collection: o, keys: make(map[selection]*keyFeed), prefixLengths: make(map[int]int)}
+	name, filters := k.path+"/"+o.key.name, int32(0)
+	if canFilter(k, o, keys) {
+		name, filters, w.filter = fmt.Sprintf("%q %s", keys, name), 1, keys
+	}
+	return s.hub.open(name, func(src *source) error {
+		if o.filters.Load()+filters > maxFilteredWatches { // The hub starts one source at a time.
+			return errTooManyFilters
+		}
+		o.filters.Add(filters)
+		s.handles.retain(o) // released when the source closes
+		src.impl, w.source = w, src
+		s.hub.spawn(src, func() {
+			defer s.handles.put(o)
+			defer o.filters.Add(-filters)
+			w.run(from)
+		})
+		s.spawn(w.reportOffline)
+		return nil
+	})
 }
 
 // openForEvents opens a collection, and returns a position from which a new source can watch it.
@@ -145,8 +172,10 @@ func readContext(ctx context.Context, c *cachedCollection) (_ context.Context, s
 // run publishes the changes after the position from until the source closes.
 func (w *collectionWatch) run(from collections.Version) {
 	lost := false
-	for c := range w.kind.changes(w.source.ctx, w.collection.Client, from, true) {
-		w.published.Store(uint64(c.version))
+	for c := range w.changes(w.source.ctx, w.filter, from, true) {
+		if c.kind != progressKind {
+			w.published.Store(uint64(c.version))
+		}
 		previous := from
 		from = c.resume
 		if c.kind == collections.Reset {
@@ -155,32 +184,57 @@ func (w *collectionWatch) run(from collections.Version) {
 		if lost {
 			if c.resume != noPosition {
 				lost = false
-				w.eachFeed(func(_ collections.JSON, f *feed) { f.invalidate() })
+				w.eachFeed((*feed).invalidate)
 			}
 			continue
 		}
-		n := event{body: c.eventBody(), position: w.positionAfter(&c, previous), version: c.version}
-		w.source.feed.publish(n)
-		w.mu.Lock()
-		if c.kind == collections.Cleared {
-			for _, f := range w.keys {
-				f.publish(n)
-			}
-		} else if f := w.keys[c.key]; f != nil {
-			f.publish(n)
-		}
-		w.mu.Unlock()
+		w.publish(&c, w.positionAfter(&c, previous))
 	}
-	w.eachFeed(func(_ collections.JSON, f *feed) { f.close() })
+	w.eachFeed((*feed).close)
 }
 
-// eachFeed calls do for the collection's feed, with an empty key, and for every key feed.
-func (w *collectionWatch) eachFeed(do func(collections.JSON, *feed)) {
-	do("", w.source.feed)
+// publish passes a change to the feeds that it concerns.
+func (w *collectionWatch) publish(c *change, position string) {
+	n := event{body: c.eventBody(), position: position, version: c.version}
+	if w.filter.isAll() {
+		w.source.feed.publish(n)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for key, f := range w.keys {
-		do(key, f.feed)
+	w.reached = event{position: position, version: c.version}
+	switch c.kind {
+	case progressKind:
+		return
+	case collections.Cleared:
+		for _, f := range w.keys {
+			f.publish(n)
+		}
+		return
+	}
+	if f := w.keys[selection{key: c.key}]; f != nil {
+		f.publish(n)
+	}
+	if len(w.prefixLengths) == 0 {
+		return
+	}
+	key := keyString(c.key)
+	for length := range w.prefixLengths {
+		if length > len(key) {
+			continue
+		}
+		if f := w.keys[selection{prefix: key[:length]}]; f != nil {
+			f.publish(n)
+		}
+	}
+}
+
+// eachFeed calls do for the collection's feed and for every key feed.
+func (w *collectionWatch) eachFeed(do func(*feed)) {
+	do(w.source.feed)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, f := range w.keys {
+		do(f.feed)
 	}
 }
 
@@ -200,7 +254,7 @@ func (w *collectionWatch) setOffline(reason string) {
 	w.mu.Lock()
 	w.offline = reason
 	w.mu.Unlock()
-	w.eachFeed(func(_ collections.JSON, f *feed) { f.publish(offlineEvent(reason)) })
+	w.eachFeed(func(f *feed) { f.publish(offlineEvent(reason)) })
 }
 
 // offlineEvent returns an offline event with the given reason, or an online event if reason is empty.
@@ -212,15 +266,16 @@ func offlineEvent(reason string) event {
 	return event{body: `"kind":"offline","why":` + string(text) + `}`}
 }
 
-// acquireKey returns the feed of a key, creating it if necessary. The caller must call releaseKey.
-func (w *collectionWatch) acquireKey(key collections.JSON) *keyFeed {
+// acquireKey returns the feed of a key or a prefix, creating it if necessary. The caller must call releaseKey.
+func (w *collectionWatch) acquireKey(key selection) *keyFeed {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f := w.keys[key]
 	if f == nil {
 		f = &keyFeed{feed: newFeed(w.source.feed.waker, maxKeyEvents, maxFeedBytes)}
-		if w.keys == nil {
-			w.keys = make(map[collections.JSON]*keyFeed)
+		if key.prefix != "" {
+			f.maxEvents = maxFeedEvents
+			w.prefixLengths[len(key.prefix)]++
 		}
 		w.keys[key] = f
 	}
@@ -228,14 +283,19 @@ func (w *collectionWatch) acquireKey(key collections.JSON) *keyFeed {
 	return f
 }
 
-func (w *collectionWatch) releaseKey(key collections.JSON) {
+func (w *collectionWatch) releaseKey(key selection) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if f := w.keys[key]; f != nil {
-		f.users--
-		if f.users == 0 {
-			delete(w.keys, key)
-		}
+	f := w.keys[key]
+	f.users--
+	if f.users > 0 {
+		return
+	}
+	delete(w.keys, key)
+	if n := len(key.prefix); w.prefixLengths[n] > 1 {
+		w.prefixLengths[n]--
+	} else {
+		delete(w.prefixLengths, n)
 	}
 }
 
@@ -255,8 +315,8 @@ func (w *collectionWatch) startCatchUp(sub *subscription) (ctx context.Context, 
 	return ctx, resume, version, err
 }
 
-// catchUp implements subscription.catchUp for a whole collection. It sends the changes since the subscriber's position
-// if the member still has them, and otherwise all elements.
+// catchUp implements subscription.catchUp for a whole collection or a prefix. It sends the changes since the subscriber's
+// position if the member still has them, and otherwise all elements.
 func (w *collectionWatch) catchUp(sub *subscription, write func(event) error, fresh bool) error {
 	ctx, resume, now, err := w.startCatchUp(sub)
 	if err != nil {
@@ -266,7 +326,7 @@ func (w *collectionWatch) catchUp(sub *subscription, write func(event) error, fr
 		sub.seen = now
 		return w.sendReady(sub, formatPosition(resume, now))
 	}
-	return w.resume(ctx, sub, write, now, func(c *change) bool { return true }, nil)
+	return w.resume(ctx, sub, write, now, nil)
 }
 
 // catchUpKey implements subscription.catchUp for a single key.
@@ -299,18 +359,18 @@ func (w *collectionWatch) catchUpKey(sub *subscription, write func(event) error,
 		}
 		return current()
 	}
-	return w.resume(ctx, sub, write, now, func(c *change) bool { return c.key == key || c.kind == collections.Cleared }, current)
+	return w.resume(ctx, sub, write, now, current)
 }
 
-// resume sends the changes since the subscriber's position for which matches returns true. If the member no longer has
+// resume sends the changes of the selected keys since the subscriber's position. If the member no longer has
 // those changes, resume calls reset or, if reset is nil, sends all elements. now is a version that the member had
 // reached before the call.
-func (w *collectionWatch) resume(ctx context.Context, sub *subscription, write func(event) error, now collections.Version, matches func(*change) bool, reset func() error) error {
+func (w *collectionWatch) resume(ctx context.Context, sub *subscription, write func(event) error, now collections.Version, reset func() error) error {
 	from, seen := parsePosition(sub.position)
 	sub.seen = 0 // Disable duplicate suppression for the events below.
 	seen, isReset := max(seen, now), false
 	at := ""
-	for c, err := range w.kind.changes(ctx, w.collection.Client, from, false) {
+	for c, err := range w.changes(ctx, sub.selection, from, false) {
 		if err != nil {
 			return err
 		}
@@ -331,7 +391,7 @@ func (w *collectionWatch) resume(ctx context.Context, sub *subscription, write f
 			n.position = at
 		}
 		from = c.resume
-		if matches(&c) {
+		if c.kind != progressKind && sub.selection.matches(&c) {
 			if err := write(n); err != nil {
 				return err
 			}

@@ -4,10 +4,12 @@ package jsoncollection
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"strings"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
@@ -43,6 +45,25 @@ func openerOf[H Handle](open func(*mosaik.Network, string, ...collections.Option
 func TypeDescription(typ string) string {
 	_, description, _ := strings.Cut(typ, " ")
 	return description
+}
+
+// CanonicalKey returns the exact JSON that a collection with the key type keys uses for a key, or an error if the key has
+// another type. If keys is empty, it returns the key unchanged.
+func CanonicalKey(keys string, key collections.JSON) (collections.JSON, error) {
+	if keys == "" {
+		return key, nil
+	}
+	name, description, _ := strings.Cut(keys, " ")
+	types, err := codec.JSON(name, description)
+	if err != nil {
+		return "", err
+	}
+	text := json.RawMessage(key)
+	encoded, err := types.Append(nil, &text)
+	if err == nil {
+		err = types.Decode(encoded, &text)
+	}
+	return collections.JSON(text), err
 }
 
 // MaxListedNames is the number of names that [ListNames] spells out.
