@@ -22,6 +22,13 @@ equal(
   (await all(texts.items({ prefix: "ä" }))).map(([key]) => key),
   ["ä/ö"],
 );
+const under = texts.followPrefix("ä/");
+for (const key of [undefined, "ä/ö", undefined]) equal((await under.next()).value.key, key);
+for (const prefix of ["%", "ä/"]) equal((await texts.deletePrefix(prefix)).value, 1);
+const deleted = await first(under);
+equal([deleted.kind, deleted.key], ["deleted", "ä/ö"]);
+await fails("invalid_argument", "none", "prefix", () => texts.deletePrefix(""));
+await fails("invalid_argument", "none", "prefix", async () => texts.followPrefix(undefined));
 equal((await texts.delete("7")).ok, true);
 equal(await texts.get("7"), undefined);
 await fails("invalid_argument", "none", "", () => texts.put("a b", { no: "text" }));

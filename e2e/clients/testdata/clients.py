@@ -16,6 +16,13 @@ for key in ("a b", "ä/ö", "..", "", '"quoted"', "7", "%2F", "🙂"):
     equal(next(texts.follow_key(key)).kind, "reset")
 equal(len(list(texts.items())), 8)
 equal([k for k, _ in texts.items(prefix="ä")], ["ä/ö"])
+under = texts.follow_prefix("ä/")
+equal([next(under).key for _ in range(3)], [None, "ä/ö", None])
+equal([texts.delete_prefix(prefix).value for prefix in ("%", "ä/", "ä/")], [1, 1, 0])
+deleted = next(under)
+equal((deleted.kind, deleted.key), ("deleted", "ä/ö"))
+del under
+fails("invalid_argument", "none", "prefix", lambda: texts.delete_prefix(""))
 equal(texts.delete("7").ok, True)
 equal(texts.get("7"), None)
 equal(texts.get("7", "none"), "none")

@@ -185,6 +185,14 @@ export class MosaikMap extends Collection {
   }
 
   /**
+   * Atomically remove the keys that start with a non-empty prefix. The result's value is their number.
+   * @param {string} prefix
+   */
+  deletePrefix(prefix) {
+    return this._write("POST", "/delete-prefix", { query: { prefix } });
+  }
+
+  /**
    * Yield [key, value] in key order.
    * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, any], void, void>}
    */
@@ -196,6 +204,15 @@ export class MosaikMap extends Collection {
   /** Yield the value of a key and then its changes. See Network.follow. @param {any} key @param {FollowOptions} [options] */
   followKey(key, options) {
     return subscribe(this._transport, [this._path + "/" + quoted(keyText(key))], options);
+  }
+
+  /**
+   * Yield the entries whose keys start with a prefix, and then their changes. See Network.follow.
+   * @param {string} prefix @param {FollowOptions} [options]
+   */
+  followPrefix(prefix, options) {
+    if (typeof prefix !== "string") throw invalid("prefix", `prefix must be a string, not ${typeof prefix}`);
+    return subscribe(this._transport, [this._path + "/prefix/" + quoted(prefix)], options);
   }
 }
 

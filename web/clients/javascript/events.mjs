@@ -53,7 +53,7 @@ async function* readEvents({ http, attempt: { controller } }, silence, signal) {
         const colon = line.indexOf(": ");
         if (colon > 0) fields[line.slice(0, colon)] = line.slice(colon + 2);
         if (line !== "") continue;
-        if (fields.data) yield fields;
+        if (fields.data || fields.id) yield fields;
         fields = {};
       }
     }
@@ -100,7 +100,7 @@ export async function* resumableEvents(transport, path, query, signal) {
       if (heartbeats) yield { kind: "connected" };
       for await (const { id, data } of readEvents(response, heartbeats ? maxSilence : legacySilence, signal)) {
         if (id) headers["Last-Event-ID"] = id;
-        yield decoded(data);
+        if (data) yield decoded(data); // A heartbeat may have only an ID.
       }
     } catch (e) {
       reason = noResponse(server, e).message;

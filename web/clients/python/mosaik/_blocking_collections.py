@@ -74,6 +74,10 @@ class Map(Collection[AsyncMap]):
         """Remove a key. The result's ok reports whether the key existed."""
         return run_blocking(self._core.delete(key))
 
+    def delete_prefix(self, prefix: str) -> Outcome:
+        """Atomically remove the keys that start with a non-empty prefix. The result's value is their number."""
+        return run_blocking(self._core.delete_prefix(prefix))
+
     def items(self, prefix: str = "", strong: bool = True) -> Iterator[tuple[Any, Any]]:
         """Yield (key, value) pairs in key order."""
         return iterate_blocking(self._core.items(prefix, strong))
@@ -81,6 +85,10 @@ class Map(Collection[AsyncMap]):
     def follow_key(self, key: Any, changes: bool = False) -> Iterator[Event]:
         """Yield the value of a key and then its changes. See Network.follow."""
         return iterate_blocking(self._core.follow_key(key, changes))
+
+    def follow_prefix(self, prefix: str, changes: bool = False) -> Iterator[Event]:
+        """Yield the entries whose keys start with a prefix, and then their changes. See Network.follow."""
+        return iterate_blocking(self._core.follow_prefix(prefix, changes))
 
 
 class Set(Collection[AsyncSet]):

@@ -148,12 +148,20 @@ class AsyncMap(AsyncCollection):
     async def delete(self, key: Any) -> Outcome:
         return await self._write("DELETE", key=key_string(key))
 
+    async def delete_prefix(self, prefix: str) -> Outcome:
+        return await self._write("POST", "/delete-prefix", prefix=prefix)
+
     async def items(self, prefix: str = "", strong: bool = True) -> AsyncGenerator[tuple[Any, Any], None]:
         async for entry in self._pages("entries", strong, prefix=prefix):
             yield entry["key"], entry["value"]
 
     def follow_key(self, key: Any, changes: bool = False) -> AsyncGenerator[Event, None]:
         return subscribe(self._transport, [self._path + "/" + quoted(key_string(key))], changes)
+
+    def follow_prefix(self, prefix: str, changes: bool = False) -> AsyncGenerator[Event, None]:
+        if not isinstance(prefix, str):
+            raise Error("invalid_argument", f"prefix must be a string, not {type(prefix).__name__}", field="prefix")
+        return subscribe(self._transport, [self._path + "/prefix/" + quoted(prefix)], changes)
 
 
 class AsyncSet(AsyncCollection):

@@ -59,7 +59,7 @@ class _EventReader:
             name, _, value = line.partition(": ")
             if name:
                 fields[name] = value
-            elif not line and "data" in fields:
+            elif not line and ("data" in fields or "id" in fields):
                 return fields
         return None
 
@@ -123,7 +123,8 @@ async def resumable_events(
             while fields := await reader.next():
                 if fields.get("id"):
                     headers["Last-Event-ID"] = fields["id"]
-                yield json.loads(fields["data"])
+                if "data" in fields:  # A heartbeat may have only an ID.
+                    yield json.loads(fields["data"])
             reason = f"{server.url} closed the connection"
         except OSError as e:
             reason = f"no response from {server.url}: {e}"
