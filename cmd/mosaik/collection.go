@@ -92,9 +92,17 @@ with a dash.`, k.Name),
 	if k.Name == "queue" {
 		addJobCommands(addSubcommand)
 	}
-	addSubcommand(joinNonEmpty("watch", name), "Print "+all+" and then each change", func(cmd *cobra.Command, c collection.Config, _ []string) error {
+	watch := addSubcommand(joinNonEmpty("watch", name), "Print "+all+" and then each change", func(cmd *cobra.Command, c collection.Config, _ []string) error {
+		for _, flag := range []string{"key", "prefix"} {
+			if cmd.Flags().Changed(flag) {
+				return collection.WatchKeys(cmd.Context(), c, cmd.Flag(flag).Value.String(), flag == "prefix")
+			}
+		}
 		return k.Watch(cmd.Context(), c)
 	})
+	if k.Name == "map" {
+		addPrefixCommands(addSubcommand, watch)
+	}
 	var jobStates bool
 	export := addSubcommand(joinNonEmpty("export", name), "Print "+all+" as JSON Lines", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		return k.Export(cmd.Context(), c, jobStates)
@@ -126,6 +134,21 @@ with a dash.`, k.Name),
 		}
 	}
 	return root
+}
+
+// addPrefixCommands adds the subcommand and the flags of watch that select keys of a map.
+func addPrefixCommands(add addSubcommandFunc, watch *cobra.Command) {
+	watch.Flags().String("key", "", "watch only this key")
+	watch.Flags().String("prefix", "", "watch only the keys that start with this prefix")
+	watch.MarkFlagsMutuallyExclusive("key", "prefix")
+	cli.AllowEmpty(watch, "key")
+	add("delete-prefix NETWORK NAME PREFIX", "Atomically remove the elements whose keys start with a prefix", func(cmd *cobra.Command, c collection.Config, args []string) error {
+		n, err := collection.DeletePrefix(cmd.Context(), c, args[0])
+		if err == nil {
+			fmt.Fprintln(cmd.ErrOrStderr(), humanize.Count(n, "element"), "deleted")
+		}
+		return err
+	})
 }
 
 // addSourceCommands adds the subcommands that list and delete the sources of a collection.

@@ -28,9 +28,7 @@ var mapKind = &Kind{
 		return asMap(h).Delete(ctx, text(arg))
 	},
 	watch: func(ctx context.Context, out *printer, h handle) {
-		for c := range asMap(h).Watch(ctx, 0) {
-			out.line(text(c.Kind.String()), c.Key, c.New)
-		}
+		printMapChanges(out, asMap(h).Watch(ctx, 0))
 	},
 }
 
