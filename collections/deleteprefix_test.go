@@ -28,7 +28,8 @@ func TestDeletePrefix(t *testing.T) {
 			checkKeys(t, prefix, keysOf(m.All()), want...)
 		}
 
-		client := mustOpen[*collections.MapClient[collections.JSON, collections.JSON]](t)(collections.NewMapClient[collections.JSON, collections.JSON](net.Node(1), "m"))
+		client := must(collections.NewMapClient[collections.JSON, collections.JSON](net.Node(1), "m"))
+		defer client.Close()
 		for _, prefix := range []string{`""`, ``, `null`, `1`, `"` + strings.Repeat("a", 1<<20) + `"`} {
 			if _, err := client.DeletePrefix(ctx, collections.JSON(prefix)); !errors.Is(err, collections.ErrNotApplied) {
 				t.Errorf("prefix %.10s: got %v, want ErrNotApplied", prefix, err)
