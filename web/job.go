@@ -61,7 +61,7 @@ type jobStats struct {
 
 var (
 	leaseParam = param{"lease", durationParam, "Duration of the lease. The default is 30s and the maximum is 1h."}
-	waitParam  = param{"wait", durationParam, "How long to wait for a job or for the lock. The default is not to wait, and the maximum is 5m."}
+	waitParam  = param{"wait", durationParam, "How long to wait for a job, a lock or a free key. The default is not to wait, and the maximum is 5m."}
 )
 
 const (

@@ -18,7 +18,7 @@ type holder struct {
 	Token  uint64 `json:"token,omitempty"`
 }
 
-// held is the response to a request that acquires or extends a lock.
+// held is the response to a request that acquires or extends a lock or an ephemeral entry.
 type held struct {
 	ID    string `json:"id"`       // identifies the lease in extend and release requests
 	Token uint64 `json:"token"`    // fencing token, greater than all earlier tokens

@@ -32,7 +32,7 @@ type route struct {
 	conditional bool
 	// forwardsTrace is set if the route stores the request's trace context with the job that it pushes.
 	forwardsTrace bool
-	// claims is set if the route waits for a job or a lock. Such a request is canceled when its client disconnects, even
+	// claims is set if the route waits for a lease. Such a request is canceled when its client disconnects, even
 	// if it has an Idempotency-Key, and when the server shuts down.
 	claims bool
 	// queryKeyOnly is set if the key must be in the query.

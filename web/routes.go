@@ -14,7 +14,7 @@ func routes() []*route {
 	return indexRoutes(slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(), backupRoutes(),
 		acceptingItems(slices.Concat(mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes())),
 		jobRoutes(), jobResultRoutes(), scheduleRoutes(), acceptingItems(jobAdminRoutes()),
-		lockRoutes(), logRoutes(), sourceRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes()))
+		lockRoutes(), ephemeralRoutes(), logRoutes(), sourceRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes()))
 }
 
 // indexRoutes sets the fields that are derived from the paths.
