@@ -35,6 +35,8 @@ func TestFeatures(t *testing.T) {
 		{python, "aio", "requests cancellation pool"},
 		{python, "stage", "blocking aio second_write"},
 		{node, "stage", "run"},
+		{python, "ephemeral", "blocking aio"},
+		{node, "ephemeral", "run"},
 		{python, "steps", "jobs stage aio"},
 		{node, "steps", "jobs stage"},
 		{node, "features", "collections pool retention log"},

@@ -3,9 +3,11 @@
 import { durationText, identifier, keyText, positionPath, quoted } from "./encoding.mjs";
 import { invalid, isConflict, isMissing, MosaikError, warnUnknownOptions } from "./errors.mjs";
 import { subscribe } from "./events.mjs";
+import { withLease } from "./leases.mjs";
 import { ItemTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { FollowOptions } from "./events.mjs" */
+/** @import { HeldLock, LockOptions } from "./leases.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
 /** @import { ItemQuery, Reserve, Transport } from "./transport.mjs" */
 
@@ -98,6 +100,29 @@ export class MosaikMap extends Collection {
   put(key, value, { ttl = 0, ...unknown } = {}) {
     warnUnknownOptions("put", unknown);
     return this._write("PUT", "", { query: { key, ttl }, body: value });
+  }
+
+  /**
+   * Create an entry, call run, remove the entry, and return run's result. The options and errors are the same as for
+   * Network.lock, except that wait is 0 by default: if the key exists, the error has the code "aborted".
+   *
+   * Overwriting or deleting the entry ends the lease, and the next renewal aborts held.signal.
+   *
+   * @template T
+   * @param {any} key @param {any} value @param {(held: HeldLock) => Promise<T> | T} run @param {LockOptions} [options]
+   */
+  async putEphemeral(key, value, run, { wait = 0, lease, signal, ...unknown } = {}) {
+    warnUnknownOptions("putEphemeral", unknown);
+    if (typeof run !== "function") throw invalid("run", "putEphemeral needs a function to run while the entry exists");
+    return withLease(
+      this._transport,
+      "entry in the map " + this.name,
+      this._path,
+      { key },
+      { wait, lease, signal },
+      (claim, { token }) => run({ token, signal: claim.signal }),
+      { body: value },
+    );
   }
 
   /**

@@ -174,16 +174,17 @@ export class Claim {
 }
 
 /**
- * Acquire the lock or cursor at a path, call run while holding it, and release it. See Network.lock.
+ * Acquire the lock, cursor or entry at a path, call run while holding it, and release it. See Network.lock.
  * @template T
  * @param {Transport} transport @param {string} name for messages @param {string} path
  * @param {Record<string, string>} query @param {LockOptions | undefined} options
- * @param {(claim: Claim, grant: any) => Promise<T> | T} run @returns {Promise<T>}
+ * @param {(claim: Claim, grant: any) => Promise<T> | T} run
+ * @param {{body: any}} [entry] the value of an ephemeral entry @returns {Promise<T>}
  */
-export async function withLease(transport, name, path, query, options, run) {
+export async function withLease(transport, name, path, query, options, run, entry) {
   const { wait = Infinity, lease = 30_000, signal, ...unknown } = options ?? {};
   warnUnknownOptions("lock", unknown);
-  const { claim, grant } = await acquire(transport, path, { ...query, lease }, performance.now() + wait, signal);
+  const { claim, grant } = await acquire(transport, path, { ...query, lease }, performance.now() + wait, signal, entry);
   claim.startRenewing();
   let result;
   try {
@@ -198,13 +199,14 @@ export async function withLease(transport, name, path, query, options, run) {
 
 /**
  * @param {Transport} transport @param {string} path @param {Record<string, any>} query @param {number} until
- * @param {AbortSignal} [signal]
+ * @param {AbortSignal} [signal] @param {{body: any}} [entry]
  */
-async function acquire(transport, path, query, until, signal) {
+async function acquire(transport, path, query, until, signal, entry) {
+  const action = entry ? "/ephemeral" : "/acquire";
   const release = (/** @type {{id: string}} */ { id }) =>
     transport.ask({ method: "POST", path: `${path}/leases/${id}/release`, timeout: withdrawTimeout });
   for (;;) {
-    const { grant, age } = await transport.claim(path + "/acquire", query, until, release, signal);
+    const { grant, age } = await transport.claim(path + action, query, until, release, signal, entry);
     const claim = new Claim(transport, path + "/leases", grant, age);
     try {
       await claim.confirm();

@@ -100,9 +100,10 @@ export class Transport {
    *
    * @param {string} path @param {Record<string, any>} query @param {number} until
    * @param {(grant: any) => Promise<unknown>} release @param {AbortSignal} [signal]
+   * @param {{body: any}} [content]
    * @returns {Promise<{grant: any, age: () => number}>}
    */
-  async claim(path, query, until, release, signal) {
+  async claim(path, query, until, release, signal, content) {
     // All polls have the same key, so a grant to an abandoned attempt is delivered by the next poll.
     let key = await randomKey();
     let age = stopwatch();
@@ -110,6 +111,7 @@ export class Transport {
     const affinity = {}; // Only the server of an abandoned poll knows about a claim that is not committed yet.
     /** @param {number} wait @returns {APIRequest} */
     const poll = (wait) => ({
+      ...content,
       method: "POST",
       path,
       query: { ...query, wait, timeout: 10_000 },

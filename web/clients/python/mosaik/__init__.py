@@ -18,7 +18,8 @@ The manual is docs/howto/python.md.
 
 from ._blocking import Network, connect
 from ._blocking_collections import Cell, List, Map, Set, Stream
-from ._blocking_jobs import Job, Lease, Queue
+from ._blocking_jobs import Job, Queue
+from ._blocking_leases import Lease
 from ._blocking_log import Cursor, Log, Workers
 from ._claimed_job import AsyncJob
 from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream, Outcome

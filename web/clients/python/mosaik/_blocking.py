@@ -9,7 +9,8 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Callable
 
 from ._blocking_collections import Cell, List, Map, Set, Stream
-from ._blocking_jobs import Lease, Queue
+from ._blocking_jobs import Queue
+from ._blocking_leases import Lease
 from ._blocking_log import Log
 from ._cluster import Cluster
 from ._config import CollectionInfo, JobPolicy

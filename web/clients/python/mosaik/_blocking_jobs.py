@@ -1,4 +1,4 @@
-"""The blocking interface of queues, jobs and locks."""
+"""The blocking interface of queues and jobs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ from ._config import JobPolicy
 from ._job_pool import JobPool, PoolOptions
 from ._job_spec import JobSpec
 from ._jobs import AsyncJobSource, AsyncQueue
-from ._leases import AsyncLease
 from ._pool import StopEvent
 from ._runtime import iterate_blocking, run_blocking
 from ._signals import stop_on_signals
@@ -119,28 +118,6 @@ class Job:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool | None:
         return run_blocking(self._core.__aexit__(kind, error, trace))
-
-
-class Lease:
-    """A lock. See Network.lock.
-
-    token is a fencing token, greater than all earlier tokens: the protected resource should reject lower tokens. lost
-    is a threading.Event that is set when another process may hold the lock.
-    """
-
-    def __init__(self, core: AsyncLease) -> None:
-        self._core, self.name, self.token = core, core.name, 0
-        self.lost: threading.Event = core.lost._flag
-
-    def __enter__(self) -> Lease:
-        core = run_blocking(self._core.__aenter__())
-        self.token, self.lost = core.token, core.lost._flag
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        run_blocking(self._core.__aexit__(kind, error, trace))
 
 
 class JobSource:

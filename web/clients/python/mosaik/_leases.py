@@ -148,8 +148,17 @@ class AsyncLease:
     _claim: Claim  # set while the lock is held
 
     def __init__(
-        self, transport: Transport, name: str, path: str, query: dict[str, Any], wait: float | None, kind: str = "lock"
+        self,
+        transport: Transport,
+        name: str,
+        path: str,
+        query: dict[str, Any],
+        wait: float | None,
+        kind: str = "lock",
+        value: bytes = b"",
     ) -> None:
+        """value is the JSON value of an ephemeral entry, and is empty for other leases."""
+        self._value = value
         self._description = f"the {kind} {name}"
         self._transport, self._lock_path, self._query, self._wait = transport, path, query, wait
         self.name, self.token, self.lost = name, 0, AsyncFlag(Flag())
@@ -164,9 +173,10 @@ class AsyncLease:
 
     async def _acquire(self, until: float, stop: Flag | None) -> AsyncLease:
         transport, leases = self._transport, self._lock_path + "/leases"
+        path = self._lock_path + ("/ephemeral" if self._value else "/acquire")
 
         while True:
-            grant, age = await transport.claim(self._lock_path + "/acquire", self._query, until, self._release, stop)
+            grant, age = await transport.claim(path, self._query, until, self._release, stop, body=self._value)
             claim = Claim(transport, leases, grant, age)
             try:
                 await claim.confirm()

@@ -95,6 +95,7 @@ class Transport:
         release: Callable[[Any], Awaitable[object]],
         stop: Flag | None = None,
         headers: dict[str, str] | None = None,
+        body: bytes = b"",
     ) -> tuple[Any, Stopwatch]:
         """Poll for a job or a lock until the time "until", and return the grant and the greatest age of its lease.
 
@@ -113,6 +114,7 @@ class Transport:
                 "POST",
                 path,
                 {**query, **limits},
+                body,
                 headers=headers or {},
                 timeout=wait + timeout,
                 wait=wait or 0.001,

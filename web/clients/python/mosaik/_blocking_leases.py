@@ -1,0 +1,31 @@
+"""The blocking interface of locks and ephemeral entries."""
+
+from __future__ import annotations
+
+import threading
+from types import TracebackType
+
+from ._leases import AsyncLease
+from ._runtime import run_blocking
+
+
+class Lease:
+    """A lock or an ephemeral entry. See Network.lock and Map.put_ephemeral.
+
+    token is a fencing token, greater than all earlier tokens: the protected resource should reject lower tokens. lost
+    is a threading.Event that is set when another process may hold the lock or the key.
+    """
+
+    def __init__(self, core: AsyncLease) -> None:
+        self._core, self.name, self.token = core, core.name, 0
+        self.lost: threading.Event = core.lost._flag
+
+    def __enter__(self) -> Lease:
+        core = run_blocking(self._core.__aenter__())
+        self.token, self.lost = core.token, core.lost._flag
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        run_blocking(self._core.__aexit__(kind, error, trace))
