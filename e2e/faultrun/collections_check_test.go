@@ -237,6 +237,8 @@ func (c *cluster) checkCollections(history []*op, final []*groupState) *checkRes
 		switch group {
 		case collLock:
 			v.checkLinearizable(name, lockModel, lockHistory(mine, start))
+		case collEphemeral:
+			v.checkEphemeral(name, mine, final[group], start, end)
 		case collJobs:
 			v.checkJobs(name, mine, final[group])
 		case collVec, collQueue:

@@ -40,6 +40,14 @@ func TestCheckCollections(t *testing.T) {
 		return at(0, do(start, end, command{Op: opCompleteJob, Old: x}, outcomeOK, 0))
 	}
 	pop := func(start, end int, x int64) *op { return do(start, end, command{Op: opPopFirst}, outcomeOK, x) }
+	owned := func(start int, key uint32, token int64) *op {
+		return at(0, do(start, start+1, command{Op: opAcquire, Key: key, New: token}, outcomeOK, token))
+	}
+	ownedUntil := func(until int, key uint32, token int64) *op {
+		o := held(token, until)
+		o.Key, o.Command.New = key, token
+		return tx(o, o.Value)
+	}
 	for _, c := range []struct {
 		name    string
 		group   int
@@ -77,6 +85,12 @@ func TestCheckCollections(t *testing.T) {
 		{"held in turn", collLock, []*op{do(0, 1, command{Op: opAcquire}, outcomeOK, 7), held(7, 50), do(0, 60, command{Op: opAcquire}, outcomeOK, 8), held(8, 100)}, groupState{}, ""},
 		{"held by two", collLock, []*op{do(0, 1, command{Op: opAcquire}, outcomeOK, 7), held(7, 50), at(0, do(30, 40, command{Op: opAcquire}, outcomeOK, 8))}, groupState{}, "not linearizable"},
 		{"fencing token reused", collLock, []*op{do(0, 1, command{Op: opAcquire}, outcomeOK, 7), do(30, 40, command{Op: opAcquire}, outcomeOK, 7)}, groupState{}, "not linearizable"},
+		{"owned in turn", collEphemeral, []*op{owned(0, 1, 7), owned(5, 2, 8), owned(6, 1, 0), read(9, 10, 1, 7), ownedUntil(50, 1, 7), read(2000, 2001, 1, 7), owned(2100, 1, 9)}, groupState{}, ""},
+		{"two owners", collEphemeral, []*op{owned(0, 0, 7), owned(30, 0, 8), ownedUntil(50, 0, 7)}, groupState{}, "not linearizable"},
+		{"entry of a live owner missing", collEphemeral, []*op{owned(0, 1, 7), read(9, 10, 1, 0), ownedUntil(50, 1, 7)}, groupState{}, "live owner"},
+		{"entry outlives its owner", collEphemeral, []*op{owned(0, 1, 7), ownedUntil(50, 1, 7), read(3100, 3101, 1, 7)}, groupState{}, "outlived"},
+		{"entry outlives a killed owner", collEphemeral, []*op{owned(0, 1, 7), do(50, 51, command{Op: opRelease, Key: 1, Old: 7, New: 7}, outcomeUnknown, 0)}, groupState{Cells: cells{1: 7}}, "outlived"},
+		{"entry without an owner renewed", collEphemeral, []*op{do(0, 1, command{Op: opAcquire, New: 7}, outcomeUnknown, 0), read(9, 10, 0, 7), read(3100, 3101, 0, 7)}, groupState{}, "outlived"},
 		{"jobs in turn", collJobs, []*op{push(0, 1, 0, 5), taken(2, 3, 5, 1), taken(2500, 2501, 5, 2), ends(2600, 2601, 5), push(0, 1, 0, 6)}, groupState{Log: []uint64{6}}, ""},
 		{"job with two workers", collJobs, []*op{push(0, 1, 0, 5), taken(2, 3, 5, 1), taken(1000, 1001, 5, 2)}, groupState{Log: []uint64{5}}, "still held"},
 		{"job lost", collJobs, []*op{push(0, 1, 0, 5), taken(2, 3, 5, 1)}, groupState{}, "never completed"},

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,10 +28,11 @@ const (
 	collQueue
 	collLock
 	collJobs
+	collEphemeral
 	numCollections
 )
 
-var collectionNames = [numCollections]string{"map", "set", "cell", "once", "vec", "queue", "lock", "jobs"}
+var collectionNames = [numCollections]string{"map", "set", "cell", "once", "vec", "queue", "lock", "jobs", "ephemeral"}
 
 // Operations on collections. Except for the lock operations, each returns the previous value, where zero means absent.
 const (
@@ -47,10 +49,10 @@ const (
 	opPopFirst
 	opPopLast
 	opAcquire // returns the fencing token
-	opRelease // releases the lease with token Old; returns when the holder last saw a valid lease
+	opRelease // releases the lease with token Old; returns when the holder last saw a valid lease, and holder.ended
 )
 
-// leaseTime is the duration of the lock's lease.
+// leaseTime is the duration of the leases of the lock and of ephemeral entries.
 const leaseTime = 2 * time.Second
 
 // collectionSet holds the collections of a node.
@@ -62,14 +64,16 @@ type collectionSet struct {
 	vec     *collections.Vec[int64]
 	queue   *collections.PriorityQueue[int64, int64, int64]
 	lock    *collections.Lock
-	leases  sync.Map // fencing token to *holder
+	leases  sync.Map // command ID to *holder
 	jobs    *collections.PriorityQueue[int64, int64, int64]
 	claimed sync.Map // job value to *job, for the jobs that this node has claimed
+
+	ephemeral *collections.Map[uint32, int64]
 }
 
 // handles returns the collections in the order of their group numbers.
 func (cs *collectionSet) handles() []collectionHandle {
-	return []collectionHandle{cs.cells, cs.set, cs.cell, cs.once, cs.vec, cs.queue, cs.lock, cs.jobs}
+	return []collectionHandle{cs.cells, cs.set, cs.cell, cs.once, cs.vec, cs.queue, cs.lock, cs.jobs, cs.ephemeral}
 }
 
 type collectionHandle interface {
@@ -77,10 +81,11 @@ type collectionHandle interface {
 	Backup(ctx context.Context, w io.Writer) (collections.Version, error)
 }
 
-// holder continuously checks whether its lease on the lock is still valid.
+// holder continuously checks whether its lease is still valid.
 type holder struct {
 	lease *collections.Lease
-	seen  atomic.Int64 // hostTime at which the lease was last valid
+	seen  atomic.Int64  // hostTime at which the lease was last valid
+	ended time.Duration // hostTime at which the holder stopped or noticed the loss of the lease
 	wg    sync.WaitGroup
 	stop  context.CancelFunc
 }
@@ -105,6 +110,7 @@ func (s *nodeSpec) openCollections(net *mosaik.Network) (*collectionSet, error) 
 	cs.queue, errs[collQueue] = collections.NewPriorityQueue[int64, int64, int64](net, "queue", group)
 	cs.lock, errs[collLock] = collections.NewLock(net, "lock", group, collections.LeaseTime(leaseTime))
 	cs.jobs, errs[collJobs] = collections.NewPriorityQueue[int64, int64, int64](net, "jobs", group)
+	cs.ephemeral, errs[collEphemeral] = collections.NewMap[uint32, int64](net, "ephemeral", group, collections.LeaseTime(leaseTime))
 	return cs, errors.Join(errs...)
 }
 
@@ -202,6 +208,8 @@ func (cs *collectionSet) do(ctx context.Context, group int, c command) (response
 		return cs.doLock(ctx, c)
 	case collJobs:
 		return cs.doJobs(ctx, c)
+	case collEphemeral:
+		return cs.doEphemeral(ctx, c)
 	}
 	return response{}, 0, errInvalidRequest
 }
@@ -259,19 +267,30 @@ func (cs *collectionSet) doQueue(ctx context.Context, c command) (response, grou
 }
 
 func (cs *collectionSet) doLock(ctx context.Context, c command) (response, groups.Index, error) {
-	if c.Op == opAcquire {
-		lease, err := cs.lock.Acquire(ctx)
-		if err != nil {
-			return response{}, 0, err
-		}
-		h := &holder{lease: lease}
-		ctx, stop := context.WithCancel(context.Background())
-		h.stop = stop
-		h.wg.Go(func() { h.poll(ctx) })
-		cs.leases.Store(int64(lease.Token()), h)
-		return response{Value: int64(lease.Token())}, 0, nil
+	if c.Op == opRelease {
+		return cs.release(ctx, c)
 	}
-	had, ok := cs.leases.LoadAndDelete(c.Old)
+	lease, err := cs.lock.Acquire(ctx)
+	if err != nil {
+		return response{}, 0, err
+	}
+	return cs.hold(c, lease), 0, nil
+}
+
+// hold polls a lease until a command with the same ID releases it.
+func (cs *collectionSet) hold(c command, lease *collections.Lease) response {
+	ctx, stop := context.WithCancel(context.Background())
+	h := &holder{lease: lease, stop: stop}
+	h.wg.Go(func() {
+		h.poll(ctx)
+		h.ended = hostTime()
+	})
+	cs.leases.Store(c.ID, h)
+	return response{Value: int64(lease.Token())}
+}
+
+func (cs *collectionSet) release(ctx context.Context, c command) (response, groups.Index, error) {
+	had, ok := cs.leases.LoadAndDelete(c.ID)
 	if !ok {
 		return response{}, 0, errInvalidRequest
 	}
@@ -279,7 +298,7 @@ func (cs *collectionSet) doLock(ctx context.Context, c command) (response, group
 	h.stop()
 	h.wg.Wait()
 	err := h.lease.Release(ctx)
-	return response{Value: h.seen.Load()}, 0, err
+	return response{Value: h.seen.Load(), Other: int64(h.ended)}, 0, err
 }
 
 // poll records the last time at which the lease was valid, until the lease is lost or ctx is canceled.
@@ -326,6 +345,9 @@ func (cs *collectionSet) read(ctx context.Context, group int, key uint32) (a res
 		a.Value = e.Value
 	case collJobs:
 		err = cs.jobs.Strong(ctx)
+	case collEphemeral:
+		err = cs.ephemeral.Strong(ctx)
+		a.Value, _ = cs.ephemeral.Get(key)
 	}
 	return a, err
 }
@@ -359,6 +381,8 @@ func (cs *collectionSet) readAll(ctx context.Context, group int) (response, erro
 		for e := range cs.jobs.Ascend() {
 			b.Log = append(b.Log, uint64(e.Value))
 		}
+	case collEphemeral:
+		maps.Insert(b.Cells, cs.ephemeral.All())
 	}
 	return response{All: b}, err
 }

@@ -58,14 +58,19 @@ func nextCollectionRequest(cmdID uint64, group int, key uint32, seen int64, rng 
 func (w *workload) holdLock(ctx context.Context, client int, p *process, number uint64, rng *rand.Rand) {
 	q := request{Kind: "do", Group: collLock, Timeout: randDuration(rng, 100*time.Millisecond, 10*time.Second), Command: command{ID: commandID(client, p, number), Op: opAcquire}}
 	o := w.call(client, p, q)
-	if o.Outcome != outcomeOK {
-		return
+	if o.Outcome == outcomeOK {
+		w.releaseAfter(ctx, p, o, time.Duration(rng.ExpFloat64()*float64(leaseTime)))
 	}
+}
+
+// releaseAfter releases the lease that a call has acquired. It does not wait once the process has exited.
+func (w *workload) releaseAfter(ctx context.Context, p *process, acquired *op, delay time.Duration) {
 	select {
-	case <-time.After(time.Duration(rng.ExpFloat64() * float64(leaseTime))):
+	case <-time.After(delay):
 	case <-p.Exited():
 	case <-ctx.Done():
 	}
-	q.Timeout, q.Command.Op, q.Command.Old = 5*time.Second, opRelease, o.Value
-	w.call(client, p, q)
+	q := request{Kind: "do", Group: acquired.Group, Timeout: 5 * time.Second, Command: acquired.Command}
+	q.Command.Op, q.Command.Old = opRelease, acquired.Value
+	w.call(acquired.Client, p, q)
 }

@@ -30,7 +30,7 @@ func (s nodeSet) String() string {
 }
 
 // maxGroups is the maximum number of groups in a cluster.
-const maxGroups = 8
+const maxGroups = numCollections
 
 // topology describes the health and connectivity of the nodes.
 type topology struct {

@@ -126,6 +126,10 @@ func (w *workload) run(ctx context.Context, client int, n *node, group int, rng 
 				w.holdLock(ctx, client, p, number, rng)
 				continue
 			}
+			if group == collEphemeral {
+				w.useEphemeral(ctx, client, p, number, rng)
+				continue
+			}
 			if group == collJobs {
 				w.useJobs(ctx, client, p, number, rng)
 				continue

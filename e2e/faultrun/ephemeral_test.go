@@ -1,0 +1,114 @@
+//go:build linux
+
+package faultrun
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+const (
+	ephemeralKeys  = 3
+	overwrittenKey = 0 // the only key that clients overwrite and delete without owning it
+)
+
+// doEphemeral writes to the map of ephemeral entries. opAcquire stores New, and returns zero if the key exists.
+func (cs *collectionSet) doEphemeral(ctx context.Context, c command) (response, groups.Index, error) {
+	switch c.Op {
+	case opRelease:
+		return cs.release(ctx, c)
+	case opDelete:
+		return valueResult(cs.ephemeral.Delete(ctx, c.Key))
+	case opSetTTL:
+		return valueResult(cs.ephemeral.Put(ctx, c.Key, c.New, collections.TTL(time.Duration(c.Old)*time.Millisecond)))
+	}
+	lease, ok, err := cs.ephemeral.PutEphemeral(ctx, c.Key, c.New)
+	if !ok {
+		return response{}, 0, err
+	}
+	return cs.hold(c, lease), 0, nil
+}
+
+// useEphemeral makes one random call. It releases a new entry in the background, so that a node can own several.
+func (w *workload) useEphemeral(ctx context.Context, client int, p *process, number uint64, rng *rand.Rand) {
+	cmdID, key := commandID(client, p, number), rng.Uint32N(ephemeralKeys)
+	q := request{Kind: "do", Group: collEphemeral, Timeout: 5 * time.Second, Command: command{ID: cmdID, Op: opAcquire, Key: key, New: int64(cmdID)}}
+	switch n := rng.IntN(50); {
+	case n == 0:
+		q.Command.Op, q.Command.Key = opDelete, overwrittenKey
+	case n == 1:
+		q.Command.Op, q.Command.Key, q.Command.Old = opSetTTL, overwrittenKey, 100
+	case n < 6:
+		q.Timeout = randDuration(rng, time.Microsecond, 5*time.Millisecond) // causes unknown outcomes
+	case n < 28:
+		q.Kind, q.Key, q.Command = "read", key, command{}
+	}
+	o := w.call(client, p, q)
+	if o.Command.Op == opAcquire && o.Outcome == outcomeOK && o.Value != 0 {
+		delay := time.Duration(rng.ExpFloat64() * float64(leaseTime))
+		w.wg.Go(func() { w.releaseAfter(ctx, p, o, delay) })
+	}
+}
+
+// checkEphemeral verifies that each key has one live owner at a time, and that an entry exists while its owner is live and
+// for at most one lease afterwards. start is the hostTime at which the run started, and end is the time of the final state.
+func (r *checkResult) checkEphemeral(name string, history []*op, final *groupState, start, end time.Duration) {
+	for key := range uint32(ephemeralKeys) {
+		var reads, writes []*op
+		for _, o := range history {
+			switch {
+			case o.Key != key:
+			case !o.isRead():
+				writes = append(writes, o)
+			case o.Outcome == outcomeOK:
+				reads = append(reads, o)
+			}
+		}
+		r.checkLifetimes(name, reads, writes, observations(reads, final, end), start)
+		granted := slices.DeleteFunc(writes, func(o *op) bool { return o.Value == 0 })
+		r.checkLinearizable(fmt.Sprintf("%s, key %d", name, key), lockModel, lockHistory(granted, start))
+	}
+}
+
+// checkLifetimes compares the successful reads of one key with the lifetimes of its owners.
+func (r *checkResult) checkLifetimes(name string, reads, writes []*op, seen map[int64]observation, start time.Duration) {
+	releases := make(map[int64]*op) // by the value of the entry
+	for _, o := range writes {
+		if o.Command.Op == opRelease {
+			releases[o.Command.New] = o
+		}
+	}
+	for _, put := range writes {
+		if put.Command.Op != opAcquire {
+			continue
+		}
+		value := put.Command.New
+		release := releases[value]
+		var ended time.Duration
+		switch {
+		case release == nil: // The caller got no lease, but its write may have been applied after the call.
+			ended = max(put.End, seen[value].first)
+		case release.Other == 0: // The process exited.
+			ended = release.End
+		default:
+			ended = time.Duration(release.Other) - start
+		}
+		if excess := seen[value].last - ended; excess > leaseTime+lateTolerance {
+			r.violate(nil, "%s: the entry of %+v outlived its owner by %v", name, *put, excess)
+		}
+		if release == nil || put.Key == overwrittenKey {
+			continue
+		}
+		for _, read := range reads {
+			if release.Value != 0 && read.Start > put.End && read.End < time.Duration(release.Value)-start && read.Value != value {
+				r.violate(nil, "%s: %+v missed the entry of the live owner %+v", name, *read, *put)
+			}
+		}
+	}
+}
