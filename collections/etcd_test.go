@@ -1,0 +1,167 @@
+package collections_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+// registry maps keys to addresses.
+type registry = collections.MapClient[string, string]
+
+// ownKey waits until a key is free, also during outages, and stores the address in it.
+func ownKey(ctx context.Context, r *registry, key, addr string) (*collections.Lease, error) {
+	for {
+		lease, ok, err := r.PutEphemeral(ctx, key, addr)
+		temporary := errors.Is(err, groups.ErrOffline) || errors.Is(err, collections.ErrOutcomeUnknown)
+		if ok || err != nil && !temporary {
+			return lease, err
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// register keeps an instance registered until ctx is done.
+func register(ctx context.Context, r *registry, key, addr string) error {
+	for {
+		lease, err := ownKey(ctx, r, key, addr)
+		if err != nil {
+			return err
+		}
+		select {
+		case <-lease.Done(): // The lease is lost, so register again.
+		case <-ctx.Done():
+			return lease.Release(context.WithoutCancel(ctx))
+		}
+	}
+}
+
+// discover calls update with the addresses by key after each change. update must not keep the map.
+func discover(ctx context.Context, r *registry, prefix string, update func(map[string]string)) {
+	live := make(map[string]string)
+	for c := range r.WatchPrefix(ctx, prefix, 0) {
+		switch c.Kind {
+		case collections.Put:
+			live[c.Key] = c.New
+		case collections.Deleted, collections.Expired:
+			delete(live, c.Key)
+		case collections.Cleared, collections.Reset:
+			clear(live)
+		}
+		update(live)
+	}
+}
+
+// campaign waits until this process is the leader, and calls lead. It cancels lead's context if the lease is lost.
+func campaign(ctx context.Context, r *registry, addr string, lead func(ctx context.Context, token uint64)) error {
+	lease, err := ownKey(ctx, r, "leader", addr)
+	if err != nil {
+		return err
+	}
+	term, cancel := context.WithCancel(ctx)
+	go func() {
+		<-lease.Done()
+		cancel()
+	}()
+	lead(term, lease.Token())
+	return lease.Release(context.WithoutCancel(ctx))
+}
+
+func TestManualShowsEtcdRecipes(t *testing.T) {
+	t.Parallel()
+	source := string(must(os.ReadFile("etcd_test.go")))
+	recipes := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(must(os.ReadFile("../docs/etcd.md"))), -1)
+	if len(recipes) != 2 {
+		t.Fatalf("found %d recipes", len(recipes))
+	}
+	for _, recipe := range recipes {
+		if !strings.Contains(source, recipe[1]) {
+			t.Errorf("docs/etcd.md has untested code:\n%s", recipe[1])
+		}
+	}
+}
+
+// withRegistry runs a test with a client on each of three nodes. Node 0 is the only member.
+func withRegistry(t *testing.T, test func(*testing.T, *testnet.Sim, []*registry)) {
+	t.Parallel()
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
+		must(collections.NewMap[string, string](net.Node(0), "services", collections.ExpectMembers(1)))
+		var clients []*registry
+		for _, node := range net.Nodes() {
+			clients = append(clients, must(collections.NewMapClient[string, string](node, "services")))
+		}
+		test(t, net, clients)
+	})
+}
+
+func TestRegistryRecipe(t *testing.T) {
+	withRegistry(t, func(t *testing.T, net *testnet.Sim, clients []*registry) {
+		var seen atomic.Value
+		await := func(want string) { net.WaitFor(want, func() bool { return seen.Load() == want }) }
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		ended := make(chan error, 3)
+		for i, key := range []string{"db/0", "api/1", "api/2"} {
+			go func() { ended <- register(ctx, clients[i], key, fmt.Sprint("host", i)) }()
+		}
+		go discover(t.Context(), clients[0], "api/", func(live map[string]string) { seen.Store(fmt.Sprint(live)) })
+		await("map[api/1:host1 api/2:host2]")
+		net.Partition([]int{1})
+		await("map[api/2:host2]")
+		time.Sleep(30 * time.Second) // Several attempts to register fail.
+		net.Heal()
+		await("map[api/1:host1 api/2:host2]")
+		time.Sleep(time.Second) // The owner receives its lease.
+		stop()
+		checkNoError(t, errors.Join(<-ended, <-ended, <-ended))
+		await("map[]")
+	})
+}
+
+func TestLeaderRecipe(t *testing.T) {
+	withRegistry(t, func(t *testing.T, net *testnet.Sim, clients []*registry) {
+		type term struct {
+			ctx   context.Context
+			node  int
+			token uint64
+		}
+		terms := make(chan term, 2)
+		for i := 1; i <= 2; i++ {
+			go campaign(t.Context(), clients[i], fmt.Sprint("host", i), func(ctx context.Context, token uint64) {
+				terms <- term{ctx, i, token}
+				<-ctx.Done()
+			})
+		}
+		next := func() term {
+			net.WaitFor("a leader", func() bool { return len(terms) > 0 })
+			leader := <-terms
+			if addr, _, err := clients[0].Get(t.Context(), "leader"); addr != fmt.Sprint("host", leader.node) {
+				t.Errorf("node %d leads, but the address is %q, %v", leader.node, addr, err)
+			}
+			return leader
+		}
+		first := next()
+		time.Sleep(30 * time.Second)
+		if len(terms) > 0 || first.ctx.Err() != nil {
+			t.Fatal("the leader changed without a fault")
+		}
+		net.Partition([]int{first.node})
+		if second := next(); first.ctx.Err() == nil || second.token <= first.token {
+			t.Errorf("%+v follows %+v", second, first)
+		}
+	})
+}
