@@ -28,7 +28,7 @@ func TestEphemeralEntry(t *testing.T) {
 
 		c.want(0, 400, "", "POST maps/c/ephemeral?key=k", "{")
 		c.want(0, 400, "step", "POST maps/c/ephemeral?key=k&step=s", "1")
-		c.want(0, 400, "4096", "POST maps/c/ephemeral?key="+strings.Repeat("k", 4097), "1")
+		c.want(0, 413, "4096", "POST maps/c/ephemeral?key="+strings.Repeat("k", 4097), `"v"`)
 	})
 }
 
