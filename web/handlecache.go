@@ -73,9 +73,11 @@ func (c *cachedCollection) reachable() context.Context { return *c.period.Load()
 // which returns false if end was called.
 func (c *cachedCollection) onOutage(end func()) (stop func() bool) {
 	c.listeners.Add(1)
-	stopWatching := func() bool { return true }
-	if reachable := c.reachable(); reachable.Err() == nil || !c.Connection().Online { // It lags behind the end of an outage.
+	var stopWatching func() bool
+	if reachable := c.reachable(); reachable.Err() == nil || !c.Connection().Online {
 		stopWatching = context.AfterFunc(reachable, end)
+	} else { // Either reachable lags behind the end of an outage, or the member has not noticed the outage yet.
+		stopWatching = watchAfter(probeTimeout, func() func() bool { return context.AfterFunc(c.reachable(), end) })
 	}
 	return func() bool {
 		c.listeners.Add(-1)
@@ -85,8 +87,13 @@ func (c *cachedCollection) onOutage(end func()) (stop func() bool) {
 
 // onOutageAfter is like onOutage, but starts at the given time.
 func (c *cachedCollection) onOutageAfter(start time.Time, end func()) (stop func() bool) {
+	return watchAfter(time.Until(start), func() func() bool { return c.onOutage(end) })
+}
+
+// watchAfter calls watch after a delay. stop prevents that call, or calls its result. It must be called at most once.
+func watchAfter(delay time.Duration, watch func() (stop func() bool)) (stop func() bool) {
 	started := make(chan func() bool, 1)
-	timer := time.AfterFunc(time.Until(start), func() { started <- c.onOutage(end) })
+	timer := time.AfterFunc(delay, func() { started <- watch() })
 	return func() bool { return timer.Stop() || (<-started)() }
 }
 
