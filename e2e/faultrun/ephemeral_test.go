@@ -57,8 +57,8 @@ func (w *workload) useEphemeral(ctx context.Context, client int, p *process, num
 }
 
 // checkEphemeral verifies that each key has one live owner at a time, and that an entry exists while its owner is live and
-// for at most one lease afterwards. start is the hostTime at which the run started, and end is the time of the final state.
-func (r *checkResult) checkEphemeral(name string, history []*op, final *groupState, start, end time.Duration) {
+// for at most one lease afterwards. start is the hostTime at which the run started.
+func (r *checkResult) checkEphemeral(name string, history []*op, start time.Duration) {
 	for key := range uint32(ephemeralKeys) {
 		var reads, writes []*op
 		for _, o := range history {
@@ -70,14 +70,15 @@ func (r *checkResult) checkEphemeral(name string, history []*op, final *groupSta
 				reads = append(reads, o)
 			}
 		}
-		r.checkLifetimes(name, reads, writes, observations(reads, final, end), start)
+		r.checkLifetimes(name, reads, writes, start)
 		granted := slices.DeleteFunc(writes, func(o *op) bool { return o.Value == 0 })
 		r.checkLinearizable(fmt.Sprintf("%s, key %d", name, key), lockModel, lockHistory(granted, start))
 	}
 }
 
 // checkLifetimes compares the successful reads of one key with the lifetimes of its owners.
-func (r *checkResult) checkLifetimes(name string, reads, writes []*op, seen map[int64]observation, start time.Duration) {
+func (r *checkResult) checkLifetimes(name string, reads, writes []*op, start time.Duration) {
+	seen := observations(reads, new(groupState), 0)
 	releases := make(map[int64]*op) // by the value of the entry
 	for _, o := range writes {
 		if o.Command.Op == opRelease {
@@ -99,8 +100,8 @@ func (r *checkResult) checkLifetimes(name string, reads, writes []*op, seen map[
 		default:
 			ended = time.Duration(release.Other) - start
 		}
-		if excess := seen[value].last - ended; excess > leaseTime+lateTolerance {
-			r.violate(nil, "%s: the entry of %+v outlived its owner by %v", name, *put, excess)
+		if excess := visibleAfter(reads, value, ended+leaseTime); excess > lateTolerance {
+			r.violate(nil, "%s: the entry of %+v outlived its owner by a lease and %v with a quorum", name, *put, excess)
 		}
 		if release == nil || put.Key == overwrittenKey {
 			continue
@@ -111,4 +112,19 @@ func (r *checkResult) checkLifetimes(name string, reads, writes []*op, seen map[
 			}
 		}
 	}
+}
+
+// visibleAfter returns for how long the reads that started after a time kept returning a value. reads must be in the order
+// of their completion. A long gap between two reads may be an outage, in which nothing can remove an entry, so only a part
+// of it counts.
+func visibleAfter(reads []*op, value int64, from time.Duration) (total time.Duration) {
+	const maxGap = 250 * time.Millisecond
+	previous := from
+	for _, read := range reads {
+		if read.Start > from && read.Value == value {
+			total += min(read.End-previous, maxGap)
+			previous = read.End
+		}
+	}
+	return total
 }
