@@ -285,6 +285,31 @@ export type ItemQuery = Record<string, string>;
  * may reject a write, or return what undoes the reservation
  */
 export type Reserve = (url: string, path: string) => (() => void) | undefined;
+export type HeldLock = {
+    /**
+     * a fencing token, greater than all earlier tokens: the protected resource should
+     * reject lower tokens
+     */
+    token: number | bigint;
+    /**
+     * aborted when another process may hold the lock
+     */
+    signal: AbortSignal;
+};
+export type LockOptions = {
+    /**
+     * limits the wait for the lock: 0 means not to wait, and the default is no limit
+     */
+    wait?: number | undefined;
+    /**
+     * 30 s by default. If this program crashes, the lock is free 2 s after the lease expires.
+     */
+    lease?: number | undefined;
+    /**
+     * cancels the wait
+     */
+    signal?: AbortSignal | undefined;
+};
 /**
  * The result of a write. docs/collections.md defines value and ok for each write.
  */
@@ -402,31 +427,6 @@ export type Sender = {
     worker: string;
     sequences: number[];
     sending?: Promise<void>;
-};
-export type HeldLock = {
-    /**
-     * a fencing token, greater than all earlier tokens: the protected resource should
-     * reject lower tokens
-     */
-    token: number | bigint;
-    /**
-     * aborted when another process may hold the lock
-     */
-    signal: AbortSignal;
-};
-export type LockOptions = {
-    /**
-     * limits the wait for the lock: 0 means not to wait, and the default is no limit
-     */
-    wait?: number | undefined;
-    /**
-     * 30 s by default. If this program crashes, the lock is free 2 s after the lease expires.
-     */
-    lease?: number | undefined;
-    /**
-     * cancels the wait
-     */
-    signal?: AbortSignal | undefined;
 };
 /**
  * The W3C headers of a trace context.
@@ -863,6 +863,16 @@ export class MosaikMap extends Collection {
         ttl?: number;
     }): Promise<Outcome>;
     /**
+     * Create an entry, call run, remove the entry, and return run's result. The options and errors are the same as for
+     * Network.lock, except that wait is 0 by default: if the key exists, the error has the code "aborted".
+     *
+     * Overwriting or deleting the entry ends the lease, and the next renewal aborts held.signal.
+     *
+     * @template T
+     * @param {any} key @param {any} value @param {(held: HeldLock) => Promise<T> | T} run @param {LockOptions} [options]
+     */
+    putEphemeral<T>(key: any, value: any, run: (held: HeldLock) => Promise<T> | T, { wait, lease, signal, ...unknown }?: LockOptions): Promise<T>;
+    /**
      * Add to a number, and return the sum.
      * @param {any} key @param {number | bigint} [amount] @param {{ttl?: number}} [options]
      */
@@ -893,6 +903,11 @@ export class MosaikMap extends Collection {
     /** Remove a key. The result's ok reports whether it existed. @param {any} key */
     delete(key: any): Promise<Outcome>;
     /**
+     * Atomically remove the keys that start with a non-empty prefix. The result's value is their number.
+     * @param {string} prefix
+     */
+    deletePrefix(prefix: string): Promise<Outcome>;
+    /**
      * Yield [key, value] in key order.
      * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, any], void, void>}
      */
@@ -901,6 +916,11 @@ export class MosaikMap extends Collection {
     }): AsyncGenerator<[any, any], void, void>;
     /** Yield the value of a key and then its changes. See Network.follow. @param {any} key @param {FollowOptions} [options] */
     followKey(key: any, options?: FollowOptions): AsyncGenerator<Event, void, void>;
+    /**
+     * Yield the entries whose keys start with a prefix, and then their changes. See Network.follow.
+     * @param {string} prefix @param {FollowOptions} [options]
+     */
+    followPrefix(prefix: string, options?: FollowOptions): AsyncGenerator<Event, void, void>;
 }
 /** A replicated set. */
 export class MosaikSet extends Collection {
@@ -1385,9 +1405,12 @@ declare class Transport {
      *
      * @param {string} path @param {Record<string, any>} query @param {number} until
      * @param {(grant: any) => Promise<unknown>} release @param {AbortSignal} [signal]
+     * @param {{body: any}} [content]
      * @returns {Promise<{grant: any, age: () => number}>}
      */
-    claim(path: string, query: Record<string, any>, until: number, release: (grant: any) => Promise<unknown>, signal?: AbortSignal): Promise<{
+    claim(path: string, query: Record<string, any>, until: number, release: (grant: any) => Promise<unknown>, signal?: AbortSignal, content?: {
+        body: any;
+    }): Promise<{
         grant: any;
         age: () => number;
     }>;
