@@ -260,6 +260,14 @@ func (f *Frozen) ExportedRows() iter.Seq[Change] {
 	}
 }
 
+// DropEntryLeases makes the ephemeral rows of a private copy permanent. The copy receives no renewals, so it would otherwise remove
+// rows that still exist.
+func DropEntryLeases(r *Replica) {
+	if t, ok := r.rows.(*Table); ok {
+		t.leases = nil
+	}
+}
+
 // leaseFields reads or writes the leases.
 func (t *Table) leaseFields(c *wirefmt.Coder) {
 	l := t.leases
