@@ -146,7 +146,10 @@ func (k *keeper) keepAlive(ctx context.Context) {
 			backoff.SleepOrWake(ctx, min(d, k.ttl/10), wake) // timers stop while the host is suspended
 			return ctx.Err() == nil
 		},
-		Renew: k.renew,
+		Renew: func(ctx context.Context) leasing.Result {
+			result, _ := k.renew(ctx)
+			return result
+		},
 	})
 }
 
@@ -161,28 +164,46 @@ func (k *keeper) remaining() (time.Duration, <-chan struct{}) {
 	return left, k.urgent
 }
 
+// revocationBackoff spaces the attempts of watchRevocations that find no lost lease. The revocation of a lease that the keeper has
+// given up, for example after a failed release, ends every wait at once until that lease expires.
+var revocationBackoff = backoff.Exponential(engine.OfflineRetryDelay, engine.PollInterval)
+
 // watchRevocations renews the leases as soon as a write has revoked one, because the result tells which.
 func (k *keeper) watchRevocations(ctx context.Context) {
+	attempts := 0
 	for ctx.Err() == nil {
 		leases := k.leasesOf(nil)
 		if len(leases) == 0 {
 			chans.Wait(ctx, k.added)
 			continue
 		}
-		delay := engine.PollInterval
-		if err := leases[0].handle.coll.Backend.AwaitTurn(ctx, new(k.command(nil, k.ttl))); err == nil {
-			k.renew(ctx)
-			delay = engine.OfflineRetryDelay
+		start, anyLost := time.Now(), false
+		if err := k.awaitRevocation(ctx, leases[0].handle.coll); err == nil {
+			_, anyLost = k.renew(ctx)
 		}
-		backoff.SleepOrWake(ctx, delay, nil)
+		if anyLost || time.Since(start) > engine.PollInterval {
+			attempts = 0
+		}
+		attempts++
+		backoff.Sleep(ctx, revocationBackoff.Delay(attempts, rand.Float64()))
 	}
 }
 
+// awaitRevocation waits until a lease of the keeper is revoked or the handle is closed.
+func (k *keeper) awaitRevocation(ctx context.Context, c *engine.Collection) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.Lifetime, cancel)()
+	cmd := k.command(nil, k.ttl)
+	cmd.Identity = nil // the member would poll for a recorded result
+	return c.Backend.AwaitTurn(ctx, &cmd)
+}
+
 // renew renews all leases with one write, and releases those that are lost.
-func (k *keeper) renew(ctx context.Context) leasing.Result {
+func (k *keeper) renew(ctx context.Context) (_ leasing.Result, anyLost bool) {
 	leases := k.leasesOf(nil)
 	if len(leases) == 0 {
-		return leasing.Renewed
+		return leasing.Renewed, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, k.ttl)
 	defer cancel()
@@ -190,7 +211,7 @@ func (k *keeper) renew(ctx context.Context) leasing.Result {
 	sentAt, _ := k.clock.Read()
 	res, _, err := e.coll.Apply(ctx, k.command(leases, k.ttl))
 	if err != nil && !errors.Is(err, fault.ErrLost) {
-		return leasing.Failed
+		return leasing.Failed, false
 	}
 	var lost []*lease
 	k.mu.Lock()
@@ -212,7 +233,7 @@ func (k *keeper) renew(ctx context.Context) leasing.Result {
 		defer e.finish(call, nil)
 		k.release(ctx, e, lost)
 	}
-	return leasing.Renewed
+	return leasing.Renewed, len(lost) > 0
 }
 
 // release ends leases, and then frees their keys with one write of a handle.

@@ -71,6 +71,8 @@ func (l *lease) endLocked() {
 }
 
 func (l *lease) Release(ctx context.Context) error {
+	call := l.handle.begin(func() {}) // a Close that follows Done must wait, even if the release has not started yet
+	defer l.handle.finish(call, nil)
 	l.mu.Lock()
 	l.mustRelease = l.end() || l.mustRelease
 	if !l.mustRelease {
