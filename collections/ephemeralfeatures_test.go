@@ -76,18 +76,19 @@ func TestEphemeralEntriesInMerge(t *testing.T) {
 	t.Parallel()
 	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		net.Partition([]int{0})
-		surface := collections.WithGroup(groups.MergeSurface())
-		winner, loser := openCounters(t, net.Node(0), surface), openCounters(t, net.Node(1), surface)
+		winner, loser := openCounters(t, net.Node(0)), openCounters(t, net.Node(1))
 		kept, lost := mustOwn(t, winner, "k"), mustOwn(t, loser, "k")
 		mustOwn(t, winner, "winner")
 		mustOwn(t, loser, "loser")
-		for i := range 10 { // the longer history survives
+		mustRelease(t, mustOwn(t, loser, "released"))
+		for i := range 20 { // the longer history survives
 			must(winner.Put(t.Context(), "n", i))
 		}
 		net.Heal()
 		net.WaitFor("the merge", func() bool { return winner.Status().Group.Voters == 2 })
+		expect(t, "true false")(winner.Has("loser"), winner.Has("released"))
 		expect(t, "true false")(chans.WaitFor(entryLease/2, lost.Done()), chans.WaitFor(2*entryLease, kept.Done()))
-		checkEntries(t, loser.All(), map[string]int{"k": 1, "winner": 1, "n": 9})
+		checkEntries(t, loser.All(), map[string]int{"k": 1, "winner": 1, "n": 19})
 	})
 }
 

@@ -185,11 +185,13 @@ var errLost = fault.NotApplied(fault.ErrLost)
 
 // startRelease releases a lease in the background. After a failure, the lease expires.
 func (e *entries) startRelease(credential *leasing.Credential) *engine.Future {
+	unnumbered := *credential
+	unnumbered.Number = 0 // a merge reproposes the entry with another token, and the random secret suffices
 	call := e.begin(func() {})
 	started := e.coll.Background(func() {
 		ctx, cancel := context.WithTimeout(e.coll.Lifetime, max(e.ttl, engine.SettleTimeout))
 		defer cancel()
-		e.finish(call, e.extend(ctx, credential, 0, nil))
+		e.finish(call, e.extend(ctx, &unnumbered, 0, nil))
 	})
 	if !started {
 		e.finish(call, fault.NotApplied(groups.ErrClosed))
