@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -189,6 +190,8 @@ func TestEphemeralEntriesInExportAndRestore(t *testing.T) {
 		var export strings.Builder
 		checkNoError(t, owner.Export(t.Context(), &export))
 		expect(t, "false true")(strings.Contains(export.String(), "instance"), strings.Contains(export.String(), "replaced"))
+		checkNoError(t, owner.Export(clientopt.WithEphemeralExport(t.Context()), &export)) // as "mosaik map get" does
+		expect(t, "true")(strings.Contains(export.String(), "instance"))
 		restore := backUp(t, net.Node(0))
 		m.Close()
 		m = openCounters(t, net.Node(0), restore("m"))

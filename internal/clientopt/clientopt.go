@@ -52,6 +52,16 @@ func ExtendWait(ctx context.Context) time.Duration {
 	return wait
 }
 
+type ephemeralExportKey struct{}
+
+// WithEphemeralExport returns a context with which an export includes ephemeral entries.
+func WithEphemeralExport(ctx context.Context) context.Context {
+	return context.WithValue(ctx, ephemeralExportKey{}, true)
+}
+
+// IsEphemeralExport reports whether ctx is from [WithEphemeralExport].
+func IsEphemeralExport(ctx context.Context) bool { return ctx.Value(ephemeralExportKey{}) != nil }
+
 // Values is the type of the values that [OpenTyped] declares.
 type Values int
 

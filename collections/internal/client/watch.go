@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 )
 
 // Changes implements Handle.
@@ -119,7 +120,7 @@ func (cl *Client) Watch(ctx context.Context, from groups.Index, yield func(*engi
 
 // Export implements engine.Handle.
 func (cl *Client) Export(ctx context.Context, w io.Writer) (writeErr error) {
-	x := &exchange.Export{Stale: exchange.IsStale(ctx)}
+	x := &exchange.Export{Stale: exchange.IsStale(ctx), Ephemeral: clientopt.IsEphemeralExport(ctx)}
 	err := cl.stream(ctx, x, exchange.ModeOf(x.Stale), func() bool {
 		x.Started = true
 		_, writeErr = w.Write(x.Data)

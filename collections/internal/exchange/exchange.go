@@ -216,6 +216,8 @@ func AdaptToMember(x Exchange, version uint8) error {
 		}
 	case *Watch:
 		x.omitFilter = version < transport.VersionFormat7
+	case *Export:
+		x.omitEphemeral = version < transport.VersionFormat7
 	case *AwaitTurn:
 		return adapt(&x.Command)
 	case *ReadRecorded:

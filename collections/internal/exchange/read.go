@@ -248,6 +248,8 @@ type Export struct {
 	Stale bool
 	// Started is set once the client has written a chunk. Another member cannot continue the export.
 	Started bool
+	// Ephemeral includes ephemeral entries. It is not sent if omitEphemeral is set, because the member cannot have any.
+	Ephemeral, omitEphemeral bool
 
 	Data []byte
 }
@@ -257,6 +259,9 @@ func (*Export) method() method { return methodExport }
 func (x *Export) request(c *wirefmt.Coder) {
 	c.Bool(&x.Stale)
 	c.Bool(&x.Started)
+	if c.Writes() && x.Ephemeral && !x.omitEphemeral || !c.Writes() && c.Remaining() > 0 {
+		c.Bool(&x.Ephemeral)
+	}
 }
 
 func (x *Export) response(c *wirefmt.Coder) { c.Part(&x.Data) }

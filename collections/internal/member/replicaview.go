@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 )
 
 // replicaView implements the reads that a [member] and a [txn] share. It sees the state machine that its state inspects.
@@ -93,7 +94,11 @@ func (c *replicaView) Export(ctx context.Context, w io.Writer) error {
 	if f == nil {
 		return groups.ErrClosed
 	}
-	return c.WriteExport(ctx, w, f.Schema(), f.ExportedRows(), func(key string) replica.Job { return f.Queue().Job(key) })
+	rows := f.ExportedRows()
+	if clientopt.IsEphemeralExport(ctx) {
+		rows = f.Rows()
+	}
+	return c.WriteExport(ctx, w, f.Schema(), rows, func(key string) replica.Job { return f.Queue().Job(key) })
 }
 
 // Prepare implements eventlog.Role.

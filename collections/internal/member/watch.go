@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 )
 
 // Watch implements engine.Handle.
@@ -192,6 +193,9 @@ func serveExport(ctx context.Context, m *member, x *exchange.Export, flush func(
 		if err := m.Strong(ctx); err != nil {
 			return err
 		}
+	}
+	if x.Ephemeral {
+		ctx = clientopt.WithEphemeralExport(ctx)
 	}
 	w := &exportWriter{x: x, flush: flush}
 	x.Data = nil

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
@@ -61,7 +62,7 @@ func (f *stateFilter) write(lines []byte) error {
 func printElements(ctx context.Context, out io.Writer, c exportable) error {
 	var buffer []byte
 	var writeErr error
-	err := c.Export(ctx, &lineWriter{each: func(lines []byte) error {
+	err := c.Export(clientopt.WithEphemeralExport(ctx), &lineWriter{each: func(lines []byte) error {
 		buffer = buffer[:0]
 		for line := range bytes.Lines(lines) {
 			var e struct{ Priority, Key, Value json.RawMessage } // none of which the header and the trailer have

@@ -78,7 +78,8 @@ class AsyncMap(AsyncCollection):
 
     def put_ephemeral(self, key: Any, value: Any, wait: float | None = 0, lease: float = 30.0) -> AsyncLease:
         query = parameters(key=key_string(key), lease=lease)
-        return AsyncLease(self._transport, self.name, self._path, query, wait, "entry in the map", encoded(value))
+        kind = f"entry {key!r} in the map"
+        return AsyncLease(self._transport, self.name, self._path, query, wait, kind, encoded(value))
 
     async def add(self, key: Any, amount: Any = 1, ttl: float = 0) -> Any:
         return (await self._write("POST", "/add", encoded(amount), key=key_string(key), ttl=ttl)).value

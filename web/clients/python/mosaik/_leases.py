@@ -158,10 +158,14 @@ class AsyncLease:
         value: bytes = b"",
     ) -> None:
         """value is the JSON value of an ephemeral entry, and is empty for other leases."""
-        self._value = value
+        self._value, self._entered = value, False
         self._description = f"the {kind} {name}"
         self._transport, self._lock_path, self._query, self._wait = transport, path, query, wait
         self.name, self.token, self.lost = name, 0, AsyncFlag(Flag())
+
+    def __del__(self) -> None:
+        if self._value and not self._entered:
+            logger.warning('%s was never created: use put_ephemeral in a "with" statement', self._description)
 
     async def _release(self, grant: Mapping[str, Any]) -> None:
         """Release a lease without delaying an interruption for long."""
@@ -172,6 +176,7 @@ class AsyncLease:
         return await self._acquire(math.inf if self._wait is None else time.monotonic() + self._wait, None)
 
     async def _acquire(self, until: float, stop: Flag | None) -> AsyncLease:
+        self._entered = True
         transport, leases = self._transport, self._lock_path + "/leases"
         path = self._lock_path + ("/ephemeral" if self._value else "/acquire")
 
