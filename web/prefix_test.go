@@ -1,11 +1,14 @@
 package web
 
 import (
+	"context"
 	"fmt"
+	"iter"
 	"strings"
 	"testing"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 )
 
 func TestDeletePrefix(t *testing.T) {
@@ -18,6 +21,10 @@ func TestDeletePrefix(t *testing.T) {
 		}
 		c.once(200, `"value":2,"ok":true`, request+"?prefix=a/", "")
 		c.want(0, 200, `[{"key":"a0","value":3}]`, "GET maps/c", "")
+		for _, key := range []string{"delete-prefix", "ephemeral", "leases"} { // The routes do not hide these keys.
+			c.want(0, 200, "", "PUT maps/c/"+key, "7")
+			c.want(0, 200, "7", "GET maps/c/"+key, "")
+		}
 
 		numbers := must[*collections.Map[int, price]](c.t)(collections.NewMap[int, price](c.Node(0), "numbers"))
 		mustSucceed[collections.Outcome[price]](c.t)(numbers.Put(c.t.Context(), 1, price{}))
@@ -108,5 +115,27 @@ func TestFollowLargeDeletion(t *testing.T) {
 		sub.expect("reset", `"key":"ac"`, "ready")
 		c.want(0, 200, "", "DELETE maps/c?key=ac", "")
 		sub.expect(`"deleted","key":"ac"`)
+	})
+}
+
+// After a reset to a history with lower versions, a heartbeat does not move a subscriber back to the previous history.
+func TestPrefixPositionAfterReset(t *testing.T) {
+	withCluster(t, nil, func(c *cluster) {
+		const before, after = 1 << 60, 2 << 60
+		k := &kind{changes: func(context.Context, handle, collections.Version, bool) iter.Seq2[change, error] {
+			return func(yield func(change, error) bool) {
+				_ = yield(change{kind: collections.Cleared, version: 50, resume: before + 50}, nil) &&
+					yield(change{kind: collections.Reset, version: 5, resume: after + 5}, nil)
+			}
+		}}
+		f := newFeed(&c.handlers[0].(*server).hub.waker, maxFeedEvents, maxFeedBytes)
+		w := &collectionWatch{kind: k, collection: &cachedCollection{Conn: new(jsoncollection.Conn)}, source: &source{feed: f}}
+		w.run(before + 40)
+		want := formatPosition(after+5, 5)
+		sub := &subscription{feed: f, next: f.next(), seen: 5, position: want}
+		w.advance(sub)
+		if sub.position != want {
+			c.t.Errorf("got position %q, want %q", sub.position, want)
+		}
 	})
 }

@@ -38,7 +38,8 @@ type keyFeed struct {
 const (
 	maxKeyEvents = 64 // size of the feed of a key
 	// maxFilteredWatches is the number of keys and prefixes of a map that get their own watch. Further ones share the watch of
-	// the whole map, which limits the streams that a member serves.
+	// the whole map. Each watch uses one of the 16,384 calls of the link to a member, and a member of v0.7 or earlier sends all
+	// changes to each.
 	maxFilteredWatches = 32
 )
 
@@ -184,13 +185,21 @@ func (w *collectionWatch) run(from collections.Version) {
 		if lost {
 			if c.resume != noPosition {
 				lost = false
-				w.eachFeed((*feed).invalidate)
+				w.invalidate()
 			}
 			continue
 		}
 		w.publish(&c, w.positionAfter(&c, previous))
 	}
 	w.eachFeed((*feed).close)
+}
+
+// invalidate makes all subscribers catch up from their own positions.
+func (w *collectionWatch) invalidate() {
+	w.mu.Lock()
+	w.reached = event{} // It may belong to another history with higher versions.
+	w.mu.Unlock()
+	w.eachFeed((*feed).invalidate)
 }
 
 // publish passes a change to the feeds that it concerns.
