@@ -7,7 +7,7 @@
 //
 // The commits alternate, so that changes of the host's speed affect both. Beside the time and the allocations, the
 // report has the CPU time of the whole process per operation. After an interrupt or an error, the report covers the
-// measurements that are complete.
+// measurements that are complete. A benchmark that one commit lacks is listed with a single result.
 //
 // With -cpu, the report has only the CPU time, but with much narrower intervals; see [interleaved].
 package main
@@ -17,10 +17,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -71,19 +73,37 @@ func compare(ctx context.Context, measure method, revisions [2]string, pkg, patt
 			return err
 		}
 	}
-	// The first run finds the benchmarks, and the number of operations that both commits then execute.
-	benchmarks, _, err := suites[1].run(ctx, output, pattern, length)
-	if err != nil {
-		return err
+	// The first runs find the benchmarks, and the number of operations that both commits then execute.
+	var found [2][]result
+	for i, length := range [2]string{"1x", length} {
+		found[i], _, err = suites[i].run(ctx, output, pattern, length)
+		if err != nil {
+			return err
+		}
 	}
+	benchmarks := common(os.Stdout, found)
 	if len(benchmarks) == 0 {
-		return fmt.Errorf("no benchmark in %s matches %q", pkg, pattern)
+		return fmt.Errorf("no benchmark in %s matches %q at both revisions", pkg, pattern)
 	}
 	results, err := collect(ctx, measure, suites, benchmarks, rounds)
 	if results[1] == "" {
 		return err
 	}
 	return errors.Join(err, report(context.WithoutCancel(ctx), temporary, results))
+}
+
+// common returns the new suite's results for the benchmarks that both suites have, and reports the others to w.
+func common(w io.Writer, found [2][]result) (shared []result) {
+	for i, results := range found {
+		for _, b := range results {
+			if !slices.ContainsFunc(found[1-i], func(other result) bool { return other.name == b.name }) {
+				fmt.Fprintf(w, "only the %s revision has %s\n", labels[i], b.line)
+			} else if i == 1 {
+				shared = append(shared, b)
+			}
+		}
+	}
+	return shared
 }
 
 // method measures a benchmark with both suites, starting with suites[first], and returns one line for each. The line

@@ -83,3 +83,14 @@ func TestCollectKeepsCompleteMeasurementsAfterAnError(t *testing.T) {
 		}
 	}
 }
+
+func TestBenchmarkOfOneRevisionIsReported(t *testing.T) {
+	var out strings.Builder
+	shared := common(&out, [2][]result{parse("BenchmarkA 1 2 ns/op\nBenchmarkB 1 3 ns/op", 1), parse("BenchmarkB 9 4 ns/op\nBenchmarkC 9 5 ns/op", 1)})
+	if len(shared) != 1 || shared[0].line != "BenchmarkB 9 4 ns/op" {
+		t.Errorf("the common benchmarks are %v", shared)
+	}
+	if want := "only the old revision has BenchmarkA 1 2 ns/op\nonly the new revision has BenchmarkC 9 5 ns/op\n"; out.String() != want {
+		t.Errorf("got %q, want %q", &out, want)
+	}
+}

@@ -87,7 +87,7 @@ func (s suite) runOne(ctx context.Context, execute executor, name string, operat
 		return "", 0, err
 	}
 	if len(results) != 1 {
-		return "", 0, fmt.Errorf("%s has %d results instead of one; both commits must have this benchmark", name, len(results))
+		return "", 0, fmt.Errorf("%s has %d results instead of one", name, len(results))
 	}
 	return results[0].line, cpu, nil
 }
