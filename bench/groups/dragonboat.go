@@ -69,8 +69,6 @@ func (m *dragonboatMember) isLeader() bool {
 	return err == nil && known && leader == m.id
 }
 
-func (m *dragonboatMember) close() { m.host.Close() }
-
 // dragonboatCount is a state machine that counts its commands.
 type dragonboatCount struct{ n uint64 }
 

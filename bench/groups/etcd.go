@@ -78,8 +78,3 @@ func (m *etcdMember) get(ctx context.Context) error {
 }
 
 func (m *etcdMember) isLeader() bool { return m.server.Server.Leader() == m.server.Server.MemberID() }
-
-func (m *etcdMember) close() {
-	m.client.Close()
-	m.server.Close()
-}

@@ -52,7 +52,7 @@ func (l tlsLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, 
 // hashicorp/raft recommends. Followers do not forward commands. Reads call VerifyLeader, which confirms leadership with
 // a quorum.
 func startHashicorp(p memberConfig, transport *raft.NetworkTransport) (member, error) {
-	m := &hashicorpMember{transport: transport}
+	m := new(hashicorpMember)
 	config := raft.DefaultConfig()
 	config.LocalID = raft.ServerID(p.Addrs[p.Index])
 	config.LogOutput = io.Discard
@@ -72,7 +72,7 @@ func startHashicorp(p memberConfig, transport *raft.NetworkTransport) (member, e
 		}
 	}
 	var err error
-	if m.raft, err = raft.NewRaft(config, &m.count, logs, stable, snapshots, m.transport); err != nil {
+	if m.raft, err = raft.NewRaft(config, &m.count, logs, stable, snapshots, transport); err != nil {
 		return nil, err
 	}
 	var all raft.Configuration
@@ -94,7 +94,6 @@ func startHashicorp(p memberConfig, transport *raft.NetworkTransport) (member, e
 type boltStore interface {
 	raft.LogStore
 	raft.StableStore
-	io.Closer
 }
 
 // hashicorpStore opens the durable store. It is nil in the programs that [build] creates, which do not link the store.
@@ -102,10 +101,9 @@ var hashicorpStore func(path string) (boltStore, error)
 
 type hashicorpMember struct {
 	keyless
-	raft      *raft.Raft
-	transport *raft.NetworkTransport
-	store     boltStore
-	count     hashicorpCount
+	raft  *raft.Raft
+	store boltStore
+	count hashicorpCount
 }
 
 func (m *hashicorpMember) execute(context.Context) error {
@@ -127,14 +125,6 @@ func mapNotLeader(err error) error {
 }
 
 func (m *hashicorpMember) isLeader() bool { return m.raft.State() == raft.Leader }
-
-func (m *hashicorpMember) close() {
-	m.raft.Shutdown().Error()
-	m.transport.Close()
-	if m.store != nil {
-		m.store.Close()
-	}
-}
 
 // hashicorpCount is a state machine that counts its commands.
 type hashicorpCount struct{ atomic.Uint64 }

@@ -5,9 +5,10 @@
 //
 //	cd bench && go run ./groups [-short] [-systems etcd,nats] [-rows 'memory|reads'] [-rounds 10] [-time 200ms] [-failovers 1]
 //
-// The members of each system share one process, so that a system inherits no heap and no goroutines from another. The
-// systems take turns in many short rounds of each row, because the host's speed varies by more than some of them
-// differ. In the failover and memory scenarios, each member is a separate process that links only its own system.
+// Each member is a separate process, and the callers run in one of them. The systems take turns in many short rounds of
+// each row, because the host's speed varies by more than some of them differ. The rows with a fixed rate compare median
+// latencies. The system "floor" only exchanges TLS messages and syncs files. In the failover and memory scenarios, each
+// process links only its own system.
 package main
 
 import (
@@ -31,6 +32,9 @@ import (
 type measurement struct {
 	rate     float64 // calls per second
 	p50, p99 time.Duration
+	paced    bool          // the rate is fixed
+	cpu      time.Duration // CPU time of all members per call
+	switches float64       // context switches of all members per call
 	syncs    float64       // disk flushes per command
 	took     time.Duration // failover time
 	memory   float64       // resident memory in MiB
@@ -87,25 +91,23 @@ func (s suite) run(ctx context.Context, names []string) table {
 
 // scenario is one row of the output table.
 type scenario struct {
-	name    string
-	role    role // of the member that the callers use
-	callers int
-	op      func(member, context.Context) error
+	name     string
+	role     role // of the member that the callers use
+	callers  int
+	op       func(member, context.Context) error
+	interval time.Duration // between the starts of calls; zero for as many calls as possible
 }
 
 func main() {
 	log.SetFlags(0)
 	if len(os.Args) > 3 && os.Args[1] == "member" {
-		log.Fatal(runMember(os.Args[2], os.Args[3]))
-	}
-	if len(os.Args) > 4 && os.Args[1] == "cluster" {
-		if err := runCluster(os.Args[2], os.Args[3], os.Args[4]); err != nil {
+		if err := runMember(os.Args[2], os.Args[3]); err != nil {
 			log.Fatal(err)
 		}
 		return
 	}
 	short := flag.Bool("short", false, "run two rounds without the failover and memory scenarios; takes under two minutes")
-	chosen := flag.String("systems", "hashicorp,hashicorptls,dragonboat,etcd,nats", "comma-separated systems to compare with; may be empty")
+	chosen := flag.String("systems", "hashicorp,hashicorptls,dragonboat,etcd,nats,floor", "comma-separated systems to compare with; may be empty")
 	rows := flag.String("rows", ".", "regular expression that selects rows by name")
 	rounds := flag.Int("rounds", 10, "number of rounds of the throughput scenarios")
 	failovers := flag.Int("failovers", 1, "number of rounds of the failover and memory scenarios")
@@ -127,8 +129,8 @@ func main() {
 		log.Fatal(err)
 	}
 	suites := []suite{
-		{throughputScenarios(""), *rounds, clusterStarter("", *duration)},
-		{throughputScenarios(*disk), *rounds, clusterStarter(*disk, *duration)},
+		{throughputScenarios(false), *rounds, clusterStarter("", *duration)},
+		{throughputScenarios(true), *rounds, clusterStarter(*disk, *duration)},
 		{slices.Clone(processScenarios), *failovers, build},
 	}
 

@@ -10,11 +10,9 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik/bench/certs"
-	"github.com/mosaik-go/mosaik/bench/harness"
 	"github.com/mosaik-go/mosaik/bench/server"
 )
 
@@ -27,7 +25,6 @@ type member interface {
 	read(ctx context.Context) error
 	keyValueStore
 	isLeader() bool
-	close()
 }
 
 // keyValueStore is the part of a member that the put and get scenarios use.
@@ -54,6 +51,9 @@ type memberConfig struct {
 
 // systems maps the name of each system to the function that starts a member. Each system's file registers its entry.
 var systems = make(map[string]func(context.Context, memberConfig) (member, error))
+
+// floorSystem is the name of floorMember, which supports only one caller and has no failover.
+const floorSystem = "floor"
 
 // payload is used as the command and as the value of puts.
 var payload = make([]byte, 64)
@@ -96,35 +96,6 @@ func newConfigs(root string, durable bool) (out [3]memberConfig, err error) {
 	return out, nil
 }
 
-// cluster is three members in this process.
-type cluster struct {
-	members [3]member
-	root    string
-}
-
-// start starts three members and waits until each of them accepts commands or knows a leader.
-func start(ctx context.Context, system, root string, durable bool) (*cluster, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	configs, err := newConfigs(root, durable)
-	if err != nil {
-		return nil, err
-	}
-	t := &cluster{root: configs[0].Certs}
-	err = harness.Concurrently(len(configs), func(i int) (err error) {
-		configs[i].Keys = true
-		if t.members[i], err = systems[system](ctx, configs[i]); err != nil {
-			return err
-		}
-		return waitReady(ctx, t.members[i])
-	})
-	if err != nil {
-		t.close()
-		return nil, err
-	}
-	return t, nil
-}
-
 // role selects the member that the callers of a scenario use.
 type role func(member) bool
 
@@ -136,17 +107,6 @@ func keyLeader(m member) bool {
 		return k.isKeyLeader()
 	}
 	return m.isLeader()
-}
-
-func (c *cluster) close() {
-	var wg sync.WaitGroup
-	for _, m := range c.members {
-		if m != nil {
-			wg.Go(m.close)
-		}
-	}
-	wg.Wait()
-	os.RemoveAll(c.root)
 }
 
 // waitReady waits until a command succeeds, or is rejected because another member is the leader.

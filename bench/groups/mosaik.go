@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"io"
 	"log/slog"
 	"strings"
 	"time"
@@ -24,11 +23,10 @@ func startMosaik(ctx context.Context, p memberConfig) (member, error) {
 	opts := []mosaik.Option{mosaik.WithListen(listen), mosaik.WithPeers(p.Addrs[:]...), mosaik.WithoutRegistry(),
 		mosaik.WithLogger(slog.New(slog.DiscardHandler))}
 	if p.Durable {
-		storage, store, err := mosaikStore(p.Dir)
+		storage, err := mosaikStore(p.Dir)
 		if err != nil {
 			return nil, err
 		}
-		m.store = store
 		opts = append(opts, storage)
 	}
 	var err error
@@ -53,7 +51,7 @@ func startMosaik(ctx context.Context, p memberConfig) (member, error) {
 // These functions open the durable store and the map. They are nil in the programs that [build] creates, which link
 // neither.
 var (
-	mosaikStore func(dir string) (mosaik.Option, io.Closer, error)
+	mosaikStore func(dir string) (mosaik.Option, error)
 	mosaikKeys  func(context.Context, *mosaik.Network) (keyValueStore, error)
 )
 
@@ -61,7 +59,6 @@ type mosaikMember struct {
 	keyValueStore
 	net   *mosaik.Network
 	group *groups.Group[[64]byte, struct{}, uint64]
-	store io.Closer
 }
 
 func (m *mosaikMember) execute(ctx context.Context) error {
@@ -77,13 +74,6 @@ func (m *mosaikMember) read(ctx context.Context) error {
 func (m *mosaikMember) isLeader() bool { return m.group.IsLeader() }
 
 func (m *mosaikMember) isKeyLeader() bool { return m.keyValueStore.(keyGroup).isKeyLeader() }
-
-func (m *mosaikMember) close() {
-	m.net.Close()
-	if m.store != nil {
-		m.store.Close()
-	}
-}
 
 // count is a state machine that counts its commands.
 type count struct{ n uint64 }

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"io"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
@@ -13,12 +12,12 @@ import (
 )
 
 func init() {
-	mosaikStore = func(dir string) (mosaik.Option, io.Closer, error) {
+	mosaikStore = func(dir string) (mosaik.Option, error) {
 		store, err := pebble.Open(dir)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
-		return mosaik.WithStorage(store), store, nil
+		return mosaik.WithStorage(store), nil
 	}
 	mosaikKeys = func(ctx context.Context, net *mosaik.Network) (keyValueStore, error) {
 		m, err := collections.NewMap[uint64, [64]byte](net, "bench", collections.ExpectMembers(3))

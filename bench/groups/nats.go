@@ -110,9 +110,3 @@ func (m *natsMember) isLeader() bool {
 func (m *natsMember) isKeyLeader() bool {
 	return m.server.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, "KV_"+stream)
 }
-
-func (m *natsMember) close() {
-	m.conn.Close()
-	m.server.Shutdown()
-	m.server.WaitForShutdown()
-}

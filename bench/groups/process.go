@@ -1,26 +1,22 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// processScenarios measure memory and failover, with each member in a separate process. After the leader fails, both
+// processScenarios measure memory and failover. After the leader fails, both
 // remaining members submit a command every 5 ms, and the first success ends the measurement.
 
 var processScenarios = []scenario{{name: "resident memory of a member"}, {name: "writes after the leader was killed"}, {name: "writes after the leader was suspended"}}
@@ -52,137 +48,66 @@ func dropPageCache(path string) error {
 	return errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 }
 
-// child is the process of one member or of a cluster.
-type child struct {
-	cmd   *exec.Cmd
-	in    io.WriteCloser
-	lines *bufio.Scanner
-}
-
-func startChild(ctx context.Context, binary string, args ...string) (*child, error) {
-	c := &child{cmd: exec.CommandContext(ctx, binary, args...)}
-	c.cmd.Stderr = os.Stderr
-	out, err := c.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	c.lines = bufio.NewScanner(out)
-	if c.in, err = c.cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	return c, c.cmd.Start()
-}
-
 func (p memberProgram) measure(r scenario) (f measurement, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	defer cancel()
-	configs, err := newConfigs("", false)
+	if p.system == floorSystem {
+		return f, errUnsupported
+	}
+	c, err := startCluster(p.binary, p.system, "", false)
 	if err != nil {
 		return f, err
 	}
-	defer os.RemoveAll(configs[0].Certs)
-	var all []*child
-	defer func() {
-		for _, c := range all {
-			c.cmd.Process.Kill()
-			c.cmd.Wait()
-		}
-	}()
-	for _, config := range configs {
-		spec, err := json.Marshal(config)
-		if err != nil {
-			return f, err
-		}
-		c, err := startChild(ctx, p.binary, "member", p.system, string(spec))
-		if err != nil {
-			return f, err
-		}
-		all = append(all, c)
-	}
-	for _, c := range all {
-		if !c.lines.Scan() {
-			return f, errors.New("a member exited before it was ready")
-		}
-	}
+	defer c.close()
 	time.Sleep(2 * time.Second) // let the members finish their startup work
 	if r.name == processScenarios[0].name {
-		for _, c := range all {
-			f.memory += residentMiB(c.cmd.Process.Pid) / float64(len(all))
+		for _, m := range c.members {
+			f.memory += residentMiB(m.cmd.Process.Pid) / float64(len(c.members))
 		}
 		return f, nil
 	}
-	leader := -1
-	for i, c := range all {
-		fmt.Fprintln(c.in, "is-leader")
-		if c.lines.Scan() && c.lines.Text() == "true" {
-			leader = i
-		}
-	}
-	if leader < 0 {
-		return f, errors.New("no member is the leader")
+	leader, err := c.find(warmUp)
+	if err != nil {
+		return f, err
 	}
 	signal := syscall.SIGSTOP
 	if r.name == processScenarios[1].name {
 		signal = syscall.SIGKILL
 	}
-	if err := all[leader].cmd.Process.Signal(signal); err != nil {
+	if err := leader.cmd.Process.Signal(signal); err != nil {
 		return f, err
 	}
 	start := time.Now()
-	first := make(chan struct{}, len(all))
-	for i, c := range all {
-		if i != leader {
-			fmt.Fprintln(c.in, "write")
-			go func() {
-				if c.lines.Scan() {
-					first <- struct{}{}
-				}
-			}()
+	results := make(chan error, len(c.members))
+	for _, m := range c.members {
+		if m != leader {
+			go func() { results <- m.ask("write", new(int)) }()
 		}
 	}
-	select {
-	case <-first:
-		f.took = time.Since(start)
-		return f, nil
-	case <-ctx.Done():
-		return f, errors.New("no command succeeded")
-	}
+	err = <-results
+	f.took = time.Since(start)
+	return f, err
 }
 
-// runMember is the main function of a member's process. It responds to the requests on standard input: "write" starts
-// submitting commands, and any other line asks whether the member is the leader.
-func runMember(system, spec string) error {
-	var p memberConfig
-	if err := json.Unmarshal([]byte(spec), &p); err != nil {
-		return err
-	}
-	ctx := context.Background()
-	m, err := systems[system](ctx, p)
-	if err != nil {
-		return err
-	}
-	if err := waitReady(ctx, m); err != nil {
-		return err
-	}
-	fmt.Println("ready")
-	in := bufio.NewScanner(os.Stdin)
-	for in.Scan() {
-		if in.Text() != "write" {
-			fmt.Println(m.isLeader())
-			continue
-		}
-		var once sync.Once
-		for range time.Tick(5 * time.Millisecond) {
-			go func() {
-				short, cancel := context.WithTimeout(ctx, callTimeout)
-				defer cancel()
-				if m.execute(short) == nil {
-					once.Do(func() { fmt.Println("written") })
-				}
-			}()
+// awaitWrite submits commands until one succeeds, and returns "1" or the text of an error.
+func awaitWrite(m member) string {
+	ctx, succeed := context.WithTimeout(context.Background(), 2*time.Minute)
+	defer succeed()
+	for ticks := time.Tick(5 * time.Millisecond); ctx.Err() == nil; {
+		go func() {
+			short, cancel := context.WithTimeout(ctx, callTimeout)
+			defer cancel()
+			if m.execute(short) == nil {
+				succeed()
+			}
+		}()
+		select {
+		case <-ticks:
+		case <-ctx.Done():
 		}
 	}
-	return in.Err()
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return "no command succeeded"
+	}
+	return "1"
 }
 
 // residentMiB returns the resident memory of a process.

@@ -56,26 +56,33 @@ func confidence(ours, theirs []measurement) string {
 	return fmt.Sprintf(" ±%.0f%%", 100*studentT*math.Sqrt(variance/float64(n)))
 }
 
-// summarize returns the mean rate, and the median of each other field. A median rate would omit costs that fall into only
+// summarize returns the mean rate and costs, and the median of each other field. A median would omit costs that fall into only
 // some rounds, such as garbage collection and snapshots.
 func summarize(all []measurement) measurement {
-	rate := 0.0
+	var rate, cpu, switches float64
 	for _, f := range all {
 		rate += f.rate / float64(len(all))
+		cpu += float64(f.cpu) / float64(len(all))
+		switches += f.switches / float64(len(all))
 	}
 	return measurement{
-		rate:   rate,
-		p50:    report.MedianOf(all, func(f measurement) time.Duration { return f.p50 }),
-		p99:    report.MedianOf(all, func(f measurement) time.Duration { return f.p99 }),
-		syncs:  report.MedianOf(all, func(f measurement) float64 { return f.syncs }),
-		took:   report.MedianOf(all, func(f measurement) time.Duration { return f.took }),
-		memory: report.MedianOf(all, func(f measurement) float64 { return f.memory }),
+		rate:     rate,
+		paced:    all[0].paced,
+		cpu:      time.Duration(cpu),
+		switches: switches,
+		p50:      report.MedianOf(all, func(f measurement) time.Duration { return f.p50 }),
+		p99:      report.MedianOf(all, func(f measurement) time.Duration { return f.p99 }),
+		syncs:    report.MedianOf(all, func(f measurement) float64 { return f.syncs }),
+		took:     report.MedianOf(all, func(f measurement) time.Duration { return f.took }),
+		memory:   report.MedianOf(all, func(f measurement) float64 { return f.memory }),
 	}
 }
 
 // advantage returns the factor by which m is better than other.
 func (m measurement) advantage(other measurement) float64 {
 	switch {
+	case m.paced:
+		return other.p50.Seconds() / m.p50.Seconds()
 	case m.rate > 0:
 		return m.rate / other.rate
 	case m.memory > 0:
@@ -87,10 +94,12 @@ func (m measurement) advantage(other measurement) float64 {
 
 func (m measurement) String() string {
 	switch {
-	case m.syncs > 0:
-		return fmt.Sprintf("%s/s, %s, %s, %.2g syncs", report.Thousands(m.rate), formatMillis(m.p50), formatMillis(m.p99), m.syncs)
 	case m.rate > 0:
-		return fmt.Sprintf("%s/s, %s, %s", report.Thousands(m.rate), formatMillis(m.p50), formatMillis(m.p99))
+		text := fmt.Sprintf("%s/s, %s, %s, %s CPU, %.3g switches", report.Thousands(m.rate), formatMillis(m.p50), formatMillis(m.p99), formatMillis(m.cpu), m.switches)
+		if m.syncs > 0 {
+			text += fmt.Sprintf(", %.2g syncs", m.syncs)
+		}
+		return text
 	case m.memory > 0:
 		return fmt.Sprintf("%.0f MiB", m.memory)
 	default:

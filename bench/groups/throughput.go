@@ -1,18 +1,14 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -23,20 +19,21 @@ import (
 // callTimeout limits each call. A call that times out fails the scenario.
 const callTimeout = 10 * time.Second
 
-// throughputScenarios returns the scenarios for logs in dir, or in memory if dir is empty.
-func throughputScenarios(dir string) (rows []scenario) {
+// throughputScenarios returns the scenarios for logs on disk or in memory.
+func throughputScenarios(durable bool) (rows []scenario) {
 	add := func(name string, role role, op func(member, context.Context) error, callers ...int) {
 		for _, n := range callers {
-			rows = append(rows, scenario{fmt.Sprintf("%s, %d", name, n), role, n, op})
+			rows = append(rows, scenario{fmt.Sprintf("%s, %d", name, n), role, n, op, 0})
 		}
 	}
 	storage := "disk"
-	if dir == "" {
+	if !durable {
 		storage = "memory"
 	}
 	add(storage+", leader", member.isLeader, member.execute, 1, 16, 256)
+	rows = append(rows, scenario{storage + ", leader, 200/s", member.isLeader, 1, member.execute, time.Second / 200})
 	add(storage+", follower", follower, member.execute, 1, 16, 256)
-	if dir == "" {
+	if !durable {
 		add("reads, leader", member.isLeader, member.read, 1, 16)
 		add("puts", keyLeader, member.put, 1, 16, 256)
 		add("gets", keyLeader, member.get, 1)
@@ -44,8 +41,17 @@ func throughputScenarios(dir string) (rows []scenario) {
 	return rows
 }
 
-// clusterProcess is a runner whose three members share a child process; see runCluster.
-type clusterProcess struct{ *child }
+// warmUp precedes all rows. A new process collects its small heap dozens of times per second, which would slow down the
+// first row.
+var warmUp = scenario{name: "warm-up", role: member.isLeader, callers: 256, op: member.execute}
+
+// loadRunner is a runner that measures all rows on one cluster.
+type loadRunner struct {
+	*cluster
+	system   string
+	durable  bool
+	duration time.Duration
+}
 
 // clusterStarter returns the start function of a suite whose measurements take d each.
 func clusterStarter(dir string, d time.Duration) func(string) (runner, error) {
@@ -54,85 +60,56 @@ func clusterStarter(dir string, d time.Duration) func(string) (runner, error) {
 		if err != nil {
 			return nil, err
 		}
-		c, err := startChild(context.Background(), self, "cluster", system, dir, d.String())
+		c, err := startCluster(self, system, dir, true)
 		if err != nil {
 			return nil, err
 		}
-		if !c.lines.Scan() {
-			return nil, fmt.Errorf("the cluster did not start: %w", c.cmd.Wait())
+		l := loadRunner{c, system, dir != "", d}
+		_, err = l.load(warmUp, 500*time.Millisecond)
+		if err != nil {
+			c.close()
 		}
-		return clusterProcess{c}, nil
+		return l, err
 	}
 }
 
-func (c clusterProcess) measure(r scenario) (m measurement, err error) {
-	fmt.Fprintln(c.in, r.name)
-	if !c.lines.Scan() {
-		return m, errors.New("the cluster has exited")
-	}
-	response := c.lines.Text()
-	if response == errUnsupported.Error() {
+func (l loadRunner) measure(r scenario) (m measurement, err error) {
+	if l.system == floorSystem && r.callers > 1 {
 		return m, errUnsupported
 	}
-	if _, err := fmt.Sscan(response, &m.rate, &m.p50, &m.p99, &m.syncs); err != nil {
-		return m, errors.New(response)
-	}
-	return m, nil
-}
-
-func (c clusterProcess) close() {
-	c.in.Close()
-	c.cmd.Wait()
-}
-
-// runCluster is the main function of a cluster's process. It reads names of scenarios from standard input until that is
-// closed, and responds to each with a measurement or an error.
-func runCluster(system, dir, duration string) error {
-	signal.Ignore(os.Interrupt, syscall.SIGPIPE) // the cluster must remove its files
-	d, err := time.ParseDuration(duration)
+	_, err = l.load(r, l.duration/4) // warm-up
 	if err != nil {
-		return err
+		return m, err
 	}
-	cl, err := start(context.Background(), system, dir, dir != "")
-	if err != nil {
-		return err
-	}
-	defer cl.close()
+	const minPacedCalls = 200 // enough for a p99
+	m, err = l.load(r, max(l.duration, minPacedCalls*r.interval))
 	// The garbage collection and the compactions of this system must not slow down the next system.
-	awaitIdle := func() { harness.AwaitIdle(time.Second, 10*time.Millisecond, 0.2) }
-	// A new process collects its small heap dozens of times per second, which would slow down the first row.
-	if _, err := cl.runLoad(scenario{role: member.isLeader, callers: 256, op: member.execute}, 500*time.Millisecond); err != nil {
-		return err
-	}
-	awaitIdle()
-	fmt.Println("ready")
-	rows, in := throughputScenarios(dir), bufio.NewScanner(os.Stdin)
-	for in.Scan() {
-		r := rows[slices.IndexFunc(rows, func(r scenario) bool { return r.name == in.Text() })]
-		m, err := cl.runLoad(r, d/4) // warm-up
-		if err == nil {
-			m, err = cl.runLoad(r, d)
-		}
-		if dir == "" {
-			m.syncs = 0
-		}
-		awaitIdle()
-		if err != nil {
-			fmt.Println(strings.ReplaceAll(err.Error(), "\n", "; "))
-		} else {
-			fmt.Println(m.rate, int64(m.p50), int64(m.p99), m.syncs)
-		}
-	}
-	return in.Err()
+	return m, errors.Join(err, harness.Concurrently(len(l.members), func(i int) error { return l.members[i].ask("idle") }))
 }
 
-// runLoad runs the scenario's callers for the duration d. The rate is the sum of the callers' rates, so it does not depend
-// on how long the last calls take.
-func (c *cluster) runLoad(r scenario, d time.Duration) (result measurement, failed error) {
-	i := slices.IndexFunc(c.members[:], r.role)
-	if i < 0 {
-		return result, errors.New("no member is the leader")
+// load runs a scenario for the duration d.
+func (l loadRunner) load(r scenario, d time.Duration) (m measurement, err error) {
+	caller, err := l.find(r)
+	if err != nil {
+		return m, err
 	}
+	var calls float64
+	syncs := flushes()
+	cpuBefore, switchesBefore, beforeErr := l.usage()
+	err = caller.ask(fmt.Sprint("load ", d, " ", r.name), &calls, &m.rate, &m.p50, &m.p99)
+	cpu, switches, afterErr := l.usage()
+	m.cpu, m.switches = time.Duration(float64(cpu-cpuBefore)/calls), float64(switches-switchesBefore)/calls
+	m.paced = r.interval > 0
+	if l.durable {
+		m.syncs = float64(flushes()-syncs) / calls
+	}
+	return m, cmp.Or(err, beforeErr, afterErr)
+}
+
+// runLoad runs the scenario's callers for the duration d. It returns a line with the number of calls, their rate and their
+// latencies, or with an error. The rate is the sum of the callers' rates, so it does not depend on how long the last calls
+// take.
+func runLoad(m member, r scenario, d time.Duration) string {
 	ctx, cancel := context.WithTimeout(context.Background(), d+callTimeout)
 	defer cancel()
 	latencies, rates, errs := make([]*hdrhistogram.Histogram, r.callers), make([]float64, r.callers), make([]error, r.callers)
@@ -140,30 +117,35 @@ func (c *cluster) runLoad(r scenario, d time.Duration) (result measurement, fail
 		latencies[n] = hdrhistogram.New(100, int64(2*callTimeout), 2)
 	}
 	var wg sync.WaitGroup
-	syncs, start := flushes(), time.Now()
+	start := time.Now()
 	for n, own := range latencies {
 		wg.Go(func() {
 			var err error
 			t := time.Now()
 			for err == nil && t.Sub(start) < d {
-				err = r.op(c.members[i], ctx)
+				err = r.op(m, ctx)
 				now := time.Now()
 				own.RecordValue(int64(now.Sub(t)))
 				t = now
+				if r.interval > 0 {
+					time.Sleep(time.Until(start.Add(time.Duration(own.TotalCount()) * r.interval)))
+					t = time.Now()
+				}
 			}
 			rates[n], errs[n] = float64(own.TotalCount())/t.Sub(start).Seconds(), err
 		})
 	}
 	wg.Wait()
-	syncs = flushes() - syncs
+	if err := cmp.Or(errs...); err != nil {
+		return strings.ReplaceAll(err.Error(), "\n", "; ")
+	}
+	rate := 0.0
 	all := hdrhistogram.New(100, int64(2*callTimeout), 2)
 	for n, own := range latencies {
 		all.Merge(own)
-		result.rate += rates[n]
+		rate += rates[n]
 	}
-	result.p50, result.p99 = time.Duration(all.ValueAtQuantile(50)), time.Duration(all.ValueAtQuantile(99))
-	result.syncs = float64(syncs) / float64(all.TotalCount())
-	return result, cmp.Or(errs...)
+	return fmt.Sprint(all.TotalCount(), rate, all.ValueAtQuantile(50), all.ValueAtQuantile(99))
 }
 
 // flushes returns the number of cache flushes of all disks on this host, by all processes. Concurrent syncs may share
