@@ -7,13 +7,16 @@ import (
 	"runtime/debug"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/testnet"
 )
 
 // scrapeInterval is the time between two scrapes of each node's metrics, and the length of each idle phase.
@@ -90,4 +93,32 @@ func measureManyMaps(b *testing.B, durable bool, count int) {
 	time.Sleep(12 * time.Second) // the leaders wake once more, when the lost member is due for replacement
 	b.ReportMetric(idleShare(), "one-down-%core")
 	b.ReportMetric(0, "ns/op")
+}
+
+// A busy log changes the shares of all logs in its store. That must not keep groups with small logs awake for the ten seconds in
+// which they count as busy too.
+func TestSmallGroupQuiescesBesideBusyGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, registry := must(pebble.Open(t.TempDir())), prometheus.NewRegistry()
+		t.Cleanup(func() { store.Close() })
+		net := testnet.Simulated(t, 0).Add(mosaik.WithStorage(store), mosaik.WithMetrics(registry), mosaik.WithAggregatedMetrics())
+		var maps []*collections.Map[int, int]
+		for i := range 3 {
+			maps = append(maps, must(collections.NewMap[int, int](net, fmt.Sprint("m", i), collections.ExpectMembers(1))))
+		}
+		must(maps[0].Put(t.Context(), 0, 0))
+		for i := range 20 {
+			must(maps[1+i%2].Put(t.Context(), i, 0))
+			time.Sleep(250 * time.Millisecond)
+		}
+		resting := 0.0
+		for _, family := range must(registry.Gather()) {
+			if family.GetName() == "mosaik_groups_resting" {
+				resting = family.GetMetric()[0].GetGauge().GetValue()
+			}
+		}
+		if resting != 1 {
+			t.Errorf("%v groups are quiescent, want 1", resting)
+		}
+	})
 }
