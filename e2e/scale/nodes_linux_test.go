@@ -16,6 +16,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/e2e/internal/build"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // nodeProcess is a running "mosaik node" with one HTTP connection.
@@ -93,4 +94,30 @@ func BenchmarkNodePut(b *testing.B) {
 	cpu, switches := usageOf(nodes)
 	b.ReportMetric((cpu-cpuBefore)/float64(b.N), "nodes-cpu-ns/op")
 	b.ReportMetric((switches-switchesBefore)/float64(b.N), "switches/op")
+}
+
+// All threads of a node have a timer slack of a millisecond, unless the operator has chosen another one.
+func TestNodeTimerSlack(t *testing.T) {
+	tier.Need(t, tier.CI, "it links the command")
+	if _, err := os.ReadFile(fmt.Sprintf("/proc/%d/timerslack_ns", os.Getppid())); err != nil {
+		t.Skip("reading the slack of another process needs CAP_SYS_NICE: ", err)
+	}
+	dir := t.TempDir()
+	if err := build.Programs(dir, nil, "./cmd/mosaik"); err != nil {
+		t.Fatal(err)
+	}
+	for inherited, want := range map[string]string{"50000": "1000000", "1": "1"} {
+		cmd := exec.Command("sh", "-c", "echo "+inherited+" >/proc/$$/timerslack_ns && exec ./mosaik node slack --members 1 --http 127.0.0.1:0")
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "MOSAIK_REACH=host", "MOSAIK_REGISTRY="+filepath.Join(dir, inherited))
+		p := proctest.Start(t, cmd, proctest.MergeStderr())
+		p.Expect("http://")
+		for _, thread := range must(os.ReadDir(fmt.Sprintf("/proc/%d/task", p.Pid()))) {
+			read := func(file string) string {
+				return string(must(os.ReadFile(filepath.Join("/proc", thread.Name(), file))))
+			}
+			if got := read("comm") + read("timerslack_ns"); got != "mosaik\n"+want+"\n" {
+				t.Errorf("a thread has the name and slack %q, want mosaik and %s", got, want)
+			}
+		}
+	}
 }
