@@ -156,6 +156,7 @@ func TestREADMEQuotesPerformancePage(t *testing.T) {
 		_, table, _ := strings.Cut(readFile(t, "docs/performance.md"), "| commands "+storage+",")
 		_, row, _ := strings.Cut(table, " "+callers+" | ")
 		row, _, _ = strings.Cut(row, "\n")
+		row = regexp.MustCompile(`([^|]*\|){2}$`).ReplaceAllString(row, "") // the README omits the floor and the CPU time
 		if !strings.HasPrefix(row, rate+" (") || !strings.Contains(row, ") | "+hashicorp+" |") || !strings.HasSuffix(row, others) {
 			t.Errorf("the README has %q, but docs/performance.md has %q", m[0], row)
 		}
