@@ -85,7 +85,8 @@ const pulseChunk = 256
 func (x *mux) decodePulses(body []byte, responses bool, handle func([]channelPulse)) error {
 	chunk := x.pulses[:0]
 	defer func() { x.pulses = chunk }()
-	for c := wirefmt.From(body); c.Remaining() > 0; {
+	c := wirefmt.From(body) // a loop variable would be allocated for each pulse
+	for c.Remaining() > 0 {
 		var m channelPulse
 		wirefmt.Uint(&c, &m.channel)
 		if responses {

@@ -84,3 +84,19 @@ type testCounter struct{ n atomic.Int64 }
 
 func (c *testCounter) Inc()          { c.n.Add(1) }
 func (c *testCounter) Add(n float64) { c.n.Add(int64(n)) }
+
+func TestDecodePulsesDoesNotAllocatePerPulse(t *testing.T) {
+	var frame pulseFrame
+	for channel := range uint32(1000) {
+		frame.addPulse(channel, wire.Pulse{Member: 1, Term: 2})
+	}
+	var x mux
+	allocations := testing.AllocsPerRun(10, func() {
+		if err := x.decodePulses(frame.body, false, func([]channelPulse) {}); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if allocations > 10 {
+		t.Errorf("%v allocations for %d pulses", allocations, frame.count)
+	}
+}
