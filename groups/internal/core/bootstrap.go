@@ -131,6 +131,7 @@ func (b *bootstrapper) onPrepare(from id.PeerID, m *wire.Prepare) {
 		b.send(from, promise)
 		return
 	}
+	b.nextCampaign = max(b.nextCampaign, b.now+rankDelay) // a competing ballot would abort this one
 	b.persistBallot(nil, func() { b.send(from, promise) })
 }
 

@@ -73,3 +73,37 @@ func TestBootstrapTiming(t *testing.T) {
 		}
 	}
 }
+
+// A node with many groups ticks an unjoined member rarely, so the delays of all ranks can expire before the first ballot.
+func TestOverdueMembersDoNotCompeteWithBallot(t *testing.T) {
+	t.Parallel()
+	for _, crashes := range []bool{false, true} {
+		c := newCluster()
+		for _, name := range []string{"a", "b", "c"} {
+			c.start(name, func(cfg *Config) { cfg.Expect = 3 })
+		}
+		c.bondAll()
+		c.settle()
+		c.now += time.Minute
+		proposer, others := c.nodes[0], c.nodes[1:]
+		proposer.eng.Tick(c.now)
+		proposer.flush()
+		for _, n := range others {
+			for n.eng.bootstrapper.ballot.Promised.Round == 0 && c.deliver() {
+			}
+			n.eng.Tick(c.now)
+			n.flush()
+			if n.eng.bootstrapper.campaign != nil {
+				t.Fatalf("%s has started a competing ballot", n.name)
+			}
+		}
+		members := 3
+		if crashes {
+			c.crash(proposer, false)
+			members = 2
+		}
+		if !c.runUntil(time.Second, func() bool { return c.converged(members) }) {
+			t.Fatalf("no group of %d: %+v", members, others[0].status)
+		}
+	}
+}
