@@ -126,7 +126,7 @@ func (c *conflictDetector) mayAbsorb(h *wire.Hello) bool {
 	return !c.blocks(h) && !c.vetoed() && !c.isDeleted(h)
 }
 
-// isDeleted reports whether a peer has only deleted data, which a merge would bring back; see [Config.Deleted]. Histories
+// isDeleted reports whether a merge with a peer's history would bring back deleted data; see [Config.Deleted]. Histories
 // that are protected or in conflict are left to the operator.
 func (c *conflictDetector) isDeleted(h *wire.Hello) bool {
 	descends := func(g wire.HistoryID, parents []wire.Parent) bool {

@@ -288,6 +288,36 @@ func TestPartitionedProgramDoesNotRestoreData(t *testing.T) {
 	})
 }
 
+// The program returns before the collection is created again, so the nodes join its history. No node may discard that later.
+func TestAdoptedHistoryIsNotDeleted(t *testing.T) {
+	tier.Need(t, tier.CI, "it simulates a long partition")
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.addNodes(3)
+		must(c.stores[0].Create(c.ctx, prices, Config{}))(t)
+		m := must(collections.NewMap[string, any](c.addProgram(), "prices"))(t)
+		must(m.Put(c.ctx, "old", true))(t)
+		c.Isolate(3)
+		must(c.stores[0].Delete(c.ctx, prices))(t)
+		c.WaitFor("the removal", func() bool { return len(c.groups(0)) == 1 })
+		deleted := m.Status().Group.History
+		if err := m.Recover(c.ctx, must(m.RecoveryPlan(c.ctx))(t)); err != nil {
+			t.Fatal(err)
+		}
+		c.Heal()
+		c.DiscoverAll(c.ctx)
+		must(c.stores[1].Create(c.ctx, prices, Config{}))(t)
+		c.put(0, "prices", "new")
+		c.WaitFor("the program", func() bool { return m.Has("new") })
+		c.wantOnly("prices", "new", 0, 1, 2, 3)
+		if g := m.Status().Group; len(g.Lineage) == 0 || g.Lineage[0].History != deleted {
+			t.Fatalf("the nodes did not join the program's history: %v", g)
+		}
+		if w := (worker{records: must(c.stores[0].read(c.ctx))(t), key: prices}); w.isDeletedHistory(deleted) {
+			t.Error("the ancestor of the current history counts as deleted")
+		}
+	})
+}
+
 // Package scope does not depend on the collections, so it has its own list of names.
 func TestEveryKindHasAScope(t *testing.T) {
 	t.Parallel()

@@ -54,11 +54,21 @@ func (w *worker) recordPrograms(ctx context.Context) error {
 	return err
 }
 
-// recordDeletedHistory records the history of a collection that is about to be removed. A program with a replica in memory may
-// have been partitioned since before the deletion.
-func (w *worker) recordDeletedHistory(ctx context.Context, epoch uint64) error {
-	_, err := w.records.Put(ctx, historyPrefix+w.replica.Status().Group.History, record{Epoch: epoch}, collections.TTL(tombstoneTTL))
-	return err
+// recordHistory records whether the history of a collection is deleted, according to its new definition r. A program with a
+// replica in memory may have been partitioned since before the deletion. If it returns before the collection is created
+// again, the nodes join and clear its history, which then holds current data.
+func recordHistory(tx *collections.Tx[string, record], r *record, group *groups.Status) {
+	switch r.State {
+	case stateRemoved:
+		tx.Put(historyPrefix+group.History, record{Epoch: r.Epoch}, collections.TTL(tombstoneTTL))
+	case stateActive:
+		tx.Delete(historyPrefix + group.History)
+		for _, a := range group.Lineage {
+			if a.How != groups.BegunFrom {
+				tx.Delete(historyPrefix + a.History)
+			}
+		}
+	}
 }
 
 // isDeletedHistory reports whether a history belongs to an earlier epoch of the collection.

@@ -107,10 +107,15 @@ var errUnchanged = errors.New("unchanged")
 
 // update changes the record of a collection atomically, and returns the resulting record. change may be called more than
 // once. It receives the zero record if there is none, and removes the record by making it zero.
-func update(ctx context.Context, m *recordMap, key Key, change func(*record) error) (r record, err error) {
+func update(ctx context.Context, m *recordMap, key Key, change func(*record) error) (record, error) {
+	return updateInTx(ctx, m, key, func(_ *collections.Tx[string, record], r *record) error { return change(r) })
+}
+
+// updateInTx is like update, but lets change write other records in the same transaction.
+func updateInTx(ctx context.Context, m *recordMap, key Key, change func(*collections.Tx[string, record], *record) error) (r record, err error) {
 	_, txErr := m.Tx(ctx, func(tx *collections.Tx[string, record]) error {
 		r, _ = tx.Get(key.mapKey())
-		switch err = change(&r); {
+		switch err = change(tx, &r); {
 		case err != nil:
 		case r.State == 0:
 			tx.Delete(key.mapKey())

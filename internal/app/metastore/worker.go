@@ -343,16 +343,13 @@ func (w *worker) finish(ctx context.Context, done *record, values string) error 
 	if next == done.State && done.Applied == done.Revision {
 		return nil
 	}
-	if next == stateRemoved {
-		if err := w.recordDeletedHistory(ctx, done.Epoch); err != nil {
-			return err
-		}
-	}
-	_, err := update(ctx, w.records, w.key, func(r *record) error {
+	group := w.replica.Status().Group
+	_, err := updateInTx(ctx, w.records, w.key, func(tx *collections.Tx[string, record], r *record) error {
 		if r.Revision != done.Revision || r.State == stateRemoved || r.Applied == r.Revision && r.State == next {
 			return errUnchanged
 		}
 		r.State, r.Applied, r.PolicyChanged, r.Config.Values = next, r.Revision, false, values
+		recordHistory(tx, r, &group)
 		return nil
 	})
 	return err
