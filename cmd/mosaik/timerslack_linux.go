@@ -10,8 +10,7 @@ import (
 )
 
 // The timer slack of a thread is the time by which Linux may delay its timeouts. While a Go program is busy, the runtime's
-// monitor thread sleeps for 20 µs at a time, which causes two fifths of the context switches of a write with the default slack.
-// Wakeups by the network and the disk are never delayed.
+// monitor thread sleeps for 20 µs at a time, which causes many of the context switches of a write with the default slack.
 const (
 	defaultTimerSlack = 50 * time.Microsecond
 	nodeTimerSlack    = time.Millisecond
@@ -39,7 +38,11 @@ func restartWithTimerSlack() {
 		return
 	}
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(nodeTimerSlack), 0, 0, 0)
-	if timerSlack() == nodeTimerSlack { // otherwise the program would restart forever
-		_ = syscall.Exec(path, os.Args, os.Environ())
+	var files syscall.Rlimit
+	err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)
+	if err != nil || timerSlack() != nodeTimerSlack { // the program must not restart forever
+		return
 	}
+	_ = syscall.Exec(path, os.Args, os.Environ())
+	_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // a failed Exec leaves the inherited limit, which Go had raised
 }
