@@ -45,10 +45,12 @@ func startCluster(binary, system, dir string, keys bool) (_ *cluster, err error)
 		}
 		c.members = append(c.members, m)
 	}
-	for _, m := range c.members {
-		err = errors.Join(err, m.ask("idle"))
-	}
-	return c, err
+	return c, c.awaitIdle()
+}
+
+// awaitIdle waits for garbage collections and compactions, which must not slow down the next system.
+func (c *cluster) awaitIdle() error {
+	return harness.Concurrently(len(c.members), func(i int) error { return c.members[i].ask("idle") })
 }
 
 func (c *cluster) close() {
@@ -122,7 +124,7 @@ func (c *child) ask(request string, results ...any) error {
 // runMember is the main function of a member's process. It responds to each line of standard input with one line, until
 // the input is closed.
 func runMember(system, spec string) error {
-	signal.Ignore(os.Interrupt) // the parent finishes its measurement
+	signal.Ignore(os.Interrupt, syscall.SIGPIPE) // the parent finishes its measurement
 	var p memberConfig
 	if err := json.Unmarshal([]byte(spec), &p); err != nil {
 		return err
@@ -160,5 +162,6 @@ func runMember(system, spec string) error {
 			fmt.Println(awaitWrite(m))
 		}
 	}
+	os.RemoveAll(p.Certs) // the parent has died
 	return in.Err()
 }

@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
-
-	"github.com/mosaik-go/mosaik/bench/harness"
 )
 
 // callTimeout limits each call. A call that times out fails the scenario.
@@ -66,6 +64,7 @@ func clusterStarter(dir string, d time.Duration) func(string) (runner, error) {
 		}
 		l := loadRunner{c, system, dir != "", d}
 		_, err = l.load(warmUp, 500*time.Millisecond)
+		err = errors.Join(err, c.awaitIdle())
 		if err != nil {
 			c.close()
 		}
@@ -83,8 +82,7 @@ func (l loadRunner) measure(r scenario) (m measurement, err error) {
 	}
 	const minPacedCalls = 200 // enough for a p99
 	m, err = l.load(r, max(l.duration, minPacedCalls*r.interval))
-	// The garbage collection and the compactions of this system must not slow down the next system.
-	return m, errors.Join(err, harness.Concurrently(len(l.members), func(i int) error { return l.members[i].ask("idle") }))
+	return m, errors.Join(err, l.awaitIdle())
 }
 
 // load runs a scenario for the duration d.
