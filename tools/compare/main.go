@@ -7,7 +7,7 @@
 //
 // The commits alternate, so that changes of the host's speed affect both. Beside the time and the allocations, the
 // report has the CPU time of the whole process per operation. After an interrupt or an error, the report covers the
-// measurements that are complete. A benchmark that one commit lacks is listed with a single result.
+// measurements that are complete. A benchmark that one commit lacks is only listed by name.
 //
 // With -cpu, the report has only the CPU time, but with much narrower intervals; see [interleaved].
 package main
@@ -97,7 +97,7 @@ func common(w io.Writer, found [2][]result) (shared []result) {
 	for i, results := range found {
 		for _, b := range results {
 			if !slices.ContainsFunc(found[1-i], func(other result) bool { return other.name == b.name }) {
-				fmt.Fprintf(w, "only the %s revision has %s\n", labels[i], b.line)
+				fmt.Fprintf(w, "only the %s revision has %s\n", labels[i], b.name)
 			} else if i == 1 {
 				shared = append(shared, b)
 			}

@@ -90,7 +90,7 @@ func TestBenchmarkOfOneRevisionIsReported(t *testing.T) {
 	if len(shared) != 1 || shared[0].line != "BenchmarkB 9 4 ns/op" {
 		t.Errorf("the common benchmarks are %v", shared)
 	}
-	if want := "only the old revision has BenchmarkA 1 2 ns/op\nonly the new revision has BenchmarkC 9 5 ns/op\n"; out.String() != want {
+	if want := "only the old revision has BenchmarkA\nonly the new revision has BenchmarkC\n"; out.String() != want {
 		t.Errorf("got %q, want %q", &out, want)
 	}
 }
