@@ -101,7 +101,7 @@ func (k *storeKeeper) visit(now time.Duration, space logstore.Space) {
 	for _, g := range groups {
 		u, disk := &g.store.upkeep, core.Disk{Full: space.Full}
 		size, snapshotSize, busy := g.State().LogBytes, g.snapshots.MaxSize(), now < u.idleAt
-		// No share affects a small log, and each new share would keep its group from quiescing.
+		// A leader compacts at half its share, so a smaller log needs none. Each update would keep the group from quiescing.
 		if g.store.sharesBudget(space) && (size > minLogShare/2 || u.disk.LogShare != 0) {
 			share := idleShare
 			if busy {
