@@ -43,32 +43,32 @@ func acceptingItems(routes []*route) []*route {
 
 // identifyWrite returns ctx with the identity that the parameters of a call give to its write. It returns nil if they give none.
 func identifyWrite(ctx context.Context, c *call) (context.Context, error) {
-	has := c.params.hasAny
+	q := c.params
 	switch {
 	case !c.route.writes() || c.route.repeatable:
 		return nil, nil
-	case has(claimParam):
+	case q.hasAny(claimParam):
 		return identifyStep(ctx, c)
-	case has(firstTimeParam, itemTimeParam, updateParam):
+	case q.hasAny(firstTimeParam, itemTimeParam, updateParam):
 		return nil, invalidf(claimParam.name, "first_time, item_time and update require the parameter claim")
-	case has(firstOffsetParam) || has(lastOffsetParam) || has(lastTimeParam):
-		if has(itemParam, stepParam, sequenceParam, previousParam) {
+	case q.hasAny(firstOffsetParam, lastOffsetParam, lastTimeParam):
+		if q.hasAny(itemParam, stepParam, sequenceParam, previousParam) {
 			return nil, invalidf(firstOffsetParam.name, "the parameters of a batch exclude item, step, sequence and previous")
 		}
 		return identifyBatch(ctx, c)
-	case has(itemParam) || has(stepParam):
-		item, step := queryParam(c.params, itemParam.name, ""), queryParam(c.params, stepParam.name, "")
-		if item == "" || step == "" || has(sourceParam) || has(sequenceParam) || has(previousParam) {
+	case q.hasAny(itemParam, stepParam):
+		item, step := queryParam(q, itemParam.name, ""), queryParam(q, stepParam.name, "")
+		if item == "" || step == "" || q.hasAny(sourceParam, sequenceParam, previousParam) {
 			return nil, invalidf(itemParam.name, "the parameters item and step require each other, and exclude source, sequence and previous")
 		}
 		return collections.ItemIdentity(item).ExactlyOnce(ctx, step), nil
-	case has(sequenceParam):
+	case q.hasAny(sequenceParam):
 		source, err := sourceOf(c)
-		previous, sequence := queryParam(c.params, previousParam.name, uint64(0)), queryParam(c.params, sequenceParam.name, uint64(0))
+		previous, sequence := queryParam(q, previousParam.name, uint64(0)), queryParam(q, sequenceParam.name, uint64(0))
 		return collections.WithSequenceAfter(ctx, source, previous, sequence), err
-	case has(previousParam), has(sourceParam) && slices.Contains(c.route.params, sequenceParam):
+	case q.hasAny(previousParam), q.hasAny(sourceParam) && slices.Contains(c.route.params, sequenceParam):
 		return nil, invalidf(sequenceParam.name, "source and previous require the parameter sequence")
-	case has(sourceParam) && slices.Contains(c.route.params, firstOffsetParam):
+	case q.hasAny(sourceParam) && slices.Contains(c.route.params, firstOffsetParam):
 		return nil, invalidf(sourceParam.name, "source requires the parameters first_offset and last_offset")
 	default:
 		return nil, nil
