@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"time"
 
@@ -18,9 +19,18 @@ const (
 
 // init runs on the main thread, whose attributes, such as the parent-death signal, must survive the exec.
 func init() {
-	if len(os.Args) > 1 && os.Args[1] == "node" && timerSlack() == defaultTimerSlack {
+	if timerSlack() == defaultTimerSlack && runsNode() {
 		restartWithTimerSlack()
 	}
+}
+
+// runsNode reports whether the arguments select "mosaik node". Flags may precede the name of a command.
+func runsNode() bool {
+	if !slices.Contains(os.Args, "node") { // saves building the commands twice
+		return false
+	}
+	cmd, _, err := rootCommand().Find(os.Args[1:])
+	return err == nil && cmd.CommandPath() == "mosaik node"
 }
 
 func timerSlack() time.Duration {
