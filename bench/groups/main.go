@@ -98,6 +98,15 @@ type scenario struct {
 	interval time.Duration // between the starts of calls; zero for as many calls as possible
 }
 
+func rowNames(suites []suite) (names []string) {
+	for _, s := range suites {
+		for _, r := range s.rows {
+			names = append(names, r.name)
+		}
+	}
+	return names
+}
+
 func main() {
 	log.SetFlags(0)
 	if len(os.Args) > 3 && os.Args[1] == "member" {
@@ -114,6 +123,12 @@ func main() {
 	duration := flag.Duration("time", 200*time.Millisecond, "duration of each measurement")
 	disk := flag.String("dir", os.TempDir(), "directory for the logs of the rows on disk")
 	flag.Parse()
+	if flag.NArg() > 0 {
+		log.Fatalf("unexpected argument %q", flag.Arg(0))
+	}
+	if _, err := os.Stat(*disk); err != nil {
+		log.Fatal("-dir: ", err)
+	}
 	if *short {
 		*rounds, *failovers = 2, 0
 	}
@@ -133,8 +148,12 @@ func main() {
 		{throughputScenarios(true), *rounds, clusterStarter(*disk, *duration)},
 		{slices.Clone(processScenarios), *failovers, build},
 	}
+	if all := rowNames(suites); !slices.ContainsFunc(all, wanted.MatchString) {
+		log.Fatalf("-rows %q matches none of these rows:\n%s", *rows, strings.Join(all, "\n"))
+	}
 
 	fmt.Printf("%s; load average %s at the start; %d rounds of %v.\n\n", report.Host(), report.Load(), *rounds, *duration)
+	fmt.Print("Cells show the rate, the p50 and p99 latency, the costs per call, and in bold mosaik's advantage.\n\n")
 	// After an interrupt, the results so far are still printed.
 	interrupted, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()
@@ -143,6 +162,9 @@ func main() {
 		if len(s.rows) > 0 && s.rounds > 0 && interrupted.Err() == nil {
 			s.run(interrupted, names).print(s.rows, names)
 		}
+	}
+	if interrupted.Err() != nil {
+		fmt.Println("The run was interrupted, so the results are incomplete.")
 	}
 	fmt.Printf("Load average %s at the end.\n", report.Load())
 }
