@@ -148,7 +148,10 @@ func (a alert) String() string {
 	return out
 }
 
-// alerts returns the alerts in the given states, sorted and without duplicates.
+// hostDiskAlert depends on the free space of the host, because only the disks of the other nodes are simulated.
+const hostDiskAlert = "MosaikDiskAlmostFull processes0"
+
+// alerts returns the alerts in the given states, sorted and without duplicates. It omits hostDiskAlert.
 func (s *server) alerts(states ...string) (out []string) {
 	s.t.Helper()
 	var data struct{ Alerts []alert }
@@ -156,7 +159,7 @@ func (s *server) alerts(states ...string) (out []string) {
 		s.t.Fatal(err)
 	}
 	for _, a := range data.Alerts {
-		if slices.Contains(states, a.State) {
+		if slices.Contains(states, a.State) && a.String() != hostDiskAlert {
 			out = append(out, a.String())
 		}
 	}
