@@ -171,6 +171,16 @@ def no_leftovers():
     wait_for(lambda: all(value == "" for _, value in net.map("celery.chords").items()))
 
 
+def await_empty_queues():
+    try:
+        wait_for(lambda: not messages())
+    except AssertionError:
+        for job in messages():
+            log(f"remaining message: {job!r:.2000}")
+            log([record for record in records("received") + records("run") if record["id"] in job["value"]])
+        raise
+
+
 def idle():
     """A worker, and callers that wait for a chain and a group, send nothing between the ends of their long polls."""
 
@@ -184,7 +194,7 @@ def idle():
     signatures = [echo.s(1) | echo.s(), group(echo.s(1), echo.s(2))]
     with ThreadPoolExecutor() as executor:
         waiters = [executor.submit(get, signature.freeze()) for signature in signatures]
-        wait_for(lambda: not messages())
+        await_empty_queues()
         time.sleep(0.3)  # usually saves a second measurement
         wait_for(is_silent)
         for signature in signatures:
@@ -194,7 +204,7 @@ def idle():
 
 def shutdown():
     """A worker that stops returns the messages that it has not run."""
-    wait_for(lambda: not messages())
+    await_empty_queues()
     result = echo.apply_async([1], countdown=3600)
     wait_for(lambda: records("received", id=result.id))
     stop(worker)
