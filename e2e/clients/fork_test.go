@@ -5,6 +5,7 @@ package clients
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os/exec"
 	"sync"
 	"syscall"
@@ -24,6 +25,17 @@ func TestFork(t *testing.T) {
 	gateway := testnet.Loopback(t, 1).Node(0)
 	openFixtures(t, gateway)
 	proctest.Start(t, python.command(t, serve(t, web.Handler(gateway)), "fork")).Finish()
+}
+
+// A child can use TLS even if another thread of its parent was opening a connection.
+func TestForkDuringHandshake(t *testing.T) {
+	tier.Need(t, tier.CI, "it starts several processes")
+	t.Parallel()
+	gateway := testnet.Loopback(t, 1).Node(0)
+	openFixtures(t, gateway)
+	server := httptest.NewTLSServer(web.Handler(gateway))
+	t.Cleanup(server.Close)
+	proctest.Start(t, python.command(t, server.URL, "fork_tls", writePEM(t, server.Certificate()))).Finish()
 }
 
 // The workers of gunicorn --preload inherit a client that was already used, and each request gets its own user's data.

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Iterable
 from typing import Callable, Union
 
 from ._errors import logger
+from ._openssl import openssl_lock
 
 TokenFunction = Callable[[], Union[str, Awaitable[str]]]
 
@@ -88,7 +89,7 @@ class Trust:
         self._file = "" if context else os.fspath(ca_file) or os.environ.get("MOSAIK_WEB_CA_FILE", "")
         try:
             self._contents = pathlib.Path(self._file).read_bytes() if self._file else b""
-            self.context = context or ssl.create_default_context(cafile=self._file or None)
+            self.context = context or self._load()
         except OSError as e:
             raise ValueError(f"cannot load the CA certificates in {self._file}: {e}") from e
 
@@ -96,6 +97,10 @@ class Trust:
         """Replace context if the CA file has changed and is valid."""
         try:
             if self._file and (contents := pathlib.Path(self._file).read_bytes()) != self._contents:
-                self.context, self._contents = ssl.create_default_context(cafile=self._file), contents
+                self.context, self._contents = self._load(), contents
         except OSError as e:
             logger.warning("cannot load the CA certificates in %s: %s", self._file, e)
+
+    def _load(self) -> ssl.SSLContext:
+        with openssl_lock():
+            return ssl.create_default_context(cafile=self._file or None)

@@ -16,6 +16,7 @@ import urllib.parse
 from collections.abc import Generator, Mapping, Sequence
 from typing import Any
 
+from ._openssl import openssl_lock
 from ._resolver import Lookup, Resolver
 from ._runtime import process_id, select_sockets
 
@@ -99,6 +100,7 @@ class Exchange:
         self.want = selectors.EVENT_WRITE
         self.owner = process_id()
         self._socket = server.take_connection()
+        self._starts_tls = tls is not None and self._socket is None
         self._resolved: socket.socket | None = None  # what the exchange waits for while the host is being resolved
         self._buffer = bytearray()
         self._steps = self._run(request, None if self._socket else server.resolver.lookup(), tls)
@@ -109,7 +111,8 @@ class Exchange:
     def advance(self) -> None:
         """Do as much as is possible without blocking. Raise OSError if the exchange has failed."""
         try:
-            self.want = next(self._steps)
+            with openssl_lock() if self._starts_tls and not self.status else contextlib.nullcontext():
+                self.want = next(self._steps)
         except StopIteration:
             self.done = True
         except OSError:  # A certificate error is also a ValueError.
