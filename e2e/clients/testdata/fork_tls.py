@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import mosaik
 
-library_lock = threading.Lock()  # OpenSSL holds its own locks too briefly for a test.
+library_lock = threading.Lock()  # stands in for OpenSSL's locks, which are held too briefly to test
 locked, forked = threading.Event(), threading.Event()
 
 

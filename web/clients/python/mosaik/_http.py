@@ -111,6 +111,7 @@ class Exchange:
     def advance(self) -> None:
         """Do as much as is possible without blocking. Raise OSError if the exchange has failed."""
         try:
+            # Session tickets arrive before the first response, so the lock is needed until then.
             with openssl_lock() if self._starts_tls and not self.status else contextlib.nullcontext():
                 self.want = next(self._steps)
         except StopIteration:
