@@ -9,27 +9,37 @@ import _thread  # gevent replaces threading.RLock with a lock that can hang nati
 import contextlib
 import os
 import sys
+from collections.abc import Iterator
 
 from ._runtime import process_id
 
-_MAX_FORK_DELAY = 5.0  # seconds; ends a deadlock with the fork hooks of other modules
+_OPENSSL_LOCK_TIMEOUT = 5.0  # seconds; breaks a deadlock with the fork hooks of other modules
 
 _openssl_locks: dict[object, _thread.RLock] = {}
 
 
-def openssl_lock() -> _thread.RLock:
-    """Return the lock that os.fork acquires. Its holder must not wait for the network."""
+@contextlib.contextmanager
+def openssl_lock() -> Iterator[None]:
+    """Hold the lock that os.fork acquires, unless the wait times out. The caller must not wait for the network."""
+    try:
+        _lock_openssl()
+        yield
+    finally:
+        _unlock_openssl()
+
+
+def _lock_of_process() -> _thread.RLock:
     # A forked child and an exiting interpreter get a new lock, because the thread that holds the old one may be gone.
     return _openssl_locks.setdefault((process_id(), sys.is_finalizing()), _thread.RLock())
 
 
 def _lock_openssl() -> None:
-    openssl_lock().acquire(timeout=_MAX_FORK_DELAY)
+    _lock_of_process().acquire(timeout=_OPENSSL_LOCK_TIMEOUT)
 
 
 def _unlock_openssl() -> None:
     with contextlib.suppress(RuntimeError):  # The wait for the lock timed out or was interrupted.
-        openssl_lock().release()
+        _lock_of_process().release()
 
 
 if hasattr(os, "register_at_fork"):
