@@ -18,5 +18,5 @@ func CountExpired(kind engine.Kind, snapshot io.Reader, then, now time.Time) (no
 	if err := r.Restore(snapshot); err != nil {
 		return none, err
 	}
-	return replica.CountExpired(r, then.UnixNano(), now.UnixNano()), nil
+	return r.Expired(then.UnixNano(), now.UnixNano()), nil
 }

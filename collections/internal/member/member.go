@@ -306,14 +306,14 @@ func (m *stateMachine) RolledBack(b rollback.Backup) {
 		groupTime = b.GroupTime.UnixNano()
 	}
 	if !m.kind.IsLock() {
-		replica.RevokeClaims(m.data)
-		replica.RevokeEntries(m.data, groupTime, now.Sub(b.Taken), now.UnixNano())
+		m.data.RevokeClaims()
+		m.data.RevokeEntries(groupTime, now.Sub(b.Taken), now.UnixNano())
 		if b.KeepExpired && !b.GroupTime.IsZero() {
-			replica.KeepExpired(m.data, b.GroupTime.UnixNano(), time.Now().UnixNano())
+			m.data.KeepExpired(b.GroupTime.UnixNano(), time.Now().UnixNano())
 		}
 		return
 	}
-	replica.RevokeLocks(m.data, groupTime, now.Sub(b.Taken), now.UnixNano())
+	m.data.RevokeLocks(groupTime, now.Sub(b.Taken), now.UnixNano())
 }
 
 // restorePointOf returns the restore point of a history with the given ancestors, nearest first.

@@ -12,24 +12,24 @@ import (
 // This file handles the data that expires between a backup and its restore: after the time then, and not after the time now.
 // Both are in Unix nanoseconds.
 
-// CountExpired counts the data that expires between two times. It reads no parts.
-func CountExpired(r *Replica, then, now int64) (e collectionadmin.Expired) {
+// Expired counts the data that expires between two times. It reads no parts.
+func (r *Replica) Expired(then, now int64) (e collectionadmin.Expired) {
 	switch rows := r.rows.(type) {
 	case *Table:
 		e.Entries = len(dueBetween(&rows.due, then, now))
 	case *Log:
 		e.Items, e.Estimated = rows.expiredItems(then, now)
 	}
-	for _, q := range managedQueues(r) {
+	for _, q := range r.managedQueues() {
 		e.DeadLetters += q.expiredDeadLetters(then, now)
 		e.Results += len(dueBetween(&q.managed.results.jobs.due, then, now))
 	}
 	return e
 }
 
-// KeepExpired postpones the expiry of the data that [CountExpired] counts by the difference of the times. It changes the state
+// KeepExpired postpones the expiry of the data that [Replica.Expired] counts by the difference of the times. It changes the state
 // outside of Apply, so only the member that bootstraps a history may call it.
-func KeepExpired(r *Replica, then, now int64) {
+func (r *Replica) KeepExpired(then, now int64) {
 	age := time.Duration(now-then).Truncate(time.Second) + time.Second
 	switch rows := r.rows.(type) {
 	case *Table:
@@ -48,7 +48,7 @@ func KeepExpired(r *Replica, then, now int64) {
 			rows.KeepFor += age
 		}
 	}
-	for _, q := range managedQueues(r) {
+	for _, q := range r.managedQueues() {
 		if q.expiredDeadLetters(then, now) > 0 {
 			q.managed.policy.FailedTTL += age
 		}
@@ -61,7 +61,7 @@ func KeepExpired(r *Replica, then, now int64) {
 }
 
 // managedQueues returns the collection if it is a managed queue, or the queues of a log's worker groups.
-func managedQueues(r *Replica) (all []*Queue) {
+func (r *Replica) managedQueues() (all []*Queue) {
 	if r.Managed() {
 		return []*Queue{r.Queue()}
 	}

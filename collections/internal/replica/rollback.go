@@ -16,7 +16,7 @@ func (h *History) RolledBack() bool {
 
 // RevokeClaims makes all workers lose their jobs, because what they have written for a job may be missing from the backup. A
 // taken job keeps its lease, so that it does not run again before its worker has had time to stop.
-func RevokeClaims(r *Replica) {
+func (r *Replica) RevokeClaims() {
 	switch rows := r.rows.(type) {
 	case *Queue:
 		rows.revokeClaims(r)
@@ -43,8 +43,8 @@ func (q *Queue) revokeClaims(r *Replica) {
 //
 // A token is the group's time or the successor of the previous token, so it grows by at most one per nanosecond. The exception is
 // a jump of the group's time, which does not pass the wall clock.
-func RevokeLocks(r *Replica, groupTime int64, elapsed time.Duration, now int64) {
-	skipTokens(r, groupTime, elapsed, now)
+func (r *Replica) RevokeLocks(groupTime int64, elapsed time.Duration, now int64) {
+	r.skipTokens(groupTime, elapsed, now)
 	t := r.Table()
 	for _, row := range slices.Collect(t.Range("", "")) {
 		r.token++
@@ -59,11 +59,11 @@ func RevokeLocks(r *Replica, groupTime int64, elapsed time.Duration, now int64) 
 
 // RevokeEntries is RevokeLocks for the ephemeral rows of a table. A row remains until its lease expires, so that watchers see its
 // removal.
-func RevokeEntries(r *Replica, groupTime int64, elapsed time.Duration, now int64) {
+func (r *Replica) RevokeEntries(groupTime int64, elapsed time.Duration, now int64) {
 	if r.kind != KindTable || r.token == 0 {
 		return
 	}
-	skipTokens(r, groupTime, elapsed, now)
+	r.skipTokens(groupTime, elapsed, now)
 	leases := r.Table().leases
 	for _, e := range leases.all() {
 		if !e.value.revoked {
@@ -72,7 +72,7 @@ func RevokeEntries(r *Replica, groupTime int64, elapsed time.Duration, now int64
 	}
 }
 
-func skipTokens(r *Replica, groupTime int64, elapsed time.Duration, now int64) {
+func (r *Replica) skipTokens(groupTime int64, elapsed time.Duration, now int64) {
 	last := max(r.token, uint64(max(groupTime, r.applied.Time, 0)))
 	r.token = max(r.token, min(max(last+uint64(max(elapsed, 0)), uint64(max(now, 0))), maxTokenFloor))
 }
