@@ -22,6 +22,8 @@
 // # Packages
 //
 //   - [github.com/mosaik-go/mosaik/collections] provides replicated maps, sets, lists, cells, job queues, locks and logs.
+//   - [github.com/mosaik-go/mosaik/jobs] runs background jobs with retries, schedules and results. It is the simplest
+//     API for a job queue.
 //   - [github.com/mosaik-go/mosaik/groups] replicates your own state machine with Raft. It handles bootstrap, leader
 //     election and membership changes.
 //   - [github.com/mosaik-go/mosaik/streams] provides typed publish and subscribe with backpressure.
