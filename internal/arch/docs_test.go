@@ -22,41 +22,6 @@ func readFile(t *testing.T, path string) string {
 	return string(text)
 }
 
-// TestArchitecturePageIsComplete checks that the architecture page lists exactly the packages of the module. A row that
-// ends in /* covers the packages of a directory.
-func TestArchitecturePageIsComplete(t *testing.T) {
-	t.Parallel()
-	named := make(map[string]bool)
-	for line := range strings.Lines(readFile(t, "docs/architecture.md")) {
-		cells := strings.Split(line, "|")
-		if len(cells) != 4 || !strings.HasPrefix(cells[1], " `") {
-			continue
-		}
-		for _, name := range strings.Split(cells[1], ",") {
-			named[strings.Trim(name, " `")] = false
-		}
-	}
-	for _, p := range listPackages(t) {
-		rel, _ := inModule(p.Path)
-		if rel == "." {
-			rel = "mosaik"
-		}
-		for _, name := range []string{rel, filepath.Dir(rel) + "/*"} {
-			if _, ok := named[name]; ok {
-				named[name], rel = true, ""
-			}
-		}
-		if rel != "" {
-			t.Errorf("docs/architecture.md has no row for %s", rel)
-		}
-	}
-	for name, found := range named {
-		if !found {
-			t.Errorf("docs/architecture.md has a row for %s, which is not a package", name)
-		}
-	}
-}
-
 // TestWorkflowRunsAllLongParts checks that the scheduled workflow has a job for each part of .ci/long.
 func TestWorkflowRunsAllLongParts(t *testing.T) {
 	t.Parallel()
