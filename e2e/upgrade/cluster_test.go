@@ -26,11 +26,14 @@ type release string
 
 const (
 	oldRelease     release = "v0.3" // the last release without managed queues
-	latestRelease  release = "v0.7"
+	format6Release release = "v0.7" // the last release without steps and state comparison
+	latestRelease  release = "v0.8"
 	currentRelease release = "current"
 )
 
-var commits = map[release]string{oldRelease: "4331a76", "v0.4": "2e26e6d9", "v0.5": "d8b02154", latestRelease: "dd843905"}
+var commits = map[release]string{
+	oldRelease: "4331a76", "v0.4": "2e26e6d9", "v0.5": "d8b02154", format6Release: "dd843905", latestRelease: "186397b8",
+}
 
 // binDir holds the source code of the earlier releases, and the programs, which are named after their releases.
 var binDir string
@@ -91,7 +94,7 @@ func checkOut(t *testing.T, r release) string {
 	err := errors.Join(
 		os.RemoveAll(source),
 		os.CopyFS(server, os.DirFS(filepath.Join("testdata", "server"))),
-		os.Remove(filepath.Join(server, "step.go")), // no release has Step
+		os.Remove(filepath.Join(server, "step.go")), // only the current release runs steps in these tests
 		runIn(build.Root(), "git", "archive", "-o", archive, commits[r]),
 		runIn(source, "tar", "-xf", archive),
 	)

@@ -16,8 +16,8 @@ import (
 
 var buildCommand = sync.OnceValue(func() error { return build.Programs(filepath.Join(binDir, "mosaik"), nil, "./cmd/mosaik") })
 
-// compareStates checks that "mosaik compare" finds no difference, and that it succeeds only once all members are upgraded.
-func (c *cluster) compareStates(upgraded bool) {
+// compareStates checks that "mosaik compare" finds no difference, and that it succeeds only if all members support it.
+func (c *cluster) compareStates(supported bool) {
 	c.t.Helper()
 	if err := buildCommand(); err != nil {
 		c.t.Fatal(err)
@@ -30,9 +30,9 @@ func (c *cluster) compareStates(upgraded bool) {
 		text := string(out)
 		namesRelease := strings.Contains(text, "runs an earlier release") || strings.Contains(text, "runs a version")
 		switch {
-		case strings.Contains(text, "state diverged"), err == nil && !upgraded:
-			c.t.Fatalf("with all members upgraded = %t, mosaik compare printed:\n%s", upgraded, text)
-		case err != nil && (upgraded || !namesRelease):
+		case strings.Contains(text, "state diverged"), err == nil && !supported:
+			c.t.Fatalf("with all members supporting comparison = %t, mosaik compare printed:\n%s", supported, text)
+		case err != nil && (supported || !namesRelease):
 			return fmt.Errorf("mosaik compare: %w\n%s", err, text)
 		}
 		return nil

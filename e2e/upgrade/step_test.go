@@ -9,7 +9,7 @@ import (
 
 // TestStepNeedsUpgradedMembers follows the step of one job through a rolling upgrade and a rollback.
 func TestStepNeedsUpgradedMembers(t *testing.T) {
-	c := newCluster(t, latestRelease)
+	c := newCluster(t, format6Release)
 	first, last := c.servers[0], c.servers[2]
 	replace := func(n *node, r release) {
 		n.stop()
@@ -21,11 +21,11 @@ func TestStepNeedsUpgradedMembers(t *testing.T) {
 		replace(n, currentRelease)
 		line := n.Ask("step output")
 		if !strings.HasPrefix(line, "ErrNotKnownYet ") || !strings.Contains(line, "runs an earlier release") {
-			t.Fatalf("a step with a member on %s: %s", latestRelease, line)
+			t.Fatalf("a step with a member on %s: %s", format6Release, line)
 		}
 		t.Log(line)
 	}
-	replace(first, latestRelease) // a rejected step changes no format
+	replace(first, format6Release) // a rejected step changes no format
 	expectKeys(t, first, []string{"job"})
 
 	replace(first, currentRelease)
@@ -35,10 +35,10 @@ func TestStepNeedsUpgradedMembers(t *testing.T) {
 
 	c.awaitLine(last.logFile, "a snapshot has replaced the format guard")
 	last.stop()
-	last.start(latestRelease)
+	last.start(format6Release)
 	t.Log(c.awaitLine(last.logFile, "damaged"))
 	if st := last.status(); st.Online || st.Len > 0 {
-		t.Errorf("%s has opened a queue with format 7: %+v", latestRelease, st)
+		t.Errorf("%s has opened a queue with format 7: %+v", format6Release, st)
 	}
 
 	last.restart(currentRelease)

@@ -15,6 +15,7 @@ import (
 // TestRollingUpgrade replaces three servers and two workers one at a time while jobs are running.
 func TestRollingUpgrade(t *testing.T) {
 	t.Run(string(oldRelease), func(t *testing.T) { testRollingUpgrade(t, oldRelease, false) })
+	t.Run(string(format6Release), func(t *testing.T) { testRollingUpgrade(t, format6Release, true) })
 	t.Run(string(latestRelease), func(t *testing.T) { testRollingUpgrade(t, latestRelease, true) })
 }
 
@@ -61,7 +62,7 @@ func testRollingUpgrade(t *testing.T, from release, managed bool) {
 		push(other, "plain", 10)
 		n.start(currentRelease)
 		c.awaitHealthy(workers...)
-		c.compareStates(i == len(order)-1)
+		c.compareStates(from == latestRelease || i == len(order)-1)
 		if slices.Contains(workers, n) {
 			ask[any](n, "work")
 		}
