@@ -199,3 +199,42 @@ tests:
       - expr: 'count by (instance) (ALERTS{alertname="MosaikTimeDiffers", alertstate="firing"})'
         eval_time: 6m
         exp_samples: [{labels: '{instance="host1"}', value: 1}, {labels: '{instance="host2"}', value: 1}]
+
+  - name: under load, one operation in 200 is slow or fails; the host then becomes idle, and has one slow operation of each kind
+    interval: 1m
+    input_series:
+      - {series: 'mosaik_groups_online{job="shop", instance="host1", network="shop", group="stock", group_id="1"}', values: '1x44'}
+      - {series: 'mosaik_groups_call_duration_seconds_bucket{job="shop", instance="host1", network="shop", group="stock", group_id="1", le="0.25"}', values: '0+199x15 2985x28'}
+      - {series: 'mosaik_groups_call_duration_seconds_bucket{job="shop", instance="host1", network="shop", group="stock", group_id="1", le="2.5"}', values: '0+200x15 3000x7 3001x20'}
+      - {series: 'mosaik_groups_call_duration_seconds_bucket{job="shop", instance="host1", network="shop", group="stock", group_id="1", le="+Inf"}', values: '0+200x15 3000x7 3001x20'}
+      - {series: 'mosaik_logstore_batch_duration_seconds_bucket{job="shop", instance="host1", dir="/data", le="0.25"}', values: '0+199x15 2985x28'}
+      - {series: 'mosaik_logstore_batch_duration_seconds_bucket{job="shop", instance="host1", dir="/data", le="2.5"}', values: '0+200x15 3000x7 3001x20'}
+      - {series: 'mosaik_logstore_batch_duration_seconds_bucket{job="shop", instance="host1", dir="/data", le="+Inf"}', values: '0+200x15 3000x7 3001x20'}
+      - {series: 'mosaik_groups_calls_total{job="shop", instance="host1", network="shop", group="stock", group_id="1", outcome="applied"}', values: '0+199x15 2985x28'}
+      - {series: 'mosaik_groups_calls_total{job="shop", instance="host1", network="shop", group="stock", group_id="1", outcome="unknown"}', values: '0+1x15 15x7 16x20'}
+      - {series: 'mosaik_groups_machine_slow_seconds{job="shop", instance="host1", network="shop", group="stock", group_id="1"}', values: '0x23 10 0x19'}
+      - {series: 'mosaik_groups_disk_stalled_seconds{job="shop", instance="host1", network="shop", group="stock", group_id="1"}', values: '0x23 10 0x19'}
+      - {series: 'mosaik_functions_handler_calls_served_total{job="shop", instance="host1", network="shop", function="f", function_id="1"}', values: '0+199x15 2985x28'}
+      - {series: 'mosaik_functions_handler_calls_failed_total{job="shop", instance="host1", network="shop", function="f", function_id="1"}', values: '0+1x15 15x7 16x20'}
+      - {series: 'mosaik_functions_handler_errors_total{job="shop", instance="host1", network="shop", function="f", function_id="1", code="deadline exceeded"}', values: '0+1x15 15x7 16x20'}
+      - {series: 'mosaik_functions_caller_calls_answered_total{job="shop", instance="host1", network="shop", function="f", function_id="1"}', values: '0+199x15 2985x28'}
+      - {series: 'mosaik_functions_caller_calls_failed_total{job="shop", instance="host1", network="shop", function="f", function_id="1"}', values: '0x44'}
+      - {series: 'mosaik_functions_caller_calls_unknown_total{job="shop", instance="host1", network="shop", function="f", function_id="1"}', values: '0+1x15 15x7 16x20'}
+      - {series: 'mosaik_streams_producer_items_sent_total{job="shop", instance="host1", network="shop", stream="ticks"}', values: '0+199x15 2985x28'}
+      - {series: 'mosaik_streams_producer_items_dropped_total{job="shop", instance="host1", network="shop", stream="ticks"}', values: '0+1x15 15x7 16x20'}
+      - {series: 'mosaik_log_lines_dropped_total{job="shop", instance="host1", network="shop"}', values: '0x23 1x20'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS[1h])', eval_time: 23m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="pending"})'
+        eval_time: 24m
+        exp_samples:
+          - {labels: '{alertname="MosaikCommandsFail"}', value: 1}
+          - {labels: '{alertname="MosaikCommandsSlow"}', value: 1}
+          - {labels: '{alertname="MosaikDiskSlow"}', value: 1}
+          - {labels: '{alertname="MosaikDiskStalled"}', value: 1}
+          - {labels: '{alertname="MosaikFunctionFails"}', value: 1}
+          - {labels: '{alertname="MosaikFunctionUnanswered"}', value: 1}
+          - {labels: '{alertname="MosaikLogDropped"}', value: 1}
+          - {labels: '{alertname="MosaikMachineSlow"}', value: 1}
+          - {labels: '{alertname="MosaikStreamDrops"}', value: 1}
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 44m, exp_samples: []}

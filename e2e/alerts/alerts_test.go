@@ -32,8 +32,23 @@ type fault struct {
 	inject func()
 }
 
+// latencyAlerts are the alerts that a busy host can cause without a fault, through slow calls, timeouts and full buffers.
+// TestRulesOverTime checks that their rules stay silent under normal load and after a brief delay.
+var latencyAlerts = []string{
+	"MosaikCommandsFail", "MosaikCommandsSlow", "MosaikDiskSlow", "MosaikDiskStalled", "MosaikFunctionFails",
+	"MosaikFunctionUnanswered", "MosaikLogDropped", "MosaikMachineSlow", "MosaikStreamDrops",
+}
+
+// unexpected returns the alerts in got that are not in want. It omits latencyAlerts, except in the long tier, which runs
+// on an idle host.
+func unexpected(got, want []string) []string {
+	return slices.DeleteFunc(slices.Clone(got), func(a string) bool {
+		return slices.Contains(want, a) || tier.Current() != tier.Long && slices.Contains(latencyAlerts, strings.Fields(a)[0])
+	})
+}
+
 // No alert fires in a healthy network. After a fault is injected for every alert, exactly the expected alerts fire, and
-// every panel of the dashboard has data.
+// every panel of the dashboard has data. Only the long tier rejects additional latencyAlerts.
 func TestAlertsFireOnFaults(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, start := newTestEnv(t), time.Now()
@@ -45,13 +60,13 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	w.prometheus = s
 
 	t.Logf("%d nodes run after %v", len(w.targets), time.Since(start).Round(time.Second))
-	s.waitFor("all nodes are scraped, and no alert is pending for three seconds", func() string {
-		up, err := s.query("up == 1")
+	s.waitFor("all nodes are scraped three times, and no alert is pending for three seconds", func() string {
+		up, err := s.query("up == 1 and sum_over_time(up[5m]) >= 3") // A rate needs several samples.
 		if err != nil || len(up) != len(w.targets) {
 			return fmt.Sprintf("%d of %d nodes are up, %v", len(up), len(w.targets), err)
 		}
 		for range 3 {
-			if early := s.alerts("pending", "firing"); len(early) > 0 {
+			if early := unexpected(s.alerts("pending", "firing"), nil); len(early) > 0 {
 				return "alerts in a healthy network: " + strings.Join(early, ", ")
 			}
 			time.Sleep(time.Second)
@@ -71,13 +86,12 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	slices.Sort(want)
 	s.waitFor("exactly the alerts that the faults cause", func() string {
 		got := s.alerts("firing")
-		if slices.Equal(got, want) {
+		missing := slices.DeleteFunc(slices.Clone(want), func(a string) bool { return slices.Contains(got, a) })
+		extra := unexpected(got, want)
+		if len(missing) == 0 && len(extra) == 0 {
 			return ""
 		}
-		lacks := func(list []string) func(string) bool {
-			return func(a string) bool { return slices.Contains(list, a) }
-		}
-		return fmt.Sprintf("missing: %q, unexpected: %q", slices.DeleteFunc(slices.Clone(want), lacks(got)), slices.DeleteFunc(got, lacks(want)))
+		return fmt.Sprintf("missing: %q, unexpected: %q", missing, extra)
 	})
 	t.Log("all alerts fire after", time.Since(start).Round(time.Second))
 	checkDashboard(t, s)
@@ -189,10 +203,9 @@ func memberFaults(w *testEnv) []fault {
 // diskFaults fails one of five disks and stalls another. It fills one disk and nearly fills another, and slows down the
 // only disk of a second service.
 func diskFaults(w *testEnv) []fault {
-	all := newDisks(w.T, 7)
-	slow, full := all[5], all[6]
+	all := []*disk{w.newDisk(), w.newDisk(), w.newDisk(), w.newDisk(), w.newDisk()}
+	slow, full := w.newDisk(), w.newDisk()
 	w.service("spare", 0).addOn(full)
-	all = all[:5]
 	s := w.service("stores", 0)
 	for _, d := range all {
 		s.addOn(d)
@@ -224,7 +237,7 @@ func diskFaults(w *testEnv) []fault {
 
 // damageFaults deletes the only copies of the parts of a log.
 func damageFaults(w *testEnv) []fault {
-	d := &disk{dir: w.TempDir()}
+	d := w.newDisk()
 	l, err := collections.NewLog[string](w.service("damage", 0).addOn(d), "files", collections.ExpectMembers(1), collections.KeepBytes(100_000))
 	if err != nil {
 		w.Fatal(err)
@@ -252,7 +265,7 @@ func conflictFaults(w *testEnv) []fault {
 	s := w.service("installations", 0)
 	var members []*member[add]
 	for i := range 4 {
-		s.addOn(&disk{dir: w.TempDir()})
+		s.addOn(w.newDisk())
 		members = append(members, join[add](w, s.Node(i), "twice", new(replica), groups.ExpectMembers(2)))
 	}
 	connect := func(a, b int) {

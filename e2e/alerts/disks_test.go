@@ -14,6 +14,8 @@ import (
 // faultyFS is a file system that injects the faults of its disks.
 type faultyFS struct {
 	vfs.FS
+
+	mu    sync.Mutex // guards disks
 	disks []*disk
 }
 
@@ -28,16 +30,33 @@ type disk struct {
 	hung   chan struct{} // if not nil, syncs block until it is closed
 }
 
-// newDisks returns n healthy disks.
-func newDisks(t *testing.T, n int) []*disk {
-	t.Helper()
-	d := &faultyFS{FS: vfs.Default}
-	for range n {
-		d.disks = append(d.disks, &disk{dir: t.TempDir()})
+// installFaultyFS replaces the file system of all stores until the test ends.
+func installFaultyFS(t *testing.T) *faultyFS {
+	fs := &faultyFS{FS: vfs.Default}
+	vfs.Default = fs
+	t.Cleanup(func() { vfs.Default = fs.FS })
+	return fs
+}
+
+// newDisk returns a healthy disk.
+func (e *testEnv) newDisk() *disk {
+	d := &disk{dir: e.TempDir()}
+	e.fs.mu.Lock()
+	defer e.fs.mu.Unlock()
+	e.fs.disks = append(e.fs.disks, d)
+	return d
+}
+
+// diskOf returns the disk that contains a path, or nil.
+func (fs *faultyFS) diskOf(path string) *disk {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	for _, d := range fs.disks {
+		if strings.HasPrefix(path, d.dir+string(filepath.Separator)) {
+			return d
+		}
 	}
-	vfs.Default = d
-	t.Cleanup(func() { vfs.Default = d.FS })
-	return d.disks
+	return nil
 }
 
 // set changes the faults of the disk.
@@ -63,12 +82,8 @@ func (d *disk) sync() error {
 
 // wrap returns f with the faults of the disk that it is on.
 func (fs *faultyFS) wrap(name string, f vfs.File, err error) (vfs.File, error) {
-	if err == nil {
-		for _, on := range fs.disks {
-			if strings.HasPrefix(name, on.dir+string(filepath.Separator)) {
-				return &file{f, on}, nil
-			}
-		}
+	if on := fs.diskOf(name); on != nil && err == nil {
+		return &file{f, on}, nil
 	}
 	return f, err
 }
@@ -98,10 +113,8 @@ const diskSize = 100 << 30
 
 func (fs *faultyFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	usage := vfs.DiskUsage{TotalBytes: diskSize}
-	for _, on := range fs.disks {
-		if strings.HasPrefix(path, on.dir+string(filepath.Separator)) {
-			on.set(func(d *disk) { usage.UsedBytes = d.used })
-		}
+	if on := fs.diskOf(path); on != nil {
+		on.set(func(d *disk) { usage.UsedBytes = d.used })
 	}
 	usage.AvailBytes = diskSize - usage.UsedBytes
 	return usage, nil

@@ -24,6 +24,7 @@ import (
 // testEnv holds everything that runs during the test.
 type testEnv struct {
 	*testing.T
+	fs      *faultyFS
 	targets []target
 	load    sync.WaitGroup  // the goroutines that generate load
 	ctx     context.Context // canceled when the test ends
@@ -41,7 +42,7 @@ type service struct {
 }
 
 func newTestEnv(t *testing.T) *testEnv {
-	w := &testEnv{T: t, ctx: t.Context()}
+	w := &testEnv{T: t, fs: installFaultyFS(t), ctx: t.Context()}
 	t.Cleanup(w.load.Wait)
 	return w
 }

@@ -40,7 +40,7 @@ var durations = regexp.MustCompile(`(?m)^( +for:) .*$`)
 func startPrometheus(t *testing.T, targets []target) *server {
 	t.Helper()
 	dir := t.TempDir()
-	config := "global: {scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s}\nrule_files: [rules.yml]\nscrape_configs:\n  - job_name: test\n    static_configs:\n"
+	config := "global: {scrape_interval: 5s, scrape_timeout: 5s, evaluation_interval: 1s}\nrule_files: [rules.yml]\nscrape_configs:\n  - job_name: test\n    static_configs:\n"
 	for _, x := range targets {
 		config += fmt.Sprintf("      - {targets: [%q], labels: {instance: %q}}\n", x.address, x.instance)
 	}
