@@ -1,17 +1,17 @@
 """Child processes that cannot outlive their parent.
 
 A pool has threads, so forking it could copy a lock in the locked state. It therefore forks one process at its start,
-the fork server, which has a single thread and forks all children. The fork server runs no handlers, so it can always
-kill them: each child with its process group, when the parent asks for that or has died.
+the fork server, which has a single thread. For each child, the fork server forks a reaper, which forks the child.
 
-A process can leave its group, so each child has a reaper between itself and the fork server. On Linux, the reaper
-adopts the orphans of that child. The fork server adopts them only when the reaper dies, and then kills them.
+Neither of them runs handlers, so they can always react when the parent asks to kill a child or has died. The reaper
+kills the child. On Linux, it adopts the child's orphans, and kills those of an interrupted job. The fork server then
+kills the child's process group.
 """
 
 from __future__ import annotations
 
 import contextlib
-import glob
+import math
 import os
 import selectors
 import signal
@@ -19,24 +19,24 @@ import socket
 import sys
 import time
 import traceback
-from collections.abc import Container
 from typing import Callable, NoReturn
 
+from ._orphans import ORPHAN_TIMEOUT, JobStart, kill_orphans
 from ._runtime import select_sockets
 from ._signals import STOP_SIGNALS, stop_on_signals
 
 NOT_STARTED = "could not be started"  # begins the exit reason of a child that never ran
 
 _PARENT_CHECK_INTERVAL = 0.5  # seconds; the parent's sockets stay open after its death if it has forked elsewhere
-_ORPHAN_TIMEOUT = 1.0  # seconds to wait for killed orphans, which may be stuck in the kernel
+_REAPER_TIMEOUT = 2 * ORPHAN_TIMEOUT  # seconds; a reaper waits for its child, and then for the orphans
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36  # see prctl(2)
 
 
 class ChildProcess:
     """The parent's ends of two non-blocking connections.
 
-    channel leads to the child. lifeline leads to the fork server, which kills the child when the parent shuts it down,
-    and sends the exit reason on it.
+    channel leads to the child. lifeline leads to the reaper and the fork server, which kill the child when the parent
+    shuts it down, and send the exit reason on it.
     """
 
     def __init__(self, channel: socket.socket, lifeline: socket.socket) -> None:
@@ -55,7 +55,7 @@ class ChildProcess:
         return "was lost with the fork server"
 
     def kill(self) -> None:
-        """Start to kill the child and its descendants."""
+        """Start to kill the child, its process group, and the processes that its current job has started."""
         with contextlib.suppress(OSError):
             self.lifeline.shutdown(socket.SHUT_WR)
 
@@ -68,7 +68,7 @@ class ChildProcess:
 class ForkServer:
     """The parent's handle of a fork server. Each child calls main with its end of the channel, and then exits."""
 
-    def __init__(self, main: Callable[[socket.socket], object]) -> None:
+    def __init__(self, main: Callable[[socket.socket, JobStart], object]) -> None:
         if not hasattr(os, "fork"):
             raise ValueError("processes needs os.fork, which this platform lacks: use workers")
         self._control, theirs = socket.socketpair()
@@ -103,7 +103,7 @@ class ForkServer:
 class _Forker:
     """The program of the fork server."""
 
-    def __init__(self, control: socket.socket, parent: int, main: Callable[[socket.socket], object]) -> None:
+    def __init__(self, control: socket.socket, parent: int, main: Callable[[socket.socket, JobStart], object]) -> None:
         self._control, self._parent, self._main = control, parent, main
         self._lifelines: dict[int, socket.socket] = {}  # by pid
         self._killed: set[int] = set()
@@ -123,10 +123,18 @@ class _Forker:
                 self._reap()
         finally:
             for pid in self._lifelines:
-                _kill_child(pid)
-            while self._lifelines and select_sockets({self._woken.fileno(): selectors.EVENT_READ}, 1):
+                self._kill_child(pid)
+            while self._lifelines and select_sockets({self._woken.fileno(): selectors.EVENT_READ}, _REAPER_TIMEOUT):
                 self._woken.recv(4096)
                 self._reap()
+            for pid in self._lifelines:
+                _kill_group(pid)
+
+    def _kill_child(self, reaper: int) -> None:
+        self._killed.add(reaper)
+        with contextlib.suppress(OSError):
+            self._lifelines[reaper].shutdown(socket.SHUT_RD)  # The reaper waits for this.
+        os.kill(reaper, signal.SIGCONT)  # It may have been stopped with the child's process group.
 
     def _serve(self) -> bool:
         """Handle the next events, and return false if the parent has closed the fork server."""
@@ -134,8 +142,7 @@ class _Forker:
         wanted = dict.fromkeys([self._control.fileno(), self._woken.fileno(), *pids], selectors.EVENT_READ)
         ready = select_sockets(wanted, _PARENT_CHECK_INTERVAL)
         for fd in ready & pids.keys():
-            self._killed.add(pids[fd])
-            _kill_child(pids[fd])
+            self._kill_child(pids[fd])
         if self._woken.fileno() in ready:
             self._woken.recv(4096)
         if self._control.fileno() in ready:
@@ -163,28 +170,27 @@ class _Forker:
             inherited.close()
         if os.getppid() != server:
             return
-        reaper = os.getpid()
+        reaper, job_start = os.getpid(), JobStart()
         if (child := _fork_or_report(lifeline)) is None:
             return
         if not child:
             lifeline.close()
-            _run_and_exit(lambda: self._run_child(channel, reaper))
+            _run_and_exit(lambda: self._run_child(channel, reaper, job_start))
         channel.close()
-        while (exited := os.wait())[0] != child:
-            pass
+        code = _supervise_child(child, lifeline)
         with contextlib.suppress(ChildProcessError):
             os.waitpid(-1, os.WNOHANG)  # This raises if there are no orphans, which saves the search.
-            _kill_orphans(())
-        _report_exit(lifeline, _describe_exit(os.waitstatus_to_exitcode(exited[1])))
+            kill_orphans(job_start)
+        _report_exit(lifeline, _describe_exit(code))
 
-    def _run_child(self, channel: socket.socket, reaper: int) -> None:
+    def _run_child(self, channel: socket.socket, reaper: int, job_start: JobStart) -> None:
         _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
         channel.set_inheritable(False)
         for number in (*STOP_SIGNALS, signal.SIGCHLD):
             signal.signal(number, signal.SIG_DFL)
         if os.getppid() == reaper:
             with stop_on_signals(None):  # systemd signals all processes of a service, but only the parent may react.
-                self._main(channel)
+                self._main(channel, job_start)
 
     def _reap(self) -> None:
         with contextlib.suppress(ChildProcessError):
@@ -193,8 +199,6 @@ class _Forker:
                 if pid in self._lifelines:
                     self._killed.discard(pid)
                     _kill_group(pid)
-                    if status:
-                        _kill_orphans(self._lifelines)
                     _report_exit(self._lifelines.pop(pid), _describe_exit(os.waitstatus_to_exitcode(status)))
 
 
@@ -206,23 +210,24 @@ def _fork_or_report(lifeline: socket.socket) -> int | None:
         return None
 
 
-def _kill_orphans(spared: Container[int]) -> None:
-    """Kill the children of this process, and then the children that it adopts from them. This needs Linux."""
-    deadline, found = time.monotonic() + _ORPHAN_TIMEOUT, True
-    while found and time.monotonic() < deadline:
-        found = False
-        for pid in [int(os.path.basename(path)) for path in glob.glob("/proc/[0-9]*")]:
-            if pid not in spared:
-                with contextlib.suppress(ChildProcessError, PermissionError):
-                    if not os.waitpid(pid, os.WNOHANG)[0]:  # This raises unless the process is a child.
-                        os.kill(pid, signal.SIGKILL)
-                    found = True
-        time.sleep(0.002)
-
-
-def _kill_child(pid: int) -> None:
-    os.kill(pid, signal.SIGKILL)  # It may not have its own process group yet.
-    _kill_group(pid)
+def _supervise_child(child: int, lifeline: socket.socket) -> int:
+    """Reap processes until the child exits, and return its exit code. Kill the child when the lifeline is shut down."""
+    woken, wake = os.pipe()  # for SIGCHLD; it stays open until the reaper exits
+    os.set_blocking(wake, False)
+    signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
+    wanted, deadline = dict.fromkeys([woken, lifeline.fileno()], selectors.EVENT_READ), math.inf
+    while time.monotonic() < deadline:
+        while (exited := os.waitpid(-1, os.WNOHANG))[0]:
+            if exited[0] == child:
+                return os.waitstatus_to_exitcode(exited[1])
+        ready = select_sockets(wanted, ORPHAN_TIMEOUT)
+        if woken in ready:
+            os.read(woken, 4096)
+        if lifeline.fileno() in ready:
+            del wanted[lifeline.fileno()]
+            os.kill(child, signal.SIGKILL)
+            deadline = time.monotonic() + ORPHAN_TIMEOUT
+    return -signal.SIGKILL
 
 
 def _kill_group(pid: int) -> None:

@@ -29,6 +29,7 @@ from ._fork_server import NOT_STARTED, ChildProcess, ForkServer, flush_output
 from ._handlers import call_handler, complete_job, report_failure
 from ._leases import Claim
 from ._libraries import close_old_async_connections, detach_from_parent, finalize_child, flush_buffers
+from ._orphans import JobStart
 from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Stopwatch, T, process_id, run_blocking
 
 _KILL_TIMEOUT = 1.0  # seconds to wait for a killed child, which may be stuck in the kernel
@@ -75,7 +76,7 @@ class ProcessRunner:
     def _fork(self) -> None:
         try:
             flush_buffers()  # Otherwise each child would write their contents again.
-            self._server.set_result(ForkServer(lambda channel: _ChildWorker(self._program, channel).run()))
+            self._server.set_result(ForkServer(lambda channel, start: _ChildWorker(self._program, channel).run(start)))
         except BaseException as e:
             self._server.set_exception(e)
 
@@ -208,10 +209,11 @@ class _ChildWorker:
         self._program, self._channel = program, channel
         self._runtime, self._owner = program.source._transport.runtime, process_id()
 
-    def run(self) -> None:
+    def run(self, job_start: JobStart) -> None:
         started = False
         try:
             for line in self._channel.makefile("rb"):
+                job_start.record()
                 if not started:
                     detach_from_parent()
                     self._call_hook(self._program.on_start)
@@ -220,6 +222,7 @@ class _ChildWorker:
                 flush_output()
                 if self._owner != process_id():  # The handler has forked, and has returned in both processes.
                     os._exit(0)
+                job_start.clear()
                 self._channel.sendall(b'{"value":' + result + b"}\n")
         except BaseException as e:
             if self._owner != process_id():
