@@ -229,7 +229,7 @@ func storedBackup(log logstore.Log) (*BackupInfo, error) {
 }
 
 // DeleteStored deletes a group from the store of a stopped node: its log, its snapshots and parts, and any backup
-// written by [RestoreStore]. If the node joins the group again, it is a new member and fetches the state from the other
+// written by [RestoreAll]. If the node joins the group again, it is a new member and fetches the state from the other
 // members. If no other node has the group, its commands are lost. A store that is a [logstore.Eraser] also deletes a
 // group whose log is damaged.
 func DeleteStored(ctx context.Context, store logstore.Store, group id.ID) error {

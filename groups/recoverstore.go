@@ -47,7 +47,7 @@ type StoredGroup struct {
 	Err error
 
 	// Backup describes the backup from which the group will be bootstrapped when the node starts, or is nil if there is
-	// none. See [RestoreStore].
+	// none. See [RestoreAll].
 	Backup *BackupInfo
 }
 

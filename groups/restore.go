@@ -30,9 +30,13 @@ type RestoreOptions struct {
 	Progress func(g *backup.Group, read int64)
 }
 
-// RestoreAll writes the groups of a backup into the store of a stopped node, as [RestoreStore] does for one group, and returns
-// their descriptions. It streams the backup, and verifies all selected groups before it restores any of them. If it fails, it
-// has restored no group. The error wraps [ErrStored] if the store already contains one of them.
+// RestoreAll writes the groups of a backup into the store of a stopped node, and returns their descriptions. It streams the
+// backup, and verifies all selected groups before it restores any of them. If it fails, it has restored no group. The error
+// wraps [ErrStored] if the store already contains one of them.
+//
+// When the node starts and joins a group, the group is bootstrapped from the backup, as with [StartFrom], without waiting for
+// earlier members that are unreachable. If the group exists on reachable nodes, the node joins it and discards the backup. If
+// [ExpectMembers] is greater than 1, restore the backup on all nodes, or at least on a quorum.
 //
 // If the process or the store fails during a restore, mosaik.New and [Join] reject the store, provided that it is a
 // [logstore.Notebook]. Repeat the restore, or abandon it by calling [DeleteStored] for its groups, which [InspectStore] reports
@@ -142,7 +146,9 @@ func BackupIn(path, group string) Source {
 // If group is zero, the group id in the backup is used. RestoreStore verifies the whole backup before it takes effect.
 // After a crash, repeat or abandon the restore as with [RestoreAll].
 //
-// Prefer [RestoreAll]. With RestoreStore, the leases in the backup of a collection stay valid, and fencing tokens are not raised.
+// Deprecated: Use [RestoreAll] with [backup.Open], which also reads the file of a single group. To start a group with another id
+// or from a stream, use [StartFrom] with [BackupIn] or [BackupFrom]. With RestoreStore, the leases in the backup of a collection
+// stay valid, and fencing tokens are not raised.
 func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (BackupInfo, error) {
 	const op = "groups: restore backup"
 	in, err := format.NewReader(format.Cancelable(ctx, r))

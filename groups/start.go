@@ -35,8 +35,8 @@ type Source struct {
 // BackupFile returns a source that reads a file written by [Group.Backup] or by the backup command of the mosaik tool.
 // The file need not exist on every node.
 //
-// Prefer [BackupIn], which reads the same files. With BackupFile, the leases in the backup of a collection stay valid, and
-// fencing tokens are not raised.
+// Deprecated: Use [BackupIn], which reads the same files. With BackupFile, the leases in the backup of a collection stay valid,
+// and fencing tokens are not raised. [BackupFrom] also has that behavior.
 func BackupFile(path string) Source {
 	return Source{open: func(context.Context) (io.ReadCloser, error) { return os.Open(path) }}
 }
@@ -44,7 +44,7 @@ func BackupFile(path string) Source {
 // BackupFrom returns a source that reads the backup that open returns. open is called in the background. If opening or
 // reading fails, it is called again with a backoff of up to 30 s. Its context is canceled when the group stops.
 //
-// Like [BackupFile], it keeps the leases of a collection valid. Prefer [BackupIn] for a backup on disk.
+// The leases of a collection stay valid, and fencing tokens are not raised. Prefer [BackupIn] for a backup on disk.
 func BackupFrom(open func(context.Context) (io.ReadCloser, error)) Source { return Source{open: open} }
 
 // WithoutTime returns a source with the same state, from which a group starts at the time of the wall clocks instead of

@@ -87,6 +87,7 @@ func (c *cluster) restore(i int, dir string) error {
 			return err
 		}
 		defer f.Close()
+		//lint:ignore SA1019 The deprecated RestoreStore must keep working.
 		if _, err := groups.RestoreStore(context.Background(), store, id.ID{}, bufio.NewReader(f)); err != nil {
 			return fmt.Errorf("restore the %s on node %d: %w", c.names[k], i, err)
 		}

@@ -110,7 +110,7 @@ func (r *Reader) Next() (*Group, error) {
 }
 
 // Read reads the current group as one complete backup in the format of groups.Group.Backup, even if it is stored in
-// increments. Pass the Reader to groups.RestoreStore, groups.CheckBackup or groups.BackupFrom, which verify the content.
+// increments. Pass the Reader to groups.CheckBackup or groups.BackupFrom, which verify the content.
 func (r *Reader) Read(p []byte) (int, error) {
 	if r.content == nil {
 		return 0, cmp.Or(r.openErr, io.EOF)

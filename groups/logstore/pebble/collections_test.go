@@ -90,6 +90,7 @@ func TestWatchAfterRestore(t *testing.T) {
 		watcher.update(t, m)
 		net.Close(0)
 
+		//lint:ignore SA1019 The deprecated RestoreStore must keep working.
 		if _, err := groups.RestoreStore(t.Context(), fresh, id.ID{}, &backup); err != nil {
 			t.Fatal(err)
 		}

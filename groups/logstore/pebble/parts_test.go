@@ -244,6 +244,7 @@ func TestBackupOfParts(t *testing.T) {
 			}
 			fs := vfs.NewMem()
 			target := open(t, "store", pebble.WithFS(fs))
+			//lint:ignore SA1019 The deprecated RestoreStore must keep working.
 			if _, err := groups.RestoreStore(cl.ctx, target, cl.groups[0].ID(), bytes.NewReader(backup)); err != nil {
 				t.Fatal(err)
 			}

@@ -221,6 +221,7 @@ func TestEachFileOperationOfStartFromBackupFails(t *testing.T) {
 	}
 	restored := vfs.NewCrashableMem()
 	s := open(t, "store", pebble.WithFS(restored))
+	//lint:ignore SA1019 The deprecated RestoreStore must keep working.
 	if _, err := groups.RestoreStore(t.Context(), s, group, &backup); err != nil {
 		t.Fatal(err)
 	}

@@ -168,6 +168,7 @@ keeps those leases valid.`,
 			if err != nil {
 				return err
 			}
+			//lint:ignore SA1019 This command keeps the leases valid, as RestoreStore does.
 			info, err := groups.RestoreStore(cmd.Context(), store, group, in)
 			if errors.Is(err, groups.ErrStored) {
 				err = fmt.Errorf("%w; \"mosaik store delete\" removes it", err)
