@@ -57,8 +57,10 @@ func (f formats) SetGuarded(guarded bool) {
 		f.instance.guard.CompareAndSwap(nil, &formatGuard{time.Now(), make(chan struct{})})
 		return
 	}
-	f.instance.memory.log.Info("a snapshot has replaced the format guard: all releases that support the format can open the collection")
 	g := f.instance.guard.Swap(nil)
+	if g == nil || f.instance.formatLogged.Load() { // a guard from an earlier run may have blocked a rollback
+		f.instance.memory.log.Info("a snapshot has replaced the format guard: all releases that support the format can open the collection")
+	}
 	if g != nil {
 		close(g.removed)
 	}
@@ -76,9 +78,18 @@ func (i *instance) awaitUnguarded(ctx context.Context) {
 	chans.Wait(ctx, g.removed)
 }
 
+// hasHeldData reports whether the collection has been written to. Configuring a new queue does not count.
+func (m *stateMachine) hasHeldData() bool {
+	if m.kind.Rows == replica.KindQueue {
+		return m.data.Size() > 0 || m.data.Token() > 0 || m.data.HasSchedules()
+	}
+	return m.data.Changed() > 0
+}
+
 // logFormat logs that a command has raised the format.
 func (m *stateMachine) logFormat() {
 	if f, log := m.data.Format(), m.instance.memory.log; f > baseFormat(m.kind) && log != nil {
+		m.instance.formatLogged.Store(true)
 		log.Info("the collection's format has changed, which limits rollbacks", "format", int(f), "detail", exchange.Formats[f].Rejection)
 	}
 }

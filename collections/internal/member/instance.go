@@ -47,6 +47,8 @@ type instance struct {
 	snapshotFormat atomic.Uint32
 	// guard is nil unless the local log has a guard that this process has added.
 	guard atomic.Pointer[formatGuard]
+	// formatLogged is set once this process has logged a change of format.
+	formatLogged atomic.Bool
 	// restorePoint describes the history of the local replica. It is nil while that is unknown.
 	restorePoint atomic.Pointer[remote.RestorePoint]
 	// pushesInFlight is the number of rows that this node is pushing to a queue.

@@ -83,13 +83,14 @@ func (m *stateMachine) ApplyInPlace(at inplace.Position, c *replica.Command, out
 // apply executes a command, and stores its result in *out unless out is nil.
 func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **exchange.Reply) {
 	m.frozen = nil // lets the garbage collector free replaced rows
+	heldData := m.hasHeldData()
 	res := m.data.Apply(at, c)
 	if out != nil {
 		*out = &exchange.Reply{Result: res, Type: m.data.Schema().Type(res.Value.Type)}
 	}
 	before := m.instance.Format.Load()
 	m.publish()
-	if m.instance.Format.Load() > before {
+	if heldData && m.instance.Format.Load() > before {
 		m.logFormat()
 	}
 }
