@@ -34,7 +34,7 @@ func (c *cut) omitStored(g capture.StoredGroup) Omitted {
 	case g.Starting:
 		o.Reason, o.Failed = "it is in the store, but the node has not opened it yet", true
 	case g.Restored:
-		o.Reason, o.Failed = "it was restored into the store, but no program has opened it", true
+		o.Reason = "it was restored into the store, but no program has opened it"
 	}
 	return o
 }

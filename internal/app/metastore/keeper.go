@@ -2,9 +2,7 @@ package metastore
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 
@@ -127,31 +125,4 @@ func (k *Keeper) retire(w *worker) bool {
 	}
 	delete(k.workers, w.key)
 	return true
-}
-
-// Ready returns why a rolling restart should wait for this node, or nil. A collection that is created while the node is
-// running counts only after the node has joined it, so that a creation does not take all nodes out of service.
-func (k *Keeper) Ready() error {
-	if err := k.store.Ready(); err != nil {
-		return err
-	}
-	if k.store.searching() {
-		return errors.New(searchingReason)
-	}
-	// A node that expects other members but has no flags exists for the run-time collections, and may not know them yet.
-	if k.store.opts.Members > 1 && len(k.config.Flagged) == 0 && !k.store.discovered() && !k.store.bootstrapping.Load() {
-		return errors.New(searchingReason)
-	}
-	k.mu.Lock()
-	started, workers := k.started, slices.Collect(maps.Values(k.workers))
-	k.mu.Unlock()
-	if !started && k.store.view.Load().synced {
-		return errors.New("the run-time collections are not open yet")
-	}
-	for _, w := range workers {
-		if err := w.ready(); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -80,6 +80,7 @@ type Store struct {
 
 	required      atomic.Bool // see Store.RequireRevocations
 	quorumSeen    atomic.Bool // this node has seen a quorum of the storage nodes that it expects
+	historySeen   atomic.Bool // the log store or a peer has shown that the network is not new; never cleared
 	absentWarning sync.Once
 }
 
@@ -115,6 +116,7 @@ func Open(net *mosaik.Network, opts Options) (*Store, error) {
 		s := &Store{net: net, opts: opts, log: n.Logger, group: group, started: time.Now(), cancel: cancel, demand: make(chan struct{}, 1)}
 		s.view.Store(&view{absent: !stored, changed: make(chan struct{})})
 		s.quorumSeen.Store(opts.Members <= 1)
+		s.historySeen.Store(len(all) > 0)
 		if stored {
 			s.RequireRevocations()
 		}
@@ -156,6 +158,9 @@ func (s *Store) run(ctx context.Context, stored bool) {
 		s.bootstrapping.Store(!stored)
 		s.publish(view{})
 		s.bootstrapping.Store(!stored && s.opts.Voter && !s.bootstrapped(ctx))
+		if s.opts.Voter && !s.bootstrapping.Load() {
+			s.historySeen.Store(true)
+		}
 		records, err := collections.NewMap[string, record](s.net, MapName, s.mapOptions()...)
 		if err == nil {
 			err = s.follow(ctx, records, stored)
@@ -247,6 +252,7 @@ func (s *Store) follow(ctx context.Context, records *recordMap, stored bool) err
 		checked := s.advertisers(s.group)
 		absent := !stored && records.Status().Group.History == "" && !s.bootstrapped(ctx)
 		if !absent {
+			s.historySeen.Store(true)
 			s.RequireRevocations() // they still exist when the peers that have them stop
 		}
 		s.publish(view{records: records, absent: absent, checked: checked})
@@ -368,17 +374,4 @@ func (s *Store) write(ctx context.Context) (*recordMap, error) {
 		s.awaitPeers(ctx, 0, nil)
 	}
 	return s.read(ctx)
-}
-
-// Ready returns why a rolling restart should wait for this node's replica of the map, or nil. A map that no node has
-// bootstrapped does not count.
-func (s *Store) Ready() error {
-	switch v := s.view.Load(); {
-	case v.absent, s.bootstrapping.Load():
-		return nil
-	case v.current() && v.records.Status().Group.Ready:
-		return nil
-	default:
-		return s.unavailable()
-	}
 }

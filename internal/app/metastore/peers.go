@@ -93,7 +93,7 @@ func (s *Store) awaitStorageNode(ctx context.Context) error {
 }
 
 // watchForQuorum sets s.quorumSeen once a quorum of the expected storage nodes has responded, unless ctx is done first. A node that
-// has the map counts only once the catalog shows that.
+// has the map counts only once the catalog shows that. Until then, it sets s.historySeen if a storage node has collections.
 func (s *Store) watchForQuorum(ctx context.Context) {
 	changed, stop := s.net.Discovery().Watch()
 	defer stop()
@@ -102,6 +102,9 @@ func (s *Store) watchForQuorum(ctx context.Context) {
 		return hasMap && n.ID != s.net.ID() && !slices.Contains(s.advertisers(s.group), n.ID)
 	}
 	for !s.quorumSeen.Load() && ctx.Err() == nil {
+		if s.peerHasCollections() {
+			s.historySeen.Store(true)
+		}
 		if len(s.storageNodes()) <= s.opts.Members/2 {
 			chans.Wait(ctx, changed)
 			continue

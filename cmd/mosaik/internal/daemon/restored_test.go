@@ -117,7 +117,8 @@ func TestRestoredBehindFirewall(t *testing.T) {
 		for _, d := range daemons {
 			checks.Go(func() {
 				s.want(d, 503, "GET maps", "GET collections", "GET maps/prices?key=k", "GET maps/stock?key=k", "GET maps/stock?key=k&strong=false", "DELETE collections/map/prices")
-				if d.keeper.Ready() == nil || web.Ready(ctx, web.Handler(d.net, web.RuntimeCollections())) == nil {
+				restored := d.net != nodes[2] // The empty host cannot tell that its network is not new.
+				if (restored && d.keeper.Ready() == nil) || web.Ready(ctx, web.Handler(d.net, web.RuntimeCollections())) == nil {
 					t.Errorf("node %d is ready", s.IndexOf(d.net.ID()))
 				}
 			})
@@ -200,9 +201,9 @@ func TestRestoredGroupIsNotOpened(t *testing.T) {
 			t.Errorf("the node is ready with the status %v", d.net.Status())
 		}
 		s.want(d, 503, "GET maps/stock?key=k")
-		_, err := backup.Write(ctx, d.net, io.Discard)
-		if err == nil || !strings.Contains(err.Error(), "no program has opened it") || !noted() {
-			t.Errorf("the backup returned %v; noted: %v", err, noted())
+		warnings := must(backup.Write(ctx, d.net, io.Discard))(t).Warnings()
+		if len(warnings) != 1 || !strings.Contains(warnings[0], "map stock") || !strings.Contains(warnings[0], "no program has opened it") || !noted() {
+			t.Errorf("the backup has the warnings %q; noted: %v", warnings, noted())
 		}
 		if m := must(backup.Write(ctx, d.net, io.Discard, backup.Exclude("stock")))(t); len(m.Notes) > 0 {
 			t.Errorf("the backup without the group has the notes %q", m.Notes)

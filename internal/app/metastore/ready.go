@@ -1,0 +1,72 @@
+package metastore
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// Ready returns why a rolling restart should wait for this node, or nil. A collection that is created while the node is
+// running counts only after the node has joined it, so that a creation does not take all nodes out of service.
+//
+// A node of a new network is ready without a quorum, because an orchestrator may start the next node only after that.
+// docs/howto/store.md lists all cases.
+func (k *Keeper) Ready() error {
+	if err := k.store.Ready(); err != nil {
+		return err
+	}
+	if k.store.searching() && !k.store.looksNew() {
+		return errors.New(searchingReason)
+	}
+	// A node that expects other members but has no flags exists for the run-time collections, and may not know them yet.
+	if k.store.opts.Members > 1 && len(k.config.Flagged) == 0 && !k.store.discovered() && !k.store.bootstrapping.Load() {
+		return errors.New(searchingReason)
+	}
+	k.mu.Lock()
+	started, workers := k.started, slices.Collect(maps.Values(k.workers))
+	k.mu.Unlock()
+	if !started && k.store.view.Load().synced {
+		return errors.New("the run-time collections are not open yet")
+	}
+	for _, w := range workers {
+		if err := w.ready(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Ready returns why a rolling restart should wait for this node's replica of the map, or nil. A map that no node has
+// bootstrapped does not count.
+func (s *Store) Ready() error {
+	switch v := s.view.Load(); {
+	case v.absent, s.bootstrapping.Load():
+		return nil
+	case v.current() && v.records.Status().Group.Ready:
+		return nil
+	default:
+		return s.unavailable()
+	}
+}
+
+// looksNew reports whether the search for peers has ended without any sign of an existing history. A storage node that
+// advertises the map is such a sign until its status has been checked.
+func (s *Store) looksNew() bool {
+	checked, storageNodes := s.view.Load().checked, s.storageNodes()
+	unchecked := func(p id.PeerID) bool { return slices.Contains(storageNodes, p) && !slices.Contains(checked, p) }
+	return time.Since(s.started) > discoveryTimeout && !s.historySeen.Load() && !s.peerHasCollections() &&
+		!slices.ContainsFunc(s.advertisers(s.group), unchecked)
+}
+
+// peerHasCollections reports whether another storage node advertises a group other than the map.
+func (s *Store) peerHasCollections() bool {
+	for p := range s.net.Discovery().Catalog().Tagged(NodeTag) {
+		if p.ID() != s.net.ID() && slices.ContainsFunc(p.Groups(), func(g id.ID) bool { return g != s.group }) {
+			return true
+		}
+	}
+	return false
+}
