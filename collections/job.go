@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/names"
 )
 
 // MaxAttempts limits how often a job of a [PriorityQueue] can be claimed. After n attempts without [Job.Done], the job
@@ -120,9 +121,11 @@ type JobInfo[P cmp.Ordered, K comparable, V any] struct {
 
 	// Enqueued is when the job was pushed, or when the queue became managed if that was later.
 	Enqueued time.Time
-	// LastError describes the latest failed attempt, in at most 1,024 bytes. It is empty if no attempt has failed.
-	// After a panic, the lines after the first are the innermost part of the traceback.
+	// LastError is the error message of the latest failed attempt, in at most 1,024 bytes. It is empty if no attempt has failed.
 	LastError string
+	// Traceback holds the innermost calls of that attempt if it ended with a panic, or with an exception in Python or JavaScript.
+	// It is truncated so that LastError and Traceback together fit into 1,024 bytes.
+	Traceback string
 	// FailedAt is when a dead letter failed. It is zero in other states.
 	FailedAt time.Time
 }
@@ -141,9 +144,11 @@ func (r *PriorityQueueReader[P, K, V]) jobInfos(onlyFailed bool) iter.Seq[JobInf
 }
 
 func jobInfoOf[P cmp.Ordered, K comparable, V any](e Entry[P, K, V], j *replica.JobRow) JobInfo[P, K, V] {
+	failure := names.ParseFailure(j.Job.LastError)
 	info := JobInfo[P, K, V]{
 		Entry: e, State: JobState(j.Job.State), Attempts: int(j.Job.Attempts), Worker: j.Job.Worker,
-		Until: engine.TimeOrZero(j.Job.Until), Enqueued: engine.TimeOrZero(j.Origin.EnqueuedAt), LastError: j.Job.LastError,
+		Until: engine.TimeOrZero(j.Job.Until), Enqueued: engine.TimeOrZero(j.Origin.EnqueuedAt),
+		LastError: failure.Message, Traceback: failure.Traceback,
 	}
 	if info.State == JobFailed {
 		info.FailedAt = engine.TimeOrZero(j.Job.Since)
@@ -210,7 +215,10 @@ func (j jobOps) Attempt() int { return j.held.Claim().Attempt }
 func (j jobOps) Enqueued() time.Time { return engine.TimeOrZero(j.held.Claim().Origin.EnqueuedAt) }
 
 // LastError describes the job's latest failed attempt. It is empty if no attempt has failed or the queue is not managed.
-func (j jobOps) LastError() string { return j.held.Claim().LastError }
+func (j jobOps) LastError() string { return names.ParseFailure(j.held.Claim().LastError).Message }
+
+// Traceback returns the traceback of the job's latest failed attempt, if it has one; see [JobInfo].
+func (j jobOps) Traceback() string { return names.ParseFailure(j.held.Claim().LastError).Traceback }
 
 // Done completes the job and removes it from the queue. It succeeds even after the lease has expired, unless another
 // worker has claimed or completed the job, or the entry was replaced or removed. In those cases the error wraps

@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/names"
 )
 
 // Detach hands the job's lease over to the bearer of the returned token, and makes the queue managed; see
@@ -51,10 +52,11 @@ type LeasedJob[P cmp.Ordered, K comparable, V any] struct {
 	// Token extends and settles the job on any handle of the queue; see [PriorityQueue.ExtendLease].
 	Token LeaseToken
 	Entry Entry[P, K, V]
-	// Attempt, Enqueued and LastError are as for a [Job].
+	// Attempt, Enqueued, LastError and Traceback are as for a [Job].
 	Attempt   int
 	Enqueued  time.Time
 	LastError string
+	Traceback string
 	// KeepsResult reports whether the queue keeps the job's result; see [PriorityQueue.CompleteLeaseWith].
 	KeepsResult bool
 
@@ -63,9 +65,10 @@ type LeasedJob[P cmp.Ordered, K comparable, V any] struct {
 
 // decode is an jobqueue.AcceptFunc.
 func (j *LeasedJob[P, K, V]) decode(x *engine.Row, lease jobqueue.LeasedJob) bool {
+	failure := names.ParseFailure(lease.LastError)
 	*j = LeasedJob[P, K, V]{
-		Token: LeaseToken(lease.Token), Attempt: lease.Attempt, Enqueued: engine.TimeOrZero(lease.Origin.EnqueuedAt), LastError: lease.LastError,
-		KeepsResult: lease.KeepsResult, trace: lease.Origin.Trace,
+		Token: LeaseToken(lease.Token), Attempt: lease.Attempt, Enqueued: engine.TimeOrZero(lease.Origin.EnqueuedAt),
+		LastError: failure.Message, Traceback: failure.Traceback, KeepsResult: lease.KeepsResult, trace: lease.Origin.Trace,
 	}
 	return x.Read(&j.Entry.Key, &j.Entry.Priority, &j.Entry.Value)
 }

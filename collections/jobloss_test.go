@@ -98,7 +98,7 @@ func TestNewResultsArriveAfterTTLIsShortened(t *testing.T) {
 
 func panicAtDepth(depth int) {
 	if depth == 0 {
-		panic(strings.Repeat("é\n", 1000))
+		panic(strings.Repeat("é\n", 100))
 	}
 	panicAtDepth(depth - 1)
 }
@@ -113,10 +113,16 @@ func TestPanicKeepsTraceback(t *testing.T) {
 			panicAtDepth(100)
 			return nil
 		})
-		s, _ := q.Wait(ctx, "a")
-		_, traceback, _ := strings.Cut(s.LastError, "\n")
-		if len(s.LastError) > 1024 || !strings.HasPrefix(traceback, "    at collections_test.panicAtDepth (") || !strings.Contains(traceback, "jobloss_test.go:") {
-			t.Errorf("the last error is %q", s.LastError)
+		s, err := q.Wait(ctx, "a")
+		if want := "panic: " + strings.Repeat("é\n", 100); s.LastError != want || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("the last error is %q, and Wait returned %q", s.LastError, err)
+		}
+		if len(s.LastError+s.Traceback) > 1024 || !strings.HasPrefix(s.Traceback, "    at collections_test.panicAtDepth (") || !strings.Contains(s.Traceback, "jobloss_test.go:") {
+			t.Errorf("the traceback is %q", s.Traceback)
+		}
+		stats := q.Status().Jobs
+		if stats.LastError != s.LastError || stats.Traceback != s.Traceback {
+			t.Errorf("the statistics are %+v", stats)
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/names"
 )
 
 // MaxResultSize is the maximum size of a job's result as JSON, in bytes.
@@ -30,9 +31,10 @@ var (
 type JobStatus struct {
 	Key   JSON
 	State JobState
-	// Attempts, LastError and Until are as in [JobInfo]. A completed job has a LastError if an earlier attempt has failed.
+	// Attempts, LastError, Traceback and Until are as in [JobInfo]. A completed job has a LastError if an earlier attempt has failed.
 	Attempts  int
 	LastError string
+	Traceback string
 	Until     time.Time
 	// FinishedAt is when the job was completed or became a dead letter, on the group's clock. It is zero in other states.
 	FinishedAt time.Time
@@ -82,8 +84,10 @@ func (q *PriorityQueueClient[P, K, V]) CompletedJobs(ctx context.Context, cursor
 
 // publicJobStatus converts a status whose key is JSON.
 func publicJobStatus(s exchange.JobStatus) JobStatus {
+	failure := names.ParseFailure(s.LastError)
 	out := JobStatus{
-		Key: JSON(s.Key), State: JobState(s.State), Attempts: int(min(s.Attempts, math.MaxInt)), LastError: s.LastError,
+		Key: JSON(s.Key), State: JobState(s.State), Attempts: int(min(s.Attempts, math.MaxInt)),
+		LastError: failure.Message, Traceback: failure.Traceback,
 		Until: engine.TimeOrZero(s.Until), FinishedAt: engine.TimeOrZero(s.At),
 	}
 	if s.Result != "" {

@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/names"
 )
 
 // Workers is a named worker group of a [Log]. Any number of processes share its items, and each item is processed at least
@@ -145,6 +146,8 @@ type LeasedItem[T any] struct {
 	Attempt int
 	// LastError describes the latest failed attempt. It is empty if no attempt has failed.
 	LastError string
+	// Traceback is the traceback of that attempt, if it has one; see [JobInfo].
+	Traceback string
 	// Identity makes the writes for the item take effect once.
 	Identity ItemIdentity
 }
@@ -159,7 +162,9 @@ func (w *Workers[T]) TakeLease(ctx context.Context, lease, wait time.Duration) (
 	if claimed == nil {
 		return LeasedItem[T]{}, false, err
 	}
-	out.Token, out.Attempt, out.LastError, out.Identity = LeaseToken(token), int(claimed.Job.Attempts), claimed.Job.LastError, ItemIdentity(claimed.Identity)
+	out.Token, out.Attempt, out.Identity = LeaseToken(token), int(claimed.Job.Attempts), ItemIdentity(claimed.Identity)
+	failure := names.ParseFailure(claimed.Job.LastError)
+	out.LastError, out.Traceback = failure.Message, failure.Traceback
 	return out, true, nil
 }
 
@@ -171,6 +176,8 @@ type FailedItem[T any] struct {
 	Attempts    int
 	// Worker is the name of the node or the HTTP worker that made the last attempt, and LastError describes that attempt.
 	Worker, LastError string
+	// Traceback is the traceback of that attempt, if it has one; see [JobInfo].
+	Traceback string
 	// FailedAt is when the item became a dead letter, on the group's clock.
 	FailedAt time.Time
 }
@@ -179,7 +186,11 @@ type FailedItem[T any] struct {
 func (w *Workers[T]) FailedJobs(ctx context.Context) iter.Seq2[FailedItem[T], error] {
 	return func(yield func(FailedItem[T], error) bool) {
 		err := w.group.FailedJobs(ctx, func(x *eventlog.JobItem) bool {
-			out := FailedItem[T]{Attempts: int(x.Job.Attempts), Worker: x.Job.Worker, LastError: x.Job.LastError, FailedAt: engine.TimeOrZero(x.Job.Since)}
+			failure := names.ParseFailure(x.Job.LastError)
+			out := FailedItem[T]{
+				Attempts: int(x.Job.Attempts), Worker: x.Job.Worker, FailedAt: engine.TimeOrZero(x.Job.Since),
+				LastError: failure.Message, Traceback: failure.Traceback,
+			}
 			if x.Item.Decode == nil {
 				out.Unavailable = ErrTrimmed
 			}

@@ -153,7 +153,7 @@ func TestPoolPanicFailsOnlyItsJob(t *testing.T) {
 		net.WaitFor("two dead letters", func() bool { return q.Status().Jobs.Failed == 2 && q.Len() == 2 })
 		checkJobs(t, q, "goexit failed 3, poison failed 3")
 		for job := range q.FailedJobs() {
-			if job.Entry.Key == "poison" && !strings.HasPrefix(job.LastError, "panic: nil map\n    at collections_test.") {
+			if job.Entry.Key == "poison" && job.LastError != "panic: nil map" {
 				t.Errorf("the last error is %q", job.LastError)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/names"
 )
 
 // Status is the state of a collection on this node.
@@ -38,14 +39,22 @@ type Status struct {
 func publicStatus(s exchange.Status) Status {
 	return Status{
 		s.Name, s.Kind, s.Reader, s.Online, s.Reason, s.Version, s.Len, s.Size, s.Quota, s.Keys, s.Priorities, s.Values, s.Bound,
-		s.Refused, s.Note, JobStats(s.Jobs), publicLogInfo(s.Log), s.Group, s.Deduplicates, s.Sources,
+		s.Refused, s.Note, publicJobStats(s.Jobs), publicLogInfo(s.Log), s.Group, s.Deduplicates, s.Sources,
+	}
+}
+
+func publicJobStats(s exchange.JobStats) JobStats {
+	failure := names.ParseFailure(s.LastError)
+	return JobStats{
+		s.Managed, s.Paused, s.Ready, s.Delayed, s.Taken, s.Failed, s.OldestReady, s.Completed, s.FailedAttempts, s.Dropped,
+		s.Results, s.ResultsDropped, failure.Message, s.LastErrorAt, failure.Traceback,
 	}
 }
 
 func publicLogInfo(i exchange.LogInfo) LogInfo {
 	cursors := convertAll(i.Cursors, func(c exchange.CursorInfo) CursorInfo { return CursorInfo{Progress(c.Progress), c.Reader} })
 	workers := convertAll(i.Workers, func(w exchange.WorkersInfo) WorkersInfo {
-		return WorkersInfo{Progress(w.Progress), w.OrderBy, w.StopAtDeadLetter, JobPolicy(w.Policy), JobStats(w.Jobs), w.Note}
+		return WorkersInfo{Progress(w.Progress), w.OrderBy, w.StopAtDeadLetter, JobPolicy(w.Policy), publicJobStats(w.Jobs), w.Note}
 	})
 	return LogInfo{i.Oldest, i.Next, i.OldestTime, i.Bytes, i.KeepBytes, i.KeepFor, i.KeepUnread, cursors, workers}
 }
@@ -88,6 +97,8 @@ type JobStats struct {
 	// attempt has failed.
 	LastError   string
 	LastErrorAt time.Time
+	// Traceback is the traceback of that attempt, if it has one; see [JobInfo].
+	Traceback string
 }
 
 // LogInfo describes a [Log] and its consumers.

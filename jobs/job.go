@@ -31,6 +31,9 @@ func (j *Job[T]) Enqueued() time.Time { return j.claimed.Enqueued() }
 // LastError describes the latest failed attempt. It is empty if no attempt has failed.
 func (j *Job[T]) LastError() string { return j.claimed.LastError() }
 
+// Traceback returns the traceback of the latest failed attempt, if it has one; see [collections.JobInfo].
+func (j *Job[T]) Traceback() string { return j.claimed.Traceback() }
+
 // DoneAndEnqueue completes the job and enqueues the next jobs on the same queue, in one atomic write. The handler should
 // return its error; see [collections.Job.DoneAndEnqueue].
 func (j *Job[T]) DoneAndEnqueue(ctx context.Context, next ...Spec[T]) error {

@@ -19,6 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	displaynames "github.com/mosaik-go/mosaik/internal/names"
 )
 
 // bodyCopies is the memory that a request needs, as a multiple of the size of its body.
@@ -148,17 +149,24 @@ func (b *requestBody) as(typ string) (collections.JSON, error) {
 	return collections.JSON(text), nil
 }
 
-// errorMessage returns the body of a fail request, which is plain text or a JSON string.
-func (b *requestBody) errorMessage() (string, error) {
+// failure returns the body of a fail request, which is plain text, a JSON string, or a JSON object with a message and a traceback.
+// The clients of v0.8 send the traceback as part of the string.
+func (b *requestBody) failure() (displaynames.Failure, error) {
 	body := input.StripBOM(b.data)
 	if b.plain || b.binary || len(body) == 0 {
-		return string(body), nil
+		return displaynames.Failure{Message: string(body)}, nil
 	}
-	var message string
-	if json.Unmarshal(body, &message) != nil {
-		return "", invalidf("", "the body must be the error message, as a JSON string or as plain text")
+	var text string
+	err := json.Unmarshal(body, &text)
+	if err == nil {
+		return displaynames.ParseFailure(text), nil
 	}
-	return message, nil
+	var failure displaynames.Failure
+	err = b.decodeSettings(&failure)
+	if err != nil {
+		return failure, invalidf("", "the body must be the error message, as a JSON string or as plain text, or an object with message and traceback")
+	}
+	return failure, nil
 }
 
 // decodeSettings decodes a body that is empty or a JSON object with the fields of v.

@@ -124,7 +124,8 @@ func takeJob(ctx context.Context, c *call) (response, error) {
 
 func jobOf(j leasedJob, lease time.Duration) job {
 	out := job{ID: jobID(j.Attempt, j.Token), queued: queuedOf(j.Entry), Attempt: j.Attempt, Lease: lease.Milliseconds(), KeepsResult: j.KeepsResult}
-	out.Enqueued, out.LastError, out.Trace = j.Enqueued, j.LastError, traceContextOf(j.TraceContext(context.Background()))
+	out.Enqueued, out.LastError, out.Traceback = j.Enqueued, j.LastError, j.Traceback
+	out.Trace = traceContextOf(j.TraceContext(context.Background()))
 	return out
 }
 
@@ -196,11 +197,11 @@ var unmanagedBackoff = backoff.Exponential(time.Second, 5*time.Minute)
 
 // failJob reports a failed attempt. Only its parameters make the queue managed.
 func failJob(ctx context.Context, c *call) (response, error) {
-	message, err := c.body.errorMessage()
+	cause, err := c.body.failure()
 	if err != nil {
 		return response{}, err
 	}
-	q, cause := handleOf[*jsonQueue](c), errors.New(message)
+	q := handleOf[*jsonQueue](c)
 	attempt, token := c.jobID()
 	switch {
 	case queryParam(c.params, "permanent", false):

@@ -51,13 +51,14 @@ type jobStatus struct {
 	State      string          `json:"state"` // ready, delayed, taken, failed, completed or unknown
 	Attempts   int             `json:"attempts"`
 	LastError  string          `json:"last_error,omitempty"`
+	Traceback  string          `json:"traceback,omitempty"`
 	Until      time.Time       `json:"until,omitzero"`
 	FinishedAt time.Time       `json:"finished_at,omitzero"`
 	Result     json.RawMessage `json:"result,omitempty"`
 }
 
 func jobStatusOf(s collections.JobStatus) jobStatus {
-	return jobStatus{rawJSON(s.Key), s.State.String(), s.Attempts, s.LastError, s.Until, s.FinishedAt, s.Result}
+	return jobStatus{rawJSON(s.Key), s.State.String(), s.Attempts, s.LastError, s.Traceback, s.Until, s.FinishedAt, s.Result}
 }
 
 // completedJobs is one page of the completed jobs of a queue.

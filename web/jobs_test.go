@@ -138,3 +138,20 @@ func TestPushForwardsTraceContext(t *testing.T) {
 		}
 	})
 }
+
+func TestFailSeparatesTraceback(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		c, _ := serveQueue(t, true)
+		for body, want := range map[string]string{
+			`{"message":"a\nb","traceback":"c"}`: `"last_error":"a\nb","traceback":"c"`,
+			`"a\n    at f (f.js:1:2)"`:           `"last_error":"a","traceback":"    at f (f.js:1:2)"`, // from a client of v0.8
+			`"a\n    at least 3"`:                `"last_error":"a\n    at least 3","finished_at"`,
+		} {
+			c.want(200, "", "PUT", "api/queues/q?key=a", "x")
+			_, path := c.takeJob()
+			c.want(200, "", "POST", path+"/fail?permanent", body, "Content-Type", "application/json")
+			c.want(200, want, "GET", "api/queues/q/status?key=a", "")
+		}
+	})
+}

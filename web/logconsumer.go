@@ -71,6 +71,7 @@ type logJob struct {
 	Attempt   int    `json:"attempt"`
 	Lease     int64  `json:"lease_ms"`
 	LastError string `json:"last_error,omitempty"`
+	Traceback string `json:"traceback,omitempty"`
 	// Identity is the item parameter of the writes that must take effect once for this item.
 	Identity collections.ItemIdentity `json:"identity,omitempty"`
 }
@@ -81,6 +82,7 @@ type failedItem struct {
 	Attempts  int       `json:"attempts"`
 	Worker    string    `json:"worker"`
 	LastError string    `json:"last_error"`
+	Traceback string    `json:"traceback,omitempty"`
 	FailedAt  time.Time `json:"failed_at"`
 }
 
@@ -298,15 +300,15 @@ func takeItem(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	err = c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return w.FailLease(ctx, j.Token, collections.Snooze(0)) })
-	return response{value: logJob{jobID(j.Attempt, j.Token), itemOf(j.Item, nil), j.Attempt, c.params.lease().Milliseconds(), j.LastError, j.Identity}}, err
+	return response{value: logJob{jobID(j.Attempt, j.Token), itemOf(j.Item, nil), j.Attempt, c.params.lease().Milliseconds(), j.LastError, j.Traceback, j.Identity}}, err
 }
 
 func failItem(ctx context.Context, c *call) (response, error) {
-	message, err := c.body.errorMessage()
+	failure, err := c.body.failure()
 	if err != nil {
 		return response{}, err
 	}
-	cause := errors.New(message)
+	var cause error = failure
 	if queryParam(c.params, "permanent", false) {
 		cause = collections.Permanent(cause)
 	}
@@ -326,8 +328,8 @@ func listFailedItems(ctx context.Context, c *call) (response, error) {
 			page.Next = strconv.FormatUint(page.Items[len(page.Items)-1].Offset, 10)
 			return response{value: page}, nil
 		}
-		page.Items = append(page.Items, failedItem{itemOf(f.Item, f.Unavailable), f.Attempts, f.Worker, f.LastError, f.FailedAt})
-		size += len(f.Item.Value) + len(f.LastError)
+		page.Items = append(page.Items, failedItem{itemOf(f.Item, f.Unavailable), f.Attempts, f.Worker, f.LastError, f.Traceback, f.FailedAt})
+		size += len(f.Item.Value) + len(f.LastError) + len(f.Traceback)
 	}
 	return response{value: page}, nil
 }

@@ -28,6 +28,7 @@ type queued struct {
 	// Only a managed queue records the following fields.
 	Enqueued  time.Time `json:"enqueued,omitzero"`
 	LastError string    `json:"last_error,omitempty"`
+	Traceback string    `json:"traceback,omitempty"`
 	FailedAt  time.Time `json:"failed_at,omitzero"`
 }
 
@@ -80,7 +81,7 @@ func listQueue(ctx context.Context, c *call) (response, error) {
 	for _, j := range page.Items {
 		e := queuedOf(j.Entry)
 		e.State, e.Attempts, e.Worker, e.Until = j.State.String(), j.Attempts, j.Worker, j.Until
-		e.Enqueued, e.LastError, e.FailedAt = j.Enqueued, j.LastError, j.FailedAt
+		e.Enqueued, e.LastError, e.Traceback, e.FailedAt = j.Enqueued, j.LastError, j.Traceback, j.FailedAt
 		out.Entries = append(out.Entries, e)
 	}
 	if page.More {

@@ -107,18 +107,3 @@ func TestHandler(t *testing.T) {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
-
-func TestErrorLine(t *testing.T) {
-	t.Parallel()
-	for text, want := range map[string]string{
-		"first\nsecond":                         "first second",
-		"panic: x\n    at main.f (f.go:1)":      "panic: x",
-		"KeyError\n  File \"f.py\"":             "KeyError",
-		"KeyError\nCaused by OSError":           "KeyError",
-		"Traceback (1):\n  File \"f\"\nOSError": Line("Traceback (1):\n  File \"f\"\nOSError", 100),
-	} {
-		if got := ErrorLine(text, 100); got != want {
-			t.Errorf("ErrorLine(%q) = %q, want %q", text, got, want)
-		}
-	}
-}

@@ -38,18 +38,6 @@ func Line(text string, limit int) string {
 	return strings.TrimRight(text[:end], " ") + ellipsis
 }
 
-// ErrorLine is like [Line] for the error of a job. It omits the traceback that a Go, Python or JavaScript pool has appended.
-func ErrorLine(text string, limit int) string {
-	first, rest, _ := strings.Cut(text, "\n")
-	for _, start := range []string{"    at ", `  File "`, "Caused by ", "caused by "} {
-		// If Python has formatted the traceback itself, the message follows it.
-		if strings.HasPrefix(rest, start) && !strings.HasPrefix(first, "Traceback ") {
-			return Line(first, limit)
-		}
-	}
-	return Line(text, limit)
-}
-
 // Valid reports whether text needs no cleaning. The empty string is valid and means no name.
 func Valid(text string) bool { return len(text) <= Max && isClean(text) }
 

@@ -449,9 +449,13 @@ export type Job<T = any> = {
      */
     enqueued: string;
     /**
-     * the error of the latest failed attempt: a summary line, followed by a stack trace
+     * the error message of the latest failed attempt
      */
     lastError: string;
+    /**
+     * the innermost stack frames of that attempt, if it has any
+     */
+    traceback?: string | undefined;
     /**
      * the trace context of the push
      */
@@ -474,7 +478,8 @@ export type Job<T = any> = {
      * returns a collection or a log whose write takes effect once for this item of a log, as in
      * job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
      * If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
-     * A different second write throws StepReusedError. New code should use step.
+     * A different second write throws StepReusedError.
+     * Deprecated: Use step. It does not recognize these writes, so finish all items before you switch.
      */
     exactlyOnce: Step;
     /**
@@ -679,11 +684,12 @@ export class Cursor extends Consumer {
     run(handler: BatchHandler, { batchSize, lease, signal, ...unknown }?: StageOptions): Promise<void>;
     #private;
 }
-/** The job whose result was requested is a dead letter. lastError is the error of its last attempt. */
+/** The job whose result was requested is a dead letter. lastError and traceback describe its last attempt. */
 export class JobFailedError extends MosaikError {
-    /** @param {string} key @param {string} lastError */
-    constructor(key: string, lastError: string);
+    /** @param {string} key @param {string} lastError @param {string} [traceback] */
+    constructor(key: string, lastError: string, traceback?: string);
     lastError: string;
+    traceback: string;
 }
 /** A replicated list. Positions start at 0. */
 export class List extends Collection {
@@ -1062,7 +1068,8 @@ export class PermanentError extends Error {
  * @property {any} priority
  * @property {number} attempt
  * @property {string} enqueued the time of the push, in RFC 3339 format
- * @property {string} lastError the error of the latest failed attempt: a summary line, followed by a stack trace
+ * @property {string} lastError the error message of the latest failed attempt
+ * @property {string} [traceback] the innermost stack frames of that attempt, if it has any
  * @property {Trace} trace the trace context of the push
  * @property {AbortSignal} signal aborted when another worker may get the job, when a renewal finds that the job was
  *   replaced or removed, at the pool's timeout, and at the end of its grace period
@@ -1072,7 +1079,8 @@ export class PermanentError extends Error {
  * @property {Step} exactlyOnce returns a collection or a log whose write takes effect once for this item of a log, as in
  *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
  *   If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
- *   A different second write throws StepReusedError. New code should use step.
+ *   A different second write throws StepReusedError.
+ *   Deprecated: Use step. It does not recognize these writes, so finish all items before you switch.
  * @property {(next: JobSpec<T>[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
  *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
  *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
@@ -1128,7 +1136,7 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
     purgeFailed(): Promise<number>;
     /**
      * Yield jobs in dequeue order, with key, value, priority, state and attempts. A managed queue adds enqueued,
-     * last_error and failed_at where they apply.
+     * last_error, traceback and failed_at where they apply.
      * @param {ReadOptions & {state?: "ready" | "delayed" | "taken" | "failed"}} [options]
      */
     items({ state, strong, ...unknown }?: ReadOptions & {
@@ -1137,7 +1145,7 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
     /** Return the number of jobs in each state, and the other statistics that docs/http-jobs.md lists. */
     stats(): Promise<any>;
     /**
-     * Return the state of a job, with attempts and, where they apply, last_error, until, finished_at and result. The state
+     * Return the state of a job, with attempts and any last_error, traceback, until, finished_at and result. The state
      * is "ready", "delayed", "taken", "failed", "completed" or "unknown".
      * @param {any} key
      */
@@ -1287,11 +1295,13 @@ export class TrimmedError extends MosaikError {
  * withBatch(words, "splitter", lines).appendBatch(output).
  *
  * A source belongs to one input log and covers one write to each collection. If the collection has accepted only some of
- * the items, the write fails with the code "aborted", and Cursor.run splits the batch. docs/log.md describes the guarantee.
+ * the items, the write fails with the code "aborted", and Cursor.run splits the batch.
  *
  * Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them then
- * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed. New code should use batch.step.
+ * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed.
  *
+ * @deprecated In the handler of Cursor.run, use batch.step. It does not recognize these writes, so let the cursor commit all
+ *   items before you switch.
  * @template {{_forItem(query: ItemQuery, reserve?: Reserve): T}} T
  * @param {T} target @param {string} source @param {LogItem[]} items @returns {T}
  */
@@ -1304,7 +1314,7 @@ export class Workers extends Consumer {
     constructor(transport: Transport, parent: string, name: string, query: Record<string, any>);
     /** Process the items. See Queue.runPool. @param {JobHandler} handler @param {JobPoolOptions} [options] */
     runPool(handler: JobHandler, options?: JobPoolOptions): Promise<void>;
-    /** Yield the dead letters, with offset, value, attempts, last_error and failed_at. @returns {AsyncGenerator<any, void, void>} */
+    /** Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback. @returns {AsyncGenerator<any, void, void>} */
     failed(): AsyncGenerator<any, void, void>;
     /** Make a dead letter ready, and return whether it existed. @param {number} offset */
     retry(offset: number): Promise<boolean>;

@@ -7,7 +7,7 @@ import { count } from "./format.js";
 
 /**
  * @typedef {{offset: number, time?: string, value?: unknown, error?: string, trace?: {traceparent?: string}}} Item
- * @typedef {Item & {attempts: number, worker: string, last_error: string, failed_at: string}} DeadLetter
+ * @typedef {Item & {attempts: number, worker: string, last_error: string, traceback?: string, failed_at: string}} DeadLetter
  * @typedef {{kind: "cursors" | "workers", name: string, offset: number, lag: number, lag_ms: number,
  *     retention_used: number, lost: number, reader?: string, taken?: number, failed?: number, note?: string}} Consumer
  * @typedef {{oldest: number, next: number, bytes: number, oldest_time?: string, keep_bytes: number, keep_for_ms: number,

@@ -5,7 +5,7 @@ import { h } from "./dom.js";
 import { count, exactTime, number, size, span } from "./format.js";
 import { emptyState, facts, mark, panel, table } from "./parts.js";
 import { checkPosition, parsePosition, positionHint } from "./position.js";
-import { actionsColumn, alert, button, errorPreview, expandableTable, inFull, outcome, pages, preview, timestamp } from "./rows.js";
+import { actionsColumn, alert, button, expandableTable, inFull, outcome, pages, preview, timestamp } from "./rows.js";
 
 /** @import {Consumer, DeadLetter, Info, Item, LogClient} from "./log-client.js" */
 
@@ -106,12 +106,12 @@ function deadLettersPanel(s) {
 			},
 			columns: [
 				{ title: "Value", class: "fill wide", cell: valueOf },
-				{ title: "Last error", class: "fill", cell: (f) => errorPreview(f.last_error ?? "") },
+				{ title: "Last error", class: "fill", cell: (f) => preview(f.last_error ?? "") },
 				{ title: "Attempts", class: "num wide", cell: (f) => number(f.attempts) },
 				{ title: "Failed", class: "num wide", cell: (f) => timestamp(f.failed_at) },
 				s.writable && actionsColumn((f) => button("Retry", () => s.retry(list.group, f.offset), { "aria-label": `Retry ${f.offset}` })),
 			],
-			details: (f) => [["Last error", inFull(f.last_error)], ["Failed", exactTime(f.failed_at)], ["Attempts", f.attempts], ["Worker", f.worker], ...detailsOf(f)],
+			details: (f) => [["Last error", inFull(f.last_error)], ["Traceback", inFull(f.traceback)], ["Failed", exactTime(f.failed_at)], ["Attempts", f.attempts], ["Worker", f.worker], ...detailsOf(f)],
 		}),
 		pages(s, list.pager));
 }

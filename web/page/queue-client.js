@@ -7,7 +7,7 @@ import { count } from "./format.js";
 
 /**
  * @typedef {{key: unknown, state: string, value?: unknown, priority?: unknown, attempts?: number, worker?: string,
- *     until?: string, enqueued?: string, last_error?: string, failed_at?: string, finished_at?: string, result?: unknown}} Job
+ *     until?: string, enqueued?: string, last_error?: string, traceback?: string, failed_at?: string, finished_at?: string, result?: unknown}} Job
  * @typedef {{managed: boolean, ready: number, delayed: number, taken: number, failed: number, oldest_ready_ms: number,
  *     completed: number, failed_attempts: number, dropped?: number, paused?: boolean, results?: number}} Stats
  * @typedef {{name: string, cron?: string, time_zone?: string, every?: string, job: {value: unknown}, paused?: boolean,

@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import { count, exactTime, number, rate, short, span, time } from "./format.js";
 import { emptyState, facts, mark, panel, sparkline } from "./parts.js";
 import { countOf } from "./queue-client.js";
-import { actionsColumn, addForm, alert, button, errorPreview, expandableTable, inFull, outcome, pages, preview, timestamp } from "./rows.js";
+import { actionsColumn, addForm, alert, button, expandableTable, inFull, outcome, pages, preview, timestamp } from "./rows.js";
 
 /** @import {Job, QueueClient, Schedule} from "./queue-client.js" */
 
@@ -141,7 +141,7 @@ function jobTable(s, now) {
 		first: editable && { title: checkbox("Select all jobs on this page", s.jobs), class: "check", cell: (job) => checkbox(`Select ${text(job.key)}`, [job]) },
 		columns: [
 			{ title: completed ? "Result" : "Payload", class: "fill wide", cell: (job) => (!completed ? preview(job.value) : job.result !== undefined && preview(job.result)) },
-			{ title: "State", class: "fill", cell: (job) => [stateOf(job, now), !completed && job.last_error && h("span", { class: "failure" }, errorPreview(job.last_error))] },
+			{ title: "State", class: "fill", cell: (job) => [stateOf(job, now), !completed && job.last_error && h("span", { class: "failure" }, preview(job.last_error))] },
 			{ title: "Attempts", class: "num wide", cell: (job) => number(job.attempts) },
 			!completed && { title: "Age", class: "num wide", cell: (job) => (job.enqueued ? span(now - Date.parse(job.enqueued)) : "–") },
 			editable && actionsColumn((job) => [
@@ -182,6 +182,7 @@ function detailsOf(job) {
 		["Payload", inFull(job.value)],
 		["Result", inFull(job.result)],
 		["Last error", inFull(job.last_error)],
+		["Traceback", inFull(job.traceback)],
 		["Attempts", job.attempts ?? 0],
 		["Priority", text(job.priority)],
 		["Worker", job.worker],

@@ -89,14 +89,6 @@ export function preview(value) {
 }
 
 /**
- * errorPreview is like preview for the error of a job, and omits the traceback that a pool has appended.
- * @param {string} error
- */
-export function errorPreview(error) {
-	return preview(/^(?!Traceback )(.*)\n( {4}at | {2}File "|[Cc]aused by )/.exec(error)?.[1] ?? error);
-}
-
-/**
  * inFull displays a value with its line breaks, or as indented JSON.
  * @param {unknown} value
  */

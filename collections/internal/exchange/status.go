@@ -31,7 +31,7 @@ type Status struct {
 	Sources      int
 }
 
-// JobStats mirrors the type of package collections, which documents the fields.
+// JobStats mirrors the type of package collections, which documents the fields. LastError includes the traceback.
 type JobStats struct {
 	Managed                       bool
 	Paused                        bool

@@ -223,8 +223,8 @@ type panicError struct {
 
 func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }
 
-// handlerTraceback returns the innermost calls of a panicking handler, each after a newline. The deferred function of callHandler
-// must call it directly. [names.ErrorLine] recognizes the format.
+// handlerTraceback returns the innermost calls of a panicking handler, one per line. The deferred function of callHandler
+// must call it directly.
 func handlerTraceback() string {
 	var callers [32]uintptr
 	var out strings.Builder
@@ -234,7 +234,7 @@ func handlerTraceback() string {
 			fmt.Fprintf(&out, "\n    at %s (%s:%d)", path.Base(f.Function), f.File, f.Line)
 		}
 	}
-	return out.String()
+	return strings.TrimPrefix(out.String(), "\n")
 }
 
 // FailureOp returns the operation that reports a handler's error.
@@ -242,11 +242,12 @@ func FailureOp(claim replica.JobRef, err error) replica.Op {
 	if snooze, ok := errors.AsType[snoozeError](err); ok {
 		return replica.ReleaseUntriedOp(claim, snooze.delay)
 	}
-	permanent := isPermanent(err)
+	failure, _ := errors.AsType[names.Failure](err) // from an HTTP worker
+	failure.Message = errorMessage(err)
 	if p, ok := errors.AsType[*panicError](err); ok {
-		err = errors.New(names.Line(err.Error(), replica.MaxErrorSize/2) + p.traceback)
+		failure.Traceback = p.traceback
 	}
-	return replica.FailOp(claim, errorMessage(err), permanent)
+	return replica.FailOp(claim, failure.Encode(), isPermanent(err))
 }
 
 func isPermanent(err error) bool {

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/names"
 )
 
 // SetResult implements Job.
@@ -80,7 +81,7 @@ func (c *Claimer) JobStatus(ctx context.Context, key any, wait bool) (exchange.J
 	case err != nil && ctx.Err() != nil:
 		return s, fault.NotApplied(context.Cause(ctx))
 	case err == nil && s.State == replica.JobFailed:
-		return s, fmt.Errorf("collections: job %s: %w: %s", s.Key, fault.ErrJobFailed, s.LastError)
+		return s, fmt.Errorf("collections: job %s: %w: %s", s.Key, fault.ErrJobFailed, names.ParseFailure(s.LastError).Message)
 	case err == nil && s.State == exchange.JobUnknown && s.LastError != "":
 		return s, fmt.Errorf("collections: job %s: %w: %s", s.Key, fault.ErrJobUnknown, s.LastError)
 	case err == nil && s.State == exchange.JobUnknown:

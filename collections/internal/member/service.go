@@ -147,7 +147,7 @@ func (i *instance) jobSummary(timeout time.Duration) status.JobSummary {
 			Managed: s.Managed, Paused: s.Paused, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
 			OldestReady: float64(s.OldestReady.Milliseconds()), Completed: s.Completed, FailedAttempts: s.FailedAttempts, Dropped: s.Dropped,
 			ResultsDropped: s.ResultsDropped, BlockedSchedules: int(i.metrics.blockedSchedules.Load()),
-			LastError: names.ErrorLine(s.LastError, maxStatusError), LastErrorAt: s.LastErrorAt,
+			LastError: names.Line(names.ParseFailure(s.LastError).Message, maxStatusError), LastErrorAt: s.LastErrorAt,
 		})
 	}
 	if latest := i.metrics.jobs.Load(); latest != nil {

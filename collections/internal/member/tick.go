@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/collections/internal/schedule"
+	"github.com/mosaik-go/mosaik/internal/names"
 )
 
 // enqueueTick sends one tick with its job. The command has the types of the template, which need not be the handle's.
@@ -67,7 +68,8 @@ func (t *scheduleTicker) enqueueUnique(ctx context.Context, schema *replica.Sche
 	}
 	res, err := t.propose(ctx, cmd)
 	if err == nil && res.Problem == replica.None && job.State == replica.JobFailed {
-		t.logger.Warn("the previous job of a unique schedule has failed", "schedule", s.Name, "attempts", job.Attempts, "worker", job.Worker, "err", job.LastError)
+		t.logger.Warn("the previous job of a unique schedule has failed", "schedule", s.Name, "attempts", job.Attempts, "worker", job.Worker,
+			"err", names.ParseFailure(job.LastError).Message)
 	}
 	return res, err
 }

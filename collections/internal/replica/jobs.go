@@ -38,7 +38,7 @@ type Job struct {
 
 	// Since is when a ready or failed job entered that state, in Unix nanoseconds. Zero means when it was pushed.
 	Since int64
-	// LastError describes the latest failed attempt. It is empty if no attempt has failed.
+	// LastError describes the latest failed attempt, as an encoded names.Failure. It is empty if no attempt has failed.
 	LastError string
 	// Proof is the hash of the secret in the lease token of a detached claim. It is empty for other claims.
 	Proof string

@@ -92,10 +92,7 @@ def poison() -> None:
                 raise ValueError("cannot be done")
     times = [at for key, at in runs if key == "bad"]
     assert times[1] - times[0] > 0.5, runs
-    equal(
-        [(j["key"], j["last_error"].splitlines()[0]) for j in queue.items("failed")],
-        [("bad", "ValueError: cannot be done")],
-    )
+    equal([(j["key"], j["last_error"]) for j in queue.items("failed")], [("bad", "ValueError: cannot be done")])
 
 
 def idle() -> None:

@@ -35,10 +35,10 @@ const anywhere = {
     function sendMail() {
       throw new Error("two\nlines", { cause: new RangeError("inner") });
     },
-    /^Error: two lines\n +at \S*sendMail[^]*\ncaused by RangeError: inner\n/,
+    /^Error: two\nlines\n +at \S*sendMail[^]*\ncaused by RangeError: inner\n/,
   ],
   aggregate: [() => Promise.any([Promise.reject(new RangeError("inner"))]), /\ncaused by RangeError: inner/],
-  large: [() => raise(new Error("€".repeat(1025))), /^Error: €+\n +at /],
+  large: [() => raise(new Error("€".repeat(1025))), /^Error: €{338}\.\.\.$/],
   generator: [generator, /returned a generator/],
   bare: [() => raise(Object.create(null)), /without a string form/],
   getter: [() => raise(Object.defineProperty(new Error("odd"), "cause", { get: () => raise(null) })), /odd/],
@@ -73,7 +73,9 @@ async function run(keys, handler, options, { source = queue, until } = {}) {
 async function checkOutcomes(table, handler, options) {
   const statuses = await run(Object.keys(table), handler, options);
   for (const [i, [key, [, pattern]]] of Object.entries(table).entries()) {
-    assert.match(statuses[i].result ?? statuses[i].last_error, pattern);
+    const { result, last_error: message, traceback } = statuses[i];
+    assert.match(result ?? (traceback ? `${message}\n${traceback}` : message), pattern);
+    assert.doesNotMatch(message ?? "", /\n +at /);
     equal(
       logged.some((line) => line.startsWith(key === "snooze" ? "snoozing" : `the job ${key} failed`)),
       statuses[i].state === "failed",

@@ -103,7 +103,7 @@ class ResponseError(Exception):
 def recurse(depth: int) -> None:
     if depth:
         recurse(depth - 1)
-    raise ValueError("two\nlines " + "é" * 1024)  # innermost
+    raise ValueError("two\nlines " + "é" * 200)  # innermost
 
 
 def outcomes() -> None:
@@ -120,7 +120,7 @@ def outcomes() -> None:
         "no such user": lambda: throw(mosaik.PermanentError("no such user")),
         "without running it": lambda: generator(1),
         "cannot encode": lambda: Unreadable(a=1),
-        "two lines": lambda: recurse(50),
+        "two\nlines": lambda: recurse(50),
     }
 
     def handle(job: Any) -> object:
@@ -141,9 +141,9 @@ def outcomes() -> None:
             asyncio.run(source.run_pool(handle_async, processes=processes, stop=finished(queue)))
         equal(queue.result("good"), "good")
         for key in cases:
-            assert key in queue.status(key)["last_error"].splitlines()[0].lower(), (i, queue.status(key))
-        message = queue.status("two lines")["last_error"]
-        assert message.endswith("# innermost") and 1023 <= len(message.encode()) <= 1024, message
+            assert key in queue.status(key)["last_error"].lower(), (i, queue.status(key))
+        status = queue.status("two\nlines")
+        assert status["traceback"].endswith("# innermost") and status["last_error"].endswith("é" * 200), status
         equal(Path("errors").read_text().count("@error"), len(cases))
 
 
@@ -216,7 +216,7 @@ def library() -> None:
 
     stop: Any = SimpleNamespace(is_set=lambda: queue.status("a")["state"] == "failed")
     queue.run_pool(save_order, stop=stop)
-    error = queue.status("a")["last_error"]
+    error = queue.status("a")["traceback"]
     assert "in save_order" in error and error.endswith("in query"), error
 
 

@@ -55,7 +55,7 @@ async function runUntilEmpty(queue, options) {
   await waitUntil(async () => (await all(queue.items())).every((job) => job.state === "failed"));
   stop.abort();
   await pool;
-  return Object.fromEntries((await all(queue.items())).map((job) => [job.value, job.last_error.split("\n")[0]]));
+  return Object.fromEntries((await all(queue.items())).map((job) => [job.value, job.last_error]));
 }
 
 /** @type {Record<string, () => Promise<unknown>>} */

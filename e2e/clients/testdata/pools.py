@@ -78,9 +78,9 @@ def new_queue(*values: str, max_attempts: int = 1) -> mosaik.Queue:
 
 
 def dead_letters(queue: mosaik.Queue) -> dict[str, str]:
-    """Wait until all other jobs are completed, and return the summaries of the last errors."""
+    """Wait until all other jobs are completed, and return the last errors."""
     wait_until(lambda: all(job["state"] == "failed" for job in queue.items()))
-    return {job["value"]: job["last_error"].splitlines()[0] for job in queue.items()}
+    return {job["value"]: job["last_error"] for job in queue.items()}
 
 
 def run_until_empty(queue: mosaik.Queue, **options: Any) -> dict[str, str]:

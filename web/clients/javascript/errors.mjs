@@ -62,17 +62,18 @@ export class AlreadyFinishedError extends MosaikError {
   name = "AlreadyFinishedError";
 }
 
-/** The job whose result was requested is a dead letter. lastError is the error of its last attempt. */
+/** The job whose result was requested is a dead letter. lastError and traceback describe its last attempt. */
 export class JobFailedError extends MosaikError {
-  /** @param {string} key @param {string} lastError */
-  constructor(key, lastError) {
+  /** @param {string} key @param {string} lastError @param {string} [traceback] */
+  constructor(key, lastError, traceback = "") {
     super(0, {
       code: "unknown",
       effect: "applied",
-      message: `the job ${key} has failed: ${lastError.split("\n", 1)[0]}`,
+      message: `the job ${key} has failed: ${lastError}`,
     });
     this.name = "JobFailedError";
     this.lastError = lastError;
+    this.traceback = traceback;
   }
 }
 

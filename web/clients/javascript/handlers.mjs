@@ -25,22 +25,22 @@ export function checkStep(target, name) {
 }
 
 /**
- * Describe any thrown value with a summary line, followed by its innermost stack frames and its causes. The result fits
- * into the 1,024 bytes that a queue keeps.
+ * Describe any thrown value with its message, an empty line, and a traceback of its innermost stack frames and its causes.
+ * The traceback has no empty line. Both parts are limited to twice the size that a queue keeps.
  * @param {any} error
  */
 export function failureText(error) {
-  const [maxBytes, maxCauses, framesBeforeCause] = [1024, 3, 3];
+  const [maxBytes, maxCauses, framesBeforeCause] = [2048, 3, 3];
   const encode = (/** @type {string} */ text) => new TextEncoder().encode(text);
   const truncate = (/** @type {string} */ text, /** @type {number} */ bytes) =>
     new TextDecoder().decode(encode(text).subarray(0, bytes), { stream: true }); // It omits a partial character.
   const causeOf = (/** @type {any} */ e) => e?.cause ?? (e instanceof AggregateError ? e.errors[0] : undefined);
   const lines = [];
   try {
-    if (typeof error?._failureText === "string") return truncate(error._failureText, maxBytes); // from a child process
+    if (typeof error?._failureText === "string") return error._failureText; // from a child process
     for (let e = error, depth = 0; depth === 0 || (e && depth <= maxCauses); e = causeOf(e), depth++) {
       const text = String(e) === "[object Object]" ? String(e.message ?? JSON.stringify(e)) : String(e);
-      lines.push((depth > 0 ? "caused by " : "") + text.slice(0, maxBytes).replace(/\s*[\r\n]\s*/g, " "));
+      lines.push(depth === 0 ? text : "caused by " + text.slice(0, maxBytes).replace(/\s*[\r\n]\s*/g, " "));
       const frames = String(e?.stack)
         .replace(text, "")
         .split("\n")
@@ -50,7 +50,6 @@ export function failureText(error) {
   } catch {
     // A getter or a conversion has thrown. The lines so far are still useful.
   }
-  const [summary = "the handler threw a value without a string form", ...rest] = lines;
-  const trace = rest.map((line) => "\n" + line).join("");
-  return truncate(truncate(summary, Math.max(maxBytes - encode(trace).length, maxBytes / 2)) + trace, maxBytes);
+  const [message = "the handler threw a value without a string form", ...rest] = lines;
+  return truncate(message, maxBytes) + "\n\n" + truncate(rest.join("\n"), maxBytes);
 }

@@ -195,7 +195,7 @@ const stepQuery = (claim, grant) => ({ claim: claim.path, item_time: grant.time 
  * @param {Job["doneAndEnqueue"]} doneAndEnqueue @returns {Job}
  */
 function jobOf(claim, grant, steps, controller, doneAndEnqueue) {
-  const { key, value, priority, attempt, enqueued = "", last_error: lastError = "", trace = {} } = grant;
+  const { key, value, priority, attempt, enqueued = "", last_error: lastError = "", traceback, trace = {} } = grant;
   /** @type {Job["exactlyOnce"]} */
   const exactlyOnce = (target, step) => {
     if (grant.identity) return target._forItem({ item: grant.identity, step }, undefined, steps);
@@ -209,7 +209,7 @@ function jobOf(claim, grant, steps, controller, doneAndEnqueue) {
   };
   const id = async () =>
     (await claim.ask("stable-id", { query: { item_time: grant.time }, delivery: "repeatable" })).stable_id;
-  const job = { key, value, priority, attempt, enqueued, lastError, trace };
+  const job = { key, value, priority, attempt, enqueued, lastError, trace, ...(traceback && { traceback }) };
   // The methods are not enumerable, so that a job can be copied and compared as data.
   Object.defineProperty(job, "step", { value: step, writable: true, configurable: true });
   Object.defineProperty(job, "id", { value: id, writable: true, configurable: true });

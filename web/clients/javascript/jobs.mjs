@@ -27,7 +27,8 @@ import { maxWait } from "./transport.mjs";
  * @property {any} priority
  * @property {number} attempt
  * @property {string} enqueued the time of the push, in RFC 3339 format
- * @property {string} lastError the error of the latest failed attempt: a summary line, followed by a stack trace
+ * @property {string} lastError the error message of the latest failed attempt
+ * @property {string} [traceback] the innermost stack frames of that attempt, if it has any
  * @property {Trace} trace the trace context of the push
  * @property {AbortSignal} signal aborted when another worker may get the job, when a renewal finds that the job was
  *   replaced or removed, at the pool's timeout, and at the end of its grace period
@@ -37,7 +38,8 @@ import { maxWait } from "./transport.mjs";
  * @property {Step} exactlyOnce returns a collection or a log whose write takes effect once for this item of a log, as in
  *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
  *   If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
- *   A different second write throws StepReusedError. New code should use step.
+ *   A different second write throws StepReusedError.
+ *   Deprecated: Use step. It does not recognize these writes, so finish all items before you switch.
  * @property {(next: JobSpec<T>[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
  *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
  *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
@@ -116,7 +118,7 @@ export class Queue extends Collection {
 
   /**
    * Yield jobs in dequeue order, with key, value, priority, state and attempts. A managed queue adds enqueued,
-   * last_error and failed_at where they apply.
+   * last_error, traceback and failed_at where they apply.
    * @param {ReadOptions & {state?: "ready" | "delayed" | "taken" | "failed"}} [options]
    */
   items({ state, strong, ...unknown } = {}) {
@@ -130,7 +132,7 @@ export class Queue extends Collection {
   }
 
   /**
-   * Return the state of a job, with attempts and, where they apply, last_error, until, finished_at and result. The state
+   * Return the state of a job, with attempts and any last_error, traceback, until, finished_at and result. The state
    * is "ready", "delayed", "taken", "failed", "completed" or "unknown".
    * @param {any} key
    */
@@ -158,7 +160,8 @@ export class Queue extends Collection {
         });
       if (!status) continue;
       if (status.state === "completed") return status.result;
-      if (status.state === "failed") throw new JobFailedError(plainText(key), status.last_error ?? "");
+      if (status.state === "failed")
+        throw new JobFailedError(plainText(key), status.last_error ?? "", status.traceback);
       if (status.state === "unknown") {
         const message = `the queue has no job ${plainText(key)}; it keeps completed jobs only for the policy's resultTTL`;
         throw new MosaikError(0, { code: "not_found", message: status.last_error || message, field: "key" });

@@ -435,7 +435,7 @@ export class Workers extends Consumer {
     return runJobs(this._transport, this._path, this.#query, handler, options);
   }
 
-  /** Yield the dead letters, with offset, value, attempts, last_error and failed_at. @returns {AsyncGenerator<any, void, void>} */
+  /** Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback. @returns {AsyncGenerator<any, void, void>} */
   async *failed() {
     let after;
     do {

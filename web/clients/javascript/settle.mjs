@@ -72,6 +72,17 @@ export async function succeedJob(claim, grant, result) {
   });
 }
 
+/** @param {Claim} claim @param {string} text a message, or the result of failureText @param {boolean} permanent */
+async function sendFailure(claim, text, permanent) {
+  const [, message = text, traceback = ""] = /^(.*)\n\n(.*)$/s.exec(text) ?? [];
+  const send = (/** @type {unknown} */ body) =>
+    claim.ask("fail", { query: { permanent }, optional: { backoff: !permanent }, body });
+  await send({ message, traceback }).catch((e) => {
+    if (!hasCode(e, "invalid_argument")) throw e;
+    return send(message); // Earlier releases accept only a message.
+  });
+}
+
 /**
  * Report what a handler has thrown. If that is not supported, release the job instead.
  * @param {Claim} claim @param {unknown} error @returns {Promise<void>}
@@ -81,7 +92,7 @@ export async function failJob(claim, error) {
   const permanent = isPermanent(error);
   try {
     if (error instanceof Snooze) await claim.ask("snooze", { query });
-    else await claim.ask("fail", { query: { permanent }, optional: { backoff: !permanent }, body: failureText(error) });
+    else await sendFailure(claim, failureText(error), permanent);
   } catch (e) {
     if (error instanceof Snooze && hasCode(e, "invalid_argument")) {
       logFailure("snoozing a job", e);

@@ -26,11 +26,13 @@ import { Backoff, onAbort, sleep } from "./timing.mjs";
  * withBatch(words, "splitter", lines).appendBatch(output).
  *
  * A source belongs to one input log and covers one write to each collection. If the collection has accepted only some of
- * the items, the write fails with the code "aborted", and Cursor.run splits the batch. docs/log.md describes the guarantee.
+ * the items, the write fails with the code "aborted", and Cursor.run splits the batch.
  *
  * Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them then
- * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed. New code should use batch.step.
+ * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed.
  *
+ * @deprecated In the handler of Cursor.run, use batch.step. It does not recognize these writes, so let the cursor commit all
+ *   items before you switch.
  * @template {{_forItem(query: ItemQuery, reserve?: Reserve): T}} T
  * @param {T} target @param {string} source @param {LogItem[]} items @returns {T}
  */

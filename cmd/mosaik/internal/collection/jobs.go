@@ -70,7 +70,7 @@ func jobTable(jobs iter.Seq[jobInfo], managed bool, now time.Time) string {
 		}
 		row := []string{string(j.Entry.Priority), string(j.Entry.Key), j.State.String(), strconv.Itoa(j.Attempts), j.Worker, until}
 		if managed {
-			row = append(row, humanize.Duration(now.Sub(j.Enqueued)), names.ErrorLine(j.LastError, maxErrorWidth))
+			row = append(row, humanize.Duration(now.Sub(j.Enqueued)), names.Line(j.LastError, maxErrorWidth))
 		}
 		t.Row(row...)
 	}
@@ -89,6 +89,7 @@ func writeJobLines(out io.Writer, jobs iter.Seq[jobInfo]) error {
 		Until     time.Time       `json:"until,omitzero"`
 		Enqueued  time.Time       `json:"enqueued,omitzero"`
 		LastError string          `json:"last_error,omitempty"`
+		Traceback string          `json:"traceback,omitempty"`
 		FailedAt  time.Time       `json:"failed_at,omitzero"`
 	}
 	w := bufio.NewWriter(out)
@@ -96,7 +97,7 @@ func writeJobLines(out io.Writer, jobs iter.Seq[jobInfo]) error {
 		err := writeJSON(w, line{
 			Priority: json.RawMessage(j.Entry.Priority), Key: json.RawMessage(j.Entry.Key), Value: json.RawMessage(j.Entry.Value),
 			State: j.State.String(), Attempts: j.Attempts, Worker: j.Worker,
-			Until: j.Until, Enqueued: j.Enqueued, LastError: j.LastError, FailedAt: j.FailedAt,
+			Until: j.Until, Enqueued: j.Enqueued, LastError: j.LastError, Traceback: j.Traceback, FailedAt: j.FailedAt,
 		})
 		if err != nil {
 			return err
@@ -121,11 +122,15 @@ func JobSummary(ctx context.Context, c Config, asJSON bool) error {
 			s.OldestReady = 0 // The queue does not store when its jobs were pushed.
 		}
 		if asJSON {
-			return writeJSON(c.Out, status.JobSummary{
+			type summary struct {
+				status.JobSummary
+				Traceback string `json:"traceback,omitempty"`
+			}
+			return writeJSON(c.Out, summary{status.JobSummary{
 				Managed: s.Managed, Paused: s.Paused, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
 				OldestReady: float64(s.OldestReady.Milliseconds()), Completed: s.Completed, FailedAttempts: s.FailedAttempts,
 				Dropped: s.Dropped, ResultsDropped: s.ResultsDropped, LastError: s.LastError, LastErrorAt: s.LastErrorAt,
-			})
+			}, s.Traceback})
 		}
 		_, err := io.WriteString(c.Out, summaryTable(s))
 		return err
@@ -149,7 +154,7 @@ func summaryTable(s collections.JobStats) string {
 		t.Row("failed attempts", humanize.Number(s.FailedAttempts))
 	}
 	if !s.LastErrorAt.IsZero() {
-		t.Row("last error", humanize.Timestamp(s.LastErrorAt)+": "+names.ErrorLine(s.LastError, maxErrorWidth))
+		t.Row("last error", humanize.Timestamp(s.LastErrorAt)+": "+names.Line(s.LastError, maxErrorWidth))
 	}
 	return t.String()
 }

@@ -195,13 +195,14 @@ func FailedItems(ctx context.Context, c Config, group string, asJSON bool) error
 		Attempts    int             `json:"attempts"`
 		Worker      string          `json:"worker,omitempty"`
 		LastError   string          `json:"last_error,omitempty"`
+		Traceback   string          `json:"traceback,omitempty"`
 		FailedAt    time.Time       `json:"failed_at,omitzero"`
 	}
 	return withWorkers(ctx, c, group, func(w *collections.Workers[text]) error {
 		out, t := bufio.NewWriter(c.Out), table.Table{AlignLeft: true}
 		t.Row("OFFSET", "ATTEMPTS", "WORKER", "FAILED", "LAST ERROR")
 		for f, err := range w.FailedJobs(ctx) {
-			l := line{f.Item.Offset, f.Item.Time, json.RawMessage(f.Item.Value), "", f.Attempts, f.Worker, f.LastError, f.FailedAt}
+			l := line{f.Item.Offset, f.Item.Time, json.RawMessage(f.Item.Value), "", f.Attempts, f.Worker, f.LastError, f.Traceback, f.FailedAt}
 			if f.Unavailable != nil {
 				l.Unavailable = f.Unavailable.Error()
 			}
@@ -211,7 +212,7 @@ func FailedItems(ctx context.Context, c Config, group string, asJSON bool) error
 			if err != nil {
 				return cmp.Or(out.Flush(), err)
 			}
-			t.Row(strconv.FormatUint(l.Offset, 10), strconv.Itoa(l.Attempts), names.Line(l.Worker, maxErrorWidth), humanize.Timestamp(l.FailedAt), names.ErrorLine(l.LastError, maxErrorWidth))
+			t.Row(strconv.FormatUint(l.Offset, 10), strconv.Itoa(l.Attempts), names.Line(l.Worker, maxErrorWidth), humanize.Timestamp(l.FailedAt), names.Line(l.LastError, maxErrorWidth))
 		}
 		if !asJSON {
 			_, _ = out.WriteString(t.String()) // Flush returns the error.

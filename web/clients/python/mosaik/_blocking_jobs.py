@@ -41,14 +41,15 @@ class Job:
     the grace period.
 
     enqueued (an RFC 3339 time), last_error and trace (see Queue.push) are empty unless the queue is managed. For an
-    item of a log, key is the offset and enqueued is the time of the append.
+    item of a log, key is the offset and enqueued is the time of the append. last_error is the message of the latest
+    failed attempt, and traceback has its innermost calls, if any.
     """
 
     def __init__(self, core: AsyncJob) -> None:
         self._core = core
         self.key, self.value, self.priority, self.attempt = core.key, core.value, core.priority, core.attempt
         self.enqueued, self.last_error, self.trace = core.enqueued, core.last_error, core.trace
-        self.keeps_result = core.keeps_result
+        self.traceback, self.keeps_result = core.traceback, core.keeps_result
         self.lost: threading.Event = core.lost._flag
         self.canceled: threading.Event = core.canceled._flag
 
@@ -76,7 +77,9 @@ class Job:
 
         A step covers one write to each collection. A repetition has no effect. If the write returns an Outcome or a
         Span, that has duplicate set; any other result, such as a sum, may be None. A different second write raises
-        StepReusedError. New code should use step.
+        StepReusedError.
+
+        Deprecated: Use step. It does not recognize these writes, so finish all items before you switch.
         """
         return cast(_Target, self._core.exactly_once(cast(Any, target), step))
 
@@ -245,8 +248,8 @@ class Queue(Collection[AsyncQueue], JobSource):
     def items(self, state: str = "", strong: bool = True) -> Iterator[dict[str, Any]]:
         """Yield jobs in dequeue order, with key, value, priority, state and attempts.
 
-        state selects "ready", "delayed", "taken" or "failed" (dead letters). A managed queue adds enqueued, last_error
-        and failed_at where they apply.
+        state selects "ready", "delayed", "taken" or "failed" (dead letters). A managed queue adds enqueued, last_error,
+        traceback and failed_at where they apply.
         """
         return iterate_blocking(self._core.items(state, strong))
 
@@ -255,7 +258,7 @@ class Queue(Collection[AsyncQueue], JobSource):
         return run_blocking(self._core.stats())
 
     def status(self, key: Any) -> dict[str, Any]:
-        """Return the state of a job, with attempts and, where they apply, last_error, until, finished_at and result.
+        """Return the state of a job, with attempts and any last_error, traceback, until, finished_at and result.
 
         The state is "ready", "delayed", "taken", "failed", "completed" or "unknown".
         """

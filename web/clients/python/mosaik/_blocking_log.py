@@ -221,7 +221,7 @@ class Workers(Consumer, JobSource):
         self._core = core
 
     def failed(self) -> Iterator[dict[str, Any]]:
-        """Yield the dead letters, with offset, value, attempts, last_error and failed_at."""
+        """Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback."""
         return iterate_blocking(self._core.failed())
 
     def retry(self, offset: int) -> bool:

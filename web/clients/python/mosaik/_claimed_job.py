@@ -12,8 +12,8 @@ from typing import Any, Protocol, TypeVar
 
 from ._attempts import Delivery, Request
 from ._encoding import encoded, parameters
-from ._errors import Error, PermanentError, Snooze, is_permanent, log_failure, logger
-from ._failures import failure_message, worker_header
+from ._errors import Error, PermanentError, Snooze, error_message, is_permanent, log_failure, logger
+from ._failures import failure_traceback, worker_header
 from ._job_spec import JobSpec, job_body
 from ._leases import Claim
 from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
@@ -41,6 +41,7 @@ class AsyncJob:
         self.attempt: int = grant["attempt"]
         self.enqueued: str = grant.get("enqueued", grant.get("time", ""))
         self.last_error: str = grant.get("last_error", "")
+        self.traceback: str = grant.get("traceback", "")
         self.trace: dict[str, str] = grant.get("trace", {})
         self.keeps_result: bool = grant.get("keeps_result", False)
         self.lost = self.canceled = AsyncFlag(claim.lost)
@@ -106,7 +107,14 @@ class AsyncJob:
 
     async def fail(self, error: object, permanent: bool = False) -> None:
         backoff = {} if permanent else {"backoff": "true"}
-        await self._settle("fail", parameters(permanent=permanent), encoded(failure_message(error)), 0, **backoff)
+        query, message = parameters(permanent=permanent), error_message(error)
+        failure = {"message": message, "traceback": failure_traceback(error, message)}
+        try:
+            await self._settle("fail", query, encoded(failure), 0, **backoff)
+        except Error as e:
+            if e.code != "invalid_argument":
+                raise
+            await self._settle("fail", query, encoded(message), 0, **backoff)  # Earlier releases accept only a message.
 
     async def snooze(self, delay: float) -> None:
         await self._settle("snooze", parameters(delay=max(delay, 0)), b"", max(delay, 0))

@@ -66,13 +66,13 @@ class AlreadyFinishedError(Error):
 
 
 class JobFailedError(Error):
-    """The job whose result was requested is a dead letter. last_error is the error of its last attempt."""
+    """The job whose result was requested is a dead letter. last_error and traceback describe its last attempt."""
 
     __module__ = "mosaik"
 
-    def __init__(self, key: Any, last_error: str) -> None:
+    def __init__(self, key: Any, last_error: str, traceback: str = "") -> None:
         super().__init__("unknown", f"the job {key} has failed: {last_error}", "applied")
-        self.last_error = last_error
+        self.last_error, self.traceback = last_error, traceback
 
 
 def _restore_error(kind: type[Error], args: tuple[Any, ...]) -> Error:

@@ -1,4 +1,4 @@
-"""What a queue records about an attempt: its worker, and the message of its failure."""
+"""What a queue records about an attempt: its worker, and the traceback of its failure."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import traceback
 
 from ._errors import error_message
 
-_MAX_FAILURE_SIZE = 1024  # bytes that a queue keeps
+_MAX_FAILURE_SIZE = 1023  # bytes that a queue keeps of a message, a newline and a traceback
 _MAX_TRACE_ENTRY = 320  # bytes of one frame or cause
 _MAX_CAUSES = 3
 _MAX_WORKER_NAME = 128  # bytes
@@ -22,12 +22,11 @@ def worker_header() -> dict[str, str]:
     return {"Mosaik-Worker": host[: _MAX_WORKER_NAME - len(pid)] + pid}
 
 
-def failure_message(error: object) -> str:
-    """Return a summary line, the application's last frame, and as many of the innermost frames as a queue keeps."""
+def failure_traceback(error: object, message: str) -> str:
+    """Return the application's last frame, and as many of the innermost frames as a queue keeps beside the message."""
     if not isinstance(error, BaseException):
-        return _truncated(str(error), _MAX_FAILURE_SIZE)
-    summary, trace = _summary(error), ""
-    room = _MAX_FAILURE_SIZE - min(len(summary.encode()), _MAX_FAILURE_SIZE // 2)
+        return ""
+    trace, room = "", _MAX_FAILURE_SIZE - len(message.encode())
     entries = ["\n" + _truncated(entry, _MAX_TRACE_ENTRY) for entry in _trace_entries(error, _MAX_CAUSES)]
     own = max((i for i, entry in enumerate(entries) if _is_application_frame(entry)), default=0)
     for start in range(len(entries), -1, -1):
@@ -35,7 +34,7 @@ def failure_message(error: object) -> str:
         if len(longer.encode()) > room:
             break
         trace = longer
-    return _truncated(summary, _MAX_FAILURE_SIZE - len(trace.encode())) + trace
+    return trace.removeprefix("\n")
 
 
 def _is_application_frame(entry: str) -> bool:

@@ -137,7 +137,7 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
             if status["state"] == "completed":
                 return status.get("result")
             if status["state"] == "failed":
-                raise JobFailedError(key, status.get("last_error", ""))
+                raise JobFailedError(key, status.get("last_error", ""), status.get("traceback", ""))
             if status["state"] == "unknown":
                 message = f"the queue has no job {key}; it keeps completed jobs only for the policy's result_ttl"
                 raise Error("not_found", status.get("last_error") or message, field="key")

@@ -35,12 +35,13 @@ def with_batch(target: T, source: str, items: Sequence[BatchItem]) -> T:
         mosaik.with_batch(words, "splitter", lines).append_batch(output)
 
     A source belongs to one input log and covers one write to each collection. If the collection has accepted only some
-    of the items, the write fails with the code "aborted", and Cursor.run splits the batch. docs/log.md describes the
-    guarantee.
+    of the items, the write fails with the code "aborted", and Cursor.run splits the batch.
 
     Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them
-    then fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed. New code should use
-    Batch.step.
+    then fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed.
+
+    Deprecated in the handler of Cursor.run: Use Batch.step. It does not recognize these writes, so let the cursor
+    commit all items before you switch.
     """
     if not items:
         raise ValueError("a batch needs at least one item")
