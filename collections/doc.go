@@ -82,7 +82,8 @@
 // was committed before the call. All readers on a node share the returned values, so do not modify their slices, maps or
 // pointers. The reads of a client are linearizable, unless their context comes from [WithStaleReads].
 //
-// [MapReader.Watch] yields the current entries and then each [Change].
+// [MapReader.Watch] yields the current entries and then each [Change]. [MapReader.WatchPrefix] watches only the keys
+// with a prefix.
 //
 // # Jobs
 //
@@ -99,6 +100,11 @@
 //
 // [Lock.Acquire] returns a [Lease], which is renewed until it is released or lost. Stop working when [Lease.Done] is
 // closed, and pass [Lease.Token] to the protected resource, so that it can reject earlier holders.
+//
+// # Ephemeral entries
+//
+// [Map.PutEphemeral] creates an entry that is removed when its [Lease] ends, for example because its process has crashed.
+// Together with a prefix watch, it provides service discovery.
 //
 // # Logs
 //

@@ -34,6 +34,10 @@ type PriorityQueueReader[P cmp.Ordered, K comparable, V any] struct{ *handle }
 //   - applies its [JobPolicy], and records the enqueue time, trace context and last error of each job;
 //   - delays a job that replaces a taken job until the old job is settled or its lease expires;
 //   - does not count dead letters toward [Bounded].
+//
+// A queue that only uses Push, Take and Work on replicas is not managed, and its backoff has no jitter. If it is bounded, the
+// pushing node protects dead letters and taken jobs from eviction. That protection fails if the node's replica lags by more
+// than 256 pushes or misses the claim.
 type PriorityQueue[P cmp.Ordered, K comparable, V any] struct{ PriorityQueueReader[P, K, V] }
 
 // NewPriorityQueue opens the queue with this name for reading and writing; see [NewMap]. [Bounded] limits its

@@ -57,8 +57,9 @@ func Cron(expression string, location *time.Location) (Schedule, error) {
 // managed; see [PriorityQueue]. Prefer [PriorityQueue.SetSchedule] unless your program must compute the job for each tick.
 //
 // Run it with the same configuration in any number of processes. The queue records each tick in the same atomic write
-// as its job, so each tick is enqueued exactly once, as long as one of the processes can reach the queue. Ticks are
-// measured on the group's clock, and the first is the one after the name was first used.
+// as its job, so each tick is enqueued once, as long as one of the processes can reach the queue. A tick is identified
+// by its time: if hosts have different time zone rules, a [Cron] tick can be enqueued once at each of their times. Ticks
+// are measured on the group's clock, and the first is the one after the name was first used.
 //
 // build returns the job for a tick. Several processes may call it for the same tick, so it must have no side effects.
 // Include the tick in the key to run every tick, or use a fixed key with Unique to skip ticks while the previous job is

@@ -87,6 +87,7 @@ func identifyBatch(ctx context.Context, c *call) (context.Context, error) {
 		return nil, err
 	}
 	source, err := sourceOf(c)
+	//lint:ignore SA1019 The parameters first_offset and last_offset are the HTTP form of WithBatch.
 	return collections.WithBatch(ctx, source, []collections.Item[collections.JSON]{first, last}), err
 }
 

@@ -22,10 +22,12 @@ func consumeOnce(ctx context.Context, how string, l *collections.LogClient[int],
 		})
 	case "ExactlyOnce":
 		l.Workers("g").RunPool(ctx, collections.Pool{}, func(ctx context.Context, j *collections.LogJob[int]) error {
+			//lint:ignore SA1019 ExactlyOnce must keep its guarantee.
 			return write(j.ExactlyOnce(ctx, "add"), j.Item().Value)
 		})
 	default:
 		l.Cursor("c").Run(ctx, func(ctx context.Context, batch []collections.Item[int]) error {
+			//lint:ignore SA1019 WithBatch must keep its guarantee.
 			return write(collections.WithBatch(ctx, "add", batch), batch[0].Value)
 		}, collections.BatchSize(1))
 	}

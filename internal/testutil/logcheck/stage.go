@@ -28,6 +28,7 @@ func (w *Workload) runStage(ctx context.Context) {
 		if len(output) == 0 && rand.N(2) == 0 { // leaves a gap in the source
 			return nil
 		}
+		//lint:ignore SA1019 WithBatch must keep its guarantee.
 		_, err := w.Log.Append(collections.WithBatch(ctx, stageName, batch), output...)
 		if errors.Is(err, collections.ErrBatchOverlap) {
 			w.record(Event{Kind: Overlapped, Offset: batch[0].Offset})
