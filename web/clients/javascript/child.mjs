@@ -18,10 +18,12 @@ export const childProgram = () =>
   ].join("\n");
 
 /**
- * On Linux, kill the descendants of a session leader and the other members of their sessions.
+ * On Linux, kill the descendants of a session leader and the other members of their sessions. A process that has left the
+ * leader's process group is spared with its descendants, unless it started after the given point.
  * @param {any} process @param {any} fs @param {number} leader
+ * @param {Iterable<number>} since from startOrder, or infinite if no job is running
  */
-export function killDescendants(process, fs, leader) {
+export function killDescendants(process, fs, leader, [sinceTick, sincePid]) {
   const maxScans = 100; // A process of another user cannot be stopped, and may keep forking.
   const ignoreErrors = (/** @type {() => any} */ call) => {
     try {
@@ -36,11 +38,17 @@ export function killDescendants(process, fs, leader) {
     known = found.size;
     for (const pid of ignoreErrors(() => fs.readdirSync("/proc").map(Number).filter(Boolean)) ?? []) {
       const stat = ignoreErrors(() => fs.readFileSync(`/proc/${pid}/stat`, "latin1")) ?? "";
-      const [, parent, , session] = stat
+      const {
+        1: parent,
+        2: group,
+        3: session,
+        19: tick,
+      } = stat
         .slice(stat.lastIndexOf(")") + 2)
-        .split(" ", 4)
+        .split(" ", 20)
         .map(Number);
       if (found.has(pid) || !(found.has(parent) || found.has(session))) continue;
+      if (group !== leader && (tick < sinceTick || (tick === sinceTick && pid <= sincePid))) continue;
       found.add(pid);
       ignoreErrors(() => process.kill(pid, "SIGSTOP")); // It keeps its children for the next scan, and starts no more.
     }
@@ -59,12 +67,13 @@ function runChild(process, require, load) {
   process.execArgv.splice(-2); // A handler may pass the flags on, so they must not include this program.
   const sendToParent = process.send.bind(process);
   const send = (/** @type {object} */ message) => sendToParent({ mosaikChild: message });
+  const jobStart = new Float64Array(new SharedArrayBuffer(16)).fill(Infinity); // for killDescendants
   // A thread watches the pipe to the parent, so that it also works while a handler blocks the event loop.
   const watcher = `new (require("net").Socket)({ fd: 4, writable: false }).on("error", () => {}).on("close", () => {
-    (${killDescendants})(process, require("fs"), process.pid);
+    (${killDescendants})(process, require("fs"), process.pid, require("worker_threads").workerData);
     process.kill(process.platform === "win32" ? process.pid : -process.pid, "SIGKILL");
   }).resume()`;
-  new (require("worker_threads").Worker)(watcher, { eval: true, execArgv: [] }).unref();
+  new (require("worker_threads").Worker)(watcher, { eval: true, execArgv: [], workerData: jobStart }).unref();
   // systemd signals all processes of a service, but only the parent may react.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => {});
 
@@ -92,7 +101,7 @@ function runChild(process, require, load) {
     (/** @type {unknown} */ e) => process.connected && send({ uncaught: failureText(e) }),
   );
   // After this process has exited, the parent cannot find the descendants that have their own sessions.
-  const onUnexpectedExit = () => killDescendants(process, require("fs"), process.pid);
+  const onUnexpectedExit = () => killDescendants(process, require("fs"), process.pid, jobStart);
   process.on("exit", onUnexpectedExit);
 
   /** @type {Map<number, {resolve: (value: unknown) => void, reject: (error: unknown) => void}>} */
@@ -166,6 +175,7 @@ function runChild(process, require, load) {
     return { value: keepsResult ? value : undefined };
   };
   const respond = (/** @type {object} */ outcome) => {
+    jobStart.fill(Infinity);
     try {
       send(plain(outcome));
     } catch (e) {
@@ -175,6 +185,7 @@ function runChild(process, require, load) {
   };
   process.on("message", async (/** @type {any} */ { mosaikParent: message }) => {
     if (!message) return;
+    if (message.since) jobStart.set(message.since);
     // A rejection that the handler has left unhandled ends the process before the response, and so fails the right job.
     if (message.job) return require("timers").setImmediate(respond, await run(message));
     if (message.exit) return exit();
@@ -186,7 +197,7 @@ function runChild(process, require, load) {
     }
     try {
       await start(message.module);
-      send({});
+      respond({});
     } catch (e) {
       send({ failed: describe(e) });
     }

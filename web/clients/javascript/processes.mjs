@@ -1,6 +1,7 @@
 // Runs the handlers of jobs in child processes, which only Node.js has.
 //
 // The parent sends {module} once and then {job} for each job, and the child responds to both with {value} or {failed}.
+// Both requests include {since}, which tells the processes that the request starts from older ones.
 // While it runs a job, the child can send {call, method, args}, which the parent answers with {call, value or error}.
 // The child reports an uncaught exception with {uncaught}, and the parent ends a healthy child with {exit}. Handlers can use
 // the same channel, so each message is wrapped in {mosaikParent} or {mosaikChild}, depending on its sender.
@@ -20,6 +21,7 @@ class HandlerProcess {
   #child;
   #fs;
   #uncaught = ""; // describes an uncaught exception during the current request
+  #since = [Infinity, Infinity]; // the startOrder of the current request
   /** @type {(message: any) => void} */
   #receive = () => {};
   /** @type {Promise<void>} */
@@ -64,6 +66,7 @@ class HandlerProcess {
   async ask(request, signal, job) {
     let forget = () => {};
     this.#uncaught = "";
+    this.#since = startOrder(this.#fs);
     const response = await new Promise((resolve) => {
       this.#receive = (message) => {
         if (message.call) this.#relay(job, message);
@@ -71,7 +74,7 @@ class HandlerProcess {
       };
       forget = onAbort(signal, () => resolve({ aborted: true }));
       if (this.exitReason) resolve({ exited: true });
-      this.#send(request);
+      this.#send({ ...request, since: this.#since });
     });
     forget();
     if (response.aborted) await this.kill();
@@ -80,6 +83,7 @@ class HandlerProcess {
       const cause = this.#uncaught && ` after an uncaught exception: ${this.#uncaught}`;
       throw restoreError({ text: `Error: the handler's process ${this.exitReason}${cause}` });
     }
+    if (job || !response.failed) this.#since = [Infinity, Infinity]; // A failed import must leave no processes behind.
     if (response.failed) throw restoreError(response.failed);
     return response.value;
   }
@@ -93,7 +97,7 @@ class HandlerProcess {
     await this.kill();
   }
 
-  /** Kill the child and its descendants, and wait for it. */
+  /** Kill the child, its process group and the processes that the current request has started, and wait for the child. */
   async kill() {
     this.#signal();
     await this.#awaitExit(killTimeout);
@@ -111,7 +115,7 @@ class HandlerProcess {
     if (this.exitReason || !this.#child.pid) return;
     const { process } = /** @type {any} */ (globalThis);
     if (process.platform === "linux") this.#child.kill("SIGSTOP"); // It must not react to the end of its descendants.
-    killDescendants(process, this.#fs, this.#child.pid);
+    killDescendants(process, this.#fs, this.#child.pid, this.#since);
     try {
       process.kill(-this.#child.pid, "SIGKILL");
     } catch {
@@ -132,6 +136,20 @@ class HandlerProcess {
       const { name, message, code, effect, field, status } = /** @type {MosaikError} */ (e);
       this.#send({ call, error: { name, message, code, effect, field, status } });
     }
+  }
+}
+
+/**
+ * Return the current clock tick and the last assigned pid. On Linux, a process that starts later has a greater pair.
+ * @param {any} fs
+ */
+function startOrder(fs) {
+  const field = (/** @type {string} */ path, /** @type {number} */ i) =>
+    Number(fs.readFileSync(path, "utf8").split(" ")[i]);
+  try {
+    return [Math.round(field("/proc/uptime", 0) * 100), field("/proc/loadavg", 4)];
+  } catch {
+    return [0, 0];
   }
 }
 
