@@ -94,7 +94,7 @@ type Omitted struct {
 	Name   string `json:"name,omitzero"`
 	Reason string `json:"reason"`
 
-	// Failed reports that saving the group failed. Otherwise it was excluded, or had no local member.
+	// Failed reports that saving the group failed. Otherwise it was excluded, was not open, or had no local member.
 	Failed bool `json:"failed,omitzero"`
 }
 

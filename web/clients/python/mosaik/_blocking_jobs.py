@@ -105,7 +105,7 @@ class Job:
         """Report a failed attempt with an exception or a message.
 
         The queue becomes managed, records the error and retries the job according to its policy. A permanent error
-        makes the job a dead letter. docs/upgrading.md describes the fallbacks for earlier releases.
+        makes the job a dead letter. docs/old-releases.md describes the fallbacks for earlier releases.
         """
         run_blocking(self._core.fail(error, permanent))
 
