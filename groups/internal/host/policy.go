@@ -157,7 +157,9 @@ func (l *loop) recordType(before, after *State) {
 	if now == "" || before.Policy.Types.Last() == now {
 		return
 	}
-	l.log.Info("command type activated", "type", now, "after", after.Committed)
+	if before.Policy.Types != "" {
+		l.log.Info("command type activated", "type", now, "after", after.Committed)
+	}
 	if l.store.log == nil || l.cfg.SchemaOf == nil {
 		return
 	}
