@@ -8,7 +8,7 @@ const minZeroCopySize = 66 << 10
 
 // Source produces frames on demand. A [Writer] calls it when it is ready to write.
 type Source interface {
-	// Fill adds up to about targetWriteSize bytes of frames and reports whether the source has more. It must not block.
+	// Fill adds up to about [Writer.Quantum] bytes of frames and reports whether the source has more. It must not block.
 	Fill(b *Batch) (more bool)
 }
 

@@ -30,6 +30,8 @@ type Reader struct {
 	full   bool // a read has filled the buffer, so a larger buffer would save reads
 
 	last, largest int // sizes of the latest and the largest frame so far, including their headers
+
+	fragments *assembler // nil unless AcceptFragments was called
 }
 
 // NewReader returns a reader for frames with bodies of at most maxFrame bytes. It sets no deadlines unless
@@ -50,27 +52,44 @@ func (r *Reader) SetIdleTimeout(s Stream, d time.Duration) {
 // exceeds the size limit, Next returns a *[CloseError] with [CodeFrameTooLarge] before it allocates memory for the
 // frame. After a timeout, Next can be called again without losing data.
 func (r *Reader) Next() ([]byte, error) {
+	for {
+		body, isFragment, err := r.read()
+		if !isFragment {
+			return body, err
+		}
+		body, err = r.fragments.add(body)
+		if body != nil || err != nil {
+			return body, err
+		}
+	}
+}
+
+// read returns the body of the next frame or fragment.
+func (r *Reader) read() (body []byte, isFragment bool, err error) {
 	if err := r.fill(HeaderSize); err != nil {
 		if err == io.EOF && r.w > r.r {
 			err = io.ErrUnexpectedEOF
 		}
-		return nil, err
+		return nil, false, err
 	}
 	size := binary.BigEndian.Uint32(r.buf[r.r:])
+	if r.fragments != nil && size&fragmentFlag != 0 {
+		size, isFragment = size&^fragmentFlag, true
+	}
 	if int64(size) > int64(r.max) {
-		return nil, &CloseError{Code: CodeFrameTooLarge}
+		return nil, false, &CloseError{Code: CodeFrameTooLarge}
 	}
 	n := HeaderSize + int(size)
 	if err := r.fill(n); err != nil {
 		if err == io.EOF {
 			err = io.ErrUnexpectedEOF
 		}
-		return nil, err
+		return nil, false, err
 	}
-	body := r.buf[r.r+HeaderSize : r.r+n : r.r+n]
+	body = r.buf[r.r+HeaderSize : r.r+n : r.r+n]
 	r.r += n
 	r.last, r.largest = n, max(r.largest, n)
-	return body, nil
+	return body, isFragment, nil
 }
 
 // Ready reports whether a complete frame is buffered, in which case Next does not block. A receiver that batches frames
