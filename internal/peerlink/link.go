@@ -36,7 +36,7 @@ type Frames struct {
 }
 
 // Link is a stream of frames to a peer. Its methods are safe for concurrent use. Only the goroutine that reads the link
-// may use In.
+// may use In. A service that uses lanes must make In accept fragments.
 type Link struct {
 	Peer   id.PeerID
 	Stream transport.Stream
@@ -51,10 +51,11 @@ type Link struct {
 
 // New returns a link on a stream. The caller must call [Link.Run], which also closes the link.
 func New(s transport.Stream, f Frames) *Link {
+	split := s.PeerVersions().Max >= transport.VersionFragments
 	l := &Link{
 		Peer:   s.Peer(),
 		Stream: s,
-		Writer: link.NewWriter(s, link.WriterConfig{MaxFrame: f.MaxSent, Buffer: f.Buffer, Coalesce: f.Coalesce}),
+		Writer: link.NewWriter(s, link.WriterConfig{MaxFrame: f.MaxSent, Buffer: f.Buffer, Coalesce: f.Coalesce, Split: split}),
 		In:     link.NewReader(s, f.MaxReceived),
 		Since:  time.Now(),
 		ping:   f.Ping,

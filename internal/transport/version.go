@@ -20,7 +20,7 @@ import (
 type Versions struct{ Min, Max uint8 }
 
 // SupportedVersions is the range of this release.
-var SupportedVersions = Versions{Min: 1, Max: 11}
+var SupportedVersions = Versions{Min: 1, Max: 12}
 
 // VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
@@ -51,6 +51,9 @@ const VersionStagedRestore = 10
 
 // VersionFormat7 is the first version whose collections can have format 7.
 const VersionFormat7 = 11
+
+// VersionFragments is the first version whose links accept split frames; see [link.WriterConfig.Split].
+const VersionFragments = 12
 
 // VersionCheck returns an error if a peer that supports the given versions must be rejected. The peer displays the text
 // of the error. A VersionCheck must accept [SupportedVersions], must not block, and must be safe for concurrent use. Its

@@ -30,7 +30,7 @@ func (t coalescingTransport) SecureOutbound(ctx context.Context, insecure net.Co
 }
 
 func secureCoalesced(insecure net.Conn, secure func(net.Conn) (sec.SecureConn, error)) (sec.SecureConn, error) {
-	raw := &coalescer{Conn: insecure}
+	raw := &coalescer{Conn: insecure, write: limitUnsent(insecure)}
 	c, err := secure(raw)
 	if err != nil {
 		return nil, err
@@ -82,9 +82,10 @@ func (c *coalescedConn) Close() error {
 type coalescer struct {
 	net.Conn
 
-	mu  sync.Mutex // held while writing; guards the following fields
-	buf *[]byte    // pooled buffer of pending bytes; nil unless corked
-	err error      // error of a failed flush; fails all later writes, because the stream has a gap
+	mu    sync.Mutex                // held while writing; guards the following fields
+	write func([]byte) (int, error) // writes to Conn
+	buf   *[]byte                   // pooled buffer of pending bytes; nil unless corked
+	err   error                     // error of a failed flush; fails all later writes, because the stream has a gap
 }
 
 var coalesceBuffers = sync.Pool{New: func() any {
@@ -111,7 +112,7 @@ func (c *coalescer) uncork() error {
 // flush writes the buffer, unless an earlier flush has failed.
 func (c *coalescer) flush() {
 	if len(*c.buf) > 0 && c.err == nil {
-		_, c.err = c.Conn.Write(*c.buf)
+		_, c.err = c.write(*c.buf)
 	}
 	*c.buf = (*c.buf)[:0]
 }
@@ -126,7 +127,7 @@ func (c *coalescer) Write(b []byte) (int, error) {
 	case c.err != nil:
 		return 0, c.err
 	case c.buf == nil || len(b) > coalesceBufferSize:
-		return c.Conn.Write(b)
+		return c.write(b)
 	}
 	*c.buf = append(*c.buf, b...)
 	return len(b), nil

@@ -53,7 +53,7 @@ func newControl(c *conn, raw network.Stream) *control {
 // send writes an unframed prefix followed by one frame.
 func (ctl *control) send(prefix, body []byte) error {
 	b := binary.BigEndian.AppendUint32(prefix, uint32(len(body)))
-	_, err := ctl.raw.Write(append(b, body...))
+	_, err := ctl.conn.write(ctl.raw, append(b, body...))
 	return err
 }
 
@@ -170,7 +170,7 @@ func (ctl *control) writeLoop() {
 			return
 		}
 		ctl.raw.SetWriteDeadline(time.Now().Add(c.host.pingInterval))
-		if n, err := ctl.raw.Write(append([]byte{0, 0, 0, pingSize}, body...)); err != nil {
+		if n, err := c.write(ctl.raw, append([]byte{0, 0, 0, pingSize}, body...)); err != nil {
 			// Skip a frame that is blocked behind a large transfer. readLoop decides whether the peer is alive, and
 			// determines why a connection broke.
 			if n == 0 && isTimeout(err) {

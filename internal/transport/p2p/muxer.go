@@ -75,11 +75,19 @@ func (c muxedConn) As(target any) bool {
 	return c.MuxedConn.As(target)
 }
 
-// activityConn records when data last arrived on a TCP connection. It sits below the multiplexer, because a stream's
+// activityConn records the reads and writes of a TCP connection. It sits below the multiplexer, because a stream's
 // Read can block while it sends a window update, and then does not show that the peer is alive.
 type activityConn struct {
 	net.Conn
 	lastReadAt atomic.Int64 // a monoNow value
+	queue      sendQueue
+}
+
+// Write writes one yamux frame.
+func (c *activityConn) Write(frame []byte) (int, error) {
+	n, err := c.Conn.Write(frame)
+	c.queue.onWritten(frame)
+	return n, err
 }
 
 func (c *activityConn) Read(b []byte) (int, error) {

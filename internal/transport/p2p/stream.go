@@ -39,7 +39,9 @@ type stream struct {
 	headerPending atomic.Bool // this side opened the stream and has not sent the header
 	released      atomic.Bool // Close or Abort has been called
 
-	burst burst // used only if the connection is relayed
+	burst         burst // used only if the connection is relayed
+	turn          turn
+	writeDeadline atomic.Pointer[time.Time]
 }
 
 // open opens a stream on this specific connection.
@@ -129,14 +131,19 @@ func (s *stream) sendHeader(b []byte) (n int, sent bool, err error) {
 		return 0, false, nil
 	}
 	h := append([]byte{byte(len(s.protocol))}, s.protocol...)
-	n, err = s.raw.Write(append(h, b...))
+	n, err = s.writeInTurns(append(h, b...))
 	s.headerPending.Store(false)
 	s.conn.removeUnannounced(s)
 	return max(0, n-len(h)), true, err
 }
 
-func (s *stream) SetReadDeadline(t time.Time) error  { return s.raw.SetReadDeadline(t) }
-func (s *stream) SetWriteDeadline(t time.Time) error { return s.raw.SetWriteDeadline(t) }
+func (s *stream) SetReadDeadline(t time.Time) error { return s.raw.SetReadDeadline(t) }
+
+func (s *stream) SetWriteDeadline(t time.Time) error {
+	s.writeDeadline.Store(&t)
+	s.wakeWriter()
+	return s.raw.SetWriteDeadline(t)
+}
 
 func (s *stream) CloseWrite() error {
 	if _, _, err := s.sendHeader(nil); err != nil {
@@ -149,6 +156,7 @@ func (s *stream) Close() error {
 	if !s.release() {
 		return nil
 	}
+	defer s.wakeWriter()
 	if s.headerPending.Load() {
 		return s.raw.Reset() // The peer has not seen the stream yet.
 	}
@@ -157,6 +165,7 @@ func (s *stream) Close() error {
 
 func (s *stream) Abort(code link.Code) error {
 	s.release()
+	defer s.wakeWriter()
 	return s.raw.ResetWithError(network.StreamErrorCode(code))
 }
 

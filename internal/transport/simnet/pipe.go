@@ -23,9 +23,11 @@ type Link struct {
 
 const (
 	firstRetransmit = 200 * time.Millisecond
-	maxRetransmits  = 8        // per packet
-	controlSize     = 64       // size of a control message, in bytes
-	maxSegment      = 64 << 10 // maximum size of a data message, in bytes
+	maxRetransmits  = 8                     // per packet
+	controlSize     = 64                    // size of a control message, in bytes
+	maxSegment      = 64 << 10              // maximum size of a data message, in bytes
+	minSegment      = 1400                  // size of a full data message on the slowest links, in bytes
+	segmentTime     = 20 * time.Millisecond // time for which a full data message occupies the link
 )
 
 // direction is an ordered pair of peers.
@@ -52,6 +54,14 @@ func (f *Fabric) linkOf(d direction) *linkState {
 		f.links[d] = s
 	}
 	return s
+}
+
+// segmentSize returns the size of a full data message, in bytes.
+func (s *linkState) segmentSize() int {
+	if s.link.Bandwidth == 0 {
+		return maxSegment
+	}
+	return min(max(s.link.Bandwidth/int(time.Second/segmentTime), minSegment), maxSegment)
 }
 
 // arrival returns a randomized arrival time for a packet that is sent now.

@@ -38,6 +38,7 @@ type stream struct {
 	writeDeadline time.Time
 	window        int // bytes that may be written
 	writeClosed   bool
+	nextTurn      time.Time // when the stream may queue its next segment
 }
 
 func newStream(e *endpoint, number uint64, protocol string) *stream {
@@ -94,7 +95,8 @@ func (s *stream) Read(p []byte) (int, error) {
 	}
 }
 
-// Write blocks until all of p fits into the window, which grows as the peer reads.
+// Write blocks until all of p fits into the window, which grows as the peer reads. If the bandwidth is limited, streams
+// take turns, as on a real connection.
 func (s *stream) Write(p []byte) (int, error) {
 	f := s.endpoint.f
 	f.mu.Lock()
@@ -113,17 +115,23 @@ func (s *stream) Write(p []byte) (int, error) {
 			return written, os.ErrDeadlineExceeded
 		}
 		s.announce()
-		for s.window > 0 && written < len(p) {
-			n := min(len(p)-written, s.window, maxSegment)
+		l := f.linkOf(s.endpoint.out.dir)
+		for s.window > 0 && written < len(p) && !time.Now().Before(s.nextTurn) {
+			n := min(len(p)-written, s.window, l.segmentSize())
 			data := append([]byte(nil), p[written:written+n]...)
 			s.window -= n
 			written += n
 			s.sendToRemote(n, func(t *stream) { t.receive(data) })
+			s.nextTurn = l.busyUntil.Add(-segmentTime)
 		}
 		if written == len(p) {
 			return written, nil
 		}
-		f.wait(&s.writable, s.writeDeadline)
+		until := s.writeDeadline
+		if s.window > 0 && (until.IsZero() || s.nextTurn.Before(until)) {
+			until = s.nextTurn
+		}
+		f.wait(&s.writable, until)
 	}
 }
 

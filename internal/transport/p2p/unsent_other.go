@@ -1,0 +1,8 @@
+//go:build !linux
+
+package p2p
+
+import "net"
+
+// limitUnsent returns c.Write. The unsent data in a socket's buffer is limited only on Linux.
+func limitUnsent(c net.Conn) (write func([]byte) (int, error)) { return c.Write }
