@@ -36,6 +36,7 @@ func (m *Mesh) sendHelloLocked(l *localGroup, x *mux) *Bond {
 		since: time.Now(),
 	}
 	x.setLocked(l.Group, b)
+	b.lane().Discard() // the frames of an earlier bond must not follow the hello
 	x.Control((&helloFrame{group: l.Group, channel: b.in, nonce: b.nonce}).append)
 	return b
 }

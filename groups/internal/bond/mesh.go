@@ -35,7 +35,7 @@ type Env struct {
 const (
 	reconcileInterval = 250 * time.Millisecond
 	handshakeTimeout  = 5 * time.Second
-	sendBuffer        = 24 << 20 // bytes queued for a slow peer before messages are dropped
+	sendBuffer        = 24 << 20 // bytes of one group that are queued for a slow peer before messages are dropped
 )
 
 // Mesh manages all bonds of a node. It is safe for concurrent use.
@@ -161,7 +161,7 @@ func (m *Mesh) remove(group id.ID, code link.Code) {
 		if b := x.bonds[group]; b != nil {
 			b.isUp.Store(false)
 			x.setLocked(group, nil)
-			x.Control((&closeFrame{group: group, code: code}).append)
+			b.lane().Control((&closeFrame{group: group, code: code}).append)
 		}
 	}
 }
@@ -409,6 +409,7 @@ func (m *Mesh) bondLocked(l *localGroup, peer id.PeerID) *Bond {
 func (m *Mesh) downLocked(b *Bond, closed bool, reason string) {
 	m.unsettled[b.group] = struct{}{}
 	b.mux.setLocked(b.group.Group, nil)
+	b.lane().Discard()
 	if b.isUp.CompareAndSwap(true, false) {
 		b.reason = reason
 		b.group.Sink.Down(b, closed)

@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
+	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
@@ -16,6 +17,8 @@ import (
 type mux struct {
 	*peerlink.Link
 	mesh *Mesh
+	// reorders reports whether the release of the peer expects urgent messages to overtake others.
+	reorders bool
 
 	// channels maps incoming channel numbers to bonds, with nil for closed channels. The slice is copied when it grows.
 	channels atomic.Pointer[[]atomic.Pointer[Bond]]
@@ -46,11 +49,13 @@ func (m *Mesh) open(l *peerlink.Link) *mux {
 	x := &mux{
 		Link:       l,
 		mesh:       m,
+		reorders:   l.Stream.PeerVersions().Max >= transport.VersionFragments,
 		bonds:      make(map[id.ID]*Bond),
 		numbers:    make(map[id.ID]uint32),
 		waiting:    make(map[id.ID]helloFrame),
 		handshakes: make(map[*Bond]struct{}),
 	}
+	x.In.AcceptFragments(x.onFragment)
 	x.channels.Store(new([]atomic.Pointer[Bond]))
 	x.Control(prefaceFrame{}.append)
 	x.Control(levelFrame{}.append) // before all proofs, so that the level is known when a bond comes up
@@ -160,6 +165,7 @@ func (x *mux) Serve() error {
 		}
 		b := x.bondAt(channel)
 		if b == nil || !b.isUp.Load() {
+			flush()
 			continue // sent before the peer saw our close
 		}
 		m, err := wire.Decode(raw)
@@ -228,14 +234,10 @@ func (x *mux) handle(k frameKind, body []byte) error {
 	return nil
 }
 
-// sendData queues a message and returns the size of its frame.
-func (x *mux) sendData(channel uint32, m wire.Message) (int, bool) {
-	size := 0
-	ok := x.TryAppend(func(dst []byte) []byte {
-		before := len(dst)
-		dst = wire.Append(appendDataHeader(dst, channel), m)
-		size = len(dst) - before
-		return dst
-	})
-	return size, ok
+// onFragment records the progress of a large message.
+func (x *mux) onFragment(prefix []byte) {
+	channel, _, err := decodeData(prefix[1:])
+	if b := x.bondAt(channel); err == nil && b != nil && frameKind(prefix[0]) == kindData {
+		b.fragmentAt.Store(int64(time.Since(x.Since)))
+	}
 }

@@ -294,10 +294,10 @@ func (e *election) tickSilence() {
 		return
 	}
 	e.contact.tick()
-	if e.cfg.RTT == nil || e.lead == 0 || e.silence() <= minSilence || !e.isVoter() {
+	if e.cfg.FixedElectionTimeout || e.lead == 0 || e.silence() <= minSilence || !e.isVoter() {
 		return
 	}
-	rtt := e.cfg.RTT(e.leaderPeer())
+	rtt := e.rtt(e.leaderPeer())
 	wait := max(minSilence, 2*e.leaderHeartbeat()) + 2*time.Duration(e.contact.lateness)*e.cfg.Tick + silenceRoundTrips*rtt
 	if rtt == 0 || e.silence() <= min(wait, e.leaderTimeout()) {
 		return

@@ -85,6 +85,19 @@ func (e *env) bondedWith(peerID id.PeerID) bool {
 	return p != nil && p.up
 }
 
+// rtt returns the round-trip time to a peer, or zero if it is unknown.
+func (e *env) rtt(peerID id.PeerID) time.Duration {
+	if e.cfg.RTT == nil {
+		return 0
+	}
+	return e.cfg.RTT(peerID)
+}
+
+// transferring calls Config.Transferring.
+func (e *env) transferring(peerID id.PeerID) bool {
+	return e.cfg.Transferring != nil && e.cfg.Transferring(peerID)
+}
+
 // bonded returns the peers that are up, sorted by ID.
 func (e *env) bonded() []id.PeerID {
 	return e.bondedIf(func(*peer) bool { return true })

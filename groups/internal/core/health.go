@@ -173,6 +173,11 @@ func (hm *healthMonitor) responsive(m uint64) bool {
 	return p != nil && p.up && hm.now-p.lastSeen < 2*hm.cfg.Heartbeat
 }
 
+// receiving reports whether a member lags because entries are still in transit.
+func (hm *healthMonitor) receiving(m uint64) bool {
+	return hm.responsive(m) && hm.transferring(hm.table.Get(m).Peer)
+}
+
 // tickLogs monitors the logs of the other members, and transfers leadership if the local disk is stalled.
 func (hm *healthMonitor) tickLogs() {
 	last, err := hm.log.LastIndex()
@@ -190,7 +195,7 @@ func (hm *healthMonitor) tickLogs() {
 		case p.Match >= last, p.IsLearner && p.State == tracker.StateSnapshot:
 			x = progress{}
 			delete(hm.lagging, m)
-		case !behind || p.Match > x.match:
+		case !behind || p.Match > x.match || hm.receiving(m):
 			x.match = p.Match
 			x.restart(hm.now)
 			hm.lagging[m] = x

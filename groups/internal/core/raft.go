@@ -191,6 +191,7 @@ func (r *Replica) sendRaft(m *raftpb.Message) {
 	if m.GetType() == raftpb.MsgTimeoutNow {
 		r.leases.held.transferring = !r.cfg.Bugs.KeepLease
 	}
+	r.trimProbe(m)
 	if !r.coalesce(to, m) {
 		r.send(to, r.withTime(m))
 	}

@@ -1,7 +1,9 @@
 package core
 
 import (
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
@@ -33,6 +35,26 @@ func (a *appendAck) repeats(m *raftpb.Message, history wire.HistoryID, commit ui
 	}
 	*a = appendAck{history, m.GetTerm(), m.GetIndex(), commit}
 	return last.history == a.history && last.term == a.term && last.index == a.index && last.commit < commit
+}
+
+// maxProbeBytes limits the entries in an append to a member whose log the leader does not know.
+const maxProbeBytes = 4 << 10
+
+// trimProbe removes the entries from a large probe. Raft repeats a probe after each heartbeat until it has a response,
+// so a slow link would carry them many times. Raft sends them once the member has accepted the empty probe.
+func (ms *membership) trimProbe(m *raftpb.Message) {
+	size := 0
+	for _, e := range m.Entries {
+		size += len(e.Data)
+	}
+	if size <= maxProbeBytes {
+		return
+	}
+	ms.rn.WithProgress(func(member uint64, _ raft.ProgressType, p tracker.Progress) {
+		if member == m.GetTo() && p.State == tracker.StateProbe {
+			m.Entries = nil
+		}
+	})
 }
 
 // coalesce replaces the last queued message to a peer with m if m supersedes it, and reports whether it did. Under

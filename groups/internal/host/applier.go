@@ -216,7 +216,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 					a.mailbox.window.release(c.Host.(*Call))
 				}
 			}
-			a.mailbox.window.lastCommit = a.svc.now()
+			a.mailbox.window.lastProgress = a.svc.now()
 			a.admitQueuedLocked()
 		}
 		a.mu.Unlock()

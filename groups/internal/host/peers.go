@@ -95,6 +95,18 @@ func (l *loop) processExited(key incarnationID) {
 	}
 }
 
+// Transferring reports whether calls may be waiting for a slow link to a voter, on which the group's data advances. It is
+// safe for concurrent use.
+func (g *Group) Transferring() bool {
+	s := g.State()
+	for _, m := range s.Members {
+		if m.Voter && slices.ContainsFunc(s.Bonds, func(b BondInfo) bool { return b.Peer == m.Peer && b.bond.Transferring() }) {
+			return true
+		}
+	}
+	return false
+}
+
 // The mesh reports events to a Group through the following methods.
 var _ bond.Sink = (*Group)(nil)
 

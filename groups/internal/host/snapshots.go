@@ -236,7 +236,10 @@ func (l *loop) setStuck(s *transfer.Stuck) {
 func (g *Group) expireQueuedLocked(now time.Duration) (expired []*Call, failure core.Failure, cause error) {
 	before := now - g.cfg.Engine.Patience
 	if !g.mailbox.window.blocked {
-		if g.mailbox.window.lastCommit > before {
+		if len(g.mailbox.window.queue) > 0 && g.Transferring() {
+			g.mailbox.window.lastProgress = now
+		}
+		if g.mailbox.window.lastProgress > before {
 			return nil, 0, nil
 		}
 		return g.mailbox.window.expire(before, nil), core.FailedOverloaded, nil

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups/internal/bond"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/member"
@@ -49,6 +50,8 @@ type BondInfo struct {
 	Type  string // command type of the peer's program
 
 	Version uint8 // latest protocol version that the peer supports
+
+	bond *bond.Bond
 }
 
 // stateHolder publishes the current State and wakes the goroutines that are waiting for a change.
@@ -213,7 +216,7 @@ func (l *loop) publish(status *core.Status) {
 func (l *loop) bondsChanged() {
 	infos := make([]BondInfo, 0, len(l.bonds))
 	for peer, b := range l.bonds {
-		infos = append(infos, BondInfo{Peer: peer, Since: b.Since(), Type: b.Commands().Type, Version: b.PeerVersion()})
+		infos = append(infos, BondInfo{Peer: peer, Since: b.Since(), Type: b.Commands().Type, Version: b.PeerVersion(), bond: b})
 	}
 	sortBonds(infos)
 	l.state.update(func(s *State) {

@@ -8,7 +8,7 @@ import (
 
 // window limits this member's calls in flight by count and by size, so that the limits of the engine's session are
 // never exceeded. Further calls wait in a FIFO queue. A call that has waited for Config.Patience fails as overloaded,
-// unless earlier calls were committed during that time. Group.mu guards the window.
+// unless earlier calls were committed or in transit during that time. Group.mu guards the window.
 type window struct {
 	maxCalls int
 	maxBytes int
@@ -20,8 +20,8 @@ type window struct {
 	first   int     // index of the first waiting call in queue
 	blocked bool    // no calls are admitted, because the member is stuck
 
-	detached   core.Load     // released calls that the engine's session still holds
-	lastCommit time.Duration // time at which calls were last committed
+	detached     core.Load     // released calls that the engine's session still holds
+	lastProgress time.Duration // time at which calls were last committed or in transit
 }
 
 // admit adds the call to the window. If the window is full, it queues the call and returns false.
