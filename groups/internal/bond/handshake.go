@@ -197,11 +197,12 @@ func (m *Mesh) recordRejectionLocked(l *localGroup, peer id.PeerID, r Rejection)
 // expireHandshakesLocked rejects the handshakes that have timed out. While other handshakes on the link succeed, the peer
 // is only busy with them, and a repetition would add to its load.
 func (m *Mesh) expireHandshakesLocked(x *mux, now time.Time) {
-	if now.Sub(x.establishedAt) <= handshakeTimeout {
+	if len(x.handshakes) == 0 || now.Sub(x.establishedAt) <= handshakeTimeout {
 		return
 	}
+	rtt, _ := m.env.Host.RTT(x.Peer)
 	for b := range x.handshakes {
-		if now.Sub(b.since) > handshakeTimeout {
+		if now.Sub(b.since) > handshakeTimeout+2*rtt {
 			m.rejectLocked(b.group, x, link.CodeGroupTimeout, "the handshake timed out")
 		}
 	}

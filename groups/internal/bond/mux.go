@@ -55,7 +55,6 @@ func (m *Mesh) open(l *peerlink.Link) *mux {
 		waiting:    make(map[id.ID]helloFrame),
 		handshakes: make(map[*Bond]struct{}),
 	}
-	x.In.AcceptFragments(x.onFragment)
 	x.channels.Store(new([]atomic.Pointer[Bond]))
 	x.Control(prefaceFrame{}.append)
 	x.Control(levelFrame{}.append) // before all proofs, so that the level is known when a bond comes up
@@ -133,6 +132,7 @@ func (x *mux) Serve() error {
 	if err := decodePreface(body[1:]); err != nil {
 		return err
 	}
+	x.In.AcceptFragments(x.onFragment)
 	var batch []wire.Message
 	var to *Bond
 	var bytes int

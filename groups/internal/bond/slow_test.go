@@ -1,0 +1,37 @@
+package bond
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/transport/simnet"
+)
+
+// A message that takes 16 s delays neither another group nor the urgent messages of its own group.
+func TestLargeMessageOnSlowLink(t *testing.T) {
+	inWorld(t, simnet.Options{Link: simnet.Link{Delay: 50 * time.Millisecond, Bandwidth: 125_000}}, func(t *testing.T, w *world) {
+		a, b := w.node(), w.node()
+		bulkA, bulkB := a.join(id.Of("bulk"), nil), b.join(id.Of("bulk"), nil)
+		smallA, smallB := a.join(id.Of("small"), nil), b.join(id.Of("small"), nil)
+		w.within(5*time.Second, "the bonds", func() bool { return bonded(bulkA, bulkB)() && bonded(smallA, smallB)() })
+
+		large := strings.Repeat("x", 2_000_000)
+		bulkA.bond(b).Send(textMessage(large))
+		time.Sleep(5 * time.Second)
+		smallA.bond(b).Send(textMessage("small"))
+		bulkA.bond(b).Send(&wire.Hello{})
+		w.within(300*time.Millisecond, "the small messages", func() bool { return len(smallB.messages()) == 1 && len(bulkB.messages()) == 1 })
+		if !bulkA.bond(b).Transferring() || !bulkB.bond(a).Transferring() || smallA.bond(b).Transferring() {
+			t.Error("both sides of the large message, and no other bond, must report a transfer")
+		}
+
+		a.mesh.Remove(id.Of("bulk")) // the close must not overtake the message
+		w.within(15*time.Second, "the close", func() bool { return bulkB.bond(a) == nil })
+		if got := bulkB.messages(); len(got) != 2 || got[1] != large {
+			t.Errorf("got %d messages, want the hello and the large message", len(got))
+		}
+	})
+}
