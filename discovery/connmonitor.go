@@ -19,6 +19,8 @@ const (
 	redialAfterTimeout = 500 * time.Millisecond
 	// redialAfterReset bounds the redial after a connection closed abruptly, which is weaker evidence of a crash.
 	redialAfterReset = 3 * time.Second
+	// redialRoundTrips is added to both. It covers the handshakes of TCP, TLS and the hello.
+	redialRoundTrips = 6
 	// maxRedials limits concurrent redials. Further redials wait.
 	maxRedials = 64
 
@@ -202,6 +204,10 @@ func (c *connMonitor) redial(p PeerID, a *redial, timeout time.Duration) {
 		defer func() { <-c.slots }()
 	case <-a.ctx.Done():
 		return
+	}
+	if info, ok := c.d.Catalog().Get(p); ok {
+		rtt, _ := info.RTT()
+		timeout += redialRoundTrips * rtt
 	}
 	ctx, cancel := context.WithTimeout(a.ctx, timeout)
 	defer cancel()

@@ -112,7 +112,7 @@ func (d *Discovery) notify(ctx context.Context, p PeerID, updates wire.Updates) 
 		return
 	}
 	defer d.streams.untrack(s)
-	x := d.newExchange(s)
+	x := d.newExchange(s, s)
 	if deadline, ok := ctx.Deadline(); ok {
 		s.SetReadDeadline(deadline)
 	}

@@ -44,13 +44,14 @@ const firstFrameTimeout = 5 * time.Second
 // batchBytes is the size at which a batch of updates is flushed as a frame.
 const batchBytes = 48 << 10
 
-func (d *Discovery) newExchange(s transport.Stream) *exchange {
+// newExchange returns an exchange on s that reads and writes through rw.
+func (d *Discovery) newExchange(s transport.Stream, rw link.Stream) *exchange {
 	return &exchange{
 		d:          d,
 		stream:     s,
 		peer:       s.Peer(),
-		r:          link.NewReader(s, wire.MaxSyncFrame),
-		w:          link.NewWriter(s, link.WriterConfig{MaxFrame: wire.MaxSyncFrame}),
+		r:          link.NewReader(rw, wire.MaxSyncFrame),
+		w:          link.NewWriter(rw, link.WriterConfig{MaxFrame: wire.MaxSyncFrame}),
 		readBudget: maxSyncReadBytes,
 		sendBudget: maxSyncSendBytes,
 		forward:    forwardBudget{left: maxForwarded},
@@ -77,8 +78,6 @@ func (x *exchange) write(ctx context.Context, f wire.Frame) error { return x.w.A
 
 // initiate runs the initiator's side of the exchange.
 func (x *exchange) initiate(ctx context.Context) error {
-	deadline, _ := ctx.Deadline()
-	x.stream.SetReadDeadline(deadline)
 	items := x.d.store.items()
 	purgeAfter := x.d.cfg.PurgeAfter.Milliseconds()
 	open := &wire.Open{Step: max(1, purgeAfter/3)} // the resolution at which heartbeat times are compared
@@ -151,8 +150,7 @@ func (x *exchange) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	deadline, _ := ctx.Deadline()
-	x.stream.SetReadDeadline(deadline)
+	x.stream.SetReadDeadline(time.Time{})
 	switch f := f.(type) {
 	case *wire.Open:
 		return x.respond(ctx, f)

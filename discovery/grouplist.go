@@ -1,7 +1,6 @@
 package discovery
 
 import (
-	"context"
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
@@ -73,8 +72,7 @@ func (d *Discovery) serveGroups(s transport.Stream) {
 	}
 	defer d.streams.untrack(s)
 	list := wire.GroupList(d.Me().entry().Groups)
-	s.SetWriteDeadline(time.Now().Add(groupListTimeout))
-	if _, err := s.Write(wirefmt.Append(nil, &list)); err != nil {
+	if _, err := link.WriteAll(s, wirefmt.Append(nil, &list), groupListTimeout); err != nil {
 		s.Abort(link.CodeOf(err))
 		return
 	}
@@ -127,10 +125,8 @@ func (s *store) outdatedGroupLists() (due []PeerEntry) {
 
 // fetchGroupList fetches and publishes the list of the peer with an entry. It returns false if that fails.
 func (d *Discovery) fetchGroupList(e PeerEntry) bool {
-	ctx, cancel := context.WithTimeout(d.loopCtx, groupListTimeout)
-	defer cancel()
 	var list wire.GroupList
-	body, err := transport.Request(ctx, d.host, e.ID(), protocolGroups, nil, wire.MaxGroupListBytes)
+	body, err := transport.Request(d.loopCtx, d.host, e.ID(), protocolGroups, nil, wire.MaxGroupListBytes)
 	if err == nil {
 		err = wirefmt.Decode(body, &list)
 	}

@@ -18,7 +18,7 @@ const protocolSync = "discovery/sync/4"
 
 // Limits of catalog syncs.
 const (
-	syncTimeout = 30 * time.Second
+	syncTimeout = 30 * time.Second // without progress
 	// maxSyncReadBytes limits what one side reads in an exchange. Exceeding it is a protocol violation.
 	maxSyncReadBytes = 16 << 20
 	// maxSyncSendBytes limits the updates that one side sends in an exchange. The rest goes into the next exchange.
@@ -232,8 +232,8 @@ func (sy *syncer) setLast(status SyncStatus) {
 }
 
 func (sy *syncer) exchangeWith(ctx context.Context, p PeerID) (*exchange, error) {
-	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
-	defer cancel()
+	ctx, watchdog := link.WithWatchdog(ctx, syncTimeout)
+	defer watchdog.Stop()
 	s, err := sy.d.host.Open(ctx, p, protocolSync)
 	if err != nil {
 		return nil, err
@@ -245,9 +245,20 @@ func (sy *syncer) exchangeWith(ctx context.Context, p PeerID) (*exchange, error)
 		return nil, ErrClosed
 	}
 	defer sy.d.streams.untrack(s)
-	defer context.AfterFunc(ctx, func() { s.Abort(link.CodeCancelled) })()
-	x := sy.d.newExchange(s)
+	defer abortWhenDone(ctx, s)()
+	x := sy.d.newExchange(s, watchdog.Watch(s))
 	return x, sy.closeExchange(ctx, x, x.initiate(ctx))
+}
+
+// abortWhenDone aborts a stream when ctx is done, unless stop is called first.
+func abortWhenDone(ctx context.Context, s link.Stream) (stop func() bool) {
+	return context.AfterFunc(ctx, func() {
+		if context.Cause(ctx) == context.DeadlineExceeded {
+			s.Abort(link.CodeTimeout)
+		} else {
+			s.Abort(link.CodeCancelled)
+		}
+	})
 }
 
 // closeExchange closes the stream of an exchange. A completed exchange succeeds even if closing fails, because the peer
@@ -285,8 +296,9 @@ func (sy *syncer) serve(s transport.Stream) {
 		return
 	}
 	defer done()
-	ctx, cancel := context.WithTimeout(sy.d.loopCtx, syncTimeout)
-	defer cancel()
-	x := sy.d.newExchange(s)
+	ctx, watchdog := link.WithWatchdog(sy.d.loopCtx, syncTimeout)
+	defer watchdog.Stop()
+	defer abortWhenDone(ctx, s)()
+	x := sy.d.newExchange(s, watchdog.Watch(s))
 	sy.closeExchange(ctx, x, x.serve(ctx))
 }

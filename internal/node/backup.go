@@ -105,7 +105,7 @@ func (n *Node) verifyProof(proof string) bool {
 	return false
 }
 
-// responseWriter writes a response header followed by the body. A write fails if the peer does not read it within
+// responseWriter writes a response header followed by the body. A write fails if it makes no progress for
 // stallTimeout.
 type responseWriter struct {
 	s           transport.Stream
@@ -118,8 +118,7 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 			return 0, err
 		}
 	}
-	w.s.SetWriteDeadline(time.Now().Add(stallTimeout))
-	return w.s.Write(p)
+	return link.WriteAll(w.s, p, stallTimeout)
 }
 
 func (w *responseWriter) writeHeader(v responseHeader) error {

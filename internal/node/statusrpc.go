@@ -35,8 +35,7 @@ func (n *Node) serveStatus(s transport.Stream) {
 	defer n.statusLimiter.release(s.Peer())
 	body, err := encodeStatus(n.describe(false), maxStatusSize)
 	if err == nil {
-		s.SetWriteDeadline(time.Now().Add(ioTimeout))
-		_, err = s.Write(body)
+		_, err = link.WriteAll(s, body, ioTimeout)
 	}
 	if err != nil {
 		n.Logger.Debug("failed to send the status", "peer", s.Peer(), "err", err)

@@ -17,10 +17,10 @@ const (
 )
 
 // Request sends a request to a peer on a new stream and returns the response, which may have at most limit bytes. It
-// times out after 10 seconds.
+// times out after 10 seconds without progress.
 func Request(ctx context.Context, h Host, peer id.PeerID, protocol string, request []byte, limit int) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
+	ctx, watchdog := link.WithWatchdog(ctx, requestTimeout)
+	defer watchdog.Stop()
 	s, err := h.Open(ctx, peer, protocol)
 	if err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func Request(ctx context.Context, h Host, peer id.PeerID, protocol string, reque
 	if err := s.CloseWrite(); err != nil {
 		return nil, err
 	}
-	response, err := io.ReadAll(io.LimitReader(s, int64(limit)+1))
+	response, err := io.ReadAll(io.LimitReader(watchdog.Watch(s), int64(limit)+1))
 	switch {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
@@ -49,19 +49,15 @@ func Request(ctx context.Context, h Host, peer id.PeerID, protocol string, reque
 
 // Respond serves a [Request] whose body is an id. It writes the result of handle as the response.
 func Respond(s Stream, handle func(id.ID) []byte) {
-	deadline := time.Now().Add(respondTimeout)
-	s.SetReadDeadline(deadline)
-	s.SetWriteDeadline(deadline)
+	s.SetReadDeadline(time.Now().Add(respondTimeout))
 	var key id.ID
 	if _, err := io.ReadFull(s, key[:]); err != nil {
 		s.Abort(link.CodeProtocolViolation)
 		return
 	}
-	if body := handle(key); len(body) > 0 {
-		if _, err := s.Write(body); err != nil {
-			s.Abort(link.CodeOf(err))
-			return
-		}
+	if _, err := link.WriteAll(s, handle(key), respondTimeout); err != nil {
+		s.Abort(link.CodeOf(err))
+		return
 	}
 	s.Close()
 }

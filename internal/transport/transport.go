@@ -139,9 +139,9 @@ type Host interface {
 	// must not call cancel.
 	Watch(fn func(Event)) (cancel func())
 
-	// Close announces the shutdown on all connections and gives peers up to 600 ms to read data in flight. It then
-	// closes the connections, which fails the streams of all handlers, and waits for the handlers. It is idempotent,
-	// and every call returns after the host has shut down.
+	// Close announces the shutdown on all connections and gives peers up to 600 ms and a round trip to read data in
+	// flight. It then closes the connections, which fails the streams of all handlers, and waits for the handlers. It is
+	// idempotent, and every call returns after the host has shut down.
 	Close() error
 
 	// Kill closes all sockets without notifying peers, as if the process had crashed. It is meant for tests.

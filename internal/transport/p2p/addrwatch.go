@@ -111,7 +111,7 @@ func (h *host) closeSilentConns() {
 	var silent []*conn
 	for _, st := range h.peers {
 		for _, c := range st.usable {
-			if c.lastActivity() < since {
+			if c.lastActivity()+c.rtt.Load() < since {
 				silent = append(silent, c)
 			}
 		}
@@ -131,7 +131,7 @@ func (h *host) staleConns(p id.PeerID) (out []*conn) {
 	}
 	late := monoNow() - int64(h.pingInterval+heartbeatGrace)
 	for _, c := range st.usable {
-		if c.lastActivity() < late {
+		if c.lastActivity()+c.rtt.Load() < late {
 			out = append(out, c)
 		}
 	}

@@ -54,7 +54,7 @@ func (c *conn) teardown() {
 	if reason.Code == link.CodeShutdown {
 		timeout = shutdownWait
 	}
-	chans.WaitFor(timeout+closeWait, done)
+	chans.WaitFor(timeout+c.roundTrip()+closeWait, done)
 }
 
 // closeSocket closes the libp2p connection with a code, for a peer that did not receive the close frame. Over TCP,
@@ -106,11 +106,11 @@ func (c *conn) drain(reason *link.CloseError) {
 }
 
 // waitControlDone waits until the reader of the control stream exits, which means that the peer has closed the
-// connection.
+// connection. It gives up after wait plus one round trip.
 func (c *conn) waitControlDone(wait time.Duration) {
 	select {
 	case <-c.controlDone:
-	case <-time.After(wait):
+	case <-time.After(wait + c.roundTrip()):
 	case <-c.host.ctx.Done():
 	}
 }

@@ -35,6 +35,7 @@ type conn struct {
 	streams         atomic.Int32 // open streams, excluding the control stream
 	earlyStreams    atomic.Int32 // inbound streams that are waiting for the hello
 	lastFrameAt     atomic.Int64 // when the last control frame arrived
+	rtt             atomic.Int64 // the latest round-trip time in nanoseconds; zero before the first pong
 	lastUsedAt      atomic.Int64 // when a stream was last opened or closed
 	sentIncarnation atomic.Int64 // the incarnation in this side's hello
 	helloSentAt     atomic.Int64 // when this side's hello was sent
@@ -360,6 +361,9 @@ func (c *conn) lastActivity() int64 {
 	}
 	return c.lastFrameAt.Load()
 }
+
+// roundTrip returns the latest round-trip time, or zero if it is unknown.
+func (c *conn) roundTrip() time.Duration { return time.Duration(c.rtt.Load()) }
 
 // addStream and removeStream count the open streams.
 func (c *conn) addStream() {

@@ -25,6 +25,13 @@ const (
 	// maxControlRate limits the frames that a peer may send per second. One ping and one pong every two seconds are
 	// normal.
 	maxControlRate = 500
+
+	// timedPings is the number of recent pings whose pongs measure the round-trip time.
+	timedPings = 2
+
+	// retransmitRoundTrips is the number of round trips for which a connection is silent if a packet and its first
+	// retransmission are lost.
+	retransmitRoundTrips = 3
 )
 
 // control is one side of a control stream. A single goroutine uses it during the hello. Afterward, readLoop and
@@ -36,9 +43,11 @@ type control struct {
 
 	pongs chan uint64 // sequence numbers of pings to respond to; dropped when full
 
-	mu         sync.Mutex // guards the following fields
-	pingSeq    uint64     // sequence number of the latest ping
-	pingSentAt time.Time  // when the latest ping was sent; zero after a pong
+	mu      sync.Mutex // guards the following fields
+	pingSeq uint64     // sequence number of the latest ping
+	// pingSentAt holds the times of the latest pings by sequence number, with zero after a pong. The round trip of a busy
+	// link can exceed the interval between pings.
+	pingSentAt [timedPings]time.Time
 }
 
 func newControl(c *conn, raw network.Stream) *control {
@@ -101,8 +110,9 @@ func (ctl *control) readLoop() {
 func (ctl *control) nextFrame() ([]byte, error) {
 	c := ctl.conn
 	extended := false
+	timeout := int64(max(c.host.heartbeatTimeout, c.host.pingInterval+(1+retransmitRoundTrips)*c.roundTrip()))
 	for {
-		dead := c.lastActivity() + int64(c.host.heartbeatTimeout)
+		dead := c.lastActivity() + timeout
 		if extended {
 			dead = monoNow() + int64(c.host.pingInterval+lateWakeThreshold)
 		}
@@ -111,7 +121,7 @@ func (ctl *control) nextFrame() ([]byte, error) {
 		if err == nil || !isTimeout(err) {
 			return b, err
 		}
-		if c.lastActivity()+int64(c.host.heartbeatTimeout) > monoNow() {
+		if c.lastActivity()+timeout > monoNow() {
 			extended = false
 			continue
 		}
@@ -123,17 +133,20 @@ func (ctl *control) nextFrame() ([]byte, error) {
 	}
 }
 
-// handlePong measures the round-trip time of the latest ping. The peer supplies only the sequence number; both
+// handlePong measures the round-trip time of a recent ping. The peer supplies only the sequence number; both
 // timestamps are local.
 func (ctl *control) handlePong(ping uint64) {
 	ctl.mu.Lock()
-	sent, latest := ctl.pingSentAt, ctl.pingSeq
-	ctl.pingSentAt = time.Time{}
+	var sent time.Time
+	if ctl.pingSeq-ping < timedPings {
+		sent, ctl.pingSentAt[ping%timedPings] = ctl.pingSentAt[ping%timedPings], time.Time{}
+	}
 	ctl.mu.Unlock()
-	if ping != latest || sent.IsZero() {
+	if sent.IsZero() {
 		return
 	}
 	rtt := time.Since(sent)
+	ctl.conn.rtt.Store(int64(rtt))
 	h := ctl.conn.host
 	h.metrics.rtt.Observe(rtt.Seconds())
 	h.mu.Lock()
@@ -158,7 +171,7 @@ func (ctl *control) writeLoop() {
 			due.Reset(c.host.pingInterval)
 			ctl.mu.Lock()
 			ctl.pingSeq++
-			ctl.pingSentAt = time.Now()
+			ctl.pingSentAt[ctl.pingSeq%timedPings] = time.Now()
 			binary.BigEndian.PutUint64(body[1:], ctl.pingSeq)
 			ctl.mu.Unlock()
 			body[0] = framePing

@@ -14,7 +14,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
 	ma "github.com/multiformats/go-multiaddr"
-	manet "github.com/multiformats/go-multiaddr/net"
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/backoff"
@@ -147,18 +146,14 @@ func (h *host) Identify(ctx context.Context, site transport.Site) (id.PeerID, er
 		return id.PeerID{}, transport.ErrClosed
 	}
 	var addrs []ma.Multiaddr
-	wait := dialTimeoutLocal
 	for _, addr := range site {
 		a, err := parseDialAddr(addr)
 		if err != nil {
 			return id.PeerID{}, fmt.Errorf("p2p: identify %s: %w", addr, err)
 		}
-		if manet.IsPublicAddr(a) {
-			wait = dialTimeout
-		}
 		addrs = append(addrs, a)
 	}
-	ctx, cancel := context.WithTimeout(ctx, wait)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
 	type result struct {

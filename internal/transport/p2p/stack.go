@@ -88,7 +88,7 @@ func newStack(cfg transport.Config, gater connmgr.ConnectionGater) (*stack, erro
 		swarm.WithConnectionGater(gater),
 		swarm.WithDialRanker(rankDials),
 		swarm.WithDialTimeout(dialTimeout),
-		swarm.WithDialTimeoutLocal(dialTimeoutLocal),
+		swarm.WithDialTimeoutLocal(dialTimeout), // The transports apply dialTimeoutLocal.
 		swarm.WithUDPBlackHoleSuccessCounter(nil),
 		swarm.WithIPv6BlackHoleSuccessCounter(nil),
 	)

@@ -26,6 +26,10 @@ import (
 // tcpHandshakeWait bounds how long a QUIC dial waits for a TCP handshake that is in progress.
 const tcpHandshakeWait = time.Second
 
+// handshakeRoundTrips is the number of round trips that a TCP dial gets after the peer has accepted it: two for the
+// handshake, and the others for retransmissions.
+const handshakeRoundTrips = 2 + retransmitRoundTrips
+
 // portProbeDelay is how long a QUIC dial may take before portClosed starts to probe the port.
 const portProbeDelay = 10 * time.Millisecond
 
@@ -96,11 +100,20 @@ func (t *tcpTransport) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tp
 	return t.DialWithUpdates(ctx, to, p, nil)
 }
 
-// DialWithUpdates dials the peer, and sends an update when the TCP connection is established.
+// DialWithUpdates dials the peer, and sends an update when the TCP connection is established. A private address
+// may be far away, so its timeout grows with the time that this has taken.
 func (t *tcpTransport) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p peer.ID, updates chan<- tpt.DialUpdate) (tpt.CapableConn, error) {
 	if simultaneous, client, _ := network.GetSimultaneousConnect(ctx); simultaneous && !client {
 		return nil, errTCPServerRole
 	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	start, timeout := time.Now(), dialTimeoutLocal
+	if manet.IsPublicAddr(to) {
+		timeout = dialTimeout
+	}
+	timer := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
+	defer timer.Stop()
 	connected, done := make(chan tpt.DialUpdate, 1), make(chan struct{})
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -108,6 +121,7 @@ func (t *tcpTransport) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p p
 	wg.Go(func() {
 		select {
 		case u := <-connected:
+			timer.Reset(timeout + handshakeRoundTrips*time.Since(start))
 			t.handshakes.add(p)
 			defer t.handshakes.done(p)
 			u.Addr = to // The swarm identifies the dial by the masked address.
@@ -119,7 +133,11 @@ func (t *tcpTransport) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p p
 		case <-done:
 		}
 	})
-	return t.TcpTransport.DialWithUpdates(ctx, unmaskLinkLocal(to), p, connected)
+	c, err := t.TcpTransport.DialWithUpdates(ctx, unmaskLinkLocal(to), p, connected)
+	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return c, err
 }
 
 // quicTransport wraps libp2p's QUIC transport. On loopback and private addresses, it gives precedence to a TCP
@@ -141,6 +159,8 @@ func (t *quicTransport) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (t
 	if manet.IsPublicAddr(to) {
 		return t.Transport.Dial(ctx, to, p)
 	}
+	ctx, stop := context.WithTimeout(ctx, dialTimeoutLocal)
+	defer stop()
 	if err := t.handshakes.wait(ctx, p); err != nil {
 		return nil, err
 	}
