@@ -35,8 +35,8 @@ type Lock struct{ lockHandle }
 // holder's last renewal. The default is 10 s, and the minimum is 100 ms. Nodes may use different values.
 //
 // A lock's first renewal happens 100 ms after the grant. The initial lease is shorter, so that a caller that is partitioned
-// before it learns of the grant does not block the lock for long. It lasts a quarter of d or 1 s, whichever is longer,
-// but at most d.
+// before it learns of the grant does not block the lock for long. It lasts a quarter of d, 1 s or eight round
+// trips to the quorum, whichever is longest, but at most d.
 func LeaseTime(d time.Duration) Option {
 	return scopeLeaseTime.of(func(o *options) error {
 		if d < 100*time.Millisecond {
@@ -95,8 +95,8 @@ func (l *Lock) TryAcquire(ctx context.Context) (*Lease, bool, error) {
 }
 
 // Close releases the lock if this handle holds it, and closes the handle. Waiting callers fail with [ErrClosed]. If the
-// group is unreachable for two seconds, the lock becomes free after the [LeaseTime]. Closing the network has the same
-// effect.
+// group is unreachable for two seconds, or four round trips if that is longer, the lock becomes free after the
+// [LeaseTime]. Closing the network has the same effect.
 func (l Lock) Close() error { return l.lock.CloseLock() }
 
 // holding is the row of a held lock. Its field names are part of the schema.

@@ -1,6 +1,9 @@
 package groups
 
 import (
+	"slices"
+	"time"
+
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
@@ -25,4 +28,34 @@ func (*options) Access(k Key, signature id.ID, opts []Option) (groupaccess.Acces
 	return groupaccess.Access{
 		Group: o.groupID(k, signature), Secrets: [2]id.ID{secret, alternate}, Validators: o.validators, Patience: o.consensus.Patience,
 	}, nil
+}
+
+// Delay implements groupaccess.DelayOf.
+func (*options) Delay(group any) groupaccess.Delay {
+	return group.(interface{ delay() groupaccess.Delay }).delay()
+}
+
+// delay adds the round trips to the leader and to the nearest quorum. The second stands for the leader's round trip to
+// its quorum, which a follower cannot measure.
+func (g *handle) delay() groupaccess.Delay {
+	s := g.host.State()
+	d := groupaccess.Delay{Transferring: g.host.Transferring()}
+	voters := make([]time.Duration, 0, 8)
+	for _, m := range s.Members {
+		if !m.Voter {
+			continue
+		}
+		rtt, connected := g.host.RTT(m.Peer)
+		if connected || m.Peer == g.self {
+			voters = append(voters, rtt)
+		}
+		if m.Peer == s.Leader {
+			d.RoundTrip = rtt
+		}
+	}
+	if len(voters) > s.Voters/2 {
+		slices.Sort(voters)
+		d.RoundTrip += voters[s.Voters/2]
+	}
+	return d
 }

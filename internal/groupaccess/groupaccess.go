@@ -47,6 +47,20 @@ func WithDeletedHistories[O ~func(P) error, P interface{ SetDeletedHistories(fun
 	}
 }
 
+// Delay describes how the network delays the calls that need a quorum.
+type Delay struct {
+	// RoundTrip is the estimated network time of a small call, or zero if it is unknown.
+	RoundTrip time.Duration
+	// Transferring reports that calls may be waiting for a slow link, on which the group's data advances.
+	Transferring bool
+}
+
+// DelayOf returns the current delay of the calls on a *groups.Group. O and P are as for [Of].
+func DelayOf[O ~func(P) error, P interface{ Delay(group any) Delay }](group any) Delay {
+	var options P
+	return options.Delay(group)
+}
+
 // Accepts reports whether two handles on one node may share a replica: they must have the same validators, and a secret
 // in common.
 func (a *Access) Accepts(other *Access) bool {

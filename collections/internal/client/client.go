@@ -118,6 +118,8 @@ type HostedReplica interface {
 	Perform(ctx context.Context, digest uint64, x exchange.Exchange, flush func() error) error
 	// Now returns the group's time in Unix nanoseconds.
 	Now() int64
+	// Delay returns the delay between the replica and its quorum.
+	Delay() groupaccess.Delay
 }
 
 // learnSchema records a schema that a member has sent, and adopts its types if the handle does that.
@@ -183,6 +185,17 @@ func (*Client) Supports(replica.Command) bool { return true } // the member chec
 func (*Client) RemainingTTL(replica.Text) int64 { return 0 }
 
 func (*Client) ValuesHaveOneForm() bool { return false }
+
+func (cl *Client) Delay() groupaccess.Delay {
+	switch r := cl.router.View().Route; {
+	case r == nil:
+		return groupaccess.Delay{}
+	case r.Local != nil:
+		return r.Local.(HostedReplica).Delay()
+	default:
+		return r.Session.Delay()
+	}
+}
 
 func (cl *Client) AppliedTime() int64 { return cl.Now() }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 )
 
 // Backend executes the commands of a collection, and provides the state that they are built from. Each role of a handle has
@@ -40,6 +41,8 @@ type executor interface {
 	// ExecuteMany executes commands in one call of the group, without the preparations of [Collection.Apply]. The commands
 	// must neither add data nor raise the format of the collection.
 	ExecuteMany(context.Context, ...replica.Command) ([]*exchange.Reply, error)
+	// Delay returns how the network currently delays commands.
+	Delay() groupaccess.Delay
 	// Abort reports that a write has failed before it reached Execute.
 	Abort(error)
 	// AwaitTurn waits until a command that is in the wait queue should be sent again.

@@ -230,9 +230,8 @@ type ShutdownHooks struct {
 	hooks map[int]func(context.Context)
 }
 
-// OnShutdown registers f to run when the network is closed, concurrently with the other hooks. f must return promptly
-// once its context is done. The returned function unregisters f.
-func (h *ShutdownHooks) OnShutdown(f func(context.Context)) (unregister func()) {
+// add registers a hook; see [Collection.OnShutdown].
+func (h *ShutdownHooks) add(f func(context.Context)) (unregister func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n := h.next
@@ -250,8 +249,6 @@ func (h *ShutdownHooks) OnShutdown(f func(context.Context)) (unregister func()) 
 
 // Close implements node.Service.
 func (h *ShutdownHooks) Close(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, ShutdownTimeout)
-	defer cancel()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var wg sync.WaitGroup

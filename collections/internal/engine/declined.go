@@ -45,7 +45,7 @@ func (s *StepUses) RecordDeclined(ctx context.Context) {
 }
 
 func (w declinedWrite) record(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, declineTimeout)
+	ctx, cancel := w.target.WithProgressTimeout(ctx, declineTimeout)
 	defer cancel()
 	cmds := replica.DeclineCommands(w.identity)
 	created, err := w.target.Recorded(ctx, cmds[0].Identity, groups.Weak)

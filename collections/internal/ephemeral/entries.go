@@ -59,7 +59,7 @@ func (e *entries) PutEphemeral(ctx context.Context, key, value any) (leasing.Lea
 	if err != nil {
 		return nil, err
 	}
-	e.hook.Do(func() { e.unregister = e.coll.Hooks.OnShutdown(e.shutdown) })
+	e.hook.Do(func() { e.unregister = e.coll.OnShutdown(e.shutdown) })
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	call := e.begin(func() { cancel(groups.ErrClosed) })
@@ -189,7 +189,7 @@ func (e *entries) startRelease(credential *leasing.Credential) *engine.Future {
 	unnumbered.Number = 0 // a merge reproposes the entry with another token, and the random secret suffices
 	call := e.begin(func() {})
 	started := e.coll.Background(func() {
-		ctx, cancel := context.WithTimeout(e.coll.Lifetime, max(e.ttl, engine.SettleTimeout))
+		ctx, cancel := e.coll.WithProgressTimeout(e.coll.Lifetime, max(e.ttl, engine.SettleTimeout))
 		defer cancel()
 		e.finish(call, e.extend(ctx, &unnumbered, 0, nil))
 	})
@@ -226,7 +226,7 @@ func (e *entries) close() {
 	if e.unregister != nil {
 		e.unregister()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), engine.ShutdownTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), e.coll.Timeout(engine.ShutdownTimeout))
 	defer cancel()
 	e.shutdown(ctx)
 }

@@ -79,7 +79,7 @@ func New(claimer *jobqueue.Claimer, role Role, o *engine.Config, trimmed Trimmed
 		retention: o.Retention, retentionSem: make(chan struct{}, 1), readers: make(map[*cursorReader]struct{}),
 	}
 	l.retentionStored.Store(o.Retention == engine.RetentionOptions{})
-	l.unregister = c.Hooks.OnShutdown(l.releaseReaders)
+	l.unregister = c.OnShutdown(l.releaseReaders)
 	return l
 }
 
@@ -98,7 +98,7 @@ func (l *Log) Describe() (string, *slog.Logger) { return l.coll.Name, l.logger }
 // Close implements Handle.
 func (l *Log) Close() error {
 	l.unregister()
-	ctx, cancel := context.WithTimeout(context.Background(), engine.ShutdownTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), l.coll.Timeout(engine.ShutdownTimeout))
 	defer cancel()
 	l.releaseReaders(ctx)
 	return l.coll.Backend.Close()

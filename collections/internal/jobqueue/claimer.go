@@ -58,7 +58,7 @@ func newClaimer(c *engine.Collection, o *engine.Config) *Claimer {
 	}
 	cl.ClaimCtx, cl.stop = context.WithCancel(c.Lifetime)
 	cl.calls = claiming.NewQueue(cl.ClaimCtx, cl.Start, func() claiming.Source[ClaimResponse] { return cl.source })
-	cl.unregister = c.Hooks.OnShutdown(cl.shutdown)
+	cl.unregister = c.OnShutdown(cl.shutdown)
 	c.Closers = append(c.Closers, cl.close)
 	return cl
 }
@@ -180,7 +180,7 @@ func (c *Claimer) skipUnreadable() {
 	}
 	n, own := int(min(blocking.Value, math.MaxInt32)), c.Collection.Types.Current.Load().Row.Value
 	// A command without a type can claim any job. Errors are ignored: the next claim is blocked again and retries this.
-	claim := replica.NewCommand(0, replica.ClaimOp(c.worker, engine.SettleTimeout, 0))
+	claim := replica.NewCommand(0, replica.ClaimOp(c.worker, c.Collection.Timeout(engine.SettleTimeout), 0))
 	responses, _ := c.source.execute(min(n, claiming.MaxBatch), func(int) replica.Command { return claim })
 	for _, a := range responses {
 		if !a.OK {
@@ -227,7 +227,7 @@ func (c *Claimer) cancelOnClose(j *ClaimedJob, cancel func()) bool {
 	return !c.closed
 }
 
-// settle sends a command that settles a job. The command continues for up to engine.SettleTimeout even if ctx is done, so that
+// settle sends a command that settles a job. The command continues until it times out even if ctx is done, so that
 // a canceled worker still reports the outcome of its job.
 func (c *Claimer) settle(ctx context.Context, ops []replica.Op) *engine.Future {
 	s := engine.NewFuture()
@@ -244,9 +244,9 @@ func (c *Claimer) settle(ctx context.Context, ops []replica.Op) *engine.Future {
 	return s
 }
 
-// sendBy calls send with a deadline, and passes its error to result.
+// sendBy calls send with a deadline that a slow link extends, and passes its error to result.
 func (c *Claimer) sendBy(ctx context.Context, deadline time.Time, ops []replica.Op, result *engine.Future) {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
+	ctx, cancel := c.Collection.WithProgressTimeout(ctx, time.Until(deadline))
 	defer cancel()
 	result.Resolve(c.send(ctx, ops...))
 }
@@ -318,7 +318,7 @@ func (c *Claimer) shutdown(ctx context.Context) {
 // close shuts down the claimer and waits for its goroutines.
 func (c *Claimer) close() {
 	c.unregister()
-	ctx, cancel := context.WithTimeout(context.Background(), engine.SettleTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), c.Collection.Timeout(engine.SettleTimeout))
 	defer cancel()
 	c.shutdown(ctx)
 	c.Collection.Cancel()

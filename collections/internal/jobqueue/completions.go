@@ -80,7 +80,7 @@ func (c *memberClaims) executeAfter(batch []completion, claims []replica.Command
 	if len(batch) == 0 {
 		return c.Collection.Backend.ExecuteMany(c.Collection.Lifetime, claims...)
 	}
-	ctx, cancel := context.WithDeadline(c.Collection.Lifetime, batch[0].deadline)
+	ctx, cancel := c.Collection.WithProgressTimeout(c.Collection.Lifetime, time.Until(batch[0].deadline))
 	defer cancel()
 	cmds := make([]replica.Command, len(batch), len(batch)+len(claims))
 	for i := range batch {

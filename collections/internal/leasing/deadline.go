@@ -23,9 +23,14 @@ func Deadline(sentAt, ttl time.Duration) time.Duration {
 const (
 	// minInitialLease is the lower bound of the initial lease, which is otherwise a quarter of the lease time.
 	minInitialLease = time.Second
+	// initialRoundTrips is the lower bound in round trips. It covers the grant and the first renewal, with retransmissions.
+	initialRoundTrips = 8
 	// firstRenewalDelay is the maximum time between the grant and the first renewal.
 	firstRenewalDelay = 100 * time.Millisecond
 )
 
-// Initial returns the duration of the initial lease of a lock. It never exceeds the lease time.
-func Initial(ttl time.Duration) time.Duration { return max(ttl/4, min(ttl, minInitialLease)) }
+// Initial returns the duration of the initial lease of a lock. It never exceeds the lease time. roundTrip is the network
+// time of a command.
+func Initial(ttl, roundTrip time.Duration) time.Duration {
+	return min(ttl, max(ttl/4, minInitialLease, initialRoundTrips*roundTrip))
+}

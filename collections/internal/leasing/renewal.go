@@ -73,8 +73,9 @@ const (
 	cursor
 )
 
-// LockSchedule renews soon after the grant, and then after each third of the remaining time. It also calls Renew once the lease
-// has expired. It checks the clock ten times per ttl, because timers stop while the host is suspended.
+// LockSchedule renews soon after the grant, and then a third of the lease after the previous renewal was sent. It retries
+// after a third of the remaining time, and also calls Renew once the lease has expired.
+// It checks the clock ten times per ttl, because timers stop while the host is suspended.
 func LockSchedule(ttl time.Duration) Schedule {
 	return Schedule{lock, ttl, time.Now().Add(min(ttl/3, firstRenewalDelay))}
 }
@@ -89,7 +90,10 @@ func CursorSchedule(ttl time.Duration) Schedule { return Schedule{subject: curso
 func (s *Schedule) delay(left time.Duration, last Result) time.Duration {
 	switch {
 	case s.subject == lock:
-		if last != notDue {
+		switch last {
+		case Renewed:
+			s.next = time.Now().Add(max(s.untilUsed(left, Deadline(0, s.ttl)/3), minInterval))
+		case Failed:
 			s.next = time.Now().Add(max(left/3, minInterval))
 		}
 		return min(time.Until(s.next), left, s.ttl/10)

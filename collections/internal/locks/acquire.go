@@ -71,7 +71,7 @@ func New(c *engine.Collection, ttl time.Duration, holding RowFunc) Handle {
 	c.Turns.ReleaseGrant = func(ctx context.Context, key replica.Text, token uint64) {
 		_ = l.releaseToken(ctx, key, token) // on failure, the lease expires
 	}
-	l.unregister = c.Hooks.OnShutdown(l.shutdown)
+	l.unregister = c.OnShutdown(l.shutdown)
 	return l
 }
 
@@ -101,7 +101,8 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 
 	queued := false       // whether the wait queue may contain the call
 	responseLost := false // whether the key may have been granted to the call without its knowledge
-	for ttl := leasing.Initial(l.ttl); ; {
+	for ttl := time.Duration(0); ; {
+		ttl = max(ttl, leasing.Initial(l.ttl, l.Backend.Delay().RoundTrip))
 		grant := replica.GrantOp(holder, ttl, l.Local.Token.Load(), wait)
 		grant.Key = key
 		cmd := l.Command(grant)
@@ -119,6 +120,7 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 			return nil, withContextCause(ctx, err)
 		case res.Token != 0:
 			l.Local.ObserveToken(res.Token)
+			sentAt, ttl = l.renewIfLate(ctx, key, res.Token, sentAt, ttl)
 			if now, _ := l.clock.Read(); now < leasing.Deadline(sentAt, ttl) || ttl == l.ttl {
 				return l.startLease(key, res.Token, sentAt, ttl)
 			}
@@ -142,6 +144,21 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 			return nil, fmt.Errorf("collections: lock %q: %w: %w", l.Name, groups.ErrNotApplied, sentinel.Nested(err, groups.ErrNotApplied))
 		}
 	}
+}
+
+// renewIfLate renews an initial lease whose grant took so long that the response to the first renewal might miss the
+// holder's deadline. It returns the request time and the duration of the lease that is then guaranteed.
+func (l *lock) renewIfLate(ctx context.Context, key replica.Text, token uint64, sentAt, ttl time.Duration) (_, _ time.Duration) {
+	now, _ := l.clock.Read()
+	if ttl == l.ttl || now-sentAt < ttl/4 || now >= leasing.Deadline(sentAt, ttl) {
+		return sentAt, ttl
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(ttl, l.ttl/2))
+	defer cancel()
+	if err := l.renewToken(ctx, key, token, l.ttl); err != nil {
+		return sentAt, ttl
+	}
+	return now, l.ttl
 }
 
 // recoverGrant returns a lease if the key is held by a grant to the call whose response was lost. Otherwise it returns
@@ -255,7 +272,7 @@ func (l *lock) encodeRow(token uint64) (replica.Text, error) {
 
 func (l *lock) CloseLock() error {
 	l.unregister()
-	ctx, cancel := context.WithTimeout(context.Background(), engine.ShutdownTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), l.Timeout(engine.ShutdownTimeout))
 	defer cancel()
 	l.shutdown(ctx)
 	return l.Backend.Close()

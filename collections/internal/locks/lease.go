@@ -180,7 +180,7 @@ func (ls *heldLease) startRelease() *engine.Future {
 	l := ls.lock
 	if !l.Background(func() {
 		<-ls.done // wait for keepAlive, so that no renewal follows the release
-		ctx, cancel := context.WithTimeout(l.Lifetime, max(l.ttl, engine.SettleTimeout))
+		ctx, cancel := l.WithProgressTimeout(l.Lifetime, max(l.ttl, engine.SettleTimeout))
 		defer cancel()
 		err := l.releaseToken(ctx, ls.key, ls.token)
 		l.removeLease(ls)

@@ -114,7 +114,7 @@ func newClientHost(owner *member) *clientHost {
 	h.status.Store(&remote.Health{State: h.readState()})
 	h.endpoint = remote.NewEndpoint(remote.NewGuard(i.Node.Disc, i.Access), h.serve, func() remote.State {
 		s := h.Health().State
-		s.Time = max(owner.Now(), 0)
+		s.Time, s.Delay = max(owner.Now(), 0), owner.Delay()
 		return s
 	}, &i.metrics.clients)
 	owner.Tasks.Go(h.run)
@@ -192,6 +192,9 @@ func (h *clientHost) Perform(ctx context.Context, digest uint64, x exchange.Exch
 
 // Now implements client.HostedReplica.
 func (h *clientHost) Now() int64 { return h.owner.Now() }
+
+// Delay implements client.HostedReplica.
+func (h *clientHost) Delay() groupaccess.Delay { return h.owner.Delay() }
 
 // serve implements remote.Handler.
 func (h *clientHost) serve(ctx context.Context, body []byte, send func(wirefmt.Message) error) wirefmt.Message {

@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 )
 
 // replicaView implements the reads that a [member] and a [txn] share. It sees the state machine that its state inspects.
@@ -71,6 +72,8 @@ func (c *replicaView) Strong(ctx context.Context) error {
 }
 
 func (c *replicaView) Now() int64 { return c.group.Time().UnixNano() }
+
+func (c *replicaView) Delay() groupaccess.Delay { return groupaccess.DelayOf[groups.Option](c.group) }
 
 func (c *replicaView) Sleep(ctx context.Context, d time.Duration) bool {
 	timer, cancel := context.WithTimeout(ctx, d)

@@ -63,7 +63,7 @@ func (c *member) checkMemberVersions(ctx context.Context, version uint8) error {
 		if version >= transport.VersionDeduplication && !m.LastSeen.IsZero() && !metEarlier {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(ctx, versionTimeout)
+		ctx, cancel := context.WithTimeout(ctx, c.Timeout(versionTimeout))
 		peerVersion, err := c.instance.Node.VersionOf(ctx, m.Peer)
 		cancel()
 		switch name := c.instance.Describe(m.Peer); {

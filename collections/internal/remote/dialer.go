@@ -70,6 +70,10 @@ type clientLink struct {
 
 	// heard is set whenever bytes arrive, and silent while the member has sent nothing for too long.
 	heard, silent atomic.Bool
+	// reading is set while a frame has arrived in part, and writing during a write to the stream.
+	reading, writing atomic.Bool
+	// heartbeats counts the member's heartbeats.
+	heartbeats atomic.Uint64
 
 	// spareCalls holds calls whose replies were all received.
 	spareCalls sync.Pool
@@ -119,7 +123,7 @@ func (l *clientLink) release() {
 // run connects, handles the member's frames until the link fails, and then ends its sessions and calls.
 func (l *clientLink) run() {
 	n := l.dialer.node
-	ctx, cancel := context.WithTimeout(l.ctx, handshakeTimeout)
+	ctx, cancel := context.WithTimeout(l.ctx, handshakeTimeout(n.Host, l.peer))
 	stream, err := n.Host.Open(ctx, l.peer, protocolClients)
 	cancel()
 	if err == nil && stream.PeerVersions().Max < transport.VersionClients {
@@ -133,7 +137,8 @@ func (l *clientLink) run() {
 	tag := fmt.Sprintf("collection client %p", l)
 	n.Host.Protect(l.peer, tag)
 	defer n.Host.Unprotect(l.peer, tag)
-	l.stream, l.writer = stream, link.NewWriter(stream, link.WriterConfig{MaxFrame: MaxRequest, Coalesce: true})
+	l.stream = stream
+	l.writer = link.NewWriter(observedStream{stream, &l.writing}, link.WriterConfig{MaxFrame: MaxRequest, Coalesce: true, Split: supportsLanes(stream)})
 	l.handshake = handshake.Context{Purpose: proofPurpose, Network: n.Network, Initiator: n.ID(), Acceptor: l.peer, NonceI: handshake.NewNonce()}
 	l.writer.Control(header{kind: frameHello}.with(&control{nonce: l.handshake.NonceI}))
 
@@ -158,11 +163,24 @@ func (l *clientLink) run() {
 	}
 }
 
+// observedStream sets a flag during each write.
+type observedStream struct {
+	link.Stream
+	writing *atomic.Bool
+}
+
+func (s observedStream) Write(p []byte) (int, error) {
+	s.writing.Store(true)
+	defer s.writing.Store(false)
+	return s.Stream.Write(p)
+}
+
 // Read reads from the stream and records that the member has sent something.
 func (l *clientLink) Read(p []byte) (int, error) {
 	n, err := l.stream.Read(p)
 	if n > 0 {
 		l.heard.Store(true)
+		l.reading.Store(true)
 		if l.silent.Load() {
 			l.mu.Lock()
 			defer l.mu.Unlock()
@@ -175,22 +193,30 @@ func (l *clientLink) Read(p []byte) (int, error) {
 // read handles the member's frames until the link fails. After the first frame, the heartbeats of the connection replace
 // the deadline.
 func (l *clientLink) read() error {
-	l.stream.SetReadDeadline(time.Now().Add(handshakeTimeout))
+	l.stream.SetReadDeadline(time.Now().Add(handshakeTimeout(l.dialer.node.Host, l.peer)))
 	reader := link.NewReader(l, MaxResponse)
+	reader.AcceptFragments(func(prefix []byte) { l.setReceiving(prefix, true) })
 	for greeted := false; ; {
 		frame, err := reader.Next()
 		if err != nil {
 			return err
 		}
+		l.reading.Store(false)
+		if isLarge(frame) {
+			l.setReceiving(frame, false)
+		}
 		h, body, err := splitFrame(frame)
 		var m control
-		if err == nil && h.kind != frameChunk && h.kind != frameResponse && h.kind != frameHeartbeat {
+		if err == nil && h.kind == frameDelay {
+			err = wirefmt.Decode(body, (*delayReport)(&m.state.Delay))
+		} else if err == nil && h.kind != frameChunk && h.kind != frameResponse && h.kind != frameHeartbeat {
 			err = wirefmt.Decode(body, &m)
 		}
 		switch {
 		case err != nil:
 			return link.Violation("%v", err)
 		case h.kind == frameHeartbeat:
+			l.heartbeats.Add(1)
 		case greeted:
 			if err := l.handle(h, body, &m); err != nil {
 				return err
@@ -202,6 +228,16 @@ func (l *clientLink) read() error {
 			l.handshake.NonceA, greeted = m.nonce, true
 			close(l.ready)
 		}
+	}
+}
+
+// setReceiving records whether the frame that starts with prefix is incomplete.
+func (l *clientLink) setReceiving(prefix []byte, receiving bool) {
+	h, _, err := splitFrame(prefix)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if s := l.sessions[h.session]; err == nil && s != nil {
+		s.receiving = receiving
 	}
 }
 
@@ -225,7 +261,7 @@ func (l *clientLink) handle(h header, body []byte, m *control) error {
 		default:
 			c.replies <- reply{body: bytes.Clone(body), chunk: true}
 		}
-	case frameAccept, frameState, frameClose:
+	case frameAccept, frameState, frameDelay, frameClose:
 		if s := l.sessions[h.session]; s != nil {
 			s.handleLocked(h.kind, m)
 		}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
@@ -55,6 +56,7 @@ func (e *Endpoint) Announce() {
 	}
 	state := e.currentState()
 	for s := range e.sessions {
+		s.sendDelay(groupaccess.Delay{RoundTrip: state.Delay.RoundTrip}) // no heartbeat may follow to end Transferring
 		m := &control{state: state.forPeer(s.link.stream.PeerVersions())}
 		s.link.writer.Control(header{kind: frameState, session: s.id}.with(m))
 	}
@@ -77,7 +79,9 @@ func (e *Endpoint) accept(s *serverSession, p proofs) {
 		e.sessions[s] = struct{}{}
 		e.metrics.Sessions.Add(1)
 		s.accepted.Store(true)
-		s.link.writer.Control(header{kind: frameAccept, session: s.id}.with(&control{proofs: p, state: e.state().forPeer(s.link.stream.PeerVersions())}))
+		state := e.state()
+		s.sendDelay(state.Delay)
+		s.link.writer.Control(header{kind: frameAccept, session: s.id}.with(&control{proofs: p, state: state.forPeer(s.link.stream.PeerVersions())}))
 	}
 	e.mu.Unlock()
 	if draining {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/handshake"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
@@ -27,9 +28,15 @@ const (
 	window = 4
 	// maxReason limits the texts that explain a state or a rejection, in bytes.
 	maxReason = 4096
-	// handshakeTimeout limits how long either side waits for the first frame or for a session to be accepted.
-	handshakeTimeout = 10 * time.Second
+	// maxRoundTrip limits the round trip that a member reports.
+	maxRoundTrip = time.Minute
 )
+
+// handshakeTimeout returns how long either side waits for the first frame or for a session to be accepted.
+func handshakeTimeout(h transport.Host, peer id.PeerID) time.Duration {
+	rtt, _ := h.RTT(peer)
+	return 10*time.Second + 4*rtt
+}
 
 // frameKind is the first byte of a frame. The numbers are part of the protocol.
 type frameKind uint8
@@ -42,12 +49,16 @@ const (
 	frameState     frameKind = 4 // member: session, state
 	frameClose     frameKind = 5 // both sides: session, denied, reason
 	frameRequest   frameKind = 6 // client: call, session, class, body
-	frameChunk     frameKind = 7 // member: call, body
-	frameResponse  frameKind = 8 // member: call, body
+	frameChunk     frameKind = 7 // member: call, session, body
+	frameResponse  frameKind = 8 // member: call, session, body
 	frameReject    frameKind = 9 // member, for a request that it has not started: call, reason
 	frameCancel    frameKind = 10
 	frameCredit    frameKind = 11 // client, for each consumed chunk: call
 	frameHeartbeat frameKind = 12 // member
+	frameDelay     frameKind = 13 // member: session, delayReport
+	// frameWithdraw overtakes a canceled request, which the member then ignores. Otherwise that request could be executed
+	// after a later request from another lane. A frameCancel still follows the request.
+	frameWithdraw frameKind = 14 // client: call, session
 )
 
 // Class describes how long a call is expected to take.
@@ -78,6 +89,18 @@ type State struct {
 	Time int64
 	// Restore is zero if the member runs a release before transport.VersionFormat6.
 	Restore RestorePoint
+	// Delay is the delay between the member and its quorum. It is sent in a frameDelay; clients use [Session.Delay].
+	Delay groupaccess.Delay
+}
+
+// delayReport is the body of a frameDelay. Transferring also covers the session's own frames, and is valid until the next
+// heartbeat.
+type delayReport groupaccess.Delay
+
+// Fields implements [wirefmt.Message].
+func (d *delayReport) Fields(c *wirefmt.Coder) {
+	wirefmt.Int(c, &d.RoundTrip, maxRoundTrip)
+	c.Bool(&d.Transferring)
 }
 
 // RestorePoint describes the backup from which a history descends. It is zero if there is none.

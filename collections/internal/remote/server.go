@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/handshake"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -71,9 +72,11 @@ type serverLink struct {
 	heartbeat *time.Timer
 	beating   atomic.Bool
 
-	mu       sync.Mutex // guards the following fields, and serverSession.stopGuard
+	mu       sync.Mutex // guards the following fields, and stopGuard and receiving of the sessions
 	sessions map[uint64]*serverSession
 	calls    map[uint64]*serverCall
+	// withdrawn maps the calls between their frameWithdraw and their frameCancel to their sessions.
+	withdrawn map[uint64]uint64
 }
 
 // serverSession is the member's side of a session.
@@ -84,6 +87,9 @@ type serverSession struct {
 	ctx      context.Context
 	cancel   context.CancelFunc
 	accepted atomic.Bool
+	lanes    lanes
+	// receiving is set while a request has arrived in part.
+	receiving bool
 	// stopGuard ends the checks of the client's tickets. It is nil until they have started.
 	stopGuard func()
 }
@@ -92,19 +98,22 @@ type serverSession struct {
 type serverCall struct {
 	header
 	endpoint *Endpoint
+	lanes    *lanes
 	request  []byte
 	ctx      context.Context
 	cancel   context.CancelFunc
 	// unread holds a value for each chunk that the client has not consumed. It is nil unless the class is Waiting.
 	unread chan struct{}
+	// streamed is set once the call has sent a chunk.
+	streamed bool
 }
 
 func (s *server) serveLink(stream transport.Stream) {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &serverLink{
 		server: s, stream: stream, ctx: ctx, work: make(chan *serverCall),
-		writer:   link.NewWriter(stream, link.WriterConfig{MaxFrame: MaxResponse, Coalesce: true}),
-		sessions: make(map[uint64]*serverSession), calls: make(map[uint64]*serverCall),
+		writer:   link.NewWriter(stream, link.WriterConfig{MaxFrame: MaxResponse, Coalesce: true, Split: supportsLanes(stream)}),
+		sessions: make(map[uint64]*serverSession), calls: make(map[uint64]*serverCall), withdrawn: make(map[uint64]uint64),
 		handshake: handshake.Context{
 			Purpose: proofPurpose, Network: s.node.Network, Initiator: stream.Peer(), Acceptor: s.node.ID(), NonceA: handshake.NewNonce(),
 		},
@@ -138,24 +147,71 @@ func (l *serverLink) scheduleHeartbeat() {
 	}
 }
 
-// beat sends a heartbeat, and schedules the next if calls are in progress.
+// beat sends a heartbeat, and schedules the next if calls or transfers are in progress.
 func (l *serverLink) beat() {
 	l.writer.TryAppend(header{kind: frameHeartbeat}.with(nil))
+	transferring := l.reportDelays()
 	l.beating.Store(false)
-	if l.loads[0].calls.Load()+l.loads[1].calls.Load() > 0 {
+	if transferring || l.loads[0].calls.Load()+l.loads[1].calls.Load() > 0 {
 		l.scheduleHeartbeat()
+	}
+}
+
+// reportDelays sends a frameDelay to each session that has Quorum calls or transfers in progress. It reports whether any of
+// them is transferring.
+func (l *serverLink) reportDelays() (transferring bool) {
+	busy := make(map[*serverSession]bool) // true if frames of the session are in transit
+	l.mu.Lock()
+	for _, c := range l.calls {
+		if s := l.sessions[c.session]; c.class == Quorum && s != nil {
+			busy[s] = false
+		}
+	}
+	for _, s := range l.sessions {
+		if s.accepted.Load() && (s.receiving || s.lanes.backlogged()) {
+			busy[s] = true
+		}
+	}
+	l.mu.Unlock()
+	for s, inTransit := range busy {
+		d := s.endpoint.currentState().Delay
+		d.Transferring = d.Transferring || inTransit
+		s.sendDelay(d)
+		transferring = transferring || d.Transferring
+	}
+	return transferring
+}
+
+func (s *serverSession) sendDelay(d groupaccess.Delay) {
+	if supportsLanes(s.link.stream) {
+		d.RoundTrip = min(d.RoundTrip, maxRoundTrip)
+		s.link.writer.TryAppend(header{kind: frameDelay, session: s.id}.with((*delayReport)(&d)))
+	}
+}
+
+// setReceiving records whether the frame that starts with prefix is incomplete.
+func (l *serverLink) setReceiving(prefix []byte, receiving bool) {
+	h, _, err := splitFrame(prefix)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if s := l.sessions[h.session]; err == nil && s != nil {
+		s.receiving = receiving
 	}
 }
 
 // read handles the client's frames until the link fails. Once a session is open, the heartbeats of the connection
 // replace the deadline.
 func (l *serverLink) read() error {
-	l.stream.SetReadDeadline(time.Now().Add(handshakeTimeout))
+	l.stream.SetReadDeadline(time.Now().Add(handshakeTimeout(l.server.node.Host, l.stream.Peer())))
 	reader := link.NewReader(l, MaxRequest)
+	reader.AcceptFragments(func(prefix []byte) { l.setReceiving(prefix, true) })
 	for first := true; ; first = false {
 		frame, err := reader.Next()
 		if err != nil {
 			return err
+		}
+		if isLarge(frame) {
+			l.setReceiving(frame, false)
 		}
 		h, body, err := splitFrame(frame)
 		if err != nil || first != (h.kind == frameHello) {
@@ -164,7 +220,7 @@ func (l *serverLink) read() error {
 		switch h.kind {
 		case frameRequest:
 			err = l.start(h, body)
-		case frameCancel, frameCredit:
+		case frameWithdraw, frameCancel, frameCredit:
 			l.steer(h)
 		default:
 			err = l.handleControl(h, body)
@@ -195,6 +251,7 @@ func (l *serverLink) handleControl(h header, body []byte) error {
 		return link.Violation("unexpected frame %d", h.kind)
 	case s != nil:
 		s.close(false, "the client has closed the session")
+		s.lanes.discard()
 	}
 	return nil
 }
@@ -216,7 +273,7 @@ func (l *serverLink) open(session uint64, m *control) {
 		return
 	}
 	l.stream.SetReadDeadline(time.Time{})
-	s := &serverSession{id: session, link: l, endpoint: e}
+	s := &serverSession{id: session, link: l, endpoint: e, lanes: newLanes(l.writer, session)}
 	s.ctx, s.cancel = context.WithCancel(l.ctx)
 	l.mu.Lock()
 	l.sessions[session] = s
@@ -242,6 +299,7 @@ func (s *serverSession) close(denied bool, reason string) {
 	open, stopGuard := l.sessions[s.id] == s, s.stopGuard
 	if open {
 		delete(l.sessions, s.id)
+		maps.DeleteFunc(l.withdrawn, func(_, session uint64) bool { return session == s.id })
 		l.sendClose(s.id, denied, reason)
 	}
 	s.cancel()
@@ -269,6 +327,9 @@ func (l *serverLink) start(h header, request []byte) error {
 	if l.calls[h.call] != nil {
 		return link.Violation("call %d is in progress", h.call)
 	}
+	if _, ok := l.withdrawn[h.call]; ok {
+		return nil
+	}
 	reject := func(reason string) error {
 		l.writer.Control(header{kind: frameReject, call: h.call}.with(&control{reason: reason}))
 		return nil
@@ -282,7 +343,7 @@ func (l *serverLink) start(h header, request []byte) error {
 		s.endpoint.metrics.Rejected.Inc()
 		return reject("the member has too many requests in progress")
 	}
-	c := &serverCall{header: h, endpoint: s.endpoint, request: bytes.Clone(request)}
+	c := &serverCall{header: h, endpoint: s.endpoint, lanes: &s.lanes, request: bytes.Clone(request)}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	switch h.class {
 	case Quorum:
@@ -300,13 +361,18 @@ func (l *serverLink) start(h header, request []byte) error {
 	return nil
 }
 
-// steer applies a cancellation or a credit to a call, unless it has finished.
+// steer applies a withdrawal, a cancellation or a credit to a call, unless it has finished.
 func (l *serverLink) steer(h header) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if h.kind == frameCancel {
+		delete(l.withdrawn, h.call)
+	} else if h.kind == frameWithdraw && l.sessions[h.session] != nil && len(l.withdrawn) < maxLinkCalls {
+		l.withdrawn[h.call] = h.session
+	}
 	switch c := l.calls[h.call]; {
 	case c == nil:
-	case h.kind == frameCancel:
+	case h.kind != frameCredit:
 		c.cancel()
 	default:
 		select {
@@ -321,7 +387,8 @@ func (l *serverLink) runWorker(c *serverCall) {
 	send := func(chunk wirefmt.Message) error {
 		select {
 		case c.unread <- struct{}{}:
-			return l.writer.Append(c.ctx, header{kind: frameChunk, call: c.call}.with(chunk))
+			c.streamed = true
+			return c.lanes.streams.Append(c.ctx, header{kind: frameChunk, call: c.call, session: c.session}.with(chunk))
 		case <-c.ctx.Done():
 			return context.Cause(c.ctx)
 		}
@@ -342,8 +409,21 @@ func (l *serverLink) runWorker(c *serverCall) {
 	}
 }
 
+// respond queues the response of a call behind its chunks. It waits while the lane is full.
+func (l *serverLink) respond(c *serverCall, response wirefmt.Message) error {
+	frame := header{kind: frameResponse, call: c.call, session: c.session}.with(response)
+	if c.streamed {
+		return c.lanes.streams.Append(l.ctx, frame)
+	}
+	lane, queued := c.lanes.tryAppend(frame)
+	if queued {
+		return nil
+	}
+	return lane.Append(l.ctx, frame)
+}
+
 func (l *serverLink) finish(c *serverCall, response wirefmt.Message) {
-	if err := l.writer.Append(l.ctx, header{kind: frameResponse, call: c.call}.with(response)); err != nil {
+	if err := l.respond(c, response); err != nil {
 		l.stream.Abort(link.CodeOf(err))
 	}
 	c.cancel()

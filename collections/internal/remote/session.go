@@ -9,7 +9,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/handshake"
+	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
@@ -34,8 +36,8 @@ var (
 // Config configures a [Session].
 type Config struct {
 	Guard *Guard
-	// StallTimeout is how long Quorum calls may make no progress, in addition to four round trips, before the session is
-	// stalled.
+	// StallTimeout is how long Quorum calls may make no progress, in addition to four round trips to the quorum, before
+	// the session is stalled. Time in which the session is transferring does not count; see [Session.Delay].
 	StallTimeout time.Duration
 	// Changed is called when the session's Health may have changed. It must not block or use the session.
 	Changed func()
@@ -59,6 +61,7 @@ type Session struct {
 	link   *clientLink
 	id     uint64
 	config Config
+	lanes  lanes
 	// health is replaced while link.mu is held. Its Silent field is not set.
 	health atomic.Pointer[Health]
 	// settled is closed once the member has accepted the session or the session has ended.
@@ -70,6 +73,11 @@ type Session struct {
 	// waited is how long Quorum calls have made no progress. progressed is set if one has finished since the last check.
 	waited     time.Duration
 	progressed bool
+	// receiving is set while a chunk or a response has arrived in part.
+	receiving bool
+	// reported is the member's latest delayReport, and reportedAt is link.heartbeats when it arrived.
+	reported   groupaccess.Delay
+	reportedAt uint64
 	// closing is set by Close.
 	closing bool
 }
@@ -80,7 +88,7 @@ func (s *Session) Version() uint8 { return s.link.stream.PeerVersions().Max }
 // Open opens a session to a member. The error is a *[DeniedError] if either side does not accept the other, and
 // [ErrEarlierRelease] if the member does not serve clients. The caller must close the session.
 func (d *Dialer) Open(ctx context.Context, peer id.PeerID, config Config) (*Session, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout(d.node.Host, peer))
 	defer cancel()
 	l := d.acquire(peer)
 	s := &Session{link: l, config: config, settled: make(chan struct{})}
@@ -115,7 +123,10 @@ func (d *Dialer) Open(ctx context.Context, peer id.PeerID, config Config) (*Sess
 		access := &config.Guard.access
 		l.mu.Lock()
 		l.lastID++
-		s.id = l.lastID
+		s.id, s.lanes = l.lastID, newLanes(l.writer, l.lastID)
+		if !supportsLanes(l.stream) { // requests must stay in order without frameWithdraw
+			s.lanes.large = s.lanes.small
+		}
 		l.sessions[s.id] = s
 		l.mu.Unlock()
 		l.writer.Control(header{kind: frameOpen, session: s.id}.with(&control{group: access.Group, proofs: prove(&l.handshake, access, handshake.Initiator)}))
@@ -138,6 +149,25 @@ func (s *Session) Health() Health {
 	return h
 }
 
+// Delay returns the delay between the client and the quorum. It omits the links between the members if the member runs a
+// release before transport.VersionFragments.
+func (s *Session) Delay() groupaccess.Delay {
+	l := s.link
+	rtt, _ := l.dialer.node.Host.RTT(l.peer)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return groupaccess.Delay{RoundTrip: rtt + s.reported.RoundTrip, Transferring: !l.silent.Load() && s.transferringLocked()}
+}
+
+// transferringLocked reports whether calls may be waiting for data that is crossing a link. That is rare on a fast link.
+func (s *Session) transferringLocked() bool {
+	l := s.link
+	if !supportsLanes(l.stream) { // a frame of any session delays all sessions
+		return l.reading.Load() || l.writing.Load()
+	}
+	return s.receiving || s.reported.Transferring && s.reportedAt == l.heartbeats.Load() || s.lanes.backlogged()
+}
+
 func (s *Session) updateLocked(change func(*Health)) {
 	h := *s.health.Load()
 	change(&h)
@@ -150,6 +180,8 @@ func (s *Session) isSettled() bool { return chans.Ready(s.settled) }
 // handleLocked handles a frame of the member.
 func (s *Session) handleLocked(kind frameKind, m *control) {
 	switch accepted := s.isSettled(); {
+	case kind == frameDelay:
+		s.reported, s.reportedAt = m.state.Delay, s.link.heartbeats.Load()
 	case kind == frameClose && m.denied:
 		s.endLocked(&DeniedError{m.reason})
 	case kind == frameClose:
@@ -185,10 +217,10 @@ func (s *Session) noteProgressLocked() {
 func (s *Session) checkProgressLocked(rtt time.Duration) {
 	if s.progressed {
 		s.waited, s.progressed = 0, false
-	} else if s.quorumCalls > 0 {
+	} else if s.quorumCalls > 0 && !s.transferringLocked() {
 		s.waited += checkInterval
 	}
-	if s.waited >= s.config.StallTimeout+4*rtt && !s.health.Load().Stalled {
+	if s.waited >= s.config.StallTimeout+4*(rtt+s.reported.RoundTrip) && !s.health.Load().Stalled {
 		s.updateLocked(func(h *Health) { h.Stalled = true })
 	}
 }
@@ -212,6 +244,7 @@ func (s *Session) releaseIfIdleLocked() {
 	s.stopGuard()
 	if s.id != 0 {
 		delete(l.sessions, s.id)
+		s.lanes.discard()
 		l.writer.Control(header{kind: frameClose, session: s.id}.with(new(control)))
 	}
 	l.release()
@@ -223,6 +256,7 @@ type call struct {
 	class   Class
 	session *Session
 	replies chan reply
+	lane    link.Lane // carries the request; only the caller uses it
 }
 
 // reply is a chunk, a response or the failure of a call.
@@ -254,7 +288,7 @@ func (s *Session) Call(ctx context.Context, abandon <-chan struct{}, class Class
 		return nil, &NotStartedError{err}
 	}
 	l := s.link
-	if err := s.send(ctx, abandon, header{frameRequest, class, c.id, s.id}.with(request)); err != nil {
+	if err := c.send(ctx, abandon, header{frameRequest, class, c.id, s.id}.with(request)); err != nil {
 		s.cancel(c)
 		return nil, &NotStartedError{err}
 	}
@@ -316,9 +350,11 @@ func (s *Session) register(class Class) (*call, error) {
 	return c, nil
 }
 
-// send queues a frame. It waits while the link's buffer is full.
-func (s *Session) send(ctx context.Context, abandon <-chan struct{}, frame func([]byte) []byte) error {
-	if s.link.writer.TryAppend(frame) {
+// send queues the request. It waits while its lane is full.
+func (c *call) send(ctx context.Context, abandon <-chan struct{}, frame func([]byte) []byte) error {
+	var queued bool
+	c.lane, queued = c.session.lanes.tryAppend(frame)
+	if queued {
 		return nil
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -330,7 +366,7 @@ func (s *Session) send(ctx context.Context, abandon <-chan struct{}, frame func(
 			cancel(ErrAbandoned)
 		}
 	})
-	return s.link.writer.Append(ctx, frame)
+	return c.lane.Append(ctx, frame)
 }
 
 // cancel cancels a call unless it has finished.
@@ -339,7 +375,10 @@ func (s *Session) cancel(c *call) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.calls[c.id] == c {
-		l.writer.Control(header{kind: frameCancel, call: c.id}.with(nil))
+		if c.lane.Backlogged() && supportsLanes(l.stream) {
+			l.writer.Control(header{kind: frameWithdraw, call: c.id, session: s.id}.with(nil))
+		}
+		c.lane.Control(header{kind: frameCancel, call: c.id}.with(nil))
 		l.finishLocked(c, reply{})
 	}
 }

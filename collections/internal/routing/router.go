@@ -44,6 +44,8 @@ type Router struct {
 	// view is the latest choice. It is never nil.
 	view atomic.Pointer[View]
 	wake chan struct{}
+	// openTime is the time that the latest search allows for opening a session to its most distant member, in nanoseconds.
+	openTime atomic.Int64
 }
 
 // New returns a router without a member. The caller must call Run.
@@ -60,7 +62,7 @@ func (ro *Router) View() *View { return ro.view.Load() }
 func (ro *Router) Wake() { chans.Signal(ro.wake) }
 
 // AwaitRoute waits until the client has a member that is online or, if stale is set, has data. If it has to wait and
-// *deadline is zero, it sets the deadline.
+// *deadline is zero, it sets the deadline. It waits beyond the deadline for the round trips that open a session.
 func (ro *Router) AwaitRoute(ctx context.Context, stale bool, deadline *time.Time) (*View, error) {
 	var expired <-chan time.Time
 	for {
@@ -87,7 +89,11 @@ func (ro *Router) AwaitRoute(ctx context.Context, stale bool, deadline *time.Tim
 		case <-ctx.Done():
 		case <-ro.Lifetime.Done():
 		case <-expired:
-			return nil, ro.Problem(v)
+			left := time.Until(deadline.Add(time.Duration(ro.openTime.Load())))
+			if left <= 0 {
+				return nil, ro.Problem(v)
+			}
+			expired = time.After(left)
 		}
 	}
 }

@@ -28,6 +28,8 @@ const (
 	// verdictDelay is how long the router waits before it reports that members deny access or do not serve clients while
 	// that may still change. A new ticket needs time to reach the members.
 	verdictDelay = time.Second
+	// openRoundTrips is the number of round trips to fetch a member's entry and open a session, with retransmissions.
+	openRoundTrips = 6
 )
 
 var redialBackoff = backoff.Exponential(50*time.Millisecond, time.Second)
@@ -201,12 +203,18 @@ func (r *selector) search(now time.Time) bool {
 	}
 	members := r.rankMembers()
 	attempting := false
+	var maxRTT time.Duration
 	for peer, c := range r.candidates {
+		if c.route == nil {
+			rtt, _ := r.Node.Host.RTT(peer)
+			maxRTT = max(maxRTT, rtt)
+		}
 		attempting = attempting || c.cancel != nil
 		if c.route == nil && c.cancel == nil && !slices.Contains(members, peer) {
 			delete(r.candidates, peer)
 		}
 	}
+	r.openTime.Store(int64(openRoundTrips * maxRTT))
 	if attempting && now.Sub(r.dialedAt) < dialStagger {
 		return true
 	}
@@ -355,6 +363,6 @@ func (r *selector) diagnose(now time.Time) (problem error, final bool) {
 	if worst == nil {
 		return nil, false
 	}
-	settled := !r.searchingSince.IsZero() && now.Sub(r.searchingSince) >= verdictDelay
+	settled := !r.searchingSince.IsZero() && now.Sub(r.searchingSince) >= max(verdictDelay, time.Duration(r.openTime.Load()))
 	return worst, worst.kind != ErrNoMember && settled || worst.kind == ErrClientsUnsupported && !undecided
 }

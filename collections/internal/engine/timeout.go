@@ -1,0 +1,72 @@
+package engine
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// timeoutRoundTrips is the number of round trips for which a timeout allows. They cover two commands and a retransmission of each.
+const timeoutRoundTrips = 4
+
+// Timeout returns d, or a longer timeout if the quorum is too distant for d.
+func (c *Collection) Timeout(d time.Duration) time.Duration {
+	return max(d, timeoutRoundTrips*c.Backend.Delay().RoundTrip)
+}
+
+// WithProgressTimeout returns a context that is canceled after [Collection.Timeout] of d, with the cause
+// context.DeadlineExceeded. While the handle is open, the time that its data spends on a slow link does not count.
+func (c *Collection) WithProgressTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	t := &progressTimer{coll: c, ctx: ctx, cancel: cancel, timeout: d, interval: min(max(d, 0), PollInterval)}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.timer = time.AfterFunc(t.interval, t.check)
+	return ctx, t.stop
+}
+
+// progressTimer implements WithProgressTimeout.
+type progressTimer struct {
+	coll    *Collection
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	timeout time.Duration
+
+	mu       sync.Mutex // guards the following fields
+	timer    *time.Timer
+	interval time.Duration // duration of timer
+	waited   time.Duration
+}
+
+func (t *progressTimer) check() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.coll.Lifetime.Err() == nil && t.coll.Backend.Delay().Transferring {
+		t.interval = PollInterval
+	} else {
+		t.waited += t.interval
+		t.interval = min(t.coll.Timeout(t.timeout)-t.waited, PollInterval)
+	}
+	if t.interval <= 0 {
+		t.cancel(context.DeadlineExceeded)
+	} else if t.ctx.Err() == nil {
+		t.timer.Reset(t.interval)
+	}
+}
+
+func (t *progressTimer) stop() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.cancel(nil)
+	t.timer.Stop()
+}
+
+// OnShutdown registers f to run when the network is closed, concurrently with the other hooks. f must return promptly
+// once its context is done, which is after [Collection.Timeout] of ShutdownTimeout at the latest.
+func (c *Collection) OnShutdown(f func(context.Context)) (unregister func()) {
+	return c.Hooks.add(func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, c.Timeout(ShutdownTimeout))
+		defer cancel()
+		f(ctx)
+	})
+}

@@ -1,0 +1,47 @@
+package remote
+
+import (
+	"sync"
+
+	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+// lanes are the lanes of one session in one direction. Small calls have their own lane, so that they do not wait for the
+// session's bulk data. Chunks, and the responses that follow them, use the lane streams.
+type lanes struct{ small, large, streams link.Lane }
+
+func newLanes(w *link.Writer, session uint64) lanes {
+	return lanes{w.Lane(3 * session), w.Lane(3*session + 1), w.Lane(3*session + 2)}
+}
+
+// supportsLanes reports whether the peer supports fragments, frameDelay and frameWithdraw.
+func supportsLanes(s transport.Stream) bool {
+	return s.PeerVersions().Max >= transport.VersionFragments
+}
+
+// isLarge reports whether a frame belongs in the large lane. Other frames are never split.
+func isLarge(frame []byte) bool { return len(frame) > link.MinQuantum }
+
+var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// tryAppend chooses the lane for a frame by its size, and appends the frame unless that lane is full.
+func (ls *lanes) tryAppend(encode func([]byte) []byte) (lane link.Lane, ok bool) {
+	frame := frameBuffers.Get().(*[]byte)
+	defer frameBuffers.Put(frame)
+	*frame, lane = encode((*frame)[:0]), ls.small
+	if isLarge(*frame) {
+		lane = ls.large
+	}
+	return lane, lane.TryAppend(func(dst []byte) []byte { return append(dst, *frame...) })
+}
+
+func (ls *lanes) backlogged() bool {
+	return ls.small.Backlogged() || ls.large.Backlogged() || ls.streams.Backlogged()
+}
+
+func (ls *lanes) discard() {
+	ls.small.Discard()
+	ls.large.Discard()
+	ls.streams.Discard()
+}
