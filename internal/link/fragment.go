@@ -30,6 +30,33 @@ func (b *Batch) fragment(id uint32, size int, data []byte) {
 	b.buf[b.last] |= fragmentFlag >> 24
 }
 
+// splitFrame describes a frame while it is partly sent, and is zero otherwise.
+type splitFrame struct {
+	id         uint32
+	size, sent int
+}
+
+// canSplitLocked reports whether the peer has room for another incomplete frame of size bytes.
+func (w *Writer) canSplitLocked(size int) bool {
+	return w.splitBytes+size <= partialFactor*w.cfg.MaxFrame
+}
+
+// beginSplitLocked reserves room at the peer for a frame of size bytes.
+func (w *Writer) beginSplitLocked(size int) splitFrame {
+	w.lastSplitID++
+	w.splitBytes += size
+	return splitFrame{id: w.lastSplitID, size: size}
+}
+
+// endSplitLocked releases the room of a frame. If the frame is incomplete, it makes the peer discard the fragments.
+func (w *Writer) endSplitLocked(out *Batch, s *splitFrame) {
+	if s.sent < s.size {
+		out.fragment(s.id, s.size, nil)
+	}
+	w.splitBytes -= s.size
+	*s = splitFrame{}
+}
+
 // assembler joins fragments.
 type assembler struct {
 	maxFrame int

@@ -99,15 +99,9 @@ func (l Lane) Discard() {
 // backlog holds the frames of a lane while the link is busy. Writer.mu guards it.
 type backlog struct {
 	Lane
-	frames [][]byte // bodies; empty only after Discard
-	bytes  int      // total size of frames, including headers
-	split  splitFrame
-}
-
-// splitFrame describes the first frame of a backlog if it is partly sent, and is zero otherwise.
-type splitFrame struct {
-	id         uint32
-	size, sent int
+	frames [][]byte   // bodies; empty only after Discard
+	bytes  int        // total size of frames, including headers
+	split  splitFrame // of the first frame
 }
 
 func (q *backlog) count(bytes int) {
@@ -122,10 +116,7 @@ func (q *backlog) Fill(out *Batch) (more bool) {
 	defer w.mu.Unlock()
 	w.drainLocked(out) // this also wakes the callers that wait for room in the lane
 	if len(q.frames) == 0 {
-		if q.split.size > 0 {
-			out.fragment(q.split.id, q.split.size, nil)
-			w.splitBytes -= q.split.size
-		}
+		w.endSplitLocked(out, &q.split)
 		return false
 	}
 	quantum := w.Quantum()
@@ -153,12 +144,10 @@ func (q *backlog) sendFirst(out *Batch, quantum int) (done bool) {
 		out.Frame(func(dst []byte) []byte { return dst })
 		out.Extend(body)
 		return true
-	case w.splitBytes+len(body) > partialFactor*w.cfg.MaxFrame:
+	case !w.canSplitLocked(len(body)):
 		return false // the peer has no room until another lane has completed its frame
 	default:
-		w.lastSplitID++
-		w.splitBytes += len(body)
-		*s = splitFrame{id: w.lastSplitID, size: len(body)}
+		*s = w.beginSplitLocked(len(body))
 	}
 	n := min(quantum, s.size-s.sent)
 	out.fragment(s.id, s.size, body[s.sent:s.sent+n])
@@ -166,7 +155,6 @@ func (q *backlog) sendFirst(out *Batch, quantum int) (done bool) {
 	if s.sent < s.size {
 		return false
 	}
-	w.splitBytes -= s.size
-	*s = splitFrame{}
+	w.endSplitLocked(out, s)
 	return true
 }
