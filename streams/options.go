@@ -286,8 +286,9 @@ const minStallTimeout = 2 * time.Second
 
 // StallTimeout sets how long a producer with the policy [Block] waits for a consumer that consumes nothing. After the
 // timeout, the consumer is disconnected with the reason [TooSlow], so that it stops blocking the other consumers. It
-// can reconnect and is notified of the items that it missed. Each consumed item restarts the timeout. The default is 5
-// s and the minimum is 2 s. A negative value disables the timeout.
+// can reconnect and is notified of the items that it missed. Each consumed item restarts the timeout, and so does the
+// progress of a slow link that carries its items. The producer adds four round trips. The default is 5 s and the minimum
+// is 2 s. A negative value disables the timeout.
 func StallTimeout(d time.Duration) Option {
 	return newOption("StallTimeout", producing, func(s *settings) error {
 		if d >= 0 && d < minStallTimeout {

@@ -24,7 +24,10 @@ type client struct {
 }
 
 // Serve implements peerlink.Handler. It handles the frames from the producer's node.
-func (c *client) Serve() error { return readFrames(c.In, c.handle) }
+func (c *client) Serve() error {
+	c.In.AcceptFragments(nil)
+	return readFrames(c.In, c.handle)
+}
 
 func (c *client) handle(kind wire.Kind, body []byte) error {
 	switch kind {

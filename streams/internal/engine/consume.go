@@ -86,7 +86,7 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 		}
 		// A producer that closes gracefully first sends its queued items, and these frames may arrive after its updated
 		// peer entry.
-		deadline := sub.withdrawnAt.Add(withdrawGrace)
+		deadline := sub.withdrawnAt.Add(withdrawGrace + s.allowance(sub.peer))
 		// Extend the grace period while a local producer is still draining its queues.
 		if sub.side != nil && sub.side.producer != nil && s.sinkOf(src.cfg.Stream) != nil {
 			deadline = plan.now.Add(withdrawGrace)
@@ -129,7 +129,7 @@ func (s *Service) advance(sub *subscription, plan *pass) {
 	switch {
 	case sub.state == subOpen:
 		sub.src.expediteCredit(sub.side)
-	case sub.state == subRequesting && plan.now.Sub(sub.stateSince) > subscribeTimeout:
+	case sub.state == subRequesting && plan.now.Sub(sub.stateSince) > subscribeTimeout+s.allowance(sub.peer):
 		s.unsubscribe(sub, link.CodeTimeout, "the producer did not respond")
 		s.recordFailure(sub, link.CodeTimeout, "the producer did not respond", false)
 	case sub.state != subIdle || sub.denied != "" || sub.standby || sub.syncing:
@@ -274,7 +274,7 @@ func (s *Service) syncCatalog(sub *subscription) {
 	}
 	sub.syncing = true
 	s.rt.Tasks.Go(func() {
-		ctx, cancel := context.WithTimeout(s.rt.Context(), syncTimeout)
+		ctx, cancel := context.WithTimeout(s.rt.Context(), syncTimeout+s.allowance(sub.peer))
 		defer cancel()
 		err := s.disc.SyncWith(ctx, info.Addr())
 		s.post(func() {

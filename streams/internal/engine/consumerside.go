@@ -146,7 +146,7 @@ func (cs *ConsumerSide) checkCredit(count, size int) error {
 // holds ps.mu.
 func (cs *ConsumerSide) ready(ps *producerSide) {
 	for {
-		chunks, b, ok := ps.dequeueLocked()
+		chunks, b, ok := ps.dequeueLocked(wire.MaxBatch)
 		if !ok {
 			break
 		}

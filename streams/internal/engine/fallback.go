@@ -122,7 +122,8 @@ func (s *Service) runFallback(sink *Sink) {
 		s.rt.Wake() // notifies the rejected consumers
 	})
 	for chans.Wait(f.ctx, f.mismatch) {
-		if !backoff.Sleep(f.ctx, defaultTypeDelay) { // gives a consumer that can convert the items time to resubscribe
+		// Give a consumer that can convert the items time to resubscribe.
+		if !backoff.Sleep(f.ctx, defaultTypeDelay+s.networkAllowance()) {
 			return
 		}
 		if !isDefault && len(sink.Channels()) > 0 {
@@ -160,7 +161,7 @@ func (s *Service) findType(sink *Sink) (schema wire.Schema, isDefault bool) {
 		var retry <-chan time.Time
 		if survey.acceptsAny || sink.online.Load() {
 			if due.IsZero() {
-				due = time.Now().Add(defaultTypeDelay)
+				due = time.Now().Add(defaultTypeDelay + s.networkAllowance())
 			}
 			left := time.Until(due)
 			if left <= 0 {

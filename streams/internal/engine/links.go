@@ -13,7 +13,7 @@ import (
 )
 
 // A node opens one link to each peer that it consumes from. Subscriptions with data to send share the link in
-// round-robin order, one frame at a time. The data is limited by credit and the receiver queues it immediately, so one
+// round-robin order, one quantum at a time. The data is limited by credit and the receiver queues it immediately, so one
 // subscription cannot block another.
 
 // openLinks creates the table of outgoing links, which is guarded by the service's mutex.

@@ -225,7 +225,7 @@ func (s *Service) removeSubscription(ps *producerSide) {
 }
 
 // disconnectIfStalled closes a subscription whose consumer has blocked the producer for the stall timeout without
-// consuming anything. It reports whether it closed the subscription.
+// receiving or consuming anything. It reports whether it closed the subscription.
 func (s *Sink) disconnectIfStalled(ps *producerSide, plan *pass) bool {
 	if s.cfg.Policy != fanout.Block || s.cfg.Stall < 0 {
 		return false
@@ -234,7 +234,7 @@ func (s *Sink) disconnectIfStalled(ps *producerSide, plan *pass) bool {
 	if since.IsZero() {
 		return false
 	}
-	due := since.Add(s.cfg.Stall)
+	due := since.Add(s.cfg.Stall + s.svc.allowance(ps.channel.Consumer))
 	switch {
 	case plan.now.Before(due):
 		plan.wakeAt(due)
@@ -285,7 +285,11 @@ func (s *Service) reconcileSink(sink *Sink, catalog discovery.Catalog, plan *pas
 		if sink.freeSince.IsZero() {
 			sink.freeSince = plan.now
 		}
-		if due := sink.freeSince.Add(slotHoldDelay); plan.now.Before(due) {
+		due := sink.freeSince.Add(slotHoldDelay)
+		if left := sink.lastClosed.Load(); left != nil {
+			due = due.Add(s.allowance(left.Consumer))
+		}
+		if plan.now.Before(due) {
 			plan.wakeAt(due)
 		} else {
 			free = limit - sink.consumers()

@@ -29,7 +29,8 @@ type producerSide struct {
 	keys     map[uint64]struct{} // hashes of the requested keys; nil means all items
 	filtered bool
 	port     port
-	version  uint8 // highest protocol version of the consumer's node; zero for a local consumer
+	writer   *link.Writer // nil for a local consumer
+	version  uint8        // highest protocol version of the consumer's node; zero for a local consumer
 	closed   atomic.Bool
 
 	mu              sync.Mutex // guards all following fields
@@ -46,9 +47,11 @@ type producerSide struct {
 	offered         uint64       // matching items of the last run below this number were queued
 	blocked         *fanout.Run  // run whose items from blockedFrom on did not fit; nil if none
 	blockedFrom     int
-	lastProgress    time.Time      // when blocked was set, or the consumer last made progress since
-	consumed        wire.Credit    // latest totals from the consumer
-	chunks          []fanout.Chunk // reused result of dequeueLocked
+	lastProgress    time.Time        // when blocked was set, or the consumer last made progress since
+	consumed        wire.Credit      // latest totals from the consumer
+	chunks          []fanout.Chunk   // reused result of dequeueLocked
+	large           *link.LargeFrame // data frame that is partly sent; nil if there is none
+	lastTurn        time.Time        // when the writer last called Fill
 }
 
 func newProducerSide(s *Sink, ch *Channel, number uint32, window fanout.Limits, p port) *producerSide {
@@ -56,12 +59,13 @@ func newProducerSide(s *Sink, ch *Channel, number uint32, window fanout.Limits, 
 	queue := s.cfg.Queue
 	queue.Items += s.cfg.History
 	var version uint8
+	var writer *link.Writer
 	if srv, remote := p.(*server); remote {
-		version = srv.Stream.PeerVersions().Max
+		version, writer = srv.Stream.PeerVersions().Max, srv.Writer
 	}
 	ps := &producerSide{
-		version: version,
-		sink:    s, channel: ch, number: number, keys: keys, filtered: keys != nil, port: p,
+		version: version, writer: writer,
+		sink: s, channel: ch, number: number, keys: keys, filtered: keys != nil, port: p,
 		queue: fanout.NewQueue(s.cfg.Policy, queue, window, keys),
 	}
 	ch.queued = func() int {
@@ -124,7 +128,23 @@ func (ps *producerSide) stalledSince() time.Time {
 	if ps.stopped || !ps.fullLocked() {
 		return time.Time{}
 	}
-	return ps.lastProgress
+	return later(ps.lastProgress, ps.lastSentLocked())
+}
+
+// lastSentLocked returns when the link last made progress for this subscription. While the subscription waits for its
+// turn, the bytes of other subscriptions count too. It returns the zero time for a local consumer.
+func (ps *producerSide) lastSentLocked() time.Time {
+	if ps.scheduled && ps.writer != nil {
+		return time.Now().Add(-ps.writer.IdleTime())
+	}
+	return ps.lastTurn
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
 }
 
 // resetStall restarts the stall timeout at now.
@@ -174,7 +194,7 @@ func (ps *producerSide) start(a wire.Accept) {
 }
 
 func (ps *producerSide) hasOutputLocked() bool {
-	if ps.accept != nil || ps.end != nil {
+	if ps.accept != nil || ps.large != nil || ps.end != nil {
 		return true
 	}
 	return !ps.stopped && (ps.confirmed && ps.queue.Ready() || ps.draining && ps.emptyLocked())
@@ -231,13 +251,6 @@ func (ps *producerSide) credit(c wire.Credit) {
 	}
 }
 
-// consumedItems returns the number of items that the consumer has consumed.
-func (ps *producerSide) consumedItems() uint64 {
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	return uint64(ps.consumed.Items)
-}
-
 // confirm establishes the subscription after the consumer's confirmation. It runs in the loop, so that the producer's
 // online state is updated before a program can see the channel.
 func (ps *producerSide) confirm() {
@@ -254,17 +267,18 @@ func (ps *producerSide) confirm() {
 // confirmTimedOut reports whether the consumer has failed to confirm within confirmTimeout.
 func (ps *producerSide) confirmTimedOut(now time.Time) bool {
 	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	return !ps.confirmed && now.Sub(ps.channel.Since) > confirmTimeout
+	confirmed, since := ps.confirmed, later(ps.channel.Since, ps.lastSentLocked())
+	ps.mu.Unlock()
+	return !confirmed && now.Sub(since) > confirmTimeout+ps.sink.svc.allowance(ps.channel.Consumer)
 }
 
-// dequeueLocked removes as many items as the credit allows, up to about one frame. The chunks are valid until the next
+// dequeueLocked removes as many items as the credit allows, up to about maxBytes. The chunks are valid until the next
 // call.
-func (ps *producerSide) dequeueLocked() ([]fanout.Chunk, fanout.Batch, bool) {
+func (ps *producerSide) dequeueLocked(maxBytes int) ([]fanout.Chunk, fanout.Batch, bool) {
 	if ps.stopped || !ps.confirmed {
 		return nil, fanout.Batch{}, false
 	}
-	chunks, b, ok := ps.queue.Dequeue(ps.chunks[:0], wire.MaxBatch)
+	chunks, b, ok := ps.queue.Dequeue(ps.chunks[:0], maxBytes)
 	ps.chunks = chunks
 	if !ok {
 		return nil, b, false
@@ -285,13 +299,14 @@ func (ps *producerSide) Fill(out *link.Batch) (more bool) {
 		ps.accept = nil
 		out.Frame(a.Append)
 	}
-	if chunks, b, ok := ps.dequeueLocked(); ok {
-		ps.sendTraces(out, chunks)
-		out.Frame(wire.Data{Channel: ps.number, Last: b.Last, Lost: b.Lost}.Append)
-		for _, p := range chunks {
-			out.Extend(p.Bytes())
-		}
-		clear(chunks)
+	ps.lastTurn = time.Now()
+	ps.continueLargeLocked(out)
+	if ps.large == nil {
+		ps.sendItemsLocked(out)
+	}
+	if ps.large != nil {
+		ps.mu.Unlock()
+		return true
 	}
 	drained := ps.finishDrainLocked()
 	if e := ps.end; e != nil {
@@ -307,6 +322,42 @@ func (ps *producerSide) Fill(out *link.Batch) (more bool) {
 	return more
 }
 
+// sendItemsLocked starts the next data frame, if there is one. A frame that is too large for one turn remains in ps.large.
+func (ps *producerSide) sendItemsLocked(out *link.Batch) {
+	quantum := ps.writer.Quantum()
+	chunks, b, ok := ps.dequeueLocked(min(quantum, wire.MaxBatch))
+	if !ok {
+		return
+	}
+	defer clear(chunks)
+	ps.sendTraces(out, chunks)
+	data := wire.Data{Channel: ps.number, Last: b.Last, Lost: b.Lost}
+	if b.Bytes <= 2*quantum {
+		out.Frame(data.Append)
+		for _, c := range chunks {
+			out.Extend(c.Bytes())
+		}
+		return
+	}
+	head, last := data.Append(nil), len(chunks)-1 // only the last chunk can be large
+	for _, c := range chunks[:last] {
+		head = append(head, c.Bytes()...)
+	}
+	ps.large = ps.writer.LargeFrame(head, chunks[last].Bytes())
+	ps.continueLargeLocked(out)
+}
+
+// continueLargeLocked sends the next part of ps.large, and clears the field if no part is left.
+func (ps *producerSide) continueLargeLocked(out *link.Batch) {
+	if ps.large == nil {
+		return
+	}
+	more := ps.large.Fill(out)
+	if !more {
+		ps.large = nil
+	}
+}
+
 // finishDrainLocked stops a draining subscription whose queue is empty. It reports whether it did.
 func (ps *producerSide) finishDrainLocked() bool {
 	if !ps.draining || ps.stopped || !ps.emptyLocked() {
@@ -316,7 +367,8 @@ func (ps *producerSide) finishDrainLocked() bool {
 	return true
 }
 
-// stopLocked stops the flow of items and drops the queue. If notify is set, it schedules an end frame.
+// stopLocked stops the flow of items and drops the queue. If notify is set, it schedules an end frame, which
+// follows the rest of a partly sent data frame.
 func (ps *producerSide) stopLocked(code link.Code, detail string, notify bool) {
 	ps.stopped = true
 	ps.signalRoomLocked()
@@ -328,6 +380,9 @@ func (ps *producerSide) stopLocked(code link.Code, detail string, notify bool) {
 	lost, last := ps.queue.Clear()
 	ps.countDroppedLocked(before)
 	if !notify {
+		if ps.large != nil {
+			ps.large.Discard()
+		}
 		return
 	}
 	ps.end = &wire.End{Channel: ps.number, Code: code, Detail: detail}

@@ -98,7 +98,8 @@ func (s *Service) surveyConsumers(sink *Sink) (out typeSurvey) {
 func (s *Service) surveyPeers(sink *Sink, peers []id.PeerID) (out typeSurvey) {
 	ctx, stop := context.WithCancel(sink.fallback.ctx)
 	defer stop()
-	var mu sync.Mutex // guards out
+	timeout := surveyTimeout + 2*s.networkAllowance() // for the handshake and for the request
+	var mu sync.Mutex                                 // guards out
 	var requests sync.WaitGroup
 	slots := make(chan struct{}, maxSurveyRequests)
 	for _, peer := range peers {
@@ -108,7 +109,7 @@ func (s *Service) surveyPeers(sink *Sink, peers []id.PeerID) (out typeSurvey) {
 		}
 		requests.Go(func() {
 			defer func() { <-slots }()
-			requestCtx, cancel := context.WithTimeout(ctx, surveyTimeout)
+			requestCtx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			reported, err := s.Schema(requestCtx, peer, sink.cfg.Stream)
 			mu.Lock()

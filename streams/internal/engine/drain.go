@@ -1,0 +1,122 @@
+package engine
+
+import (
+	"context"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/streams/internal/fanout"
+)
+
+// Timing of a producer's graceful shutdown.
+const (
+	// drainTimeout limits the time without progress. Except under Block, it also limits the total wait for consumers.
+	drainTimeout = 2 * time.Second
+	// maxDrainTime limits the total wait for consumers under Block.
+	maxDrainTime = 30 * time.Second
+	// drainPollInterval is the interval between checks for progress.
+	drainPollInterval = 250 * time.Millisecond
+)
+
+// drainContext returns a context that is canceled when the drain times out.
+func (s *Sink) drainContext(ctx context.Context, subs []*producerSide) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		s.awaitDrainTimeout(ctx, subs)
+		cancel()
+	}()
+	return ctx, func() { cancel(); <-done }
+}
+
+// awaitDrainTimeout blocks until the drain times out or ctx is done. The time that a link needs to carry the items does
+// not count as a wait for consumers. The size of the queues limits that time.
+func (s *Sink) awaitDrainTimeout(ctx context.Context, subs []*producerSide) {
+	remaining := drainTimeout
+	if s.cfg.Policy == fanout.Block {
+		remaining = maxDrainTime
+	}
+	consumed, lastProgress := uint64(0), time.Now()
+	ticker := time.NewTicker(drainPollInterval)
+	defer ticker.Stop()
+	for chans.Wait(ctx, ticker.C) {
+		var p drainProgress
+		for _, ps := range subs {
+			p.add(ps)
+		}
+		if p.consumed != consumed {
+			consumed, lastProgress = p.consumed, time.Now()
+		}
+		lastProgress = later(lastProgress, p.lastSent)
+		if !p.sending {
+			remaining -= drainPollInterval
+		}
+		allowance := p.allowance.Truncate(drainPollInterval)
+		if remaining+allowance <= 0 || time.Since(lastProgress) >= drainTimeout+allowance {
+			return
+		}
+	}
+}
+
+// drainProgress summarizes how far the subscriptions of a closing producer have advanced.
+type drainProgress struct {
+	consumed  uint64        // total of consumed items
+	lastSent  time.Time     // see lastSentLocked
+	sending   bool          // a subscription is waiting for its link, not for its consumer
+	allowance time.Duration // largest allowance of an open subscription
+}
+
+// add includes a subscription in the summary.
+func (p *drainProgress) add(ps *producerSide) {
+	allowance := ps.sink.svc.allowance(ps.channel.Consumer)
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	p.consumed += ps.consumed.Items
+	if !ps.stopped {
+		p.lastSent = later(p.lastSent, ps.lastSentLocked())
+		p.sending = p.sending || ps.scheduled
+		p.allowance = max(p.allowance, allowance)
+	}
+}
+
+// shutdown sends the queued items to the consumers and then closes their subscriptions. It gives up when ctx is done.
+// Items that a consumer does not receive are counted as dropped and reported to it. Under Block, shutdown returns the
+// number of these items, summed over all consumers.
+func (s *Sink) shutdown(ctx context.Context) (lost uint64) {
+	before := s.Stats().Dropped
+	subs := s.stop(false)
+	ctx, cancel := s.drainContext(ctx, subs)
+	defer cancel()
+	if s.cfg.Policy == fanout.Disconnect { // a disconnected consumer could not reconnect to learn about its gap
+		dropAllOnOverflow(subs)
+	}
+	if !chans.Wait(ctx, s.done) {
+		dropAllOnOverflow(subs)
+		<-s.done
+	}
+	for _, ps := range subs {
+		ps.drain()
+	}
+	for _, ps := range subs {
+		if !chans.Wait(ctx, ps.channel.done) {
+			ps.close(link.CodeShutdown, "the producer was closed", true)
+		}
+	}
+	s.closeReaders()
+	if s.cfg.Policy != fanout.Block {
+		return 0
+	}
+	lost = s.Stats().Dropped - before
+	if lost > 0 {
+		s.svc.log.Warn("producer closed before its consumers received all queued items", "stream", s.cfg.Name, "lost", lost)
+	}
+	return lost
+}
+
+func dropAllOnOverflow(subs []*producerSide) {
+	for _, ps := range subs {
+		ps.dropOnOverflow()
+	}
+}
