@@ -89,7 +89,8 @@ func Idempotent() Option {
 }
 
 // Hedge makes a caller also send the call to a second handler if the first has not responded after the given delay. The
-// first response wins, and the other attempt is canceled. The function must be [Idempotent].
+// first response wins, and the other attempt is canceled. The function must be [Idempotent]. The delay is at least one
+// and a half round trips to the nearer of the two handlers, so that distance alone does not duplicate every call.
 func Hedge(after time.Duration) Option {
 	return func(o *options) error {
 		o.hedge = max(after, time.Microsecond)
@@ -97,7 +98,8 @@ func Hedge(after time.Duration) Option {
 	}
 }
 
-// Timeout sets the timeout of calls whose context has no deadline. The default is 30 s.
+// Timeout sets the timeout of calls whose context has no deadline. The default is 30 s. Like a deadline, it
+// includes the transfer of the request and the response, which takes 8 s per megabyte at 1 Mbit/s.
 func Timeout(d time.Duration) Option {
 	return func(o *options) error {
 		if d <= 0 {

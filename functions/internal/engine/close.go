@@ -33,6 +33,17 @@ func (s *Service) Kill() {
 // outgoingCallGrace is how long functions may still make calls after the shutdown has canceled their context.
 const outgoingCallGrace = time.Second
 
+// longestRoundTrip returns the longest round-trip time to a peer that this node calls.
+func (s *Service) longestRoundTrip() (longest time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.links.All() {
+		rtt, _ := s.host.RTT(c.Peer)
+		longest = max(longest, rtt)
+	}
+	return longest
+}
+
 // closeHandlers prevents new handlers and callers, and closes the existing handlers. It reports whether all started
 // calls have been responded to.
 func (s *Service) closeHandlers(ctx context.Context) bool {
@@ -45,7 +56,7 @@ func (s *Service) closeHandlers(ctx context.Context) bool {
 			return
 		}
 		select {
-		case <-time.After(outgoingCallGrace):
+		case <-time.After(outgoingCallGrace + s.longestRoundTrip()):
 			s.abortOutgoingCalls()
 		case <-closed:
 		}

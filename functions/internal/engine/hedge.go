@@ -27,7 +27,7 @@ func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (R
 		}
 	}
 	start(first)
-	hedgeTimer := time.After(c.cfg.Hedge)
+	started, hedgeTimer := time.Now(), time.After(c.cfg.Hedge)
 	inFlight := 1
 	var failed error // an ErrUnknown from any attempt takes precedence
 	for {
@@ -48,6 +48,11 @@ func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (R
 			c.mu.Lock()
 			second, _ := choose(c.candidates, time.Now(), c.cfg.Nearest, rand.IntN, first)
 			if second != nil {
+				if wait := min(c.roundTripLocked(first), c.roundTripLocked(second))*3/2 - time.Since(started); wait > 0 {
+					second, hedgeTimer = nil, time.After(wait)
+				}
+			}
+			if second != nil {
 				second.inFlight++
 			}
 			c.mu.Unlock()
@@ -57,4 +62,13 @@ func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (R
 			}
 		}
 	}
+}
+
+// roundTripLocked returns the round-trip time to a handler. It prefers the connection's measurement, which includes
+// queueing. The caller holds c.mu.
+func (c *Caller) roundTripLocked(cand *candidate) time.Duration {
+	if rtt, ok := c.svc.host.RTT(cand.peer); ok {
+		return rtt
+	}
+	return cand.rtt
 }

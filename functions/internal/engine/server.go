@@ -4,7 +4,6 @@ import (
 	"context"
 	"math"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
@@ -27,7 +26,7 @@ type server struct {
 	svc          *Service
 	bindings     map[uint64]*binding // owned by the link's reader
 	bindingBytes int                 // total wire.BindingSize of bindings; owned by the link's reader
-	unsent       atomic.Int64        // bytes of unsent responses
+	unsent       unsentMessages
 
 	mu           sync.Mutex       // guards the following fields
 	calls        map[uint64]*Call // calls in flight by number; nil once the link is closed
@@ -129,6 +128,7 @@ func (srv *server) handle(f *wire.Frame) error {
 		if c := srv.find(f.Call); c != nil {
 			c.cancel()
 		}
+		srv.unsent.drop(f.Call)
 	case wire.KindCredit:
 		if c := srv.find(f.Call); c != nil {
 			c.credit.raise(f.Size)
@@ -233,7 +233,7 @@ func (srv *server) forget(c *Call) {
 	}
 }
 
-func (srv *server) full() bool { return srv.unsent.Load() > maxUnsentBytes }
+func (srv *server) full() bool { return srv.unsent.bytes.Load() > maxUnsentBytes }
 
 func (srv *server) send(ctx context.Context, f wire.Frame, message []byte) (*remainder, error) {
 	return sendMessage(ctx, srv.Link, &f, message, &srv.unsent)
