@@ -22,6 +22,7 @@ import (
 type discardStream struct{ transport.Stream }
 
 func (discardStream) Peer() id.PeerID                  { return id.PeerID{} }
+func (discardStream) PeerVersions() transport.Versions { return transport.Versions{} }
 func (discardStream) Write(b []byte) (int, error)      { return len(b), nil }
 func (discardStream) SetReadDeadline(time.Time) error  { return nil }
 func (discardStream) SetWriteDeadline(time.Time) error { return nil }
