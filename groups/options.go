@@ -249,7 +249,7 @@ func FoundAlone() Option { return BootstrapAlone() }
 // snapshot, whichever is larger. A log whose MaxBytes is above 128 MiB is exempt until the disk is full.
 //
 // An in-memory group takes a snapshot only when a member needs it. Each member keeps up to two snapshots, until 10 s
-// after their last use. On disk, the newest snapshot is always kept.
+// after their last use, or 45 s if a fetch was interrupted. On disk, the newest snapshot is always kept.
 type Retention struct {
 	// Keep is the number of recent entries that compaction keeps for lagging members, in addition to the entries that a
 	// reachable member still needs. Until the log is first compacted, new members replay it instead of fetching a
@@ -257,9 +257,10 @@ type Retention struct {
 	Keep int
 
 	// MaxEntries and MaxBytes limit the log, even if other members still need its entries. While members fetch a
-	// snapshot, the log may grow to four times these limits. A group with fewer than three voters compacts only at
-	// these limits, because a merge with another history needs the log. The defaults are 100,000 (or Keep, if that is
-	// larger) and 128 MiB (or, on disk, the size of the snapshot, if that is larger). MaxEntries must be at least Keep.
+	// snapshot or non-voters catch up over a slow link, the log may grow to four times these limits. A group with fewer
+	// than three voters compacts only at these limits, because a merge with another history needs the log. The defaults
+	// are 100,000 (or Keep, if that is larger) and 128 MiB (or, on disk, the size of the snapshot, if that is larger).
+	// MaxEntries must be at least Keep.
 	MaxEntries int
 	MaxBytes   int64
 

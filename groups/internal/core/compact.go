@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"sort"
 	"time"
 
@@ -27,7 +28,8 @@ type compactor struct {
 // Applied entries can be compacted as long as a member that lacks them can fetch a snapshot instead. Sending entries is
 // cheaper than sending a snapshot, so the log keeps the entries that a reachable member still lacks, and at least the
 // last KeepEntries, unless that exceeds its limits. While members fetch a snapshot, the log also keeps the entries
-// after its marker, because those members need them next.
+// after its marker, because those members need them next. The same applies while a slow link carries those entries to a
+// learner.
 type logStats struct {
 	first, last uint64 // range of the log; last is first-1 if it is empty
 	bytes       int64
@@ -35,7 +37,7 @@ type logStats struct {
 	applied     uint64 // last index that both the state machine and raft consider applied
 	minMatch    uint64 // a reachable member still needs the entries after this index
 	released    uint64 // the store needs the entries up to this index compacted, and no healthy member needs them
-	pinned      uint64 // oldest marker whose snapshot is being fetched, or zero
+	pinned      uint64 // oldest marker whose snapshot is being fetched, or position of such a learner, or zero
 	snapshot    uint64 // index of the newest durable snapshot, if persistent is set
 	persistent  bool
 	fewVoters   bool // fewer than minVotersToCompact voters, so a merge may need the whole log
@@ -95,6 +97,9 @@ func (c *compactor) tick() {
 				s.minMatch = min(s.minMatch, p.Match)
 				if p.State == tracker.StateReplicate && !c.r.monitor.logStalled(m) {
 					s.released = min(s.released, p.Match)
+					if p.IsLearner && p.Match+1 >= first && c.r.monitor.receiving(m) {
+						s.pinned = min(cmp.Or(s.pinned, p.Match), p.Match)
+					}
 				}
 			}
 		})

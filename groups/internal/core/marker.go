@@ -2,6 +2,7 @@ package core
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -55,7 +56,7 @@ func (ms *markers) proposeDue() {
 		return
 	}
 	ms.r.leader.trackCommit()
-	if ms.wanted && ms.r.leader.stuck() {
+	if ms.wanted && ms.r.leader.stuck() && !slices.ContainsFunc(ms.conf.Voters, ms.r.monitor.receiving) {
 		ms.force()
 	}
 	if !ms.r.leader.ownTermCommitted() || ms.delivered < l.termStart {
@@ -136,7 +137,7 @@ func (ms *markers) outgrown() bool {
 
 // inUse reports whether a member has been sent the snapshot, or recently reported fetching it, and has not finished.
 func (ms *markers) inUse(sn *snapshot) (yes bool) {
-	if sn.lastFetched != 0 && ms.now-sn.lastFetched < 3*reportInterval {
+	if len(sn.incomplete) > 0 || (sn.lastFetched != 0 && ms.now-sn.lastFetched < 3*reportInterval) {
 		return true
 	}
 	ms.rn.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {

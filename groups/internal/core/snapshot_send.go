@@ -169,6 +169,7 @@ func (s *snapshotSender) onFetching(from id.PeerID, m *wire.Fetching) {
 	if !m.Failed {
 		s.r.snapshots.markFetched(m.Index)
 	}
+	s.r.snapshots.trackFetch(from, m)
 	known := s.recordProgress(m)
 	if m.Failed && (known || s.pending()[m.Member] == m.Index) { // the fetch may fail before tick has added it to sent
 		s.rn.SnapshotFailed(m.Member)
@@ -186,7 +187,7 @@ func (s *snapshotSender) recordProgress(m *wire.Fetching) bool {
 		delete(s.sent, m.Member)
 	default:
 		x.total = m.Total
-		if !x.reported || m.Done > x.done {
+		if !x.reported || m.Done != x.done {
 			x.reported = true
 			x.done = m.Done
 			x.progressAt = s.now

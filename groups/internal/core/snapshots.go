@@ -1,6 +1,7 @@
 package core
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -72,8 +73,9 @@ type Divergence struct {
 }
 
 const (
-	maxSnapshots = 2                // limits the snapshots that a member keeps
-	snapshotTTL  = 10 * time.Second // how long a snapshot is kept after its last use
+	maxSnapshots  = 2                // limits the snapshots that a member keeps
+	snapshotTTL   = 10 * time.Second // how long a snapshot is kept after its last use
+	resumeTimeout = 45 * time.Second // how long the leader keeps it after the last report of an incomplete fetch
 )
 
 // snapshot is the engine's metadata for one local snapshot.
@@ -95,6 +97,8 @@ type snapshot struct {
 	inheritedFrom wire.HistoryID // parent history, if inherited; then it is used only for restarts
 	lastUsed      time.Duration  // last time a member needed it
 	lastFetched   time.Duration  // last time a member reported fetching or restoring it, or zero
+
+	incomplete map[id.PeerID]time.Duration // members that have fetched some of it, with the time of their last report
 }
 
 func (sn *snapshot) offerable() bool { return sn.written && sn.isAgreed && !sn.invalid }
@@ -178,9 +182,24 @@ func (s *snapshots) markFetched(index uint64) {
 	}
 }
 
-// active reports whether a snapshot is being written or was used recently.
+// trackFetch records which snapshot a peer has fetched in part, so that the peer can continue after an outage, even if
+// it is removed and rejoins.
+func (s *snapshots) trackFetch(from id.PeerID, m *wire.Fetching) {
+	for _, sn := range s.all {
+		if sn.index != m.Index || m.Failed || m.Done == 0 || m.Done >= m.Total {
+			delete(sn.incomplete, from)
+			continue
+		}
+		if sn.incomplete == nil {
+			sn.incomplete = make(map[id.PeerID]time.Duration)
+		}
+		sn.incomplete[from] = s.now
+	}
+}
+
+// active reports whether a snapshot is being written or fetched, or was used recently.
 func (s *snapshots) active(sn *snapshot) bool {
-	return !sn.invalid && (!sn.written || s.now-sn.lastUsed < snapshotTTL)
+	return !sn.invalid && (!sn.written || len(sn.incomplete) > 0 || s.now-sn.lastUsed < snapshotTTL)
 }
 
 // onWritten records the root of a snapshot, which is zero if writing failed. If the snapshot was dropped before the
@@ -272,6 +291,7 @@ func (s *snapshots) leaveHistory() {
 // tick drops snapshots that no member needs.
 func (s *snapshots) tick() {
 	for i := 0; i < len(s.all); {
+		maps.DeleteFunc(s.all[i].incomplete, func(_ id.PeerID, at time.Duration) bool { return s.now-at >= resumeTimeout })
 		if sn := s.all[i]; sn.written && (sn.invalid || (!s.active(sn) && (!s.persistent || s.superseded(i)))) {
 			s.drop(i)
 		} else {

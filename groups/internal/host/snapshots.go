@@ -195,7 +195,11 @@ func (g *Group) applyPending() bool {
 
 // checkCatchUp runs on each tick. It fails the calls and reads of a stuck member after Config.Patience.
 func (l *loop) checkCatchUp(now time.Duration) {
-	cause := l.catchUp.Tick(now, &l.State().Status, l.applyPending)
+	st := &l.State().Status
+	if b := l.bonds[st.Leader]; !st.Online && b != nil && b.Transferring() {
+		l.catchUp.Receiving(now)
+	}
+	cause := l.catchUp.Tick(now, st, l.applyPending)
 	if cause == nil {
 		return
 	}

@@ -44,8 +44,8 @@ const (
 // ErrSuperseded reports that no source has the snapshot anymore, or has the parts that only this snapshot named.
 var ErrSuperseded = errors.New("snap: the other members have replaced the snapshot")
 
-// PartPlan schedules the fetch of parts, in the given order. Each part comes from one source, and faster sources serve
-// more parts. As in a [Plan], the leader is used only if fewer than two other sources can serve a part.
+// PartPlan schedules the fetch of parts, in the given order. Each part comes from one source at a time, and faster
+// sources serve more parts. As in a [Plan], the leader is used only if fewer than two other sources can serve a part.
 //
 // A source whose connection fails is retried with backoff. A source that lacks a part is not asked for it again. The
 // plan fetches all parts that are available before it fails because of the others. It also fails if nothing arrives for
@@ -102,6 +102,12 @@ func (p *PartPlan) Next(now time.Duration, peers []id.PeerID, leader id.PeerID) 
 		if p.sources[peer] == nil {
 			p.sources[peer] = new(partSource)
 		}
+	}
+	if len(peers) == 0 && len(p.sources) > 0 { // an outage; continue as soon as a source returns
+		for _, s := range p.sources {
+			s.backoff, s.retryAt = 0, 0
+		}
+		return nil, nil
 	}
 	available := false // a reachable peer may have one of the queued parts
 	for i := 0; i < len(p.queue) && p.inFlight < maxPartsInFlight; {

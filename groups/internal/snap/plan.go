@@ -11,7 +11,8 @@ import (
 
 // Plan schedules the requests of one fetch. It first requests the manifest from any source and checks it against the
 // root. It then requests the chunks in order, with one request in flight per source, so faster sources serve more
-// chunks. The leader has other work, so it is used only while fewer than two other sources are available.
+// chunks. The leader has other work, so it is used only while fewer than two other sources are available. A
+// source whose response takes longer than Limits.StallTimeout does not count.
 //
 // A source that times out or does not have the snapshot is retried with backoff. A source that sends wrong data is
 // banned. A failed request is passed to another source. The fetch fails if nothing arrives for Limits.StallTimeout or
@@ -38,7 +39,7 @@ type Plan struct {
 // Limits configures a Plan. Zero fields select the defaults.
 type Limits struct {
 	Window         int           // limit on chunks that are in flight or buffered; default 32
-	RequestTimeout time.Duration // timeout for one request; default 10 s
+	RequestTimeout time.Duration // time without data after which a request fails; default 10 s
 	Backoff        time.Duration // initial backoff, which doubles up to 16 times this value; default 500 ms
 	StallTimeout   time.Duration // time without data after which the fetch fails; default 30 s
 
@@ -61,6 +62,10 @@ func (l Limits) nextBackoff(last time.Duration) time.Duration {
 	return min(max(2*last, l.Backoff), 16*l.Backoff)
 }
 
+// maxTruncated is the number of consecutive truncated responses after which only complete responses of a source count
+// as progress. Otherwise a source that never completes a chunk would keep the fetch from failing.
+const maxTruncated = 3
+
 // source is a member that can serve the snapshot.
 type source struct {
 	peer        id.PeerID
@@ -70,6 +75,9 @@ type source struct {
 	lacking     bool          // whether its last response was StatusNotFound
 	inFlight    *Request      // request in flight, or nil
 	since       time.Duration // time at which inFlight was sent
+	received    int64         // bytes of the response to inFlight
+	receivedAt  time.Duration // time at which received last grew, or since
+	truncated   int           // responses that ended early since the last success
 	backoff     time.Duration // current backoff; zero after a success
 	retryAt     time.Duration // end of the backoff
 	lastFailure string        // description of the last failure
@@ -86,9 +94,12 @@ func NewPlan(now time.Duration, root id.ID, limits Limits) *Plan {
 	return &Plan{root: root, limits: limits.withDefaults(), arrived: make(map[int][]byte), lastProgress: now}
 }
 
-// SetSources sets the reachable sources and the leader. A source that disappears is used again when it returns.
+// SetSources sets the reachable sources and the leader. A source that disappears is used as soon as it returns.
 func (p *Plan) SetSources(peers []id.PeerID, leader id.PeerID) {
 	for _, s := range p.sources {
+		if !s.reachable {
+			s.backoff, s.retryAt = 0, 0
+		}
 		s.reachable, s.leader = false, s.peer == leader
 	}
 	for _, peerID := range peers {
@@ -125,7 +136,7 @@ func (p *Plan) Next(now time.Duration) []Assignment {
 		return nil
 	}
 	for _, s := range p.sources {
-		if s.inFlight != nil && now-s.since >= p.limits.RequestTimeout {
+		if s.inFlight != nil && now-s.receivedAt >= p.limits.RequestTimeout {
 			p.backOff(s, now, "timed out")
 		}
 	}
@@ -140,7 +151,7 @@ func (p *Plan) Next(now time.Duration) []Assignment {
 	var assignments []Assignment
 	others := 0 // usable sources other than the leader
 	for _, s := range p.sources {
-		if !s.leader && s.usable(now) {
+		if !s.leader && s.usable(now) && (s.inFlight == nil || now-s.since < p.limits.StallTimeout) {
 			others++
 		}
 	}
@@ -152,7 +163,7 @@ func (p *Plan) Next(now time.Duration) []Assignment {
 		if !ok {
 			break
 		}
-		s.inFlight, s.since = &want, now
+		s.inFlight, s.since, s.receivedAt = &want, now, now
 		assignments = append(assignments, Assignment{s.peer, want})
 	}
 	return assignments
@@ -180,6 +191,24 @@ func (p *Plan) nextRequest() (Request, bool) {
 		return Request{Chunk: p.next - 1}, true
 	}
 	return Request{}, false
+}
+
+// Awaits reports whether a request to the peer is in flight. The driver cancels the requests that have timed out.
+func (p *Plan) Awaits(peerID id.PeerID) bool {
+	s := p.source(peerID)
+	return s != nil && s.inFlight != nil
+}
+
+// OnProgress reports how many bytes of a peer's response have arrived so far.
+func (p *Plan) OnProgress(now time.Duration, peerID id.PeerID, received int64) {
+	s := p.source(peerID)
+	if s == nil || s.inFlight == nil || received <= s.received {
+		return
+	}
+	s.received, s.receivedAt = received, now
+	if s.truncated < maxTruncated {
+		p.lastProgress = now
+	}
 }
 
 // OnResponse handles a peer's response. The plan takes ownership of bytes.
@@ -218,6 +247,7 @@ func (p *Plan) OnResponse(now time.Duration, peerID id.PeerID, r Request, status
 		p.done += int64(len(bytes))
 	}
 	s.inFlight, s.backoff, s.retryAt, s.lastFailure = nil, 0, 0, ""
+	s.received, s.truncated = 0, 0
 	p.lastProgress = now
 }
 
@@ -234,7 +264,10 @@ func (p *Plan) backOff(s *source, now time.Duration, reason string) {
 		at, _ := slices.BinarySearch(p.retry, r.Chunk)
 		p.retry = slices.Insert(p.retry, at, r.Chunk)
 	}
-	s.inFlight = nil
+	if s.received > 0 {
+		s.truncated++
+	}
+	s.inFlight, s.received = nil, 0
 	s.backoff = p.limits.nextBackoff(s.backoff)
 	s.retryAt = now + s.backoff
 	s.lastFailure = reason
@@ -271,12 +304,17 @@ func (p *Plan) Complete() bool { return p.manifest != nil && p.delivered == len(
 // Manifest returns the decoded and the encoded manifest, or nil if it has not arrived yet.
 func (p *Plan) Manifest() (*Manifest, []byte) { return p.manifest, p.raw }
 
-// Progress returns the received and the total size in bytes. Both are zero until the manifest has arrived.
+// Progress returns the received and the total size in bytes. total is zero until the manifest has arrived. done includes
+// incomplete responses, so it can decrease. It equals total only when all chunks are verified.
 func (p *Plan) Progress() (done, total int64) {
-	if p.manifest == nil {
-		return 0, 0
+	done = p.done
+	for _, s := range p.sources {
+		done += s.received
 	}
-	return p.done, p.manifest.Size
+	if p.manifest == nil {
+		return done, 0
+	}
+	return max(p.done, min(done, p.manifest.Size-1)), p.manifest.Size
 }
 
 // Err returns the reason why the fetch has failed, or nil.

@@ -348,3 +348,18 @@ func TestPlanProperties(t *testing.T) {
 		}
 	})
 }
+
+// A source that starts each response but never completes it does not keep the fetch alive.
+func TestPlanFailsOnTruncatedResponses(t *testing.T) {
+	t.Parallel()
+	p := newTestSnapshot(t, 1000, 100).plan(1, 1)
+	for now := time.Duration(0); p.Err() == nil; now += second {
+		for _, a := range p.Next(now) {
+			p.OnProgress(now, a.Peer, 50)
+			p.Fail(now, a.Peer, a.Request, "the stream broke")
+		}
+		if now > 40*second {
+			t.Fatal("the fetch does not time out")
+		}
+	}
+}

@@ -53,6 +53,9 @@ func NewCatchUp(d Driver, callTimeout time.Duration, maxEntries int, changed fun
 // Woke records that the group was idle until now, so there was nothing to wait for.
 func (c *CatchUp) Woke(now time.Duration) { c.lastProgress = now }
 
+// Receiving records that log entries are in transit from the leader.
+func (c *CatchUp) Receiving(now time.Duration) { c.lastProgress = now }
+
 // Advanced records that the member has new log entries.
 func (c *CatchUp) Advanced() {
 	c.lastProgress = c.driver.Now()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
@@ -17,43 +18,60 @@ import (
 
 // response is the result of one request.
 type response struct {
-	peer    id.PeerID
+	source  *source
 	request snap.Request
 	status  snap.Status
 	bytes   []byte
 	err     error
 }
 
-// requestTimeout is the stream deadline for one request. The plan times out sooner.
-const requestTimeout = 15 * time.Second
+// source is the goroutine that sends the requests of a fetch to one peer.
+type source struct {
+	peer     id.PeerID
+	ctx      context.Context
+	cancel   context.CancelFunc
+	requests chan snap.Request
+	received atomic.Int64 // bytes of the current response
+	busy     bool         // a request is in flight; owned by fetch.run
+}
 
-// dispatch passes a request to the goroutine for its peer.
-func (f *fetch) dispatch(a snap.Assignment) {
-	requests := f.requests[a.Peer]
-	if requests == nil {
-		requests = make(chan snap.Request, 1)
-		f.requests[a.Peer] = requests
-		f.wg.Go(func() { f.runSource(a.Peer, requests) })
+// dispatch cancels the requests that have timed out, and sends the plan's next requests.
+func (f *fetch) dispatch(plan *snap.Plan) {
+	next := plan.Next(f.driver.Now())
+	for peer, src := range f.sources {
+		if src.busy && !plan.Awaits(peer) {
+			src.cancel()
+		}
 	}
-	select {
-	case requests <- a.Request:
-	default:
-		// The peer is still processing a request that the plan has abandoned.
-		f.wg.Go(func() {
-			f.deliver(response{peer: a.Peer, request: a.Request, err: errors.New("is busy with an earlier request")})
-		})
+	for _, a := range next {
+		src := f.sources[a.Peer]
+		if src == nil || src.ctx.Err() != nil {
+			src = &source{peer: a.Peer, requests: make(chan snap.Request, 1)}
+			src.ctx, src.cancel = context.WithCancel(f.ctx)
+			f.sources[a.Peer] = src
+			f.wg.Go(func() { f.runSource(src) })
+		}
+		src.busy = true
+		src.received.Store(0)
+		src.requests <- a.Request
 	}
 }
 
-func (f *fetch) deliver(resp response) {
-	select {
-	case f.responses <- resp:
-	case <-f.ctx.Done():
+// onResponse passes a response to the plan, unless its request was canceled.
+func (f *fetch) onResponse(plan *snap.Plan, r response) {
+	r.source.busy = false
+	switch {
+	case r.source.ctx.Err() != nil:
+	case r.err != nil:
+		plan.Fail(f.driver.Now(), r.source.peer, r.request, r.err.Error())
+	default:
+		plan.OnResponse(f.driver.Now(), r.source.peer, r.request, r.status, r.bytes)
+		f.driver.CountBytes(0, len(r.bytes))
 	}
 }
 
 // runSource sends the requests for one peer sequentially. It reuses a stream until that stream fails.
-func (f *fetch) runSource(peer id.PeerID, requests <-chan snap.Request) {
+func (f *fetch) runSource(src *source) {
 	var s transport.Stream
 	var stop func() bool
 	abort := func(code link.Code) {
@@ -67,45 +85,64 @@ func (f *fetch) runSource(peer id.PeerID, requests <-chan snap.Request) {
 	for {
 		var r snap.Request
 		select {
-		case r = <-requests:
-		case <-f.ctx.Done():
+		case r = <-src.requests:
+		case <-src.ctx.Done():
 			return
 		}
-		resp := response{peer: peer, request: r}
+		resp := response{source: src, request: r}
 		if s == nil {
-			if s, resp.err = f.driver.Open(f.ctx, peer); resp.err == nil {
+			if s, resp.err = f.driver.Open(src.ctx, src.peer); resp.err == nil {
 				open := s
-				stop = context.AfterFunc(f.ctx, func() { open.Abort(link.CodeCancelled) })
+				stop = context.AfterFunc(src.ctx, func() { open.Abort(link.CodeCancelled) })
 			} else {
 				s = nil
 			}
 		}
 		if resp.err == nil {
-			resp.status, resp.bytes, resp.err = roundTrip(s, &snap.RequestFrame{Group: f.group, Root: f.request.Root, Request: r}, &f.buffers)
+			resp.status, resp.bytes, resp.err = f.roundTrip(s, &snap.RequestFrame{Group: f.group, Root: f.request.Root, Request: r}, &src.received)
 		}
 		if resp.err != nil {
 			abort(link.CodeOf(resp.err))
 		}
-		f.deliver(resp)
+		select {
+		case f.responses <- resp:
+		case <-src.ctx.Done():
+			return
+		}
 	}
 }
 
-// roundTrip sends one request and returns the response.
-func roundTrip(s transport.Stream, r *snap.RequestFrame, buffers *sync.Pool) (snap.Status, []byte, error) {
+// client holds what the streams of one fetch share. It is safe for concurrent use.
+type client struct {
+	buffers sync.Pool // as *[]byte
+	fastest fastestSource
+}
+
+// roundTrip sends one request and returns the result of readResponse. It counts the data in received as it arrives.
+func (c *client) roundTrip(s transport.Stream, r *snap.RequestFrame, received *atomic.Int64) (snap.Status, []byte, error) {
 	q := wirefmt.Append(make([]byte, link.HeaderSize, maxRequestSize), r)
 	binary.BigEndian.PutUint32(q, uint32(len(q)-link.HeaderSize))
-	deadline := time.Now().Add(requestTimeout)
+	in := &progressReader{stream: s, received: received, fastest: &c.fastest, start: time.Now()}
+	deadline := in.start.Add(readTimeout)
 	s.SetWriteDeadline(deadline)
 	s.SetReadDeadline(deadline)
 	if _, err := s.Write(q); err != nil {
 		return 0, nil, err
 	}
-	return readResponse(s, buffers)
+	status, data, err := readResponse(in, &c.buffers)
+	if err == nil && status == snap.StatusOK {
+		c.fastest.record(s.Peer(), in.rate())
+	}
+	return status, data, err
 }
 
-// readResponse reads a response frame, into a pooled buffer if possible.
+// responseHeaderSize is the size in bytes of the length and the status of a response.
+const responseHeaderSize = link.HeaderSize + 1
+
+// readResponse reads a response frame, into a pooled buffer if possible. If the stream fails, it returns the error
+// together with the data that has arrived.
 func readResponse(s io.Reader, buffers *sync.Pool) (snap.Status, []byte, error) {
-	var head [link.HeaderSize + 1]byte
+	var head [responseHeaderSize]byte
 	if _, err := io.ReadFull(s, head[:]); err != nil {
 		return 0, nil, err
 	}
@@ -124,10 +161,8 @@ func readResponse(s io.Reader, buffers *sync.Pool) (snap.Status, []byte, error) 
 	} else {
 		buf = make([]byte, n)
 	}
-	if _, err := io.ReadFull(s, buf); err != nil {
-		return 0, nil, err
-	}
-	return status, buf, nil
+	read, err := io.ReadFull(s, buf)
+	return status, buf[:read], err
 }
 
 var errMalformedResponse = errors.New("malformed response")

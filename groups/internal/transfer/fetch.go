@@ -21,14 +21,17 @@ const planInterval = 100 * time.Millisecond
 type fetch struct {
 	*Snapshots
 	Prepared
+	client
 	ctx           context.Context
 	cancel        context.CancelFunc
 	responses     chan response // results from the runSource goroutines
-	requests      map[id.PeerID]chan snap.Request
+	sources       map[id.PeerID]*source
 	wg            sync.WaitGroup
-	buffers       sync.Pool     // chunk buffers, as *[]byte
 	chunksWritten core.Index    // number of chunks passed to the state machine; owned by pump
 	done          chan struct{} // closed when the fetch no longer writes to the store
+
+	eventMu sync.Mutex // guards event, and request.ID outside the group's loop
+	event   Event      // the latest event
 
 	complete bool // all chunks were sent to feed
 
@@ -49,18 +52,27 @@ type Prepared struct {
 
 // Fetch cancels the current fetch and starts the fetch that the engine requested. A [Fetched] event reports the result.
 // Fetch returns false if the request is empty or the state machine is not a Snapshotter. Only the group's loop may call
-// Fetch, Fetching and Prepared.
+// Fetch, Fetching and Prepared. A canceled fetch may be continued; see detachedFetch.
 func (s *Snapshots) Fetch(request core.Fetch) bool {
-	if s.fetch != nil {
-		s.fetch.abort()
-		s.fetch = nil
+	switch f := s.fetch; {
+	case f == nil:
+	case request.ID == 0 && !s.store.Lasting() && f.latestEvent().Kind == Progress:
+		s.detached = f.detach()
+	default:
+		f.abort()
 	}
+	s.fetch = nil
 	if request.ID == 0 || s.machine == nil {
 		return false
 	}
+	s.fetch, s.detached = s.detached.claim(request.Root), nil
+	if s.fetch != nil {
+		s.fetch.setID(request.ID)
+		return true
+	}
 	f := &fetch{
 		Snapshots: s, Prepared: Prepared{request: request, name: newName()},
-		responses: make(chan response), requests: make(map[id.PeerID]chan snap.Request), done: make(chan struct{}),
+		responses: make(chan response), sources: make(map[id.PeerID]*source), done: make(chan struct{}),
 	}
 	f.ctx, f.cancel = context.WithCancel(s.ctx)
 	s.fetch = f
@@ -79,13 +91,13 @@ func (s *Snapshots) Fetch(request core.Fetch) bool {
 			err = core.ErrFetchSuperseded
 		}
 		ev := Event{
-			Kind: Fetched, ID: request.ID, State: state, Err: err, Index: request.Index, Missing: f.missingBytes,
-			Sources: max(len(f.requests), len(f.partFetch.sources)), Took: time.Since(start),
+			Kind: Fetched, State: state, Err: err, Index: request.Index, Missing: f.missingBytes,
+			Sources: max(len(f.sources), len(f.partFetch.sources)), Took: time.Since(start),
 		}
 		if f.manifest != nil {
 			ev.Size = f.manifest.Size + f.missingBytes
 		}
-		s.driver.Notify(ev)
+		f.notify(ev)
 	})
 	return true
 }
@@ -184,9 +196,7 @@ func (f *fetch) run() ([]byte, error) {
 				feeding = true
 			}
 		}
-		for _, a := range plan.Next(now()) {
-			f.dispatch(a)
-		}
+		f.dispatch(plan)
 		if err := plan.Err(); err != nil {
 			return nil, &UnservedError{err}
 		}
@@ -216,16 +226,14 @@ func (f *fetch) run() ([]byte, error) {
 		select {
 		case to <- head:
 			head = nil
-		case a := <-f.responses:
-			if a.err != nil {
-				plan.Fail(now(), a.peer, a.request, a.err.Error())
-			} else {
-				plan.OnResponse(now(), a.peer, a.request, a.status, a.bytes)
-				f.driver.CountBytes(0, len(a.bytes))
-			}
+		case r := <-f.responses:
+			f.onResponse(plan, r)
 		case <-ticker.C:
+			for peer, src := range f.sources {
+				plan.OnProgress(now(), peer, src.received.Load())
+			}
 			plan.SetSources(f.driver.Sources())
-			if done, _ := plan.Progress(); done > reported {
+			if done, _ := plan.Progress(); done != reported {
 				reported = done
 				f.progress(plan)
 			}
@@ -244,5 +252,5 @@ func (f *fetch) run() ([]byte, error) {
 
 func (f *fetch) progress(plan *snap.Plan) {
 	done, total := plan.Progress()
-	f.driver.Notify(Event{Kind: Progress, ID: f.request.ID, Done: f.partBytes + done, Total: f.partBytes + total})
+	f.notify(Event{Kind: Progress, Done: f.partBytes + done, Total: f.partBytes + total})
 }

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,26 +78,44 @@ func (f *fetch) fetchParts() error {
 	f.partFetch = partFetch{Snapshots: f.Snapshots, root: f.request.Root, chunk: f.manifest.Chunk}
 	return f.partFetch.run(f.ctx, missing, func() {
 		done := f.partBytes - f.missingBytes + f.partFetch.received.Load()
-		f.driver.Notify(Event{Kind: Progress, ID: f.request.ID, Done: done, Total: f.partBytes + f.manifest.Size})
+		f.notify(Event{Kind: Progress, Done: done, Total: f.partBytes + f.manifest.Size})
 	})
 }
 
-// partFetch executes a snap.PartPlan, with one stream for each part.
+// partFetch executes a snap.PartPlan, with one stream for each part. If a stream fails, the next one continues the part
+// at the same byte.
 type partFetch struct {
 	*Snapshots
+	client
 	root  id.ID // snapshot that the sources should retain; zero for a repair
 	chunk int   // size in bytes of one request
 
 	received atomic.Int64 // bytes of the parts that are stored or in flight
 	stored   int          // number of parts that were stored
 	sources  []id.PeerID  // members that have sent a part
-	buffers  sync.Pool    // as *[]byte
+}
+
+// partialPart is the received prefix of a part. One worker at a time uses it.
+type partialPart struct {
+	writer *parts.Writer // nil until the first response
+	size   int64
+	peer   id.PeerID // sender of the latest data
+	mixed  bool      // the data came from several members
+}
+
+// discard deletes the prefix unless the part was stored.
+func (x *partialPart) discard() {
+	if x.writer != nil {
+		x.writer.Abort()
+	}
+	*x = partialPart{}
 }
 
 // partResult is the result of fetching one part from one member.
 type partResult struct {
 	snap.PartAssignment
 	status   snap.Status
+	mixed    bool  // the data came from several members
 	err      error // error of the connection
 	storeErr error // error of the local store
 }
@@ -104,6 +123,12 @@ type partResult struct {
 // run fetches and stores parts. It calls progress at the start and after data has arrived. The error is an
 // *UnservedError if the other members are the cause.
 func (p *partFetch) run(ctx context.Context, refs []snap.PartRef, progress func()) error {
+	partial := make(map[snap.PartRef]*partialPart)
+	defer func() {
+		for _, x := range partial {
+			x.discard()
+		}
+	}()
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -122,9 +147,11 @@ func (p *partFetch) run(ctx context.Context, refs []snap.PartRef, progress func(
 			return &UnservedError{err}
 		}
 		for _, a := range assignments {
+			x := cmp.Or(partial[a.Part], new(partialPart))
+			partial[a.Part] = x
 			workers.Go(func() {
 				select {
-				case results <- p.fetchOne(ctx, a):
+				case results <- p.fetchOne(ctx, a, x):
 				case <-ctx.Done():
 				}
 			})
@@ -132,6 +159,8 @@ func (p *partFetch) run(ctx context.Context, refs []snap.PartRef, progress func(
 		select {
 		case r := <-results:
 			switch {
+			case errors.Is(r.storeErr, parts.ErrWrongContent) && r.mixed:
+				plan.Fail(now(), r.PartAssignment, r.storeErr.Error()) // another member may be the cause
 			case errors.Is(r.storeErr, parts.ErrWrongContent):
 				plan.OnResponse(now(), r.PartAssignment, snap.StatusNotReady) // its copy is damaged
 			case r.storeErr != nil:
@@ -160,8 +189,8 @@ func (p *partFetch) run(ctx context.Context, refs []snap.PartRef, progress func(
 	return nil
 }
 
-// fetchOne fetches a part from one member and stores it.
-func (p *partFetch) fetchOne(ctx context.Context, a snap.PartAssignment) (r partResult) {
+// fetchOne fetches the rest of a part from one member and stores it.
+func (p *partFetch) fetchOne(ctx context.Context, a snap.PartAssignment, x *partialPart) (r partResult) {
 	r.PartAssignment = a
 	s, err := p.driver.Open(ctx, a.Peer)
 	r.err = err
@@ -169,45 +198,43 @@ func (p *partFetch) fetchOne(ctx context.Context, a snap.PartAssignment) (r part
 		return r
 	}
 	defer context.AfterFunc(ctx, func() { s.Abort(link.CodeCancelled) })()
-	var w *parts.Writer
-	var offset int64
 	defer func() {
-		if w != nil {
-			w.Abort()
-		}
 		if r.err != nil {
 			s.Abort(link.CodeOf(r.err))
 		} else {
 			s.Close()
 		}
-		if r.err != nil || r.storeErr != nil || r.status != snap.StatusOK {
-			p.received.Add(-offset)
-		}
 	}()
-	for w == nil || offset < a.Part.Size {
-		want := snap.PartRange{Hash: a.Part.Hash, Offset: offset, Length: int(min(int64(p.chunk), a.Part.Size-offset))}
+	for x.writer == nil || x.size < a.Part.Size {
+		want := snap.PartRange{Hash: a.Part.Hash, Offset: x.size, Length: int(min(int64(p.chunk), a.Part.Size-x.size))}
 		var data []byte
-		r.status, data, r.err = roundTrip(s, &snap.RequestFrame{Group: p.group, Root: p.root, Part: want}, &p.buffers)
-		if r.err == nil && r.status == snap.StatusOK && len(data) != want.Length {
-			r.err = protocolViolation(errMalformedResponse)
+		r.status, data, r.err = p.roundTrip(s, &snap.RequestFrame{Group: p.group, Root: p.root, Part: want}, &p.received)
+		if len(data) > want.Length || (r.err == nil && r.status == snap.StatusOK && len(data) < want.Length) {
+			p.received.Add(-int64(len(data)))
+			r.status, r.err = snap.StatusNotReady, nil // treat its copy as damaged
 		}
-		if r.err != nil || r.status != snap.StatusOK {
+		if r.status != snap.StatusOK || (r.err != nil && len(data) == 0) {
 			return r
 		}
 		p.driver.CountBytes(0, len(data))
-		if w == nil {
-			if w, r.storeErr = p.parts.Create(a.Part); r.storeErr != nil {
+		if x.writer == nil {
+			if x.writer, r.storeErr = p.parts.Create(a.Part); r.storeErr != nil {
 				return r
 			}
 		}
-		if _, r.storeErr = w.Write(data); r.storeErr != nil {
+		_, r.storeErr = x.writer.Write(data)
+		x.mixed = x.mixed || (x.size > 0 && x.peer != a.Peer)
+		x.peer, x.size = a.Peer, x.size+int64(len(data))
+		p.buffers.Put(&data)
+		if r.storeErr != nil || r.err != nil {
 			return r
 		}
-		offset += int64(len(data))
-		p.received.Add(int64(len(data)))
-		p.buffers.Put(&data)
 	}
-	r.storeErr = w.Commit()
+	r.mixed, r.storeErr = x.mixed, x.writer.Commit()
+	if r.storeErr != nil {
+		p.received.Add(-x.size)
+	}
+	x.discard()
 	return r
 }
 

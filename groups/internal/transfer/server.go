@@ -3,8 +3,10 @@ package transfer
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -19,7 +21,7 @@ import (
 // Limits on snapshot streams.
 const (
 	idleTimeout       = 30 * time.Second // a stream without requests is closed after this time
-	writeTimeout      = 20 * time.Second // for one response
+	writeTimeout      = 20 * time.Second // for one quantum of a response; see link.Meter
 	maxStreams        = 64               // open streams in total
 	maxStreamsPerPeer = 8                // open streams per peer
 	usedInterval      = time.Second      // minimum interval between two Used events of a snapshot
@@ -106,22 +108,36 @@ func (srv *Server) serve(s transport.Stream) error {
 	var in, out []byte
 	var last readerCache
 	defer last.close()
+	var meter link.Meter
+	opened := time.Now()
 	for {
 		var err error
 		s.SetReadDeadline(time.Now().Add(idleTimeout))
-		if in, err = readFrame(s, in[:0], maxRequestSize); err != nil {
+		in, err = readFrame(s, in[:0], maxRequestSize)
+		if errors.Is(err, os.ErrDeadlineExceeded) && len(out) > responseHeaderSize {
+			return io.EOF // an abort would discard the part of the last response that is still in transit
+		}
+		if err != nil {
 			return err
 		}
 		var q snap.RequestFrame
 		if err := wirefmt.Decode(in, &q); err != nil {
 			return protocolViolation(err)
 		}
-		if out, err = srv.appendResponse(out[:0], s.Peer(), q, &last); err != nil {
+		snapshots := srv.find(q.Group, s.Peer())
+		if out, err = appendResponse(out[:0], snapshots, q, &last); err != nil {
 			return err
 		}
-		s.SetWriteDeadline(time.Now().Add(writeTimeout))
-		if _, err := s.Write(out); err != nil {
-			return err
+		for rest, n := out, 0; len(rest) > 0; rest = rest[n:] {
+			if len(out) > responseHeaderSize {
+				snapshots.markUsed(q.Root)
+			}
+			s.SetWriteDeadline(time.Now().Add(writeTimeout))
+			quantum := meter.Add(time.Since(opened), 0)
+			if n, err = s.Write(rest[:min(len(rest), quantum)]); err != nil {
+				return err
+			}
+			meter.Add(time.Since(opened), n)
 		}
 	}
 }
@@ -146,18 +162,13 @@ func (c *readerCache) open(s *Snapshots, root id.ID) (status snap.Status) {
 	return status
 }
 
-// appendResponse appends the response frame for a request to dst.
-func (srv *Server) appendResponse(dst []byte, peer id.PeerID, q snap.RequestFrame, last *readerCache) ([]byte, error) {
+// appendResponse appends the response frame for a request to dst. s is nil if the peer may not read the snapshots.
+func appendResponse(dst []byte, s *Snapshots, q snap.RequestFrame, last *readerCache) ([]byte, error) {
 	statusOnly := func(r snap.Status) ([]byte, error) { return append(dst, 0, 0, 0, 1, byte(r)), nil }
-	s := srv.find(q.Group, peer)
 	if s == nil {
 		return statusOnly(snap.StatusRejected)
 	}
 	if !q.Part.Hash.IsZero() {
-		if r, _ := s.open(q.Root); r != nil {
-			s.markUsed(r.snapshot)
-			r.close()
-		}
 		out, status := s.appendPart(append(dst, 0, 0, 0, 0, byte(snap.StatusOK)), q.Part)
 		if status != snap.StatusOK {
 			return statusOnly(status)
@@ -180,14 +191,13 @@ func (srv *Server) appendResponse(dst []byte, peer id.PeerID, q snap.RequestFram
 			return nil, fmt.Errorf("groups: read a snapshot: %w", err)
 		}
 	}
-	s.markUsed(r.snapshot)
 	return s.finishResponse(dst), nil
 }
 
 // finishResponse fills in the length of a response frame with data, and counts the data.
 func (s *Snapshots) finishResponse(dst []byte) []byte {
 	binary.BigEndian.PutUint32(dst, uint32(len(dst)-link.HeaderSize))
-	s.driver.CountBytes(len(dst)-link.HeaderSize-1, 0)
+	s.driver.CountBytes(len(dst)-responseHeaderSize, 0)
 	return dst
 }
 

@@ -104,8 +104,13 @@ func (s *Snapshots) releaseLocked(x *snapshot) {
 	}
 }
 
-// markUsed reports to the engine that a member is reading a snapshot.
-func (s *Snapshots) markUsed(x *snapshot) {
+// markUsed reports to the engine that a member is reading the snapshot with the given root, if there is one.
+func (s *Snapshots) markUsed(root id.ID) {
+	x, _ := s.open(root)
+	if x == nil {
+		return
+	}
+	defer x.close()
 	if now := int64(s.driver.Now()); now-x.used.Load() >= int64(usedInterval) {
 		x.used.Store(now)
 		s.driver.Notify(Event{Kind: Used, ID: x.marker})

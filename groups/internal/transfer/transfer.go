@@ -126,8 +126,9 @@ type Snapshots struct {
 	stop context.CancelFunc
 	work sync.WaitGroup // goroutines that write, hash or fetch snapshots
 
-	fetch   *fetch   // in progress or waiting for Install; owned by the group's loop
-	corrupt []uint64 // names of the snapshots that OpenSaved skipped; owned by the group's loop
+	fetch    *fetch         // in progress or waiting for Install; owned by the group's loop
+	detached *detachedFetch // nil if there is none; owned by the group's loop
+	corrupt  []uint64       // names of the snapshots that OpenSaved skipped; owned by the group's loop
 
 	mu          sync.Mutex // guards all following fields
 	byMarker    map[uint64]*snapshot
