@@ -32,7 +32,8 @@ type Consensus struct {
 	//
 	// If ElectionTimeout is zero, a leader steps down after 2 s, and a follower's timeout is adaptive: it starts at one
 	// second or two heartbeat intervals, and grows if the link to the leader is slow or recent heartbeats were late.
-	// Set a value, such as 2 s, for a fixed timeout.
+	// Set a value, such as 2 s, for a fixed timeout. With any value, a leader or candidate waits for at least two
+	// heartbeat intervals plus four round trips.
 	//
 	// A leader whose connection closes is replaced without waiting for the timeout.
 	ElectionTimeout time.Duration
@@ -344,7 +345,8 @@ func ConsistencyFirst() Option {
 // WithLeaseReads lets this member serve strong queries without a round trip while it is the leader. By default, a
 // quorum confirms each strong query. With this option, the followers grant the leader a lease: they promise not to vote
 // for another leader for half a second at a time. Every member that should serve such reads needs the option; all
-// members honor the lease. A failed leader is replaced up to 0.6 s later than without the option.
+// members honor the lease. A failed leader is replaced up to 0.6 s later than without the option. If the round
+// trip to a quorum exceeds half a second minus clockError, leases expire in transit, and a quorum confirms each query.
 //
 // clockError is the maximum drift between the clocks of two members over half a second. Strong queries are linearizable
 // only while this bound holds. It must be positive and at most 250 ms. A value below 100 ms is raised to 100 ms with a

@@ -13,8 +13,8 @@ import (
 )
 
 // LeadershipTransfer transfers leadership to a peer, which must be a reachable voter that is not far behind. It returns
-// when this member sees the peer as the leader, and fails if that takes more than about three seconds. In-flight calls
-// wait for the transfer and are not lost.
+// when this member sees the peer as the leader, and fails if that takes more than three seconds plus eight round trips.
+// In-flight calls wait for the transfer and are not lost.
 func (g *handle) LeadershipTransfer(ctx context.Context, to PeerID) error {
 	const op = "groups: transfer leadership"
 	if err := g.checkUsable(ctx); err != nil {

@@ -11,8 +11,8 @@ const (
 	messagesPerWindow = 4                      // so that the link carries one message while another is committed
 )
 
-// sendWindow limits the bytes of calls that were sent to the leader and are not committed yet. Heartbeats queue behind
-// calls on the same link, so a slow link must not receive more than it can carry in a short time. A link with high
+// sendWindow limits the bytes of calls that were sent to the leader and are not committed yet. Later calls queue behind
+// them on the link, so a slow link must not receive more than it can carry in a short time. A link with high
 // latency, however, needs a full round trip of data in flight.
 //
 // The window therefore adapts to the commit latency. It aims at the lowest latency seen plus targetQueueDelay, or at

@@ -13,7 +13,7 @@ import (
 // HoldProtocol is the protocol of a session with a leader, which supports OpPrepare, OpHold, OpRelease and OpRecord.
 const HoldProtocol = "groups-hold/1"
 
-// MaxHold is the longest hold that a leader grants.
+// MaxHold is the longest hold that a leader grants, apart from round trips.
 const MaxHold = 1600 * time.Millisecond
 
 // Op is the operation of a Request.

@@ -45,14 +45,15 @@ func (b *bootstrapper) reset() { *b = bootstrapper{component: b.component, lastR
 
 // startBallot starts a ballot unless one is in progress.
 func (b *bootstrapper) startBallot() {
-	if (b.campaign != nil && b.now-b.campaign.Started < ballotTimeout) || b.now < b.nextCampaign || (b.cfg.HasSeed && !b.r.seeder.ready()) {
+	timeout := b.responseTimeout(ballotTimeout)
+	if (b.campaign != nil && b.now-b.campaign.Started < timeout) || b.now < b.nextCampaign || (b.cfg.HasSeed && !b.r.seeder.ready()) {
 		return
 	}
 	b.lastRound = max(b.lastRound, b.ballot.Promised.Round) + 1
 	ballot := wire.Ballot{Round: b.lastRound, Who: b.cfg.BootNonce}
 	expect := b.expected()
 	b.campaign = genesis.NewCampaign(ballot, expect, b.now)
-	b.nextCampaign = b.now + ballotTimeout + time.Duration(b.rng.Int64N(int64(ballotTimeout)))
+	b.nextCampaign = b.now + timeout + time.Duration(b.rng.Int64N(int64(timeout)))
 	m, try := &wire.Prepare{Ballot: ballot, Expect: expect, Seeded: b.cfg.HasSeed}, b.campaign
 	mine := b.ballot.HandlePrepare(m, b.selfMember())
 	// Send the ballot only once it is durable, so that its number is not reused after a restart.
@@ -131,7 +132,7 @@ func (b *bootstrapper) onPrepare(from id.PeerID, m *wire.Prepare) {
 		b.send(from, promise)
 		return
 	}
-	b.nextCampaign = max(b.nextCampaign, b.now+rankDelay) // a competing ballot would abort this one
+	b.nextCampaign = max(b.nextCampaign, b.now+b.responseTimeout(rankDelay)) // a competing ballot would abort this one
 	b.persistBallot(nil, func() { b.send(from, promise) })
 }
 
@@ -296,7 +297,7 @@ func (b *bootstrapper) releaseVote() bool {
 	if b.ballot.Voted == (wire.Ballot{}) {
 		return false
 	}
-	lost := max(b.vote.at, b.vote.lastSeen, b.r.joiner.unjoinedSince) + seededVoteTimeout
+	lost := max(b.vote.at, b.vote.lastSeen, b.r.joiner.unjoinedSince) + b.responseTimeout(seededVoteTimeout)
 	for i := range v.Founders {
 		f := &v.Founders[i]
 		p := b.peers[f.Peer]

@@ -210,6 +210,9 @@ func (c *confChanger) onLeave(from id.PeerID, m *wire.Leave) {
 		}
 		return
 	}
+	if h := c.peers[from].hello; h != nil && !h.Leaving {
+		return // the hello that canceled the departure may have overtaken the request
+	}
 	if row := c.table.Get(m.Member); c.isLeader() && row != nil && row.Peer == from {
 		c.setLeaving(m.Member, true)
 	}
@@ -257,9 +260,7 @@ func (c *confChanger) plan() {
 		op, ok = c.unsafeExpelPlan(op, ok)
 	}
 	ok = ok && (c.confirmed(op) || c.cfg.Bugs.UnsafeRemoval || c.cfg.Bugs.UnsafeExpel)
-	if c.now-l.caughtUpAt >= c.cfg.Tick {
-		l.caughtUpIndex, l.caughtUpAt = c.commitIndex, c.now
-	}
+	l.advanceCaughtUpIndex()
 	if !ok {
 		return
 	}
@@ -281,7 +282,7 @@ func (c *confChanger) confirmed(op member.Op) bool {
 			c.intent = member.Op{}
 			return true
 		}
-		if c.now-c.probedAt < planInterval {
+		if c.now-c.probedAt < planInterval+c.groupLatency() {
 			return false
 		}
 	}

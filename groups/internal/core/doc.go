@@ -45,6 +45,7 @@
 //
 //	replica.go                              components, order of work, message dispatch
 //	env.go, membership.go, view.go          state that all components share
+//	latency.go                              timeouts that allow for the round-trip time
 //	hello.go                                state that members announce to each other
 //	join.go, bootstrap.go, seed.go          joining or bootstrapping the first history
 //	history.go                              entering and leaving histories

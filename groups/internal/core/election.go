@@ -31,7 +31,7 @@ const (
 //
 // If a lacks an entry that c and d have, they reject it, and c campaigns in its turn. The turns continue for one
 // election timeout. After that, raft's randomized timeout applies: a voter campaigns after one to two election timeouts
-// without a leader.
+// without a leader. On a slow link, the turns and the timeout grow with the round-trip time.
 type election struct {
 	component
 	// schedule holds this member's planned campaigns, or the zero value if there are none.
@@ -44,6 +44,8 @@ type election struct {
 	electable bool
 	// tickCredit accumulates time toward the next raft tick. See tickRaft.
 	tickCredit time.Duration
+	// yieldUntil is the time until which this member does not become a candidate. See yieldTo.
+	yieldUntil time.Duration
 }
 
 // tick checks the election timers and advances raft's clock.
@@ -55,17 +57,30 @@ func (e *election) tick() {
 	e.tickElectable()
 	e.tickCampaign()
 	// Raft has no election timeout for learners, so they would keep their last leader forever.
-	if e.lead != 0 && !e.isVoter() && e.now-max(e.lastLeaderContact, e.r.leaderChangedAt) >= 2*e.leaderTimeout() {
+	if e.lead != 0 && !e.isVoter() && e.now-max(e.lastLeaderContact, e.r.leaderChangedAt) >= 2*e.timeout() {
 		e.rn.ForgetLeader()
 	}
 	e.campaignIfSoleVoter()
 	e.tickRaft()
 }
 
+// timeout returns leaderTimeout, or the time for which retransmissions can delay heartbeats if that is longer. It also
+// limits an election, a leadership transfer, and the leader's wait for responses from a quorum.
+func (e *election) timeout() time.Duration {
+	var latency time.Duration
+	switch {
+	case !e.following():
+		latency = e.voterLatency()
+	case !e.cfg.FixedElectionTimeout:
+		latency = e.latency(e.leaderPeer())
+	}
+	return max(e.leaderTimeout(), 2*e.leaderHeartbeat()+responseRoundTrips*latency)
+}
+
 // tickRaft advances raft's clock. Raft counts ticks up to this member's own election timeout, so ticks are skipped if
-// the leader's heartbeat interval requires a longer timeout.
+// the leader's heartbeat interval or a slow link requires a longer timeout.
 func (e *election) tickRaft() {
-	if need := e.leaderTimeout(); need > e.cfg.ElectionTimeout {
+	if need := e.timeout(); need > e.cfg.ElectionTimeout {
 		e.tickCredit += e.cfg.ElectionTimeout
 		if e.tickCredit < need {
 			return
@@ -128,9 +143,35 @@ func (e *election) onLeaderLost() {
 	e.scheduleCampaigns(gone, 0)
 }
 
-// turnLength returns the duration of a turn. It is at least one tick, because turns within a tick would coincide.
+// turnLength returns the duration of a turn. It is at least one tick, because turns within a tick would coincide. It
+// covers a pre-vote and the delivery of the vote requests.
 func (e *election) turnLength() time.Duration {
-	return max(e.cfg.ElectionTimeout/turnsPerTimeout, e.cfg.Tick)
+	return max(e.cfg.ElectionTimeout/turnsPerTimeout, e.cfg.Tick, e.voterLatency()*3/2)
+}
+
+// compareTurns orders voters by their turns. Those that want to lead come first.
+func (e *election) compareTurns(a, b *member.Row) int {
+	rank := func(row *member.Row) int {
+		if e.preference(row) == member.Normal {
+			return 0
+		}
+		return 1
+	}
+	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.ID, b.ID))
+}
+
+// yieldTo gives the sender of a vote request time to win, if it has passed the pre-vote or has an earlier turn. On a slow
+// link, voters lose the leader at different times, so their pre-votes can cross. If both succeeded, the vote would split.
+func (e *election) yieldTo(m *raftpb.Message) {
+	other, self := e.table.Get(m.GetFrom()), e.table.Get(e.self)
+	if other != nil && self != nil && e.candidateUpToDate(m) && (m.GetType() == raftpb.MsgVote || e.compareTurns(other, self) < 0) {
+		e.yieldUntil = e.now + e.latency(other.Peer)*3/2
+	}
+}
+
+// withholds reports whether m is a granted pre-vote that must not reach raft, because this member yields.
+func (e *election) withholds(m *raftpb.Message) bool {
+	return e.now < e.yieldUntil && m.GetType() == raftpb.MsgPreVoteResp && !m.GetReject()
 }
 
 // scheduleCampaigns plans this member's campaigns for one election timeout, starting after delay turns and after the
@@ -140,25 +181,15 @@ func (e *election) scheduleCampaigns(gone uint64, delay int) {
 	if !e.isVoter() {
 		return
 	}
-	type turn struct {
-		rank int
-		id   uint64
-	}
-	var turns []turn
+	var turns []*member.Row
 	for _, row := range e.table.All() {
 		if row.Voter && row.ID != gone && (row.ID == e.self || e.bondedWith(row.Peer)) {
-			t := turn{id: row.ID}
-			if e.preference(row) != member.Normal {
-				t.rank = 1
-			}
-			turns = append(turns, t)
+			turns = append(turns, row)
 		}
 	}
-	slices.SortFunc(turns, func(a, b turn) int {
-		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.id, b.id))
-	})
+	slices.SortFunc(turns, e.compareTurns)
 	step := e.turnLength()
-	mine := slices.IndexFunc(turns, func(t turn) bool { return t.id == e.self })
+	mine := slices.IndexFunc(turns, func(row *member.Row) bool { return row.ID == e.self })
 	start := e.now
 	if e.r.leases.promised() {
 		start = e.r.leases.promise.until
@@ -169,7 +200,7 @@ func (e *election) scheduleCampaigns(gone uint64, delay int) {
 	e.schedule = campaignSchedule{
 		next:     start + time.Duration(delay+mine)*step,
 		interval: time.Duration(len(turns)) * step,
-		end:      start + e.cfg.ElectionTimeout,
+		end:      start + e.cfg.ElectionTimeout + turnsPerTimeout*e.voterLatency(),
 		checked:  e.now,
 	}
 }
@@ -227,7 +258,7 @@ func (e *election) tickExitedLeader() {
 	}
 }
 
-// A follower gives up on a silent leader after the election timeout at the latest, which is long enough for a slow link
+// A follower gives up on a silent leader after election.timeout at the latest, which is long enough for a slow link
 // and a busy host. If the driver knows the round-trip time (see Config.RTT), the follower instead waits for the sum of
 // the following, if that is shorter:
 //
@@ -242,9 +273,8 @@ func (e *election) tickExitedLeader() {
 // voters reject that while they hear from the leader. Replacing a live leader takes a mistaken quorum.
 
 const (
-	minSilence        = time.Second
-	silenceRoundTrips = 4
-	latenessHalfLife  = 300 // half-life of the recorded lateness, in ticks
+	minSilence       = time.Second
+	latenessHalfLife = 300 // half-life of the recorded lateness, in ticks
 )
 
 // leaderContact tracks when a follower hears from its leader. Durations are in ticks.
@@ -298,8 +328,8 @@ func (e *election) tickSilence() {
 		return
 	}
 	rtt := e.rtt(e.leaderPeer())
-	wait := max(minSilence, 2*e.leaderHeartbeat()) + 2*time.Duration(e.contact.lateness)*e.cfg.Tick + silenceRoundTrips*rtt
-	if rtt == 0 || e.silence() <= min(wait, e.leaderTimeout()) {
+	wait := max(minSilence, 2*e.leaderHeartbeat()) + 2*time.Duration(e.contact.lateness)*e.cfg.Tick + responseRoundTrips*rtt
+	if rtt == 0 || e.silence() <= min(wait, e.timeout()) {
 		return
 	}
 	e.onLeaderLost()
@@ -319,11 +349,12 @@ func (e *election) onVoteRequest(m *raftpb.Message) {
 	if t := m.GetType(); (t != raftpb.MsgPreVote && t != raftpb.MsgVote) || m.GetTerm() <= e.term || e.isLeader() {
 		return
 	}
-	if !e.candidateUpToDate(m) && e.schedule.idle() && (e.lead == 0 || e.silence() >= e.leaderTimeout()) {
+	if !e.candidateUpToDate(m) && e.schedule.idle() && (e.lead == 0 || e.silence() >= e.timeout()) {
 		e.onLeaderLost()
 		return
 	}
 	if e.lead == 0 {
+		e.yieldTo(m)
 		return
 	}
 	if e.candidates == nil {
@@ -337,7 +368,7 @@ func (e *election) onVoteRequest(m *raftpb.Message) {
 
 // doubtsLeader reports whether the leader may have lost its quorum, from this member's point of view.
 func (e *election) doubtsLeader() bool {
-	maps.DeleteFunc(e.candidates, func(_ uint64, at time.Duration) bool { return e.now-at >= e.leaderTimeout() })
+	maps.DeleteFunc(e.candidates, func(_ uint64, at time.Duration) bool { return e.now-at >= e.timeout() })
 	if len(e.candidates) == 0 {
 		return false
 	}

@@ -17,7 +17,8 @@ import (
 // filter drops those, as if the network had lost them.
 type raftFilter struct {
 	component
-	mismatch logMismatch // last mismatch with the leader's log
+	mismatch       logMismatch   // last mismatch with the leader's log
+	firstHeartbeat time.Duration // time of the heartbeat that made the leader known
 }
 
 // onRaft validates a raft message and passes it to raft.
@@ -50,7 +51,7 @@ func (f *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 	f.r.election.onLeaderMessage(msg)
 	f.observeTime(m)
 	f.r.election.onVoteRequest(msg)
-	if !f.acceptable(msg) || f.r.leases.forbidden(msg) {
+	if !f.acceptable(msg) || f.r.leases.forbidden(msg) || f.r.election.withholds(msg) {
 		return
 	}
 	if t := msg.GetType(); (t == raftpb.MsgApp || t == raftpb.MsgHeartbeat) && msg.GetTerm() >= f.term {
@@ -111,8 +112,9 @@ func (f *raftFilter) hasIndex(index uint64) bool {
 
 // observeCommit records the leader's commit index at first contact. The member is online once it has applied that
 // index. A heartbeat is not enough, because its commit index is capped at the follower's match index. However, the
-// response to a heartbeat makes the leader send any missing entries, so if a second heartbeat arrives with no append in
-// between, nothing was missing.
+// response to a heartbeat makes the leader send any missing entries, so nothing was missing if a later heartbeat arrives
+// with no append in between. That heartbeat must have been sent after the response arrived, and must not have overtaken
+// an append.
 func (f *raftFilter) observeCommit(m *raftpb.Message) {
 	f.leaderCommit = max(f.leaderCommit, m.GetCommit())
 	known := m.GetFrom() == f.lead && m.GetTerm() == f.term
@@ -120,7 +122,9 @@ func (f *raftFilter) observeCommit(m *raftpb.Message) {
 	case known && f.catchUpIndex != 0:
 		return
 	case !known && m.GetType() == raftpb.MsgHeartbeat:
-		f.catchUpIndex = 0
+		f.catchUpIndex, f.firstHeartbeat = 0, f.now
+		return
+	case m.GetType() == raftpb.MsgHeartbeat && (!f.responseOverdue(f.leaderPeer(), f.firstHeartbeat, 0) || f.transferring(f.leaderPeer())):
 		return
 	}
 	f.catchUpIndex = max(m.GetCommit(), firstIndex)

@@ -113,7 +113,7 @@ func (hm *healthMonitor) health(row *member.Row) (healthy, dead bool) {
 		case hm.stalledSince(row) != 0:
 			return false, hm.r.confChanger.isExpelled(row.Peer)
 		default:
-			return hm.now-p.lastSeen < maxMissedHeartbeats*hm.cfg.Heartbeat && !hm.logStalled(row.ID), false
+			return !hm.responseOverdue(row.Peer, p.lastSeen, maxMissedHeartbeats*hm.cfg.Heartbeat) && !hm.logStalled(row.ID), false
 		}
 	}
 	return false, hm.departed[row.ID] || hm.silence(row) >= hm.removalTimeout(row) || hm.r.confChanger.isExpelled(row.Peer)
@@ -199,7 +199,7 @@ func (hm *healthMonitor) tickLogs() {
 			x.match = p.Match
 			x.restart(hm.now)
 			hm.lagging[m] = x
-		case hm.responsive(m):
+		case hm.responsive(m) && hm.responseOverdue(hm.table.Get(m).Peer, x.since, 0):
 			x.ticks++
 			hm.lagging[m] = x
 		}
@@ -207,7 +207,7 @@ func (hm *healthMonitor) tickLogs() {
 			hm.statusChanged()
 		}
 	})
-	if hm.r.disk.stalled() && hm.now-hm.yieldedAt >= 2*hm.cfg.ElectionTimeout && member.HasQuorumWithoutLeader(hm.states(0)) {
+	if hm.r.disk.stalled() && hm.now-hm.yieldedAt >= 2*hm.r.election.timeout() && member.HasQuorumWithoutLeader(hm.states(0)) {
 		hm.yieldedAt = hm.now
 		hm.r.departure.transferLeadership()
 	}

@@ -48,6 +48,7 @@ type joiner struct {
 
 	obstacles   []Obstacle    // as passed to SetObstacles
 	lastBlocked time.Duration // last time an obstacle without the Listed flag blocked the bootstrap
+	lastNotDue  time.Duration // last time at which the bootstrap was not due
 	overdue     bool          // the bootstrap delay has expired
 	blocked     bool          // the bootstrap is overdue because of obstacles
 	disputed    bool          // connected members have had different backups since this member started
@@ -72,14 +73,27 @@ func (j *joiner) tick() {
 	if j.r.bootstrapper.releaseVote() {
 		j.r.saveRecord(func() {})
 	}
-	switch j.next() {
+	step := j.next()
+	if step != stepBootstrap {
+		j.lastNotDue = j.now
+	}
+	switch step {
 	case stepJoin:
 		if j.now == j.r.hellos.lastRetry {
 			j.joinBest()
 		}
 	case stepBootstrap:
-		j.r.bootstrapper.startBallot()
+		if !j.awaitsLowerRank() {
+			j.r.bootstrapper.startBallot()
+		}
 	}
+}
+
+// awaitsLowerRank reports whether a due bootstrap must wait for a member of lower rank. On a slow link, the news of its
+// history could cross this member's. Its bootstrap delay may have started only now, so the wait includes that delay.
+func (j *joiner) awaitsLowerRank() bool {
+	wait := time.Duration(j.position()) * j.responseTimeout(0)
+	return wait > 0 && j.now < j.lastNotDue+j.bootstrapDelay()+wait
 }
 
 // joinStep is the next action of an unjoined member.
@@ -99,7 +113,7 @@ func (j *joiner) next() joinStep {
 		p := j.peers[peerID]
 		h := p.hello
 		if h == nil || j.hasEnded(h.HistoryID) || j.supersedes(h) {
-			silent = silent || (h == nil && j.now < p.upSince+j.cfg.BootstrapDelay)
+			silent = silent || (h == nil && !j.responseOverdue(peerID, p.upSince, j.cfg.BootstrapDelay))
 			continue
 		}
 		if !h.HistoryID.IsZero() {
@@ -220,7 +234,7 @@ func (j *joiner) best() (best *wire.Hello) {
 // awaitsSuccessor reports whether this member waits for a bond to the leader of the successor. Any other history lacks
 // the member's session and its acknowledged commands.
 func (j *joiner) awaitsSuccessor() bool {
-	return !j.successor.IsZero() && j.now < j.unjoinedSince+successorWait
+	return !j.successor.IsZero() && j.now < j.unjoinedSince+j.changeTimeout(successorWait)
 }
 
 // sendJoin asks the leader of history g to add this member.

@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Timeouts and intervals of a departure.
+// Timeouts and intervals of a departure. On a slow link, round trips are added to the short timeouts.
 const (
 	leaveRetryInterval = 300 * time.Millisecond // between two leave requests
 	drainTimeout       = 1 * time.Second        // for this member's calls in flight to finish
@@ -166,7 +166,7 @@ func (d *departure) next(s *departureState) leaveStep {
 		return leaveWait
 	case d.confirmed && !d.keepMembership, !s.member:
 		return leaveFinish
-	case d.keepMembership && ((s.drained && s.transferDone && !s.awaitsSpare) || d.now-d.since >= leaveTimeout):
+	case d.keepMembership && ((s.drained && s.transferDone && !s.awaitsSpare) || d.now-d.since >= d.changeTimeout(leaveTimeout)):
 		return leaveFinish
 	case d.keepMembership && !s.drained:
 		return leaveWait
@@ -174,7 +174,7 @@ func (d *departure) next(s *departureState) leaveStep {
 		return leaveFinish
 	case !d.keepMembership && !d.mustConfirm && d.timedOut(s):
 		return leaveAbandon
-	case !s.drained && d.now-d.since < drainTimeout:
+	case !s.drained && d.now-d.since < d.responseTimeout(drainTimeout):
 		return leaveWait // calls that are not in the log when the member is removed are lost
 	case d.now-d.lastAttempt < leaveRetryInterval:
 		return leaveWait
@@ -188,12 +188,12 @@ func (d *departure) timedOut(s *departureState) bool {
 	limit := leaveTimeout
 	if s.hasSuccessor {
 		limit = successorTimeout
-		if s.progress > d.progress || s.restoring {
+		if s.progress > d.progress || s.restoring || slices.ContainsFunc(d.bonded(), d.transferring) {
 			d.progress, d.progressAt = max(d.progress, s.progress), d.now
 		}
 		d.out.HandingOver = true
 	}
-	return d.now-d.progressAt >= limit || d.now-d.since >= maxLeaveDuration || s.isolated
+	return d.now-d.progressAt >= d.changeTimeout(limit) || d.now-d.since >= maxLeaveDuration || s.isolated
 }
 
 // tick takes the next step of a departure.
@@ -340,7 +340,7 @@ func (d *departure) awaitsSpare() bool {
 	}
 	if !d.isLeader() {
 		leader, ok := d.reachableLeader()
-		if p := d.peers[leader]; (ok && (p == nil || p.condition == 0)) || (!ok && d.now-d.r.leaderChangedAt >= d.cfg.ElectionTimeout) {
+		if p := d.peers[leader]; (ok && (p == nil || p.condition == 0)) || (!ok && d.now-d.r.leaderChangedAt >= d.r.election.timeout()) {
 			return false
 		}
 		if n := len(d.conf.Voters); n > member.TargetVoters(n, d.policy.MaxVoters) {

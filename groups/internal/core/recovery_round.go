@@ -32,7 +32,7 @@ const (
 //
 // If a member rejects the round or a report is still missing after two seconds, b aborts the round and sends
 // RecoveryAbort. If that message is lost too, a resumes after at most five seconds. A member starts at most one round
-// per second.
+// per second. A slow link extends both timeouts.
 type recoveryRounds struct {
 	component
 	own       *recoveryRound // round that this member is coordinating, or nil
@@ -97,7 +97,7 @@ func (rr *recoveryRounds) pause(round uint64) {
 	if len(rr.pauses) >= maxRounds {
 		rr.pauses = rr.pauses[1:]
 	}
-	rr.pauses = append(rr.pauses, pause{round, rr.now + pauseTimeout})
+	rr.pauses = append(rr.pauses, pause{round, rr.now + rr.responseTimeout(pauseTimeout)})
 	rr.statusChanged()
 }
 
@@ -195,10 +195,16 @@ func (rr *recoveryRounds) onLogReport(from id.PeerID, m *wire.LogReport) {
 	rr.finish()
 }
 
+// timeout returns how long a round waits for reports. It ends before the pause of any participant, whichever round-trip
+// times that participant has measured.
+func (rr *recoveryRounds) timeout() time.Duration {
+	return min(rr.responseTimeout(roundTimeout), pauseTimeout-roundInterval)
+}
+
 // tick aborts a round whose reports have timed out.
 func (rr *recoveryRounds) tick() {
 	m := rr.own
-	if m == nil || rr.now-m.startedAt < roundTimeout {
+	if m == nil || rr.now-m.startedAt < rr.timeout() {
 		return
 	}
 	if m.dryRun {

@@ -75,7 +75,11 @@ func carriesTime(t raftpb.MessageType) (leads, votes bool) {
 // observeTime updates the group time from a message.
 func (ms *membership) observeTime(m *wire.Raft) {
 	switch leads, votes := carriesTime(m.Msg.GetType()); {
-	case leads && m.Msg.GetTerm() >= ms.term && !ms.isLeader():
+	case leads && (m.Msg.GetTerm() < ms.term || ms.isLeader()):
+	case leads && m.Msg.GetTerm() == ms.clock.Term() && ms.time != 0 && !wire.Urgent(m):
+		// Heartbeats may have overtaken the message, so it must not set the clock back.
+		ms.clock.ObservePeer(ms.clocks.Monotonic, m.Time, m.Msg.GetTerm())
+	case leads:
 		ms.clock.ObserveLeader(ms.clocks.Monotonic, m.Time, m.Msg.GetTerm())
 	case votes:
 		ms.clock.ObservePeer(ms.clocks.Monotonic, m.Time, m.TimeTerm)

@@ -13,6 +13,9 @@ const (
 	// resendCallsInterval replaces resendInterval for messages with calls. Such a message can take this long on a slow
 	// link, and a copy would queue behind it.
 	resendCallsInterval = time.Second
+	// transitFactor multiplies the time that calls were in transit, because the target may replicate them over links that
+	// are as slow.
+	transitFactor = 4
 	// An attempt is aborted after minStallTimeout without progress. The timeout doubles after each abort.
 	minStallTimeout = 2 * time.Second
 	maxStallTimeout = 16 * time.Second
@@ -36,6 +39,9 @@ type View struct {
 	Own        Key         // key of the local history; Rival.LocalCompacted overrides its Compacted field
 	Rivals     []Rival
 	Random     func(n int64) int64 // returns a random number in [0, n)
+
+	ResponseDelay time.Duration // time that round trips may add to a response of the target
+	Transferring  bool          // a large message to the target is in transit
 }
 
 // Step is the leader's next step in a merge.
@@ -76,6 +82,7 @@ type Merger struct {
 	target       ID
 	lastProgress time.Duration // time of the last progress
 	lastSent     time.Duration // time of the last request
+	transit      time.Duration // longest time that a message with calls was in transit since the last progress
 	requested    bool          // a request was sent since the last progress
 	nextCall     uint64        // position of the next call to send
 	aborting     bool          // the attempt must be aborted
@@ -111,7 +118,11 @@ func (m *Merger) Next(v *View) Action {
 		m.startAttempt(l.Attempt, l.Into, v.Now)
 	}
 	act := Action{Target: l.Into, Attempt: l.Attempt}
-	if m.aborting || v.Now-m.lastProgress >= min(minStallTimeout<<min(m.aborts, 8), maxStallTimeout) {
+	if v.Transferring && m.stage == sending && m.requested {
+		m.transit = max(m.transit, v.Now-m.lastSent)
+	}
+	delay := v.ResponseDelay + transitFactor*m.transit
+	if m.aborting || v.Now-m.lastProgress >= min(minStallTimeout<<min(m.aborts, 8), maxStallTimeout)+2*delay {
 		m.aborting = true
 		act.Step = DoThaw
 		return act
@@ -122,7 +133,7 @@ func (m *Merger) Next(v *View) Action {
 	}
 	interval := resendInterval
 	if m.stage == sending {
-		interval = resendCallsInterval
+		interval = resendCallsInterval + delay
 	}
 	if m.requested && v.Now-m.lastSent < interval {
 		return Action{}
@@ -159,15 +170,14 @@ func (m *Merger) nextWhileActive(v *View) Action {
 func (m *Merger) startAttempt(attempt uint64, target ID, now time.Duration) {
 	m.attempt = attempt
 	m.target = target
-	m.stage = requesting
-	m.lastProgress = now
-	m.requested = false
+	m.progress(now, requesting)
 	m.aborting = false
 }
 
 // progress records progress and sets the stage.
 func (m *Merger) progress(now time.Duration, s stage) {
 	m.stage = s
+	m.transit = 0
 	m.lastProgress = now
 	m.requested = false
 }
@@ -207,6 +217,9 @@ func (m *Merger) HandleVerdict(now time.Duration, l *MergeState, own ID, x *wire
 func (m *Merger) HandleReproposed(now time.Duration, l *MergeState, of ID, attempt, at uint64, last bool) {
 	if !m.isCurrent(of, attempt, l) || m.stage != sending || at < m.nextCall {
 		return
+	}
+	if at == m.nextCall && !last {
+		return // the response to a copy must not cause a copy of the next message
 	}
 	if m.committed == nil {
 		m.committed = make(map[ID]uint64)

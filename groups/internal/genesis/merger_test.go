@@ -39,3 +39,29 @@ func TestMergerResendsRequests(t *testing.T) {
 		t.Errorf("calls sent %d times in the next second, want 1", n)
 	}
 }
+
+// Neither a long transit nor a duplicate response causes a copy of a message with calls.
+func TestMergerWaitsForCallsInTransit(t *testing.T) {
+	t.Parallel()
+	own, into := ID{1}, ID{2}
+	v := &View{MergeState: &MergeState{Phase: Frozen, Into: into, Attempt: 1}}
+	var m Merger
+	m.Next(v)
+	m.HandleVerdict(0, v.MergeState, own, &wire.Verdict{Of: into, Attempt: 1, Verdict: wire.Granted})
+	for _, want := range []Step{SendPending, DoNothing} {
+		m.HandleReproposed(0, v.MergeState, into, 1, 5, false)
+		if got := m.Next(v).Step; got != want {
+			t.Fatalf("step %d, want %d", got, want)
+		}
+	}
+	for ; v.Now < time.Minute; v.Now += time.Second {
+		v.Transferring = v.Now < 20*time.Second
+		if got := m.Next(v).Step; got != DoNothing {
+			t.Fatalf("step %d after %v", got, v.Now)
+		}
+	}
+	v.Now = 3 * time.Minute
+	if got := m.Next(v).Step; got != DoThaw {
+		t.Errorf("step %d without a response, want %d", got, DoThaw)
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/capture"
+	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
@@ -164,8 +165,6 @@ func (x *captureSession) prepare(ctx context.Context, req *capture.Request) []ca
 
 // catchUp waits until the local member has applied all acknowledged commands, and returns the leader.
 func (x *captureSession) catchUp(ctx context.Context, group id.ID) (leader id.PeerID, r capture.Result) {
-	ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
-	defer cancel()
 	g, err := x.svc.groupByID(group)
 	if err != nil {
 		return leader, resultOf(err)
@@ -173,7 +172,7 @@ func (x *captureSession) catchUp(ctx context.Context, group id.ID) (leader id.Pe
 	if !g.cfg.Engine.Snapshots {
 		return leader, capture.Result{Problem: transfer.ErrNotSnapshotter.Error(), Permanent: true}
 	}
-	_, err = g.AwaitRead(ctx, NewRead())
+	err = awaitCaughtUp(ctx, g)
 	s := g.State()
 	switch {
 	case err != nil && !s.Online && s.Err == nil:
@@ -195,6 +194,18 @@ func (x *captureSession) catchUp(ctx context.Context, group id.ID) (leader id.Pe
 	return s.Leader, r
 }
 
+// awaitCaughtUp performs a strong read. It times out after prepareTimeout, unless entries are still arriving.
+func awaitCaughtUp(ctx context.Context, g *Group) error {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, prepareTimeout)
+		_, err := g.AwaitRead(attempt, NewRead())
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil || !g.Transferring() {
+			return err
+		}
+	}
+}
+
 func (x *captureSession) addLeader(peer id.PeerID, group id.ID, position int) {
 	i := slices.IndexFunc(x.leaders, func(l *leaderSession) bool { return l.peer == peer })
 	if i < 0 {
@@ -204,10 +215,18 @@ func (x *captureSession) addLeader(peer id.PeerID, group id.ID, position int) {
 	l.groups, l.positions = append(l.groups, group), append(l.positions, position)
 }
 
+// latency returns the highest latency of the links to the leaders.
+func (x *captureSession) latency() (highest time.Duration) {
+	for _, l := range x.leaders {
+		highest = max(highest, x.svc.latency(l.peer))
+	}
+	return highest
+}
+
 // askLeaders sends a request to all leaders in parallel, each with its own groups. It then calls each with every result
-// and the position of its group in the request.
+// and the position of its group in the request. Round trips are added to the timeout.
 func (x *captureSession) askLeaders(ctx context.Context, req *capture.Request, timeout time.Duration, each func(*leaderSession, int, capture.Result)) {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errors.New("the leader does not respond"))
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout+core.ChangeRoundTrips*x.latency(), errors.New("the leader does not respond"))
 	defer cancel()
 	results := make([][]capture.Result, len(x.leaders))
 	var wg sync.WaitGroup
@@ -250,6 +269,8 @@ func (x *captureSession) hold(ctx context.Context, req *capture.Request) []captu
 	results := make([]capture.Result, len(req.Groups))
 	if req.Limit == 0 {
 		x.reset()
+	} else {
+		req.Limit += holdRoundTrips * x.latency()
 	}
 	x.askLeaders(ctx, req, req.Limit+leaderTimeout, func(_ *leaderSession, i int, r capture.Result) { results[i] = r })
 	for i, group := range req.Groups {

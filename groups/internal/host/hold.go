@@ -22,6 +22,9 @@ const (
 	confirmTimeout  = 15 * time.Second // for applying the held commands and confirming the leader
 )
 
+// holdRoundTrips extends a hold. Its release arrives after one round trip, or after two if a packet is lost.
+const holdRoundTrips = 2
+
 var errLeaderChanged = errors.New("the leader has changed")
 
 // holdSession is the leader's side of a session of capture.HoldProtocol.
@@ -65,7 +68,7 @@ func (h *holdSession) handle(ctx context.Context, req *capture.Request, _ io.Wri
 			g.RecordBackup(req.Time)
 		case capture.OpHold:
 			wg.Go(func() {
-				end, err := requestHold(ctx, g, min(req.Limit, capture.MaxHold))
+				end, err := requestHold(ctx, g, min(req.Limit, capture.MaxHold+holdRoundTrips*h.svc.latency(h.peer)))
 				ends[i], results[i] = end, resultOf(err)
 				results[i].History, results[i].Index = HistoryName(end.History), end.Index
 			})

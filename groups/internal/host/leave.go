@@ -179,8 +179,8 @@ func (lv *leaver) closeMode() departure {
 	return departExit
 }
 
-// departTimeout limits how long the last Close of a group waits for the departure to be acknowledged. stopGrace is
-// added to it. The timeout does not apply while another member is receiving the state.
+// departTimeout limits how long the last Close of a group waits for the departure to be acknowledged. stopGrace and
+// round trips are added to it. The timeout does not apply while another member is receiving the state.
 const departTimeout = 4 * time.Second
 
 // claimClose gives the caller the exclusive right to close the group. If another call holds that right, claimClose
@@ -231,7 +231,7 @@ func (s *Service) Release(g *Group) error {
 	if !s.claimClose(context.Background(), m, true) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), departTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), g.changeTimeout(departTimeout))
 	defer cancel()
 	if err := s.closeGroup(ctx, m, g.leaver.closeMode()); errors.Is(err, ErrMachineBusy) || errors.Is(err, ErrLastCopy) {
 		return err
@@ -436,7 +436,7 @@ const (
 // Remove removes a peer that is disconnected or whose disk is stalled, and waits until this member has applied the
 // removal. On error, sent reports whether the request may have reached a leader and may still take effect.
 func (g *Group) Remove(ctx context.Context, done <-chan struct{}, peer id.PeerID) (sent bool, err error) {
-	timeout := time.NewTimer(removeTimeout)
+	timeout := time.NewTimer(g.changeTimeout(removeTimeout))
 	defer timeout.Stop()
 	failure := errors.New("there is no healthy quorum without the peer, or the leader is connected to it")
 	var history core.HistoryID

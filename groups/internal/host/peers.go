@@ -3,6 +3,7 @@ package host
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/bond"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
@@ -105,6 +106,21 @@ func (g *Group) Transferring() bool {
 		}
 	}
 	return false
+}
+
+// latency returns the time that a wait allows for each round trip to a peer.
+func (s *Service) latency(peer id.PeerID) time.Duration {
+	rtt, _ := s.node.Host.RTT(peer)
+	return core.Latency(rtt)
+}
+
+// changeTimeout extends a fixed time by the round trips for a change of the leader or the members.
+func (g *Group) changeTimeout(fixed time.Duration) time.Duration {
+	var highest time.Duration
+	for _, b := range g.State().Bonds {
+		highest = max(highest, g.svc.latency(b.Peer))
+	}
+	return fixed + core.ChangeRoundTrips*highest
 }
 
 // The mesh reports events to a Group through the following methods.

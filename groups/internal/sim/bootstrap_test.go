@@ -22,6 +22,7 @@ func runBootstrap(t *testing.T, seed uint64, injected core.InjectedBugs) (crashe
 		defer func() { t.Log("\n" + strings.Join(w.Trace(), "\n")) }()
 	}
 	n := 3 + w.Rng.IntN(3)
+	w.drawSlowLinks(n)
 	var bootstrapped core.HistoryID
 	w.OnStatus = func(x *Node) {
 		if x.Fatal != nil && err == nil {

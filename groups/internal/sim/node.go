@@ -85,9 +85,10 @@ type Entry struct {
 
 // bond is one node's side of a connection.
 type bond struct {
-	epoch uint64        // identifies the connection; equal on both sides
-	since time.Duration // virtual time at which it was established
-	last  time.Duration // arrival time of the latest message, which keeps messages in order
+	epoch      uint64        // identifies the connection; equal on both sides
+	since      time.Duration // virtual time at which it was established
+	last       time.Duration // arrival time of the latest message without a backlog, which keeps messages in order
+	lastQueued time.Duration // arrival time of the latest message that waited in a backlog
 }
 
 // config returns the engine configuration, after World.Tune has adjusted it.
@@ -110,9 +111,8 @@ func (n *Node) config(pref core.Preference, expect int) core.Config {
 			cfg.LeaseError = 10 * time.Millisecond
 		}
 	}
-	if n.w.Adaptive {
-		cfg.RTT = func(id.PeerID) time.Duration { return 2*n.w.Net.Delay + n.w.Net.Jitter }
-	}
+	cfg.FixedElectionTimeout = !n.w.Adaptive
+	cfg.RTT = func(p id.PeerID) time.Duration { return 2*n.w.delay(n.Index, int(p[0])-1) + n.w.Net.Jitter }
 	if n.program != "" {
 		cfg.Type, cfg.Covers = n.program, covers
 		cfg.Rewrite = func(payload []byte, _ int, _, to wire.Types) []byte {
@@ -427,14 +427,19 @@ func (n *Node) post(e core.Envelope) {
 			})
 		})
 	}
-	at := w.now + w.Net.Delay
+	at := w.now + w.delay(n.Index, to)
 	if w.Net.Jitter > 0 {
 		at += time.Duration(w.Rng.Int64N(int64(w.Net.Jitter)))
 	}
 	b.last = max(b.last, at)
-	arrive(b.last)
+	at = b.last
+	if w.Net.Backlog > 0 && !wire.Urgent(e.Message) {
+		b.lastQueued = max(b.lastQueued, at+time.Duration(w.Rng.Int64N(int64(w.Net.Backlog))))
+		at = b.lastQueued
+	}
+	arrive(at)
 	if w.Net.Duplicate > 0 && w.Rng.Float64() < w.Net.Duplicate {
-		arrive(b.last + time.Duration(w.Rng.Int64N(int64(time.Second))))
+		arrive(at + time.Duration(w.Rng.Int64N(int64(time.Second))))
 	}
 }
 

@@ -101,6 +101,7 @@ func (s *Scenario) Run() error {
 	n := 3 + w.Rng.IntN(3)
 	s.maxNodes = n + w.Rng.IntN(3)
 	w.Net = Network{Delay: time.Millisecond, Jitter: time.Duration(1+w.Rng.IntN(20)) * time.Millisecond}
+	w.drawSlowLinks(s.maxNodes)
 	w.Adaptive = s.Seed%2 == 1
 	s.registers = []string{"x", "y", "z"}[:1+w.Rng.IntN(3)]
 	s.tune()
@@ -119,7 +120,7 @@ func (s *Scenario) Run() error {
 		s.assignDisk(i)
 		w.Start(i, pref, expect)
 	}
-	if !w.Until(40*time.Second, s.converged) {
+	if !w.Until(90*time.Second, s.converged) {
 		return fmt.Errorf("the group did not form: %v", s.describe())
 	}
 	if w.LeaseError > 0 {
@@ -223,6 +224,21 @@ func (s *Scenario) Run() error {
 		return fmt.Errorf("the history of %d operations is not linearizable", len(s.History))
 	default:
 		return fmt.Errorf("%w: %d operations", errUnchecked, len(s.History))
+	}
+}
+
+// drawSlowLinks gives a quarter of the seeds round trips of up to 800 ms, to all or some of the nodes, and a backlog that
+// urgent messages overtake.
+func (w *World) drawSlowLinks(nodes int) {
+	rng := rand.New(rand.NewPCG(w.seed, 0x510))
+	if rng.IntN(4) > 0 {
+		return
+	}
+	w.Net.Backlog = time.Duration(rng.IntN(500)) * time.Millisecond
+	w.Distances = make(map[int]time.Duration)
+	distance := time.Duration(rng.IntN(9)) * 50 * time.Millisecond
+	for _, i := range rng.Perm(nodes)[rng.IntN(nodes):] {
+		w.Distances[i] = distance
 	}
 }
 

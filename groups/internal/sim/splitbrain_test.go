@@ -227,6 +227,7 @@ func (r *splitRun) start() {
 func runSplitBrain(t *testing.T, seed uint64, tune func(*core.Config)) (*splitRun, error) {
 	r := newSplitRun(t, seed, tune)
 	w := r.w
+	w.drawSlowLinks(r.n)
 	parts := 1 + w.Rng.IntN(r.n)
 	part := func() func(int) int {
 		of := make([]int, r.n)

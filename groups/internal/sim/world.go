@@ -19,12 +19,14 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Network configures message delivery. Like a stream, a bond preserves the order of messages. Messages are lost if the
-// bond breaks or, with probability Loss, as if a full queue had dropped them.
+// Network configures message delivery. Like a stream, a bond preserves the order of messages, except as
+// [wire.Urgent] allows. Messages are lost if the bond breaks or, with probability Loss, as if a full queue had dropped
+// them.
 type Network struct {
 	Delay, Jitter time.Duration
-	Loss          float64 // probability that a message is dropped
-	Duplicate     float64 // probability that a message arrives a second time, out of order
+	Backlog       time.Duration // maximum additional delay of a message that is not urgent
+	Loss          float64       // probability that a message is dropped
+	Duplicate     float64       // probability that a message arrives a second time, out of order
 }
 
 // World is a simulated group: its nodes, network, disks and virtual clock.
@@ -46,9 +48,11 @@ type World struct {
 	// LeaseError is the maximum clock error over the duration of a lease. Zero disables leases.
 	LeaseError time.Duration
 
-	// Adaptive lets members know their round-trip times, so that they suspect a silent leader before the election
-	// timeout.
+	// Adaptive lets followers derive their timeout for a silent leader from the round-trip time.
 	Adaptive bool
+
+	// Distances holds an additional one-way delay by node index. A link has the larger value of its two nodes.
+	Distances map[int]time.Duration
 
 	// OneHost runs all nodes as processes on one host, so that each is notified when another exits.
 	OneHost bool
@@ -112,6 +116,11 @@ func New(seed uint64, net Network) *World {
 		Disks: make(map[int]*disk),
 		Skews: make(map[int]time.Duration),
 	}
+}
+
+// delay returns the minimum one-way delay between two nodes.
+func (w *World) delay(a, b int) time.Duration {
+	return w.Net.Delay + max(w.Distances[a], w.Distances[b])
 }
 
 // Now returns the virtual time.

@@ -9,7 +9,10 @@ func Urgent(m Message) bool {
 	case *Raft:
 		t := m.Msg.GetType()
 		return t != raftpb.MsgApp && t != raftpb.MsgSnap && t != raftpb.MsgTimeoutNow
-	case *Hello, *Founded, *Pulse, *Pulsed, *Read, *ReadIndex, *Lease, *Leased:
+	case *Hello:
+		return !m.Leaving // the leader would remove the sender before its last calls arrive
+	case *Founded, *Pulse, *Pulsed, *Read, *ReadIndex, *Lease, *Leased, *Fetching,
+		*RecoveryRound, *LogReport, *RecoveryAbort, *Fork:
 		return true
 	default:
 		return false
