@@ -55,7 +55,7 @@ func (b *requestBody) read(s *server, w http.ResponseWriter, r *http.Request) (f
 	if int64(len(b.data)) < s.limits.smallBody {
 		return func() {}, nil
 	}
-	return b.readLarge(s, r, in)
+	return b.readLarge(s, r, &uploadReader{Reader: in, limits: &s.limits, control: http.NewResponseController(w), received: len(b.data)})
 }
 
 // readLarge appends the rest of the body to b.data, once the budget has room for it.
@@ -116,7 +116,7 @@ func (s *server) readWhileWaiting(ctx context.Context, memory *reservation, in i
 // bodyError converts an error from reading the request body.
 func bodyError(err error, l *limits) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return errorf(functions.DeadlineExceeded, "the body did not arrive within %v", l.uploadTimeout).withStatus(http.StatusRequestTimeout)
+		return errorf(functions.DeadlineExceeded, "the body did not arrive within %v per %d KiB", l.uploadTimeout, uploadPart>>10).withStatus(http.StatusRequestTimeout)
 	}
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return errorf(functions.ResourceExhausted, "the body is larger than %d bytes", l.body).withStatus(http.StatusRequestEntityTooLarge)

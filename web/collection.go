@@ -34,7 +34,7 @@ func (c *call) runOnCollection(ctx context.Context) (response, error) {
 	if err == nil || c.route.writes() || explicit || c.route.neverStale || !c.isOffline(err) {
 		return res, err
 	}
-	if soon := time.Now().Add(staleTimeout); c.collection.wasOnline.Load() || deadline.Before(soon) || c.failsOver() {
+	if soon := time.Now().Add(staleTimeout + c.allowance()); c.collection.wasOnline.Load() || deadline.Before(soon) || c.failsOver() {
 		deadline = soon
 	}
 	c.stale = true
@@ -48,12 +48,20 @@ func (c *call) runOnCollection(ctx context.Context) (response, error) {
 // errTypesDeclared makes attempt repeat a call that has assumed a collection without types.
 var errTypesDeclared = errors.New("the types of the collection have just been declared")
 
-// attempt opens the collection and calls the route handler. It repeats the call once if the types have changed.
+// attempt opens the collection and calls the route handler. It repeats the call once if the types have changed. A
+// transfer may exceed the deadline while the collection is online.
 func (c *call) attempt(ctx context.Context, deadline time.Time) (response, error) {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
 	if c.stale {
 		ctx = collections.WithStaleReads(ctx)
+	}
+	transferTime := c.transferTime()
+	transferCtx, cancel := context.WithDeadline(ctx, deadline.Add(transferTime))
+	defer cancel()
+	ctx = transferCtx
+	if transferTime > 0 {
+		var cancelWaits context.CancelFunc
+		ctx, cancelWaits = context.WithDeadline(ctx, deadline)
+		defer cancelWaits()
 	}
 	for repeated := false; ; repeated = true {
 		if err := c.openCollection(ctx, c.route.kind, c.pathParams["name"]); err != nil {
@@ -64,8 +72,10 @@ func (c *call) attempt(ctx context.Context, deadline time.Time) (response, error
 			stop = context.AfterFunc(reachable, cancel)
 		} else if !c.waitEnd.IsZero() {
 			stop = c.collection.onOutageAfter(c.waitEnd, cancel)
+		} else if transferTime > 0 {
+			stop = c.collection.onOfflineAfter(deadline, cancel)
 		}
-		res, err := c.serveWithTypes(ctx)
+		res, err := c.serveWithTypes(ctx, transferCtx)
 		aborted := !stop()
 		switch {
 		case err == nil:
@@ -82,8 +92,8 @@ func (c *call) attempt(ctx context.Context, deadline time.Time) (response, error
 	}
 }
 
-// serveWithTypes reads the types of the open collection and calls the route handler.
-func (c *call) serveWithTypes(ctx context.Context) (response, error) {
+// serveWithTypes reads the types of the open collection and calls the route handler with transferCtx.
+func (c *call) serveWithTypes(ctx, transferCtx context.Context) (response, error) {
 	if c.route.claims && c.heartbeat != 0 {
 		c.collection.listeners.Add(1)
 		defer c.collection.listeners.Add(-1)
@@ -98,7 +108,7 @@ func (c *call) serveWithTypes(ctx context.Context) (response, error) {
 		}
 		c.readMemory = memory
 	}
-	res, err := c.serveOnce(ctx)
+	res, err := c.serveOnce(transferCtx)
 	if value, _ := res.value.(storedJSON); err == nil && max(len(value), len(c.body.data)) >= largeValue {
 		c.collection.largeValues.record()
 	}

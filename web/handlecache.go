@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
@@ -34,6 +36,8 @@ type cachedCollection struct {
 	ready chan struct{} // closed once Conn and err are set
 	*jsoncollection.Conn
 	err error
+	// allowance returns the time to add to a timeout for the round trips to the members.
+	allowance func() time.Duration
 
 	period        atomic.Pointer[context.Context]    // see reachable
 	listeners     atomic.Int64                       // requests that need to learn of an outage quickly
@@ -77,7 +81,7 @@ func (c *cachedCollection) onOutage(end func()) (stop func() bool) {
 	if reachable := c.reachable(); reachable.Err() == nil || !c.Connection().Online {
 		stopWatching = context.AfterFunc(reachable, end)
 	} else { // Either reachable lags behind the end of an outage, or the member has not noticed the outage yet.
-		stopWatching = watchAfter(probeTimeout, func() func() bool { return context.AfterFunc(c.reachable(), end) })
+		stopWatching = watchAfter(probeTimeout+c.allowance(), func() func() bool { return context.AfterFunc(c.reachable(), end) })
 	}
 	return func() bool {
 		c.listeners.Add(-1)
@@ -88,6 +92,18 @@ func (c *cachedCollection) onOutage(end func()) (stop func() bool) {
 // onOutageAfter is like onOutage, but starts at the given time.
 func (c *cachedCollection) onOutageAfter(start time.Time, end func()) (stop func() bool) {
 	return watchAfter(time.Until(start), func() func() bool { return c.onOutage(end) })
+}
+
+// onOfflineAfter calls end if the collection is offline at the given time, or its quorum becomes unreachable later. It sends
+// no probes, because they could wait behind a transfer.
+func (c *cachedCollection) onOfflineAfter(start time.Time, end func()) (stop func() bool) {
+	return watchAfter(time.Until(start), func() func() bool {
+		if c.Connection().Online {
+			return context.AfterFunc(c.reachable(), end)
+		}
+		end()
+		return func() bool { return false }
+	})
 }
 
 // watchAfter calls watch after a delay. stop prevents that call, or calls its result. It must be called at most once.
@@ -108,7 +124,7 @@ func (c *cachedCollection) startPeriod(ctx context.Context) context.CancelFunc {
 func (c *cachedCollection) monitor(ctx context.Context, endPeriod context.CancelFunc) {
 	defer func() { endPeriod() }()
 	for timeout := connectTimeout; ctx.Err() == nil; timeout = electionTimeout {
-		outage := time.AfterFunc(timeout, endPeriod)
+		outage := time.AfterFunc(timeout+c.allowance(), endPeriod)
 		online := c.awaitOnline(ctx)
 		if !outage.Stop() && online {
 			endPeriod() // The period must end before wasOnline is set, and the timer may not have ended it yet.
@@ -137,7 +153,7 @@ func (c *cachedCollection) staysOnline(ctx context.Context) bool {
 // responds reports whether a linearizable read succeeds within probeTimeout. It detects an outage sooner than an idle group
 // or an idle connection does.
 func (c *cachedCollection) responds(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout+c.allowance())
 	defer cancel()
 	_, err := c.Len(ctx)
 	return err == nil
@@ -163,7 +179,9 @@ func (hc *handleCache) get(ctx context.Context, k *kind, name string) (*cachedCo
 		if err := hc.server.checkExists(ctx, k, key); err != nil {
 			return nil, err
 		}
-		fresh := &cachedCollection{ready: make(chan struct{})}
+		fresh := &cachedCollection{ready: make(chan struct{}), allowance: func() time.Duration {
+			return roundtrip.AllowanceAmong(hc.server.net, func(p discovery.PeerInfo) bool { return slices.Contains(k.namesAt(p), key.name) })
+		}}
 		cached, _ = hc.acquire(key, func() (*cachedCollection, error) { return fresh, nil })
 		if cached == fresh { // Opening can block, so it happens outside the cache's lock.
 			s := hc.server

@@ -12,7 +12,7 @@ type limits struct {
 	subscribers   int
 	body          int64         // maximum size of a request body, in bytes
 	smallBody     int64         // size in bytes from which a body or a response counts against the memory budget
-	uploadTimeout time.Duration // time for the client to send a body
+	uploadTimeout time.Duration // time for the client to send a body, or uploadPart bytes of it
 	writeTimeout  time.Duration // time for the client to read flushThreshold bytes
 	heartbeat     time.Duration // interval between comments on an idle event stream
 	perSecond     rate.Limit    // rate limit per token, or per client address if there are no tokens

@@ -176,7 +176,7 @@ func (c *call) releaseIfAbandoned(ctx context.Context, release func(context.Cont
 	if c.keyed || c.http.Context().Err() == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout+c.allowance())
 	defer cancel()
 	_ = release(ctx) // If this fails, the lease expires.
 	return context.Cause(c.http.Context())

@@ -95,7 +95,7 @@ func serveTail(out http.ResponseWriter, c *call) error {
 
 // startTail opens the log and resolves a position. It fails if the position belongs to another history.
 func (c *call) startTail(ctx context.Context, from collections.Position) (start tailStart, err error) {
-	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
+	ctx, cancel := context.WithTimeout(ctx, defaultTimeout+c.allowance())
 	defer cancel()
 	if err := c.openCollection(ctx, logKind, c.pathParams["name"]); err != nil {
 		return start, c.annotate(err, false)
@@ -153,7 +153,7 @@ func (t *logTail) run(start tailStart) error {
 
 // end returns the offset after the last item that the member has, or zero if it cannot be read.
 func (t *logTail) end(ctx context.Context) uint64 {
-	ctx, cancel := context.WithTimeout(ctx, staleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, staleTimeout+t.allowance())
 	defer cancel()
 	_, end, _ := handleOf[*jsonLog](t.call).Resolve(collections.WithStaleReads(ctx), collections.Next())
 	return end
@@ -197,8 +197,9 @@ func (t *logTail) takeTurn(ctx context.Context) error {
 
 // sendBacklog sends the items that the member has, for up to turnDuration after the first.
 func (t *logTail) sendBacklog(ctx context.Context) error {
-	reading, cancel := context.WithTimeout(ctx, defaultTimeout) // Do not hold the memory through an outage.
+	reading, cancel := context.WithTimeout(ctx, maxTimeout)
 	defer cancel()
+	defer t.collection.onOfflineAfter(time.Now().Add(defaultTimeout), cancel)() // Do not hold the memory through an outage.
 	turn, endTurn := context.WithCancel(reading)
 	defer endTurn()
 	end := t.end(reading) // If it is unknown, the turn has one item.

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -97,7 +98,7 @@ func (s *server) requiredCredentials(ctx context.Context, k *kind, name string) 
 		if queried > 3 {
 			break
 		}
-		peerCtx, cancel := context.WithTimeout(ctx, peerStatusTimeout)
+		peerCtx, cancel := context.WithTimeout(ctx, peerStatusTimeout+s.allowance())
 		st, err := s.net.StatusOf(peerCtx, p.ID())
 		cancel()
 		if err != nil {
@@ -138,7 +139,7 @@ func (s *server) definedNames(ctx context.Context, k *kind) ([]string, error) {
 	if s.meta == nil {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, definitionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, definitionTimeout+s.allowance())
 	defer cancel()
 	defined, err := s.meta.Names(ctx, k.Name)
 	return defined, metastoreProblem(err)
@@ -156,7 +157,7 @@ func (s *server) unopenedNames(k *kind) (out []string) {
 
 // remainingDiscovery returns how much of discoveryTimeout is left. The result is negative once it has elapsed.
 func (s *server) remainingDiscovery() time.Duration {
-	return discoveryTimeout - time.Since(s.net.Discovery().Catalog().Local().StartedAt())
+	return roundtrip.Remaining(s.net, s.net.Discovery().Catalog().Local().StartedAt(), discoveryTimeout)
 }
 
 // awaitDiscovery returns the result of check. Until discoveryTimeout has elapsed, it repeats a failed check whenever the
@@ -164,17 +165,18 @@ func (s *server) remainingDiscovery() time.Duration {
 func (s *server) awaitDiscovery(ctx context.Context, check func() error) error {
 	changed, stop := s.net.Discovery().Watch()
 	defer stop()
-	timeout := time.NewTimer(s.remainingDiscovery())
-	defer timeout.Stop()
 	for {
 		err := check()
 		if err == nil {
 			return nil
 		}
+		remaining := s.remainingDiscovery()
+		if remaining <= 0 {
+			return err
+		}
 		select {
 		case <-changed:
-		case <-timeout.C:
-			return err
+		case <-time.After(remaining):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -60,7 +60,7 @@ func getOpenAPI(ctx context.Context, c *call) (response, error) {
 	if queryParam(c.params, "all", false) {
 		timeout = describeAllTimeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout+c.allowance())
 	defer cancel()
 	return response{value: c.openAPIDocument(c.collectTypes(ctx))}, nil
 }
@@ -301,7 +301,7 @@ func (c *call) collectTypes(ctx context.Context) []typedResource {
 			})
 		}
 		each(c.visible(k.Name, names), func(name string) (typedResource, bool) {
-			ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+			ctx, cancel := context.WithTimeout(ctx, describeTimeout+c.allowance())
 			defer cancel()
 			o, err := c.handles.get(ctx, k, name)
 			if err != nil {

@@ -21,9 +21,10 @@ const (
 )
 
 // Ready reports whether a handler that [Handler] has returned can serve requests, for the readiness check of a load
-// balancer. It returns nil if a linearizable read of some collection succeeds within 1.5 s, or if the node has never seen a
-// collection. So one collection that has lost its quorum does not take all servers out of service. With [RuntimeCollections],
-// Ready also fails while the handler knows that definitions exist but has not read them.
+// balancer. It returns nil if a linearizable read of some collection succeeds within 1.5 s, plus eight round trips if peers
+// are distant, or if the node has never seen a collection. So one collection that has lost its quorum does not take all
+// servers out of service. With [RuntimeCollections], Ready also fails while the handler knows that definitions exist but
+// has not read them.
 func Ready(ctx context.Context, handler http.Handler) error {
 	s, ok := handler.(*server)
 	if !ok {
@@ -35,7 +36,7 @@ func Ready(ctx context.Context, handler http.Handler) error {
 	if s.options.requireRevocations && !s.meta.Settled() {
 		return errRevocationsUnknown
 	}
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout+s.allowance())
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	defer cancel()

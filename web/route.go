@@ -115,7 +115,7 @@ func (c *call) repeatable() bool {
 func (c *call) isStep() bool { return c.params.hasAny(claimParam) }
 
 // timeoutParam is accepted by every route that can block.
-var timeoutParam = param{"timeout", durationParam, "Timeout of the request. The default is 10s and the maximum is 5m."}
+var timeoutParam = param{"timeout", durationParam, "Timeout of the request. The default is 10s, or more on a slow link, and the maximum is 5m."}
 
 const (
 	defaultTimeout = 10 * time.Second

@@ -227,7 +227,7 @@ func (c *call) checkDefinition(kind, name string) error {
 		return nil
 	}
 	if c.meta != nil && key.Name != metastore.MapName { // Another server may just have created it again.
-		ctx, cancel := context.WithTimeout(c.http.Context(), definitionTimeout)
+		ctx, cancel := context.WithTimeout(c.http.Context(), definitionTimeout+c.allowance())
 		defer cancel()
 		if err := c.meta.Sync(ctx); err != nil || !c.isHidden(key) {
 			return metastoreProblem(err)
@@ -289,7 +289,7 @@ func (s *server) checkRevocation(ctx context.Context, tokenID string) error {
 	}
 	if !s.meta.Settled() {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, discoveryTimeout+definitionTimeout/2)
+		ctx, cancel = context.WithTimeout(ctx, discoveryTimeout+definitionTimeout/2+s.allowance())
 		defer cancel()
 	}
 	switch revoked, err := s.meta.Revoked(ctx, tokenID); {

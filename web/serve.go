@@ -350,16 +350,16 @@ func (c *call) acquireSlots() (free func(), err error) {
 
 // extendWriteDeadline moves the write deadline so that the request has its full timeout from this moment.
 func (c *call) extendWriteDeadline() {
-	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(c.limits.uploadTimeout + c.timeout() + c.limits.writeTimeout))
+	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(c.limits.uploadTimeout + c.timeout() + c.transferTime() + c.limits.writeTimeout))
 }
 
-// timeout returns the total time allowed for the request, including the wait parameter.
+// timeout returns the time allowed for the request, including the wait parameter but not transferTime.
 func (c *call) timeout() time.Duration {
 	def := defaultTimeout
 	if c.route.timeout != 0 {
 		def = c.route.timeout
 	}
-	return min(queryParam(c.params, "timeout", def), maxTimeout) + c.params.wait()
+	return min(queryParam(c.params, "timeout", def+c.allowance()), maxTimeout) + c.params.wait()
 }
 
 // run calls the route handler with the request's timeout.
@@ -375,7 +375,7 @@ func (c *call) run(ctx context.Context) (response, error) {
 	if c.route.kind != nil {
 		return c.runOnCollection(ctx)
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	ctx, cancel := context.WithTimeout(ctx, c.timeout()+c.transferTime())
 	defer cancel()
 	return c.route.serve(ctx, c)
 }

@@ -51,6 +51,7 @@ type server struct {
 	subscribers   atomic.Int64 // number of connected subscribers
 
 	lastReadyTargets atomic.Pointer[map[collectionKey]*kind] // see readyTargets
+	lastAllowance    atomic.Pointer[cachedAllowance]
 	keyInPathWarning sync.Once
 }
 

@@ -74,7 +74,7 @@ func (c *call) awaitStream(ctx context.Context, p *producer, name string) error 
 	if _, hasTimeout := c.params["timeout"]; hasTimeout || p.wanted() {
 		return nil
 	}
-	waitCtx, cancel := context.WithTimeout(ctx, max(firstConsumerTimeout, c.remainingDiscovery()))
+	waitCtx, cancel := context.WithTimeout(ctx, max(firstConsumerTimeout+c.allowance(), c.remainingDiscovery()))
 	defer cancel()
 	_ = p.When().Subscribed(waitCtx)
 	if ctx.Err() != nil {
@@ -225,7 +225,7 @@ const firstProducerTimeout = 2 * time.Second
 // reportOffline notifies the subscribers whenever the stream loses its last producer or has a producer again.
 func (w *streamWatch) reportOffline(s *server, name string) {
 	when := w.consumer.When()
-	ctx, cancel := context.WithTimeout(w.source.ctx, firstProducerTimeout)
+	ctx, cancel := context.WithTimeout(w.source.ctx, firstProducerTimeout+s.allowance())
 	_ = when.Online(ctx)
 	cancel()
 	for when.Offline(w.source.ctx) == nil {

@@ -144,7 +144,7 @@ func (s *subscriber) subscribeAll() error {
 			return invalidf("after", "%.80q is not a valid event ID for %d subscriptions", after, len(names))
 		}
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, defaultTimeout)
+	ctx, cancel := context.WithTimeout(s.ctx, defaultTimeout+time.Duration(len(names))*s.allowance())
 	defer cancel()
 	for i, name := range names {
 		sub, err := s.subscribe(ctx, name, at[i])

@@ -152,7 +152,7 @@ func (s *subscriber) openForEvents(ctx context.Context, k *kind, name string) (f
 	ctx, _ = readContext(ctx, s.collection.cachedCollection)
 	if s.collection.wasOnline.Load() && !s.collection.Connection().Online {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, staleTimeout)
+		ctx, cancel = context.WithTimeout(ctx, staleTimeout+s.allowance())
 		defer cancel()
 	}
 	if err := s.collection.loadTypes(ctx); err != nil {

@@ -42,7 +42,7 @@ func subcommandsOf(root *cobra.Command) addSubcommandFunc {
 					return err
 				}
 				return run(cmd, collection.Config{
-					Network: args[0], Name: args[1], Options: opts, Access: accessOpts, Wait: wait,
+					Network: args[0], Name: args[1], Options: opts, Access: accessOpts, Wait: wait, ExtendWait: !cmd.Flags().Changed("wait"),
 					In: cli.InterruptibleStdin(cmd), Out: cmd.OutOrStdout(), Log: cmd.ErrOrStderr(),
 				}, args[2:])
 			},

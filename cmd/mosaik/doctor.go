@@ -31,6 +31,7 @@ The command changes nothing. The exit code is 1 if it finds a problem.`,
 				cfg.Network = args[0]
 			}
 			cfg.Options, cfg.Out = opts, cmd.OutOrStdout()
+			cfg.ExtendWait = !cmd.Flags().Changed("wait")
 			return doctor.Run(cmd.Context(), cfg)
 		},
 	}

@@ -41,6 +41,7 @@ func statusCommand(name, short, long string, render func(status.Network) string)
 				return err
 			}
 			cfg.Network, cfg.Options, cfg.Out = args[0], opts, cmd.OutOrStdout()
+			cfg.ExtendWait = !cmd.Flags().Changed("wait")
 			return inspect.Run(cmd.Context(), cfg)
 		},
 	}

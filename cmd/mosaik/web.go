@@ -133,7 +133,7 @@ func (c *webConfig) run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
-		if err := inspect.Settle(ctx, network, webDiscoveryTimeout); err != nil && ctx.Err() == nil {
+		if err := inspect.Settle(ctx, network, webDiscoveryTimeout, true); err != nil && ctx.Err() == nil {
 			fmt.Fprintf(c.errOut, "mosaik: %v\nThe page shows nodes as they join.\n", inspect.NotFound(network, webDiscoveryTimeout))
 		}
 	})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/reason"
@@ -82,7 +83,7 @@ func Probe(ctx context.Context, net *mosaik.Network, key Key) (replicated bool, 
 	mapExpected := mapAdvertised(net)
 	var absent, stored bool // a node knows of no map; a node has stored the map, but has not read it
 	for p := range net.Discovery().Catalog().Tagged(NodeTag) {
-		statusCtx, cancel := context.WithTimeout(ctx, statusTimeout)
+		statusCtx, cancel := roundtrip.WithTimeout(ctx, net, statusTimeout)
 		n, err := net.StatusOf(statusCtx, p.ID())
 		cancel()
 		if err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
@@ -235,7 +236,7 @@ func (s *Store) awaitNeed(ctx context.Context, ignored []id.PeerID) bool {
 func (s *Store) follow(ctx context.Context, records *recordMap, stored bool) error {
 	s.publish(view{records: records})
 	for lastUse := time.Now(); ; {
-		syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
+		syncCtx, cancel := roundtrip.WithTimeout(ctx, s.net, syncTimeout)
 		err := records.Strong(syncCtx)
 		if err == nil {
 			err = s.followChanges(ctx, records)
@@ -328,26 +329,35 @@ func (s *Store) settled(ctx context.Context) (*view, error) {
 	if v := s.view.Load(); v.current() {
 		return v, nil
 	}
-	if remaining := discoveryTimeout - time.Since(s.started); remaining > 0 {
+	for remaining := s.remainingDiscovery(); remaining > 0; remaining = s.remainingDiscovery() {
 		discoveryCtx, cancel := context.WithTimeout(ctx, remaining)
 		_, err := s.await(discoveryCtx, (*view).current)
+		expired := discoveryCtx.Err() != nil
 		cancel()
 		if err != nil && ctx.Err() != nil {
 			return nil, err
+		}
+		if !expired {
+			break
 		}
 	}
 	return s.awaitKnown(ctx)
 }
 
+// remainingDiscovery returns how much longer the node may not know its peers. The result is negative afterwards.
+func (s *Store) remainingDiscovery() time.Duration {
+	return roundtrip.Remaining(s.net, s.started, discoveryTimeout)
+}
+
 // discovered reports whether the replica has caught up, or the search for peers has found none that has the map.
 func (s *Store) discovered() bool {
 	v := s.view.Load()
-	return v.current() || v.absent && time.Since(s.started) > discoveryTimeout
+	return v.current() || v.absent && s.remainingDiscovery() < 0
 }
 
 // read returns the map for linearizable reads. The result is nil if the map does not exist.
 func (s *Store) read(ctx context.Context) (*recordMap, error) {
-	ctx, cancel := context.WithTimeout(ctx, max(discoveryTimeout-time.Since(s.started), 0)+readTimeout)
+	ctx, cancel := roundtrip.WithTimeout(ctx, s.net, max(s.remainingDiscovery(), 0)+readTimeout)
 	defer cancel()
 	v, err := s.settled(ctx)
 	if err != nil || v.absent {

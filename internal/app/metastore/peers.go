@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
@@ -72,7 +73,7 @@ func (s *Store) checkSupported(ctx context.Context, c Config) error {
 
 // predates reports whether a peer is known to have an earlier protocol version than the given one.
 func (s *Store) predates(ctx context.Context, peer id.PeerID, version uint8) bool {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := roundtrip.WithTimeout(ctx, s.net, statusTimeout)
 	defer cancel()
 	latest, err := node.Of(s.net).VersionOf(ctx, peer)
 	return err == nil && latest < version
@@ -82,7 +83,7 @@ func (s *Store) predates(ctx context.Context, peer id.PeerID, version uint8) boo
 // the map is required, the error is ErrUnavailable instead.
 func (s *Store) awaitStorageNode(ctx context.Context) error {
 	for len(s.storageNodes()) == 0 && !s.view.Load().synced {
-		if time.Since(s.started) > discoveryTimeout || !backoff.Sleep(ctx, peersInterval) {
+		if s.remainingDiscovery() < 0 || !backoff.Sleep(ctx, peersInterval) {
 			if s.required.Load() {
 				return fmt.Errorf(`%w: no "mosaik node" process is reachable`, ErrUnavailable)
 			}
@@ -117,7 +118,7 @@ func (s *Store) watchForQuorum(ctx context.Context) {
 
 // statusOf returns the statuses of those nodes that respond.
 func (s *Store) statusOf(ctx context.Context, peers []id.PeerID) (all []status.Node) {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := roundtrip.WithTimeout(ctx, s.net, statusTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -162,7 +163,7 @@ func hasJoined(g *status.Group) bool { return g != nil && g.Online && g.Role != 
 // each storage node among them. done may be nil. The wait is best effort: it skips nodes that do not respond, because
 // they catch up before they serve again, and it ends after peersTimeout.
 func (s *Store) awaitPeers(ctx context.Context, version collections.Version, done func(*status.Node) bool) {
-	ctx, cancel := context.WithTimeout(ctx, peersTimeout)
+	ctx, cancel := roundtrip.WithTimeout(ctx, s.net, peersTimeout)
 	defer cancel()
 	storageNodes := s.storageNodes()
 	for pending := append(s.advertisers(s.group), s.net.ID()); ; {
@@ -189,7 +190,7 @@ func (s *Store) groupOf(key Key) id.ID {
 // replicated returns the collections that storage nodes with the same access options replicate. It waits up to readTimeout
 // for a response from a node that knows its collections, and then fails with ErrUnavailable.
 func (s *Store) replicated(ctx context.Context) (map[Key]bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	ctx, cancel := roundtrip.WithTimeout(ctx, s.net, readTimeout)
 	defer cancel()
 	statuses := s.statusOf(ctx, s.storageNodes())
 	for !slices.ContainsFunc(statuses, knowsDefinitions) {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/mosaik-go/mosaik/id"
 )
@@ -57,7 +56,7 @@ func (s *Store) Ready() error {
 func (s *Store) looksNew() bool {
 	checked, storageNodes := s.view.Load().checked, s.storageNodes()
 	unchecked := func(p id.PeerID) bool { return slices.Contains(storageNodes, p) && !slices.Contains(checked, p) }
-	return time.Since(s.started) > discoveryTimeout && !s.historySeen.Load() && !s.peerHasCollections() &&
+	return s.remainingDiscovery() < 0 && !s.historySeen.Load() && !s.peerHasCollections() &&
 		!slices.ContainsFunc(s.advertisers(s.group), unchecked)
 }
 

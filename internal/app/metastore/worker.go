@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
@@ -65,7 +66,7 @@ func (w *worker) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		stepCtx, cancel := context.WithTimeout(ctx, stepTimeout)
+		stepCtx, cancel := roundtrip.WithTimeout(ctx, w.keeper.store.net, stepTimeout)
 		settled, err := w.step(stepCtx, ctx)
 		cancel()
 		if err != nil && ctx.Err() == nil && err.Error() != logged {

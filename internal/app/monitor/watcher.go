@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
@@ -162,14 +163,14 @@ func (w *Watcher) run(ctx context.Context) {
 }
 
 func (w *Watcher) poll(ctx context.Context, peer mosaik.PeerID) (status.Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := roundtrip.WithTimeout(ctx, w.net, requestTimeout)
 	defer cancel()
 	return w.net.StatusOf(ctx, peer)
 }
 
 // syncCatalog fetches the list of nodes from a peer, because an unlisted node receives no gossip.
 func (w *Watcher) syncCatalog(ctx context.Context, peer mosaik.PeerID) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := roundtrip.WithTimeout(ctx, w.net, requestTimeout)
 	defer cancel()
 	// After a failure, the next attempt picks another random peer.
 	_ = w.net.Discovery().SyncWith(ctx, mosaik.PeerAddr{ID: peer})

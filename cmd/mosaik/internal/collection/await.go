@@ -70,7 +70,8 @@ func (s survey) alternatives(kind string) string {
 // await waits up to c.Wait for the collection to come online. If no node has the collection, the name may be mistyped,
 // so await logs the existing names once. It keeps waiting, because the programs may still be starting.
 func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *jsoncollection.Conn) error {
-	deadline, logged := time.Now().Add(c.Wait), false
+	start := time.Now()
+	deadline, logged := start.Add(c.Wait), false
 	for {
 		checkCtx, cancel := context.WithTimeout(ctx, min(time.Until(deadline), checkInterval))
 		err := conn.Online(checkCtx)
@@ -85,6 +86,9 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *j
 			return context.Cause(ctx)
 		case err == nil || failed:
 			return err
+		}
+		if c.ExtendWait && !time.Now().Before(deadline) && inspect.Searching(net, start, c.Wait) {
+			deadline = time.Now().Add(checkInterval)
 		}
 		o, timedOut := surveyOf(net, k.Name, c.Name), !time.Now().Before(deadline)
 		switch {
@@ -117,7 +121,7 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *j
 	}
 }
 
-// maxKeeperSearch limits how long [IsKept] waits for the first round of discovery.
+// maxKeeperSearch limits how long [IsKept] waits for the first round of discovery; see [inspect.Searching].
 const maxKeeperSearch = time.Second
 
 // IsKept reports whether a storage node replicates a collection. While the reachable storage nodes cannot tell, it logs the reason
@@ -141,12 +145,10 @@ func IsKept(ctx context.Context, net *mosaik.Network, kind, name string, log io.
 }
 
 // isAdvertised reports whether a storage node advertises a collection. It returns false if no such node is known after the
-// first round of discovery or after one second, or if ctx is done first.
+// first round of discovery or after maxKeeperSearch, or if ctx is done first.
 func isAdvertised(ctx context.Context, net *mosaik.Network, kind, name string) bool {
-	ctx, cancel := context.WithTimeout(ctx, maxKeeperSearch)
-	defer cancel()
-	for {
-		complete := node.Of(net).Agent.FirstRoundPending() == ""
+	for start := time.Now(); ; {
+		complete := node.Of(net).Agent.FirstRoundPending() == "" || !inspect.Searching(net, start, maxKeeperSearch)
 		if kept := surveyOf(net, kind, input.Text(name)).keepers > 0; kept || complete || !backoff.Sleep(ctx, pollInterval) {
 			return kept
 		}

@@ -26,9 +26,11 @@ type Config struct {
 	Options []mosaik.Option
 	Access  []collections.Option // secret and ticket validators of the collection
 	Wait    time.Duration        // how long to wait for the collection's members
-	In      io.Reader
-	Out     io.Writer
-	Log     io.Writer // receives progress messages and warnings
+	// ExtendWait lets a slow link extend Wait. It is set unless the user has chosen Wait.
+	ExtendWait bool
+	In         io.Reader
+	Out        io.Writer
+	Log        io.Writer // receives progress messages and warnings
 
 	// JSONValues makes the first write to a collection without types declare JSON values instead of strings.
 	JSONValues bool

@@ -25,8 +25,10 @@ type Config struct {
 	Network string // if empty, only this host is checked
 	Options []mosaik.Option
 	Wait    time.Duration // the timeout for finding other nodes
-	JSON    bool
-	Out     io.Writer
+	// ExtendWait lets a slow link extend Wait. It is set unless the user has chosen Wait.
+	ExtendWait bool
+	JSON       bool
+	Out        io.Writer
 }
 
 // State is the severity of a result.

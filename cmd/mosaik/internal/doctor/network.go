@@ -36,7 +36,7 @@ func (chk *checker) checkNetwork(ctx context.Context) []Result {
 	}
 	var sources sourceChecks
 	wg.Go(func() { sources = chk.checkSources(ctx) })
-	_ = inspect.Settle(ctx, chk.net, chk.cfg.Wait) // The other checks may still find nodes.
+	_ = inspect.Settle(ctx, chk.net, chk.cfg.Wait, chk.cfg.ExtendWait) // The other checks may still find nodes.
 	wg.Wait()
 	own, responses := inspect.Ask(ctx, chk.net, requestTimeout)
 	remote := slices.ContainsFunc(responses, func(n status.Node) bool {

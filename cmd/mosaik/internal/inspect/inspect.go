@@ -15,6 +15,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/discovery"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -24,6 +25,7 @@ import (
 // These constants control the status requests.
 const (
 	maxSettleTime  = time.Second           // the longest wait for other contacts once a node is known
+	maxConnectTime = 15 * time.Second      // the longest default wait for a connection attempt in progress
 	settleInterval = 50 * time.Millisecond // between checks of the contacts
 	requestTimeout = 2 * time.Second       // for one request
 	maxSyncPeers   = 4                     // peers whose catalog is fetched for one survey
@@ -36,10 +38,12 @@ type Config struct {
 	Network string
 	Options []mosaik.Option
 	Wait    time.Duration // the timeout for finding the first node
-	Watch   bool          // repeat until the context is canceled
-	JSON    bool
-	Render  func(status.Network) string
-	Out     io.Writer
+	// ExtendWait lets a slow link extend Wait. It is set unless the user has chosen Wait.
+	ExtendWait bool
+	Watch      bool // repeat until the context is canceled
+	JSON       bool
+	Render     func(status.Network) string
+	Out        io.Writer
 }
 
 // Run prints the status of a network. It returns an error if no node is found within cfg.Wait.
@@ -50,7 +54,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer net.Close()
-	if err := Settle(ctx, net, cfg.Wait); err != nil {
+	if err := Settle(ctx, net, cfg.Wait, cfg.ExtendWait); err != nil {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -79,17 +83,31 @@ func unlisted(c *node.Config) error {
 	return nil
 }
 
+// Searching reports whether a default wait that began at start should continue. That is also the case while the node is
+// connecting to its first peer, because the round-trip time is unknown until then.
+func Searching(net *mosaik.Network, start time.Time, wait time.Duration) bool {
+	if roundtrip.Remaining(net, start, wait) > 0 {
+		return true
+	}
+	return time.Since(start) < maxConnectTime && net.Discovery().Status().Peers == 0 && node.Of(net).Agent.FirstRoundPending() != ""
+}
+
 // Settle waits until a peer is known, and then up to a second for the remaining contacts to respond or fail. It returns
-// the context's error if no peer is known within wait.
-func Settle(ctx context.Context, net *mosaik.Network, wait time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
+// a context error if no peer is known within wait. If extend is set, the wait lasts as long as [Searching] allows.
+func Settle(ctx context.Context, net *mosaik.Network, wait time.Duration, extend bool) error {
+	start := time.Now()
+	if !extend {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, wait)
+		defer cancel()
+	}
 	changed, stop := net.Discovery().Watch()
 	defer stop()
 	tick := time.NewTicker(settleInterval)
 	defer tick.Stop()
 	var since time.Time // when the first peer became known
 	for {
+		expired := extend && !Searching(net, start, wait)
 		st := net.Discovery().Status()
 		if st.Peers > 0 {
 			if since.IsZero() {
@@ -100,6 +118,8 @@ func Settle(ctx context.Context, net *mosaik.Network, wait time.Duration) error 
 				syncCatalog(ctx, net, knownPeers(st.Contacts))
 				return nil
 			}
+		} else if expired {
+			return context.DeadlineExceeded
 		}
 		select {
 		case <-changed:
@@ -130,7 +150,7 @@ func respondingPeers(nodes []status.Peer) (out []mosaik.PeerID) {
 
 // syncCatalog fetches the list of nodes from a few of the peers. One peer is enough unless the network is partitioned.
 func syncCatalog(ctx context.Context, net *mosaik.Network, peers []mosaik.PeerID) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := roundtrip.WithTimeout(ctx, net, requestTimeout)
 	defer cancel()
 	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
 	var wg sync.WaitGroup
@@ -148,11 +168,12 @@ func survey(ctx context.Context, net *mosaik.Network) status.Network {
 	return view
 }
 
-// Ask requests the status of all known nodes, with a timeout for each request. It returns the status of this node and
-// the responses. In the status of this node, each peer that has not responded has a Problem that names its failing
-// addresses.
+// Ask requests the status of all known nodes, with a timeout for each request that it extends for distant nodes. It returns
+// the status of this node and the responses. In the status of this node, each peer that has not responded has a Problem
+// that names its failing addresses.
 func Ask(ctx context.Context, net *mosaik.Network, timeout time.Duration) (own status.Node, responses []status.Node) {
 	own = net.Status()
+	timeout += roundtrip.Allowance(net)
 	answers := make([]*status.Node, len(own.Peers))
 	slots := make(chan struct{}, maxInFlight)
 	var wg sync.WaitGroup

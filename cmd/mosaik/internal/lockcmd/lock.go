@@ -23,6 +23,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/subprocess"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
@@ -143,7 +144,7 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 	child.Env = append(os.Environ(), "MOSAIK_LOCK_TOKEN="+strconv.FormatUint(lease.Token(), 10))
 	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
 	result := runLocked(cmd, child, lease, signals)
-	releaseCtx, cancel := context.WithTimeout(ctx, lockGracePeriod)
+	releaseCtx, cancel := roundtrip.WithTimeout(ctx, lock.net, lockGracePeriod)
 	defer cancel()
 	if err := lease.Release(releaseCtx); err != nil && !errors.Is(err, collections.ErrLost) {
 		cmd.PrintErrf("mosaik: failed to release the lock, which expires within %v: %v\n", flags.lease, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 )
 
 // holderTimeout limits the read of a lock's holder, which only adds detail to an error.
@@ -60,7 +61,7 @@ func (l *locker) useClient(c jsoncollection.Client, holder func(context.Context)
 		if !c.Connection().Online {
 			return "", false
 		}
-		ctx, cancel := context.WithTimeout(ctx, holderTimeout)
+		ctx, cancel := roundtrip.WithTimeout(ctx, l.net, holderTimeout)
 		defer cancel()
 		name, held, err := holder(ctx)
 		return name, held && err == nil

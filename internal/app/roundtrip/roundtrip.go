@@ -1,0 +1,64 @@
+// Package roundtrip extends the fixed timeouts of the command and the HTTP server for distant peers.
+package roundtrip
+
+import (
+	"context"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/discovery"
+	"github.com/mosaik-go/mosaik/internal/node"
+)
+
+const (
+	// perRequest is the number of round trips for a new connection, a stream, and a request that involves a quorum.
+	perRequest = 8
+	// minDistant is the round-trip time below which the fixed timeouts are sufficient.
+	minDistant = 20 * time.Millisecond
+	// maxAllowance limits the delay that a peer can cause by responding slowly.
+	maxAllowance = 20 * time.Second
+)
+
+// Allowance returns the time to add to the timeout of a request. It depends on the most distant peer, because a request may
+// be forwarded or need a new connection, and is zero on a LAN. Its cost is linear in the number of peers.
+func Allowance(net *mosaik.Network) time.Duration {
+	return AllowanceAmong(net, func(discovery.PeerInfo) bool { return true })
+}
+
+// AllowanceAmong is like [Allowance], but considers only the peers that match.
+func AllowanceAmong(net *mosaik.Network, match func(discovery.PeerInfo) bool) time.Duration {
+	host := node.Of(net).Host
+	var longest time.Duration
+	for p := range net.Discovery().Catalog().Peers() {
+		rtt, connected := host.RTT(p.ID())
+		if !connected {
+			rtt, _ = p.RTT()
+		}
+		if rtt >= max(longest, minDistant) && match(p) {
+			longest = rtt
+		}
+	}
+	return min(perRequest*longest, maxAllowance)
+}
+
+// WithTimeout returns a context that expires after timeout plus the current [Allowance].
+func WithTimeout(ctx context.Context, net *mosaik.Network, timeout time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, timeout+Allowance(net))
+}
+
+// Remaining returns how much is left of a wait for discovery that began at start, or a negative duration after its end. It
+// also allows for connected peers that are not in the catalog yet, so the caller should check again when the time is up.
+func Remaining(net *mosaik.Network, start time.Time, wait time.Duration) time.Duration {
+	remaining := wait - time.Since(start)
+	if remaining < -maxAllowance {
+		return remaining
+	}
+	host := node.Of(net).Host
+	var longest time.Duration
+	for _, peer := range host.Peers() {
+		if rtt, _ := host.RTT(peer); rtt >= minDistant {
+			longest = max(longest, rtt)
+		}
+	}
+	return remaining + min(perRequest*longest, maxAllowance)
+}

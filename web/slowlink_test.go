@@ -1,0 +1,93 @@
+package web
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+// pacedReader returns a fixed number of bytes per second.
+type pacedReader struct {
+	io.Reader
+	rate int
+}
+
+func (r pacedReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p[:min(len(p), r.rate)])
+	time.Sleep(time.Duration(n) * time.Second / time.Duration(r.rate))
+	return n, err
+}
+
+// An upload may exceed the upload timeout, unless it trickles.
+func TestSlowUpload(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		gateway := testnet.Simulated(t, 1).Node(0)
+		must[*collections.Map[string, string]](t)(collections.NewMap[string, string](gateway, "m"))
+		c := serve(t, gateway)
+		for rate, want := range map[int]string{20_000: "HTTP/1.1 200", 3000: "HTTP/1.1 408"} {
+			conn, sent := c.dial(), make(chan struct{})
+			conn.SetDeadline(time.Time{})
+			request := "PUT /api/maps/m/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n" + strings.Repeat("x", 1e6)
+			go func() {
+				defer close(sent)
+				io.Copy(conn, pacedReader{strings.NewReader(request), rate})
+			}()
+			got, err := io.ReadAll(io.LimitReader(conn, int64(len(want))))
+			if string(got) != want {
+				t.Errorf("at %d bytes per second: got %q, %v, want %q", rate, got, err, want)
+			}
+			conn.Close()
+			<-sent
+		}
+	})
+}
+
+// A server with a slow link to the members is ready, and transfers large values without ending its event streams.
+func TestSlowLinkToMembers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		net := testnet.Simulated(t, 2, testnet.Links(testnet.Link{Delay: 400 * time.Millisecond, Bandwidth: 30_000}))
+		m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(0), "m"))
+		valueOf[collections.Outcome[string]](t)(m.Put(t.Context(), "small", ""))
+		net.DiscoverAll(t.Context())
+		h := Handler(net.Node(1))
+		if err := Ready(t.Context(), h); err != nil {
+			t.Error(err)
+		}
+		do := func(method, path, body string) *httptest.ResponseRecorder {
+			w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), method, "http://localhost/api/"+path, strings.NewReader(body))
+			r.RemoteAddr = "127.0.0.1:1"
+			h.ServeHTTP(w, r)
+			return w
+		}
+		want := func(status int, method, path, body string) {
+			start := time.Now()
+			if w := do(method, path, body); w.Code != status || w.Header().Get(staleHeader) != "" {
+				t.Errorf("%s %s: got %d %.200s after %v, want %d", method, path, w.Code, w.Body, time.Since(start), status)
+			}
+		}
+		ended := make(chan string, 1)
+		go func() { ended <- do("GET", "follow?of=maps/m&heartbeat=1s", "").Body.String() }()
+		want(http.StatusOK, "PUT", "maps/m/large", strings.Repeat("x", 900_000))
+		want(http.StatusOK, "GET", "maps/m/large", "")
+		want(http.StatusGatewayTimeout, "GET", "maps/m/large?timeout=5s", "")
+		if len(ended) > 0 {
+			t.Fatalf("the event stream has ended: %.200s", <-ended)
+		}
+		start := time.Now()
+		net.Isolate(1)
+		want(http.StatusServiceUnavailable, "GET", "maps/m/large?strong=true", "")
+		<-ended
+		if took := time.Since(start); took > time.Minute {
+			t.Errorf("the partition was detected after %v", took)
+		}
+	})
+}
