@@ -214,6 +214,14 @@ export type APIRequest = {
      */
     timeout?: number | undefined;
     /**
+     * transfers extend timeout if they extend the client's timeout
+     */
+    extensible?: boolean | undefined;
+    /**
+     * the minimum hedge delay
+     */
+    hedgeAfter?: number | undefined;
+    /**
      * parameters that earlier releases reject
      */
     optional?: Record<string, any> | undefined;
@@ -269,6 +277,15 @@ export type Attempt = {
      */
     optional: string[];
     token: string;
+    first: boolean;
+    /**
+     * until when a slow upload can explain its silence
+     */
+    uploadUntil: number;
+    /**
+     * how many bytes of a large response have arrived; 0 for a small one
+     */
+    downloaded: number;
 };
 /**
  * repeated reports that another
@@ -280,11 +297,6 @@ export type APIResponse = {
     attempt: Attempt;
     repeated: boolean;
 };
-export type ItemQuery = Record<string, string>;
-/**
- * may reject a write, or return what undoes the reservation
- */
-export type Reserve = (url: string, path: string) => (() => void) | undefined;
 export type HeldLock = {
     /**
      * a fencing token, greater than all earlier tokens: the protected resource should
@@ -310,6 +322,11 @@ export type LockOptions = {
      */
     signal?: AbortSignal | undefined;
 };
+export type ItemQuery = Record<string, string>;
+/**
+ * may reject a write, or return what undoes the reservation
+ */
+export type Reserve = (url: string, path: string) => (() => void) | undefined;
 /**
  * The result of a write. docs/collections.md defines value and ok for each write.
  */
@@ -604,7 +621,8 @@ export type ConnectOptions = {
      */
     tokenFile?: string | undefined;
     /**
-     * limits each request, including its retries; the default is 30 s
+     * limits each request, including its retries; the default is 30 s, and is extended while
+     * a large request or response is being transferred
      */
     timeout?: number | undefined;
     /**
@@ -1403,6 +1421,8 @@ declare class Transport {
     isStep: boolean;
     /** @type {Record<string, string>} */
     claimHeaders: Record<string, string>;
+    /** Return the timeout of each request that releases a grant after an interruption. */
+    withdrawTimeout(): number;
     /** Send a request, and return the decoded body of its response. @param {APIRequest} request @returns {Promise<any>} */
     ask(request: APIRequest): Promise<any>;
     /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
@@ -1431,7 +1451,8 @@ declare class Transport {
  * @property {string | (() => string | Promise<string>)} [token] a function is called again after a server has rejected
  *   its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN
  * @property {string} [tokenFile] for Node.js: a file with the token, which is read again after a server has rejected it
- * @property {number} [timeout] limits each request, including its retries; the default is 30 s
+ * @property {number} [timeout] limits each request, including its retries; the default is 30 s, and is extended while
+ *   a large request or response is being transferred
  * @property {string} [caFile] for Node.js: a PEM file with the certificate authorities to trust instead of the default
  *   ones; it is read again after a verification error, and defaults to $MOSAIK_WEB_CA_FILE
  *
@@ -1444,8 +1465,10 @@ declare class Transport {
 declare class Cluster {
     /** @param {string | string[] | undefined} address @param {ConnectOptions} options */
     constructor(address: string | string[] | undefined, { token, tokenFile, timeout, caFile, ...unknown }: ConnectOptions);
+    link: Link;
     token: Token;
     timeout: number;
+    defaultTimeout: boolean;
     /** @type {Server[]} */
     servers: Server[];
     current: number;
@@ -1456,14 +1479,24 @@ declare class Cluster {
     reached: ReachedCollections;
     /** Report whether a request could reach another server. */
     hasAlternatives(): boolean;
-    /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
-    hedgeDelay(): number;
-    /** @param {number} time */
-    recordLatency(time: number): void;
     /** @returns {Promise<HTTPClient>} */
     client(): Promise<HTTPClient>;
     /** Read the CA file again, and return the client for the next attempt. It changes only with a valid file. */
     reloadCA(): Promise<HTTPClient>;
+    #private;
+}
+/** Derives waiting times from earlier responses. */
+declare class Link {
+    quickBody: number;
+    /** Return the time to add to a fixed wait: four round trips, which include a new TLS connection. */
+    allowance(): number;
+    /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
+    hedgeDelay(): number;
+    /**
+     * Record an exchange that has just ended, with the sizes of its bodies.
+     * @param {number} started @param {number} sent @param {number} received
+     */
+    record(started: number, sent: number, received: number): void;
     #private;
 }
 /** The bearer token. One from a function or a file is read again after a server has rejected it. */

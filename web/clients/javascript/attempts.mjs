@@ -3,11 +3,15 @@
 // A frozen or partitioned server looks like a slow one. So when an attempt stays silent, the request is also
 // sent to the next server, and the first response wins. This is called hedging. It needs no health checks, and it
 // therefore also works behind a load balancer, where the client cannot choose the server.
+//
+// A large request is also silent while it crosses a slow link, and the buffers of sockets and proxies hide its progress.
+// So small probes are hedged in its place, and it is sent again only if a later attempt of a probe overtakes the first.
 
 import { decoded, durationText, encoded, queryText } from "./encoding.mjs";
 import { isMissing, isTemporary, mayBeOutage, MosaikError } from "./errors.mjs";
+import { minRate, smallBody } from "./link.mjs";
 import { isUntrusted, neverSent, randomKey } from "./platform.mjs";
-import { Backoff, onAbort, stopwatch, watchdog } from "./timing.mjs";
+import { Backoff, onAbort, sleep, stopwatch, watchdog } from "./timing.mjs";
 /** @import { Cluster, Server } from "./cluster.mjs" */
 /** @import { HTTPClient, HTTPResponse } from "./platform.mjs" */
 /** @import { Shutdown } from "./timing.mjs" */
@@ -38,6 +42,8 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {Record<string, string>} [headers]
  * @property {Delivery} [delivery] "replicated" by default; ignored for GET
  * @property {number} [timeout] for all attempts
+ * @property {boolean} [extensible] transfers extend timeout if they extend the client's timeout
+ * @property {number} [hedgeAfter] the minimum hedge delay
  * @property {Record<string, any>} [optional] parameters that earlier releases reject
  * @property {number} [wait] how long the server may take to respond
  * @property {boolean} [heartbeat] ask for heartbeats while the server waits; a pinned request always does
@@ -56,6 +62,9 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {string} pin the Mosaik-Server header
  * @property {string[]} optional the optional parameters that it has
  * @property {string} token
+ * @property {boolean} first
+ * @property {number} uploadUntil until when a slow upload can explain its silence
+ * @property {number} downloaded how many bytes of a large response have arrived; 0 for a small one
  *
  * @typedef {{value: any, http: HTTPResponse, attempt: Attempt, repeated: boolean}} APIResponse repeated reports that another
  *   attempt may also have been applied.
@@ -69,11 +78,13 @@ export class Attempts {
   #cluster;
   #request;
   #deadline;
-  #retryUntil; // no attempt starts later
+  #initialDeadline;
+  #retryUntil = Infinity; // no attempt starts later
   #write;
   #delivery;
   #pinned;
   #body;
+  #size; // of the body
   #key = "";
   #optional;
   #heartbeat;
@@ -84,6 +95,7 @@ export class Attempts {
   #activeAt = this.#started;
   #nextAt = this.#started;
   #keyAge = stopwatch(); // since the first attempt that may have been applied
+  #count = 0;
   #hedges = 0;
   #rejections = 0;
   #uncertain = false; // an attempt without a response may have been applied
@@ -110,11 +122,12 @@ export class Attempts {
   constructor(cluster, request, deadline) {
     this.#cluster = cluster;
     this.#request = request;
-    this.#deadline = this.#retryUntil = deadline;
+    this.#deadline = this.#initialDeadline = deadline;
     this.#write = request.method !== "GET";
     this.#delivery = this.#write ? (request.delivery ?? "replicated") : "repeatable";
     this.#pinned = this.#delivery === "pinned";
     this.#body = "body" in request ? encoded(request.body) : undefined;
+    this.#size = this.#body?.length ?? 0;
     queryText(request.query ?? {}); // An invalid parameter must not count as a failed attempt.
     /** @type {Record<string, any>} */
     const optional = cluster.legacy ? {} : { ...request.optional };
@@ -143,14 +156,16 @@ export class Attempts {
         if (shutdown) this.#deadline = Math.min(this.#deadline, shutdown.deadline(this.#started + wait));
         const stopAt = signal?.aborted ? this.#started + linger : Infinity;
         if (now >= stopAt || (signal?.aborted && this.#inFlight.length === 0)) throw signal?.reason;
-        const due = this.#final || this.#nextAt > this.#retryUntil ? Infinity : this.#nextAt;
+        const uploadUntil = this.#inFlight.at(-1)?.uploadUntil ?? 0;
+        const earliest = Math.max(this.#nextAt, uploadUntil);
+        const due = this.#final || earliest > Math.min(this.#retryUntil, this.#deadline) ? Infinity : earliest;
         const nextAt = now >= due && this.#awaitsToken() ? this.#deadline : due;
         if (now >= nextAt && nextAt === due) {
           if (this.#mayHaveLostKey()) this.#final = true;
           else this.#start(this.#client);
           continue;
         }
-        const until = Math.min(this.#deadline, this.#silenceLimit());
+        const until = Math.min(this.#deadline, Math.max(this.#silenceLimit(), uploadUntil));
         if (now >= until || (nextAt === Infinity && this.#inFlight.length === 0)) throw this.#failure();
         await new Promise((resolve) => {
           const cancel = watchdog(Math.min(until, nextAt, stopAt) - now, wake);
@@ -178,13 +193,19 @@ export class Attempts {
 
   /** @param {HTTPClient} client */
   #start(client) {
-    const { servers } = this.#cluster;
+    const { servers, link } = this.#cluster;
     const server = servers[this.#index];
     if (!this.#pinned) this.#index = (this.#index + 1) % servers.length;
     if (this.#inFlight.length >= maxInFlight) this.#abandon(this.#inFlight[1]); // The first has had the most time.
     const started = performance.now();
-    if (this.#inFlight.length > 0) this.#hedges++;
-    else this.#activeAt = started;
+    if (this.#inFlight.length > 0) {
+      this.#hedges++;
+      link.quickBody = smallBody;
+    } else {
+      this.#activeAt = started;
+    }
+    this.#count++;
+    const large = this.#size > (this.#pinned ? smallBody : link.quickBody);
     if (!this.#mayBeApplied()) this.#keyAge = stopwatch();
     this.#nextAt = started + this.#allowedSilence(server);
     const headers = this.#headers();
@@ -196,9 +217,46 @@ export class Attempts {
       pin,
       optional: Object.keys(this.#optional),
       token: this.#cluster.token.value,
+      first: this.#count === 1,
+      uploadUntil: large ? started + link.allowance() + this.#size / minRate : 0,
+      downloaded: 0,
     };
     this.#inFlight.push(attempt);
-    this.#exchange(client, attempt, headers).finally(() => this.#wake());
+    const exchange = this.#exchange(client, attempt, headers).finally(() => this.#wake());
+    if (large) {
+      const ended = new AbortController();
+      exchange.finally(() => ended.abort());
+      this.#probeUpload(attempt, ended.signal);
+    }
+  }
+
+  /** Probe the server of an upload until that ends or the server fails. @param {Attempt} attempt @param {AbortSignal} signal */
+  async #probeUpload(attempt, signal) {
+    const { servers, link } = this.#cluster;
+    const probe = { method: "GET", path: "about", signal, affinity: { server: servers.indexOf(attempt.server) } };
+    let hedgeAfter = this.#uploadTime() - link.hedgeDelay();
+    await sleep(link.hedgeDelay(), signal);
+    while (!signal.aborted && performance.now() < attempt.uploadUntil) {
+      const attempts = new Attempts(this.#cluster, { ...probe, hedgeAfter }, attempt.uploadUntil);
+      const response = await attempts.run().catch(() => undefined); // If the error persists, the next attempt reports it.
+      if (!response?.attempt.first) break;
+      this.#extendDeadline(attempt);
+      hedgeAfter = maxSilence + link.allowance(); // A lost packet must not restart the upload.
+      await sleep(heartbeatInterval, signal);
+    }
+    attempt.uploadUntil = 0;
+    this.#wake();
+  }
+
+  /**
+   * Restart the default timeout after progress, up to the time that the bodies need at the minimum rate.
+   * @param {Attempt} attempt
+   */
+  #extendDeadline(attempt) {
+    const { timeout, extensible = timeout === undefined } = this.#request;
+    if (!this.#cluster.defaultTimeout || !extensible || this.#final) return;
+    const limit = this.#initialDeadline + (this.#size + attempt.downloaded) / minRate;
+    this.#deadline = Math.max(this.#deadline, Math.min(performance.now() + this.#cluster.timeout, limit));
   }
 
   #mayBeApplied() {
@@ -237,19 +295,20 @@ export class Attempts {
   #allowedSilence(server) {
     if (this.#delivery === "once" || (this.#pinned && !server.balanced)) return Infinity;
     const doublings = this.#pinned ? this.#hedges : Math.max(this.#hedges - fastHedges, 0);
-    const delay = Math.min(this.#cluster.hedgeDelay() * 2 ** doublings, maxHedgeInterval);
+    const base = Math.max(this.#cluster.link.hedgeDelay(), this.#request.hedgeAfter ?? 0);
+    const delay = Math.max(Math.min(base * 2 ** doublings, maxHedgeInterval), base);
     return delay + (this.#heartbeat ? heartbeatInterval : (this.#request.wait ?? 0)) + this.#uploadTime();
   }
 
   #uploadTime() {
-    return (this.#body?.length ?? 0) / 1000;
+    return this.#size / 1000;
   }
 
   /** Return when a pinned request gives up its silent server, so that the program can continue at another. */
   #silenceLimit() {
     const watched = this.#pinned && this.#heartbeat && this.#cluster.hasAlternatives();
     if (!watched || this.#inFlight.length === 0) return Infinity;
-    return this.#activeAt + heartbeatInterval + maxSilence + this.#uploadTime();
+    return this.#activeAt + heartbeatInterval + maxSilence + this.#cluster.link.allowance() + this.#uploadTime();
   }
 
   /**
@@ -276,24 +335,26 @@ export class Attempts {
     this.#inFlight.splice(this.#inFlight.indexOf(attempt), 1);
     const responder = http.header("mosaik-server");
     server.id = responder || server.id;
+    if (!wait && (result.status < 300 || result.status === 404))
+      this.#cluster.link.record(attempt.started, this.#size, attempt.downloaded);
     if (result.status >= 300) {
       return this.#failed(attempt, responder, this.#responseError(result), result.replicated);
     }
     this.#cluster.reached.add(this.#request);
     this.#cluster.token.accepted = true;
     this.#prefer(server);
-    if (!wait) this.#cluster.recordLatency(performance.now() - attempt.started);
     const response = { value: result.body, http, attempt, repeated: this.#mayBeApplied() };
     if (this.#inFlight.length > 0 && this.#mayBeDuplicate() && result.body?.duplicate) {
       [this.#duplicate, this.#final] = [response, true];
-      this.#deadline = Math.min(this.#deadline, performance.now() + duplicateWait);
+      this.#deadline = Math.min(this.#deadline, performance.now() + duplicateWait + this.#cluster.link.allowance());
     } else {
       this.#outcome = response;
     }
   }
 
   /**
-   * Read a body. While an attempt receives a successful response or heartbeats, the others are abandoned.
+   * Read a body. While an attempt receives a successful response or heartbeats, those that are not ahead of it are
+   * abandoned.
    * @param {Attempt} attempt @param {HTTPResponse} http
    */
   async #read(attempt, http) {
@@ -303,11 +364,17 @@ export class Attempts {
       if (!part) return text + decoder.decode();
       text += decoder.decode(part, { stream: true });
       if (text.length > maxResponseLength) throw new Error(`the response exceeds ${maxResponseLength} characters`);
+      if (text.length > smallBody) attempt.downloaded = text.length;
       if (http.status !== 200 || !this.#inFlight.includes(attempt) || this.#mayBeDuplicate()) continue;
-      for (const other of this.#inFlight.filter((a) => a !== attempt)) this.#abandon(other);
+      for (const other of this.#inFlight.filter((a) => a !== attempt && a.downloaded <= attempt.downloaded))
+        this.#abandon(other);
       this.#hedges = 0;
       this.#activeAt = performance.now();
       this.#nextAt = this.#activeAt + this.#allowedSilence(attempt.server);
+      // A lost packet must not restart a long download.
+      if (attempt.downloaded) this.#nextAt += Math.min(this.#activeAt - attempt.started, maxSilence);
+      attempt.uploadUntil = 0;
+      this.#extendDeadline(attempt);
     }
   }
 
@@ -396,7 +463,7 @@ export class Attempts {
   #finish(error) {
     this.#error = error;
     this.#final = true;
-    this.#deadline = Math.min(this.#deadline, performance.now() + settleTime);
+    this.#deadline = Math.min(this.#deadline, performance.now() + settleTime + this.#cluster.link.allowance());
   }
 
   /** @param {Attempt} attempt @param {boolean} [sent] */
@@ -409,7 +476,7 @@ export class Attempts {
   #responseLost() {
     if (!this.#write || this.#uncertain) return;
     this.#uncertain = true;
-    this.#retryUntil = Math.min(this.#retryUntil, performance.now() + this.#keyWindow());
+    this.#retryUntil = performance.now() + this.#keyWindow();
   }
 
   /** @param {Server} server */

@@ -4,7 +4,6 @@ import { encoded } from "./encoding.mjs";
 import { isTemporary } from "./errors.mjs";
 import { randomKey } from "./platform.mjs";
 import { Backoff, sleep, stopwatch } from "./timing.mjs";
-import { withdrawTimeout } from "./transport.mjs";
 /** @import { Transport } from "./transport.mjs" */
 
 const maxBatch = 64; // claims of a request, and also its completions
@@ -106,7 +105,7 @@ export class JobBatcher {
           body: { worker, take, done: finished.map((completion) => completion.entry) },
           delivery: "repeatable",
           signal: finished.length > 0 ? undefined : this.#draining,
-          linger: withdrawTimeout,
+          linger: this.#transport.withdrawTimeout(),
         });
         if (count > 0) this.backlog = value.ready;
         // After a repetition, a job that is not held has most likely been completed by the first attempt.

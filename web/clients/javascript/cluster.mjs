@@ -2,12 +2,11 @@
 
 import { Token } from "./credentials.mjs";
 import { invalid, warnUnknownOptions } from "./errors.mjs";
+import { Link } from "./link.mjs";
 import { defaultClient, environment, importBuiltin, privateCAClient } from "./platform.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { HTTPClient } from "./platform.mjs" */
 
-const minHedgeDelay = 300;
-const maxHedgeDelay = 1000;
 const maxReached = 1 << 16; // collections that a client remembers; for further ones, a 404 is always final
 const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlocks|logs)\/[^/]+/;
 
@@ -16,7 +15,8 @@ const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlock
  * @property {string | (() => string | Promise<string>)} [token] a function is called again after a server has rejected
  *   its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN
  * @property {string} [tokenFile] for Node.js: a file with the token, which is read again after a server has rejected it
- * @property {number} [timeout] limits each request, including its retries; the default is 30 s
+ * @property {number} [timeout] limits each request, including its retries; the default is 30 s, and is extended while
+ *   a large request or response is being transferred
  * @property {string} [caFile] for Node.js: a PEM file with the certificate authorities to trust instead of the default
  *   ones; it is read again after a verification error, and defaults to $MOSAIK_WEB_CA_FILE
  *
@@ -28,7 +28,7 @@ const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlock
 
 /** The configuration and the shared state of all requests. */
 export class Cluster {
-  #latency = 0; // moving average
+  link = new Link();
   #caFile;
   /** @type {Promise<HTTPClient> | undefined} */
   #client;
@@ -38,14 +38,15 @@ export class Cluster {
   /** @param {string | string[] | undefined} address @param {ConnectOptions} options */
   constructor(
     address,
-    { token = "", tokenFile = "", timeout = 30_000, caFile = environment("MOSAIK_WEB_CA_FILE"), ...unknown },
+    { token = "", tokenFile = "", timeout, caFile = environment("MOSAIK_WEB_CA_FILE"), ...unknown },
   ) {
     warnUnknownOptions("connect", unknown);
     const origin = /^https?:/.test(import.meta.url) ? new URL(".", import.meta.url).href : "";
     const choices = [address ?? "", origin, environment("MOSAIK_WEB_URL"), "http://127.0.0.1:7070"].map(splitURLs);
     const urls = choices.find((choice) => choice.length > 0) ?? [];
     this.token = new Token(token, tokenFile, urls.map((url) => url.searchParams.get("token")).find(Boolean) ?? "");
-    this.timeout = timeout;
+    this.timeout = timeout ?? 30_000;
+    this.defaultTimeout = timeout === undefined; // the program has not chosen the timeout, so transfers extend it
     this.#caFile = urls.some((url) => url.protocol === "https:") ? caFile : "";
     /** @type {Server[]} */
     this.servers = urls.map((u) => ({ url: u.origin + u.pathname.replace(/\/*$/, "/api/"), id: "", balanced: false }));
@@ -60,16 +61,6 @@ export class Cluster {
   /** Report whether a request could reach another server. */
   hasAlternatives() {
     return this.servers.length > 1 || this.servers[0].balanced;
-  }
-
-  /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
-  hedgeDelay() {
-    return Math.min(Math.max(4 * this.#latency, minHedgeDelay), maxHedgeDelay);
-  }
-
-  /** @param {number} time */
-  recordLatency(time) {
-    this.#latency += (Math.min(time, maxHedgeDelay) - this.#latency) / 8;
   }
 
   /** @returns {Promise<HTTPClient>} */

@@ -94,11 +94,12 @@ export async function* resumableEvents(transport, path, query, signal) {
     }
     const { server, controller } = response.attempt;
     const heartbeats = response.http.header("mosaik-heartbeat") !== "";
+    const silence = heartbeats ? maxSilence + cluster.link.allowance() : legacySilence;
     const connected = performance.now();
     let reason = `${server.url} closed the connection`;
     try {
       if (heartbeats) yield { kind: "connected" };
-      for await (const { id, data } of readEvents(response, heartbeats ? maxSilence : legacySilence, signal)) {
+      for await (const { id, data } of readEvents(response, silence, signal)) {
         if (id) headers["Last-Event-ID"] = id;
         if (data) yield decoded(data); // A heartbeat may have only an ID.
       }

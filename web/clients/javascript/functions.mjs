@@ -64,6 +64,7 @@ async function pollCall(transport, path, signal) {
         query: { wait: maxWait },
         delivery: "repeatable",
         timeout,
+        extensible: true,
         wait: maxWait,
         heartbeat: true,
         signal,
@@ -96,7 +97,7 @@ async function callResult(name, run) {
  */
 async function sendResult(claim, name, body) {
   try {
-    await claim.ask("result", { body, delivery: "repeatable", timeout: claim.duration });
+    await claim.ask("result", { body, delivery: "repeatable", timeout: claim.duration, extensible: true });
   } catch (e) {
     if (e instanceof MosaikError && [400, 413].includes(e.status) && body.error?.code !== "internal") {
       const message = `the function's result was rejected: ${e.message}`;

@@ -20,7 +20,7 @@ import { ProcessRunner } from "./processes.mjs";
 import { completeJob, completionBody, failJob, keptResult, succeedJob } from "./settle.mjs";
 import { withSteps } from "./steps.mjs";
 import { onAbort, watchdog } from "./timing.mjs";
-import { PoolTransport, withdrawTimeout } from "./transport.mjs";
+import { PoolTransport } from "./transport.mjs";
 /** @import { Job, JobHandler, JobPoolOptions } from "./jobs.mjs" */
 /** @import { Task } from "./pool.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
@@ -53,7 +53,7 @@ export async function runJobs(client, path, query, handler, options) {
   /** @type {JobBatcher | undefined} */
   let batcher;
   const release = (/** @type {{id: string}} */ { id }) =>
-    transport.ask({ method: "POST", path: `${path}/jobs/${id}/snooze`, timeout: withdrawTimeout });
+    transport.ask({ method: "POST", path: `${path}/jobs/${id}/snooze`, timeout: transport.withdrawTimeout() });
 
   /** @param {JobBatcher} batches @param {AbortSignal} draining */
   const poll = async (batches, draining) => {

@@ -151,7 +151,7 @@ export class Queue extends Collection {
     warnUnknownOptions("result", unknown);
     for (const until = performance.now() + timeout; ;) {
       const wait = Math.min(Math.max(until - performance.now(), 0), maxWait);
-      const limits = { wait, timeout: wait + this._transport.timeout, heartbeat: wait > 0, signal };
+      const limits = { wait, timeout: wait + this._transport.timeout, extensible: true, heartbeat: wait > 0, signal };
       const status = await this._transport
         .ask({ method: "GET", path: this._path + "/status", query: { key, wait }, ...limits })
         .catch((e) => {

@@ -2,7 +2,6 @@
 
 import { hasCode, isTemporary, MosaikError, warnUnknownOptions } from "./errors.mjs";
 import { Backoff, onAbort, sleep, stopwatch } from "./timing.mjs";
-import { withdrawTimeout } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
@@ -204,7 +203,7 @@ export async function withLease(transport, name, path, query, options, run, entr
 async function acquire(transport, path, query, until, signal, entry) {
   const action = entry ? "/ephemeral" : "/acquire";
   const release = (/** @type {{id: string}} */ { id }) =>
-    transport.ask({ method: "POST", path: `${path}/leases/${id}/release`, timeout: withdrawTimeout });
+    transport.ask({ method: "POST", path: `${path}/leases/${id}/release`, timeout: transport.withdrawTimeout() });
   for (;;) {
     const { grant, age } = await transport.claim(path + action, query, until, release, signal, entry);
     const claim = new Claim(transport, path + "/leases", grant, age);

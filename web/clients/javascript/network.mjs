@@ -165,16 +165,18 @@ export class Network {
    *
    * @param {string} name @param {any} [argument] @param {{timeout?: number}} [options]
    */
-  call(name, argument = null, { timeout = this._transport.timeout, ...unknown } = {}) {
+  call(name, argument = null, { timeout, ...unknown } = {}) {
+    const limit = timeout ?? this._transport.timeout;
     warnUnknownOptions("call", unknown);
     return this._transport.ask({
       method: "POST",
       path: "functions/" + quoted(name),
-      query: { timeout },
+      query: { timeout: limit },
       body: argument,
       delivery: "pinned",
-      timeout: timeout + 5000,
-      wait: timeout,
+      timeout: limit + 5000,
+      extensible: timeout === undefined,
+      wait: limit,
       heartbeat: true,
     });
   }

@@ -15,7 +15,7 @@ import { Backoff, Shutdown, sleep, stopwatch } from "./timing.mjs";
 export const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
 const probeInterval = 60_000; // after which a client checks whether an earlier release has been upgraded
 const freshResponse = 1000; // how long a response shows that its server is alive
-export const withdrawTimeout = 2000; // for each request that releases a grant after an interruption
+const minWithdrawTimeout = 2000;
 
 /** Sends the requests of one client. */
 export class Transport {
@@ -26,6 +26,11 @@ export class Transport {
     this.isStep = false;
     /** @type {Record<string, string>} */
     this.claimHeaders = {};
+  }
+
+  /** Return the timeout of each request that releases a grant after an interruption. */
+  withdrawTimeout() {
+    return minWithdrawTimeout + this.cluster.link.allowance();
   }
 
   /** Send a request, and return the decoded body of its response. @param {APIRequest} request @returns {Promise<any>} */
@@ -126,14 +131,14 @@ export class Transport {
     for (let found = this.cluster.reached.has(poll(0)); ;) {
       try {
         const wait = Math.min(Math.max(until - performance.now(), 0), found ? maxWait : 0);
-        const grant = await this.ask({ ...poll(wait), timeout: wait + this.timeout, signal });
+        const grant = await this.ask({ ...poll(wait), timeout: wait + this.timeout, extensible: true, signal });
         if (grant || performance.now() >= until) return { grant, age };
         found = true;
       } catch (e) {
         found ||= hasCode(e, "aborted");
         // An earlier release withdraws the grant when the connection closes.
         if (signal?.aborted && !this.cluster.legacy) {
-          const replay = new Attempts(this.cluster, poll(0), performance.now() + withdrawTimeout);
+          const replay = new Attempts(this.cluster, poll(0), performance.now() + this.withdrawTimeout());
           await replay
             .run()
             .then(({ value }) => value && release(value))

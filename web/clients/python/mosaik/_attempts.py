@@ -3,10 +3,14 @@
 A frozen or partitioned server looks like a slow one. So when an attempt stays silent, the request is also sent
 to the next server, and the first response wins. This is called hedging. It needs no health checks, and it therefore
 also works behind a load balancer, where the client cannot choose the server.
+
+A large request is also silent while it crosses a slow link, and the buffers of sockets and proxies hide its progress.
+So small probes are hedged in its place, and it is sent again only if a later attempt of a probe overtakes the first.
 """
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import enum
 import json
@@ -23,6 +27,7 @@ from ._cluster import Cluster
 from ._encoding import duration_string
 from ._errors import Error, is_missing, is_temporary, logger, may_be_outage, response_error
 from ._http import Exchange, Server
+from ._link import MIN_RATE, SMALL_BODY
 from ._runtime import POLL_INTERVAL, Flag, Stopwatch
 
 HEARTBEAT = 0.4  # seconds between the heartbeats that the client requests
@@ -62,8 +67,10 @@ class Request:
     headers: dict[str, str] = dataclasses.field(default_factory=dict)
     delivery: Delivery = Delivery.REPLICATED  # ignored for GET
     timeout: float | None = None  # for all attempts; None selects the client's timeout
+    extensible: bool = False  # transfers extend timeout if they extend the client's timeout
     optional: dict[str, str] = dataclasses.field(default_factory=dict)  # parameters that earlier releases reject
     wait: float = 0  # how long the server may take to respond
+    hedge_after: float = 0  # the minimum hedge delay
     heartbeat: bool = False  # ask for heartbeats while the server waits; a pinned request always does
     stream: bool = False  # return as soon as a successful response has its headers
     key: str = ""  # the replicated idempotency key; random by default
@@ -82,6 +89,7 @@ class Response:
     value: Any
     exchange: Exchange  # still open if the request has stream set
     repeated: bool = False  # another attempt may also have been applied
+    first: bool = True  # it is the response to the first attempt
 
 
 class StoppedError(Exception):
@@ -123,6 +131,13 @@ class _Attempt:
     optional: set[str]  # the optional parameters that it has
     token: str
     tls: ssl.SSLContext | None
+    first: bool
+    upload_until: float = 0  # until when a slow upload can explain its silence
+    probed: bool = False
+
+    def downloaded(self) -> int:
+        """Return how many bytes of a large response have arrived, or 0 for a small one."""
+        return len(self.exchange.body) if len(self.exchange.body) > SMALL_BODY else 0
 
 
 class Attempts:
@@ -147,10 +162,12 @@ class Attempts:
         self._in_flight: list[_Attempt] = []
         self._backoff = Backoff(immediate=len(cluster.servers))
         self._started = self._active_at = self._next_at = time.monotonic()
-        self._retry_until = deadline  # no attempt starts later
+        self._initial_deadline = deadline
+        self._retry_until = math.inf  # no attempt starts later
+        self._stop_probes: Flag | None = None  # None until an upload is probed
         self._key_window = _PINNED_WINDOW if self._pinned else _REPLICATED_WINDOW
         self._key_age = Stopwatch()  # since the first attempt that may have been applied
-        self._hedges = self._rejections = 0
+        self._count = self._hedges = self._rejections = 0
         self._untrusted: set[Server] = set()  # servers whose certificates are invalid
         self._uncertain = False  # an attempt without a response may have been applied
         self._error: Error | None = None  # of the latest attempt
@@ -179,7 +196,10 @@ class Attempts:
                     raise StoppedError
                 if self._expired and self._expired():
                     raise self._failure()
-                next_at = math.inf if self._final or self._next_at > self._retry_until else self._next_at
+                upload_until = self._watch_upload(now)
+                next_at = max(self._next_at, upload_until)
+                if self._final or next_at > min(self._retry_until, self._deadline):
+                    next_at = math.inf
                 if now >= next_at:
                     if self._may_have_lost_key():
                         self._final = True
@@ -187,10 +207,11 @@ class Attempts:
                         await self._cluster.token.refresh(runtime.suspends)
                         self._start()
                     continue
-                until = min(self._deadline, self._silence_limit())
+                until = min(self._deadline, max(self._silence_limit(), upload_until))
                 if now >= until or (next_at == math.inf and not self._in_flight):
                     raise self._failure()
-                timeout = min(min(until, next_at) - now, POLL_INTERVAL if request.stop or self._expired else 3600)
+                polls = request.stop or self._expired or upload_until
+                timeout = min(min(until, next_at) - now, POLL_INTERVAL if polls else 3600)
                 waiting = {attempt.exchange.fileno(): attempt for attempt in self._in_flight}
                 ready = await runtime.wait_sockets({fd: a.exchange.want for fd, a in waiting.items()}, timeout)
                 # A complete response takes precedence over a heartbeat of another attempt.
@@ -203,6 +224,8 @@ class Attempts:
                 request.affinity.server = self._cluster.servers.index(self._in_flight[0].exchange.server)
             raise
         finally:
+            if self._stop_probes:
+                self._stop_probes.set()
             for attempt in self._in_flight:
                 attempt.exchange.close()
 
@@ -215,7 +238,10 @@ class Attempts:
             self._abandon(self._in_flight[1])  # The first attempt has had the most time to make progress.
         if not self._may_be_applied():
             self._key_age = Stopwatch()
-        self._hedges += bool(self._in_flight)
+        if self._in_flight:
+            self._hedges += 1
+            cluster.link.quick_body = SMALL_BODY
+        self._count += 1
         self._next_at = time.monotonic() + self._allowed_silence(server)
         query = {**request.query, **self._optional}
         target = request.path + ("?" + urllib.parse.urlencode(query, doseq=True) if query else "")
@@ -228,9 +254,44 @@ class Attempts:
         if not self._in_flight:
             self._active_at = time.monotonic()
         pin, tls = headers.get("Mosaik-Server", ""), cluster.trust.context if cluster.trust else None
-        attempt = _Attempt(exchange, time.monotonic(), pin, set(self._optional), token, tls)
+        attempt = _Attempt(exchange, time.monotonic(), pin, set(self._optional), token, tls, self._count == 1)
+        if len(request.body) > (SMALL_BODY if self._pinned else cluster.link.quick_body):
+            attempt.upload_until = attempt.started + cluster.link.allowance() + len(request.body) / MIN_RATE
         self._in_flight.append(attempt)
         self._advance(attempt)
+
+    def _watch_upload(self, now: float) -> float:
+        """Return until when the latest attempt may still be uploading, or 0. Start its probes when they are due."""
+        if not self._in_flight:
+            return 0
+        attempt, cluster = self._in_flight[-1], self._cluster
+        if attempt.upload_until and not attempt.probed and now >= attempt.started + cluster.link.hedge_delay():
+            attempt.probed, self._stop_probes = True, self._stop_probes or Flag()
+            cluster.runtime.spawn(self._probe_upload(attempt, self._stop_probes), "mosaik probes")
+        return attempt.upload_until
+
+    async def _probe_upload(self, attempt: _Attempt, stop: Flag) -> None:
+        """Probe the server of an upload until that ends or the server fails. It runs concurrently with the request."""
+        cluster, link = self._cluster, self._cluster.link
+        index = cluster.servers.index(attempt.exchange.server)
+        silence = len(self._request.body) / 1e6 - link.hedge_delay()
+        with contextlib.suppress(Exception):  # If the error persists, the next attempt reports it.
+            while attempt in self._in_flight and time.monotonic() < attempt.upload_until:
+                probe = Request("GET", "about", hedge_after=silence, stop=stop, affinity=Affinity(index))
+                response = await Attempts(cluster, probe, attempt.upload_until).run()
+                if not response.first:
+                    break
+                self._extend_deadline(attempt)
+                silence = MAX_SILENCE + link.allowance()  # A lost packet must not restart the upload.
+                await cluster.runtime.wait_flag(stop, HEARTBEAT)
+        attempt.upload_until = 0
+
+    def _extend_deadline(self, attempt: _Attempt) -> None:
+        """Restart the default timeout after progress, up to the time that the bodies need at the minimum rate."""
+        cluster, request = self._cluster, self._request
+        if cluster.default_timeout and (request.timeout is None or request.extensible) and not self._final:
+            limit = self._initial_deadline + (len(request.body) + attempt.downloaded()) / MIN_RATE
+            self._deadline = max(self._deadline, min(time.monotonic() + cluster.timeout, limit))
 
     def _may_be_applied(self) -> bool:
         return self._uncertain or bool(self._in_flight)
@@ -262,7 +323,8 @@ class Attempts:
         if self._delivery is Delivery.ONCE or (self._pinned and not server.balanced):
             return math.inf
         doublings = self._hedges if self._pinned else max(self._hedges - _FAST_HEDGES, 0)
-        delay: float = min(self._cluster.hedge_delay() * 2 ** min(doublings, 8), _MAX_HEDGE_INTERVAL)
+        base = max(self._cluster.link.hedge_delay(), self._request.hedge_after)
+        delay: float = max(min(base * 2 ** min(doublings, 8), _MAX_HEDGE_INTERVAL), base)
         expected = HEARTBEAT if self._heartbeat else self._request.wait
         return delay + expected + len(self._request.body) / 1e6
 
@@ -275,20 +337,27 @@ class Attempts:
                 max(self._active_at, self._in_flight[0].started)
                 + MAX_SILENCE
                 + HEARTBEAT
+                + cluster.link.allowance()
                 + len(self._request.body) / 1e6
             )
         return math.inf
 
     def _keep_responsive(self, ready: list[_Attempt]) -> None:
-        """If an attempt is receiving a successful response or heartbeats, abandon the others."""
+        """If an attempt is receiving a successful response or heartbeats, abandon those that are not ahead of it."""
         if self._may_be_duplicate():
             return
         for attempt in ready:
             if attempt in self._in_flight and attempt.exchange.status == 200:
-                for other in [a for a in self._in_flight if a is not attempt]:
+                for other in [
+                    a for a in self._in_flight if a is not attempt and a.downloaded() <= attempt.downloaded()
+                ]:
                     self._abandon(other)
                 self._hedges, self._active_at = 0, time.monotonic()
                 self._next_at = self._active_at + self._allowed_silence(attempt.exchange.server)
+                if attempt.downloaded():  # A lost packet must not restart a long download.
+                    self._next_at += min(self._active_at - attempt.started, MAX_SILENCE)
+                attempt.upload_until = 0
+                self._extend_deadline(attempt)
                 return
 
     def _advance(self, attempt: _Attempt) -> Response | None:
@@ -312,18 +381,18 @@ class Attempts:
             return None
         self._in_flight.remove(attempt)
         exchange.server.id = exchange.headers.get("mosaik-server", exchange.server.id)
+        if not self._request.wait and (status < 300 or status == 404):
+            self._cluster.link.record(attempt.started, len(self._request.body), len(exchange.body))
         if status >= 300:
             self._failed(attempt, self._response_error(status, value))
             return None
         self._cluster.reached.add(self._request.targets())
         self._cluster.token.accepted = True
         self._prefer(exchange.server)
-        if not self._request.wait:
-            self._cluster.record_latency(time.monotonic() - attempt.started)
-        response = Response(value, exchange, self._may_be_applied())
+        response = Response(value, exchange, self._may_be_applied(), attempt.first)
         if self._in_flight and self._may_be_duplicate() and value and value.get("duplicate"):
             self._duplicate, self._final = response, True
-            self._deadline = min(self._deadline, time.monotonic() + _DUPLICATE_WAIT)
+            self._deadline = min(self._deadline, time.monotonic() + _DUPLICATE_WAIT + self._cluster.link.allowance())
             return None
         return response
 
@@ -410,7 +479,7 @@ class Attempts:
     def _finish(self, error: Error) -> None:
         """Start no further attempts, and give those in flight some time to succeed."""
         self._error, self._final = error, True
-        self._deadline = min(self._deadline, time.monotonic() + _SETTLE_TIME)
+        self._deadline = min(self._deadline, time.monotonic() + _SETTLE_TIME + self._cluster.link.allowance())
 
     def _abandon(self, attempt: _Attempt) -> None:
         self._in_flight.remove(attempt)
@@ -421,7 +490,7 @@ class Attempts:
     def _response_lost(self) -> None:
         if self._write and not self._uncertain:
             self._uncertain = True
-            self._retry_until = min(self._retry_until, time.monotonic() + self._key_window)
+            self._retry_until = time.monotonic() + self._key_window
 
     def _prefer(self, server: Server) -> None:
         self._cluster.current, self._cluster.responded_at = self._cluster.servers.index(server), time.monotonic()

@@ -18,7 +18,7 @@ from ._errors import Error, is_temporary, logger
 from ._failures import worker_header
 from ._handlers import complete_job
 from ._runtime import Flag, Stopwatch
-from ._transport import WITHDRAW_TIMEOUT, Transport
+from ._transport import Transport
 
 _MAX_BATCH = 64  # claims of a request, and also its completions
 _MAX_BATCHED_RESULT = 4096  # bytes
@@ -117,7 +117,7 @@ class JobBatcher:
             worker_header(),
             delivery=Delivery.REPEATABLE,
             stop=None if finished else self._draining,
-            linger=WITHDRAW_TIMEOUT,
+            linger=self._transport.withdraw_timeout(),
         )
         age, backoff, repeated = Stopwatch(), Backoff(), False
         while True:

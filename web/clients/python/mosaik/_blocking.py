@@ -26,7 +26,7 @@ from ._signals import stop_on_signals
 def connect(
     url: str | Iterable[str] = "",
     token: str | TokenFunction = "",
-    timeout: float = 30.0,
+    timeout: float | None = None,
     *,
     ca_file: str | os.PathLike[str] = "",
     tls: ssl.SSLContext | None = None,
@@ -42,7 +42,8 @@ def connect(
     and the file is read again after a server has rejected the token. The defaults are $MOSAIK_WEB_TOKEN_FILE and then
     $MOSAIK_WEB_TOKEN.
 
-    timeout limits each request, including its retries.
+    timeout limits each request, including its retries. The default is 30 seconds, and is extended while a large
+    request or response is being transferred.
 
     ca_file is a PEM file with the certificate authorities to trust instead of the system's, and defaults to
     $MOSAIK_WEB_CA_FILE. It is read again after a verification error. tls replaces the whole TLS configuration, for
@@ -58,7 +59,7 @@ class Network:
         self,
         url: str | Iterable[str],
         token: str | TokenFunction = "",
-        timeout: float = 30.0,
+        timeout: float | None = None,
         *,
         ca_file: str | os.PathLike[str] = "",
         tls: ssl.SSLContext | None = None,

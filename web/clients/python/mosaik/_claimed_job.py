@@ -18,7 +18,7 @@ from ._job_spec import JobSpec, job_body
 from ._leases import Claim
 from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
 from ._steps import StepUses
-from ._transport import WITHDRAW_TIMEOUT, Transport
+from ._transport import Transport
 
 
 class AsyncTarget(Protocol):
@@ -232,4 +232,5 @@ class JobClaimer:
         return AsyncJob(Claim(self._transport, self._path + "/jobs", grant, age), grant)
 
     async def _withdraw(self, grant: Mapping[str, Any]) -> None:
-        await self._transport.ask(Request("POST", f"{self._path}/jobs/{grant['id']}/snooze", timeout=WITHDRAW_TIMEOUT))
+        path = f"{self._path}/jobs/{grant['id']}/snooze"
+        await self._transport.ask(Request("POST", path, timeout=self._transport.withdraw_timeout()))

@@ -9,9 +9,10 @@ from collections.abc import Iterable, Mapping
 
 from ._credentials import Token, TokenFunction, Trust
 from ._http import Exchange, Server
+from ._link import Link
 from ._runtime import Runtime
 
-_MIN_HEDGE_DELAY, _MAX_HEDGE_DELAY = 0.3, 1.0  # seconds
+_DEFAULT_TIMEOUT = 30.0  # seconds
 _MAX_REACHED = 1 << 16  # collections that a client remembers; for further ones, a 404 is always final
 _COLLECTION_PREFIX = re.compile(r"(?:maps|sets|lists|cells|onces|queues|locks|keyedlocks|logs)/[^/]+")
 
@@ -47,13 +48,15 @@ class Cluster:
         runtime: Runtime,
         url: str | Iterable[str],
         token: str | TokenFunction,
-        timeout: float,
+        timeout: float | None,
         ca_file: str | os.PathLike[str],
         tls: ssl.SSLContext | None,
         token_file: str | os.PathLike[str],
     ) -> None:
         urls = _split_urls(url) or _split_urls(os.environ.get("MOSAIK_WEB_URL", "")) or ["http://127.0.0.1:7070"]
-        self.runtime, self.timeout, self.servers = runtime, timeout, [Server(u) for u in urls]
+        self.runtime, self.servers = runtime, [Server(u) for u in urls]
+        self.timeout = _DEFAULT_TIMEOUT if timeout is None else timeout
+        self.default_timeout = timeout is None  # the program has not chosen the timeout, so transfers extend it
         self.token = Token(token, token_file, [server.token for server in self.servers])
         self.trust = Trust(ca_file, tls) if any(server.secure for server in self.servers) else None
         self.current = 0  # index of the server that responded last; requests start there
@@ -62,14 +65,7 @@ class Cluster:
         self.probe_at = 0.0  # when to ask a server for its features again
         self.keeps_paths = False  # a probe has shown that no proxy decodes paths
         self.reached = ReachedCollections()
-        self._latency = 0.0  # moving average, in seconds
-
-    def hedge_delay(self) -> float:
-        """Return how long a silent attempt runs alone. It grows with the latency, so a busy server is not flooded."""
-        return min(max(4 * self._latency, _MIN_HEDGE_DELAY), _MAX_HEDGE_DELAY)
-
-    def record_latency(self, seconds: float) -> None:
-        self._latency += (min(seconds, _MAX_HEDGE_DELAY) - self._latency) / 8
+        self.link = Link()
 
     def exchange(self, server: Server, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Exchange:
         """Prepare an exchange on an idle or a new connection. Raise OSError if no socket can be created."""

@@ -84,7 +84,7 @@ class _EventReader:
             if await self._runtime.wait_sockets(wanted, min(max(until - time.monotonic(), 0), interval)):
                 return
             if time.monotonic() >= until:
-                raise TimeoutError(f"no heartbeat for {self._max_silence:g} s")
+                raise TimeoutError(f"no heartbeat for {self._max_silence:.2g} s")
         raise StoppedError
 
 
@@ -116,7 +116,8 @@ async def resumable_events(
             continue
         server, connected = response.exchange.server, time.monotonic()
         heartbeats = "mosaik-heartbeat" in response.exchange.headers
-        reader = _EventReader(transport.runtime, response, MAX_SILENCE if heartbeats else _LEGACY_SILENCE, stop)
+        silence = MAX_SILENCE + cluster.link.allowance() if heartbeats else _LEGACY_SILENCE
+        reader = _EventReader(transport.runtime, response, silence, stop)
         try:
             if heartbeats:
                 yield {"kind": "connected"}

@@ -51,6 +51,7 @@ class FunctionServer:
             parameters(wait=MAX_WAIT),
             delivery=Delivery.REPEATABLE,
             timeout=MAX_WAIT + transport.timeout,
+            extensible=True,
             wait=MAX_WAIT,
             heartbeat=True,
             stop=draining,
@@ -102,7 +103,12 @@ class FunctionServer:
         """Send a result. If the server rejects it, send the reason instead."""
         claim = call.claim
         request = Request(
-            "POST", claim.path + "/result", body=encoded(result), delivery=Delivery.REPEATABLE, timeout=claim.duration
+            "POST",
+            claim.path + "/result",
+            body=encoded(result),
+            delivery=Delivery.REPEATABLE,
+            timeout=claim.duration,
+            extensible=True,
         )
         try:
             await self._transport.send(request)

@@ -121,7 +121,9 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
 
     async def _status(self, key: Any, wait: float) -> dict[str, Any]:
         query, timeout = parameters(key=key_string(key), wait=wait), wait + self._transport.timeout
-        request = Request("GET", self._path + "/status", query, timeout=timeout, wait=wait, heartbeat=wait > 0)
+        request = Request(
+            "GET", self._path + "/status", query, timeout=timeout, extensible=True, wait=wait, heartbeat=wait > 0
+        )
         return dict(await self._transport.ask(request))
 
     async def result(self, key: Any, timeout: float | None = None) -> Any:

@@ -14,7 +14,7 @@ from ._attempts import Backoff, Delivery, Request, StoppedError
 from ._encoding import parameters
 from ._errors import Error, is_temporary, logger
 from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
-from ._transport import WITHDRAW_TIMEOUT, Transport
+from ._transport import Transport
 
 _LEASE_SAFE_FRACTION = 0.9  # fraction of a lease after which it counts as lost; the rest gives the program time to stop
 
@@ -170,7 +170,7 @@ class AsyncLease:
     async def _release(self, grant: Mapping[str, Any]) -> None:
         """Release a lease without delaying an interruption for long."""
         path = f"{self._lock_path}/leases/{grant['id']}/release"
-        await self._transport.ask(Request("POST", path, timeout=WITHDRAW_TIMEOUT))
+        await self._transport.ask(Request("POST", path, timeout=self._transport.withdraw_timeout()))
 
     async def __aenter__(self) -> AsyncLease:
         return await self._acquire(math.inf if self._wait is None else time.monotonic() + self._wait, None)

@@ -27,7 +27,7 @@ from ._transport import Transport
 def connect_async(
     url: str | Iterable[str] = "",
     token: str | TokenFunction = "",
-    timeout: float = 30.0,
+    timeout: float | None = None,
     *,
     ca_file: str | os.PathLike[str] = "",
     tls: ssl.SSLContext | None = None,
@@ -127,6 +127,7 @@ class AsyncNetwork:
             encoded(argument),
             delivery=Delivery.PINNED,
             timeout=limit + 5,
+            extensible=timeout is None,
             wait=limit,
             heartbeat=True,
         )

@@ -18,7 +18,7 @@ from ._runtime import Flag, Stopwatch
 MAX_WAIT = 25.0  # seconds that a single request waits; proxies close idle requests after 30 or 60
 _PROBE_INTERVAL = 60.0  # seconds after which a client checks whether an earlier release has been upgraded
 _FRESH_RESPONSE = 1.0  # seconds for which a response shows that its server is alive
-WITHDRAW_TIMEOUT = 2.0  # seconds for each request that releases a grant after an interruption
+_WITHDRAW_TIMEOUT = 2.0  # seconds
 
 
 class Transport:
@@ -30,6 +30,10 @@ class Transport:
         """All requests time out when expired returns true."""
         self._expired = expired
         self.cluster, self.runtime, self.timeout = cluster, cluster.runtime, cluster.timeout
+
+    def withdraw_timeout(self) -> float:
+        """Return the seconds for each request that releases a grant after an interruption."""
+        return _WITHDRAW_TIMEOUT + self.cluster.link.allowance()
 
     async def ask(self, request: Request) -> Any:
         """Send a request, and return the decoded body of its response."""
@@ -117,6 +121,7 @@ class Transport:
                 body,
                 headers=headers or {},
                 timeout=wait + timeout,
+                extensible=timeout > 0,
                 wait=wait or 0.001,
                 heartbeat=True,
                 key=key,
@@ -146,7 +151,7 @@ class Transport:
         except BaseException:
             if not self.cluster.legacy:  # An earlier release withdraws the grant when the connection closes.
                 with contextlib.suppress(Error, MustPinError):
-                    deadline = time.monotonic() + WITHDRAW_TIMEOUT
+                    deadline = time.monotonic() + self.withdraw_timeout()
                     if grant := (await Attempts(self.cluster, poll(0, 0, None), deadline, self._expired).run()).value:
                         await release(grant)
             raise

@@ -20,7 +20,7 @@ from .._encoding import encoded, parameters
 from .._errors import Error, logger
 from .._failures import worker_header
 from .._runtime import Flag, Stopwatch, process_id, run_blocking
-from .._transport import MAX_WAIT, WITHDRAW_TIMEOUT
+from .._transport import MAX_WAIT
 from ._inbox import Inbox
 from ._store import Store, is_inaccessible, start_thread
 
@@ -178,7 +178,9 @@ class Claims:
         transport, path = self._store.transport, self._store.path("queue", queue)
 
         async def withdraw(grant: Any) -> None:
-            await transport.ask(Request("POST", f"{path}/jobs/{grant['id']}/snooze", timeout=WITHDRAW_TIMEOUT))
+            await transport.ask(
+                Request("POST", f"{path}/jobs/{grant['id']}/snooze", timeout=transport.withdraw_timeout())
+            )
 
         until = time.monotonic() + wait
         return run_blocking(transport.claim(path + "/take", self._query, until, withdraw, stop, worker_header()))

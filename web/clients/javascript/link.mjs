@@ -1,0 +1,41 @@
+// What a client has measured about the link to its servers.
+
+export const smallBody = 8192; // bytes that cross any supported link within the hedge delay
+export const minRate = 8; // bytes per millisecond below which a transfer counts as stalled
+const minHedgeDelay = 300;
+const maxHedgeDelay = 1000; // unless the round trip requires more
+const maxAllowance = 8000;
+
+/** Derives waiting times from earlier responses. */
+export class Link {
+  quickBody = smallBody; // size up to which a request is expected to arrive within the hedge delay
+  #latency = 0; // moving average
+  /** @type {number[]} the latest three that did not overlap, so that one outage counts once */
+  #roundTrips = [];
+  #sampledAt = 0;
+
+  /** Return the time to add to a fixed wait: four round trips, which include a new TLS connection. */
+  allowance() {
+    return this.#roundTrips.length > 0 ? Math.min(Math.round(4 * Math.min(...this.#roundTrips)), maxAllowance) : 0;
+  }
+
+  /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
+  hedgeDelay() {
+    return Math.max(Math.min(4 * this.#latency, maxHedgeDelay), minHedgeDelay, this.allowance());
+  }
+
+  /**
+   * Record an exchange that has just ended, with the sizes of its bodies.
+   * @param {number} started @param {number} sent @param {number} received
+   */
+  record(started, sent, received) {
+    const now = performance.now();
+    const elapsed = now - started;
+    this.#latency += (Math.min(elapsed, maxHedgeDelay) - this.#latency) / 8;
+    if (elapsed < minHedgeDelay / 2) this.quickBody = Math.max(this.quickBody, 2 * sent);
+    if (started >= this.#sampledAt && sent + received <= smallBody) {
+      this.#roundTrips = [...this.#roundTrips.slice(-2), elapsed];
+      this.#sampledAt = now;
+    }
+  }
+}

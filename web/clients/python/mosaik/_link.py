@@ -1,0 +1,38 @@
+"""What a client has measured about the link to its servers."""
+
+from __future__ import annotations
+
+import time
+
+SMALL_BODY = 8192  # bytes that cross any supported link within the hedge delay
+MIN_RATE = 8000  # bytes per second below which a transfer counts as stalled
+_MIN_HEDGE_DELAY, _MAX_HEDGE_DELAY = 0.3, 1.0  # seconds, unless the round trip requires more
+_MAX_ALLOWANCE = 8.0  # seconds
+
+
+class Link:
+    """Derives waiting times from earlier responses. Concurrent updates can only cost an extra attempt."""
+
+    def __init__(self) -> None:
+        self.quick_body = SMALL_BODY  # size up to which a request is expected to arrive within the hedge delay
+        self._latency = 0.0  # moving average, in seconds
+        self._round_trips: list[float] = []  # the latest three that did not overlap, so that one outage counts once
+        self._sampled_at = 0.0
+
+    def allowance(self) -> float:
+        """Return the seconds to add to a fixed wait: four round trips, which include a new TLS connection."""
+        return min(4 * min(self._round_trips, default=0.0), _MAX_ALLOWANCE)
+
+    def hedge_delay(self) -> float:
+        """Return how long a silent attempt runs alone. It grows with the latency, so a busy server is not flooded."""
+        return max(min(4 * self._latency, _MAX_HEDGE_DELAY), _MIN_HEDGE_DELAY, self.allowance())
+
+    def record(self, started: float, sent: int, received: int) -> None:
+        """Record an exchange that has just ended, with the sizes of its bodies."""
+        now = time.monotonic()
+        elapsed = now - started
+        self._latency += (min(elapsed, _MAX_HEDGE_DELAY) - self._latency) / 8
+        if elapsed < _MIN_HEDGE_DELAY / 2:
+            self.quick_body = max(self.quick_body, 2 * sent)
+        if started >= self._sampled_at and sent + received <= SMALL_BODY:
+            self._round_trips, self._sampled_at = [*self._round_trips[-2:], elapsed], now
