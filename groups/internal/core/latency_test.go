@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
+	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 )
@@ -76,6 +77,22 @@ func TestReceivingMemberIsNotCaughtUp(t *testing.T) {
 	c.bond(leader, follower)
 	if c.runUntil(3*time.Second, func() bool { return follower.status.Online }) {
 		t.Error("the member is online without the entry")
+	}
+}
+
+func TestDuplicateReproposedSendsNothing(t *testing.T) {
+	t.Parallel()
+	into := wire.HistoryID{2}
+	v := &genesis.View{MergeState: &genesis.MergeState{Phase: genesis.Frozen, Into: into, Attempt: 1}}
+	m := &newBareReplica().merger.tracker
+	m.merger.Next(v)
+	m.merger.HandleVerdict(0, v.MergeState, wire.HistoryID{1}, &wire.Verdict{Of: into, Attempt: 1, Verdict: wire.Granted})
+	m.prepare(1, make([]loggedCall, 2))
+	for _, want := range []genesis.Step{genesis.SendPending, genesis.DoNothing} {
+		m.onReproposed(v.MergeState, &wire.Reproposed{Of: into, Attempt: 1, At: 1})
+		if got := m.merger.Next(v).Step; got != want {
+			t.Fatalf("step %d, want %d", got, want)
+		}
 	}
 }
 

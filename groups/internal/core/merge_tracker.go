@@ -41,6 +41,7 @@ type outgoingMerge struct {
 	attempt uint64
 	ready   bool // calls has been computed for this attempt
 	calls   []loggedCall
+	acked   uint64 // highest position that was acknowledged
 }
 
 // loggedCall is a call that was read from the log.
@@ -160,9 +161,11 @@ func (m *mergeTracker) chunk(act genesis.Action) *wire.Repropose {
 	return msg
 }
 
-// onReproposed records that the other history has committed calls of this history.
+// onReproposed records that the other history has committed calls of this history. It ignores a duplicate, which would
+// cause a copy of every later message.
 func (m *mergeTracker) onReproposed(state *genesis.MergeState, msg *wire.Reproposed) {
-	if m.prepared(msg.Attempt) {
+	if m.prepared(msg.Attempt) && msg.At > m.outgoing.acked {
+		m.outgoing.acked = msg.At
 		all := uint64(len(m.outgoing.calls))
 		m.merger.HandleReproposed(m.now, state, msg.Of, msg.Attempt, min(msg.At, all), msg.At >= all)
 	}

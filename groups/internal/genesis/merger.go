@@ -218,9 +218,6 @@ func (m *Merger) HandleReproposed(now time.Duration, l *MergeState, of ID, attem
 	if !m.isCurrent(of, attempt, l) || m.stage != sending || at < m.nextCall {
 		return
 	}
-	if at == m.nextCall && !last {
-		return // the response to a copy must not cause a copy of the next message
-	}
 	if m.committed == nil {
 		m.committed = make(map[ID]uint64)
 	}

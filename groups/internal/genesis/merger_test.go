@@ -40,7 +40,7 @@ func TestMergerResendsRequests(t *testing.T) {
 	}
 }
 
-// Neither a long transit nor a duplicate response causes a copy of a message with calls.
+// A message with calls is neither resent nor abandoned while it is in transit or being replicated.
 func TestMergerWaitsForCallsInTransit(t *testing.T) {
 	t.Parallel()
 	own, into := ID{1}, ID{2}
@@ -48,12 +48,7 @@ func TestMergerWaitsForCallsInTransit(t *testing.T) {
 	var m Merger
 	m.Next(v)
 	m.HandleVerdict(0, v.MergeState, own, &wire.Verdict{Of: into, Attempt: 1, Verdict: wire.Granted})
-	for _, want := range []Step{SendPending, DoNothing} {
-		m.HandleReproposed(0, v.MergeState, into, 1, 5, false)
-		if got := m.Next(v).Step; got != want {
-			t.Fatalf("step %d, want %d", got, want)
-		}
-	}
+	m.Next(v)
 	for ; v.Now < time.Minute; v.Now += time.Second {
 		v.Transferring = v.Now < 20*time.Second
 		if got := m.Next(v).Step; got != DoNothing {

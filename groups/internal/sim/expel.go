@@ -110,7 +110,7 @@ type leadership struct {
 }
 
 // removalGrace is how long leader and member must have been connected for a removal to be a violation. It exceeds the
-// time that an earlier proposal can take to commit.
+// time that an earlier proposal can take to commit on fast links.
 const removalGrace = 3 * time.Second
 
 func newRemovalChecker() *removalChecker {
@@ -131,18 +131,22 @@ func (c *removalChecker) check(n *Node) error {
 	if t := c.terms[n]; t.term != st.Term || t.online != st.Online {
 		c.terms[n] = leadership{st.Term, st.Online, w.now}
 	}
-	if n.disk != nil && n.disk.hungRecently(removalGrace) {
+	grace := removalGrace
+	for i := range w.Distances {
+		grace = max(grace, removalGrace+core.ChangeRoundTrips*(2*w.delay(n.Index, i)+w.Net.Backlog))
+	}
+	if n.disk != nil && n.disk.hungRecently(grace) {
 		return nil // the disk may have delayed the removal
 	}
-	if w.now-w.pausedUntil < removalGrace {
+	if w.now-w.pausedUntil < grace {
 		return nil // a paused voter may have delayed the removal
 	}
 	for _, m := range old {
 		x := w.nodes[int(m.Peer[0])-1]
 		b := n.bonds[x.Index]
 		sameMember := x.Status != nil && x.Status.Member == m.ID && x.Status.HistoryID == st.HistoryID
-		stalled := x.disk != nil && x.disk.hungRecently(removalGrace)
-		if !st.Online || b == nil || !x.Alive || x.leaving || stalled || !sameMember || w.now-b.since < removalGrace || w.now-c.terms[n].since < removalGrace {
+		stalled := x.disk != nil && x.disk.hungRecently(grace)
+		if !st.Online || b == nil || !x.Alive || x.leaving || stalled || !sameMember || w.now-b.since < grace || w.now-c.terms[n].since < grace {
 			continue
 		}
 		if !slices.ContainsFunc(st.Members, func(o core.Member) bool { return o.ID == m.ID }) {

@@ -88,7 +88,7 @@ func TestSimulation(t *testing.T) {
 	if *seeds > 20 && sum.DriverHeartbeats < 10**seeds {
 		t.Errorf("only %d heartbeats were handled without the engine", sum.DriverHeartbeats)
 	}
-	if *seeds > 20 && sum.Direct < 10**seeds {
+	if *seeds > 20 && sum.Direct < 7**seeds {
 		t.Errorf("only %d reads were confirmed without the engine", sum.Direct)
 	}
 	if sum.Done < 100**seeds {

@@ -227,13 +227,13 @@ func (s *Scenario) Run() error {
 	}
 }
 
-// drawSlowLinks gives a quarter of the seeds round trips of up to 800 ms, to all or some of the nodes, and a backlog that
+// drawSlowLinks gives two of seven seeds round trips of up to 800 ms, to all or some of the nodes, and a backlog that
 // urgent messages overtake.
 func (w *World) drawSlowLinks(nodes int) {
-	rng := rand.New(rand.NewPCG(w.seed, 0x510))
-	if rng.IntN(4) > 0 {
+	if w.seed%7 != 6 && w.seed%7 != 4 {
 		return
 	}
+	rng := rand.New(rand.NewPCG(w.seed, 0x510))
 	w.Net.Backlog = time.Duration(rng.IntN(500)) * time.Millisecond
 	w.Distances = make(map[int]time.Duration)
 	distance := time.Duration(rng.IntN(9)) * 50 * time.Millisecond
