@@ -273,14 +273,15 @@ func producerStats(sink *engine.Sink, started time.Time) Stats {
 	}
 }
 
+// maxDrainTime limits how long the last Close waits for consumers to receive their queued items.
+const maxDrainTime = 30 * time.Second
+
 // Close releases the handle, after which its methods fail with [ErrClosed]. Closing the last handle shuts down the
 // producer: it sends the queued items, notifies the consumers of the shutdown and of any items that they missed, and
 // withdraws the stream from the node's peer entry.
 //
-// The shutdown waits two seconds for slow consumers. Under [Block] it waits up to 30 s as long as a consumer makes
-// progress, and Close returns [ErrUnsent] if items remain. These limits exclude the time that a slow link needs to carry
-// the items, unless the link stalls or the network is closed. Close is idempotent, and every call blocks until the
-// shutdown is complete.
+// The shutdown takes at most two seconds. Under [Block] it takes up to 30 s as long as a consumer makes progress, and
+// Close returns [ErrUnsent] if items remain. Close is idempotent, and every call blocks until the shutdown is complete.
 func (p *Producer[T]) Close() error {
 	p.closeOnce.Do(func() {
 		p.cancel()
@@ -295,8 +296,9 @@ func (p *Producer[T]) Close() error {
 
 // releaseSink releases one reference to a producer.
 func releaseSink(svc *engine.Service, sink *engine.Sink) error {
-	lost := svc.ReleaseSink(context.Background(), sink)
-	if lost > 0 {
+	ctx, cancel := context.WithTimeout(context.Background(), maxDrainTime)
+	defer cancel()
+	if lost := svc.ReleaseSink(ctx, sink); lost > 0 {
 		return fmt.Errorf("%w: %d, summed over all consumers", ErrUnsent, lost)
 	}
 	return nil

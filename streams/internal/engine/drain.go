@@ -11,33 +11,29 @@ import (
 
 // Timing of a producer's graceful shutdown.
 const (
-	// drainTimeout limits the time without progress. Except under Block, it also limits the total wait for consumers.
+	// drainTimeout limits the time without progress. Except under Block, it limits the total time.
 	drainTimeout = 2 * time.Second
-	// maxDrainTime limits the total wait for consumers under Block.
-	maxDrainTime = 30 * time.Second
 	// drainPollInterval is the interval between checks for progress.
 	drainPollInterval = 250 * time.Millisecond
 )
 
 // drainContext returns a context that is canceled when the drain times out.
 func (s *Sink) drainContext(ctx context.Context, subs []*producerSide) (context.Context, context.CancelFunc) {
+	if s.cfg.Policy != fanout.Block {
+		return context.WithTimeout(ctx, drainTimeout)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		s.awaitDrainTimeout(ctx, subs)
+		awaitDrainStall(ctx, subs)
 		cancel()
 	}()
 	return ctx, func() { cancel(); <-done }
 }
 
-// awaitDrainTimeout blocks until the drain times out or ctx is done. The time that a link needs to carry the items does
-// not count as a wait for consumers. The size of the queues limits that time.
-func (s *Sink) awaitDrainTimeout(ctx context.Context, subs []*producerSide) {
-	remaining := drainTimeout
-	if s.cfg.Policy == fanout.Block {
-		remaining = maxDrainTime
-	}
+// awaitDrainStall blocks until neither the consumers nor their links make progress, or until ctx is done.
+func awaitDrainStall(ctx context.Context, subs []*producerSide) {
 	consumed, lastProgress := uint64(0), time.Now()
 	ticker := time.NewTicker(drainPollInterval)
 	defer ticker.Stop()
@@ -50,11 +46,8 @@ func (s *Sink) awaitDrainTimeout(ctx context.Context, subs []*producerSide) {
 			consumed, lastProgress = p.consumed, time.Now()
 		}
 		lastProgress = later(lastProgress, p.lastSent)
-		if !p.sending {
-			remaining -= drainPollInterval
-		}
 		allowance := p.allowance.Truncate(drainPollInterval)
-		if remaining+allowance <= 0 || time.Since(lastProgress) >= drainTimeout+allowance {
+		if time.Since(lastProgress) >= drainTimeout+allowance {
 			return
 		}
 	}
@@ -64,7 +57,6 @@ func (s *Sink) awaitDrainTimeout(ctx context.Context, subs []*producerSide) {
 type drainProgress struct {
 	consumed  uint64        // total of consumed items
 	lastSent  time.Time     // see lastSentLocked
-	sending   bool          // a subscription is waiting for its link, not for its consumer
 	allowance time.Duration // largest allowance of an open subscription
 }
 
@@ -76,7 +68,6 @@ func (p *drainProgress) add(ps *producerSide) {
 	p.consumed += ps.consumed.Items
 	if !ps.stopped {
 		p.lastSent = later(p.lastSent, ps.lastSentLocked())
-		p.sending = p.sending || ps.scheduled
 		p.allowance = max(p.allowance, allowance)
 	}
 }
