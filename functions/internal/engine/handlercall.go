@@ -148,12 +148,14 @@ func (c *Call) flushItem() error {
 	}
 	select {
 	case <-c.unsentItem.done:
-		c.unsentItem = nil
-		return nil
 	case <-c.ctx.Done():
-		c.unsentItem.drop()
+	}
+	dropped := c.unsentItem.drop() // both channels may be ready, whether or not the item was sent
+	if dropped {
 		return context.Cause(&c.ctx)
 	}
+	c.unsentItem = nil
+	return nil
 }
 
 // credit tracks the total of item bytes that the caller has consumed.
