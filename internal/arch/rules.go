@@ -106,6 +106,7 @@ var layers = []layer{
 	{67, "groups/machinetest", "tests state machines without a group"},
 	{66, "streams/...", "independent of groups and functions"},
 	{66, "functions/...", "independent of groups and streams"},
+	{51, "internal/app/roundtrip", "timeouts for distant peers, for the HTTP API and the command"},
 	{51, "internal/clientopt", "options and operations of collection clients that are not public"},
 	{67, "collections/...", "the parts that the engine of collections is built from"},
 	{68, "collections/internal/engine", "what the handles of all roles share"},
