@@ -13,7 +13,7 @@ import (
 // id identifies the larger frame, and size is the length of that frame's body. A fragment without data discards the
 // earlier fragments with its id.
 const (
-	fragmentFlag       = 1 << 31
+	fragmentFlag       = 1 << 30
 	fragmentHeaderSize = 8
 
 	// partialFactor limits the total size of the incomplete frames of a link, as a multiple of its maximum frame size.

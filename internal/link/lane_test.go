@@ -132,7 +132,7 @@ func TestLanesShareLimit(t *testing.T) {
 
 func TestInvalidFragments(t *testing.T) {
 	fragment := func(id, size uint32, data int) []byte {
-		b := binary.BigEndian.AppendUint32(header(1<<31|uint32(8+data)), id)
+		b := binary.BigEndian.AppendUint32(header(1<<30|uint32(8+data)), id)
 		return append(binary.BigEndian.AppendUint32(b, size), body(data)...)
 	}
 	var many []byte
@@ -143,7 +143,7 @@ func TestInvalidFragments(t *testing.T) {
 		input []byte
 		want  link.Code
 	}{
-		"truncated":    {header(1 << 31), link.CodeProtocolViolation},
+		"truncated":    {header(1 << 30), link.CodeProtocolViolation},
 		"small frame":  {fragment(1, 10, 1), link.CodeProtocolViolation},
 		"excess data":  {fragment(1, 5000, 5001), link.CodeProtocolViolation},
 		"changed size": {slices.Concat(fragment(1, 5000, 1), fragment(1, 6000, 1)), link.CodeProtocolViolation},
