@@ -168,6 +168,7 @@ func (x *mux) Serve() error {
 			flush()
 			continue // sent before the peer saw our close
 		}
+		b.onMessage(len(body))
 		m, err := wire.Decode(raw)
 		if err != nil {
 			return link.Violation("%w", err)
@@ -238,6 +239,6 @@ func (x *mux) handle(k frameKind, body []byte) error {
 func (x *mux) onFragment(prefix []byte) {
 	channel, _, err := decodeData(prefix[1:])
 	if b := x.bondAt(channel); err == nil && b != nil && frameKind(prefix[0]) == kindData {
-		b.fragmentAt.Store(int64(time.Since(x.Since)))
+		b.onFragment()
 	}
 }

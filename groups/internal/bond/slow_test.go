@@ -1,6 +1,7 @@
 package bond
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -34,4 +35,23 @@ func TestLargeMessageOnSlowLink(t *testing.T) {
 			t.Errorf("got %d messages, want the hello and the large message", len(got))
 		}
 	})
+}
+
+// A transfer extends timeouts, so only a slow link may report one between two large messages.
+func TestTransferringAfterLargeMessage(t *testing.T) {
+	for _, bandwidth := range []int{0, 125_000} {
+		t.Run(strconv.Itoa(bandwidth), func(t *testing.T) {
+			inWorld(t, simnet.Options{Link: simnet.Link{Delay: time.Millisecond, Bandwidth: bandwidth}}, func(t *testing.T, w *world) {
+				a, b := w.node(), w.node()
+				sender, receiver := a.join(id.Of("g"), nil), b.join(id.Of("g"), nil)
+				w.within(5*time.Second, "the bond", bonded(sender, receiver))
+
+				sender.bond(b).Send(textMessage(strings.Repeat("x", 20_000)))
+				w.within(time.Second, "the message", func() bool { return len(receiver.messages()) == 1 })
+				if got, want := receiver.bond(a).Transferring(), bandwidth > 0; got != want {
+					t.Errorf("Transferring() = %v, want %v", got, want)
+				}
+			})
+		})
+	}
 }
