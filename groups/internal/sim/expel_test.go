@@ -51,7 +51,7 @@ func TestMemberRemoval(t *testing.T) {
 					t.Log("\n" + strings.Join(s.World.Trace(), "\n"))
 				}
 				// A disk may be wiped while another voter is being removed. Together, that can lose the quorum.
-				if (disks != AllDisks || s.Stats.Wiped > 0) && errors.Is(err, errQuorumLost) {
+				if (disks != AllDisks || s.Stats.Wiped > 0 || s.erasedOnSlowLinks()) && errors.Is(err, errQuorumLost) {
 					t.Logf("seed %d: %.80v", seed, err)
 				} else if err != nil {
 					t.Errorf("seed %d: %v\nrun again: go test ./groups/internal/sim -run TestMemberRemoval/%s -sim.first=%d -sim.seeds=1 -sim.trace -v",

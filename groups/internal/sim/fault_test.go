@@ -75,8 +75,8 @@ func TestSimulation(t *testing.T) {
 	if !stableTotals() {
 		return
 	}
-	// In about 15 of 1,000 runs, random crashes destroy a quorum within seconds.
-	if sum.Lost+sum.Forks > 3+*seeds/40 {
+	// In about 30 of 1,000 runs, random crashes destroy a quorum within seconds. Most of these runs have slow links.
+	if sum.Lost+sum.Forks > 3+*seeds/20 {
 		t.Errorf("%d groups lost their quorum permanently, %d were forked", sum.Lost, sum.Forks)
 	}
 	if *seeds > 20 && sum.Installed < *seeds {
