@@ -96,6 +96,17 @@ func (l *loop) processExited(key incarnationID) {
 	}
 }
 
+// discardObsolete drops the queued messages if the status, which may be nil, starts a new term. Entries and calls are
+// sent again in that term, and on a slow link their old copies would delay them by minutes.
+func (l *loop) discardObsolete(s *core.Status) {
+	if s == nil || s.HistoryID != l.State().HistoryID || s.Term == l.State().Term {
+		return
+	}
+	for _, b := range l.bonds {
+		b.Discard()
+	}
+}
+
 // Transferring reports whether calls may be waiting for a slow link to a voter, on which the group's data advances. It is
 // safe for concurrent use.
 func (g *Group) Transferring() bool {
