@@ -55,3 +55,15 @@ func TestTransferringAfterLargeMessage(t *testing.T) {
 		})
 	}
 }
+
+func TestStalledLinkIsNoTransfer(t *testing.T) {
+	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+		a, b := w.node(), w.node()
+		ours, theirs := a.join(id.Of("g"), nil), b.join(id.Of("g"), nil)
+		w.within(time.Second, "the bond", bonded(ours, theirs))
+		w.Isolate(b.host.ID())
+		bond := ours.bond(b)
+		bond.Send(textMessage(strings.Repeat("x", 2_000_000)))
+		w.within(1500*time.Millisecond, "the end of the transfer", func() bool { return !bond.Transferring() })
+	})
+}

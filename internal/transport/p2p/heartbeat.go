@@ -146,14 +146,24 @@ func (ctl *control) handlePong(ping uint64) {
 		return
 	}
 	rtt := time.Since(sent)
-	ctl.conn.rtt.Store(int64(rtt))
 	h := ctl.conn.host
 	h.metrics.rtt.Observe(rtt.Seconds())
+	rtt = nextRoundTrip(ctl.conn.roundTrip(), rtt)
+	ctl.conn.rtt.Store(int64(rtt))
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if st := h.peers[ctl.conn.peer]; st != nil {
 		st.rtt = max(rtt, 1) // Zero means not measured.
 	}
+}
+
+// nextRoundTrip returns the round-trip time after a sample. It limits the growth, because a pause of either process
+// delays one or two pongs, and timeouts that allow for those would delay the next failover on a fast link.
+func nextRoundTrip(previous, sample time.Duration) time.Duration {
+	if previous == 0 {
+		return sample
+	}
+	return min(sample, 4*previous+10*time.Millisecond)
 }
 
 // writeLoop sends pings and pongs. If this side closes the connection, it sends the close frame.

@@ -15,8 +15,8 @@ import (
 // TCP_NOTSENT_LOWAT.
 const maxSocketSegment = 64 << 10
 
-// limitUnsent returns a function that writes to c, and that blocks while the socket holds more than a few quanta that it
-// has not sent. It does not limit the data in flight. The function is not safe for concurrent use.
+// limitUnsent returns a function that writes to c, and that blocks while the socket holds about two quanta that it has
+// not sent; see [link.Meter]. It does not limit the data in flight. The function is not safe for concurrent use.
 func limitUnsent(c net.Conn) (write func([]byte) (int, error)) {
 	socket, ok := c.(syscall.Conn)
 	if !ok {

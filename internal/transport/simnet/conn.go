@@ -116,8 +116,13 @@ func (e *endpoint) heartbeat() {
 		if dead.Before(next) {
 			next = dead
 		}
+		held := e.f.isBlocked(e.out.dir) || e.f.isBlocked(e.other.out.dir) // an outage is not a round trip
 		e.send(controlSize, func() {
-			e.other.send(controlSize, func() { e.rtt = time.Since(now) })
+			e.other.send(controlSize, func() {
+				if !held {
+					e.rtt = time.Since(now)
+				}
+			})
 		})
 	}
 	e.f.at(next, e.heartbeat)
