@@ -29,11 +29,15 @@ func (s *Scenario) erasedOnSlowLinks() bool {
 func TestDurable(t *testing.T) {
 	for name, disks := range map[string]Disks{"all": AllDisks, "some": SomeDisks} {
 		t.Run(name, func(t *testing.T) {
-			var sum Stats
-			failures := 0
+			var sum, fast Stats
+			failures, fastRuns := 0, 0
 			for seed := *first; seed < *first+uint64(*seeds); seed++ {
 				s, err := runWithDisks(t, seed, disks, Bugs{})
 				sum.Add(s.Stats)
+				if s.World.Distances == nil {
+					fast.Add(s.Stats)
+					fastRuns++
+				}
 				if *trace {
 					t.Log("\n" + strings.Join(s.World.Trace(), "\n"))
 				}
@@ -49,7 +53,7 @@ func TestDurable(t *testing.T) {
 				}
 			}
 			t.Logf("%d seeds: %+v", *seeds, sum)
-			if stableTotals() && sum.Lost > 1+*seeds/150 {
+			if stableTotals() && (fast.Lost > 1+fastRuns/500 || sum.Lost > 1+*seeds/150) {
 				t.Errorf("%d groups lost their quorum permanently", sum.Lost)
 			}
 		})

@@ -52,11 +52,15 @@ func runSeed(t *testing.T, seed uint64, bugs Bugs, keep bool, check time.Duratio
 //
 // defects: 3, 4, 5, 10, 18, 36
 func TestSimulation(t *testing.T) {
-	var sum Stats
-	failures := 0
+	var sum, fast Stats
+	failures, fastRuns := 0, 0
 	for seed := *first; seed < *first+uint64(*seeds); seed++ {
 		s, err := runSeed(t, seed, Bugs{}, *trace, 20*time.Second)
 		sum.Add(s.Stats)
+		if s.World.Distances == nil {
+			fast.Add(s.Stats)
+			fastRuns++
+		}
 		if *trace {
 			t.Log("\n" + strings.Join(s.World.Trace(), "\n"))
 		}
@@ -75,8 +79,8 @@ func TestSimulation(t *testing.T) {
 	if !stableTotals() {
 		return
 	}
-	// In about 30 of 1,000 runs, random crashes destroy a quorum within seconds. Most of these runs have slow links.
-	if sum.Lost+sum.Forks > 3+*seeds/20 {
+	// Random crashes destroy a quorum within seconds in about 15 of 1,000 runs on fast links, and 60 on slow links.
+	if fast.Lost+fast.Forks > 3+fastRuns/40 || sum.Lost+sum.Forks > 3+*seeds/20 {
 		t.Errorf("%d groups lost their quorum permanently, %d were forked", sum.Lost, sum.Forks)
 	}
 	if *seeds > 20 && sum.Installed < *seeds {
@@ -88,8 +92,8 @@ func TestSimulation(t *testing.T) {
 	if *seeds > 20 && sum.DriverHeartbeats < 10**seeds {
 		t.Errorf("only %d heartbeats were handled without the engine", sum.DriverHeartbeats)
 	}
-	if *seeds > 20 && sum.Direct < 7**seeds {
-		t.Errorf("only %d reads were confirmed without the engine", sum.Direct)
+	if *seeds > 20 && fast.Direct < 10*fastRuns {
+		t.Errorf("only %d reads were confirmed without the engine", fast.Direct)
 	}
 	if sum.Done < 100**seeds {
 		t.Errorf("only %d operations succeeded", sum.Done)

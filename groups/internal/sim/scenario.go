@@ -120,7 +120,11 @@ func (s *Scenario) Run() error {
 		s.assignDisk(i)
 		w.Start(i, pref, expect)
 	}
-	if !w.Until(90*time.Second, s.converged) {
+	formTimeout := 40 * time.Second
+	if w.Distances != nil {
+		formTimeout = 90 * time.Second
+	}
+	if !w.Until(formTimeout, s.converged) {
 		return fmt.Errorf("the group did not form: %v", s.describe())
 	}
 	if w.LeaseError > 0 {
