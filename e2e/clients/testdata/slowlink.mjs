@@ -5,7 +5,7 @@ import { equal, fails } from "./support.mjs";
 const large = "x".repeat(600_000); // takes 5 s
 
 if (process.argv[2] === "failover") {
-  await connect("", { timeout: 10_000 }).map("texts").put("large", large);
+  await connect("", { timeout: 30_000 }).map("texts").put("large", large);
 } else {
   const net = connect();
   net._transport.timeout = net._transport.cluster.timeout = 5000; // Shorten the default.

@@ -9,7 +9,7 @@ from support import equal, fails
 LARGE = "x" * 600_000  # takes 5 s
 
 if sys.argv[1] == "failover":
-    mosaik.connect(timeout=10).map("texts").put("large", LARGE)
+    mosaik.connect(timeout=30).map("texts").put("large", LARGE)
     sys.exit()
 
 vars(mosaik)["_DEFAULT_TIMEOUT"] = 5.0

@@ -34,7 +34,8 @@ export class Link {
     this.#latency += (Math.min(elapsed, maxHedgeDelay) - this.#latency) / 8;
     if (elapsed < minHedgeDelay / 2) this.quickBody = Math.max(this.quickBody, 2 * sent);
     if (started >= this.#sampledAt && sent + received <= smallBody) {
-      this.#roundTrips = [...this.#roundTrips.slice(-2), elapsed];
+      const sample = this.#roundTrips.length > 0 ? elapsed : elapsed / 2; // The first exchange also had to connect.
+      this.#roundTrips = [...this.#roundTrips.slice(-2), sample];
       this.#sampledAt = now;
     }
   }

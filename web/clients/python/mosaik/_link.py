@@ -35,4 +35,5 @@ class Link:
         if elapsed < _MIN_HEDGE_DELAY / 2:
             self.quick_body = max(self.quick_body, 2 * sent)
         if started >= self._sampled_at and sent + received <= SMALL_BODY:
-            self._round_trips, self._sampled_at = [*self._round_trips[-2:], elapsed], now
+            sample = elapsed if self._round_trips else elapsed / 2  # The first exchange also had to connect.
+            self._round_trips, self._sampled_at = [*self._round_trips[-2:], sample], now
