@@ -30,7 +30,7 @@ func TestLeaderChangeDuringCatchUp(t *testing.T) {
 			members = append(members, must(groups.Join(node, groups.KeyFrom("g"), func() *byteCounter { return new(byteCounter) }))(t))
 		}
 		lead := func(i int) {
-			net.WaitUntil("the transfer", func() error { return members[i].TransferLeader(t.Context(), net.Node(i).ID()) })
+			net.WaitUntil("the transfer", func() error { return members[i].LeadershipTransfer(t.Context(), net.Node(i).ID()) })
 		}
 		net.WaitFor("three voters", func() bool { return members[0].Status().Voters == 3 })
 		lead(0)
