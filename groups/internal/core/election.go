@@ -44,6 +44,8 @@ type election struct {
 	electable bool
 	// tickCredit accumulates time toward the next raft tick. See tickRaft.
 	tickCredit time.Duration
+	// heartbeatTicks is the number of ticks until the next extra heartbeat, or zero. See tickHeartbeats.
+	heartbeatTicks int
 	// yieldUntil is the time until which this member does not become a candidate. See yieldTo.
 	yieldUntil time.Duration
 }
@@ -80,7 +82,9 @@ func (e *election) timeout() time.Duration {
 // tickRaft advances raft's clock. Raft counts ticks up to this member's own election timeout, so ticks are skipped if
 // the leader's heartbeat interval or a slow link requires a longer timeout.
 func (e *election) tickRaft() {
-	if need := e.timeout(); need > e.cfg.ElectionTimeout {
+	need := e.timeout()
+	e.tickHeartbeats(need > e.cfg.ElectionTimeout)
+	if need > e.cfg.ElectionTimeout {
 		e.tickCredit += e.cfg.ElectionTimeout
 		if e.tickCredit < need {
 			return
@@ -90,6 +94,23 @@ func (e *election) tickRaft() {
 		e.tickCredit = 0
 	}
 	e.rn.Tick()
+}
+
+// tickHeartbeats keeps a leader's heartbeat interval while raft's clock is slowed, and for one more interval. Followers
+// on fast links rely on that interval.
+func (e *election) tickHeartbeats(slowed bool) {
+	switch {
+	case !e.isLeader():
+		e.heartbeatTicks = 0
+	case e.heartbeatTicks > 1:
+		e.heartbeatTicks--
+	case slowed:
+		e.heartbeatTicks = int(e.cfg.Heartbeat / e.cfg.Tick)
+		e.rn.SendHeartbeats()
+	case e.heartbeatTicks == 1:
+		e.heartbeatTicks = 0
+		e.rn.SendHeartbeats()
+	}
 }
 
 // Raft campaigns after a random timeout of one to two election timeouts. That is only the fallback. In the following

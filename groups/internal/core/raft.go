@@ -43,6 +43,11 @@ func (n *raftNode) ForgetLeader() { _ = n.markDirty().ForgetLeader() }
 
 func (n *raftNode) Tick() { n.markDirty().Tick() }
 
+// SendHeartbeats makes a leader send heartbeats now. RawNode accepts the request only from a local sender.
+func (n *raftNode) SendHeartbeats() {
+	n.Step(&raftpb.Message{Type: new(raftpb.MsgBeat), From: new(raft.LocalAppendThread)})
+}
+
 func (n *raftNode) ReadIndex(context []byte) { n.markDirty().ReadIndex(context) }
 
 func (n *raftNode) TransferLeader(to uint64) { n.markDirty().TransferLeader(to) }

@@ -7,6 +7,8 @@ import (
 	"testing/cryptotest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
@@ -176,4 +178,25 @@ func TestSlowLinkMergeSendsCallsOnce(t *testing.T) {
 			s.t.Errorf("the calls were sent %d times", sent)
 		}
 	})
+}
+
+// The leader's timeout allows for the distant voter, but the near follower expects heartbeats at the usual interval.
+func TestDistantVoterDoesNotDelayHeartbeats(t *testing.T) {
+	w := New(1, Network{Delay: time.Millisecond})
+	w.Adaptive, w.Distances = true, map[int]time.Duration{2: 400 * time.Millisecond}
+	s := &fixture{World: w, t: t}
+	s.startVoters(3)
+	s.submitEvery(s.nodes[0], time.Second) // prevents quiescence
+	s.Run(5 * time.Second)
+	last, longest := s.Now(), time.Duration(0)
+	s.Filter = func(_, to *Node, m wire.Message) bool {
+		if x, ok := m.(*wire.Raft); ok && to.Index == 1 && x.Msg.GetType() == raftpb.MsgHeartbeat {
+			last, longest = s.Now(), max(longest, s.Now()-last)
+		}
+		return true
+	}
+	s.Run(20 * time.Second)
+	if longest == 0 || longest > 600*time.Millisecond {
+		t.Errorf("heartbeats were up to %v apart, want 500ms", longest)
+	}
 }
