@@ -23,7 +23,8 @@ type route struct {
 	// stream is set instead of serve by routes that write the response themselves.
 	stream func(http.ResponseWriter, *call) error
 	// timeout is the default timeout of the route. Zero means defaultTimeout.
-	timeout time.Duration
+	timeout     time.Duration
+	changesMeta bool // the route changes the shared state of the storage nodes
 	// access is a narrow access, such as scope.Produce, that allows the route. With or without it, scope.Read allows a
 	// read and scope.Write allows a write.
 	access scope.Access

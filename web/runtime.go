@@ -96,12 +96,12 @@ func runtimeRoutes() []*route {
 		{method: "GET", path: "api/collections", summary: "List the collections that the storage nodes replicate", serve: listDefinitions, response: collectionList{}, params: params},
 		{method: "GET", path: path, summary: "Show the settings of a collection", serve: getDefinition, response: metastore.Definition{}, params: params},
 		{method: "PUT", path: path, summary: "Create a collection; succeeds if it exists with the given settings", serve: changeDefinition((*metastore.Store).Create),
-			request: metastore.Config{}, response: metastore.Definition{}, params: params, timeout: changeTimeout, repeatable: true},
+			request: metastore.Config{}, response: metastore.Definition{}, params: params, timeout: changeTimeout, changesMeta: true, repeatable: true},
 		{method: "PATCH", path: path, summary: "Change the given settings of a collection", serve: changeDefinition((*metastore.Store).Configure),
-			request: metastore.Config{}, response: metastore.Definition{}, params: params, timeout: changeTimeout, repeatable: true},
-		{method: "DELETE", path: path, summary: "Delete a collection and its data", serve: deleteDefinition, response: deletion{}, params: params, timeout: changeTimeout, repeatable: true},
+			request: metastore.Config{}, response: metastore.Definition{}, params: params, timeout: changeTimeout, changesMeta: true, repeatable: true},
+		{method: "DELETE", path: path, summary: "Delete a collection and its data", serve: deleteDefinition, response: deletion{}, params: params, timeout: changeTimeout, changesMeta: true, repeatable: true},
 		{method: "POST", path: "api/tokens/revoke", summary: "Revoke a scoped token at all servers, given the token or its id", serve: revokeToken,
-			request: revocation{}, response: revocation{}, params: params, timeout: changeTimeout, repeatable: true},
+			request: revocation{}, response: revocation{}, params: params, timeout: changeTimeout, changesMeta: true, repeatable: true},
 	}
 }
 

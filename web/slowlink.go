@@ -66,8 +66,13 @@ func (c *call) transferTime() time.Duration {
 		return 0
 	case c.route.kind != nil && !c.route.writes(): // The size of the result is unknown.
 		return maxTimeout
-	case int64(len(c.body.data)) < c.limits.smallBody:
-		return 0
 	}
-	return time.Duration(len(c.body.data)/minPeerRate) * time.Second
+	var d time.Duration
+	if c.route.kind != nil || c.route.changesMeta { // Any write may be the first use of its collection.
+		d = roundtrip.SetupRequests * c.allowance()
+	}
+	if int64(len(c.body.data)) >= c.limits.smallBody {
+		d += time.Duration(len(c.body.data)/minPeerRate) * time.Second
+	}
+	return d
 }

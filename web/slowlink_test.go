@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -88,6 +89,33 @@ func TestSlowLinkToMembers(t *testing.T) {
 		<-ended
 		if took := time.Since(start); took > time.Minute {
 			t.Errorf("the partition was detected after %v", took)
+		}
+	})
+}
+
+// The default timeout allows for the first write to a collection without types, through any of its distant members.
+func TestFirstWriteOnSlowLinks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		net := testnet.Simulated(t, 3, testnet.Links(testnet.Link{Delay: 400 * time.Millisecond}))
+		net.DiscoverAll(t.Context())
+		for server, name := range []string{"a", "b", "c"} {
+			var replicas []jsoncollection.Handle
+			for i := range net.Len() {
+				r := valueOf[jsoncollection.Handle](t)(jsoncollection.Maps.Replica(net.Node(i), name, collections.Voter(), collections.ExpectMembers(3)))
+				replicas = append(replicas, r)
+			}
+			if err := replicas[server].When().Online(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "PUT", "http://localhost/api/maps/"+name+"/k", strings.NewReader("1"))
+			r.RemoteAddr = "127.0.0.1:1"
+			start := time.Now()
+			Handler(net.Node(server)).ServeHTTP(w, r)
+			t.Logf("node %d responded after %v", server, time.Since(start))
+			if w.Code != http.StatusOK {
+				t.Errorf("node %d: got %d %s", server, w.Code, w.Body)
+			}
 		}
 	})
 }

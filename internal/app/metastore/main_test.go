@@ -31,11 +31,11 @@ type cluster struct {
 }
 
 // simulate runs a test in virtual time, on a network without nodes.
-func simulate(t *testing.T, test func(*testing.T, *cluster)) {
+func simulate(t *testing.T, test func(*testing.T, *cluster), opts ...testnet.Option) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-		c := &cluster{Sim: testnet.Simulated(t, 0, testnet.Patience(10*time.Minute)), t: t, stores: map[int]*Store{}, keepers: map[int]*Keeper{}, ctx: ctx}
+		c := &cluster{Sim: testnet.Simulated(t, 0, append(opts, testnet.Patience(10*time.Minute))...), t: t, stores: map[int]*Store{}, keepers: map[int]*Keeper{}, ctx: ctx}
 		defer c.running.Wait()
 		defer cancel()
 		test(t, c)

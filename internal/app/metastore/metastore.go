@@ -329,19 +329,23 @@ func (s *Store) settled(ctx context.Context) (*view, error) {
 	if v := s.view.Load(); v.current() {
 		return v, nil
 	}
+	if err := s.awaitDiscovery(ctx); err != nil {
+		return nil, err
+	}
+	return s.awaitKnown(ctx)
+}
+
+// awaitDiscovery waits until the replica has caught up or the search for peers has ended.
+func (s *Store) awaitDiscovery(ctx context.Context) error {
 	for remaining := s.remainingDiscovery(); remaining > 0; remaining = s.remainingDiscovery() {
 		discoveryCtx, cancel := context.WithTimeout(ctx, remaining)
 		_, err := s.await(discoveryCtx, (*view).current)
-		expired := discoveryCtx.Err() != nil
 		cancel()
-		if err != nil && ctx.Err() != nil {
-			return nil, err
-		}
-		if !expired {
-			break
+		if err == nil || ctx.Err() != nil {
+			return err
 		}
 	}
-	return s.awaitKnown(ctx)
+	return nil
 }
 
 // remainingDiscovery returns how much longer the node may not know its peers. The result is negative afterwards.
@@ -357,7 +361,14 @@ func (s *Store) discovered() bool {
 
 // read returns the map for linearizable reads. The result is nil if the map does not exist.
 func (s *Store) read(ctx context.Context) (*recordMap, error) {
-	ctx, cancel := roundtrip.WithTimeout(ctx, s.net, max(s.remainingDiscovery(), 0)+readTimeout)
+	if err := s.awaitDiscovery(ctx); err != nil { // The timeout depends on the peers.
+		return nil, err
+	}
+	allowance := roundtrip.Allowance(s.net)
+	if !s.view.Load().synced {
+		allowance *= roundtrip.SetupRequests
+	}
+	ctx, cancel := context.WithTimeout(ctx, max(s.remainingDiscovery(), 0)+readTimeout+allowance)
 	defer cancel()
 	v, err := s.settled(ctx)
 	if err != nil || v.absent {

@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
@@ -86,7 +87,7 @@ func (s *Store) Restore(ctx context.Context, r Restore) (Definition, error) {
 
 // finishRestore commits a staged restore, or aborts it if cause is not nil.
 func (s *Store) finishRestore(ctx context.Context, key Key, epoch uint64, cause error) (Definition, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
+	ctx, cancel := roundtrip.WithTimeout(context.WithoutCancel(ctx), s.net, finishTimeout)
 	defer cancel()
 	m, err := s.write(ctx)
 	switch {
@@ -207,7 +208,7 @@ func (s *Store) handOver(ctx context.Context, r *Restore, resume bool) (epoch ui
 	if err != nil {
 		return epoch, err
 	}
-	leaveCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
+	leaveCtx, cancel := roundtrip.WithTimeout(context.WithoutCancel(ctx), s.net, finishTimeout)
 	defer cancel()
 	return epoch, collectionadmin.Leave(leaveCtx, replica)
 }

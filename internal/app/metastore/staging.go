@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -49,7 +50,7 @@ func (s *Store) stage(ctx context.Context, m *recordMap, key Key, replica jsonco
 		return 0, ErrTooMany
 	}
 	config := configOf(replica)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout) // a canceled write could overtake discardRestore
+	ctx, cancel := roundtrip.WithTimeout(context.WithoutCancel(ctx), s.net, finishTimeout) // a canceled write could overtake discardRestore
 	defer cancel()
 	_, err = m.Tx(ctx, func(tx *collections.Tx[string, record]) error {
 		r, _ := tx.Get(key.mapKey())

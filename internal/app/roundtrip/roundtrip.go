@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/discovery"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -17,7 +18,14 @@ const (
 	minDistant = 20 * time.Millisecond
 	// maxAllowance limits the delay that a peer can cause by responding slowly.
 	maxAllowance = 20 * time.Second
+	// maxConnectTime limits the wait for the first connection, and connectInterval is the time between two checks of it.
+	maxConnectTime  = 15 * time.Second
+	connectInterval = 5 * time.Millisecond
 )
+
+// SetupRequests is the number of requests to allow for when a collection is first used, which includes joining it or
+// declaring its types.
+const SetupRequests = 5
 
 // Allowance returns the time to add to the timeout of a request. It depends on the most distant peer, because a request may
 // be forwarded or need a new connection, and is zero on a LAN. Its cost is linear in the number of peers.
@@ -47,11 +55,15 @@ func WithTimeout(ctx context.Context, net *mosaik.Network, timeout time.Duration
 }
 
 // Remaining returns how much is left of a wait for discovery that began at start, or a negative duration after its end. It
-// also allows for connected peers that are not in the catalog yet, so the caller should check again when the time is up.
+// also allows for a first connection in progress and for connected peers that are not in the catalog yet, so the caller
+// should check again when the time is up.
 func Remaining(net *mosaik.Network, start time.Time, wait time.Duration) time.Duration {
 	remaining := wait - time.Since(start)
 	if remaining < -maxAllowance {
 		return remaining
+	}
+	if remaining <= 0 && connecting(net, start) {
+		return connectInterval
 	}
 	host := node.Of(net).Host
 	var longest time.Duration
@@ -61,4 +73,16 @@ func Remaining(net *mosaik.Network, start time.Time, wait time.Duration) time.Du
 		}
 	}
 	return remaining + min(perRequest*longest, maxAllowance)
+}
+
+// AwaitFirstPeer waits until the node knows a peer, its first attempts to reach one have ended, or ctx is done.
+func AwaitFirstPeer(ctx context.Context, net *mosaik.Network) {
+	for start := time.Now(); ctx.Err() == nil && connecting(net, start); {
+		backoff.Sleep(ctx, connectInterval)
+	}
+}
+
+// connecting reports whether the node is still connecting to its first peer, so that no round-trip time is known.
+func connecting(net *mosaik.Network, start time.Time) bool {
+	return time.Since(start) < maxConnectTime && net.Discovery().Status().Peers == 0 && node.Of(net).Agent.FirstRoundPending() != ""
 }

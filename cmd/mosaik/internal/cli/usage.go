@@ -102,7 +102,7 @@ var synonyms = map[string][]string{
 func unknownCommand(cmd *cobra.Command, name string) error {
 	hint := ""
 	cmd.SuggestionsMinimumDistance = 2 // edit distance
-	if similar := cmd.SuggestionsFor(name); len(similar) > 0 {
+	if similar := slices.Compact(cmd.SuggestionsFor(name)); len(similar) > 0 {
 		hint = fmt.Sprintf(": did you mean %s?", strings.Join(similar[:min(len(similar), 3)], " or "))
 	}
 	return fmt.Errorf("unknown command %q%s\n\"%s --help\" lists the commands", name, hint, cmd.CommandPath())

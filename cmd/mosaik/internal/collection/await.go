@@ -1,6 +1,7 @@
 package collection
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/input"
@@ -73,7 +75,11 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *j
 	start := time.Now()
 	deadline, logged := start.Add(c.Wait), false
 	for {
-		checkCtx, cancel := context.WithTimeout(ctx, min(time.Until(deadline), checkInterval))
+		timeout := min(time.Until(deadline), checkInterval) + roundtrip.Allowance(net) // Online sends a request.
+		if !c.ExtendWait {
+			timeout = min(timeout, time.Until(deadline))
+		}
+		checkCtx, cancel := context.WithTimeout(ctx, timeout)
 		err := conn.Online(checkCtx)
 		rejected := checkCtx.Err() == nil && errors.Is(err, collections.ErrAccessDenied)
 		if rejected { // The members may be restarting with another secret.
@@ -100,7 +106,7 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *j
 				"give their secret in $MOSAIK_COLLECTION_SECRET (after a change also the original one, in $MOSAIK_COLLECTION_FIRST_SECRET), "+
 				"their validators with --require-ticket, and a ticket with --identity and --ticket", k.Name, c.Name)
 		case timedOut && o.found():
-			return fmt.Errorf("the %s %q is offline: %s", k.Name, c.Name, conn.Connection().Reason)
+			return fmt.Errorf("the %s %q is offline: %s", k.Name, c.Name, cmp.Or(conn.Connection().Reason, "no member responded within --wait"))
 		case timedOut && o.nodes == 0:
 			return fmt.Errorf("no program in network %q serves a %s %q, and %w", c.Network, k.Name, c.Name, inspect.NotFound(net, c.Wait))
 		case timedOut:

@@ -25,7 +25,6 @@ import (
 // These constants control the status requests.
 const (
 	maxSettleTime  = time.Second           // the longest wait for other contacts once a node is known
-	maxConnectTime = 15 * time.Second      // the longest default wait for a connection attempt in progress
 	settleInterval = 50 * time.Millisecond // between checks of the contacts
 	requestTimeout = 2 * time.Second       // for one request
 	maxSyncPeers   = 4                     // peers whose catalog is fetched for one survey
@@ -86,10 +85,7 @@ func unlisted(c *node.Config) error {
 // Searching reports whether a default wait that began at start should continue. That is also the case while the node is
 // connecting to its first peer, because the round-trip time is unknown until then.
 func Searching(net *mosaik.Network, start time.Time, wait time.Duration) bool {
-	if roundtrip.Remaining(net, start, wait) > 0 {
-		return true
-	}
-	return time.Since(start) < maxConnectTime && net.Discovery().Status().Peers == 0 && node.Of(net).Agent.FirstRoundPending() != ""
+	return roundtrip.Remaining(net, start, wait) > 0
 }
 
 // Settle waits until a peer is known, and then up to a second for the remaining contacts to respond or fail. It returns

@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 )
 
 // Metastore holds the flags of the commands that use the shared state of the storage nodes.
@@ -18,10 +19,12 @@ type Metastore struct {
 	network Network
 	access  Access
 	wait    time.Duration
+	cmd     *cobra.Command
 }
 
 // Add defines the flags.
 func (f *Metastore) Add(cmd *cobra.Command) {
+	f.cmd = cmd
 	f.network.Add(cmd)
 	f.access.Add(cmd)
 	cmd.Flags().DurationVar(&f.wait, "wait", 30*time.Second, "how long to wait for the nodes")
@@ -32,7 +35,8 @@ func (f *Metastore) DefaultIdentity(path string) mosaik.Option {
 	return mosaik.WithKeyFile(cmp.Or(f.network.KeyFile, path))
 }
 
-// Run joins the network with further options, and calls do with a context that ends after --wait.
+// Run joins the network with further options, and calls do with a context that ends after --wait. Distant nodes
+// extend the default of that flag.
 func (f *Metastore) Run(ctx context.Context, network string, do func(context.Context, *metastore.Store) error, more ...mosaik.Option) error {
 	opts, err := f.network.Options()
 	if err != nil {
@@ -51,9 +55,13 @@ func (f *Metastore) Run(ctx context.Context, network string, do func(context.Con
 	if err != nil {
 		return err
 	}
-	waitCtx, cancel := context.WithTimeout(ctx, f.wait)
+	start, wait := time.Now(), f.wait
+	if !f.cmd.Flags().Changed("wait") {
+		roundtrip.AwaitFirstPeer(ctx, net)
+		wait += 2 * roundtrip.SetupRequests * roundtrip.Allowance(net) // for the shared state and for one collection
+	}
+	waitCtx, cancel := context.WithDeadline(ctx, start.Add(wait))
 	defer cancel()
-	start := time.Now()
 	switch err := do(waitCtx, store); {
 	case err != nil && ctx.Err() != nil:
 		return context.Cause(ctx)
