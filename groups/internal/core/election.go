@@ -44,8 +44,8 @@ type election struct {
 	electable bool
 	// tickCredit accumulates time toward the next raft tick. See tickRaft.
 	tickCredit time.Duration
-	// heartbeatTicks is the number of ticks until the next extra heartbeat, or zero. See tickHeartbeats.
-	heartbeatTicks int
+	// sinceHeartbeat describes the ticks since this member last sent heartbeats to all members.
+	sinceHeartbeat heartbeatTimer
 	// yieldUntil is the time until which this member does not become a candidate. See yieldTo.
 	yieldUntil time.Duration
 }
@@ -82,11 +82,11 @@ func (e *election) timeout() time.Duration {
 // tickRaft advances raft's clock. Raft counts ticks up to this member's own election timeout, so ticks are skipped if
 // the leader's heartbeat interval or a slow link requires a longer timeout.
 func (e *election) tickRaft() {
-	need := e.timeout()
-	e.tickHeartbeats(need > e.cfg.ElectionTimeout)
-	if need > e.cfg.ElectionTimeout {
+	defer e.tickHeartbeats()
+	if need := e.timeout(); need > e.cfg.ElectionTimeout {
 		e.tickCredit += e.cfg.ElectionTimeout
 		if e.tickCredit < need {
+			e.sinceHeartbeat.skipped = true
 			return
 		}
 		e.tickCredit -= need
@@ -96,19 +96,20 @@ func (e *election) tickRaft() {
 	e.rn.Tick()
 }
 
-// tickHeartbeats keeps a leader's heartbeat interval while raft's clock is slowed, and for one more interval. Followers
-// on fast links rely on that interval.
-func (e *election) tickHeartbeats(slowed bool) {
-	switch {
-	case !e.isLeader():
-		e.heartbeatTicks = 0
-	case e.heartbeatTicks > 1:
-		e.heartbeatTicks--
-	case slowed:
-		e.heartbeatTicks = int(e.cfg.Heartbeat / e.cfg.Tick)
-		e.rn.SendHeartbeats()
-	case e.heartbeatTicks == 1:
-		e.heartbeatTicks = 0
+type heartbeatTimer struct {
+	ticks   int
+	skipped bool // raft has not seen all of the ticks
+}
+
+// tickHeartbeats sends a leader's heartbeats if skipped ticks have delayed them. Followers on fast links rely on their
+// interval.
+func (e *election) tickHeartbeats() {
+	t := &e.sinceHeartbeat
+	t.ticks++
+	if !e.isLeader() {
+		*t = heartbeatTimer{}
+	} else if t.skipped && t.ticks >= int(e.cfg.Heartbeat/e.cfg.Tick) {
+		t.ticks = 0
 		e.rn.SendHeartbeats()
 	}
 }

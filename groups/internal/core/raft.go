@@ -193,6 +193,9 @@ func (r *Replica) sendRaft(m *raftpb.Message) {
 	if r.confirmer.intercept(m) || p.lastAck.repeats(m, r.historyID, r.commitIndex) {
 		return
 	}
+	if m.GetType() == raftpb.MsgHeartbeat && len(m.Context) == 0 { // a read round may omit members
+		r.election.sinceHeartbeat = heartbeatTimer{}
+	}
 	if m.GetType() == raftpb.MsgTimeoutNow {
 		r.leases.held.transferring = !r.cfg.Bugs.KeepLease
 	}
