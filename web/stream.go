@@ -80,7 +80,7 @@ func (c *call) awaitStream(ctx context.Context, p *producer, name string) error 
 	if ctx.Err() != nil {
 		return nil // Send reports the error.
 	}
-	return c.checkStreamExists(p, name)
+	return c.awaitDiscovery(ctx, func() error { return c.checkStreamExists(p, name) })
 }
 
 // checkStreamExists returns an error if nothing but p uses the stream.
