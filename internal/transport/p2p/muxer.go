@@ -80,6 +80,7 @@ func (c muxedConn) As(target any) bool {
 type activityConn struct {
 	net.Conn
 	lastReadAt atomic.Int64 // a monoNow value
+	bytesRead  atomic.Int64
 	queue      sendQueue
 }
 
@@ -94,6 +95,7 @@ func (c *activityConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {
 		c.lastReadAt.Store(monoNow())
+		c.bytesRead.Add(int64(n))
 	}
 	return n, err
 }

@@ -2,7 +2,6 @@ package p2p
 
 import (
 	"context"
-	"io"
 	"maps"
 	"slices"
 	"sync"
@@ -21,7 +20,6 @@ import (
 // does not close the connection as unused.
 const (
 	maxProtocolLen  = 255
-	headerTimeout   = 5 * time.Second
 	maxEarlyStreams = 32 // inbound streams per connection that may wait for the hello
 
 	// scopeProtocol is the only protocol name that the resource manager sees. Setting it moves a stream out of the
@@ -225,7 +223,7 @@ func (c *conn) acceptStream(raw network.Stream) (*stream, *link.CloseError) {
 			return nil, &link.CloseError{Code: link.CodeOverloaded}
 		}
 	}
-	protocol, err := readHeader(raw)
+	protocol, err := c.awaitHeader(raw)
 	switch {
 	case isTimeout(err):
 		return nil, &link.CloseError{Code: link.CodeTimeout}
@@ -243,18 +241,4 @@ func (c *conn) acceptStream(raw network.Stream) (*stream, *link.CloseError) {
 		return nil, &link.CloseError{Code: link.CodeOverloaded}
 	}
 	return &stream{conn: c, raw: raw, protocol: protocol}, nil
-}
-
-func readHeader(raw network.Stream) (string, error) {
-	raw.SetReadDeadline(time.Now().Add(headerTimeout))
-	defer raw.SetReadDeadline(time.Time{})
-	var size [1]byte
-	if _, err := io.ReadFull(raw, size[:]); err != nil {
-		return "", err
-	}
-	name := make([]byte, size[0])
-	if _, err := io.ReadFull(raw, name); err != nil {
-		return "", err
-	}
-	return string(name), nil
 }
