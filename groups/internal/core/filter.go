@@ -90,6 +90,11 @@ func (f *raftFilter) acceptable(m *raftpb.Message) bool {
 		if m.GetReject() && (m.GetRejectHint() < firstIndex || m.GetRejectHint() > m.GetIndex()) {
 			return false // all logs match at the first index
 		}
+		if m.GetIndex() < firstIndex && m.GetTerm() <= f.term {
+			// This response to a message of an earlier term only announces the current term. Raft would take it for the
+			// acknowledgment of an empty log, and send the member nothing but a snapshot.
+			return false
+		}
 		return len(m.Entries) == 0 && f.hasIndex(m.GetIndex())
 	case raftpb.MsgTimeoutNow:
 		return len(m.Entries) == 0 && !f.r.disk.stalled()

@@ -79,7 +79,8 @@ func TestSimulation(t *testing.T) {
 	if !stableTotals() {
 		return
 	}
-	// Random crashes destroy a quorum within seconds in about 15 of 1,000 runs on fast links, and 60 on slow links.
+	// The scenario stops an indispensable voter in about 15 of 1,000 runs on fast links, and up to 60 on slow links, where
+	// a change of the voters takes longer (see isReplicated and errQuorumLost). Most of those groups recover with a fork.
 	if fast.Lost+fast.Forks > 3+fastRuns/40 || sum.Lost+sum.Forks > 3+*seeds/20 {
 		t.Errorf("%d groups lost their quorum permanently, %d were forked", sum.Lost, sum.Forks)
 	}

@@ -200,3 +200,20 @@ func TestDistantVoterDoesNotDelayHeartbeats(t *testing.T) {
 		t.Errorf("heartbeats were up to %v apart, want 500ms", longest)
 	}
 }
+
+// Vote requests overtake appends, so an append of an earlier term can arrive after its sender is elected again.
+func TestStaleAppendDoesNotStopReplication(t *testing.T) {
+	s := newFixture(t, 1, 3)
+	old := s.leader()
+	s.add(old, time.Second)
+	s.Run(time.Second)
+	term := old.Status.Term
+	s.Filter = func(_, _ *Node, m wire.Message) bool {
+		if x, ok := m.(*wire.Raft); ok && x.Msg.GetType() == raftpb.MsgApp && x.Msg.GetTerm() > term {
+			x.Msg.Term, x.Msg.Entries, s.Filter = &term, nil, nil
+		}
+		return true
+	}
+	s.Crash(old, false)
+	s.add(s.other(old), 2*time.Second)
+}
