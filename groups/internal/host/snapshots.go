@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
@@ -26,6 +27,7 @@ type transferDriver struct{ g *Group }
 func (d transferDriver) Now() time.Duration             { return d.g.svc.now() }
 func (d transferDriver) Guard(call func()) error        { return d.g.supervisor.guard(call) }
 func (d transferDriver) Describe(peer id.PeerID) string { return d.g.Names().Describe(peer) }
+func (d transferDriver) NodeReceived() *atomic.Int64    { return &d.g.svc.snapshotBytes }
 
 func (d transferDriver) Open(ctx context.Context, peer id.PeerID) (transport.Stream, error) {
 	return d.g.svc.node.Host.Open(ctx, peer, snap.Protocol)
@@ -94,6 +96,8 @@ func (l *loop) handleSnapshotEvent(ev *transfer.Event) {
 		e.SnapshotUsed(now, ev.ID)
 	case transfer.Progress:
 		e.FetchProgress(now, ev.ID, ev.Done, ev.Total)
+	case transfer.Queued:
+		l.catchUp.Queued(now)
 	case transfer.Seeded:
 		if ev.Now != nil {
 			e.LearnTime(clock.FromTime(ev.Now()))

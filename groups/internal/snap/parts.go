@@ -155,7 +155,7 @@ func (p *PartPlan) choose(now time.Duration, holders []id.PeerID, leader id.Peer
 	return best, ok
 }
 
-// OnProgress reports that data of a part has arrived.
+// OnProgress reports that data has arrived, for a part or for another fetch that this one waits for.
 func (p *PartPlan) OnProgress(now time.Duration) { p.lastProgress = now }
 
 // OnResponse reports that a part was stored, or the status with which the peer declined it.

@@ -288,7 +288,7 @@ func (p *Plan) NextChunk() []byte {
 	return c
 }
 
-// Resume restarts the stall timeout after the driver has paused the plan.
+// Resume restarts the stall timeout after the driver has paused the plan or has waited for other fetches.
 func (p *Plan) Resume(now time.Duration) { p.lastProgress = now }
 
 // Superseded reports whether the plan still needs chunks, and all reachable sources have responded that they do not

@@ -56,6 +56,15 @@ func (c *CatchUp) Woke(now time.Duration) { c.lastProgress = now }
 // Receiving records that log entries are in transit from the leader.
 func (c *CatchUp) Receiving(now time.Duration) { c.lastProgress = now }
 
+// Queued records that the fetch is waiting for its turn. A fetch that is replaced before it has received anything does
+// not count as superseded.
+func (c *CatchUp) Queued(now time.Duration) {
+	c.lastProgress = now
+	if c.fetchedBytes == 0 {
+		c.fetchIndex = 0
+	}
+}
+
 // Advanced records that the member has new log entries.
 func (c *CatchUp) Advanced() {
 	c.lastProgress = c.driver.Now()

@@ -64,6 +64,10 @@ func (f *fetch) onResponse(plan *snap.Plan, r response) {
 	case r.source.ctx.Err() != nil:
 	case r.err != nil:
 		plan.Fail(f.driver.Now(), r.source.peer, r.request, r.err.Error())
+		queued := f.reportQueued(f.driver, r.err)
+		if queued {
+			plan.Resume(f.driver.Now())
+		}
 	default:
 		plan.OnResponse(f.driver.Now(), r.source.peer, r.request, r.status, r.bytes)
 		f.driver.CountBytes(0, len(r.bytes))
@@ -99,7 +103,8 @@ func (f *fetch) runSource(src *source) {
 			}
 		}
 		if resp.err == nil {
-			resp.status, resp.bytes, resp.err = f.roundTrip(s, &snap.RequestFrame{Group: f.group, Root: f.request.Root, Request: r}, &src.received)
+			frame := &snap.RequestFrame{Group: f.group, Root: f.request.Root, Request: r}
+			resp.status, resp.bytes, resp.err = f.roundTrip(f.driver, s, frame, &src.received)
 		}
 		if resp.err != nil {
 			abort(link.CodeOf(resp.err))
@@ -114,15 +119,31 @@ func (f *fetch) runSource(src *source) {
 
 // client holds what the streams of one fetch share. It is safe for concurrent use.
 type client struct {
-	buffers sync.Pool // as *[]byte
-	fastest fastestSource
+	buffers      sync.Pool // as *[]byte
+	fastest      fastestSource
+	nodeReceived atomic.Int64 // value of Driver.NodeReceived at the last rejection
+}
+
+// reportQueued sends a [Queued] event and returns true if err means that the source has no free stream, and this node has
+// received snapshot data since the previous rejection. Such a fetch is waiting for its turn and has not stalled.
+func (c *client) reportQueued(d Driver, err error) bool {
+	if link.CodeOf(err) != link.CodeOverloaded {
+		return false
+	}
+	received := d.NodeReceived().Load()
+	previous := c.nodeReceived.Swap(received)
+	if received == previous {
+		return false
+	}
+	d.Notify(Event{Kind: Queued})
+	return true
 }
 
 // roundTrip sends one request and returns the result of readResponse. It counts the data in received as it arrives.
-func (c *client) roundTrip(s transport.Stream, r *snap.RequestFrame, received *atomic.Int64) (snap.Status, []byte, error) {
+func (c *client) roundTrip(d Driver, s transport.Stream, r *snap.RequestFrame, received *atomic.Int64) (snap.Status, []byte, error) {
 	q := wirefmt.Append(make([]byte, link.HeaderSize, maxRequestSize), r)
 	binary.BigEndian.PutUint32(q, uint32(len(q)-link.HeaderSize))
-	in := &progressReader{stream: s, received: received, fastest: &c.fastest, start: time.Now()}
+	in := &progressReader{stream: s, received: received, node: d.NodeReceived(), fastest: &c.fastest, start: time.Now()}
 	deadline := in.start.Add(readTimeout)
 	s.SetWriteDeadline(deadline)
 	s.SetReadDeadline(deadline)

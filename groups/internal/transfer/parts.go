@@ -73,6 +73,11 @@ func (f *fetch) fetchParts() error {
 	f.set = f.partsIn(f.manifest)
 	f.parts.Keep(f.manifest.Parts)
 	missing := f.set.Missing()
+	if len(missing) > 0 {
+		for _, src := range f.sources {
+			src.cancel() // the idle stream of the manifest would count toward maxStreamsPerPeer
+		}
+	}
 	f.partBytes, f.missingBytes = snap.SizeOf(f.manifest.Parts), snap.SizeOf(missing)
 	f.log.Debug("fetching parts", "parts", len(missing), "bytes", f.missingBytes)
 	f.partFetch = partFetch{Snapshots: f.Snapshots, root: f.request.Root, chunk: f.manifest.Chunk}
@@ -167,6 +172,10 @@ func (p *partFetch) run(ctx context.Context, refs []snap.PartRef, progress func(
 				return fmt.Errorf("store a part of the state: %w", r.storeErr)
 			case r.err != nil:
 				plan.Fail(now(), r.PartAssignment, r.err.Error())
+				queued := p.reportQueued(p.driver, r.err)
+				if queued {
+					plan.OnProgress(now())
+				}
 			default:
 				plan.OnResponse(now(), r.PartAssignment, r.status)
 				if r.status == snap.StatusOK {
@@ -208,7 +217,7 @@ func (p *partFetch) fetchOne(ctx context.Context, a snap.PartAssignment, x *part
 	for x.writer == nil || x.size < a.Part.Size {
 		want := snap.PartRange{Hash: a.Part.Hash, Offset: x.size, Length: int(min(int64(p.chunk), a.Part.Size-x.size))}
 		var data []byte
-		r.status, data, r.err = p.roundTrip(s, &snap.RequestFrame{Group: p.group, Root: p.root, Part: want}, &p.received)
+		r.status, data, r.err = p.roundTrip(p.driver, s, &snap.RequestFrame{Group: p.group, Root: p.root, Part: want}, &p.received)
 		if len(data) > want.Length || (r.err == nil && r.status == snap.StatusOK && len(data) < want.Length) {
 			p.received.Add(-int64(len(data)))
 			r.status, r.err = snap.StatusNotReady, nil // treat its copy as damaged

@@ -23,6 +23,7 @@ var errSlowSource = errors.New("is much slower than another member")
 type progressReader struct {
 	stream   transport.Stream
 	received *atomic.Int64
+	node     *atomic.Int64 // see Driver.NodeReceived
 	fastest  *fastestSource
 	start    time.Time
 
@@ -42,6 +43,7 @@ func (r *progressReader) Read(b []byte) (int, error) {
 	n, err := r.stream.Read(b)
 	if r.bytes >= responseHeaderSize { // readResponse reads the header separately
 		r.received.Add(int64(n))
+		r.node.Add(int64(n))
 	}
 	r.bytes += n
 	return n, err

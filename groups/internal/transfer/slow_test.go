@@ -9,7 +9,10 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
+	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
@@ -180,6 +183,32 @@ func TestStalledFetchFails(t *testing.T) {
 		ev := f.event(t, Fetched)
 		if took := time.Since(start); ev.Err == nil || took < 29*time.Second || took > 31*time.Second {
 			t.Errorf("after %v: %v", took, ev.Err)
+		}
+	})
+}
+
+func TestFetchesWaitForFreeStream(t *testing.T) {
+	overSlowLinks(t, []int{125_000}, func(t *testing.T, f *slowFetch) {
+		const fetches = maxStreamsPerPeer + 1
+		for range fetches {
+			s := New(f.slowMember, group, f.slowMember, memory(t), parts.NewTable(), slog.New(slog.DiscardHandler), nil)
+			defer s.Wait()
+			defer s.Close()
+			s.Fetch(f.request)
+		}
+		deadline := time.Now().Add(170 * time.Second) // the data takes 151 s
+		for range fetches {
+			f.finish(time.Until(deadline))
+		}
+	})
+}
+
+func TestFetchBehindStalledStreamsFails(t *testing.T) {
+	overSlowLinks(t, []int{125_000}, func(t *testing.T, f *slowFetch) {
+		f.sources[0].host.Handle(snap.Protocol, func(s transport.Stream) { s.Abort(link.CodeOverloaded) })
+		f.snapshots.Fetch(f.request)
+		if f.event(t, Fetched).Err == nil {
+			t.Error("the fetch succeeded")
 		}
 	})
 }

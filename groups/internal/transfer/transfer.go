@@ -14,6 +14,7 @@ import (
 	"io"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
@@ -76,6 +77,9 @@ type Driver interface {
 
 	// CountBytes counts snapshot bytes that were sent to and received from other members.
 	CountBytes(sent, received int)
+
+	// NodeReceived returns the counter of received snapshot bytes that all groups of this node share.
+	NodeReceived() *atomic.Int64
 }
 
 // Event reports the progress or the result of a snapshot operation to the engine.
@@ -107,6 +111,7 @@ const (
 	PartsDamaged                      // the number of damaged parts may have changed
 	PartsFailed                       // a part could not be stored, so the group cannot continue
 	Hashed                            // Hash has finished; the event has ID, Root, Err, Size and Took
+	Queued                            // a fetch is waiting for other fetches, which advance
 )
 
 // Snapshots manages the snapshots of one group on this node.

@@ -64,6 +64,7 @@ type testMember struct {
 	released atomic.Int64
 	rejects  bool // treat all peers as unbonded
 	sent     atomic.Int64
+	received atomic.Int64
 }
 
 func (w *world) member(state string, store logstore.Images) *testMember {
@@ -106,6 +107,7 @@ func (m *testMember) Describe(peer id.PeerID) string { return peer.Short() }
 func (m *testMember) Notify(ev Event)                { m.events <- ev }
 func (m *testMember) Restoring(core.Index)           {}
 func (m *testMember) CountBytes(sent, _ int)         { m.sent.Add(int64(sent)) }
+func (m *testMember) NodeReceived() *atomic.Int64    { return &m.received }
 func (m *testMember) Sources() ([]id.PeerID, id.PeerID) {
 	var all []id.PeerID
 	for _, s := range m.sources {
