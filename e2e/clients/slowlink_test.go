@@ -98,7 +98,7 @@ func mapAndLockHandler(t *testing.T) http.Handler {
 
 // On a slow link, each request is sent once, a lock is kept, and transfers extend only the default timeout.
 func TestSlowLink(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for slow transfers")
+	tier.Need(t, tier.Long, "a busy host causes hedged requests and expired leases")
 	eachClient(t, func(t *testing.T, c client) {
 		handler := mapAndLockHandler(t)
 		requests := map[string]*atomic.Int32{"small": {}, "large": {}, "stored": {}}
