@@ -17,7 +17,7 @@ import (
 
 // job is an entry that a client has claimed.
 type job struct {
-	ID string `json:"id"` // identifies the job in the paths below jobs
+	ID string `json:"id"` // identifies the job in the paths below jobs; it comes first, for renewals during the download
 	queued
 	Attempt int   `json:"attempt"`
 	Lease   int64 `json:"lease_ms"` // milliseconds; the lease started between request and response

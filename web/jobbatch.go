@@ -19,6 +19,9 @@ const (
 	maxBatchResult = 8 << 10 // bytes of a result
 )
 
+// largeBatch is the total size of the values, in bytes, above which a jobBatchResult has IDs.
+const largeBatch = 64 << 10
+
 // jobBatch is the JSON form of a [clientopt.JobBatch].
 type jobBatch struct {
 	Worker string          `json:"worker"`
@@ -34,6 +37,8 @@ type jobCompletion struct {
 
 // jobBatchResult is the response to a jobBatch.
 type jobBatchResult struct {
+	// IDs lists the IDs of Jobs if those are large. It comes first, so that a client can renew them during the download.
+	IDs   []string `json:"ids,omitempty"`
 	Jobs  []job    `json:"jobs"`
 	Done  []string `json:"done"` // completed, lost or rejected
 	Ready int      `json:"ready"`
@@ -74,8 +79,15 @@ func runJobBatch(ctx context.Context, c *call) (response, error) {
 	}
 	result, err := clientopt.Jobs[leasedJob](c.collection.Client).RunJobBatch(c.withWorker(ctx), batch)
 	out := jobBatchResult{Jobs: []job{}, Done: []string{}, Ready: result.Ready}
+	size := 0
 	for _, j := range result.Jobs {
 		out.Jobs = append(out.Jobs, jobOf(j, batch.Lease))
+		size += len(j.Entry.Value)
+	}
+	if size > largeBatch {
+		for _, j := range out.Jobs {
+			out.IDs = append(out.IDs, j.ID)
+		}
 	}
 	for _, state := range result.Done {
 		out.Done = append(out.Done, string(state))

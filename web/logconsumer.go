@@ -66,7 +66,7 @@ func extendWait(lease time.Duration) time.Duration { return min(lease/50, time.S
 
 // logJob is an item that a client has claimed.
 type logJob struct {
-	ID string `json:"id"` // identifies the job in the paths below jobs
+	ID string `json:"id"` // identifies the job in the paths below jobs; it comes first, for renewals during the download
 	logItem
 	Attempt   int    `json:"attempt"`
 	Lease     int64  `json:"lease_ms"`

@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/jobs"
 	"github.com/mosaik-go/mosaik/testnet"
 	"github.com/mosaik-go/mosaik/web"
 )
@@ -133,5 +134,50 @@ func TestUploadFailsOver(t *testing.T) {
 			handler.ServeHTTP(w, r)
 		}))
 		proctest.Start(t, c.command(t, first+","+serve(t, handler), "slowlink", "failover")).Finish()
+	})
+}
+
+// A probe that is late by one retransmission does not restart an upload to a distant server.
+func TestUploadSurvivesLateProbe(t *testing.T) {
+	eachClient(t, func(t *testing.T, c client) {
+		handler := mapAndLockHandler(t)
+		var uploads, probes atomic.Int32
+		url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			delay := 200 * time.Millisecond
+			if r.Method == http.MethodPut {
+				uploads.Add(1)
+				delay = 2 * time.Second
+			} else if uploads.Load() > 0 {
+				n := probes.Add(1)
+				if n == 1 {
+					delay = time.Second
+				}
+			}
+			time.Sleep(delay)
+			handler.ServeHTTP(w, r)
+		}))
+		proctest.Start(t, c.command(t, url, "slowlink", "failover")).Finish()
+		if n := uploads.Load(); n != 1 {
+			t.Errorf("got %d uploads, want 1", n)
+		}
+	})
+}
+
+// A pool keeps jobs whose download takes longer than their lease. It claims four with polls and the others in a batch.
+func TestLargeJobs(t *testing.T) {
+	tier.Need(t, tier.CI, "it waits for slow transfers")
+	eachClient(t, func(t *testing.T, c client) {
+		gateway := testnet.Loopback(t, 1).Node(0)
+		queue := must[*jobs.Queue[string]](t)(jobs.Open[string](gateway, "large"))
+		for range 8 {
+			_, err := queue.Enqueue(t.Context(), strings.Repeat("x", 450_000))
+			check(t, err)
+		}
+		proctest.Start(t, c.command(t, slowProxy(t, serve(t, web.Handler(gateway))), "largejobs")).Finish()
+		stats, err := queue.Stats(t.Context())
+		check(t, err)
+		if stats.FailedAttempts != 0 {
+			t.Errorf("got %d failed attempts, want none", stats.FailedAttempts)
+		}
 	})
 }

@@ -246,6 +246,10 @@ export type APIRequest = {
      */
     signal?: AbortSignal | undefined;
     /**
+     * gets what has arrived of a large, successful response
+     */
+    onProgress?: ((text: string) => void) | undefined;
+    /**
      * how long after its start the request ignores the signal
      */
     linger?: number | undefined;
@@ -1435,12 +1439,10 @@ declare class Transport {
      *
      * @param {string} path @param {Record<string, any>} query @param {number} until
      * @param {(grant: any) => Promise<unknown>} release @param {AbortSignal} [signal]
-     * @param {{body: any}} [content]
+     * @param {Pick<APIRequest, "body" | "onProgress">} [content]
      * @returns {Promise<{grant: any, age: () => number}>}
      */
-    claim(path: string, query: Record<string, any>, until: number, release: (grant: any) => Promise<unknown>, signal?: AbortSignal, content?: {
-        body: any;
-    }): Promise<{
+    claim(path: string, query: Record<string, any>, until: number, release: (grant: any) => Promise<unknown>, signal?: AbortSignal, content?: Pick<APIRequest, "body" | "onProgress">): Promise<{
         grant: any;
         age: () => number;
     }>;
@@ -1490,6 +1492,8 @@ declare class Link {
     quickBody: number;
     /** Return the time to add to a fixed wait: four round trips, which include a new TLS connection. */
     allowance(): number;
+    /** Report whether the round trip is too long for a local network. */
+    isDistant(): boolean;
     /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
     hedgeDelay(): number;
     /**

@@ -82,6 +82,8 @@ func (cl *Client) doneContext(ctx context.Context) context.Context {
 
 // Send performs an exchange.Write and records the state that its response reports.
 func (cl *Client) Send(ctx context.Context, x *exchange.Write, mode exchange.CallMode) error {
+	stop := cl.renewClaims(ctx, x.Commands)
+	defer stop()
 	if err := cl.Perform(ctx, x, mode); err != nil {
 		return err
 	}

@@ -280,7 +280,7 @@ func (w *itemClaims) claimBatch(ctx context.Context, batch []*claiming.Call[take
 	for _, c := range claims.Jobs {
 		cl.Held.Add(w.refOf(c))
 	}
-	items, fetchErr := w.fetchClaimed(ctx, claims.Jobs, version)
+	items, fetchErr := w.fetchClaimed(ctx, claims.Jobs, leases, version)
 	if err == nil && !fault.IsTransient(fetchErr) {
 		err = fetchErr
 	}

@@ -3,6 +3,8 @@ package eventlog
 import (
 	"context"
 	"errors"
+	"slices"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
@@ -104,7 +106,12 @@ func (l *Log) fetchJobs(ctx context.Context, x *exchange.LogFetch, mode exchange
 }
 
 // fetchClaimed returns the items of the claims of a version. It returns fewer items with an error, or if the member is behind.
-func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, version groups.Index) (items []JobItem, err error) {
+// Meanwhile, it renews each claim for its duration in leases.
+func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, leases []time.Duration, version groups.Index) (items []JobItem, err error) {
+	stop := w.log.coll.RenewDuringDownload(ctx, slices.Min(leases), len(claims), func(_ context.Context, i int) (replica.Op, bool) {
+		return replica.ExtendOp(w.refOf(claims[i]), leases[i]), true
+	})
+	defer stop()
 	for len(items) < len(claims) {
 		x := &exchange.LogFetch{Name: w.name, Version: version}
 		for _, c := range claims[len(items):] {

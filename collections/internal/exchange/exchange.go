@@ -47,6 +47,7 @@ const (
 	methodPolicy        method = 15
 	methodSchedules     method = 16
 	methodStepMark      method = 17
+	methodFindClaim     method = 18
 
 	MethodLogLocate    method = 32
 	methodLogRead      method = 33
@@ -78,6 +79,7 @@ var Methods = map[method]func() Exchange{
 	methodPolicy:        func() Exchange { return new(ReadPolicy) },
 	methodSchedules:     func() Exchange { return new(ReadSchedules) },
 	methodStepMark:      func() Exchange { return new(ReadStepMark) },
+	methodFindClaim:     func() Exchange { return new(FindClaim) },
 
 	MethodLogLocate:    func() Exchange { return new(LogLocate) },
 	methodLogRead:      func() Exchange { return &LogRead{new(logread.Batch)} },

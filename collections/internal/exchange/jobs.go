@@ -188,3 +188,20 @@ func JobStateName(s replica.JobState) string {
 	}
 	return "unknown"
 }
+
+// FindClaim looks up the job that a deduplicated command has claimed, without its value. It reads the member's replica, and
+// requires transport.VersionFragments.
+type FindClaim struct {
+	Identity replica.Identity
+
+	// Claim is zero unless the member has applied the command and it has claimed a job.
+	Claim replica.JobRef
+}
+
+func (*FindClaim) method() method             { return methodFindClaim }
+func (x *FindClaim) request(c *wirefmt.Coder) { x.Identity.Fields(c) }
+
+func (x *FindClaim) response(c *wirefmt.Coder) {
+	c.Text(&x.Claim.Key, maxWireText)
+	wirefmt.Uint(c, &x.Claim.Token)
+}

@@ -97,7 +97,8 @@ func (c *clientClaims) execute(n int, command func(i int) replica.Command) ([]Cl
 	}
 }
 
-// settleInBatchLocked implements claimSource. The response to a batch could exceed the size limit, because it has the jobs' values.
+// settleInBatchLocked implements claimSource. The response to a batch could exceed the size limit, because a member of an earlier
+// release includes the jobs' values.
 func (*clientClaims) settleInBatchLocked(context.Context, []replica.Op, *engine.Future) bool {
 	return false
 }

@@ -35,6 +35,8 @@ func serveExchange(ctx context.Context, m *member, x exchange.Exchange, flush fu
 		return serveExport(ctx, m, x, flush)
 	case *exchange.Write:
 		return serveWrite(ctx, m, x)
+	case *exchange.FindClaim:
+		return serveFindClaim(ctx, m, x)
 	case *exchange.ReadRecorded:
 		return serveRecorded(ctx, m, x)
 	case *exchange.AwaitTurn:

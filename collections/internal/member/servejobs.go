@@ -144,6 +144,15 @@ func serveClaim(ctx context.Context, m *member, x *exchange.ReadClaim) error {
 	}
 }
 
+func serveFindClaim(ctx context.Context, m *member, x *exchange.FindClaim) error {
+	recorded := &exchange.ReadRecorded{Identity: x.Identity, Stale: true}
+	err := serveRecorded(ctx, m, recorded)
+	if r := recorded.Result; r != nil && r.OK {
+		x.Claim = replica.JobRef{Key: r.Key, Token: r.Token}
+	}
+	return err
+}
+
 // readQueue calls read with the local replica, which must be a queue.
 func (c *member) readQueue(ctx context.Context, stale bool, read func(*replica.Replica)) error {
 	if c.Kind != engine.KindQueue {

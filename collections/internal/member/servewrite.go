@@ -26,6 +26,11 @@ func serveWrite(ctx context.Context, m *member, x *exchange.Write) error {
 	} else if err := serveMany(ctx, x, m); err != nil {
 		return err
 	}
+	for i := range x.Commands {
+		if ops, r := x.Commands[i].Do, &x.Results[i]; len(ops) == 1 && ops[0].Act == replica.Complete {
+			r.Value, r.Type = replica.Value{}, "" // the worker already has the job's value
+		}
+	}
 	x.Managed = (m.Kind == engine.KindQueue || m.Kind == engine.KindLog) && m.instance.HasFormat(replica.FormatManaged)
 	x.Deduplicates = m.instance.HasFormat(replica.FormatDeduplicated)
 	if firstClaim := slices.IndexFunc(x.Commands, func(cmd replica.Command) bool { return exchange.IsClaim(&cmd) }); firstClaim >= 0 && m.Kind == engine.KindQueue {

@@ -1,4 +1,4 @@
-// The client of TestSlowLink and TestUploadFailsOver: slowlink.mjs transfer|failover.
+// The client of TestSlowLink and the tests of uploads: slowlink.mjs transfer|failover.
 import { connect } from "./mosaik.mjs";
 import { equal, fails } from "./support.mjs";
 

@@ -1,4 +1,4 @@
-"""The client of TestSlowLink and TestUploadFailsOver: slowlink.py transfer|failover."""
+"""The client of TestSlowLink and the tests of uploads: slowlink.py transfer|failover."""
 
 import sys
 from concurrent.futures import ThreadPoolExecutor

@@ -50,6 +50,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {boolean} [stream] return as soon as a successful response has its headers
  * @property {string} [key] the replicated idempotency key; random by default
  * @property {AbortSignal} [signal] abandons the request, which then throws the signal's reason
+ * @property {(text: string) => void} [onProgress] gets what has arrived of a large, successful response
  * @property {number} [linger] how long after its start the request ignores the signal
  * @property {Shutdown} [shutdown] of the pool that sends the request; it can shorten the timeout
  * @property {{server?: number}} [affinity] shared by requests; it has the index of the server at which one of them was
@@ -235,6 +236,8 @@ export class Attempts {
     const { servers, link } = this.#cluster;
     const probe = { method: "GET", path: "about", signal, affinity: { server: servers.indexOf(attempt.server) } };
     let hedgeAfter = this.#uploadTime() - link.hedgeDelay();
+    // The first probe needs a new connection while the upload overflows the link's queue.
+    if (link.isDistant()) hedgeAfter = Math.max(hedgeAfter, maxSilence + link.allowance());
     await sleep(link.hedgeDelay(), signal);
     while (!signal.aborted && performance.now() < attempt.uploadUntil) {
       const attempts = new Attempts(this.#cluster, { ...probe, hedgeAfter }, attempt.uploadUntil);
@@ -372,7 +375,10 @@ export class Attempts {
       this.#activeAt = performance.now();
       this.#nextAt = this.#activeAt + this.#allowedSilence(attempt.server);
       // A lost packet must not restart a long download.
-      if (attempt.downloaded) this.#nextAt += Math.min(this.#activeAt - attempt.started, maxSilence);
+      if (attempt.downloaded) {
+        this.#nextAt += Math.min(this.#activeAt - attempt.started, maxSilence);
+        this.#request.onProgress?.(text);
+      }
       attempt.uploadUntil = 0;
       this.#extendDeadline(attempt);
     }

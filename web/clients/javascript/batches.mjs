@@ -1,12 +1,12 @@
 // Completes and claims the jobs of several workers in one request, while a queue has a backlog.
 
+import { maxBatch, renewOnProgress } from "./downloads.mjs";
 import { encoded } from "./encoding.mjs";
 import { isTemporary } from "./errors.mjs";
 import { randomKey } from "./platform.mjs";
 import { Backoff, sleep, stopwatch } from "./timing.mjs";
 /** @import { Transport } from "./transport.mjs" */
 
-const maxBatch = 64; // claims of a request, and also its completions
 const maxBatchedResult = 2048; // characters
 const batchRetryDelay = 60_000; // without batches after a server has rejected one
 
@@ -95,6 +95,8 @@ export class JobBatcher {
     const count = this.#draining.aborted ? 0 : Math.min(idle, this.backlog);
     if (count + finished.length === 0) return { jobs: [], remaining: [] };
     const take = Array.from({ length: count }, (_, i) => ++sequences[i]);
+    const waiting = () => this.#finished.map((completion) => completion.entry.id);
+    const onProgress = renewOnProgress(this.#transport, this.#path, this.#lease, waiting);
     for (let backoff = new Backoff(), retried = false; ; retried = true) {
       try {
         const { value, repeated } = await this.#transport.send({
@@ -106,6 +108,7 @@ export class JobBatcher {
           delivery: "repeatable",
           signal: finished.length > 0 ? undefined : this.#draining,
           linger: this.#transport.withdrawTimeout(),
+          onProgress,
         });
         if (count > 0) this.backlog = value.ready;
         // After a repetition, a job that is not held has most likely been completed by the first attempt.

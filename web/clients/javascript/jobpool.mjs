@@ -1,6 +1,7 @@
 // The worker pool of a queue or of a worker group.
 
 import { JobBatcher } from "./batches.mjs";
+import { renewOnProgress } from "./downloads.mjs";
 import { plainText } from "./encoding.mjs";
 import {
   examinable,
@@ -58,7 +59,9 @@ export async function runJobs(client, path, query, handler, options) {
   /** @param {JobBatcher} batches @param {AbortSignal} draining */
   const poll = async (batches, draining) => {
     if (batches.backlog) return undefined;
-    const taken = await transport.claim(path + "/take", { ...query, lease }, Infinity, release, draining).catch((e) => {
+    const onProgress = renewOnProgress(transport, path, lease);
+    const claiming = transport.claim(path + "/take", { ...query, lease }, Infinity, release, draining, { onProgress });
+    const taken = await claiming.catch((e) => {
       if (!(e instanceof MosaikError) || e.status !== 410) throw e;
       console.warn(`${path}: ${e.message}`); // A log has removed items before any worker took them.
     });

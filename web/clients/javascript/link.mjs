@@ -5,6 +5,7 @@ export const minRate = 8; // bytes per millisecond below which a transfer counts
 const minHedgeDelay = 300;
 const maxHedgeDelay = 1000; // unless the round trip requires more
 const maxAllowance = 8000;
+const distantRoundTrip = 10;
 
 /** Derives waiting times from earlier responses. */
 export class Link {
@@ -17,6 +18,11 @@ export class Link {
   /** Return the time to add to a fixed wait: four round trips, which include a new TLS connection. */
   allowance() {
     return this.#roundTrips.length > 0 ? Math.min(Math.round(4 * Math.min(...this.#roundTrips)), maxAllowance) : 0;
+  }
+
+  /** Report whether the round trip is too long for a local network. */
+  isDistant() {
+    return this.#roundTrips.length > 0 && Math.min(...this.#roundTrips) > distantRoundTrip;
   }
 
   /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */

@@ -105,7 +105,7 @@ export class Transport {
    *
    * @param {string} path @param {Record<string, any>} query @param {number} until
    * @param {(grant: any) => Promise<unknown>} release @param {AbortSignal} [signal]
-   * @param {{body: any}} [content]
+   * @param {Pick<APIRequest, "body" | "onProgress">} [content]
    * @returns {Promise<{grant: any, age: () => number}>}
    */
   async claim(path, query, until, release, signal, content) {

@@ -77,6 +77,7 @@ class Request:
     stop: Flag | None = None  # abandons the request with StoppedError
     linger: float = 0  # how long after its start the request ignores stop
     affinity: Affinity | None = None
+    on_progress: Callable[[bytearray], None] | None = None  # gets what has arrived of a large, successful response
 
     def targets(self) -> Sequence[str]:
         """Return the paths that the request addresses."""
@@ -275,6 +276,8 @@ class Attempts:
         cluster, link = self._cluster, self._cluster.link
         index = cluster.servers.index(attempt.exchange.server)
         silence = len(self._request.body) / 1e6 - link.hedge_delay()
+        if link.is_distant():  # The first probe needs a new connection while the upload overflows the link's queue.
+            silence = max(silence, MAX_SILENCE + link.allowance())
         with contextlib.suppress(Exception):  # If the error persists, the next attempt reports it.
             while attempt in self._in_flight and time.monotonic() < attempt.upload_until:
                 probe = Request("GET", "about", hedge_after=silence, stop=stop, affinity=Affinity(index))
@@ -356,6 +359,8 @@ class Attempts:
                 self._next_at = self._active_at + self._allowed_silence(attempt.exchange.server)
                 if attempt.downloaded():  # A lost packet must not restart a long download.
                     self._next_at += min(self._active_at - attempt.started, MAX_SILENCE)
+                    if self._request.on_progress:
+                        self._request.on_progress(attempt.exchange.body)
                 attempt.upload_until = 0
                 self._extend_deadline(attempt)
                 return

@@ -13,6 +13,7 @@ from typing import Any, Callable
 
 from ._attempts import Backoff, Delivery, Request, StoppedError
 from ._claimed_job import AsyncJob
+from ._downloads import MAX_BATCH, JobDownload
 from ._encoding import encoded, parameters
 from ._errors import Error, is_temporary, logger
 from ._failures import worker_header
@@ -20,7 +21,6 @@ from ._handlers import complete_job
 from ._runtime import Flag, Stopwatch
 from ._transport import Transport
 
-_MAX_BATCH = 64  # claims of a request, and also its completions
 _MAX_BATCHED_RESULT = 4096  # bytes
 _MAX_BATCHED_CONTAINERS = 256  # lists and dicts of a result, so that a batch stays below the recursion limit
 _BATCH_LINGER = 0.002  # seconds for which a batch waits for the workers that the previous batch has served
@@ -39,7 +39,7 @@ class JobBatcher:
     def __init__(self, transport: Transport, path: str, lease: float, draining: Flag) -> None:
         self._transport, self._path, self._lease, self._draining = transport, path, lease, draining
         self.backlog = 0  # the number of ready jobs that a server has reported last
-        self._worker, self._sequences = uuid.uuid4().hex, [0] * _MAX_BATCH  # identify each claim
+        self._worker, self._sequences = uuid.uuid4().hex, [0] * MAX_BATCH  # identify each claim
         self._waiters: collections.deque[_Waiter] = collections.deque()
         self._finished: collections.deque[tuple[AsyncJob, object]] = collections.deque()
         self._wake, self._wanted = Flag(), 1  # the sender is woken once this many workers are waiting
@@ -76,6 +76,9 @@ class JobBatcher:
         self._wake.set()
         await self._join()
 
+    def _finished_ids(self) -> list[str]:
+        return [job._claim.grant["id"] for job, _ in self._finished.copy()]
+
     async def _send_all(self) -> None:
         runtime = self._transport.runtime
         while True:
@@ -85,12 +88,12 @@ class JobBatcher:
                     return
                 await runtime.wait_flag(self._wake, 0.1)
                 continue
-            waiters = [self._waiters.popleft() for _ in range(min(len(self._waiters), _MAX_BATCH))]
-            finished = [self._finished.popleft() for _ in range(min(len(self._finished), _MAX_BATCH))]
+            waiters = [self._waiters.popleft() for _ in range(min(len(self._waiters), MAX_BATCH))]
+            finished = [self._finished.popleft() for _ in range(min(len(self._finished), MAX_BATCH))]
             try:
                 remaining = await self._send(waiters, finished)
             finally:
-                self._wanted = min(len(self._waiters) + len(waiters), _MAX_BATCH) if self.backlog else 1
+                self._wanted = min(len(self._waiters) + len(waiters), MAX_BATCH) if self.backlog else 1
                 self._wake.clear()
                 for waiter in waiters:
                     waiter.served.set()
@@ -118,6 +121,7 @@ class JobBatcher:
             delivery=Delivery.REPEATABLE,
             stop=None if finished else self._draining,
             linger=self._transport.withdraw_timeout(),
+            on_progress=JobDownload(self._transport, self._path, self._lease, self._finished_ids).on_progress,
         )
         age, backoff, repeated = Stopwatch(), Backoff(), False
         while True:

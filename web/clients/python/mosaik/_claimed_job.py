@@ -11,6 +11,7 @@ from types import TracebackType
 from typing import Any, Protocol, TypeVar
 
 from ._attempts import Delivery, Request
+from ._downloads import JobDownload
 from ._encoding import encoded, parameters
 from ._errors import Error, PermanentError, Snooze, error_message, is_permanent, log_failure, logger
 from ._failures import failure_traceback, worker_header
@@ -198,9 +199,10 @@ class JobClaimer:
         transport, until = self._transport, time.monotonic() + wait
         query = {**self._take_query, **parameters(lease=lease)}
         while True:
+            renew = JobDownload(transport, self._path, lease).on_progress
             try:
                 grant, age = await transport.claim(
-                    self._path + "/take", query, until, self._withdraw, stop, worker_header()
+                    self._path + "/take", query, until, self._withdraw, stop, worker_header(), on_progress=renew
                 )
             except Error as e:
                 if e.status != 410:

@@ -8,6 +8,7 @@ SMALL_BODY = 8192  # bytes that cross any supported link within the hedge delay
 MIN_RATE = 8000  # bytes per second below which a transfer counts as stalled
 _MIN_HEDGE_DELAY, _MAX_HEDGE_DELAY = 0.3, 1.0  # seconds, unless the round trip requires more
 _MAX_ALLOWANCE = 8.0  # seconds
+_DISTANT_ROUND_TRIP = 0.01  # seconds
 
 
 class Link:
@@ -22,6 +23,10 @@ class Link:
     def allowance(self) -> float:
         """Return the seconds to add to a fixed wait: four round trips, which include a new TLS connection."""
         return min(4 * min(self._round_trips, default=0.0), _MAX_ALLOWANCE)
+
+    def is_distant(self) -> bool:
+        """Report whether the round trip is too long for a local network."""
+        return min(self._round_trips, default=0.0) > _DISTANT_ROUND_TRIP
 
     def hedge_delay(self) -> float:
         """Return how long a silent attempt runs alone. It grows with the latency, so a busy server is not flooded."""

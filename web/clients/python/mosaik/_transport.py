@@ -100,6 +100,7 @@ class Transport:
         stop: Flag | None = None,
         headers: dict[str, str] | None = None,
         body: bytes = b"",
+        on_progress: Callable[[bytearray], None] | None = None,
     ) -> tuple[Any, Stopwatch]:
         """Poll for a job or a lock until the time "until", and return the grant and the greatest age of its lease.
 
@@ -127,6 +128,7 @@ class Transport:
                 key=key,
                 stop=stop,
                 affinity=affinity,
+                on_progress=on_progress,
             )
 
         try:

@@ -16,6 +16,7 @@ from collections.abc import Mapping
 from typing import Any, Callable
 
 from .._attempts import Delivery, Request, random_key
+from .._downloads import JobDownload
 from .._encoding import encoded, parameters
 from .._errors import Error, logger
 from .._failures import worker_header
@@ -182,8 +183,10 @@ class Claims:
                 Request("POST", f"{path}/jobs/{grant['id']}/snooze", timeout=transport.withdraw_timeout())
             )
 
-        until = time.monotonic() + wait
-        return run_blocking(transport.claim(path + "/take", self._query, until, withdraw, stop, worker_header()))
+        until, renew = time.monotonic() + wait, JobDownload(transport, path, self._lease).on_progress
+        return run_blocking(
+            transport.claim(path + "/take", self._query, until, withdraw, stop, worker_header(), on_progress=renew)
+        )
 
     def _poll(self, consumer: _Consumer) -> None:
         claim = functools.partial(self._claim, consumer.queue, MAX_WAIT, consumer.stop)
@@ -267,6 +270,9 @@ class Claims:
         path = f"{self._store.path('queue', queue)}/jobs/{route}"
         body = encoded({"worker": self._worker, **batch}) if batch else b""
         request = Request("POST", path, self._query, body, worker_header(), Delivery.REPEATABLE, stop=self._closed)
+        request.on_progress = JobDownload(
+            self._store.transport, self._store.path("queue", queue), self._lease
+        ).on_progress
         return self._store.ask(request)
 
     def _release(self, lease: Lease) -> None:
