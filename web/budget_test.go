@@ -206,6 +206,7 @@ func TestSlowReaderStaysConnected(t *testing.T) {
 	var readers sync.WaitGroup
 	for _, path := range []string{"logs/l/tail", "follow?of=maps/m", "logs/l/items?timeout=1s"} {
 		conn := c.dial()
+		conn.SetDeadline(time.Now().Add(3 * time.Minute)) // A busy host can take 30 s to convert the values to JSON.
 		readers.Go(func() {
 			defer conn.Close()
 			if err := conn.(*net.TCPConn).SetReadBuffer(64 << 10); err != nil {

@@ -114,8 +114,12 @@ func (c *call) startTail(ctx context.Context, from collections.Position) (start 
 	l := handleOf[*jsonLog](c)
 	if start.id, start.offset, err = l.Resolve(ctx, from); err == nil {
 		start.from = start.id
-		for _, err = range l.Read(ctx, from, collections.Next()) {
+		var first collections.Item[collections.JSON]
+		for first, err = range l.Read(ctx, from, collections.Next()) {
 			break
+		}
+		if len(first.Value) >= largeValue { // Otherwise sendSmallAmount would also fetch and discard it.
+			c.collection.largeValues.record()
 		}
 	}
 	aborted := !stop()
