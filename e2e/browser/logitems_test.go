@@ -60,8 +60,10 @@ func TestConsoleBrowsesLog(t *testing.T) {
 	for range 8 {
 		must(log.Append(ctx, strings.Repeat("x", 900<<10)))
 	}
+	check(page.eval("performance.clearResourceTimings()", nil))
 	page.click("Follow")
 	page.lists("Items", "100 99 …")
+	page.wait("the items after two large responses", "new Set(performance.getEntriesByType('resource').filter((r) => r.name.includes('/items') && r.decodedBodySize > 1e6).map((r) => r.name)).size <= 2")
 	check(log.SetRetention(ctx, collections.KeepBytes(1<<20)))
 	page.shows(`Offsets\s+(9\d|100) to 100`)
 	page.enter(input, appended)

@@ -95,6 +95,8 @@ export class ApiClient {
 
 	// read loads and displays the data of the view.
 	async read() {
+		clearTimeout(this.timer); // A scheduled read would supersede this one, and repeat its work.
+		this.timer = undefined;
 		this.reads++;
 		const [sequence, start] = [this.reads, performance.now()];
 		const data = await this.load();

@@ -87,14 +87,20 @@ export class LogClient extends ApiClient {
 	 * @returns {Promise<Item[] | undefined>}
 	 */
 	async readItems(from, to, last) {
+		/** @type {Item[]} the previous response, if it ends at from */
+		let before = [];
 		while (from < to) {
 			const response = await this.send("GET", `/items${query({ from, to })}`);
 			if (response?.trimmed) {
 				from = Math.max(from + 1, response.trimmed.oldest);
+				before = [];
 			} else if (last && response?.value.more) {
-				from = Math.max(from + 1, to - response.value.items.length);
+				const { items } = response.value;
+				const end = items.at(-1).offset + 1;
+				from = Math.max(end, to - items.length);
+				before = from === end ? items : [];
 			} else {
-				return response?.value.items;
+				return response && [...before, ...response.value.items];
 			}
 		}
 		return [];
