@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/client"
@@ -69,6 +70,11 @@ func (a *clientAdmin) Skip(ctx context.Context) (clientopt.Outcome, error) {
 	var value JSON
 	out, err := a.core.Skip(ctx, &value)
 	return clientopt.Outcome{Applied: out.OK, Value: string(value), Evicted: out.Evicted, Version: uint64(out.Version)}, err
+}
+
+// WithProgressTimeout implements clientopt.ProgressTimer.
+func (a *clientAdmin) WithProgressTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	return a.core.WithProgressTimeout(ctx, d)
 }
 
 // WatchKeys implements clientopt.KeyWatcher.

@@ -150,10 +150,10 @@ func (c *cachedCollection) staysOnline(ctx context.Context) bool {
 	return errors.Is(c.When().Offline(ctx), context.DeadlineExceeded)
 }
 
-// responds reports whether a linearizable read succeeds within probeTimeout. It detects an outage sooner than an idle group
-// or an idle connection does.
+// responds reports whether a linearizable read succeeds within probeTimeout, not counting the time behind a transfer that
+// advances. It detects an outage sooner than an idle group or an idle connection does.
 func (c *cachedCollection) responds(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout+c.allowance())
+	ctx, cancel := clientopt.WithProgressTimeout(ctx, c.Client, probeTimeout+c.allowance())
 	defer cancel()
 	_, err := c.Len(ctx)
 	return err == nil

@@ -119,3 +119,37 @@ func TestFirstWriteOnSlowLinks(t *testing.T) {
 		}
 	})
 }
+
+// A replica that is behind a transfer does not count as an outage, but a partition during a transfer does.
+func TestProbeWaitsForTransfer(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		net := testnet.Simulated(t, 2, testnet.Links(testnet.Link{Delay: 20 * time.Millisecond, Bandwidth: 125_000}))
+		m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(0), "m"))
+		valueOf[collections.Outcome[string]](t)(m.Put(t.Context(), "small", ""))
+		net.DiscoverAll(t.Context())
+		replica := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(1), "m", collections.Observer()))
+		if err := replica.When().Online(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		ended := make(chan struct{}, 1)
+		go func() {
+			r := localRequest("GET", "/api/follow?of=maps/m/small&heartbeat=1s", "")
+			Handler(net.Node(1)).ServeHTTP(httptest.NewRecorder(), r.WithContext(t.Context()))
+			ended <- struct{}{}
+		}()
+		time.Sleep(5 * time.Second)
+		for range 3 {
+			valueOf[collections.Outcome[string]](t)(m.Put(t.Context(), "large", strings.Repeat("x", 900_000)))
+		}
+		time.Sleep(15 * time.Second)
+		if len(ended) > 0 {
+			t.Fatal("the event stream has ended during the transfer")
+		}
+		net.Isolate(1)
+		time.Sleep(10 * time.Second)
+		if len(ended) == 0 {
+			t.Error("the partition was not detected")
+		}
+	})
+}

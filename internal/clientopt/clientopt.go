@@ -82,6 +82,17 @@ func OpenTyped[O ~func(P) error, P interface {
 	return options.OpenTyped(net, kind, name, values, opts)
 }
 
+// ProgressTimer is the backend of a client.
+type ProgressTimer interface {
+	WithProgressTimeout(context.Context, time.Duration) (context.Context, context.CancelFunc)
+}
+
+// WithProgressTimeout returns a context that is canceled after d, or later if the client's quorum is too distant for d. The
+// time during which the collection's data advances on a slow link does not count.
+func WithProgressTimeout(ctx context.Context, client any, d time.Duration) (context.Context, context.CancelFunc) {
+	return collectionadmin.Backend[ProgressTimer](client).WithProgressTimeout(ctx, d)
+}
+
 // Skipper is the backend of a client.
 type Skipper interface {
 	Skip(context.Context) (Outcome, error)

@@ -27,6 +27,7 @@ type Handle interface {
 	Connection() Connection
 	AwaitOnline(context.Context) error
 	AwaitOffline(context.Context) error
+	WithProgressTimeout(context.Context, time.Duration) (context.Context, context.CancelFunc)
 
 	// Fetch reads one element. The result is never nil.
 	Fetch(context.Context, RowQuery) (*Fetched, error)
