@@ -33,7 +33,7 @@ type requestBody struct {
 	binary bool // the Content-Type is application/octet-stream
 }
 
-// read reads the body of r within the limits of s. A large body first waits for memory, which the returned function releases.
+// read reads the body of r within the limits of s. A large body waits for memory, which the returned function releases.
 func (b *requestBody) read(s *server, w http.ResponseWriter, r *http.Request) (free func(), err error) {
 	kind := r.Header.Get("Content-Type")
 	if header := kind; header != "" && header != jsonContentType[0] {
@@ -55,62 +55,9 @@ func (b *requestBody) read(s *server, w http.ResponseWriter, r *http.Request) (f
 	if int64(len(b.data)) < s.limits.smallBody {
 		return func() {}, nil
 	}
-	return b.readLarge(s, r, &uploadReader{Reader: in, limits: &s.limits, control: http.NewResponseController(w), received: len(b.data)})
-}
-
-// readLarge appends the rest of the body to b.data, once the budget has room for it.
-func (b *requestBody) readLarge(s *server, r *http.Request, in io.Reader) (free func(), err error) {
-	size := int(r.ContentLength)
-	if size < len(b.data) { // The length is unknown.
-		size = int(s.limits.body)
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), s.limits.uploadTimeout/2) // Leave half of the time for the rest.
-	defer cancel()
-	memory := s.memory.request(forBodies, bodyCopies*size)
-	if r.ProtoMajor >= 2 {
-		in, err = s.readWhileWaiting(ctx, memory, in)
-	} else {
-		err = memory.wait(ctx)
-	}
-	if err != nil {
-		memory.release()
-		return nil, err
-	}
-	body := bytes.NewBuffer(make([]byte, 0, max(r.ContentLength, 0)+bytes.MinRead))
-	body.Write(b.data)
-	_, err = body.ReadFrom(in)
-	if err != nil {
-		memory.release()
-		return nil, bodyError(err, &s.limits)
-	}
-	b.data = body.Bytes()
-	memory.resize(bodyCopies * len(b.data))
-	return memory.release, nil
-}
-
-// readAheadChunk is the unit in which a waiting request buffers its body, in bytes.
-const readAheadChunk = 32 << 10
-
-// readWhileWaiting buffers a body until its memory is granted, and returns a replacement for in. It fails if the buffers of
-// all requests are full. The requests of an HTTP/2 connection share one flow-control window, so a request that stopped
-// reading would block the others, including those whose memory it is waiting for.
-func (s *server) readWhileWaiting(ctx context.Context, memory *reservation, in io.Reader) (io.Reader, error) {
-	var chunks []io.Reader
-	var held int64
-	defer func() { s.memory.readAhead.Add(-held) }()
-	for more := true; more && !memory.isGranted() && ctx.Err() == nil; {
-		held += readAheadChunk
-		total := s.memory.readAhead.Add(readAheadChunk)
-		if total > int64(s.memory.limit/2) {
-			return nil, s.memory.errNoMemory()
-		}
-		chunk, err := io.ReadAll(io.LimitReader(in, readAheadChunk))
-		if err != nil {
-			return nil, bodyError(err, &s.limits)
-		}
-		chunks, more = append(chunks, bytes.NewReader(chunk)), len(chunk) == readAheadChunk
-	}
-	return io.MultiReader(append(chunks, in)...), memory.wait(ctx)
+	u := upload{budget: &s.memory, limits: &s.limits, request: r, control: http.NewResponseController(w), in: in}
+	b.data, free, err = u.receive(b.data)
+	return free, err
 }
 
 // bodyError converts an error from reading the request body.

@@ -26,7 +26,7 @@ const (
 // Only the holder of memory forBodies may wait for a second reservation, and only forResults, so waiting cannot deadlock.
 type budget struct {
 	limit int // bytes
-	// readAhead counts the bytes that HTTP/2 requests have read while they wait. They do not count toward limit, because
+	// readAhead counts the bytes that uploads have read without a reservation. They do not count toward limit, because
 	// they would block the reservations that free them, and may take half as much again.
 	readAhead atomic.Int64
 

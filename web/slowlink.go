@@ -1,8 +1,6 @@
 package web
 
 import (
-	"io"
-	"net/http"
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
@@ -11,33 +9,11 @@ import (
 // This file adapts the timeouts of requests to slow links.
 
 const (
-	// uploadPart is the number of bytes that a client must send within each upload timeout.
-	uploadPart = 128 << 10
 	// minPeerRate is the lowest rate at which a body is expected to reach a peer, in bytes per second.
 	minPeerRate = 8 << 10
 	// allowanceTTL is how long a server caches its allowance.
 	allowanceTTL = time.Second
 )
-
-// uploadReader restarts the deadlines of a request after each uploadPart bytes of its body.
-type uploadReader struct {
-	io.Reader
-	limits   *limits
-	control  *http.ResponseController
-	received int // bytes since the deadlines were set
-}
-
-func (u *uploadReader) Read(p []byte) (int, error) {
-	n, err := u.Reader.Read(p)
-	u.received += n
-	if err == nil && u.received >= uploadPart { // After the end of the body, a read deadline would cancel the request.
-		u.received = 0
-		deadline := time.Now().Add(u.limits.uploadTimeout)
-		_ = u.control.SetReadDeadline(deadline) // If deadlines are unsupported, the server's timeouts apply.
-		_ = u.control.SetWriteDeadline(deadline.Add(u.limits.writeTimeout))
-	}
-	return n, err
-}
 
 // cachedAllowance is a result of roundtrip.Allowance.
 type cachedAllowance struct {
