@@ -139,6 +139,7 @@ func TestUploadFailsOver(t *testing.T) {
 
 // A probe that is late by one retransmission does not restart an upload to a distant server.
 func TestUploadSurvivesLateProbe(t *testing.T) {
+	tier.Need(t, tier.Long, "a busy host delays the probe further")
 	eachClient(t, func(t *testing.T, c client) {
 		handler := mapAndLockHandler(t)
 		var uploads, probes atomic.Int32
@@ -165,7 +166,7 @@ func TestUploadSurvivesLateProbe(t *testing.T) {
 
 // A pool keeps jobs whose download takes longer than their lease. It claims four with polls and the others in a batch.
 func TestLargeJobs(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for slow transfers")
+	tier.Need(t, tier.Long, "it takes 30 s, and a busy host causes expired leases")
 	eachClient(t, func(t *testing.T, c client) {
 		gateway := testnet.Loopback(t, 1).Node(0)
 		queue := must[*jobs.Queue[string]](t)(jobs.Open[string](gateway, "large"))
