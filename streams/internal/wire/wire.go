@@ -7,6 +7,8 @@ package wire
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
+	"time"
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
@@ -28,6 +30,11 @@ const SchemaProtocol = "streams-schema/1"
 // the stream id and closes its write side. The response is a message of at most [MaxDetail] bytes, or empty if the
 // consumer allows the producer.
 const DeniedProtocol = "streams-denied/1"
+
+// WaitingProtocol is the protocol with which a new producer asks a node whether it has a consumer that has yet to
+// subscribe. The producer's node sends the stream id and the epoch (8 bytes, big-endian), and closes its write side.
+// The response is one byte if there is such a consumer, and empty otherwise.
+const WaitingProtocol = "streams-waiting/1"
 
 // Limits on the wire.
 const (
@@ -54,6 +61,7 @@ const MaxControl = 1 + 2*binary.MaxVarintLen64 + MaxCodec + 64 + MaxKeys*(MaxKey
 //	ping                                            keepalive on an idle link
 //	subscribe channel stream:32 fingerprint:32 codec:string window:uvarint bytes:uvarint
 //	          resume:bool [epoch:8 position:uvarint] keys:uvarint key:string…
+//	          [age:uvarint]                         nanoseconds, not zero; requires transport.VersionFragments
 //	credit    channel items:uvarint bytes:uvarint   totals consumed since the acceptance; the first credit is zero
 //	                                                and confirms the acceptance, after which items are sent
 //	cancel    channel code:uvarint                  closes the subscription
@@ -133,6 +141,7 @@ type Subscribe struct {
 	Epoch       uint64
 	Position    uint64
 	Keys        []string
+	Age         time.Duration // how long the consumer has run; zero if it does not ask for the first items
 }
 
 // Window limits the items and bytes that are sent but not yet consumed.
@@ -231,6 +240,12 @@ func (f *Subscribe) Fields(c *wirefmt.Coder) {
 		wirefmt.Uint(c, &f.Position)
 	}
 	wirefmt.List(c, &f.Keys, MaxKeys, 1, func(key *string, c *wirefmt.Coder) { c.Text(key, MaxKey) })
+	if c.Writes() && f.Age > 0 || !c.Writes() && c.Remaining() > 0 {
+		wirefmt.Int(c, &f.Age, math.MaxInt64)
+		if f.Age == 0 {
+			c.Fail("the age is zero")
+		}
+	}
 }
 
 // Append appends the frame's body.
