@@ -37,8 +37,8 @@ type Consumer[T any] struct {
 
 // Consume makes this node a consumer of a stream. The consumer subscribes to all current and future producers of the
 // stream in the background, so Consume does not block. It receives the items that each producer sends after the
-// subscription, and the items in the producer's [History]. Every Consumer receives every item. The caller must close
-// the Consumer.
+// subscription, and the items in the producer's [History]. From a producer that starts later, it receives the items
+// from the first, or a gap. Every Consumer receives every item. The caller must close the Consumer.
 func Consume[T any](net *mosaik.Network, opts ...Option) (*Consumer[T], error) {
 	s, err := applyOptions(consuming, true, opts)
 	if err != nil {

@@ -20,8 +20,8 @@ var (
 	// ErrFull reports that the producer's input queue is full. Under [Block], the cause is a slow consumer.
 	ErrFull = errors.New("streams: queue full")
 	// ErrUnsent reports that a producer was closed before its consumers had received all queued items. The consumers
-	// are notified of the number of items that they missed.
-	ErrUnsent = errors.New("streams: closed with items that were not sent")
+	// are notified of the number of items that they missed. [mosaik.Network.Close] returns it too.
+	ErrUnsent = node.ErrUnsent
 	// ErrTooLarge reports an item whose encoding is larger than [MaxItemBytes].
 	ErrTooLarge = fmt.Errorf("streams: the encoded item is larger than %d bytes", MaxItemBytes)
 	// ErrEncode reports an item that cannot be encoded. The returned error also wraps the codec's error.

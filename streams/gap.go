@@ -8,8 +8,8 @@ import (
 )
 
 // Gap reports that a consumer has missed Lost consecutive items of one producer. If Exact is false, Lost is only a
-// bound. For [ProducerRestarted] it is a lower bound, because an unknown number of items from before the restart may
-// also be missing. Otherwise it is an upper bound, because it includes items that do not match the consumer's keys.
+// bound. For [ProducerRestarted] and [ProducerLost] it is a lower bound, because the producer's last items may also
+// be missing. Otherwise it is an upper bound, because it includes items that do not match the consumer's keys.
 type Gap struct {
 	Producer PeerID
 	Lost     uint64
@@ -22,7 +22,7 @@ func (g Gap) String() string {
 	about := ""
 	switch {
 	case g.Exact:
-	case g.Cause == ProducerRestarted:
+	case g.Cause == ProducerRestarted, g.Cause == ProducerLost:
 		about = "at least "
 	default:
 		about = "at most "
@@ -43,6 +43,10 @@ const (
 	ProducerRestarted
 	// Undecodable means that the codec could not decode an item.
 	Undecodable
+	// ProducerLost means that the producer crashed, or closed while it was unreachable. Lost is zero. A crash is reported
+	// when discovery purges the node, by default after five minutes. If the producer returns even later, another gap
+	// counts the missed items.
+	ProducerLost
 )
 
 // String describes the cause.
@@ -56,6 +60,8 @@ func (c GapCause) String() string {
 		return "the producer was restarted"
 	case Undecodable:
 		return "the item cannot be decoded"
+	case ProducerLost:
+		return "the producer was lost"
 	default:
 		return "unknown cause"
 	}

@@ -234,7 +234,8 @@ func (p *sharedProducer[T]) decode(item []byte) (commit func(buf []byte, parent 
 // happens if there is no consumer, if no consumer wants the item's key, or if all matching queues are full. The
 // iterator blocks for the next such item, and stops when ctx is done or the producer is closed. It buffers up to
 // [BufferSize] items and then drops the oldest, which it logs as a warning; [Stats] counts all undelivered items. The
-// buffer is released when ctx is done.
+// buffer is released when ctx is done. A consumer that subscribes later may still receive such an item, from the
+// [History] or because it was running before the producer started.
 func (p *Producer[T]) Undelivered(ctx context.Context) iter.Seq[T] {
 	u := p.sink.Undelivered()
 	context.AfterFunc(ctx, u.Close)
@@ -278,7 +279,8 @@ const maxDrainTime = 30 * time.Second
 
 // Close releases the handle, after which its methods fail with [ErrClosed]. Closing the last handle shuts down the
 // producer: it sends the queued items, notifies the consumers of the shutdown and of any items that they missed, and
-// withdraws the stream from the node's peer entry.
+// withdraws the stream from the node's peer entry. A producer that has only just started first waits for the running
+// consumers to subscribe, which takes about a second if its node is also new.
 //
 // The shutdown takes at most two seconds. Under [Block] it takes up to 30 s as long as a consumer makes progress, and
 // Close returns [ErrUnsent] if items remain. Close is idempotent, and every call blocks until the shutdown is complete.

@@ -245,11 +245,12 @@ func (n *Net) Close(i int) {
 	n.closeNode(i, nil)
 }
 
-// closeNode closes a node. Any error other than ignore fails the test.
+// closeNode closes a node. Any error other than ignore fails the test, except for items that consumers have not read.
 func (n *Net) closeNode(i int, ignore error) {
 	n.t.Helper()
 	if net := n.markDown(i); net != nil {
-		if err := net.Close(); err != nil && (ignore == nil || !errors.Is(err, ignore)) {
+		err := net.Close()
+		if err != nil && !errors.Is(err, node.ErrUnsent) && (ignore == nil || !errors.Is(err, ignore)) {
 			n.t.Errorf("testnet: close node %d: %v", i, err)
 		}
 	}

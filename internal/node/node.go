@@ -32,6 +32,9 @@ import (
 // ErrClosed reports that the node is closed.
 var ErrClosed = sentinel.New(sentinel.Closed, "mosaik: network closed")
 
+// ErrUnsent reports that a producer of a stream was closed before its consumers had received all items.
+var ErrUnsent = errors.New("streams: closed with items that were not sent")
+
 // ErrLastCopy reports that a service held the last copy of state that other nodes still needed. Package groups returns
 // it. It is defined here so that package testnet, which closes all nodes at once, can ignore it.
 var ErrLastCopy = errors.New("groups: the last member that had the state has left")

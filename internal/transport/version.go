@@ -103,6 +103,7 @@ var Protocols = map[string]uint8{
 	"streams/1":          1,
 	"streams-schema/1":   1,
 	"streams-denied/1":   3,
+	"streams-waiting/1":  12,
 	"functions/1":        1,
 	"functions-types/1":  1,
 	"status/1":           1,

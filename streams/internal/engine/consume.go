@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/admission"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
@@ -57,6 +58,12 @@ type subscription struct {
 	denied       string      // why the consumer does not allow the producer; empty if it does
 	lastSeenPass uint64      // last pass in which the producer announced the stream
 	standby      bool        // not needed, because there are enough nearer producers
+
+	trackedAt    time.Time // when the consumer learned of the producer
+	responded    bool      // the producer has accepted or rejected an attempt
+	excluded     bool      // a requirement, MaxConsumers or Nearest has ruled out the subscription since it was last open
+	incompatible bool      // the producer's current type or lack of keys rules out the subscription
+	unfinished   bool      // neither side has deliberately closed the last accepted channel
 }
 
 // reconcileSource opens and closes the subscriptions of a source to match the catalog.
@@ -64,7 +71,7 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 	for p := range catalog.WithStream(src.cfg.Stream) {
 		s.trackProducer(src, p, plan)
 	}
-	if _, _, ok := s.Borrow(src.cfg.Stream); ok && !src.cfg.RemoteOnly {
+	if s.acceptingSink(src.cfg.Stream) != nil && !src.cfg.RemoteOnly {
 		s.trackProducer(src, catalog.Local(), plan)
 	}
 	if src.cfg.Nearest > 0 {
@@ -78,6 +85,7 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 		}
 		if sub.lastSeenPass == plan.number {
 			sub.withdrawnAt = time.Time{}
+			sub.noteLostProducer(catalog)
 			s.advance(sub, plan)
 			continue
 		}
@@ -96,6 +104,7 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 			continue
 		}
 		s.unsubscribe(sub, link.CodeSuccess, "the producer has withdrawn the stream")
+		src.reportDeparture(sub)
 		src.removeProducer(sub.peer)
 	}
 	plan.wakeAt(src.admission.Tick(plan.now))
@@ -105,12 +114,12 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 func (s *Service) trackProducer(src *Source, p discovery.PeerInfo, plan *pass) {
 	sub := src.subs[p.ID()]
 	if sub == nil {
-		sub = &subscription{src: src, peer: p.ID(), version: p.Version()}
+		sub = &subscription{src: src, peer: p.ID(), version: p.Version(), trackedAt: plan.now}
 		src.addProducer(sub)
 	}
 	sub.lastSeenPass = plan.number
 	if sub.version != p.Version() {
-		sub.version = p.Version()
+		sub.version, sub.incompatible = p.Version(), false
 		sub.retry.retryNow()
 		s.mu.Lock()
 		s.links.Retry(p.ID())
@@ -118,7 +127,9 @@ func (s *Service) trackProducer(src *Source, p discovery.PeerInfo, plan *pass) {
 	}
 	verdict := src.admission.Check(p, plan.now)
 	sub.denied = verdict.Reason
+	sub.excluded = sub.excluded || verdict.Decision == admission.Denied
 	if verdict.Decision != admission.Allowed && sub.state != subIdle {
+		sub.unfinished = false
 		s.unsubscribe(sub, link.CodeStreamNotAllowed, verdict.Reason)
 	}
 }
@@ -168,12 +179,18 @@ func (sub *subscription) request() wire.Subscribe {
 	if at, ok := sub.src.position(sub.peer); ok {
 		frame.Resume, frame.Epoch, frame.Position = true, at.epoch, at.last
 	}
+	if sub.wantsFirstItems() {
+		frame.Age = max(time.Since(sub.src.started), 1)
+	}
 	return frame
 }
 
 // subscribeRemote sends a subscribe frame to a peer.
 func (s *Service) subscribeRemote(sub *subscription, c *client) {
 	frame := sub.request()
+	if c.Stream.PeerVersions().Max < transport.VersionFragments {
+		frame.Age = 0
+	}
 	c.lastChannel++
 	frame.Channel = c.lastChannel
 	cs := &ConsumerSide{src: sub.src, peer: sub.peer, sub: sub, number: c.lastChannel, window: frame.Window, slow: sub.slow, client: c, decoder: sub.decoder}
@@ -212,6 +229,7 @@ func (s *Service) handleAccept(cs *ConsumerSide, a wire.Accept) {
 		return
 	}
 	sub.state, sub.stateSince, sub.slow, sub.window = subOpen, time.Now(), false, cs.window
+	sub.responded, sub.unfinished, sub.excluded = true, true, false
 	sub.src.metrics.producers.Add(1)
 	s.log.Debug("subscribed", "stream", cs.src.cfg.Name, "peer", cs.peer)
 }
@@ -229,15 +247,15 @@ func (s *Service) openChannel(cs *ConsumerSide, a wire.Accept) {
 	// The producer may shrink the requested window, but not grow it.
 	cs.window = wire.Window{Items: min(cs.window.Items, a.Window.Items), Bytes: min(cs.window.Bytes, a.Window.Bytes)}
 	ch := newChannel(cs.src.cfg.Stream, cs.peer, s.self, cs.number, cs.src.cfg.Keys, info)
-	cs.src.setPosition(cs.peer, position{a.Epoch, a.Position})
+	cs.src.setPosition(cs.peer, position{epoch: a.Epoch, last: a.Position})
 	cs.channel.Store(ch)
 	cs.src.channelSet.add(ch)
 	if !ch.IsOpen() { // closed in the meantime
 		cs.src.channelSet.remove(ch)
 	}
 	switch {
-	case !resumed:
-	case before.epoch != a.Epoch:
+	case before.lossReported && a.Lost == 0:
+	case resumed && before.epoch != a.Epoch:
 		cs.src.put(cs, itemBuffer{}, 0, Gap{Lost: a.Lost, Cause: Restarted}, 0)
 	case a.Lost > 0:
 		cause := Away
@@ -256,6 +274,9 @@ func (s *Service) handleReject(cs *ConsumerSide, code link.Code, detail string) 
 		return
 	}
 	sub.setIdle()
+	sub.responded = true
+	sub.excluded = sub.excluded || code == link.CodeStreamNoCapacity || code == link.CodeStreamNotAllowed
+	sub.incompatible = sub.incompatible || code == link.CodeStreamNoKeys
 	s.recordFailure(sub, code, detail, true)
 	if code == link.CodeUnknownPeer && sub.peer != s.self {
 		s.syncCatalog(sub)
@@ -302,6 +323,7 @@ func (s *Service) handleEnd(cs *ConsumerSide, e wire.End) {
 		return
 	}
 	up := sub.state == subOpen
+	sub.unfinished = sub.unfinished && cs.linkLost
 	s.closeChannel(cs, e.Code, e.Detail)
 	sub.slow = sub.slow || e.Code == link.CodeStreamTooSlow
 	if up && time.Since(sub.stateSince) >= backoffResetAge {

@@ -23,6 +23,7 @@ type ConsumerSide struct {
 	producer *producerSide           // the producer's end; nil for a remote producer
 	decoder  any                     // converts the items; nil if they have the consumer's type
 	closed   atomic.Bool
+	linkLost bool // the link was closed without an end frame; owned by the loop
 
 	// lastBatch is the 1-based position of this subscription's latest batch among all batches ever queued in src. It is
 	// guarded by the source's mutex.

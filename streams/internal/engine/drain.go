@@ -17,10 +17,10 @@ const (
 	drainPollInterval = 250 * time.Millisecond
 )
 
-// drainContext returns a context that is canceled when the drain times out.
-func (s *Sink) drainContext(ctx context.Context, subs []*producerSide) (context.Context, context.CancelFunc) {
+// drainContext returns a context that is canceled when a shutdown that started at began times out.
+func (s *Sink) drainContext(ctx context.Context, began time.Time, subs []*producerSide) (context.Context, context.CancelFunc) {
 	if s.cfg.Policy != fanout.Block {
-		return context.WithTimeout(ctx, drainTimeout)
+		return context.WithDeadline(ctx, began.Add(drainTimeout))
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -77,8 +77,10 @@ func (p *drainProgress) add(ps *producerSide) {
 // number of these items, summed over all consumers.
 func (s *Sink) shutdown(ctx context.Context) (lost uint64) {
 	before := s.Stats().Dropped
+	began := time.Now()
+	missed := s.linger(ctx)
 	subs := s.stop(false)
-	ctx, cancel := s.drainContext(ctx, subs)
+	ctx, cancel := s.drainContext(ctx, began, subs)
 	defer cancel()
 	if s.cfg.Policy == fanout.Disconnect { // a disconnected consumer could not reconnect to learn about its gap
 		dropAllOnOverflow(subs)
@@ -99,7 +101,7 @@ func (s *Sink) shutdown(ctx context.Context) (lost uint64) {
 	if s.cfg.Policy != fanout.Block {
 		return 0
 	}
-	lost = s.Stats().Dropped - before
+	lost = s.Stats().Dropped - before + missed
 	if lost > 0 {
 		s.svc.log.Warn("producer closed before its consumers received all queued items", "stream", s.cfg.Name, "lost", lost)
 	}

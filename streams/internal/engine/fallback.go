@@ -99,6 +99,7 @@ func (s *Service) stopFallback(sink *Sink) {
 	sink.refs = 0
 	s.mu.Unlock()
 	if open {
+		sink.startup.cancel() // senders and consumers are waiting for the successor
 		ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 		defer cancel()
 		s.closeSink(ctx, sink)

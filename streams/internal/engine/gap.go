@@ -15,12 +15,14 @@ const (
 	Restarted
 	// Undecodable means that an item could not be decoded.
 	Undecodable
+	// Departed means that the producer is gone and did not close the subscription. The number of lost items is unknown.
+	Departed
 )
 
 // Gap describes consecutive missing items of one producer.
 type Gap struct {
 	Producer id.PeerID
 	Lost     uint64
-	Exact    bool // if false, Lost is an upper bound or, for Restarted, a lower bound
+	Exact    bool // if false, Lost is an upper bound or, for Restarted and Departed, a lower bound
 	Cause    Cause
 }

@@ -49,6 +49,7 @@ func (c *client) OnClose(cause error) {
 	code, detail := closeReason(cause)
 	c.svc.post(func() {
 		for _, in := range subs {
+			in.linkLost = true
 			c.svc.handleEnd(in, wire.End{Code: code, Detail: detail})
 		}
 	})
@@ -62,7 +63,7 @@ func (s *Service) serve(stream transport.Stream) {
 	}
 	defer context.AfterFunc(s.rt.Context(), func() { srv.Abort(link.CodeShutdown) })()
 	s.mu.Lock()
-	if !s.closing {
+	if !s.drained {
 		s.served.Add(srv.Link)
 	}
 	s.mu.Unlock()

@@ -73,8 +73,9 @@ func (s *Service) chooseNearest(src *Source, catalog discovery.Catalog, plan *pa
 		complete = complete && c.state == subOpen
 	}
 	for _, c := range all[src.cfg.Nearest:] {
-		c.standby = true
+		c.standby, c.excluded = true, true
 		if complete {
+			c.unfinished = c.unfinished && c.state != subOpen
 			s.unsubscribe(c.subscription, 0, "there are enough nearer producers")
 		}
 	}

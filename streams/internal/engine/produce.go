@@ -67,8 +67,8 @@ func (s *Service) decide(r *request, catalog discovery.Catalog, now time.Time) b
 		s.reject(r, link.CodeUnknownPeer, "the consumer's node is not in the producer's catalog")
 		return true
 	}
-	sink, _, produced := s.Borrow(r.sub.Stream)
-	if !produced {
+	sink := s.acceptingSink(r.sub.Stream)
+	if sink == nil {
 		s.metrics.rejected.Inc()
 		s.reject(r, link.CodeStreamNotFound, "the node does not produce the stream")
 		return true
@@ -136,7 +136,7 @@ func (s *Service) accept(r *request, sink *Sink, info discovery.PeerInfo) {
 	if r.server != nil && !r.server.register(r, ps) {
 		return
 	}
-	a, ok := sink.attach(ps, r.sub.Resume, r.sub.Epoch, r.sub.Position)
+	a, ok := sink.attach(ps, r)
 	if !ok {
 		s.removeFromLink(ps)
 		s.reject(r, link.CodeStreamNotFound, "the producer is being closed")
@@ -250,6 +250,7 @@ func (s *Sink) disconnectIfStalled(ps *producerSide, plan *pass) bool {
 // reconcileSink closes the subscriptions of consumers that are stalled or not allowed, and notifies the parked
 // consumers whose retry may succeed.
 func (s *Service) reconcileSink(sink *Sink, catalog discovery.Catalog, plan *pass) {
+	sink.expireStartup(plan)
 	sink.fanMu.Lock()
 	subs, closing := sink.subs, sink.subsClosed
 	sink.fanMu.Unlock()

@@ -64,6 +64,7 @@ type Service struct {
 	links   peerlink.Table[*client]
 	served  peerlink.Incoming // links from consumers' nodes
 	closing bool
+	drained bool // the producers have shut down, and the links are being closed
 }
 
 // Start starts the service of a node. It is called by node.Attach.
@@ -83,9 +84,10 @@ func Start(n *node.Node) (*Service, error) {
 	s.rt.Init(n)
 	s.links = s.openLinks()
 	s.rt.Start(service.Handlers{
-		wire.Protocol:       s.serve,
-		wire.SchemaProtocol: s.schemaProtocol().Serve,
-		wire.DeniedProtocol: s.serveDenied,
+		wire.Protocol:        s.serve,
+		wire.SchemaProtocol:  s.schemaProtocol().Serve,
+		wire.DeniedProtocol:  s.serveDenied,
+		wire.WaitingProtocol: s.serveWaiting,
 	}, s.reconcile)
 	return s, nil
 }
@@ -261,6 +263,14 @@ func (s *Service) sinkOf(stream id.ID) *Sink {
 	return s.sinks[stream]
 }
 
+// acceptingSink returns this node's producer of a stream if it accepts subscriptions, or nil.
+func (s *Service) acceptingSink(stream id.ID) *Sink {
+	if sink := s.sinkOf(stream); sink != nil && sink.accepting() {
+		return sink
+	}
+	return nil
+}
+
 func (s *Service) removeSink(sink *Sink) {
 	s.mu.Lock()
 	exists := s.sinks[sink.cfg.Stream] == sink
@@ -302,13 +312,18 @@ func (s *Service) ReleaseSource(src *Source) {
 	}
 }
 
-// Close shuts down all streams gracefully within ctx, and waits for all goroutines of the service.
+// Close shuts down all streams gracefully within ctx, and waits for all goroutines of the service. It returns
+// node.ErrUnsent if a producer under Block has lost items.
 func (s *Service) Close(ctx context.Context) error {
 	sinks, sources := s.markClosing()
 	var wg sync.WaitGroup
-	for _, sink := range sinks {
+	errs := make([]error, len(sinks))
+	for i, sink := range sinks {
 		wg.Go(func() {
-			sink.shutdown(ctx)
+			lost := sink.shutdown(ctx)
+			if lost > 0 {
+				errs[i] = fmt.Errorf("%w: %d of %q, summed over all consumers", node.ErrUnsent, lost, sink.cfg.Name)
+			}
 			s.removeSink(sink)
 		})
 	}
@@ -319,6 +334,7 @@ func (s *Service) Close(ctx context.Context) error {
 		}
 	})
 	s.mu.Lock()
+	s.drained = true
 	for _, l := range s.served.All() {
 		wg.Go(func() { l.Close() })
 	}
@@ -326,7 +342,7 @@ func (s *Service) Close(ctx context.Context) error {
 	s.links.Close(true)
 	wg.Wait()
 	s.stop(sources)
-	return nil
+	return errors.Join(errs...)
 }
 
 // Kill stops the service immediately. The host, and with it all links, must already be closed.

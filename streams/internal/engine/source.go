@@ -47,6 +47,8 @@ type batch struct {
 type position struct {
 	epoch uint64
 	last  uint64
+
+	lossReported bool // a gap with the cause Departed follows the item
 }
 
 // Source is one consumer of a stream. It buffers received items until the program dequeues them.
@@ -55,6 +57,9 @@ type Source struct {
 	svc       *Service
 	cfg       SourceConfig
 	admission *admission.Controller
+
+	started      time.Time
+	predecessors predecessors
 
 	releaseValidators func() // removes the validators' warnings from the node's status
 	metrics           *sourceMetrics
@@ -94,6 +99,7 @@ func newSource(svc *Service, cfg SourceConfig) *Source {
 		buffered:  make(map[id.PeerID]fanout.Limits),
 		subs:      make(map[id.PeerID]*subscription),
 	}
+	s.started, s.predecessors = time.Now(), svc.predecessorsLocked(cfg.Stream)
 	s.channelSet = newChannelSet(cfg.Online, svc.rt.Wake)
 	s.admission = admission.New(cfg.Admit, svc.rt.RunCheck)
 	s.releaseValidators = svc.node.UseValidators(cfg.Admit.Validators)
@@ -238,7 +244,7 @@ func (s *Source) put(cs *ConsumerSide, buf itemBuffer, count int, gap Gap, last 
 		return
 	}
 	if last > 0 {
-		s.positions[cs.peer] = position{cs.epoch, last}
+		s.positions[cs.peer] = position{epoch: cs.epoch, last: last}
 	}
 	if s.closed || count == 0 && gap.Cause == 0 {
 		return

@@ -275,6 +275,10 @@ func Subscribe(ctx context.Context, c Config) error {
 func subscribe[T any](ctx context.Context, net *mosaik.Network, c Config, show func(T) []byte, more ...streams.Option) error {
 	log := &logger{out: c.Log}
 	opts := []streams.Option{streams.Named(c.Stream), streams.OnGap(func(g streams.Gap) {
+		if g.Cause == streams.ProducerLost {
+			log.printf("may have missed the last items of %s: %v", net.Discovery().Describe(g.Producer), g.Cause)
+			return
+		}
 		about := ""
 		if !g.Exact {
 			about = "about "
