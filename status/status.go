@@ -316,6 +316,8 @@ type Stream struct {
 	Items uint64 `json:"items"`
 	// Dropped is the number of items that were dropped because a consumer lagged. Only producers count them.
 	Dropped uint64 `json:"dropped"`
+	// Replaced is the number of items that newer items have replaced under the policy KeepLatest.
+	Replaced uint64 `json:"replaced,omitempty"`
 	// Channels lists the channels to the nodes at the other end.
 	Channels []Channel `json:"channels"`
 	// Refused lists the peers that have no channel, each with the reason.
@@ -366,6 +368,8 @@ type Channel struct {
 	// Waiting is the number of items that are queued on this side: at the producer for the consumer, or at the
 	// consumer for its program.
 	Waiting int `json:"waiting"`
+	// Replaced is the number of items that newer items have replaced under the policy KeepLatest.
+	Replaced uint64 `json:"replaced,omitempty"`
 }
 
 // String describes the node in a few lines.

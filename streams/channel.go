@@ -69,7 +69,7 @@ func (c Channel) Reason() (Reason, string) {
 // Stats returns the counters of the channel. They count sent items on the producer's side, and received items on the
 // consumer's side.
 func (c Channel) Stats() Stats {
-	s := Stats{Items: c.c.Items(), Bytes: c.c.Bytes(), Dropped: c.c.Dropped(), Queued: c.c.Queued()}
+	s := Stats{Items: c.c.Items(), Bytes: c.c.Bytes(), Dropped: c.c.Dropped(), Replaced: c.c.Replaced(), Queued: c.c.Queued()}
 	if up, ok := c.c.Uptime(); ok {
 		s.Uptime, s.Connected = up, true
 	}
@@ -113,6 +113,9 @@ type Stats struct {
 	Uptime time.Duration
 	// Connected reports whether a channel is open. It is always true for producers and consumers.
 	Connected bool
+	// Replaced is the number of items that newer items have replaced under [KeepLatest]. The producer's side counts them
+	// in its queues, once per consumer. The consumer's side adds those in its own buffer.
+	Replaced uint64
 }
 
 // String describes the counters in one line.
@@ -131,6 +134,9 @@ func (s Stats) counts() string {
 	}
 	if s.Dropped > 0 {
 		out += ", " + humanize.Number(s.Dropped) + " dropped"
+	}
+	if s.Replaced > 0 {
+		out += ", " + humanize.Number(s.Replaced) + " replaced"
 	}
 	if s.Undelivered > 0 {
 		out += ", " + humanize.Number(s.Undelivered) + " undelivered"

@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/streamkey"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
@@ -102,7 +103,7 @@ func (c *Consumer[T]) StreamID() id.ID { return c.id }
 
 // Recv returns the next item. It blocks until an item arrives or ctx is done. After Close it returns [ErrClosed]. After
 // the network is closed, it first returns the buffered items and then ErrClosed. The items of one producer arrive in
-// order; the items of different producers are interleaved.
+// order (per key under [KeepLatest]); the items of different producers are interleaved.
 func (c *Consumer[T]) Recv(ctx context.Context) (v T, err error) {
 	var sent *engine.Sent
 	_, err = c.recv(ctx, &v, &sent)
@@ -127,8 +128,19 @@ func (c *Consumer[T]) RecvFrom(ctx context.Context) (v T, from PeerID, err error
 	c.recordReceiveSpan(ctx, sent)
 	if cs != nil {
 		from = cs.Producer()
+		c.describeKey(ctx, cs)
 	}
 	return v, from, err
+}
+
+// describeKey implements [streamkey.WithInfo] for the item that cs has just delivered.
+func (c *Consumer[T]) describeKey(ctx context.Context, cs *engine.ConsumerSide) {
+	if !cs.Latest() {
+		return
+	}
+	if info := streamkey.From(ctx); info != nil {
+		*info = c.src.KeyInfo()
+	}
 }
 
 // TryRecv is like Recv, but does not block. If no item is buffered, ok is false.
@@ -249,7 +261,7 @@ func (c *Consumer[T]) Stats() Stats {
 	items, bytes, lost := c.src.Consumed()
 	c.mu.Unlock()
 	return Stats{
-		Items: items, Bytes: bytes, Dropped: lost,
+		Items: items, Bytes: bytes, Dropped: lost, Replaced: c.src.Replaced(),
 		Peers: len(c.src.Channels()), Uptime: time.Since(c.started), Connected: true,
 	}
 }

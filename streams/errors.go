@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
+	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
 // Errors returned by producers and consumers. If Send or TrySend fails, the item was not sent to any consumer.
@@ -24,6 +25,9 @@ var (
 	ErrUnsent = node.ErrUnsent
 	// ErrTooLarge reports an item whose encoding is larger than [MaxItemBytes].
 	ErrTooLarge = fmt.Errorf("streams: the encoded item is larger than %d bytes", MaxItemBytes)
+	// ErrKeyLimit reports that an item would take a producer with the policy [KeepLatest] beyond [MaxLatestKeys] or
+	// [MaxLatestBytes]. An item of a known key fails only if it is larger than the item that it replaces.
+	ErrKeyLimit = fmt.Errorf("streams: KeepLatest is limited to %d keys and %d MiB", MaxLatestKeys, MaxLatestBytes>>20)
 	// ErrEncode reports an item that cannot be encoded. The returned error also wraps the codec's error.
 	ErrEncode = errors.New("streams: the item cannot be encoded")
 	// ErrTypeMismatch reports that this node produces the stream with a different item type or codec.
@@ -34,6 +38,14 @@ var (
 
 // MaxItemBytes is the maximum size of an encoded item.
 const MaxItemBytes = 1 << 20
+
+// Limits of a producer with the policy [KeepLatest].
+const (
+	// MaxLatestKeys is the maximum number of keys.
+	MaxLatestKeys = wire.MaxLatestKeys
+	// MaxLatestBytes is the maximum total size of the latest items of all keys, with up to 3 bytes of framing each.
+	MaxLatestBytes = wire.MaxLatestBytes
+)
 
 // ExistsError is returned when [Produce] is called with settings and this node already produces the stream.
 type ExistsError[T any] struct {
@@ -62,6 +74,8 @@ func publicError(err error) error {
 		return ErrFull
 	case errors.Is(err, engine.ErrTooLarge):
 		return ErrTooLarge
+	case errors.Is(err, engine.ErrKeyLimit):
+		return ErrKeyLimit
 	default:
 		return err
 	}

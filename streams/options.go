@@ -32,9 +32,19 @@ const (
 	DropNewest
 	// DropOldest drops the oldest queued items to make room for new items.
 	DropOldest
+	// KeepLatest replaces an unread item with a newer item that has the same key (see [WithKey]), at the producer and in
+	// the consumer's buffer. Without WithKey, all items have one key. Keys take turns, and the items of one key stay in
+	// order. Items of different producers do not replace each other. Replaced items are counted in [Stats], and are not
+	// reported as gaps.
+	//
+	// A new or reconnecting consumer first receives the latest item of each key, even if it has received it before. The
+	// producer retains these items until it is closed; see [ErrKeyLimit]. The policy cannot be combined with [History],
+	// and its queues ignore [BufferSize] and [BufferBytes]. A consumer of v0.8 or earlier buffers up to 128 items that
+	// are not replaced.
+	KeepLatest
 )
 
-// String returns "block", "disconnect", "drop-newest" or "drop-oldest".
+// String returns "block", "disconnect", "drop-newest", "drop-oldest" or "keep-latest".
 func (p Policy) String() string {
 	switch p {
 	case Disconnect:
@@ -43,6 +53,8 @@ func (p Policy) String() string {
 		return "drop-newest"
 	case DropOldest:
 		return "drop-oldest"
+	case KeepLatest:
+		return "keep-latest"
 	case Block:
 		return "block"
 	default:
@@ -269,11 +281,11 @@ func OnlineWhen(conditions ...Condition) Option {
 	})
 }
 
-// OnLag sets the policy for a consumer whose queue is full: [Block] (the default), [Disconnect], [DropNewest] or
-// [DropOldest].
+// OnLag sets the policy for a consumer whose queue is full: [Block] (the default), [Disconnect], [DropNewest],
+// [DropOldest] or [KeepLatest].
 func OnLag(p Policy) Option {
 	return newOption("OnLag", producing, func(s *settings) error {
-		if p > DropOldest {
+		if p > KeepLatest {
 			return fmt.Errorf("unknown policy %d", p)
 		}
 		s.lag = p
@@ -311,8 +323,8 @@ func History(n int) Option {
 	})
 }
 
-// WithKey assigns a key to each item, so that consumers can filter the stream with [Keys]. The function is called in
-// Send.
+// WithKey assigns a key to each item, so that consumers can filter the stream with [Keys], and for
+// [KeepLatest]. The function is called in Send.
 func WithKey[T any](key func(T) string) Option {
 	return newOption("WithKey", producing, func(s *settings) error {
 		if key == nil {
@@ -435,6 +447,9 @@ func applyOptions(target side, strict bool, opts []Option) (*settings, error) {
 		if err := o.apply(s); err != nil {
 			return nil, err
 		}
+	}
+	if s.lag == KeepLatest && s.history > 0 {
+		return nil, errors.New("streams: History cannot be combined with KeepLatest, which retains the latest item of each key")
 	}
 	return s, nil
 }

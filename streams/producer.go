@@ -151,7 +151,8 @@ func (p *Producer[T]) StreamID() id.ID { return p.id }
 // ctx is done. Under [Block], the default policy, the input queue has room only while every consumer keeps up.
 //
 // A nil result means that the item is queued for every current consumer; it does not mean that the item has arrived.
-// After an error the item was not sent. The error is the cause of ctx, [ErrClosed], [ErrTooLarge] or [ErrEncode].
+// After an error the item was not sent. The error is the cause of ctx, [ErrClosed], [ErrTooLarge], [ErrEncode] or
+// [ErrKeyLimit].
 func (p *Producer[T]) Send(ctx context.Context, v T) (err error) {
 	if !p.tracer.Traces(ctx) {
 		return p.send(ctx, v, p.tracer.Parent(ctx))
@@ -269,7 +270,7 @@ func (p *Producer[T]) Stats() Stats { return producerStats(p.sink, p.started) }
 func producerStats(sink *engine.Sink, started time.Time) Stats {
 	s := sink.Stats()
 	return Stats{
-		Items: s.Items, Bytes: s.Bytes, Delivered: s.Sent, Dropped: s.Dropped, Undelivered: s.Undelivered,
+		Items: s.Items, Bytes: s.Bytes, Delivered: s.Sent, Dropped: s.Dropped, Replaced: s.Replaced, Undelivered: s.Undelivered,
 		Peers: s.Consumers, Uptime: time.Since(started), Connected: true,
 	}
 }
@@ -282,7 +283,7 @@ const maxDrainTime = 30 * time.Second
 // withdraws the stream from the node's peer entry. A producer that has only just started first waits for the running
 // consumers to subscribe, which takes about a second if its node is also new.
 //
-// The shutdown takes at most two seconds. Under [Block] it takes up to 30 s as long as a consumer makes progress, and
+// The shutdown takes at most two seconds. Under [Block] and [KeepLatest] it takes up to 30 s as long as a consumer makes progress, and
 // Close returns [ErrUnsent] if items remain. Close is idempotent, and every call blocks until the shutdown is complete.
 func (p *Producer[T]) Close() error {
 	p.closeOnce.Do(func() {

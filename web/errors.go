@@ -168,7 +168,7 @@ func toProblem(err error) *problem {
 		return p.withStatus(http.StatusRequestEntityTooLarge) // Clients would retry after the default status, 429.
 	}
 	p.DiskFull = errors.Is(err, collections.ErrDiskFull)
-	if p.DiskFull || errors.Is(err, collections.ErrQuotaExceeded) {
+	if p.DiskFull || errors.Is(err, collections.ErrQuotaExceeded) || errors.Is(err, streams.ErrKeyLimit) {
 		p.Code = codeName(functions.ResourceExhausted)
 		return p.withStatus(http.StatusInsufficientStorage)
 	}

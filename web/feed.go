@@ -113,6 +113,13 @@ func (f *feed) unsubscribe(s *subscriber) int {
 	return len(f.subscribers)
 }
 
+// wake wakes the subscribers without publishing an event.
+func (f *feed) wake() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.wakeLocked()
+}
+
 // wakeLocked wakes the subscribers directly if they fit in one batch, and otherwise queues the feed for the waker.
 func (f *feed) wakeLocked() {
 	if len(f.subscribers) > maxWakeBatch {

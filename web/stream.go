@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/scope"
+	"github.com/mosaik-go/mosaik/internal/streamkey"
 	"github.com/mosaik-go/mosaik/streams"
 )
 
@@ -156,6 +157,7 @@ type streamWatch struct {
 	source   *source
 	consumer *streams.Consumer[json.RawMessage]
 	epoch    string // random prefix that distinguishes the positions of this watch from all others
+	latest   latestTable
 
 	mu      sync.Mutex // guards the following fields, and keeps next equal to the feed's next sequence number
 	next    uint64
@@ -181,7 +183,8 @@ func (s *subscriber) subscribeStream(name, at string) (*subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &subscription{source: source, feed: source.feed, position: at, catchUp: source.impl.(*streamWatch).catchUp}, nil
+	w := source.impl.(*streamWatch)
+	return &subscription{source: source, feed: source.feed, position: at, catchUp: w.catchUp, latest: w.latest.cursor(at != "")}, nil
 }
 
 func (w *streamWatch) publish(body string) {
@@ -198,13 +201,21 @@ func (w *streamWatch) position(next uint64) string {
 
 // receive publishes the stream's items until the source closes.
 func (w *streamWatch) receive(s *server) {
+	var info streamkey.Info
+	ctx := streamkey.WithInfo(w.source.ctx, &info)
 	for {
-		item, from, err := w.consumer.RecvFrom(w.source.ctx)
+		info = streamkey.Info{}
+		item, from, err := w.consumer.RecvFrom(ctx)
 		if err != nil {
 			return
 		}
 		name, _ := jsonString(s.net.Discovery().Describe(from))
-		w.publish(`"kind":"item","value":` + string(compact(item)) + `,"from":` + string(name) + `}`)
+		body := `"kind":"item","value":` + string(compact(item)) + `,"from":` + string(name) + `}`
+		if info.Replaceable() {
+			w.publishLatest(from, info, body)
+		} else {
+			w.publish(body)
+		}
 	}
 }
 

@@ -52,6 +52,7 @@ type subscription struct {
 	seen       collections.Version // events up to this version were already sent
 	position   string              // this subscription's part of the event ID
 	offline    bool                // the last state sent to the client was offline
+	latest     *latestCursor       // nil unless the source is a stream
 
 	// catchUp brings the client up to date. It is called once with fresh set when the subscription starts, and again
 	// whenever the feed has dropped unread events.
@@ -256,6 +257,9 @@ func (s *subscriber) drain() (closed bool, err error) {
 			if n < len(events) {
 				break
 			}
+		}
+		if err := sub.writeLatest(); err != nil {
+			return closed, err
 		}
 	}
 	return closed, nil

@@ -53,6 +53,7 @@ func (f *streamFlags) config(cmd *cobra.Command, args []string) (stream.Config, 
 
 var lagPolicies = map[string]streams.Policy{
 	"disconnect": streams.Disconnect, "drop-newest": streams.DropNewest, "drop-oldest": streams.DropOldest, "block": streams.Block,
+	"keep-latest": streams.KeepLatest,
 }
 
 func streamPubCommand() *cobra.Command {
@@ -70,7 +71,7 @@ func streamPubCommand() *cobra.Command {
 			}
 			policy, ok := lagPolicies[lag]
 			if !ok {
-				return fmt.Errorf("--lag: unknown policy %q: want disconnect, drop-newest, drop-oldest or block", lag)
+				return fmt.Errorf("--lag: unknown policy %q: want disconnect, drop-newest, drop-oldest, keep-latest or block", lag)
 			}
 			cfg.Wait, cfg.History, cfg.Lag, cfg.Key = wait, history, policy, key
 			return stream.Publish(cmd.Context(), cfg)
@@ -79,7 +80,7 @@ func streamPubCommand() *cobra.Command {
 	flags.add(cmd)
 	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the first consumer; by default there is no timeout")
 	cmd.Flags().IntVar(&history, "history", 0, "number of items to retain for consumers that subscribe later")
-	cmd.Flags().StringVar(&lag, "lag", "block", "policy for slow consumers: disconnect, drop-newest, drop-oldest or block")
+	cmd.Flags().StringVar(&lag, "lag", "block", "policy for slow consumers: disconnect, drop-newest, drop-oldest, keep-latest or block")
 	cmd.Flags().StringVar(&key, "key", "", "name of the JSON field that holds the key by which consumers filter items")
 	return cmd
 }

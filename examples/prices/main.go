@@ -3,8 +3,8 @@
 //	go run ./examples/prices
 //
 // The producer has the tag "exchange", which the consumers require, and keys each price by its symbol. The first
-// consumer subscribes to all symbols, and the second only to ETH and BTC. The third is slow, so the producer drops the
-// oldest prices in its queue. Finally, both sides print matching counts of delivered and dropped prices.
+// consumer subscribes to all symbols, and the second only to ETH and BTC. The third is slow, so newer prices replace
+// those that it has not read. Every consumer ends with the last price of each of its symbols.
 package main
 
 import (
@@ -51,9 +51,8 @@ func run(ctx context.Context, count int, out io.Writer) error {
 	prices, err := streams.Produce[Price](exchange,
 		streams.Named(stream),
 		streams.WithKey(func(p Price) string { return p.Symbol }),
-		streams.OnLag(streams.DropOldest),      // stale prices are useless
-		streams.OnlineWhen(streams.AtLeast(3)), // Send waits for all three consumers
-		streams.BufferSize(20))
+		streams.OnLag(streams.KeepLatest),      // stale prices are useless
+		streams.OnlineWhen(streams.AtLeast(3))) // Send waits for all three consumers
 	if err != nil {
 		return err
 	}
@@ -85,13 +84,10 @@ func run(ctx context.Context, count int, out io.Writer) error {
 		}
 		time.Sleep(time.Millisecond)
 	}
-	consumers := prices.Consumers()
-	prices.Close() // flushes the queues and reports dropped items to the consumers
-	fmt.Fprintf(out, "the exchange published %d prices\n", 3*count)
-	for _, c := range consumers {
-		s := c.Stats()
-		fmt.Fprintf(out, "  to %-12s sent %4d, dropped %4d\n", c.Peer().Name(), s.Items, s.Dropped)
+	if err := prices.Close(); err != nil { // flushes the queues
+		return err
 	}
+	fmt.Fprintf(out, "the exchange published %d prices\n", 3*count)
 	for _, c := range clients {
 		if err := c.prices.When().Unsubscribed(ctx); err != nil {
 			return err
@@ -100,40 +96,35 @@ func run(ctx context.Context, count int, out io.Writer) error {
 	}
 	reading.Wait()
 	for _, c := range clients {
-		fmt.Fprintf(out, "%-12s received", c.name)
-		for _, symbol := range symbols {
-			fmt.Fprintf(out, " %4d %s,", c.received[symbol], symbol)
-		}
-		fmt.Fprintf(out, " missed %d\n", c.missed)
+		s := c.prices.Stats()
+		fmt.Fprintf(out, "%-12s %4d received, %4d replaced, last prices %v\n", c.name, s.Items, s.Replaced, c.last)
 	}
 	return nil
 }
 
-// client is a consumer and its statistics.
+// client is a consumer and the prices that it has read.
 type client struct {
 	name  string
 	opts  []streams.Option
 	delay time.Duration // processing time per price
 
-	net      *mosaik.Network
-	prices   *streams.Consumer[Price]
-	received map[string]int
-	missed   uint64
+	net    *mosaik.Network
+	prices *streams.Consumer[Price]
+	last   map[string]int64 // cents by symbol
 }
 
 func (c *client) subscribe() (err error) {
-	c.received = make(map[string]int)
+	c.last = make(map[string]int64)
 	c.prices, err = streams.Consume[Price](c.net, append(c.opts,
 		streams.Named(stream),
-		streams.Require(func(p discovery.PeerInfo) bool { return p.HasTag("exchange") }),
-		streams.OnGap(func(g streams.Gap) { c.missed += g.Lost }))...)
+		streams.Require(func(p discovery.PeerInfo) bool { return p.HasTag("exchange") }))...)
 	return err
 }
 
-// read counts prices until the network is closed and the buffer is drained.
+// read records prices until the network is closed and the buffer is drained.
 func (c *client) read() {
 	for p := range c.prices.All(context.Background()) {
-		c.received[p.Symbol]++
+		c.last[p.Symbol] = p.Cents
 		time.Sleep(c.delay)
 	}
 }

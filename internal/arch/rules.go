@@ -38,6 +38,7 @@ var layers = []layer{
 	{0, "internal/sentinel", "errors that match across packages"},
 	{1, "internal/fileutil", "atomic writes and reloading of files; needs only platform and input"},
 	{0, "internal/platform", "differences between operating systems"},
+	{0, "internal/streamkey", "the key of a stream item, for code that forwards it"},
 	{0, "internal/testutil/proctest", "child processes for tests"},
 	{0, "internal/testutil/tier", "test tiers"},
 	{0, "groups/internal/benchload", "a load generator for benchmarks"},

@@ -22,11 +22,12 @@ type Channel struct {
 	Number   uint32 // distinguishes the channels between two nodes
 	Since    time.Time
 
-	info    atomic.Pointer[discovery.PeerInfo] // latest catalog entry of the other side
-	items   atomic.Uint64
-	bytes   atomic.Uint64
-	dropped atomic.Uint64
-	queued  func() int // returns the queue length; nil on the consumer's side
+	info     atomic.Pointer[discovery.PeerInfo] // latest catalog entry of the other side
+	items    atomic.Uint64
+	bytes    atomic.Uint64
+	dropped  atomic.Uint64
+	replaced atomic.Uint64
+	queued   func() int // returns the queue length; nil on the consumer's side
 
 	mu       sync.Mutex // guards the following fields
 	done     chan struct{}
@@ -51,6 +52,9 @@ func (c *Channel) Peer() discovery.PeerInfo { return *c.info.Load() }
 func (c *Channel) Items() uint64   { return c.items.Load() }
 func (c *Channel) Bytes() uint64   { return c.bytes.Load() }
 func (c *Channel) Dropped() uint64 { return c.dropped.Load() }
+
+// Replaced returns the number of items that newer items have replaced.
+func (c *Channel) Replaced() uint64 { return c.replaced.Load() }
 
 // Queued returns the number of items waiting for credit at the producer. It is zero on the consumer's side.
 func (c *Channel) Queued() int {

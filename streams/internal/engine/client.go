@@ -45,8 +45,16 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 		if cs := c.sub(f.Channel); cs != nil && c.svc.node.Tracer != nil {
 			cs.traces = f.Items
 		}
+	case wire.KindKeys:
+		var f wire.Keys
+		if err := wirefmt.Decode(body, &f); err != nil {
+			return link.Violation("keys: %w", err)
+		}
+		if cs := c.sub(f.Channel); cs != nil {
+			cs.keys = f
+		}
 	case wire.KindPing:
-	case wire.KindAccept:
+	case wire.KindAccept, wire.KindAcceptLatest:
 		var a wire.Accept
 		if err := wirefmt.Decode(body, &a); err != nil {
 			return link.Violation("accept: %w", err)
@@ -58,6 +66,7 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 		if cs.channel.Load() != nil {
 			return link.Violation("channel %d was accepted twice", a.Channel)
 		}
+		cs.latest = kind == wire.KindAcceptLatest
 		c.svc.openChannel(cs, a)
 		c.Control(wire.Credit{Channel: cs.number}.Append) // confirms the acceptance
 		c.svc.post(func() { c.svc.handleAccept(cs, a) })
@@ -110,6 +119,9 @@ func (c *client) handleData(f *wire.Data) error {
 	count, payload, ok := fanout.Measure(f.Items)
 	if !ok {
 		return link.Violation("malformed items")
+	}
+	if cs.latest {
+		return cs.receiveLatest(f.Items, count, payload)
 	}
 	if err := cs.checkCredit(count, len(f.Items)); err != nil {
 		return err

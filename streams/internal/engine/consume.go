@@ -246,6 +246,9 @@ func (s *Service) openChannel(cs *ConsumerSide, a wire.Accept) {
 	cs.creditShift.Store(creditShiftDefault)
 	// The producer may shrink the requested window, but not grow it.
 	cs.window = wire.Window{Items: min(cs.window.Items, a.Window.Items), Bytes: min(cs.window.Bytes, a.Window.Bytes)}
+	if cs.latest {
+		cs.window = latestWindow
+	}
 	ch := newChannel(cs.src.cfg.Stream, cs.peer, s.self, cs.number, cs.src.cfg.Keys, info)
 	cs.src.setPosition(cs.peer, position{epoch: a.Epoch, last: a.Position})
 	cs.channel.Store(ch)

@@ -18,6 +18,7 @@ type ConsumerSide struct {
 	window   wire.Window
 	slow     bool // the previous channel was closed because the consumer was too slow
 	epoch    uint64
+	latest   bool                    // the producer has the policy KeepLatest
 	channel  atomic.Pointer[Channel] // nil until the producer accepts
 	client   *client                 // link to the producer; nil for a local producer
 	producer *producerSide           // the producer's end; nil for a remote producer
@@ -32,6 +33,8 @@ type ConsumerSide struct {
 	// traces holds the trace contexts of the next items to be queued. It is owned by the goroutine that queues them:
 	// the link's reader, or the caller of ready.
 	traces []fanout.Trace
+	// keys holds the keys of the next data frame under KeepLatest. It is owned by the link's reader.
+	keys wire.Keys
 
 	// The following fields are owned by the caller of Source.Next. The counters are the totals that the program has
 	// consumed, and the totals at the time of the last credit.
@@ -106,7 +109,7 @@ func (cs *ConsumerSide) markConsumed(size int) {
 	}
 	cs.creditShift.Store(creditShiftDefault)
 	cs.reportedItems, cs.reportedBytes = cs.consumedItems, cs.consumedBytes
-	if cs.closed.Load() {
+	if cs.closed.Load() || cs.latest {
 		return
 	}
 	cs.creditBytes.Store(cs.consumedBytes)
@@ -115,6 +118,11 @@ func (cs *ConsumerSide) markConsumed(size int) {
 		ps.credit(wire.Credit{Items: cs.consumedItems, Bytes: cs.consumedBytes})
 		return
 	}
+	cs.scheduleCredit()
+}
+
+// scheduleCredit makes the link's writer send a credit frame.
+func (cs *ConsumerSide) scheduleCredit() {
 	if !cs.scheduled.Swap(true) {
 		cs.client.AddSource(cs)
 	}
@@ -150,6 +158,10 @@ func (cs *ConsumerSide) ready(ps *producerSide) {
 		chunks, b, ok := ps.dequeueLocked(wire.MaxBatch)
 		if !ok {
 			break
+		}
+		if cs.latest {
+			cs.transferLatest(ps.latest, chunks, b)
+			continue
 		}
 		for i, p := range chunks {
 			gap := Gap{}

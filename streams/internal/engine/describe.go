@@ -79,7 +79,7 @@ func (s *Sink) describe() status.Stream {
 	stats := s.Stats()
 	return s.svc.describe(status.Stream{
 		ID: s.cfg.Stream, Name: s.cfg.Name, Producer: true, Online: s.IsOnline(), Reason: cause.Text, Code: cause.Code,
-		Items: stats.Items, Dropped: stats.Dropped,
+		Items: stats.Items, Dropped: stats.Dropped, Replaced: stats.Replaced,
 	}, s.Channels(), s.Refusals(), nil)
 }
 
@@ -91,6 +91,7 @@ func (s *Source) describe() status.Stream {
 	for _, c := range out.Channels {
 		out.Items += c.Items
 		out.Dropped += c.Dropped
+		out.Replaced += c.Replaced
 	}
 	return out
 }
@@ -100,7 +101,7 @@ func (s *Service) describe(out status.Stream, channels []*Channel, refused []Ref
 	out.Node = s.self
 	out.Channels, out.Refused = make([]status.Channel, 0, len(channels)), []string{}
 	for _, c := range channels {
-		x := status.Channel{Peer: c.Consumer, Items: c.Items(), Dropped: c.Dropped(), Waiting: c.Queued()}
+		x := status.Channel{Peer: c.Consumer, Items: c.Items(), Dropped: c.Dropped(), Replaced: c.Replaced(), Waiting: c.Queued()}
 		if src != nil {
 			x.Peer = c.Producer
 			src.mu.Lock()

@@ -11,15 +11,20 @@ import (
 
 // Timing of a producer's graceful shutdown.
 const (
-	// drainTimeout limits the time without progress. Except under Block, it limits the total time.
+	// drainTimeout limits the time without progress. Unless the sink drains fully, it limits the total time.
 	drainTimeout = 2 * time.Second
 	// drainPollInterval is the interval between checks for progress.
 	drainPollInterval = 250 * time.Millisecond
 )
 
+// drainsFully reports whether the policy promises consumers the items that are queued when the producer closes.
+func (s *Sink) drainsFully() bool {
+	return s.cfg.Policy == fanout.Block || s.cfg.Policy == fanout.KeepLatest
+}
+
 // drainContext returns a context that is canceled when a shutdown that started at began times out.
 func (s *Sink) drainContext(ctx context.Context, began time.Time, subs []*producerSide) (context.Context, context.CancelFunc) {
-	if s.cfg.Policy != fanout.Block {
+	if !s.drainsFully() {
 		return context.WithDeadline(ctx, began.Add(drainTimeout))
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -73,8 +78,8 @@ func (p *drainProgress) add(ps *producerSide) {
 }
 
 // shutdown sends the queued items to the consumers and then closes their subscriptions. It gives up when ctx is done.
-// Items that a consumer does not receive are counted as dropped and reported to it. Under Block, shutdown returns the
-// number of these items, summed over all consumers.
+// Items that a consumer does not receive are counted as dropped and reported to it. If the sink drains fully,
+// shutdown returns the number of these items, summed over all consumers.
 func (s *Sink) shutdown(ctx context.Context) (lost uint64) {
 	before := s.Stats().Dropped
 	began := time.Now()
@@ -98,7 +103,7 @@ func (s *Sink) shutdown(ctx context.Context) (lost uint64) {
 		}
 	}
 	s.closeReaders()
-	if s.cfg.Policy != fanout.Block {
+	if !s.drainsFully() {
 		return 0
 	}
 	lost = s.Stats().Dropped - before + missed

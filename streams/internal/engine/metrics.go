@@ -42,8 +42,8 @@ func (m *metrics) countRefusal(code link.Code) { m.refusals.WithLabelValues(code
 
 // sinkMetrics holds the metrics of one producer.
 type sinkMetrics struct {
-	consumers, accepted, rejected, disconnected metric.Number
-	items, bytes, dropped, undelivered          metric.Number
+	consumers, accepted, rejected, disconnected  metric.Number
+	items, bytes, dropped, replaced, undelivered metric.Number
 
 	waiting func() int // returns the number of queued items; safe for concurrent use
 }
@@ -57,6 +57,7 @@ func sinkSeries(part *metric.Subsystem) *metric.Set[sinkMetrics] {
 	s.Counter("producer_items_sent_total", "Items sent, counted once for each consumer.", func(m *sinkMetrics) *metric.Number { return &m.items })
 	s.Counter("producer_sent_bytes_total", "Encoded bytes of the items sent.", func(m *sinkMetrics) *metric.Number { return &m.bytes })
 	s.Counter("producer_items_dropped_total", "Items not sent because a consumer lagged, counted once for each consumer.", func(m *sinkMetrics) *metric.Number { return &m.dropped })
+	s.CollectExtra = collectNonzero(s.Desc("producer_items_replaced_total", "Queued items that a newer item replaced, counted once for each consumer."), func(m *sinkMetrics) *metric.Number { return &m.replaced })
 	s.Counter("producer_items_undelivered_total", "Items that were not added to any consumer's queue.", func(m *sinkMetrics) *metric.Number { return &m.undelivered })
 	s.GaugeFunc("producer_items_waiting", "Items queued for consumers, counted once for each consumer.", func(m *sinkMetrics) int { return m.waiting() })
 	return s
@@ -69,7 +70,7 @@ func (m *sinkMetrics) sent(items, bytes int) {
 
 // sourceMetrics holds the metrics of one consumer.
 type sourceMetrics struct {
-	producers, items, bytes, missed metric.Number
+	producers, items, bytes, missed, replaced metric.Number
 
 	waiting func() int // returns the number of buffered items; safe for concurrent use
 }
@@ -80,6 +81,20 @@ func sourceSeries(part *metric.Subsystem) *metric.Set[sourceMetrics] {
 	s.Counter("consumer_items_received_total", "Items received by the program.", func(m *sourceMetrics) *metric.Number { return &m.items })
 	s.Counter("consumer_received_bytes_total", "Encoded bytes of the items received.", func(m *sourceMetrics) *metric.Number { return &m.bytes })
 	s.Counter("consumer_items_missed_total", "Items reported to consumers as gaps.", func(m *sourceMetrics) *metric.Number { return &m.missed })
+	s.CollectExtra = collectNonzero(s.Desc("consumer_items_replaced_total", "Unread items that a newer item replaced, here or at the producer."), func(m *sourceMetrics) *metric.Number { return &m.replaced })
 	s.GaugeFunc("consumer_items_waiting", "Items buffered until the program receives them.", func(m *sourceMetrics) int { return m.waiting() })
 	return s
+}
+
+// collectNonzero returns a collector for a counter that most streams do not use. It omits the series while it is zero.
+func collectNonzero[T any](desc *prometheus.Desc, field func(*T) *metric.Number) func(metric.Key, []*T, chan<- prometheus.Metric) {
+	return func(key metric.Key, objects []*T, out chan<- prometheus.Metric) {
+		var sum int64
+		for _, m := range objects {
+			sum += field(m).Get()
+		}
+		if sum > 0 {
+			out <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(sum), key.Name, key.ID)
+		}
+	}
 }

@@ -133,6 +133,9 @@ func (s *Service) accept(r *request, sink *Sink, info discovery.PeerInfo) {
 		p = r.server
 	}
 	ps := newProducerSide(sink, ch, r.sub.Channel, limits, p)
+	if sink.cfg.Policy == fanout.KeepLatest {
+		window = ps.useLatest(window)
+	}
 	if r.server != nil && !r.server.register(r, ps) {
 		return
 	}
@@ -149,7 +152,7 @@ func (s *Service) accept(r *request, sink *Sink, info discovery.PeerInfo) {
 	delete(s.refusals, refusalKey{sink.cfg.Stream, r.peer})
 	s.log.Debug("accepted a consumer", "stream", sink.cfg.Name, "peer", r.peer)
 	if cs := r.local; cs != nil {
-		cs.producer = ps
+		cs.producer, cs.latest = ps, ps.sendsKeys()
 		s.handleAccept(cs, a)
 	}
 	ps.start(a)

@@ -18,6 +18,16 @@ type port interface {
 	ready(ps *producerSide)
 }
 
+// outputQueue is the end of a queue from which a producerSide sends; see [fanout.Queue].
+type outputQueue interface {
+	Stats() fanout.Stats
+	Queued() (items, bytes int)
+	AddCredit(items, bytes int)
+	Ready() bool
+	Dequeue(dst []fanout.Chunk, maxBytes int) ([]fanout.Chunk, fanout.Batch, bool)
+	Clear() (lost, last uint64)
+}
+
 // producerSide is the producer's end of a subscription: a queue and a port. It queues items from the moment of
 // acceptance. However, the producer counts the consumer and sends items only after the consumer has confirmed the
 // acceptance, and so knows its starting position. If the connection is lost before that, neither side treats the
@@ -35,17 +45,19 @@ type producerSide struct {
 
 	mu              sync.Mutex // guards all following fields
 	queue           *fanout.Queue
-	started         bool         // start has been called
-	accept          *wire.Accept // accept frame to send before anything else; nil once sent
-	confirmReceived bool         // the consumer's confirmation has arrived
-	confirmed       bool         // the loop has processed the confirmation
-	scheduled       bool         // the port has been notified and has not fetched the data yet
-	dropping        bool         // items that do not fit are dropped; see dropOnOverflow
-	draining        bool         // the subscription closes when the queue is empty
-	stopped         bool         // no more items are queued or sent
-	end             *wire.End    // end frame to send; nil if there is none
-	offered         uint64       // matching items of the last run below this number were queued
-	blocked         *fanout.Run  // run whose items from blockedFrom on did not fit; nil if none
+	latest          *latestSender // takes the place of queue under KeepLatest; nil otherwise
+	output          outputQueue   // queue or latest
+	started         bool          // start has been called
+	accept          *wire.Accept  // accept frame to send before anything else; nil once sent
+	confirmReceived bool          // the consumer's confirmation has arrived
+	confirmed       bool          // the loop has processed the confirmation
+	scheduled       bool          // the port has been notified and has not fetched the data yet
+	dropping        bool          // items that do not fit are dropped; see dropOnOverflow
+	draining        bool          // the subscription closes when the queue is empty
+	stopped         bool          // no more items are queued or sent
+	end             *wire.End     // end frame to send; nil if there is none
+	offered         uint64        // matching items of the last run below this number were queued
+	blocked         *fanout.Run   // run whose items from blockedFrom on did not fit; nil if none
 	blockedFrom     int
 	lastProgress    time.Time        // when blocked was set, or the consumer last made progress since
 	consumed        wire.Credit      // latest totals from the consumer
@@ -68,10 +80,11 @@ func newProducerSide(s *Sink, ch *Channel, number uint32, window fanout.Limits, 
 		sink: s, channel: ch, number: number, keys: keys, filtered: keys != nil, port: p,
 		queue: fanout.NewQueue(s.cfg.Policy, queue, window, keys),
 	}
+	ps.output = ps.queue
 	ch.queued = func() int {
 		ps.mu.Lock()
 		defer ps.mu.Unlock()
-		n, _ := ps.queue.Queued()
+		n, _ := ps.output.Queued()
 		return n
 	}
 	return ps
@@ -98,7 +111,7 @@ func (ps *producerSide) offer(r *fanout.Run, from int) (next, queued int, laggin
 	if ps.fullLocked() {
 		return from, from, true
 	}
-	before := ps.queue.Stats().Dropped
+	before := ps.output.Stats().Dropped
 	next, queued = ps.queue.Offer(r, from)
 	ps.countDroppedLocked(before)
 	ps.offered = r.First + uint64(queued)
@@ -156,7 +169,7 @@ func (ps *producerSide) resetStall(now time.Time) {
 
 // countDroppedLocked adds the items that the queue has dropped to the counters. before is the queue's previous total.
 func (ps *producerSide) countDroppedLocked(before uint64) {
-	if n := ps.queue.Stats().Dropped - before; n > 0 {
+	if n := ps.output.Stats().Dropped - before; n > 0 {
 		ps.channel.dropped.Add(n)
 		ps.sink.metrics.dropped.Add(int(n))
 	}
@@ -197,11 +210,11 @@ func (ps *producerSide) hasOutputLocked() bool {
 	if ps.accept != nil || ps.large != nil || ps.end != nil {
 		return true
 	}
-	return !ps.stopped && (ps.confirmed && ps.queue.Ready() || ps.draining && ps.emptyLocked())
+	return !ps.stopped && (ps.confirmed && ps.output.Ready() || ps.draining && ps.emptyLocked())
 }
 
 func (ps *producerSide) emptyLocked() bool {
-	n, _ := ps.queue.Queued()
+	n, _ := ps.output.Queued()
 	return n == 0
 }
 
@@ -236,11 +249,12 @@ func (ps *producerSide) dropOnOverflow() {
 func (ps *producerSide) credit(c wire.Credit) {
 	ps.mu.Lock()
 	if c.Items >= ps.consumed.Items && c.Bytes >= ps.consumed.Bytes {
-		ps.queue.AddCredit(int(c.Items-ps.consumed.Items), int(c.Bytes-ps.consumed.Bytes))
+		ps.output.AddCredit(int(c.Items-ps.consumed.Items), int(c.Bytes-ps.consumed.Bytes))
 		if ps.blocked != nil && c != ps.consumed {
 			ps.lastProgress = time.Now()
 		}
 		ps.consumed = c
+		ps.paceLocked()
 		ps.notifyLocked()
 	}
 	first := ps.started && !ps.confirmReceived
@@ -278,7 +292,7 @@ func (ps *producerSide) dequeueLocked(maxBytes int) ([]fanout.Chunk, fanout.Batc
 	if ps.stopped || !ps.confirmed {
 		return nil, fanout.Batch{}, false
 	}
-	chunks, b, ok := ps.queue.Dequeue(ps.chunks[:0], maxBytes)
+	chunks, b, ok := ps.output.Dequeue(ps.chunks[:0], maxBytes)
 	ps.chunks = chunks
 	if !ok {
 		return nil, b, false
@@ -297,7 +311,11 @@ func (ps *producerSide) Fill(out *link.Batch) (more bool) {
 	ps.mu.Lock()
 	if a := ps.accept; a != nil {
 		ps.accept = nil
-		out.Frame(a.Append)
+		if ps.sendsKeys() {
+			out.Frame(a.AppendLatest)
+		} else {
+			out.Frame(a.Append)
+		}
 	}
 	ps.lastTurn = time.Now()
 	ps.continueLargeLocked(out)
@@ -331,6 +349,7 @@ func (ps *producerSide) sendItemsLocked(out *link.Batch) {
 	}
 	defer clear(chunks)
 	ps.sendTraces(out, chunks)
+	ps.sendKeysLocked(out, chunks)
 	data := wire.Data{Channel: ps.number, Last: b.Last, Lost: b.Lost}
 	if b.Bytes <= 2*quantum {
 		out.Frame(data.Append)
@@ -372,12 +391,12 @@ func (ps *producerSide) finishDrainLocked() bool {
 func (ps *producerSide) stopLocked(code link.Code, detail string, notify bool) {
 	ps.stopped = true
 	ps.signalRoomLocked()
-	before := ps.queue.Stats().Dropped
+	before := ps.output.Stats().Dropped
 	if ps.blocked != nil {
 		ps.queue.Drop(ps.blocked, ps.blockedFrom)
 		ps.blocked = nil
 	}
-	lost, last := ps.queue.Clear()
+	lost, last := ps.output.Clear()
 	ps.countDroppedLocked(before)
 	if !notify {
 		if ps.large != nil {
@@ -430,5 +449,5 @@ func (ps *producerSide) remove(code link.Code, detail string) {
 func (ps *producerSide) stats() fanout.Stats {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	return ps.queue.Stats()
+	return ps.output.Stats()
 }

@@ -41,6 +41,7 @@ type batch struct {
 	gap    Gap           // the Cause is zero if there is no gap
 	size   fanout.Limits // what the batch counts for in Source.buffered
 	traces *batchTraces  // nil if no item is traced
+	key    string        // key of the only item under KeepLatest
 }
 
 // position identifies the last item received from a producer.
@@ -66,6 +67,7 @@ type Source struct {
 	wake              chan struct{} // capacity 1; wakes a goroutine in Wait
 	waiting           atomic.Int32  // number of goroutines in Wait
 	hasMore           atomic.Bool   // current has items left
+	replaced          atomic.Uint64 // see Replaced
 
 	mu          sync.Mutex // guards the following block of fields
 	queue       []batch
@@ -75,6 +77,7 @@ type Source struct {
 	inputClosed bool // no more items will arrive
 	positions   map[id.PeerID]position
 	buffered    map[id.PeerID]fanout.Limits // size of the buffered batches by producer; a gap counts as one item
+	unread      map[itemKey]int             // positions of the queued items under KeepLatest, like ConsumerSide.lastBatch
 
 	// The following fields are owned by the caller of Next.
 	current            batch
@@ -97,6 +100,7 @@ func newSource(svc *Service, cfg SourceConfig) *Source {
 		wake:      make(chan struct{}, 1),
 		positions: make(map[id.PeerID]position),
 		buffered:  make(map[id.PeerID]fanout.Limits),
+		unread:    make(map[itemKey]int),
 		subs:      make(map[id.PeerID]*subscription),
 	}
 	s.started, s.predecessors = time.Now(), svc.predecessorsLocked(cfg.Stream)
@@ -190,6 +194,9 @@ func (s *Source) advance() bool {
 	s.queue[s.head] = batch{}
 	s.head++
 	s.dequeued++
+	if c := &s.current; c.count > 0 && c.side.latest {
+		delete(s.unread, itemKey{c.side.peer, c.key})
+	}
 	if s.head == len(s.queue) {
 		s.queue, s.head = s.queue[:0], 0
 		if cap(s.queue) > 256 {
@@ -258,13 +265,19 @@ func (s *Source) put(cs *ConsumerSide, buf itemBuffer, count int, gap Gap, last 
 			return
 		}
 	}
+	size := fanout.Limits{Items: max(count, 1), Bytes: len(buf.items)}
+	s.appendLocked(&batch{itemBuffer: buf, side: cs, count: count, gap: gap, size: size, traces: traces})
+}
+
+// appendLocked adds a batch to the end of the queue, and wakes a waiting goroutine.
+func (s *Source) appendLocked(b *batch) {
+	cs, size := b.side, b.size
 	if s.head > 0 && len(s.queue) == cap(s.queue) {
 		n := copy(s.queue, s.queue[s.head:])
 		clear(s.queue[n:])
 		s.queue, s.head = s.queue[:n], 0
 	}
-	size := fanout.Limits{Items: max(count, 1), Bytes: len(buf.items)}
-	s.queue = append(s.queue, batch{itemBuffer: buf, side: cs, count: count, gap: gap, size: size, traces: traces})
+	s.queue = append(s.queue, *b)
 	buffered := s.buffered[cs.peer]
 	s.buffered[cs.peer] = fanout.Limits{Items: buffered.Items + size.Items, Bytes: buffered.Bytes + size.Bytes}
 	cs.lastBatch = s.dequeued + len(s.queue) - s.head
@@ -365,7 +378,7 @@ func (s *Source) stop(discard bool) {
 	s.inputClosed = true
 	if discard {
 		s.closed = true
-		s.queue, s.head = nil, 0
+		s.queue, s.head, s.unread = nil, 0, nil
 	}
 	s.signal()
 	s.mu.Unlock()

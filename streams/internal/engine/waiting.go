@@ -10,7 +10,6 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
@@ -33,7 +32,7 @@ func (s *Sink) linger(ctx context.Context) (lost uint64) {
 	if items == 0 {
 		return 0
 	}
-	if s.cfg.Policy != fanout.Block {
+	if !s.drainsFully() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, drainTimeout/2)
 		defer cancel()

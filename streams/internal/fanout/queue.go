@@ -14,6 +14,8 @@ const (
 	DropNewest
 	// DropOldest drops the oldest queued items.
 	DropOldest
+	// KeepLatest replaces the queued item that has the same key. [LatestQueue] implements it.
+	KeepLatest
 )
 
 // Limits is a size in items and bytes, usually the capacity of a queue. An item always fits into an empty queue.

@@ -16,6 +16,7 @@ type Run struct {
 	Marks   []Mark   // one per item
 	Keys    []uint64 // key hash of each item; nil if the producer has no keys
 	Traces  []Trace  // trace contexts in item order; nil if there are none
+	Key     string   // key of the only item; see Single
 
 	lastPrefix uint8 // size of the last item's length prefix
 }

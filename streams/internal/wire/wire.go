@@ -76,6 +76,9 @@ const MaxControl = 1 + 2*binary.MaxVarintLen64 + MaxCodec + 64 + MaxKeys*(MaxKey
 //	traces    channel (item:uvarint span)…          trace contexts of the items in the next data frame, by index;
 //	                                                requires transport.VersionTraced
 //	baggage   channel (item:uvarint span string)…   traces with baggage; requires transport.VersionBaggage
+//	latest    the fields of accept                  accepts under KeepLatest: the window does not apply, and items and
+//	                                                keys are credited on arrival; requires transport.VersionFragments
+//	keys      channel replaced:uvarint key:string…  precedes each data frame of such a subscription
 //
 // A channel is a uvarint. A string is a uvarint length followed by that many bytes. Items have the same format as
 // strings and extend to the end of the frame. Items are numbered from 1 within an epoch, which lasts from the start of
@@ -96,6 +99,8 @@ const (
 	KindRetry
 	KindTraces
 	KindBaggage
+	KindAcceptLatest
+	KindKeys
 )
 
 // Schema describes the item type of a stream.

@@ -11,12 +11,15 @@ import (
 	"io"
 	"log/slog"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/platform"
+	"github.com/mosaik-go/mosaik/internal/streamkey"
 	"github.com/mosaik-go/mosaik/streams"
 )
 
@@ -297,12 +300,19 @@ func subscribe[T any](ctx context.Context, net *mosaik.Network, c Config, show f
 	log.printf("waiting for %q as %s", c.Stream, net.Discovery().Describe(net.ID()))
 	stop := watch(log, net, c.Format, in.Status)
 	defer stop()
+	var info streamkey.Info
+	ctx = streamkey.WithInfo(ctx, &info)
+	pipe, _ := c.Out.(syscall.Conn)
 	for n := 0; c.Count == 0 || n < c.Count; n++ {
-		v, err := in.Recv(ctx)
+		v, _, err := in.RecvFrom(ctx)
 		if err != nil {
 			stop()
 			log.printf("%v", in.Status())
 			return ignoreCancel(ctx, err)
+		}
+		if pipe != nil && info.Replaceable() { // Items age in a pipe, where they cannot be replaced.
+			_ = platform.ShrinkPipe(pipe) // The output may be a file or a terminal.
+			pipe = nil
 		}
 		if _, err := c.Out.Write(append(show(v), '\n')); err != nil {
 			return err

@@ -1,0 +1,153 @@
+package engine
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/streams/internal/fanout"
+	"github.com/mosaik-go/mosaik/streams/internal/wire"
+)
+
+// This file implements the producer's side of the policy KeepLatest. No queue is ever full, so senders put their items
+// into the queues themselves, without the fan-out goroutine.
+
+// ErrKeyLimit reports that an item would exceed wire.MaxLatestKeys or wire.MaxLatestBytes.
+var ErrKeyLimit = errors.New("key limit reached")
+
+// plainWindow limits the window of a consumer whose node cannot replace items. It is small, because items age in that
+// consumer's buffer.
+var plainWindow = fanout.Limits{Items: 128, Bytes: 128 << 10}
+
+// latestItems holds the latest item of each key of a producer.
+type latestItems struct {
+	byKey    map[string]*fanout.Run
+	bytes    int    // total size of the items, including length prefixes
+	replaced uint64 // items that were replaced in a queue, counted once per consumer
+}
+
+// store makes r the latest item of its key, or returns ErrKeyLimit.
+func (l *latestItems) store(r *fanout.Run) error {
+	keys, bytes := len(l.byKey), l.bytes+len(r.Buf)
+	if old := l.byKey[r.Key]; old != nil {
+		r.Key, bytes = old.Key, bytes-len(old.Buf)
+	} else {
+		r.Key, keys = strings.Clone(r.Key), keys+1 // the key may be part of a large string
+	}
+	if keys > wire.MaxLatestKeys || bytes > wire.MaxLatestBytes {
+		return ErrKeyLimit
+	}
+	if l.byKey == nil {
+		l.byKey = make(map[string]*fanout.Run)
+	}
+	l.byKey[r.Key], l.bytes = r, bytes
+	return nil
+}
+
+// commitLatest implements Commit. The item is in the last size bytes of buf.
+func (s *Sink) commitLatest(buf []byte, size int, key string, parent *tracing.Parent) error {
+	defer s.mu.Unlock()
+	r := fanout.Single(s.items+1, fanout.ShortKey(key), buf[len(buf)-size:])
+	s.pending.Buf = buf[:0]
+	if parent != nil {
+		r.Traces = []fanout.Trace{{Parent: parent}}
+	}
+	s.fanMu.Lock()
+	defer s.fanMu.Unlock()
+	if err := s.latest.store(r); err != nil {
+		return err
+	}
+	s.beginStartupLocked(false)
+	s.items++
+	s.bytes += uint64(size)
+	s.last = r.First
+	delivered := false
+	for _, ps := range s.subs {
+		queued, replaced := ps.putLatest(r)
+		delivered = delivered || queued
+		if replaced {
+			s.latest.replaced++
+			s.metrics.replaced.Add(1)
+		}
+	}
+	if !delivered {
+		s.recordUndelivered(r, 0, nil)
+	}
+	return nil
+}
+
+// attachLatestLocked implements attach. The subscription starts with the latest item of each key, so it has no gap.
+func (s *Sink) attachLatestLocked(ps *producerSide) wire.Accept {
+	byNumber := func(a, b *fanout.Run) int { return cmp.Compare(a.First, b.First) }
+	for _, r := range slices.SortedFunc(maps.Values(s.latest.byKey), byNumber) {
+		ps.putLatest(r)
+	}
+	s.subs = append(slices.Clip(s.subs), ps)
+	return wire.Accept{Epoch: s.epoch, Position: s.last, Exact: true}
+}
+
+// latestSender is the state of a producerSide under KeepLatest.
+type latestSender struct {
+	*fanout.LatestQueue
+	pacer      pacer
+	unreported uint64 // replaced items that the consumer has not been told about
+}
+
+// useLatest gives a new subscription the queue for KeepLatest. It returns the window for the accept frame.
+func (ps *producerSide) useLatest(requested wire.Window) wire.Window {
+	window := clampWindow(requested, plainWindow)
+	q := fanout.NewLatestQueue(fanout.Limits{Items: int(window.Items), Bytes: int(window.Bytes)}, ps.channel.Keys)
+	if ps.channel.Local || ps.version >= transport.VersionFragments {
+		q.SendKeys, q.Window = true, fanout.Limits{Items: wire.MaxWindow, Bytes: minPacedBytes}
+	}
+	ps.latest, ps.output = &latestSender{LatestQueue: q, pacer: pacer{window: minPacedBytes}}, q
+	return window
+}
+
+// sendsKeys reports whether the consumer replaces items in its own buffer.
+func (ps *producerSide) sendsKeys() bool { return ps.latest != nil && ps.latest.SendKeys }
+
+// putLatest offers an item to the subscription. It has the results of [fanout.LatestQueue.Put].
+func (ps *producerSide) putLatest(r *fanout.Run) (queued, replaced bool) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if ps.stopped {
+		return false, false
+	}
+	queued, replaced = ps.latest.Put(r)
+	if replaced {
+		ps.latest.unreported++
+		ps.channel.replaced.Add(1)
+	}
+	ps.notifyLocked()
+	return queued, replaced
+}
+
+// sendKeysLocked sends the keys of the items in the next data frame, if the consumer replaces items.
+func (ps *producerSide) sendKeysLocked(out *link.Batch, chunks []fanout.Chunk) {
+	if !ps.sendsKeys() {
+		return
+	}
+	l := ps.latest
+	f := wire.Keys{Channel: ps.number, Replaced: l.unreported, Keys: make([]string, len(chunks))}
+	for i, c := range chunks {
+		f.Keys[i] = c.Run.Key
+	}
+	out.Frame(f.Append)
+	l.unreported = 0
+	l.pacer.sent(ps.lastTurn, l.Stats().Sent, l.InFlight())
+}
+
+// paceLocked adjusts the window after a credit, if the consumer replaces items.
+func (ps *producerSide) paceLocked() {
+	if l := ps.latest; ps.sendsKeys() {
+		l.pacer.acknowledged(time.Now(), ps.consumed.Items)
+		l.Window.Bytes = l.pacer.window
+	}
+}

@@ -1,0 +1,174 @@
+package web
+
+import (
+	"container/list"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/streamkey"
+	"github.com/mosaik-go/mosaik/streams"
+)
+
+// Limits of a latestTable, which allow for several producers and for the size of JSON.
+const (
+	maxLatestEvents = 4 * streams.MaxLatestKeys
+	maxLatestBytes  = 4 * streams.MaxLatestBytes
+	// latestRetention is the minimum time for which the items of a departed producer remain for slow subscribers.
+	latestRetention = time.Minute
+)
+
+// latestTable holds the latest event for each key of the producers with the policy KeepLatest. These events bypass the
+// feed, in which they would age. The zero value is empty. A table is safe for concurrent use.
+type latestTable struct {
+	mu      sync.Mutex
+	byKey   map[latestKey]*list.Element
+	order   list.List // of *latestEvent, by version
+	bytes   int
+	version uint64 // incremented for each item
+	sweptAt time.Time
+}
+
+type latestKey struct {
+	producer streams.PeerID
+	key      string
+}
+
+// latestEvent is the latest item of a key. It is guarded by the table's mutex.
+type latestEvent struct {
+	key      latestKey
+	body     string
+	version  uint64
+	done     <-chan struct{} // closed when the producer has departed
+	departed bool            // done was closed at the last sweep
+}
+
+// put stores an event. It returns the number of other keys that it evicted because the table was full.
+func (t *latestTable) put(from streams.PeerID, info streamkey.Info, body string) (evicted uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byKey == nil {
+		t.byKey = make(map[latestKey]*list.Element)
+	}
+	key := latestKey{from, info.Key}
+	element := t.byKey[key]
+	if element == nil {
+		element = t.order.PushBack(new(latestEvent))
+		t.byKey[key] = element
+	}
+	t.order.MoveToBack(element)
+	e := element.Value.(*latestEvent)
+	t.version++
+	t.bytes += len(body) - len(e.body)
+	*e = latestEvent{key: key, body: body, version: t.version, done: info.Done}
+	if time.Since(t.sweptAt) >= latestRetention {
+		t.sweepLocked()
+	}
+	for ; len(t.byKey) > maxLatestEvents || t.bytes > maxLatestBytes; evicted++ {
+		t.removeLocked(t.order.Front())
+	}
+	return evicted
+}
+
+// sweepLocked removes the events whose producers had already departed at the previous sweep.
+func (t *latestTable) sweepLocked() {
+	t.sweptAt = time.Now()
+	for _, element := range t.byKey {
+		e := element.Value.(*latestEvent)
+		if e.departed {
+			t.removeLocked(element)
+		}
+		e.departed = chans.Ready(e.done)
+	}
+}
+
+func (t *latestTable) removeLocked(element *list.Element) {
+	e := t.order.Remove(element).(*latestEvent)
+	delete(t.byKey, e.key)
+	t.bytes -= len(e.body)
+}
+
+// latestCursor is a subscriber's position in a latestTable. It reads in rounds, each of which visits the keys that have
+// changed since the previous round began, so no key starves.
+type latestCursor struct {
+	table   *latestTable
+	joined  uint64                  // the events of departed producers up to this version are skipped
+	version uint64                  // version of the table when the round began
+	round   []*latestEvent          // the remaining events of the round
+	ahead   map[*latestEvent]uint64 // versions that were read in this round and are newer than its beginning
+}
+
+// cursor returns a cursor that starts with the latest event of each key. It includes producers that have departed only
+// if the subscriber resumes.
+func (t *latestTable) cursor(resume bool) *latestCursor {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := &latestCursor{table: t, ahead: make(map[*latestEvent]uint64)}
+	if !resume {
+		c.joined = t.version
+	}
+	return c
+}
+
+// next returns the body of the next event, or false if the subscriber is up to date.
+func (c *latestCursor) next() (body string, ok bool) {
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	if len(c.round) == 0 {
+		c.beginRoundLocked()
+	}
+	if len(c.round) == 0 {
+		return "", false
+	}
+	e := c.round[0]
+	c.round = c.round[1:]
+	if e.version > c.version {
+		c.ahead[e] = e.version
+	}
+	return e.body, true
+}
+
+func (c *latestCursor) beginRoundLocked() {
+	c.round = nil
+	for element := c.table.order.Back(); element != nil; element = element.Prev() {
+		e := element.Value.(*latestEvent)
+		if e.version <= c.version {
+			break
+		}
+		if c.ahead[e] != e.version && (e.version > c.joined || !chans.Ready(e.done)) {
+			c.round = append(c.round, e)
+		}
+	}
+	slices.Reverse(c.round)
+	clear(c.ahead)
+	c.version = c.table.version
+}
+
+// writeLatest writes a batch of events from the subscription's latestTable. If more may remain, it wakes the subscriber
+// again, so that its other subscriptions get their turns.
+func (sub *subscription) writeLatest() error {
+	if sub.latest == nil {
+		return nil
+	}
+	for range readBatch {
+		body, ok := sub.latest.next()
+		if !ok {
+			return nil
+		}
+		if err := sub.write(event{body: body}); err != nil {
+			return err
+		}
+	}
+	sub.client.wake()
+	return nil
+}
+
+// publishLatest publishes an item that replaces the earlier items of its key.
+func (w *streamWatch) publishLatest(from streams.PeerID, info streamkey.Info, body string) {
+	evicted := w.latest.put(from, info, body)
+	if evicted > 0 {
+		w.publish(gapBody(0, "the stream has more keys than this server can hold"))
+	}
+	w.source.feed.wake()
+}

@@ -1,0 +1,46 @@
+package web
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
+	"github.com/mosaik-go/mosaik/streams"
+)
+
+func TestSubscribeToLatestItems(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		program, gateway := twoNodes(t)
+		p := must[*streams.Producer[string]](t)(streams.Produce[string](program, streams.Named("prices"),
+			streams.OnLag(streams.KeepLatest), streams.WithKey(func(s string) string { return s[:1] })))
+		send := func(item string) {
+			t.Helper()
+			if err := p.Send(t.Context(), item); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		c := serve(t, gateway)
+		slow := c.follow("", "streams/prices")
+		const updates = 500
+		for i := range updates {
+			send(fmt.Sprint("a", i))
+		}
+		send("b0")
+		events := 0
+		for !strings.Contains(slow.next(), `"b0"`) {
+			events++
+		}
+		if vtime.Active() && events > updates/2 { // A real socket buffers all updates.
+			t.Errorf("a stalled subscriber received %d of %d updates", events, updates)
+		}
+		late, resumed := c.follow("", "streams/prices"), c.follow(slow.id, "streams/prices")
+		late.expect("ready", `"a499"`, `"b0"`)
+		resumed.expect(`"a499"`, `"b0"`)
+		send("b1")
+		late.expect(`"b1"`)
+	})
+}
