@@ -9,7 +9,9 @@
 //	...
 //	text, err := greet.Call(ctx, "world")
 //
-// If several nodes serve a function, calls are load-balanced across them by round-trip time and load. The deadline and
+// If several nodes serve a function, calls are load-balanced across them by response time and load. Callers avoid a
+// handler that fails much more often than the others. Timeouts count as failures, and so do the codes [Unknown],
+// [DeadlineExceeded], [ResourceExhausted], [Unimplemented], [Internal], [Unavailable] and [DataLoss]. The deadline and
 // the cancellation of the caller's context propagate to the function.
 //
 // A call runs at most once: it is retried on another node only if the function was certainly not called. If a handler

@@ -69,6 +69,9 @@ func Concurrency(n int) Option {
 // Queue limits the number of queued calls at a handler. The default is 1024. The handler serves the callers in
 // round-robin order. If the queue is full, it rejects the newest call of the caller with the most queued calls. That
 // caller retries with another handler, or with the same handler after a backoff.
+//
+// Newer calls overtake a queued call that is unlikely to finish before its deadline. If other nodes serve the function,
+// a streaming call leaves the queue after about 0.5 s, and its caller retries.
 func Queue(n int) Option {
 	return func(o *options) error {
 		if n < 0 {
@@ -110,7 +113,8 @@ func Timeout(d time.Duration) Option {
 	}
 }
 
-// Nearest makes a caller always choose the handler with the shortest round-trip time, regardless of its load.
+// Nearest makes a caller choose the handler with the shortest round-trip time, regardless of its load. The caller still
+// avoids a handler that fails much more often than the others.
 func Nearest() Option {
 	return func(o *options) error {
 		o.nearest = true

@@ -68,6 +68,9 @@ type Status struct {
 	Handlers []discovery.PeerInfo
 	// Refused holds the reason for each handler that rejects this caller or whose ticket this caller rejects.
 	Refused map[discovery.PeerID]error
+	// Avoided holds the reason for each handler that receives few calls because it fails much more often than the
+	// others, or is much slower. The callers of a function on one node share these observations.
+	Avoided map[discovery.PeerID]error
 }
 
 // Status returns the state of the caller.
@@ -75,5 +78,7 @@ func (c *Caller[Q, R]) Status() Status {
 	reason := cmp.Or(c.unary.WaitReason(), c.streams.WaitReason())
 	refused := c.unary.Refusals()
 	maps.Copy(refused, c.streams.Refusals())
-	return Status{Name: c.name, Online: reason == "", Reason: reason, Handlers: c.Handlers(), Refused: refused}
+	avoided := c.unary.Slow()
+	maps.Copy(avoided, c.unary.Failing())
+	return Status{Name: c.name, Online: reason == "", Reason: reason, Handlers: c.Handlers(), Refused: refused, Avoided: avoided}
 }

@@ -217,6 +217,8 @@ const (
 	CodeNoHandler Code = "no-handler"
 	// CodeHandlersBusy means that all nodes that serve the function are busy or unreachable.
 	CodeHandlersBusy Code = "handlers-busy"
+	// CodeHandlerFailing means that a caller avoids a handler that fails or times out much more often than the others.
+	CodeHandlerFailing Code = "handler-failing"
 )
 
 // CodeQueueNotDraining means that the ready jobs of a queue have waited for a long time, and that their number does not

@@ -347,6 +347,9 @@ var advice = map[status.Code]Advice{
 	status.CodeNoHandler: {
 		Action: "Start a node that serves the function.",
 	},
+	status.CodeHandlerFailing: {
+		Action: "Check the log and the dependencies of that node. Callers use it again when it recovers.",
+	},
 	status.CodeHandlersBusy: {
 		Action: "Start more nodes that serve the function, or raise its Concurrency.",
 	},

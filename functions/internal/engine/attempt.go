@@ -86,15 +86,14 @@ func (c *Caller) finishAttempt(cand *candidate, r *result, err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	cand.inFlight--
-	now := time.Now()
 	switch {
 	case errors.Is(err, errTryOther):
-		cand.postpone(now, rand.Float64())
+		cand.postpone(time.Now(), rand.Float64())
 		return err
 	case err != nil:
 		return err
 	case r.lost:
-		cand.postpone(now, rand.Float64())
+		cand.postpone(time.Now(), rand.Float64())
 		return fmt.Errorf("%w: the connection to %s was lost", ErrUnknown, c.svc.peerName(cand.peer))
 	case r.failure == nil || r.failure.Outcome == wire.Failed:
 		cand.recordResponse(r.load)
@@ -108,7 +107,7 @@ func (c *Caller) finishAttempt(cand *candidate, r *result, err error) error {
 			return &Failure{*r.failure}
 		}
 	}
-	f := r.failure
+	f, now := r.failure, time.Now()
 	cand.load = r.load
 	// The handler may have seen an outdated entry of this node, for example one without a new ticket. In that case,
 	// treat it as busy and retry soon.
@@ -117,6 +116,10 @@ func (c *Caller) finishAttempt(cand *candidate, r *result, err error) error {
 		cand.recordRejection(&Refusal{link.Code(f.Code), names.Line(f.Text, wire.MaxText)}, now)
 		return errTryOther
 	}
+	if r.stream && link.Code(f.Code) == link.CodeTimeout { // the queue has room, so only this retry needs to go elsewhere
+		cand.stalledAt, cand.retryAt = now, now.Add(busyBackoff.Initial)
+		return errBusy
+	}
 	cand.full = true
 	cand.postpone(now, rand.Float64())
 	return errBusy
@@ -124,18 +127,30 @@ func (c *Caller) finishAttempt(cand *candidate, r *result, err error) error {
 
 // handOff passes a handler that was full and has just responded to the waiting calls. They thus proceed at the
 // handler's rate instead of all retrying after a backoff. While the handler has spare capacity, each response releases
-// two calls. The caller holds c.mu.
+// two calls, and calls that are close to their deadline receive what the others leave.
+// The caller holds c.mu.
 func (c *Caller) handOff(cand *candidate) {
 	if !cand.full || !slices.Contains(c.candidates, cand) { // the handler may have lost its ticket or tag
 		return
 	}
+	if cand.failing() { // chooseLocked decides whether it gets calls
+		cand.readmit()
+		return
+	}
+	var leftovers chan *candidate
 	calls := 1
 	if cand.load < 100 {
-		calls = 2
+		calls, leftovers = 2, c.leftovers
 	}
 	for range calls {
 		select {
 		case c.handOffs <- cand:
+			cand.inFlight++
+			continue
+		default:
+		}
+		select {
+		case leftovers <- cand:
 			cand.inFlight++
 		default: // no call is waiting
 			cand.readmit()

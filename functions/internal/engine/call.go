@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // Response is the encoded result of a function.
@@ -114,7 +115,7 @@ func (c *Caller) pick(ctx context.Context) (*candidate, error) {
 			c.mu.Unlock()
 			return nil, fmt.Errorf("%w: %w", ErrNotBegun, ErrClosed)
 		}
-		cand, nextReady := choose(c.candidates, now, c.cfg.Nearest, rand.IntN, nil)
+		cand, nextReady := c.chooseLocked(now, nil)
 		if cand != nil {
 			cand.inFlight++
 			if cand.full { // let only one call probe the handler; the others wait for its response
@@ -124,17 +125,23 @@ func (c *Caller) pick(ctx context.Context) (*candidate, error) {
 			return cand, nil
 		}
 		rejected := c.rejectedByAllLocked(now)
-		changed := c.changed
+		changed, lateAt := c.changed, c.lateAtLocked(ctx)
 		c.mu.Unlock()
 		if rejected != nil {
 			return nil, rejected
+		}
+		handOffs := c.handOffs
+		if now.Before(lateAt) {
+			nextReady = backoff.Earlier(nextReady, lateAt)
+		} else if !lateAt.IsZero() {
+			handOffs = c.leftovers
 		}
 		var due <-chan time.Time
 		if !nextReady.IsZero() {
 			due = time.After(time.Until(nextReady))
 		}
 		select {
-		case cand := <-c.handOffs:
+		case cand := <-handOffs:
 			return cand, nil
 		case <-changed:
 		case <-due:
@@ -176,6 +183,8 @@ func (c *Caller) rejectedByAllLocked(now time.Time) error {
 // callCandidate sends the call to one handler and waits for the response. The candidate's inFlight must already include
 // the call, as it does after pick or pickPeer.
 func (c *Caller) callCandidate(ctx context.Context, cand *candidate, request []byte) (Response, error) {
+	start := time.Now()
+	cand.health.inFlight.Add(1)
 	p := c.svc.getPending()
 	a, err := c.startAttempt(ctx, cand, p, request)
 	var r result
@@ -187,6 +196,8 @@ func (c *Caller) callCandidate(ctx context.Context, cand *candidate, request []b
 			err = fmt.Errorf("%w: %w", a.cancel(), err)
 		}
 	}
+	cand.health.inFlight.Add(-1)
+	c.observe(ctx, cand, time.Since(start), &r, err)
 	if err = c.finishAttempt(cand, &r, err); err != nil {
 		c.traceAttemptFailed(ctx, cand, err)
 		return Response{}, err

@@ -57,6 +57,8 @@ type Caller struct {
 	recent    latencyWindow
 	resolved  atomic.Pointer[resolvedType] // cached decoder for the most recent foreign response type
 	handOffs  chan *candidate              // unbuffered; passes a full handler to a waiting call in handOff
+	leftovers chan *candidate              // like handOffs, for calls that are unlikely to meet their deadline
+	board     *scoreboard
 
 	releaseValidators func() // removes the validators' warnings from the node's status
 
@@ -70,7 +72,7 @@ type Caller struct {
 
 // Caller returns a new caller, which must be closed.
 func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
-	c := &Caller{svc: s, cfg: cfg, changed: make(chan struct{}), handOffs: make(chan *candidate),
+	c := &Caller{svc: s, cfg: cfg, changed: make(chan struct{}), handOffs: make(chan *candidate), leftovers: make(chan *candidate),
 		signature: unique.Make(signature{cfg.Function, cfg.Request, cfg.Response})}
 	if len(cfg.Policy.Require)+len(cfg.Policy.Validators) > 0 {
 		c.admission = admission.New(cfg.Policy, s.rt.RunCheck)
@@ -82,6 +84,7 @@ func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
 	}
 	c.releaseValidators = s.node.UseValidators(cfg.Policy.Validators)
 	s.callers[c] = struct{}{}
+	c.board = s.openScoreboardLocked(cfg.Function)
 	s.mu.Unlock()
 	label := metric.Label(cfg.Name, cfg.Function)
 	s.metrics.callers.Add(metric.Key{Name: label, ID: cfg.Function.Short()}, &c.metrics)
@@ -94,7 +97,11 @@ func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
 func (c *Caller) Close() {
 	c.releaseValidators()
 	c.svc.mu.Lock()
-	delete(c.svc.callers, c)
+	if _, open := c.svc.callers[c]; open {
+		delete(c.svc.callers, c)
+		c.board.callers--
+		c.svc.pruneScoreboardLocked(c.cfg.Function)
+	}
 	c.svc.mu.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -139,7 +146,7 @@ func (c *Caller) update(now time.Time) {
 		}
 		cand := old[info.ID()]
 		if cand == nil {
-			cand = &candidate{peer: info.ID(), rttUnknown: info.ID() != c.svc.self}
+			cand = &candidate{peer: info.ID(), health: c.board.healthOf(info.ID()), rttUnknown: info.ID() != c.svc.self}
 			changed = true
 		}
 		if cand.info.Version() != info.Version() {

@@ -8,9 +8,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
-// candidate is a caller's view of one node that serves the function. The caller's mutex guards all fields except peer.
+// candidate is a caller's view of one node that serves the function. The caller's mutex guards all fields except peer
+// and health, which are immutable.
 type candidate struct {
 	peer       id.PeerID
+	health     *health
 	info       discovery.PeerInfo
 	rtt        time.Duration // round-trip time; zero for this node
 	rttUnknown bool          // rtt has not been measured yet
@@ -23,21 +25,38 @@ type candidate struct {
 	// rejection is the reason why the candidate rejects this caller, or nil. The caller retries after a backoff, or
 	// when the peer entry of either node changes.
 	rejection error
+	stalledAt time.Time // when a stream last timed out in the handler's queue
 }
 
-// cheaper reports whether a call is expected to complete sooner at c than at o. It compares the load and, if both are
-// known, the round-trip times.
+// cheaper reports whether a call is expected to complete sooner at c than at o. It compares the load and the response
+// times. If these are similar, it assumes the same run time at both, and adds the round-trip times if both are known.
+// The caller holds the mutex of the scoreboard.
 func (c *candidate) cheaper(o *candidate) bool {
-	const work = 50 * time.Microsecond // assumed duration of a call on an idle node
+	work := 50 * time.Microsecond // minimum duration of a call
+	if c.health.measured() && o.health.measured() {
+		work = max(work, min(c.health.typical()-c.rtt, o.health.typical()-o.rtt))
+	}
 	own, other := work+c.rtt, work+o.rtt
-	if c.rttUnknown || o.rttUnknown {
+	switch {
+	case c.health.slowerThan(o.health), o.health.slowerThan(c.health):
+		own, other = max(work, c.health.typical()), max(work, o.health.typical())
+	case c.rttUnknown, o.rttUnknown:
 		own, other = work, work
 	}
 	return float64(own)*c.loadFactor() < float64(other)*o.loadFactor()
 }
 
 // loadFactor returns a factor that grows with the number of calls at the candidate.
-func (c *candidate) loadFactor() float64 { return (1 + float64(c.inFlight)) * (100 + float64(c.load)) }
+func (c *candidate) loadFactor() float64 {
+	calls := int64(c.inFlight)
+	if c.health != nil {
+		calls = max(calls, c.health.inFlight.Load())
+	}
+	return (1 + float64(calls)) * (100 + float64(c.load))
+}
+
+// failing reports whether the handler fails much more often than its peers.
+func (c *candidate) failing() bool { return c.health.failing.Load() }
 
 // choose returns the candidate to call, or nil if none is ready. It also returns the earliest time at which a busy or
 // unreachable candidate becomes ready, or the zero time if there is no such candidate.

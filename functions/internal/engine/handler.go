@@ -314,7 +314,7 @@ func (h *Handler) dispatch(c *Call) {
 	case now:
 		h.startLocked(c)
 	case rejected != c:
-		c.stopExpiry = context.AfterFunc(&c.ctx, func() { h.expire(c) })
+		h.watchQueuedLocked(c)
 	}
 	if rejected != nil {
 		h.metrics.refused.Add(1)
@@ -376,6 +376,7 @@ func (h *Handler) finish(c *Call, start time.Time, body []byte, failure *wire.Fa
 	}
 	h.mu.Lock()
 	delete(h.running, c)
+	h.limiter.runTime.add(took, failure != nil)
 	if next := h.limiter.release(); next != nil {
 		h.startLocked(next)
 	}
@@ -414,7 +415,12 @@ func (h *Handler) invoke(c *Call) (body []byte, failure *wire.Failure) {
 
 // Error codes; see functions.Code.
 const (
-	codeCanceled         = 1
-	codePermissionDenied = 7
-	codeInternal         = 13
+	codeCanceled          = 1
+	codeDeadlineExceeded  = 4
+	codePermissionDenied  = 7
+	codeResourceExhausted = 8
+	codeUnimplemented     = 12
+	codeInternal          = 13
+	codeUnavailable       = 14
+	codeDataLoss          = 15
 )

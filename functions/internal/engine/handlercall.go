@@ -22,6 +22,7 @@ type Call struct {
 	ctx        lazyContext // canceled by the caller's deadline, its cancellation or the loss of the link
 	nested     bool        // the caller is a function running on this node; see Handler.drain
 	stopExpiry func() bool // stops the AfterFunc that expires a waiting call; nil if it never waited
+	queued     *queueTimes // nil if the call never waited or has no deadline
 
 	size    int // size of the request in bytes
 	missing int // bytes of the request that have not arrived; owned by the link's reader

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 )
 
@@ -46,7 +45,7 @@ func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (R
 		case <-hedgeTimer:
 			hedgeTimer = nil
 			c.mu.Lock()
-			second, _ := choose(c.candidates, time.Now(), c.cfg.Nearest, rand.IntN, first)
+			second, _ := c.chooseLocked(time.Now(), first)
 			if second != nil {
 				if wait := min(c.roundTripLocked(first), c.roundTripLocked(second))*3/2 - time.Since(started); wait > 0 {
 					second, hedgeTimer = nil, time.After(wait)

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"slices"
+	"time"
 
 	"github.com/mosaik-go/mosaik/id"
 )
@@ -15,6 +16,7 @@ type limiter struct {
 	running    int
 	waiting    int
 	callers    []*callerQueue // callers with queued calls, in round-robin order
+	runTime    runTime
 }
 
 // callerQueue holds the queued calls of one caller.
@@ -69,12 +71,17 @@ func (lim *limiter) release() *Call {
 		lim.running--
 		return nil
 	}
-	l := lim.callers[0]
-	next := l.calls[0]
-	l.calls[0] = nil // the request may be large
-	l.calls = l.calls[1:]
+	caller, call := lim.next(time.Now())
+	l := lim.callers[caller]
+	next := l.calls[call]
+	if call == 0 { // the usual case needs no copy
+		l.calls[0] = nil // the request may be large
+		l.calls = l.calls[1:]
+	} else {
+		l.calls = slices.Delete(l.calls, call, call+1)
+	}
 	lim.waiting--
-	lim.callers = lim.callers[1:]
+	lim.callers = slices.Delete(lim.callers, caller, caller+1)
 	if len(l.calls) > 0 {
 		lim.callers = append(lim.callers, l)
 	}

@@ -31,6 +31,7 @@ type result struct {
 	load     uint64
 	failure  *wire.Failure
 	lost     bool // the link was closed before the response arrived
+	stream   bool // the call is a streaming call
 }
 
 // getPending returns a pending call from the pool. Return it with putPending only after its result has been received,

@@ -63,6 +63,8 @@ type Service struct {
 	// opens or closes.
 	nextPass chan struct{}
 	served   peerlink.Incoming // links from callers' nodes
+
+	scoreboards map[id.ID]*scoreboard // by function
 }
 
 // Start starts the service of a node. It is called by node.Attach.
@@ -78,6 +80,8 @@ func Start(n *node.Node) (*Service, error) {
 		serving:  make(map[*Handler]struct{}),
 		callers:  make(map[*Caller]struct{}),
 		nextPass: make(chan struct{}),
+
+		scoreboards: make(map[id.ID]*scoreboard),
 	}
 	s.rt.Init(n)
 	s.links = peerlink.Open(&s.mu, peerlink.Config[*client]{
@@ -109,6 +113,9 @@ func (s *Service) reconcile() time.Time {
 		if c.inUse(now) {
 			s.links.Keep(c.Peer, now)
 		}
+	}
+	for function := range s.scoreboards {
+		s.pruneScoreboardLocked(function)
 	}
 	busy := s.links.Tick(now)
 	busy = s.served.KeepAlive() || busy
@@ -207,7 +214,9 @@ func (s *Service) Describe(n *status.Node) {
 			continue
 		}
 		f := status.Function{ID: c.cfg.Function, Name: c.cfg.Name, Node: s.self}
-		s.setRefusals(&f, c.Refusals())
+		unused := c.Failing()
+		maps.Copy(unused, c.Refusals())
+		s.setRefusals(&f, unused)
 		var took []*latencyWindow
 		for _, c := range []*Caller{c, c.cfg.Streams} {
 			if c != nil {

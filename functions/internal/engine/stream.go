@@ -55,7 +55,14 @@ func (c *Caller) stream(ctx context.Context, request []byte, yield func(body []b
 // streamFrom runs the function on the handler cand. If yield panics, the call is canceled.
 func (c *Caller) streamFrom(ctx context.Context, cand *candidate, request []byte, yield func(item) error) (err error) {
 	var r result
+	started := false
+	cand.health.inFlight.Add(1)
 	defer func() {
+		cand.health.inFlight.Add(-1)
+		r.stream = true
+		if !started || r.failure != nil && ctx.Err() == nil {
+			c.observe(ctx, cand, untimed, &r, err)
+		}
 		if err = c.finishAttempt(cand, &r, err); err != nil {
 			c.traceAttemptFailed(ctx, cand, err)
 		}
@@ -68,7 +75,13 @@ func (c *Caller) streamFrom(ctx context.Context, cand *candidate, request []byte
 	defer a.cancel()
 	p.items.sendCredit = a.sendCredit
 	err = ErrStopped // in case yield panics
-	r, err = c.receive(ctx, a, p, yield)
+	r, err = c.receive(ctx, a, p, func(x item) error {
+		if !started {
+			started = true
+			c.observeFirstItem(ctx, cand)
+		}
+		return yield(x)
+	})
 	return err
 }
 
