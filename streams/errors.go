@@ -8,7 +8,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
-	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
 // Errors returned by producers and consumers. If Send or TrySend fails, the item was not sent to any consumer.
@@ -42,9 +41,9 @@ const MaxItemBytes = 1 << 20
 // Limits of a producer with the policy [KeepLatest].
 const (
 	// MaxLatestKeys is the maximum number of keys.
-	MaxLatestKeys = wire.MaxLatestKeys
+	MaxLatestKeys = 1 << 16
 	// MaxLatestBytes is the maximum total size of the latest items of all keys, with up to 3 bytes of framing each.
-	MaxLatestBytes = wire.MaxLatestBytes
+	MaxLatestBytes = 64 << 20
 )
 
 // ExistsError is returned when [Produce] is called with settings and this node already produces the stream.
