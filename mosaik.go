@@ -246,10 +246,14 @@ func (n *Network) StatusOf(ctx context.Context, peer PeerID) (status.Node, error
 	return n.node.StatusOf(ctx, peer)
 }
 
-// Close leaves the network gracefully. Groups transfer leadership and leave, streams are closed, a signed departure is
+// Close leaves the network gracefully. First, functions, worker pools, Cursor.Run and the HTTP API stop accepting work.
+// Their running handlers can still use the network, and are canceled after 7.5 s.
+//
+// Then groups transfer leadership and leave, streams are closed, a signed departure is
 // announced, and the connections are closed. Afterwards, operations on the node's handles fail.
 //
 // Close usually takes at most about ten seconds. It takes slightly longer if function handlers do not return, and can
 // take much longer while it transfers the last copy of a group's state. It is idempotent, and every call waits until
-// all goroutines of the node have exited.
+// all goroutines of the node have exited. In a function that this node serves, Close returns after about 8.5 s, and the
+// shutdown completes when the function has returned.
 func (n *Network) Close() error { return n.node.Close() }

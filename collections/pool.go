@@ -49,6 +49,8 @@ var ErrPoolStopped = fault.ErrPoolStopped
 // released immediately and the attempt does not count. RunPool returns nil once all handlers have returned and their
 // results have been sent. After the grace period, it waits for a response only until 1 s after the handler has returned.
 //
+// Closing the network also drains the pool, but cancels the handlers after 7.5 s with the cause [ErrLost].
+//
 // RunPool waits while the queue is offline, and keeps trying to send each result until its lease or the grace period
 // expires. It returns an error if the configuration is invalid, if the queue cannot become managed, or if the handle is
 // closed.
@@ -86,12 +88,5 @@ func (q *PriorityQueue[P, K, V]) boundTake(handler func(context.Context, *Job[P,
 // Deprecated: Use Queue.Run of package jobs or [PriorityQueue.RunPool], which run handlers concurrently and drain on
 // shutdown.
 func (q *PriorityQueue[P, K, V]) Work(ctx context.Context, lease time.Duration, do func(ctx context.Context, job *Job[P, K, V]) error) error {
-	for take := q.boundTake(do); ; {
-		j, handler, err := take(ctx, lease)
-		if err != nil {
-			return err
-		}
-		report := j.RunHandler(ctx, 0, handler)
-		report()
-	}
+	return q.jobs.Work(ctx, lease, q.boundTake(do))
 }

@@ -20,8 +20,9 @@ var (
 	// matches it with groups.ErrNotApplied.
 	ErrNotBegun = sentinel.New(sentinel.NotApplied, "functions: not begun")
 
-	// ErrOutcomeUnknown reports that a handler received the call but the response was lost. The function may have run,
-	// or may still be running. errors.Is also matches it with groups.ErrOutcomeUnknown.
+	// ErrOutcomeUnknown reports that a handler received the call but the response was lost, or that a shutdown
+	// interrupted the call. The function may have run, or may still be running.
+	// errors.Is also matches it with groups.ErrOutcomeUnknown.
 	ErrOutcomeUnknown = sentinel.New(sentinel.OutcomeUnknown, "functions: outcome unknown")
 
 	// ErrTooLarge reports a request whose encoding is larger than [MaxBytes]. The returned error also wraps

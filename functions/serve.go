@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
@@ -17,8 +18,9 @@ import (
 
 // Handler is a function that this node serves.
 type Handler struct {
-	name  string
-	inner *engine.Handler
+	name         string
+	inner        *engine.Handler
+	closeTimeout time.Duration // limits Close; zero for a function that does not stream
 }
 
 // Serve serves fn under a name. Any node of the network can call it immediately, so everything that fn uses must be
@@ -26,7 +28,7 @@ type Handler struct {
 // them.
 //
 // fn is called concurrently; see [Concurrency]. Its context is canceled when the caller's context is done, when the
-// connection to the caller is lost, or when the context of [Handler.CloseWithin] is done. If fn panics, the caller
+// connection to the caller is lost, or when a shutdown times out; see [Handler.CloseWithin]. If fn panics, the caller
 // receives an error with the code [Internal].
 func Serve[Q, R any](net *mosaik.Network, name string, fn func(ctx context.Context, q Q) (R, error), opts ...Option) (*Handler, error) {
 	responses, err := codec.For[R]()
@@ -169,7 +171,11 @@ func startHandler(net *mosaik.Network, name string, o *options, cfg engine.Handl
 		}
 		return nil, err
 	}
-	return &Handler{name, h}, nil
+	handler := &Handler{name: name, inner: h}
+	if cfg.Stream {
+		handler.closeTimeout = node.Of(net).DrainTimeout()
+	}
+	return handler, nil
 }
 
 // normalizeName returns the normalized name of a function. It fails if the result is empty.
@@ -224,10 +230,21 @@ func (h *Handler) Status() HandlerStatus {
 }
 
 // Close withdraws the function and waits for the running calls. Queued calls are rejected, and their callers retry with
-// other handlers. Close is idempotent.
-func (h *Handler) Close() error { return h.CloseWithin(context.Background()) }
+// other handlers. Streaming calls, which may be endless, are canceled after 7.5 s. If a function calls Close, it waits
+// for at most 8.5 s. Close is idempotent.
+func (h *Handler) Close() error {
+	if h.closeTimeout == 0 {
+		return h.CloseWithin(context.Background())
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), h.closeTimeout)
+	defer cancel()
+	return h.CloseWithin(ctx)
+}
 
 // CloseWithin is like Close, but cancels the running calls when ctx is done. It still waits for them to return.
+//
+// The caller of a canceled call receives [ErrOutcomeUnknown], as after a crash, even if a streaming function returns nil.
+// It still receives a unary response, and an error that the cancellation cannot explain, such as one with the code [NotFound].
 func (h *Handler) CloseWithin(ctx context.Context) error {
 	h.inner.Close(ctx)
 	return nil

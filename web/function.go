@@ -12,6 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
@@ -69,6 +70,9 @@ func callFunction(ctx context.Context, c *call) (response, error) {
 	name := input.Text(c.pathParams["name"])
 	if err := c.awaitDiscovery(ctx, func() error {
 		if names := c.advertised(functionsOf); !slices.Contains(names, name) {
+			if node.Of(c.net).Draining() { // The node may just have withdrawn it.
+				return errShuttingDown
+			}
 			return c.missingName("function", name, names)
 		}
 		return nil
@@ -93,7 +97,7 @@ func callFunction(ctx context.Context, c *call) (response, error) {
 	if s.Stream {
 		return c.callStreaming(name, string(argument))
 	}
-	for text, err := range functions.CallJSON(ctx, c.net, name, string(argument)) {
+	for text, err := range functions.CallJSON(node.WithWork(ctx), c.net, name, string(argument)) {
 		return response{value: json.RawMessage(text)}, err
 	}
 	return response{}, fmt.Errorf("function %q returned no response", name)
@@ -112,7 +116,7 @@ func (c *call) callStreaming(name, argument string) (response, error) {
 	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Time{}) // The first item may take arbitrarily long.
 	stop := out.startHeartbeats(cancel)
 	defer stop()
-	for text, err := range functions.CallJSON(ctx, c.net, name, argument, functions.Timeout(streamTimeout)) {
+	for text, err := range functions.CallJSON(node.WithWork(ctx), c.net, name, argument, functions.Timeout(streamTimeout)) {
 		if err != nil {
 			stop()
 			return response{}, out.fail(err)

@@ -39,6 +39,8 @@ type callResult struct {
 	Value    json.RawMessage `json:"value,omitempty"`
 	Error    *callFailure    `json:"error,omitempty"`
 	Declined bool            `json:"declined,omitempty"` // the worker has not started the call
+	// Interrupted is set if the shutdown of the worker has canceled the call.
+	Interrupted bool `json:"interrupted,omitempty"`
 }
 
 // callFailure is the error of a function.
@@ -114,6 +116,10 @@ func parseCallResult(body []byte) (r callbroker.Report, err error) {
 	switch hasValue, hasError := in.Value != nil, in.Error != nil; {
 	case d.InputOffset() != int64(len(body)):
 		return r, invalidf("", "invalid result: unexpected data after the object")
+	case in.Interrupted && (in.Declined || hasValue || hasError):
+		return r, invalidf("interrupted", "an interrupted call has no other result")
+	case in.Interrupted:
+		return callbroker.Report{Kind: callbroker.Interrupted, Code: functions.Unavailable, Text: "the worker shut down before the call completed"}, nil
 	case in.Declined && !hasValue && !hasError:
 		return callbroker.Report{Kind: callbroker.Declined}, nil
 	case in.Declined || hasValue == hasError:

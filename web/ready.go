@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 const (
@@ -32,6 +33,9 @@ func Ready(ctx context.Context, handler http.Handler) error {
 	}
 	if err := s.start(); err != nil {
 		return err
+	}
+	if node.Of(s.net).Draining() {
+		return errShuttingDown
 	}
 	if s.options.requireRevocations && !s.meta.Settled() {
 		return errRevocationsUnknown

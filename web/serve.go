@@ -327,6 +327,9 @@ func (c *call) acquireSlots() (free func(), err error) {
 	select {
 	case c.requestSlots <- struct{}{}:
 	default:
+		if c.acceptCtx.Err() != nil { // Drain holds the slots.
+			return nil, context.Cause(c.acceptCtx)
+		}
 		return nil, errorf(functions.ResourceExhausted, "too many requests in flight: the limit is %d", c.limits.requests)
 	}
 	c.metrics.inFlight.Inc()
@@ -367,7 +370,7 @@ func (c *call) run(ctx context.Context) (response, error) {
 	if c.route.forwardsTrace {
 		ctx = forwardTrace(ctx, c.http.Header)
 	}
-	if c.route.kind == nil || c.route.claims { // Other calls end when the node closes their collection.
+	if c.route.kind == nil || c.route.claims || c.params.wait() > 0 { // Other calls end when the node closes their collection.
 		var stop context.CancelFunc
 		ctx, stop = c.requestContext(ctx)
 		defer stop()

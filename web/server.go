@@ -39,6 +39,9 @@ type server struct {
 	cancel    context.CancelCauseFunc
 	tasks     service.TaskGroup // goroutines that Kill waits for
 
+	acceptCtx     context.Context // child of baseCtx; canceled when the server accepts no more requests
+	stopAccepting context.CancelCauseFunc
+
 	lifetimesMu sync.Mutex
 	lifetimes   map[*http.Server]context.Context // see call.lifetime
 
@@ -64,6 +67,7 @@ func newServer(net *mosaik.Network) *server {
 	s.pageEncoders = make(chan struct{}, maxPageEncoders)
 	s.lifetimes = make(map[*http.Server]context.Context)
 	s.baseCtx, s.cancel = context.WithCancelCause(context.Background())
+	s.acceptCtx, s.stopAccepting = context.WithCancelCause(s.baseCtx)
 	s.handles.server, s.producers.server, s.hub.server, s.idempotency.server = s, s, s, s
 	s.handles.idleTimeout, s.producers.idleTimeout, s.hub.idleTimeout = handleIdleTimeout, handleIdleTimeout, sourceIdleTimeout
 	s.producers.keepIdle = (*producer).wanted
@@ -92,7 +96,7 @@ func (s *server) start() error {
 		}
 	})
 	if s.startErr == nil {
-		return context.Cause(s.baseCtx)
+		return context.Cause(s.acceptCtx)
 	}
 	return s.startErr
 }
@@ -101,19 +105,19 @@ func (s *server) start() error {
 var errShuttingDown = fmt.Errorf("%w: the server is shutting down", node.ErrClosed)
 
 // lifetime returns a context that is canceled when the node closes. For a long poll or an event stream, it is also
-// canceled when the request's http.Server shuts down, which would otherwise wait for the request.
+// canceled when the server drains or the request's http.Server shuts down, which would otherwise wait for the request.
 func (c *call) lifetime() context.Context {
-	if !c.route.claims && c.route.stream == nil {
+	if !c.route.claims && c.route.stream == nil && c.params.wait() == 0 {
 		return c.baseCtx
 	}
 	httpServer, ok := c.http.Context().Value(http.ServerContextKey).(*http.Server)
 	if !ok {
-		return c.baseCtx
+		return c.acceptCtx
 	}
 	c.lifetimesMu.Lock()
 	defer c.lifetimesMu.Unlock()
 	if c.lifetimes[httpServer] == nil {
-		ctx, cancel := context.WithCancelCause(c.baseCtx)
+		ctx, cancel := context.WithCancelCause(c.acceptCtx)
 		httpServer.RegisterOnShutdown(func() { cancel(errShuttingDown) })
 		c.lifetimes[httpServer] = ctx
 	}

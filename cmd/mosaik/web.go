@@ -24,6 +24,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/web"
 )
 
@@ -137,7 +138,13 @@ func (c *webConfig) run(ctx context.Context) error {
 			fmt.Fprintf(c.errOut, "mosaik: %v\nThe page shows nodes as they join.\n", inspect.NotFound(network, webDiscoveryTimeout))
 		}
 	})
-	return server.Serve(ctx, httpserver.Routes{API: api, Metrics: metrics, Ready: func(ctx context.Context) error { return web.Ready(ctx, api) }})
+	serveCtx, stopServing := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopServing()
+	defer context.AfterFunc(ctx, func() {
+		node.Of(network).Drain() // running calls need the listener
+		stopServing()
+	})()
+	return server.Serve(serveCtx, httpserver.Routes{API: api, Metrics: metrics, Ready: func(ctx context.Context) error { return web.Ready(ctx, api) }})
 }
 
 // webNodeName returns the node name, HOSTNAME/web.

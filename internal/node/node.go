@@ -99,8 +99,8 @@ type Config struct {
 	// Transient marks a short-lived command that dials peers and does not need to be dialed. The node leaves port 4001
 	// to long-running services and does not warn if it listens only on loopback. Unlisted implies Transient.
 	Transient bool
-	// ShutdownGrace limits how long Close waits for a graceful shutdown. The services share three quarters of it, and
-	// discovery gets the rest. Each service gets at least a tenth, even if earlier services have used up their share.
+	// ShutdownGrace limits how long Close waits for a graceful shutdown. Drain and the services share three quarters of it,
+	// and discovery gets the rest. Each service gets at least a tenth, even if the shared part is used up.
 	ShutdownGrace time.Duration
 }
 
@@ -124,6 +124,9 @@ type Node struct {
 	services []attached // in order of attachment
 	closing  bool
 
+	drain drainState
+
+	stopping atomic.Bool   // set by the first call of Close or Kill
 	done     chan struct{} // closed when Close or Kill has finished
 	closeErr error         // returned by later calls of Close; written before done is closed
 }
@@ -165,6 +168,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("mosaik: open: %w", err)
 	}
 	n := &Node{Config: cfg, metrics: m, statusLimiter: newStatusLimiter(), done: make(chan struct{})}
+	n.drain = drainState{work: make(map[*work]struct{}), expired: make(chan struct{}), done: make(chan struct{})}
 	host, err := cfg.NewHost(transport.Config{
 		Network:     cfg.Network,
 		NetworkName: cfg.NetworkName,
@@ -238,7 +242,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 func (n *Node) ID() id.PeerID { return n.Host.ID() }
 
 // Attach returns the service with the given name, and calls start to create it on first use. start runs under the
-// node's lock, so it must not block or call Attach. After Close, Attach fails with [ErrClosed].
+// node's lock, so it must not block or call Attach. Once Close has drained the node, Attach fails with [ErrClosed].
 func Attach[S Service](n *Node, name string, start func(*Node) (S, error)) (S, error) {
 	var none S
 	n.mu.Lock()
@@ -259,16 +263,30 @@ func Attach[S Service](n *Node, name string, start func(*Node) (S, error)) (S, e
 	return s, nil
 }
 
-// Close shuts the node down gracefully: first the services in reverse order of attachment, then discovery, then the
-// transport. It is idempotent, and every call waits until all goroutines of the node have exited.
+// Close shuts the node down gracefully: it drains, and then closes the services in reverse order of attachment, discovery
+// and the transport. It is idempotent, and every call waits until all goroutines of the node have exited. A handler that
+// would wait for itself waits only until the drain has timed out.
 func (n *Node) Close() error {
-	services, first := n.stopAttaching()
-	if !first {
-		<-n.done
-		return n.closeErr
+	if n.stopping.CompareAndSwap(false, true) {
+		go n.shutDown()
 	}
+	var expired <-chan struct{}
+	if n.inHandler() {
+		expired = n.drain.expired
+	}
+	select {
+	case <-n.done:
+		return n.closeErr
+	case <-expired:
+		return nil
+	}
+}
+
+func (n *Node) shutDown() {
 	defer close(n.done)
-	deadline := time.Now().Add(n.ShutdownGrace * 3 / 4) // shared by all services
+	n.Drain()
+	services := n.stopAttaching()
+	deadline := time.Now().Add(n.DrainTimeout() - n.drain.took) // shared by all services
 	var errs []error
 	for _, a := range services {
 		// A running function may use up the whole deadline. Its locks must still be released promptly afterwards.
@@ -291,18 +309,17 @@ func (n *Node) Close() error {
 	n.Tracer.Flush()
 	n.LogQueue.Flush()
 	n.closeErr = errors.Join(errs...)
-	return n.closeErr
 }
 
 // Kill stops the node as if its process had crashed: connections break and no departure is announced. It waits until
 // all goroutines of the node have exited.
 func (n *Node) Kill() {
-	services, first := n.stopAttaching()
-	if !first {
+	if !n.stopping.CompareAndSwap(false, true) {
 		<-n.done
 		return
 	}
 	defer close(n.done)
+	services := n.stopAttaching()
 	n.Host.Kill()
 	for _, a := range services {
 		a.service.Kill()
@@ -314,17 +331,12 @@ func (n *Node) Kill() {
 	n.closeErr = ErrClosed
 }
 
-// stopAttaching rejects further services and returns the existing services in reverse order of attachment. first is
-// true for the call that must shut the node down. Other callers wait on a channel, because a mutex would stall virtual
-// time in tests.
-func (n *Node) stopAttaching() (services []attached, first bool) {
+// stopAttaching rejects further services and returns the existing services in reverse order of attachment.
+func (n *Node) stopAttaching() []attached {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.closing {
-		return nil, false
-	}
 	n.closing = true
-	services = slices.Clone(n.services)
+	services := slices.Clone(n.services)
 	slices.Reverse(services)
-	return services, true
+	return services
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // BatchHandler decodes a batch and calls the user's handler. If it cannot decode an item, it returns the item's index instead.
@@ -41,7 +42,7 @@ func (c *cursor) Run(ctx context.Context, batchSize int, handle BatchHandler) er
 		return fmt.Errorf("collections: BatchSize: %d is not positive", s.batchSize)
 	}
 	for {
-		err := holdCursor(ctx, c, s.read)
+		err := holdCursor(node.WithWork(ctx), c, s.read)
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -63,7 +64,7 @@ func (s *stage) read(ctx context.Context, r *cursorReader, scan *logread.Scan) (
 				batch[len(batch)-1].value = bytes.Clone(item.value)
 			}
 			if loss == nil && (r.pinned.CutsAfter(item.Offset) || len(batch) == s.batchSize && !pinned) {
-				batch, failed = batch[:0], s.process(ctx, r, batch)
+				batch, failed = batch[:0], s.runBatch(ctx, r, batch)
 			}
 			return failed == nil
 		})
@@ -71,7 +72,7 @@ func (s *stage) read(ctx context.Context, r *cursorReader, scan *logread.Scan) (
 		case failed != nil:
 			err = failed
 		case err == nil && len(batch) > 0 && !r.pinned.Contains(batch[0].Offset):
-			batch, err = batch[:0], s.process(ctx, r, batch)
+			batch, err = batch[:0], s.runBatch(ctx, r, batch)
 		}
 		clear(batch[len(batch):cap(batch)]) // an idle stage must not keep its latest items in memory
 	}
@@ -83,6 +84,16 @@ func (s *stage) read(ctx context.Context, r *cursorReader, scan *logread.Scan) (
 	default:
 		return cause
 	}
+}
+
+// runBatch processes a batch unless the node is shutting down. A shutdown that starts later waits for the batch.
+func (s *stage) runBatch(ctx context.Context, r *cursorReader, batch []RawItem) error {
+	finish, ok := s.log.coll.Local.Node.StartWork(func() {}, func() { r.stop(groups.ErrClosed) })
+	if !ok {
+		return groups.ErrClosed
+	}
+	defer finish()
+	return s.process(ctx, r, batch)
 }
 
 // process handles and commits a batch, if necessary in parts.

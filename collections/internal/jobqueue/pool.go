@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/collections/internal/schedule"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 const (
@@ -52,8 +53,13 @@ func (c *Claimer) RunPool(ctx context.Context, pool Pool, take TakeFunc) error {
 
 	claimCtx, stopClaiming := context.WithCancel(ctx)
 	defer stopClaiming()
-	handlerCtx, stopHandlers := context.WithCancelCause(context.WithoutCancel(ctx))
+	handlerCtx, stopHandlers := context.WithCancelCause(node.WithWork(context.WithoutCancel(ctx)))
 	defer stopHandlers(nil)
+	finish, ok := c.Collection.Local.Node.StartWork(stopClaiming, func() { stopHandlers(fault.ErrLost) })
+	if !ok {
+		return drainError(ctx)
+	}
+	defer finish()
 
 	var workers sync.WaitGroup
 	failure := make(chan error, 1)
@@ -73,7 +79,36 @@ func (c *Claimer) RunPool(ctx context.Context, pool Pool, take TakeFunc) error {
 	defer grace.Stop()
 	workers.Wait()
 	close(failure)
-	return <-failure
+	return cmp.Or(<-failure, drainError(ctx))
+}
+
+// drainError returns the result of a pool that was stopped by ctx, or otherwise by the shutdown of the node.
+func drainError(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return nil
+	}
+	return fault.NotApplied(groups.ErrClosed)
+}
+
+// Work implements Queue.
+func (c *Claimer) Work(ctx context.Context, lease time.Duration, take TakeFunc) error {
+	claimCtx, stopClaiming := context.WithCancelCause(ctx)
+	defer stopClaiming(nil)
+	handlerCtx, stopHandler := context.WithCancelCause(node.WithWork(ctx))
+	defer stopHandler(nil)
+	finish, ok := c.Collection.Local.Node.StartWork(func() { stopClaiming(groups.ErrClosed) }, func() { stopHandler(fault.ErrLost) })
+	if !ok {
+		return fault.NotApplied(cmp.Or(context.Cause(ctx), groups.ErrClosed))
+	}
+	defer finish()
+	for {
+		j, handler, err := take(claimCtx, lease)
+		if err != nil {
+			return err
+		}
+		report := j.RunHandler(handlerCtx, 0, handler)
+		report()
+	}
 }
 
 // runWorker runs one handler at a time until take fails. It claims the next job while the result of the previous job is

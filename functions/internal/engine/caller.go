@@ -78,7 +78,7 @@ func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
 		c.admission = admission.New(cfg.Policy, s.rt.RunCheck)
 	}
 	s.mu.Lock()
-	if s.closing.Load() {
+	if s.closing.Load() || s.callers == nil {
 		s.mu.Unlock()
 		return nil, ErrClosed
 	}
@@ -165,7 +165,7 @@ func (c *Caller) update(now time.Time) {
 		add(info)
 	}
 	// A closing node has withdrawn its functions, but they may still call each other; see Handler.drain.
-	if own := catalog.Local(); own.HasFunction(c.cfg.Function) || old[c.svc.self] != nil && c.svc.closing.Load() {
+	if own := catalog.Local(); own.HasFunction(c.cfg.Function) || c.svc.hasWithdrawn(c.cfg.Function) {
 		add(own)
 	}
 	if c.cfg.Nearest && len(unmeasured) > 0 {

@@ -14,6 +14,25 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
+// Drain implements node.Drainer. It withdraws the functions, and interrupts the calls that are running when ctx is done.
+func (s *Service) Drain(ctx context.Context) {
+	s.mu.Lock()
+	serving := slices.Collect(maps.Keys(s.serving))
+	s.mu.Unlock()
+	s.withdraw(serving)
+	if s.awaitIdle(ctx) {
+		return
+	}
+	for _, h := range serving {
+		h.interrupt()
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), outgoingCallGrace+s.longestRoundTrip())
+	defer cancel()
+	if !s.awaitIdle(ctx) {
+		s.abortOutgoingCalls()
+	}
+}
+
 // Close shuts down the service gracefully. It rejects the queued calls, and waits for the running calls until ctx is
 // done.
 func (s *Service) Close(ctx context.Context) error {
@@ -65,7 +84,7 @@ func (s *Service) closeHandlers(ctx context.Context) bool {
 	s.closing.Store(true)
 	serving := slices.Collect(maps.Keys(s.serving))
 	s.mu.Unlock()
-	s.drain(ctx, serving)
+	s.withdraw(serving)
 	var handlers sync.WaitGroup
 	var late atomic.Bool
 	for _, h := range serving {
@@ -79,22 +98,33 @@ func (s *Service) closeHandlers(ctx context.Context) bool {
 	return !late.Load()
 }
 
-// drain withdraws the functions and waits until no call is running or ctx is done. In the meantime the functions may
-// call each other.
-func (s *Service) drain(ctx context.Context, serving []*Handler) {
+// withdraw removes the functions from the catalog. The running handlers of this node may still call them.
+func (s *Service) withdraw(serving []*Handler) {
 	var functions []id.ID
 	for _, h := range serving {
 		functions = append(functions, h.cfg.Function)
 	}
+	s.withdrawn.Store(&functions)
 	_ = s.node.Agent.RemoveFunctions(functions...) // on failure, Handler.Close retries and logs the error
 	for _, h := range serving {
 		h.drain()
 	}
+}
+
+// hasWithdrawn reports whether this node served a function when its shutdown started.
+func (s *Service) hasWithdrawn(function id.ID) bool {
+	functions := s.withdrawn.Load()
+	return functions != nil && slices.Contains(*functions, function)
+}
+
+// awaitIdle waits until no call is running. It returns false if ctx is done first.
+func (s *Service) awaitIdle(ctx context.Context) bool {
 	for s.running.Load() > 0 {
 		if !chans.Wait(ctx, s.idle) {
-			return
+			return false
 		}
 	}
+	return true
 }
 
 // callCompleted records that a function has returned.

@@ -68,7 +68,7 @@ type Handler struct {
 	limiter  limiter
 	running  map[*Call]struct{}  // running calls
 	rejected map[id.PeerID]error // the reason for each caller that is not allowed; at most maxRejected
-	draining bool                // the node is closing; only its own functions may still call
+	draining bool                // the node is closing; only its own handlers may still call
 	closed   bool
 	idle     chan struct{} // closed when the handler is closed and no call is running
 }
@@ -80,7 +80,7 @@ func (s *Service) Serve(cfg HandlerConfig) (*Handler, error) {
 		h.admission = admission.New(cfg.Policy, s.rt.RunCheck)
 	}
 	s.mu.Lock()
-	if s.closing.Load() {
+	if s.closing.Load() || s.node.Draining() {
 		s.mu.Unlock()
 		return nil, ErrClosed
 	}
@@ -142,16 +142,20 @@ func (h *Handler) Close(ctx context.Context) (done bool) {
 		s.mu.Unlock()
 		close(responded)
 	}()
+	var giveUp <-chan time.Time
+	if s.InHandler() { // the function may be waiting for itself
+		giveUp = time.After(s.node.DrainTimeout() + outgoingCallGrace)
+	}
 	select {
 	case <-responded:
 		done = true
+	case <-giveUp:
 	case <-ctx.Done():
-		h.mu.Lock()
-		for c := range h.running {
-			c.cancel()
+		h.interrupt()
+		select {
+		case <-h.idle:
+		case <-giveUp:
 		}
-		h.mu.Unlock()
-		<-h.idle
 	}
 	if exists {
 		s.metrics.handlers.Remove(&h.metrics)
@@ -159,7 +163,7 @@ func (h *Handler) Close(ctx context.Context) (done bool) {
 	return done
 }
 
-// drain makes the handler reject all calls, except calls from functions that are running on this node.
+// drain makes the handler reject all calls, except calls from handlers that are running on this node.
 func (h *Handler) drain() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -352,6 +356,7 @@ func (h *Handler) runCall(c *Call) {
 	failure := &goexitFailure
 	defer func() { h.finish(c, start, body, failure) }() // also runs after runtime.Goexit
 	body, failure = h.invoke(c)
+	failure = h.finalFailure(c, failure)
 	if cause := c.revoked.Load(); cause != nil {
 		body, failure = nil, &wire.Failure{Code: codePermissionDenied, Text: cause.Error()}
 	}
@@ -419,6 +424,7 @@ const (
 	codeDeadlineExceeded  = 4
 	codePermissionDenied  = 7
 	codeResourceExhausted = 8
+	codeAborted           = 10
 	codeUnimplemented     = 12
 	codeInternal          = 13
 	codeUnavailable       = 14

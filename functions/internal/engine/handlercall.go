@@ -20,7 +20,7 @@ type Call struct {
 	number     uint64
 	caller     id.PeerID
 	ctx        lazyContext // canceled by the caller's deadline, its cancellation or the loss of the link
-	nested     bool        // the caller is a function running on this node; see Handler.drain
+	nested     bool        // the caller is a handler running on this node; see Handler.drain
 	stopExpiry func() bool // stops the AfterFunc that expires a waiting call; nil if it never waited
 	queued     *queueTimes // nil if the call never waited or has no deadline
 
@@ -38,7 +38,8 @@ type Call struct {
 	sent       uint64     // total of sent bytes, as counted by itemSize
 	unsentItem *remainder // unsent part of the most recent item; nil if there is none
 
-	revoked atomic.Pointer[Refusal] // why the caller is no longer allowed; stops a stream
+	revoked     atomic.Pointer[Refusal] // why the caller is no longer allowed; stops a stream
+	interrupted atomic.Bool             // a shutdown has canceled the call
 }
 
 // port is the handler's connection to a caller.

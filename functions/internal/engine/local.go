@@ -6,6 +6,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // callLocal calls a function on this node without a link.
@@ -23,6 +24,7 @@ func (s *Service) callLocal(ctx context.Context, c *Caller, p *pending, request 
 		p.binding.response = response
 	}
 	r := &Call{port: &localPort{p}, caller: s.self, body: request, size: len(request), handler: h, nested: CallOf(ctx) != nil}
+	r.nested = r.nested || s.node.Draining() && node.IsWork(ctx)
 	r.setTraceParent(s.node.Tracer.Parent(ctx), s)
 	r.initContext(timeout)
 	var err error

@@ -54,6 +54,8 @@ type Service struct {
 	// timers.
 	pendingPool sync.Pool
 
+	withdrawn atomic.Pointer[[]id.ID] // functions that the shutdown has withdrawn; nil before it
+
 	mu       sync.Mutex // guards all following fields
 	handlers map[id.ID]*Handler
 	serving  map[*Handler]struct{} // also has closed handlers with running calls or unsent responses

@@ -17,6 +17,9 @@ import { maxWait, PoolTransport } from "./transport.mjs";
 /** @import { PoolOptions, Task } from "./pool.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
+// The codes of the errors that a cancellation can explain.
+const cancellationCodes = ["canceled", "unknown", "deadline_exceeded", "aborted", "internal", "unavailable"];
+
 /**
  * @callback ServedFunction
  * @param {any} argument
@@ -41,9 +44,11 @@ export async function serveFunction(client, name, run, { workers, gracePeriod, s
     if (!grant) return undefined;
     // The lease only detects dead workers, and a call never moves to another one, so it can count from the response.
     const claim = new Claim(transport, path + "/calls", grant, stopwatch(), true);
-    const process = async (/** @type {AbortController} */ handler) => {
+    const process = async (/** @type {AbortController} */ handler, /** @type {AbortSignal} */ stopped) => {
       claim.startRenewing((reason) => handler.abort(reason));
-      await sendResult(claim, name, await callResult(name, () => run(grant.argument, { signal: handler.signal })));
+      const result = await callResult(name, () => run(grant.argument, { signal: handler.signal }));
+      const interrupted = stopped.aborted && cancellationCodes.includes(result.error?.code ?? "");
+      await sendResult(claim, name, interrupted ? { interrupted } : result);
       await claim.stopRenewing();
     };
     const release = () => sendResult(claim, name, { declined: true });
@@ -99,6 +104,8 @@ async function sendResult(claim, name, body) {
   try {
     await claim.ask("result", { body, delivery: "repeatable", timeout: claim.duration, extensible: true });
   } catch (e) {
+    // A server of an earlier release reports the same outcome when the lease expires.
+    if (e instanceof MosaikError && e.status === 400 && body.interrupted) return;
     if (e instanceof MosaikError && [400, 413].includes(e.status) && body.error?.code !== "internal") {
       const message = `the function's result was rejected: ${e.message}`;
       return sendResult(claim, name, { error: { code: "internal", message } });

@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/status"
@@ -56,7 +57,9 @@ type Broker struct {
 	mu        sync.Mutex // guards the following fields and the mutable fields of each function
 	functions map[string]*function
 	calls     map[string]*call // calls that are offered to workers or running, by secret
-	closed    bool
+
+	closing  chan struct{} // closed, with mu held, when workers get no more calls
+	finished chan struct{} // closed, with mu held, when in addition no call is left
 }
 
 // function is a function that this node serves for workers.
@@ -95,6 +98,7 @@ type Call struct {
 func Of(net *mosaik.Network) (*Broker, error) {
 	return node.Attach(node.Of(net), "call broker", func(n *node.Node) (*Broker, error) {
 		b := &Broker{net: net, functions: make(map[string]*function), calls: make(map[string]*call)}
+		b.closing, b.finished = make(chan struct{}), make(chan struct{})
 		b.rt.Init(n)
 		b.rt.Start(service.Handlers{protocol: b.serveReport}, b.reconcile)
 		return b, nil
@@ -119,7 +123,7 @@ func (b *Broker) Take(ctx context.Context, name string, wait, lease time.Duratio
 		case c = <-f.offers:
 		case <-timeout.C:
 			return nil, nil
-		case <-f.withdrawn:
+		case <-b.closing:
 			return nil, node.ErrClosed
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
@@ -128,6 +132,10 @@ func (b *Broker) Take(ctx context.Context, name string, wait, lease time.Duratio
 	if ctx.Err() != nil {
 		c.lease <- 0
 		return nil, context.Cause(ctx)
+	}
+	if chans.Ready(b.closing) {
+		c.lease <- 0
+		return nil, node.ErrClosed
 	}
 	b.mu.Lock()
 	f.users++ // for the call
@@ -170,7 +178,7 @@ func (b *Broker) retain(name string) (*function, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch f := b.functions[name]; {
-	case b.closed:
+	case chans.Ready(b.closing):
 		return nil, node.ErrClosed
 	case f != nil:
 		f.users++
@@ -203,7 +211,7 @@ func (b *Broker) run(ctx context.Context, f *function, argument string) (string,
 	shared := f.shared
 	b.mu.Unlock()
 	defer b.remove(c)
-	lease := offer(f, c, shared)
+	lease := b.offer(f, c, shared)
 	if lease == 0 {
 		return "", functions.ErrNotBegun
 	}
@@ -228,7 +236,7 @@ func (b *Broker) run(ctx context.Context, f *function, argument string) (string,
 }
 
 // offer waits for a poll to receive a call. It returns the lease, or zero if no worker has the call.
-func offer(f *function, c *call, shared <-chan struct{}) (lease time.Duration) {
+func (b *Broker) offer(f *function, c *call, shared <-chan struct{}) (lease time.Duration) {
 	wait, start := soleWait, time.Now()
 	if deadline, ok := c.ctx.Deadline(); ok { // The caller must learn before its deadline that the call has not begun.
 		wait = min(wait, deadline.Sub(start)/2)
@@ -253,6 +261,7 @@ func offer(f *function, c *call, shared <-chan struct{}) (lease time.Duration) {
 			continue
 		case <-timeout.C:
 		case <-f.withdrawn:
+		case <-b.closing:
 		case <-c.ctx.Done():
 		}
 		return 0
@@ -265,7 +274,29 @@ func (b *Broker) remove(c *call) bool {
 	defer b.mu.Unlock()
 	_, ok := b.calls[c.secret]
 	delete(b.calls, c.secret)
+	b.checkFinishedLocked()
 	return ok
+}
+
+// FinishCalls ends all polls, rejects further ones, and waits until workers have finished their calls or ctx is done.
+func (b *Broker) FinishCalls(ctx context.Context) {
+	b.stopPolls()
+	chans.Wait(ctx, b.finished)
+}
+
+func (b *Broker) stopPolls() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !chans.Ready(b.closing) {
+		close(b.closing)
+	}
+	b.checkFinishedLocked()
+}
+
+func (b *Broker) checkFinishedLocked() {
+	if len(b.calls) == 0 && chans.Ready(b.closing) && !chans.Ready(b.finished) {
+		close(b.finished)
+	}
 }
 
 // reconcile withdraws the functions that have lost their workers, and records which functions other nodes serve. It
@@ -339,9 +370,7 @@ func (b *Broker) Describe(*status.Node) {}
 // Close implements node.Service. Until ctx is done, workers can deliver the results of running calls through other nodes.
 func (b *Broker) Close(ctx context.Context) error {
 	b.serving.Lock()
-	b.mu.Lock()
-	b.closed = true
-	b.mu.Unlock()
+	b.stopPolls()
 	b.withdraw(ctx, func(*function) bool { return true })
 	b.serving.Unlock()
 	b.rt.StopServing()

@@ -36,10 +36,11 @@ type ReportKind uint8
 
 // The kinds of reports. All but Running end the call.
 const (
-	Running   ReportKind = 0 // renews the lease
-	Succeeded ReportKind = 1 // Text is the response, in JSON
-	Failed    ReportKind = 2 // Code and Text are the function's error
-	Declined  ReportKind = 3 // the worker has not started the call and will not
+	Running     ReportKind = 0 // renews the lease
+	Succeeded   ReportKind = 1 // Text is the response, in JSON
+	Failed      ReportKind = 2 // Code and Text are the function's error
+	Declined    ReportKind = 3 // the worker has not started the call and will not
+	Interrupted ReportKind = 4 // the worker has canceled the call to shut down; earlier releases treat it as Failed
 )
 
 // Report is what a worker reports about a call.
@@ -58,6 +59,8 @@ func (r Report) outcome() (string, error) {
 		return r.Text, nil
 	case Declined:
 		return "", functions.ErrNotBegun
+	case Interrupted:
+		return "", functions.ErrOutcomeUnknown
 	default:
 		return "", &functions.Error{Code: r.Code, Message: r.Text}
 	}

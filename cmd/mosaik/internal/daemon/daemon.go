@@ -129,7 +129,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err := d.open(); err != nil {
 		return err
 	}
-	runCtx, stop := context.WithCancelCause(ctx)
+	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop(nil)
@@ -157,11 +157,13 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		})
 	}
 	wg.Go(func() { d.announce(runCtx) })
-	<-runCtx.Done()
-	if ctx.Err() == nil {
+	select {
+	case <-runCtx.Done():
 		return context.Cause(runCtx)
+	case <-ctx.Done():
 	}
 	cfg.Log.Info("leaving the network")
+	node.Of(d.net).Drain() // running calls need the listener and the run-time collections
 	return nil
 }
 

@@ -15,6 +15,9 @@ from ._pool import PollLimit, Pool, StopEvent, handler_flag
 from ._runtime import Flag, HandlerCanceledError, Stopwatch
 from ._transport import MAX_WAIT, Transport
 
+# The codes of the errors that a cancellation can explain.
+_CANCELLATION_CODES = ("canceled", "unknown", "deadline_exceeded", "aborted", "internal", "unavailable")
+
 
 @dataclasses.dataclass
 class _Call:
@@ -92,7 +95,8 @@ class FunctionServer:
             else:
                 log_failure("the function %s failed", e, self._name)
                 error = {"code": "unknown", "message": error_message(e)}
-            await self._send(call, {"error": error})
+            interrupted = (aborted.is_set() or not isinstance(e, Exception)) and error["code"] in _CANCELLATION_CODES
+            await self._send(call, {"interrupted": True} if interrupted else {"error": error})
             if not isinstance(e, Exception):
                 raise
         finally:
@@ -113,6 +117,8 @@ class FunctionServer:
         try:
             await self._transport.send(request)
         except Error as e:
+            if e.status == 400 and "interrupted" in result:
+                return  # A server of an earlier release reports the same outcome when the lease expires.
             rejected = {"error": {"code": "internal", "message": f"the function's result was rejected: {e}"}}
             if e.status in (400, 413) and result.get("error", {}).get("code") != "internal":
                 await self._send(call, rejected)

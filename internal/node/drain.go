@@ -1,0 +1,120 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
+)
+
+// Drainer is a [Service] that runs handlers, which may use any other service.
+type Drainer interface {
+	// Drain stops accepting work and waits for the running handlers. It must return about a second after ctx is done,
+	// at the latest. The node calls it at most once, concurrently for all services.
+	Drain(ctx context.Context)
+}
+
+// HandlerOwner is a [Service] whose Close waits for handlers of the program without a time limit.
+type HandlerOwner interface {
+	// InHandler reports whether the calling goroutine runs such a handler, on any node.
+	InHandler() bool
+}
+
+// drainState is the state of the first phase of a graceful shutdown.
+type drainState struct {
+	started atomic.Bool        // written with Node.mu held
+	work    map[*work]struct{} // guarded by Node.mu
+	expired chan struct{}      // closed if handlers are still running after DrainTimeout
+	done    chan struct{}      // closed when the phase is over
+	took    time.Duration      // written before done is closed
+}
+
+// work is a registration of [Node.StartWork].
+type work struct {
+	stop, cancel func()
+	done         chan struct{}
+}
+
+// DrainTimeout returns how long running handlers may continue during a shutdown.
+func (n *Node) DrainTimeout() time.Duration { return n.ShutdownGrace * 3 / 4 }
+
+// Draining reports whether a graceful shutdown has started.
+func (n *Node) Draining() bool { return n.drain.started.Load() }
+
+// StartWork makes [Node.Drain] wait until finish is called. It is for handlers that belong to no service. Drain calls stop
+// when it starts, and cancel after [Node.DrainTimeout]; neither may block. ok is false if the node is already draining.
+func (n *Node) StartWork(stop, cancel func()) (finish func(), ok bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.Draining() {
+		return nil, false
+	}
+	w := &work{stop, cancel, make(chan struct{})}
+	n.drain.work[w] = struct{}{}
+	return func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		delete(n.drain.work, w)
+		close(w.done)
+	}, true
+}
+
+// Drain is the first phase of [Node.Close]: the node stops accepting work and waits for its running handlers. All services
+// stay open, and more can be attached. Drain is idempotent, and every call waits until the phase is over.
+func (n *Node) Drain() {
+	n.mu.Lock()
+	repeated := n.drain.started.Swap(true)
+	services, running := slices.Clone(n.services), maps.Clone(n.drain.work)
+	n.mu.Unlock()
+	if repeated {
+		<-n.drain.done
+		return
+	}
+	defer close(n.drain.done)
+	start := time.Now()
+	ctx, cancel := context.WithTimeout(context.Background(), n.DrainTimeout())
+	defer cancel()
+	var draining sync.WaitGroup
+	for _, a := range services {
+		if d, ok := a.service.(Drainer); ok {
+			draining.Go(func() { d.Drain(ctx) })
+		}
+	}
+	for w := range running {
+		draining.Go(func() {
+			w.stop()
+			if !chans.Wait(ctx, w.done) {
+				w.cancel()
+				chans.WaitFor(n.ShutdownGrace/10, w.done)
+			}
+		})
+	}
+	draining.Wait()
+	n.drain.took = time.Since(start)
+	if ctx.Err() != nil {
+		close(n.drain.expired)
+	}
+}
+
+// inHandler reports whether the calling goroutine runs a handler that the shutdown may have to wait for.
+func (n *Node) inHandler() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.ContainsFunc(n.services, func(a attached) bool {
+		owner, ok := a.service.(HandlerOwner)
+		return ok && owner.InHandler()
+	})
+}
+
+type workKey struct{}
+
+// WithWork marks the context of a handler that [Node.Drain] waits for. The functions of a draining node still accept local
+// calls with such a context.
+func WithWork(ctx context.Context) context.Context { return context.WithValue(ctx, workKey{}, true) }
+
+// IsWork reports whether ctx is derived from a result of [WithWork].
+func IsWork(ctx context.Context) bool { return ctx.Value(workKey{}) != nil }
