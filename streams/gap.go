@@ -43,9 +43,9 @@ const (
 	ProducerRestarted
 	// Undecodable means that the codec could not decode an item.
 	Undecodable
-	// ProducerLost means that the producer crashed, or closed while it was unreachable. Lost is zero. A crash is reported
-	// when discovery purges the node, by default after five minutes. If the producer returns even later, another gap
-	// counts the missed items.
+	// ProducerLost means that the producer crashed, or closed without reporting the loss. Lost is zero. A crash is
+	// reported when discovery purges the node, by default after five minutes. If the producer returns even later,
+	// another gap counts the missed items.
 	ProducerLost
 )
 

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -159,6 +161,52 @@ func TestKeepLatestLimits(t *testing.T) {
 			}
 			send(t, p, keyedValue{"0", 1, padding})
 			p.Close()
+		}
+	})
+}
+
+func TestKeepLatestWithNearest(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+		net.SetLinks(testnet.Link{Delay: 50 * time.Millisecond})
+		near, far := produceLatest(t, net.Node(0)), produceLatest(t, net.Node(1))
+		send(t, near, kv("a", 1))
+		send(t, far, kv("a", 2), kv("b", 3), kv("a", 4))
+		time.Sleep(time.Minute)
+		c := consume[keyedValue](t, net.Node(0), streams.Nearest(1), failOnGap(t))
+		expect(t, c, kv("a", 1))
+		expectNothing(t, c)
+		near.Close()
+		expect(t, c, kv("b", 3), kv("a", 4))
+		expectNothing(t, c)
+	})
+}
+
+func TestKeepLatestMetrics(t *testing.T) {
+	simulate(t, nodes(0), func(t *testing.T, net *testnet.Sim) {
+		reg := prometheus.NewRegistry()
+		producer, consumer := net.Add(mosaik.WithMetrics(reg)), net.Add(mosaik.WithMetrics(reg))
+		net.DiscoverAll(t.Context())
+		net.SetLinks(testnet.Link{Delay: 50 * time.Millisecond})
+		p, c := produceLatest(t, producer), consume[keyedValue](t, consumer)
+		within(t, time.Minute, "subscribed", subscribed(p.When()))
+		send(t, p, keyedValue{"a", 1, strings.Repeat("x", 32<<10)}) // fills the window
+		time.Sleep(time.Millisecond)
+		send(t, p, kv("a", 2), kv("a", 3), kv("a", 4))
+		time.Sleep(5 * time.Second)
+		expect(t, c, kv("a", 4))
+		families, err := reg.Gather()
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := map[string]float64{}
+		for _, f := range families {
+			if side, ok := strings.CutSuffix(f.GetName(), "_items_replaced_total"); ok {
+				got[side] = f.GetMetric()[0].GetCounter().GetValue()
+			}
+		}
+		want := map[string]float64{"mosaik_streams_producer": 2, "mosaik_streams_consumer": 3}
+		if !maps.Equal(got, want) || p.Stats().Replaced != 2 {
+			t.Errorf("the metrics are %v, want %v; the producer has %v", got, want, p.Stats())
 		}
 	})
 }

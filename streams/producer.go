@@ -283,8 +283,9 @@ const maxDrainTime = 30 * time.Second
 // withdraws the stream from the node's peer entry. A producer that has only just started first waits for the running
 // consumers to subscribe, which takes about a second if its node is also new.
 //
-// The shutdown takes at most two seconds. Under [Block] and [KeepLatest] it takes up to 30 s as long as a consumer makes progress, and
-// Close returns [ErrUnsent] if items remain. Close is idempotent, and every call blocks until the shutdown is complete.
+// The shutdown takes at most two seconds. Under [Block] and [KeepLatest] it takes up to 30 s as long as a consumer
+// makes progress, and Close returns [ErrUnsent] if items remain. Close is idempotent, and every call blocks until the
+// shutdown is complete.
 func (p *Producer[T]) Close() error {
 	p.closeOnce.Do(func() {
 		p.cancel()

@@ -195,3 +195,61 @@ func TestNetworkCloseReportsUnsentItems(t *testing.T) {
 		}
 	})
 }
+
+func TestDepartureWhileDisconnectedForLagging(t *testing.T) {
+	for fate, want := range map[string]streams.Gap{
+		"closes":             {Lost: 16, Exact: true, Cause: streams.Lagged},
+		"closes unreachable": {Cause: streams.ProducerLost},
+		"crashes":            {Cause: streams.ProducerLost},
+	} {
+		t.Run(fate, func(t *testing.T) {
+			simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+				var gaps []streams.Gap
+				c := consume[int](t, net.Node(1), streams.OnGap(func(g streams.Gap) { gaps = append(gaps, g) }))
+				p := produce[int](t, net.Node(0), streams.BufferSize(4), streams.OnlineWhen(streams.AtLeast(0)))
+				want.Producer = net.Node(0).ID()
+				for i := range 20 {
+					time.Sleep(2 * time.Second)
+					send(t, p, i)
+				}
+				switch fate {
+				case "crashes":
+					net.Kill(0)
+				case "closes unreachable":
+					net.Partition([]int{1})
+				}
+				p.Close()
+				time.Sleep(7 * time.Minute)
+				items := drain(t, c)
+				if len(items) != 4 || !slices.Equal(gaps, []streams.Gap{want}) {
+					t.Errorf("received %v and the gaps %v, want 4 items and %v", items, gaps, want)
+				}
+			})
+		})
+	}
+}
+
+// The producer rejects the first attempt of a JSON consumer, and crashes before the second.
+func TestDepartureDuringSchemaRequest(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+		net.SetLinks(testnet.Link{Delay: 50 * time.Millisecond})
+		var causes []streams.GapCause
+		c, err := streams.ConsumeJSON(net.Node(1), "numbers", streams.OnGap(func(g streams.Gap) { causes = append(causes, g.Cause) }))
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		p := produce[int](t, net.Node(0), streams.Named("numbers"), streams.OnlineWhen(streams.AtLeast(0)))
+		send(t, p, 1)
+		for i := 0; i < 1000 && len(p.Status().Refused) == 0; i++ {
+			time.Sleep(10 * time.Millisecond)
+		}
+		time.Sleep(75 * time.Millisecond)
+		net.Kill(0)
+		time.Sleep(7 * time.Minute)
+		items := drain(t, c)
+		if !slices.Equal(causes, []streams.GapCause{streams.ProducerLost}) {
+			t.Errorf("received %s and the gaps %v, want a lost producer", items, causes)
+		}
+	})
+}

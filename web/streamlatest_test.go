@@ -2,6 +2,7 @@ package web
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -42,5 +43,22 @@ func TestSubscribeToLatestItems(t *testing.T) {
 		resumed.expect(`"a499"`, `"b0"`)
 		send("b1")
 		late.expect(`"b1"`)
+	})
+}
+
+func TestPublishBeyondKeyLimit(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		net := vtime.Net(t, 1).Node(0)
+		p := must[*streams.Producer[int]](t)(streams.Produce[int](net, streams.Named("numbers"),
+			streams.OnLag(streams.KeepLatest), streams.WithKey(strconv.Itoa), streams.OnlineWhen(streams.AtLeast(0))))
+		for i := range streams.MaxLatestKeys {
+			if err := p.Send(t.Context(), i); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c := serve(t, net)
+		c.want(507, "65536 keys", "POST", "api/streams/numbers", "-1")
+		c.want(200, "", "POST", "api/streams/numbers", "1")
 	})
 }

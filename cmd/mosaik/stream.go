@@ -81,7 +81,7 @@ func streamPubCommand() *cobra.Command {
 	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the first consumer; by default there is no timeout")
 	cmd.Flags().IntVar(&history, "history", 0, "number of items to retain for consumers that subscribe later")
 	cmd.Flags().StringVar(&lag, "lag", "block", "policy for slow consumers: disconnect, drop-newest, drop-oldest, keep-latest or block")
-	cmd.Flags().StringVar(&key, "key", "", "name of the JSON field that holds the key by which consumers filter items")
+	cmd.Flags().StringVar(&key, "key", "", "name of the JSON field that holds the key, for filters and keep-latest")
 	return cmd
 }
 

@@ -92,6 +92,12 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 			c.forget(cs)
 			c.svc.post(func() { c.svc.handleEnd(cs, e) })
 		}
+	case wire.KindFinal:
+		var f wire.Final
+		if err := wirefmt.Decode(body, &f); err != nil {
+			return link.Violation("final: %w", err)
+		}
+		c.svc.handleFinal(c.Peer, f)
 	case wire.KindRetry:
 		stream, err := wire.DecodeRetry(body)
 		if err != nil {

@@ -60,7 +60,7 @@ type subscription struct {
 	standby      bool        // not needed, because there are enough nearer producers
 
 	trackedAt    time.Time // when the consumer learned of the producer
-	responded    bool      // the producer has accepted or rejected an attempt
+	responded    bool      // the producer has accepted an attempt, or rejected it for a reason that the consumer cannot resolve
 	excluded     bool      // a requirement, MaxConsumers or Nearest has ruled out the subscription since it was last open
 	incompatible bool      // the producer's current type or lack of keys rules out the subscription
 	unfinished   bool      // neither side has deliberately closed the last accepted channel
@@ -85,7 +85,6 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 		}
 		if sub.lastSeenPass == plan.number {
 			sub.withdrawnAt = time.Time{}
-			sub.noteLostProducer(catalog)
 			s.advance(sub, plan)
 			continue
 		}
@@ -99,7 +98,7 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 		if sub.side != nil && sub.side.producer != nil && s.sinkOf(src.cfg.Stream) != nil {
 			deadline = plan.now.Add(withdrawGrace)
 		}
-		if sub.state != subIdle && plan.now.Before(deadline) {
+		if (sub.state != subIdle || sub.awaitsFinal()) && plan.now.Before(deadline) {
 			plan.wakeAt(deadline)
 			continue
 		}
@@ -277,7 +276,7 @@ func (s *Service) handleReject(cs *ConsumerSide, code link.Code, detail string) 
 		return
 	}
 	sub.setIdle()
-	sub.responded = true
+	sub.responded = sub.responded || code != link.CodeUnknownPeer && code != link.CodeStreamSchemaMismatch
 	sub.excluded = sub.excluded || code == link.CodeStreamNoCapacity || code == link.CodeStreamNotAllowed
 	sub.incompatible = sub.incompatible || code == link.CodeStreamNoKeys
 	s.recordFailure(sub, code, detail, true)

@@ -1,19 +1,64 @@
 package engine
 
-import "github.com/mosaik-go/mosaik/discovery"
+import (
+	"maps"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/streams/internal/wire"
+)
 
 // A consumer cannot distinguish a crash from a partition, after which the producer reports the exact loss. It therefore
 // reports a loss of unknown size only when the producer has left the catalog or withdrawn the stream.
 
-// noteLostProducer marks the subscription of a consumer that was disconnected for lagging as unfinished if the
-// producer's node is lost.
-func (sub *subscription) noteLostProducer(catalog discovery.Catalog) {
-	if !sub.slow {
-		return
+// maxLagged limits the nodes that receive a producer's final frame. Consumers on other nodes report an inexact gap.
+const maxLagged = 1024
+
+// recordLagged remembers the node of a consumer that is being disconnected for lagging.
+func (s *Sink) recordLagged(peer id.PeerID) {
+	s.fanMu.Lock()
+	defer s.fanMu.Unlock()
+	if len(s.lagged) < maxLagged {
+		s.lagged[peer] = true
 	}
-	for p := range catalog.Lost() {
-		sub.unfinished = sub.unfinished || p.ID() == sub.peer
+}
+
+// sendFinal sends the number of the last item to the consumers that may be disconnected for lagging. The sink must be
+// stopped.
+func (s *Sink) sendFinal() {
+	f := wire.Final{Stream: s.cfg.Stream, Epoch: s.epoch, Last: s.Stats().Items}
+	s.svc.handleFinal(s.svc.self, f)
+	s.svc.mu.Lock()
+	links := s.svc.served.All()
+	s.svc.mu.Unlock()
+	s.fanMu.Lock()
+	lagged := maps.Clone(s.lagged)
+	s.fanMu.Unlock()
+	for _, l := range links {
+		if lagged[l.Peer] && l.Stream.PeerVersions().Max >= transport.VersionFragments {
+			l.Control(f.Append)
+		}
 	}
+}
+
+// handleFinal records the number of a producer's last item in the consumers of its stream.
+func (s *Service) handleFinal(producer id.PeerID, f wire.Final) {
+	_, sources := s.snapshot()
+	for _, src := range sources {
+		src.mu.Lock()
+		if at, known := src.positions[producer]; known && src.cfg.Stream == f.Stream && at.epoch == f.Epoch {
+			at.final = f.Last
+			src.positions[producer] = at
+		}
+		src.mu.Unlock()
+	}
+	s.rt.Wake()
+}
+
+// awaitsFinal reports whether the consumer was disconnected for lagging and does not know the producer's last item.
+func (sub *subscription) awaitsFinal() bool {
+	at, _ := sub.src.position(sub.peer)
+	return sub.slow && at.final == 0
 }
 
 // neverReached reports whether a producer started and departed while the consumer was trying to reach it. It ignores
@@ -27,12 +72,16 @@ func (sub *subscription) neverReached() bool {
 // reportDeparture queues a gap if the consumer may have missed the last items of a departed producer.
 func (s *Source) reportDeparture(sub *subscription) {
 	at, known := s.position(sub.peer)
-	if at.lossReported || !sub.unfinished && !sub.neverReached() {
+	if at.lossReported || !sub.slow && !sub.unfinished && !sub.neverReached() {
 		return
+	}
+	gap := Gap{Cause: Departed}
+	if sub.slow && at.final > at.last {
+		gap = Gap{Lost: at.final - at.last, Exact: len(s.cfg.Keys) == 0, Cause: Lagged}
 	}
 	if known {
 		at.lossReported = true
 		s.setPosition(sub.peer, at)
 	}
-	s.put(&ConsumerSide{src: s, peer: sub.peer, window: sub.window}, itemBuffer{}, 0, Gap{Cause: Departed}, 0)
+	s.put(&ConsumerSide{src: s, peer: sub.peer, window: sub.window}, itemBuffer{}, 0, gap, 0)
 }

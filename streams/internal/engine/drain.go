@@ -85,6 +85,7 @@ func (s *Sink) shutdown(ctx context.Context) (lost uint64) {
 	began := time.Now()
 	missed := s.linger(ctx)
 	subs := s.stop(false)
+	s.sendFinal()
 	ctx, cancel := s.drainContext(ctx, began, subs)
 	defer cancel()
 	if s.cfg.Policy == fanout.Disconnect { // a disconnected consumer could not reconnect to learn about its gap

@@ -85,7 +85,7 @@ func (s *Service) resolveSchema(sub *subscription) {
 			case !known: // the peer runs an older release, or the producer has stopped; keep the original refusal
 				s.log.Debug("cannot get the item type from a producer", "stream", sub.src.cfg.Name, "peer", sub.peer, "err", err)
 			case err != nil:
-				sub.incompatible = true
+				sub.incompatible, sub.responded = true, true
 				detail := names.Line(fmt.Sprintf("this program cannot read the producer's type: %v", err), wire.MaxDetail)
 				if sub.retry.last.Detail != detail {
 					s.log.Warn("no items from a producer", "stream", sub.src.cfg.Name, "peer", sub.peer, "reason", detail)

@@ -313,7 +313,7 @@ func (s *Service) ReleaseSource(src *Source) {
 }
 
 // Close shuts down all streams gracefully within ctx, and waits for all goroutines of the service. It returns
-// node.ErrUnsent if a producer under Block has lost items.
+// node.ErrUnsent if a producer under Block or KeepLatest has lost items.
 func (s *Service) Close(ctx context.Context) error {
 	sinks, sources := s.markClosing()
 	var wg sync.WaitGroup

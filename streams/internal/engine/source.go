@@ -49,7 +49,8 @@ type position struct {
 	epoch uint64
 	last  uint64
 
-	lossReported bool // a gap with the cause Departed follows the item
+	lossReported bool   // reportDeparture has queued a gap after the item
+	final        uint64 // number of the epoch's last item; zero if it is unknown
 }
 
 // Source is one consumer of a stream. It buffers received items until the program dequeues them.

@@ -71,6 +71,7 @@ const slowWarnInterval = time.Minute
 func (s *Sink) disconnectSlow(ps *producerSide, detail string) {
 	peer := ps.channel.Consumer
 	s.metrics.disconnected.Add(1)
+	s.recordLagged(peer)
 	s.svc.post(func() { // post first, so that this runs before the consumer can resubscribe
 		s.svc.recordRefusal(s.cfg.Stream, Refusal{Peer: peer, Code: link.CodeStreamTooSlow, Detail: detail})
 	})

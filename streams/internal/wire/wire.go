@@ -79,6 +79,7 @@ const MaxControl = 1 + 2*binary.MaxVarintLen64 + MaxCodec + 64 + MaxKeys*(MaxKey
 //	latest    the fields of accept                  accepts under KeepLatest: the window does not apply, and items and
 //	                                                keys are credited on arrival; requires transport.VersionFragments
 //	keys      channel replaced:uvarint key:string…  precedes each data frame of such a subscription
+//	final     stream:32 epoch:8 last:uvarint        the producer closes; requires transport.VersionFragments
 //
 // A channel is a uvarint. A string is a uvarint length followed by that many bytes. Items have the same format as
 // strings and extend to the end of the frame. Items are numbered from 1 within an epoch, which lasts from the start of
@@ -101,6 +102,7 @@ const (
 	KindBaggage
 	KindAcceptLatest
 	KindKeys
+	KindFinal
 )
 
 // Schema describes the item type of a stream.

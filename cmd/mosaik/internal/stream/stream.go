@@ -78,6 +78,9 @@ const maxLineBytes = streams.MaxItemBytes
 // lines that are invalid for the format, logs their line numbers, and finally returns an error with their count.
 // Canceling ctx is not an error.
 func Publish(ctx context.Context, c Config) error {
+	if c.Lag == streams.KeepLatest && c.Key != "" && (c.Format == Text || c.Format == Bytes) {
+		return fmt.Errorf("items of the format %s have no keys, so all lines would replace each other: omit --format or --key", c.Format)
+	}
 	net, err := mosaik.New(ctx, c.Network, c.nodeOptions()...)
 	if err != nil {
 		return err
