@@ -4,6 +4,7 @@ package clients
 
 import (
 	"errors"
+	"io"
 	"net/http"
 	"strings"
 	"syscall"
@@ -31,6 +32,42 @@ func TestWorkerInterruptsCall(t *testing.T) {
 		script.Finish()
 		if err := <-result; !errors.Is(err, functions.ErrOutcomeUnknown) {
 			t.Errorf("got %v, want ErrOutcomeUnknown", err)
+		}
+	})
+}
+
+// A worker declines a call that is on its way when the worker stops.
+func TestWorkerDeclinesLateCall(t *testing.T) {
+	tier.Need(t, tier.Long, "a stalled host can exceed the time limit of the shutdown")
+	eachClient(t, func(t *testing.T, c client) {
+		worker, results := make(chan func(), 1), make(chan string, 16)
+		mux := http.NewServeMux()
+		mux.Handle("/", web.Handler(testnet.Loopback(t, 1).Node(0)))
+		mux.HandleFunc("/api/functions/sleep/take", func(w http.ResponseWriter, r *http.Request) {
+			for i := range 15 {
+				_, _ = io.WriteString(w, "\n")
+				_ = http.NewResponseController(w).Flush()
+				time.Sleep(100 * time.Millisecond)
+				if i == 10 && r.Context().Err() == nil {
+					select {
+					case stop := <-worker:
+						stop()
+					default:
+					}
+				}
+			}
+			_, _ = io.WriteString(w, `{"id":"late","argument":0,"lease_ms":10000}`)
+		})
+		mux.HandleFunc("/api/functions/sleep/calls/late/result", func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			results <- string(body)
+			_, _ = io.WriteString(w, "{}")
+		})
+		script := proctest.Start(t, c.command(t, serve(t, mux), "drain"))
+		worker <- func() { script.Signal(syscall.SIGTERM) }
+		script.Finish()
+		if len(results) == 0 || !strings.Contains(<-results, "declined") {
+			t.Error("the worker did not decline the call")
 		}
 	})
 }

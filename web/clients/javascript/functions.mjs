@@ -17,6 +17,9 @@ import { maxWait, PoolTransport } from "./transport.mjs";
 /** @import { PoolOptions, Task } from "./pool.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
+// The duration of a poll. A stopping worker waits for its polls, because a call may be on its way.
+const callWait = 1000;
+
 // The codes of the errors that a cancellation can explain.
 const cancellationCodes = ["canceled", "unknown", "deadline_exceeded", "aborted", "internal", "unavailable"];
 
@@ -62,18 +65,17 @@ async function pollCall(transport, path, signal) {
   const timeout = maxWait + transport.timeout;
   for (const backoff = new Backoff(); ;) {
     try {
-      // Abandoning a poll loses a call that is on its way. A poll that has just started most likely has one.
       return await transport.ask({
         method: "POST",
         path: path + "/take",
-        query: { wait: maxWait },
+        query: { wait: callWait },
         delivery: "repeatable",
         timeout,
         extensible: true,
-        wait: maxWait,
+        wait: callWait,
         heartbeat: true,
         signal,
-        linger: 1000,
+        linger: callWait + transport.withdrawTimeout(),
       });
     } catch (e) {
       if (!isTemporary(e)) throw e;

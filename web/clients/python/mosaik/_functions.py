@@ -15,6 +15,9 @@ from ._pool import PollLimit, Pool, StopEvent, handler_flag
 from ._runtime import Flag, HandlerCanceledError, Stopwatch
 from ._transport import MAX_WAIT, Transport
 
+# The duration of a poll in seconds. A stopping worker waits for its polls, because a call may be on its way.
+_CALL_WAIT = 1.0
+
 # The codes of the errors that a cancellation can explain.
 _CANCELLATION_CODES = ("canceled", "unknown", "deadline_exceeded", "aborted", "internal", "unavailable")
 
@@ -47,18 +50,17 @@ class FunctionServer:
 
     async def _poll(self, draining: Flag) -> _Call | None:
         transport, backoff = self._transport, Backoff()
-        # Abandoning a poll loses a call that is on its way. A poll that has just started most likely has one.
         request = Request(
             "POST",
             self._path + "/take",
-            parameters(wait=MAX_WAIT),
+            parameters(wait=_CALL_WAIT),
             delivery=Delivery.REPEATABLE,
             timeout=MAX_WAIT + transport.timeout,
             extensible=True,
-            wait=MAX_WAIT,
+            wait=_CALL_WAIT,
             heartbeat=True,
             stop=draining,
-            linger=1,
+            linger=_CALL_WAIT + transport.withdraw_timeout(),
         )
         while True:
             try:
