@@ -254,6 +254,5 @@ func (n *Network) StatusOf(ctx context.Context, peer PeerID) (status.Node, error
 //
 // Close usually takes at most about ten seconds. It takes slightly longer if function handlers do not return, and can
 // take much longer while it transfers the last copy of a group's state. It is idempotent, and every call waits until
-// all goroutines of the node have exited. In a function that this node serves, Close returns after about 8.5 s, and the
-// shutdown completes when the function has returned.
+// all goroutines of the node have exited. Close also waits for handlers, so a handler must call it in a new goroutine.
 func (n *Network) Close() error { return n.node.Close() }

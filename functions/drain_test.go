@@ -13,7 +13,6 @@ import (
 // shutdowns are the ways to stop a handler on node 0 that cancel a streaming call.
 var shutdowns = map[string]func(*testnet.Sim, *functions.Handler){
 	"Network.Close": func(net *testnet.Sim, _ *functions.Handler) { net.Node(0).Close() },
-	"Handler.Close": func(_ *testnet.Sim, h *functions.Handler) { h.Close() },
 	"CloseWithin": func(_ *testnet.Sim, h *functions.Handler) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
@@ -100,19 +99,19 @@ func TestIdempotentCallSurvivesShutdown(t *testing.T) {
 	}
 }
 
-func TestFunctionShutsItselfDown(t *testing.T) {
-	for name, shutDown := range shutdowns {
-		t.Run(name, func(t *testing.T) {
-			simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
-				self := make(chan *functions.Handler, 1)
-				self <- serve(t, net.Node(0), "f", func(_ context.Context, s string) (string, error) {
-					shutDown(net, <-self)
-					return s, nil
-				})
-				if _, err := call(t, 10*time.Second, caller[string, string](t, net.Node(1), "f"), "x"); err != nil {
-					t.Error(err)
-				}
-			})
+func TestHandlerCloseCompletesLongStream(t *testing.T) {
+	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
+		h, err := functions.ServeStream(net.Node(0), "f", func(ctx context.Context, _ int, send func(int) error) error {
+			return errors.Join(send(1), busyFor(ctx, 20*time.Second))
 		})
-	}
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, err := range caller[int, int](t, net.Node(0), "f").CallStream(t.Context(), 0) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			go h.Close()
+		}
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
@@ -18,9 +17,8 @@ import (
 
 // Handler is a function that this node serves.
 type Handler struct {
-	name         string
-	inner        *engine.Handler
-	closeTimeout time.Duration // limits Close; zero for a function that does not stream
+	name  string
+	inner *engine.Handler
 }
 
 // Serve serves fn under a name. Any node of the network can call it immediately, so everything that fn uses must be
@@ -171,11 +169,7 @@ func startHandler(net *mosaik.Network, name string, o *options, cfg engine.Handl
 		}
 		return nil, err
 	}
-	handler := &Handler{name: name, inner: h}
-	if cfg.Stream {
-		handler.closeTimeout = node.Of(net).DrainTimeout()
-	}
-	return handler, nil
+	return &Handler{name, h}, nil
 }
 
 // normalizeName returns the normalized name of a function. It fails if the result is empty.
@@ -230,16 +224,9 @@ func (h *Handler) Status() HandlerStatus {
 }
 
 // Close withdraws the function and waits for the running calls. Queued calls are rejected, and their callers retry with
-// other handlers. Streaming calls, which may be endless, are canceled after 7.5 s. If a function calls Close, it waits
-// for at most 8.5 s. Close is idempotent.
-func (h *Handler) Close() error {
-	if h.closeTimeout == 0 {
-		return h.CloseWithin(context.Background())
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), h.closeTimeout)
-	defer cancel()
-	return h.CloseWithin(ctx)
-}
+// other handlers. Use [Handler.CloseWithin] if a streaming call may be endless. A function that closes its own handler
+// must do so in a new goroutine. Close is idempotent.
+func (h *Handler) Close() error { return h.CloseWithin(context.Background()) }
 
 // CloseWithin is like Close, but cancels the running calls when ctx is done. It still waits for them to return.
 //

@@ -62,6 +62,9 @@ func TestCloseDrainsHandlers(t *testing.T) {
 	}
 	for kind, run := range handlerKinds {
 		for name, behave := range behaviors {
+			if kind == "function" && name == "closes the network" {
+				continue // Close waits for functions without a time limit.
+			}
 			t.Run(kind+" "+name, func(t *testing.T) {
 				withCluster(t, func(t *testing.T, c cluster) {
 					must(collections.NewMap[string, int](c.Node(0), "m", collections.ExpectMembers(1)))

@@ -42,7 +42,7 @@ type options struct {
 // Handler returns an HTTP handler that serves the dashboard and the API of a network. Create it once and reuse it,
 // because its requests share collection handles. It uses the node's replica of a collection if there is one, and
 // otherwise sends each request to a member. It records the events of the network from the moment it is created, for which
-// it polls the status of other nodes at a low rate. After the network is closed, the handler responds with 503.
+// it polls the status of other nodes at a low rate. Once the network is closing, the handler responds with 503.
 //
 // If an option is invalid, Handler logs the error to the node's logger and returns a handler that responds to every
 // request with 500 and that error.

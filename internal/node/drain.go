@@ -18,17 +18,10 @@ type Drainer interface {
 	Drain(ctx context.Context)
 }
 
-// HandlerOwner is a [Service] whose Close waits for handlers of the program without a time limit.
-type HandlerOwner interface {
-	// InHandler reports whether the calling goroutine runs such a handler, on any node.
-	InHandler() bool
-}
-
 // drainState is the state of the first phase of a graceful shutdown.
 type drainState struct {
 	started atomic.Bool        // written with Node.mu held
 	work    map[*work]struct{} // guarded by Node.mu
-	expired chan struct{}      // closed if handlers are still running after DrainTimeout
 	done    chan struct{}      // closed when the phase is over
 	took    time.Duration      // written before done is closed
 }
@@ -39,14 +32,14 @@ type work struct {
 	done         chan struct{}
 }
 
-// DrainTimeout returns how long running handlers may continue during a shutdown.
-func (n *Node) DrainTimeout() time.Duration { return n.ShutdownGrace * 3 / 4 }
+// drainTimeout returns how long running handlers may continue during a shutdown.
+func (n *Node) drainTimeout() time.Duration { return n.ShutdownGrace * 3 / 4 }
 
 // Draining reports whether a graceful shutdown has started.
 func (n *Node) Draining() bool { return n.drain.started.Load() }
 
 // StartWork makes [Node.Drain] wait until finish is called. It is for handlers that belong to no service. Drain calls stop
-// when it starts, and cancel after [Node.DrainTimeout]; neither may block. ok is false if the node is already draining.
+// when it starts, and cancel after the drain timeout; neither may block. ok is false if the node is already draining.
 func (n *Node) StartWork(stop, cancel func()) (finish func(), ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -76,7 +69,7 @@ func (n *Node) Drain() {
 	}
 	defer close(n.drain.done)
 	start := time.Now()
-	ctx, cancel := context.WithTimeout(context.Background(), n.DrainTimeout())
+	ctx, cancel := context.WithTimeout(context.Background(), n.drainTimeout())
 	defer cancel()
 	var draining sync.WaitGroup
 	for _, a := range services {
@@ -95,19 +88,6 @@ func (n *Node) Drain() {
 	}
 	draining.Wait()
 	n.drain.took = time.Since(start)
-	if ctx.Err() != nil {
-		close(n.drain.expired)
-	}
-}
-
-// inHandler reports whether the calling goroutine runs a handler that the shutdown may have to wait for.
-func (n *Node) inHandler() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.ContainsFunc(n.services, func(a attached) bool {
-		owner, ok := a.service.(HandlerOwner)
-		return ok && owner.InHandler()
-	})
 }
 
 type workKey struct{}

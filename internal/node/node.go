@@ -168,7 +168,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("mosaik: open: %w", err)
 	}
 	n := &Node{Config: cfg, metrics: m, statusLimiter: newStatusLimiter(), done: make(chan struct{})}
-	n.drain = drainState{work: make(map[*work]struct{}), expired: make(chan struct{}), done: make(chan struct{})}
+	n.drain = drainState{work: make(map[*work]struct{}), done: make(chan struct{})}
 	host, err := cfg.NewHost(transport.Config{
 		Network:     cfg.Network,
 		NetworkName: cfg.NetworkName,
@@ -264,29 +264,17 @@ func Attach[S Service](n *Node, name string, start func(*Node) (S, error)) (S, e
 }
 
 // Close shuts the node down gracefully: it drains, and then closes the services in reverse order of attachment, discovery
-// and the transport. It is idempotent, and every call waits until all goroutines of the node have exited. A handler that
-// would wait for itself waits only until the drain has timed out.
+// and the transport. It is idempotent, and every call waits until all goroutines of the node have exited.
 func (n *Node) Close() error {
-	if n.stopping.CompareAndSwap(false, true) {
-		go n.shutDown()
-	}
-	var expired <-chan struct{}
-	if n.inHandler() {
-		expired = n.drain.expired
-	}
-	select {
-	case <-n.done:
+	repeated := n.stopping.Swap(true)
+	if repeated {
+		<-n.done
 		return n.closeErr
-	case <-expired:
-		return nil
 	}
-}
-
-func (n *Node) shutDown() {
 	defer close(n.done)
 	n.Drain()
 	services := n.stopAttaching()
-	deadline := time.Now().Add(n.DrainTimeout() - n.drain.took) // shared by all services
+	deadline := time.Now().Add(n.drainTimeout() - n.drain.took) // shared by all services
 	var errs []error
 	for _, a := range services {
 		// A running function may use up the whole deadline. Its locks must still be released promptly afterwards.
@@ -309,12 +297,14 @@ func (n *Node) shutDown() {
 	n.Tracer.Flush()
 	n.LogQueue.Flush()
 	n.closeErr = errors.Join(errs...)
+	return n.closeErr
 }
 
 // Kill stops the node as if its process had crashed: connections break and no departure is announced. It waits until
 // all goroutines of the node have exited.
 func (n *Node) Kill() {
-	if !n.stopping.CompareAndSwap(false, true) {
+	repeated := n.stopping.Swap(true)
+	if repeated {
 		<-n.done
 		return
 	}

@@ -142,20 +142,12 @@ func (h *Handler) Close(ctx context.Context) (done bool) {
 		s.mu.Unlock()
 		close(responded)
 	}()
-	var giveUp <-chan time.Time
-	if s.InHandler() { // the function may be waiting for itself
-		giveUp = time.After(s.node.DrainTimeout() + outgoingCallGrace)
-	}
 	select {
 	case <-responded:
 		done = true
-	case <-giveUp:
 	case <-ctx.Done():
 		h.interrupt()
-		select {
-		case <-h.idle:
-		case <-giveUp:
-		}
+		<-h.idle
 	}
 	if exists {
 		s.metrics.handlers.Remove(&h.metrics)

@@ -2,10 +2,6 @@ package engine
 
 import (
 	"context"
-	"reflect"
-	"runtime"
-	"runtime/debug"
-	"strings"
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 )
@@ -53,10 +49,4 @@ func mayBeCancellation(f *wire.Failure) bool {
 	default:
 		return f.Code == wire.CodeUnknown && f.Detail == 0
 	}
-}
-
-// InHandler implements node.HandlerOwner. It inspects the stack, because Close has no context that could identify a call.
-func (*Service) InHandler() bool {
-	invoke := runtime.FuncForPC(reflect.ValueOf((*Handler).invoke).Pointer())
-	return strings.Contains(string(debug.Stack()), invoke.Name()+"(")
 }
