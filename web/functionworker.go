@@ -77,7 +77,7 @@ func takeCall(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	lease := min(queryParam(c.params, "lease", defaultCallLease), maxTimeout)
-	taken, err := broker.Take(ctx, name, min(queryParam(c.params, "wait", defaultCallWait), maxTimeout), lease)
+	taken, err := broker.Take(ctx, name, c.workerName(), min(queryParam(c.params, "wait", defaultCallWait), maxTimeout), lease)
 	switch {
 	case errors.Is(err, callbroker.ErrServedByProgram):
 		return response{}, errorf(functions.AlreadyExists, "cannot serve %q: %v; use another server", name, err)

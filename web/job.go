@@ -96,14 +96,19 @@ func jobRoutes() []*route {
 }
 
 const (
-	// workerHeader is the request header that names the process that claims a job.
+	// workerHeader is the request header that names the process that claims a job or a call.
 	workerHeader  = "Mosaik-Worker"
 	maxWorkerSize = 128 // in bytes
 )
 
-// withWorker returns the context for a claim. The name is only displayed, so an invalid name is sanitized instead of rejected.
+// withWorker returns the context for a claim.
 func (c *call) withWorker(ctx context.Context) context.Context {
-	return clientopt.WithWorker(ctx, displaynames.Line(c.http.Header.Get(workerHeader), maxWorkerSize))
+	return clientopt.WithWorker(ctx, c.workerName())
+}
+
+// workerName returns the name of the requesting process, if it has one. An invalid name is sanitized instead of rejected.
+func (c *call) workerName() string {
+	return displaynames.Line(c.http.Header.Get(workerHeader), maxWorkerSize)
 }
 
 func takeJob(ctx context.Context, c *call) (response, error) {

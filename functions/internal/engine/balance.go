@@ -7,10 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/reason"
-	"github.com/mosaik-go/mosaik/status"
 )
 
 // chooseLocked is like choose, but avoids failing and slow handlers except to probe them. The caller holds c.mu.
@@ -34,18 +31,15 @@ func (c *Caller) chooseLocked(now time.Time, except *candidate) (*candidate, tim
 			best = cand
 		}
 	}
-	if h := best.health; h.faults == 0 && h.outcomes == outcomeWindow {
-		h.probeLevel = 0
-	}
+	probe := false
 	for _, cand := range c.candidates {
 		if except == nil && cand != best && c.needsProbeLocked(cand, best, now) {
-			best = cand
-			best.health.probeLevel = min(best.health.probeLevel+1, maxProbeLevel)
+			best, probe = cand, true
 			break
 		}
 	}
 	c.board.calls++
-	best.health.chosenAt, best.health.chosenCall = now, c.board.calls
+	best.health.Choose(now, c.board.calls, probe)
 	return best, nextReady
 }
 
@@ -79,16 +73,15 @@ func (c *Caller) needsProbeLocked(cand, best *candidate, now time.Time) bool {
 	case now.Before(cand.retryAt):
 		return false
 	case cand.failing():
-		if idle && h.streak() == 0 { // the previous probe has succeeded
+		if idle && h.Recovering() {
 			return true
 		}
-	case c.cfg.Nearest, !idle, best.health.fastest() <= 2*cand.rtt+time.Millisecond: // cand cannot be much faster
+	case c.cfg.Nearest, !idle, best.health.Fastest() <= 2*cand.rtt+time.Millisecond: // cand cannot be much faster
 		return false
-	case h.chosenCall == 0:
+	case h.Untried():
 		return true
 	}
-	calls := uint64(probeCalls*max(1, len(c.candidates)/3)) << h.probeLevel
-	return c.board.calls-h.chosenCall >= calls && now.Sub(h.chosenAt) >= probeDelay<<h.probeLevel
+	return h.ProbeDue(now, c.board.calls, len(c.candidates))
 }
 
 // lateAtLocked returns the time after which a call is unlikely to complete before its deadline, or the zero time if that
@@ -115,9 +108,8 @@ func (c *Caller) Failing() map[id.PeerID]error {
 		return out
 	}
 	for _, cand := range c.candidates {
-		if h := cand.health; cand.failing() {
-			out[cand.peer] = reason.NewError(status.CodeHandlerFailing, fmt.Sprintf(
-				"avoided because %d of its last %d calls failed (%s)", h.faultCount(), h.outcomes, wire.CodeName(h.lastFault)))
+		if cand.failing() {
+			out[cand.peer] = cand.health.failure()
 		}
 	}
 	return out
@@ -134,7 +126,7 @@ func (c *Caller) Slow() map[id.PeerID]error {
 		for _, o := range c.candidates {
 			if !c.cfg.Nearest && !o.failing() && o.rejection == nil && cand.health.slowerThan(o.health) {
 				out[cand.peer] = fmt.Errorf("avoided because it is slow: it responds in %v, and %s in %v",
-					cand.health.fastest().Round(time.Microsecond), c.svc.peerName(o.peer), o.health.typical().Round(time.Microsecond))
+					cand.health.Fastest().Round(time.Microsecond), c.svc.peerName(o.peer), o.health.Typical().Round(time.Microsecond))
 				break
 			}
 		}

@@ -84,7 +84,7 @@ func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
 	}
 	c.releaseValidators = s.node.UseValidators(cfg.Policy.Validators)
 	s.callers[c] = struct{}{}
-	c.board = s.openScoreboardLocked(cfg.Function)
+	c.board = s.openScoreboardLocked(cfg.Function, cfg.Name)
 	s.mu.Unlock()
 	label := metric.Label(cfg.Name, cfg.Function)
 	s.metrics.callers.Add(metric.Key{Name: label, ID: cfg.Function.Short()}, &c.metrics)

@@ -12,7 +12,7 @@ import (
 // and health, which are immutable.
 type candidate struct {
 	peer       id.PeerID
-	health     *health
+	health     *handlerHealth
 	info       discovery.PeerInfo
 	rtt        time.Duration // round-trip time; zero for this node
 	rttUnknown bool          // rtt has not been measured yet
@@ -34,12 +34,12 @@ type candidate struct {
 func (c *candidate) cheaper(o *candidate) bool {
 	work := 50 * time.Microsecond // minimum duration of a call
 	if c.health.measured() && o.health.measured() {
-		work = max(work, min(c.health.typical()-c.rtt, o.health.typical()-o.rtt))
+		work = max(work, min(c.health.Typical()-c.rtt, o.health.Typical()-o.rtt))
 	}
 	own, other := work+c.rtt, work+o.rtt
 	switch {
 	case c.health.slowerThan(o.health), o.health.slowerThan(c.health):
-		own, other = max(work, c.health.typical()), max(work, o.health.typical())
+		own, other = max(work, c.health.Typical()), max(work, o.health.Typical())
 	case c.rttUnknown, o.rttUnknown:
 		own, other = work, work
 	}
@@ -56,7 +56,7 @@ func (c *candidate) loadFactor() float64 {
 }
 
 // failing reports whether the handler fails much more often than its peers.
-func (c *candidate) failing() bool { return c.health.failing.Load() }
+func (c *candidate) failing() bool { return c.health.Failing() }
 
 // choose returns the candidate to call, or nil if none is ready. It also returns the earliest time at which a busy or
 // unreachable candidate becomes ready, or the zero time if there is no such candidate.

@@ -412,13 +412,10 @@ func (h *Handler) invoke(c *Call) (body []byte, failure *wire.Failure) {
 
 // Error codes; see functions.Code.
 const (
-	codeCanceled          = 1
-	codeDeadlineExceeded  = 4
-	codePermissionDenied  = 7
-	codeResourceExhausted = 8
-	codeAborted           = 10
-	codeUnimplemented     = 12
-	codeInternal          = 13
-	codeUnavailable       = 14
-	codeDataLoss          = 15
+	codeCanceled         = 1
+	codeDeadlineExceeded = 4
+	codePermissionDenied = 7
+	codeAborted          = 10
+	codeInternal         = 13
+	codeUnavailable      = 14
 )

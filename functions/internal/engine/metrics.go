@@ -9,10 +9,11 @@ import (
 
 // metrics holds the metrics of all functions of a node. Every series has the constant label network.
 type metrics struct {
-	handlers  metric.Objects[handlerMetrics]
-	callers   metric.Objects[callerMetrics]
-	durations *prometheus.HistogramVec // run time of functions, by name
-	calls     *prometheus.HistogramVec // latency seen by callers, by name
+	handlers    metric.Objects[handlerMetrics]
+	callers     metric.Objects[callerMetrics]
+	scoreboards metric.Objects[scoreboard]
+	durations   *prometheus.HistogramVec // run time of functions, by name
+	calls       *prometheus.HistogramVec // latency seen by callers, by name
 }
 
 // handlerMetrics holds the metrics of one handler.
@@ -33,7 +34,7 @@ func (m *handlerMetrics) fail(code uint64) {
 }
 
 // callerMetrics holds the metrics of one caller.
-type callerMetrics struct{ responded, failed, retried, unknown, avoided metric.Number }
+type callerMetrics struct{ responded, failed, retried, unknown metric.Number }
 
 // buckets are the upper bounds of the latency histograms, in seconds.
 var buckets = []float64{50e-6, 100e-6, 200e-6, 500e-6, 1e-3, 2e-3, 5e-3, 10e-3, 50e-3, 0.2, 1, 5, 30}
@@ -63,11 +64,12 @@ func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 	c.Counter("caller_calls_failed_total", "Calls that failed without running the function.", func(n *callerMetrics) *metric.Number { return &n.failed })
 	c.Counter("caller_calls_unknown_total", "Calls whose outcome is unknown.", func(n *callerMetrics) *metric.Number { return &n.unknown })
 	c.Counter("caller_attempts_repeated_total", "Retries of calls.", func(n *callerMetrics) *metric.Number { return &n.retried })
-	c.Counter("caller_handlers_avoided_total", "Times that a handler was excluded because it failed much more often than its peers.", func(n *callerMetrics) *metric.Number { return &n.avoided })
+	b := metric.NewSet[scoreboard](part, "function")
+	b.Counter("caller_handlers_avoided_total", "Times that a handler was excluded because it failed much more often than its peers.", func(n *scoreboard) *metric.Number { return &n.avoided })
 	took := part.HistogramVec("handler_call_seconds", "Run time of the functions on this node.", buckets, "function")
 	calls := part.HistogramVec("caller_call_seconds", "Latency of calls from this node, including retries and waiting.", buckets, "function")
 	h.OnRemove = func(f metric.Key) { took.DeleteLabelValues(f.Name) }
 	c.OnRemove = func(f metric.Key) { calls.DeleteLabelValues(f.Name) }
-	m := &metrics{handlers: metric.Register(part, h), callers: metric.Register(part, c), durations: took, calls: calls}
+	m := &metrics{handlers: metric.Register(part, h), callers: metric.Register(part, c), scoreboards: metric.Register(part, b), durations: took, calls: calls}
 	return m, part.Err()
 }

@@ -6,16 +6,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/health"
 )
-
-// isFault reports whether an error code points to the handler rather than to the request.
-func isFault(code uint64) bool {
-	switch code {
-	case wire.CodeUnknown, codeDeadlineExceeded, codeResourceExhausted, codeUnimplemented, codeInternal, codeUnavailable, codeDataLoss:
-		return true
-	}
-	return false
-}
 
 // untimed replaces the duration of a stream, which says nothing about the speed of its handler.
 const untimed time.Duration = -1
@@ -43,27 +35,32 @@ func (c *Caller) observe(ctx context.Context, cand *candidate, took time.Duratio
 	h := cand.health
 	switch {
 	case code == 0:
-		h.addOutcome(false)
+		h.AddOutcome(false)
 		if r.load >= 100 {
 			h.saturatedAt = time.Now()
 		}
 		if took != untimed {
-			h.addResponseTime(took)
+			h.AddResponseTime(took)
 		}
 	case code == codeCanceled: // for example by a hedged call; the response would have taken at least this long
-		if took > max(h.fastest(), c.responseTimeLocked()) {
-			h.addResponseTime(took)
+		if took > max(h.Fastest(), c.responseTimeLocked()) {
+			h.AddResponseTime(took)
 		}
 	case ctx.Err() != nil && took != untimed && took < c.responseTimeLocked(): // no handler is that fast
-	case code == codeDeadlineExceeded && time.Since(h.saturatedAt) < took+2*h.typical():
+	case code == codeDeadlineExceeded && time.Since(h.saturatedAt) < took+2*h.Typical():
 		// The handler is overloaded but completes other calls. Excluding it would reduce the capacity further.
-	case isFault(code):
-		h.addOutcome(true)
+	case health.IsFault(code):
+		h.AddOutcome(true)
 		h.lastFault = code
 	default: // the handler works, but a quick rejection of a request does not show that it is fast
-		h.addOutcome(false)
+		h.AddOutcome(false)
 	}
-	c.judgeLocked()
+	marked := health.Judge(c.candidates, func(cand *candidate) (*health.Record, bool) {
+		return &cand.health.Record, cand.rejection == nil
+	})
+	if marked > 0 {
+		c.board.avoided.Add(marked)
+	}
 }
 
 // observeFirstItem records that a stream has started. An endless stream gives no other sign that its handler works and
@@ -78,40 +75,11 @@ func (c *Caller) observeFirstItem(ctx context.Context, cand *candidate) {
 	}
 }
 
-// judgeLocked marks the candidates that fail much more often than their working peers, and clears the mark if the peers
-// fail too. The caller holds c.mu and c.board.mu.
-func (c *Caller) judgeLocked() {
-	works := func(cand *candidate) bool { return cand.rejection == nil && cand.health.streak() < minStreak }
-	var working, faults, outcomes int
-	for _, cand := range c.candidates {
-		if works(cand) {
-			working++
-			faults += cand.health.faultCount()
-			outcomes += cand.health.outcomes
-		}
-	}
-	for _, cand := range c.candidates {
-		h := cand.health
-		if h.faults == 0 && !h.failing.Load() {
-			continue
-		}
-		peers, f, n := working, faults, outcomes
-		if works(cand) {
-			peers, f, n = peers-1, f-h.faultCount(), n-h.outcomes
-		}
-		failing := peers > 0 && h.failsMoreThan(float64(f)/float64(max(n, 1)))
-		if failing && !h.failing.Load() {
-			c.metrics.avoided.Inc()
-		}
-		h.failing.Store(failing)
-	}
-}
-
 // responseTimeLocked returns the typical response time of the fastest candidate, or zero if it is unknown. The caller
 // holds c.mu and c.board.mu.
 func (c *Caller) responseTimeLocked() (shortest time.Duration) {
 	for _, cand := range c.candidates {
-		if t := cand.health.typical(); t > 0 && (shortest == 0 || t < shortest) {
+		if t := cand.health.Typical(); t > 0 && (shortest == 0 || t < shortest) {
 			shortest = t
 		}
 	}

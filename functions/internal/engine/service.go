@@ -198,7 +198,7 @@ func (s *Service) formatRefusals(refusals map[id.PeerID]error) (out []string) {
 // Describe adds the functions that this node serves or calls to its status.
 func (s *Service) Describe(n *status.Node) {
 	s.mu.Lock()
-	var out []status.Function
+	out := s.describeScoreboardsLocked()
 	for _, h := range s.handlers {
 		st := h.Stats()
 		f := status.Function{ID: h.cfg.Function, Name: h.cfg.Name, Node: s.self, Serves: true, Online: true,

@@ -374,6 +374,9 @@ func (v *view) functionFindings() (out []finding) {
 			if !fn.Serves {
 				w.Text = fmt.Sprintf("%s does not serve %s for %s", cutBefore(reason, ": "), name, node)
 			}
+			if diagnose.CodeAt(codes, j) == status.CodeHandlerFailing {
+				w.Text = fmt.Sprintf("%s avoids %s for calls of %s", node, cutBefore(reason, ": "), name)
+			}
 			v.setCause(&w, diagnose.CodeAt(codes, j), reason)
 			out = append(out, w)
 		}

@@ -11,6 +11,7 @@ import {
   warnUnknownOptions,
 } from "./errors.mjs";
 import { Claim } from "./leases.mjs";
+import { workerHeaders } from "./platform.mjs";
 import { checkCallable, PollLimit, runWorkers } from "./pool.mjs";
 import { Backoff, sleep, stopwatch } from "./timing.mjs";
 import { maxWait, PoolTransport } from "./transport.mjs";
@@ -38,6 +39,7 @@ export async function serveFunction(client, name, run, { workers, gracePeriod, s
   warnUnknownOptions("serve", unknown);
   checkCallable(run);
   const transport = new PoolTransport(client.cluster);
+  transport.claimHeaders = await workerHeaders();
   const path = "functions/" + quoted(name);
   const polls = new PollLimit();
 
@@ -69,6 +71,7 @@ async function pollCall(transport, path, signal) {
         method: "POST",
         path: path + "/take",
         query: { wait: callWait },
+        headers: transport.claimHeaders,
         delivery: "repeatable",
         timeout,
         extensible: true,

@@ -25,7 +25,7 @@ export const environment = (name) => /** @type {any} */ (globalThis).process?.en
 /** Import a module of Node.js in a way that bundlers do not resolve. @param {string} name @returns {Promise<any>} */
 export const importBuiltin = (name) => import(/* webpackIgnore: true */ /* @vite-ignore */ "node:" + name);
 
-/** Return the header that names this process as the worker of a job. Browsers send none. @returns {Promise<Record<string, string>>} */
+/** Return the header that names this process as a worker. Browsers send none. @returns {Promise<Record<string, string>>} */
 export async function workerHeaders() {
   const { process, document } = /** @type {any} */ (globalThis);
   if (document || !process?.versions?.node) return {};

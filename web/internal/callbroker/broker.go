@@ -64,10 +64,9 @@ type Broker struct {
 
 // function is a function that this node serves for workers.
 type function struct {
-	name    string
-	handler *functions.Handler
-	// offers passes a call to a poll. It is unbuffered.
-	offers chan *call
+	name       string
+	handler    *functions.Handler
+	dispatcher dispatcher
 	// withdrawn is closed when the function accepts no more calls.
 	withdrawn chan struct{}
 
@@ -82,6 +81,7 @@ type call struct {
 	function string
 	secret   string // the random part of the id
 	argument string
+	worker   *worker            // set by the dispatcher
 	lease    chan time.Duration // delivers the lease from the poll that has received the call; zero declines the call
 	extended chan struct{}      // capacity 1; signals a renewal of the lease
 	result   chan Report        // capacity 1; written by the goroutine that removes the call from Broker.calls
@@ -106,8 +106,9 @@ func Of(net *mosaik.Network) (*Broker, error) {
 }
 
 // Take serves a function for up to wait, and returns its next call, or nil if none arrives. name must be normalized. The
-// worker must send a [Report] within each lease; otherwise the outcome of the call is unknown.
-func (b *Broker) Take(ctx context.Context, name string, wait, lease time.Duration) (*Call, error) {
+// worker must send a [Report] within each lease; otherwise the outcome of the call is unknown. workerName identifies
+// the polling process. If it is empty, the worker is never avoided.
+func (b *Broker) Take(ctx context.Context, name, workerName string, wait, lease time.Duration) (*Call, error) {
 	f, err := b.use(name)
 	if err != nil {
 		return nil, err
@@ -115,19 +116,18 @@ func (b *Broker) Take(ctx context.Context, name string, wait, lease time.Duratio
 	defer b.release(f)
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
-	var c *call
+	p := f.dispatcher.addPoll(workerName)
 	select {
-	case c = <-f.offers: // A call that is already waiting takes precedence over a wait of zero.
-	default:
-		select {
-		case c = <-f.offers:
-		case <-timeout.C:
-			return nil, nil
-		case <-b.closing:
-			return nil, node.ErrClosed
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
+	case <-p.matched:
+	case <-timeout.C:
+	case <-b.closing:
+		err = node.ErrClosed
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+	c := f.dispatcher.endPoll(p)
+	if c == nil {
+		return nil, err
 	}
 	if ctx.Err() != nil {
 		c.lease <- 0
@@ -158,7 +158,7 @@ func (b *Broker) use(name string) (*function, error) {
 	if serves(b.net.Discovery().Catalog().Local(), name) {
 		return nil, ErrServedByProgram
 	}
-	f := &function{name: name, offers: make(chan *call), withdrawn: make(chan struct{}), shared: make(chan struct{}), users: 1}
+	f := &function{name: name, withdrawn: make(chan struct{}), shared: make(chan struct{}), users: 1}
 	var err error
 	f.handler, err = functions.ServeJSON(b.net, name, func(ctx context.Context, argument string) (string, error) {
 		return b.run(ctx, f, argument)
@@ -213,9 +213,21 @@ func (b *Broker) run(ctx context.Context, f *function, argument string) (string,
 	defer b.remove(c)
 	lease := b.offer(f, c, shared)
 	if lease == 0 {
+		f.dispatcher.finish(c, Report{Kind: Declined}, 0)
 		return "", functions.ErrNotBegun
 	}
 	defer b.release(f)
+	start := time.Now()
+	r := b.await(c, lease)
+	f.dispatcher.finish(c, r, time.Since(start))
+	if r.Kind == Running {
+		return "", functions.ErrOutcomeUnknown
+	}
+	return r.outcome()
+}
+
+// await returns the final report of a call. Its kind is Running if the lease has expired or the caller has given up.
+func (b *Broker) await(c *call, lease time.Duration) Report {
 	expiry := time.NewTimer(lease)
 	defer expiry.Stop()
 	for {
@@ -224,14 +236,14 @@ func (b *Broker) run(ctx context.Context, f *function, argument string) (string,
 			expiry.Reset(lease)
 			continue
 		case r := <-c.result:
-			return r.outcome()
+			return r
 		case <-expiry.C:
-		case <-ctx.Done():
+		case <-c.ctx.Done():
 		}
 		if b.remove(c) {
-			return "", functions.ErrOutcomeUnknown
+			return Report{Kind: Running}
 		}
-		return (<-c.result).outcome() // The result has arrived at the same time.
+		return <-c.result // The result has arrived at the same time.
 	}
 }
 
@@ -244,25 +256,26 @@ func (b *Broker) offer(f *function, c *call, shared <-chan struct{}) (lease time
 			wait = 0
 		}
 	}
-	select {
-	case f.offers <- c:
-		return <-c.lease
-	default:
-	}
+	f.dispatcher.addCall(c)
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
 	for {
 		select {
-		case f.offers <- c:
-			return <-c.lease
+		case lease = <-c.lease:
+			return lease
 		case <-shared:
 			shared = nil
 			timeout.Reset(min(wait, sharedWait) - time.Since(start))
 			continue
 		case <-timeout.C:
+			f.dispatcher.expedite(c)
 		case <-f.withdrawn:
 		case <-b.closing:
 		case <-c.ctx.Done():
+		}
+		matched := f.dispatcher.endOffer(c)
+		if matched {
+			return <-c.lease
 		}
 		return 0
 	}

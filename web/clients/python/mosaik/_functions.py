@@ -10,6 +10,7 @@ from ._attempts import Backoff, Delivery, Request
 from ._callables import call_guarded, check_callable
 from ._encoding import encoded, parameters, quoted
 from ._errors import Error, error_message, is_missing, is_temporary, log_failure, logger
+from ._failures import worker_header
 from ._leases import Claim
 from ._pool import PollLimit, Pool, StopEvent, handler_flag
 from ._runtime import Flag, HandlerCanceledError, Stopwatch
@@ -54,6 +55,7 @@ class FunctionServer:
             "POST",
             self._path + "/take",
             parameters(wait=_CALL_WAIT),
+            headers=worker_header(),
             delivery=Delivery.REPEATABLE,
             timeout=MAX_WAIT + transport.timeout,
             extensible=True,
