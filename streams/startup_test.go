@@ -253,3 +253,32 @@ func TestDepartureDuringSchemaRequest(t *testing.T) {
 		}
 	})
 }
+
+func TestCloseReportsSilentPeers(t *testing.T) {
+	simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
+		consume[int](t, net.Node(1))
+		net.Partition([]int{2})
+		p := produce[int](t, net.Node(0))
+		send(t, p, 1)
+		closesWithin(t, 3*time.Second, p.Close)
+		got := p.Status().Refused
+		if len(got) != 1 || got[0].Peer != net.Node(2).ID() || got[0].Reason != streams.TimedOut {
+			t.Errorf("the status lists %v, want a timeout of the partitioned node", got)
+		}
+	})
+}
+
+func TestYoungConsumerReportsUnreachedProducer(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+		check := startReader(t, net.Node(0))
+		time.Sleep(time.Second)
+		net.Add()
+		net.DiscoverAll(t.Context())
+		net.SetLink(0, 2, testnet.Link{Delay: time.Second})
+		send(t, produce[int](t, net.Node(2), streams.OnlineWhen(streams.AtLeast(0))), 1)
+		time.Sleep(1500 * time.Millisecond)
+		net.Kill(2)
+		time.Sleep(7 * time.Minute)
+		check(0, streams.Gap{Cause: streams.ProducerLost})
+	})
+}

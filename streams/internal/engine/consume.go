@@ -59,7 +59,8 @@ type subscription struct {
 	lastSeenPass uint64      // last pass in which the producer announced the stream
 	standby      bool        // not needed, because there are enough nearer producers
 
-	trackedAt    time.Time // when the consumer learned of the producer
+	announcedAt  time.Time // earliest known time at which the producer announced the stream
+	startedLater bool      // the producer appeared after the consumer had started
 	responded    bool      // the producer has accepted an attempt, or rejected it for a reason that the consumer cannot resolve
 	excluded     bool      // a requirement, MaxConsumers or Nearest has ruled out the subscription since it was last open
 	incompatible bool      // the producer's current type or lack of keys rules out the subscription
@@ -113,7 +114,7 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 func (s *Service) trackProducer(src *Source, p discovery.PeerInfo, plan *pass) {
 	sub := src.subs[p.ID()]
 	if sub == nil {
-		sub = &subscription{src: src, peer: p.ID(), version: p.Version(), trackedAt: plan.now}
+		sub = newSubscription(src, p, plan.now)
 		src.addProducer(sub)
 	}
 	sub.lastSeenPass = plan.number
@@ -276,7 +277,7 @@ func (s *Service) handleReject(cs *ConsumerSide, code link.Code, detail string) 
 		return
 	}
 	sub.setIdle()
-	sub.responded = sub.responded || code != link.CodeUnknownPeer && code != link.CodeStreamSchemaMismatch
+	sub.responded = sub.responded || code != link.CodeUnknownPeer && code != link.CodeStreamSchemaMismatch && code != link.CodeStreamNotFound
 	sub.excluded = sub.excluded || code == link.CodeStreamNoCapacity || code == link.CodeStreamNotAllowed
 	sub.incompatible = sub.incompatible || code == link.CodeStreamNoKeys
 	s.recordFailure(sub, code, detail, true)

@@ -2,7 +2,9 @@ package engine
 
 import (
 	"maps"
+	"time"
 
+	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
@@ -65,8 +67,18 @@ func (sub *subscription) awaitsFinal() bool {
 // the producers that a new consumer finds, whose entries may be stale, and those that closed without waiting for the
 // consumer, which sent nothing.
 func (sub *subscription) neverReached() bool {
-	return !sub.responded && !sub.excluded && sub.trackedAt.Sub(sub.src.started) > startupPeriod &&
-		sub.withdrawnAt.Sub(sub.trackedAt) >= discoveryDelay
+	return !sub.responded && !sub.excluded && sub.startedLater && sub.withdrawnAt.Sub(sub.announcedAt) >= discoveryDelay
+}
+
+// newSubscription returns the subscription to a producer that the consumer has just learned of. A consumer that was
+// paused learns of it late, so the times in the producer's entry count too. Clock skew can cause a spurious gap.
+func newSubscription(src *Source, p discovery.PeerInfo, now time.Time) *subscription {
+	sub := &subscription{src: src, peer: p.ID(), version: p.Version(), announcedAt: now}
+	sub.startedLater = now.Sub(src.started) > startupPeriod || p.StartedAt().After(src.started)
+	if updated := p.UpdatedAt(); sub.peer != src.svc.self && updated.After(src.started) && updated.Before(now) {
+		sub.announcedAt = updated
+	}
+	return sub
 }
 
 // reportDeparture queues a gap if the consumer may have missed the last items of a departed producer.

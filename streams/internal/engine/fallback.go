@@ -189,6 +189,7 @@ func (s *Service) handleSchemaMismatch(sink *Sink, r *request) {
 		return
 	}
 	if sink.schema.Codec == "" {
+		sink.recordContact()
 		s.park(sink, r, codeSchemaMismatch)
 	}
 	chans.Signal(sink.fallback.mismatch)

@@ -27,6 +27,8 @@ type startup struct {
 
 	// The following fields are guarded by the sink's fanMu.
 	began     time.Time     // time of the first subscription or item; zero before
+	contacted time.Time     // when a consumer was first rejected because the item type was unknown; zero if never
+	silent    []Refusal     // peers that did not respond when the producer closed
 	handshake bool          // a remote subscription began the period
 	runs      []*fanout.Run // all items so far; nil once released
 	bytes     int           // memory used by runs
@@ -49,6 +51,15 @@ func (s *Sink) beginStartupLocked(handshake bool) {
 	if s.startup.began.IsZero() {
 		s.startup.began, s.startup.handshake = time.Now(), handshake
 		s.svc.rt.Wake()
+	}
+}
+
+// recordContact notes that a consumer has found the producer before the item type is known.
+func (s *Sink) recordContact() {
+	s.fanMu.Lock()
+	defer s.fanMu.Unlock()
+	if s.startup.contacted.IsZero() {
+		s.startup.contacted = time.Now()
 	}
 }
 

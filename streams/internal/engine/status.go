@@ -110,7 +110,7 @@ func (sub *subscription) refusal(s *Service) Refusal {
 }
 
 // Refusals returns the reason for each peer that was recently rejected and has not been accepted since, sorted by peer
-// id.
+// id. For a closed producer, it includes the peers that did not respond.
 func (s *Sink) Refusals() (out []Refusal) {
 	s.svc.runInLoop(func() {
 		for key, r := range s.svc.refusals {
@@ -119,6 +119,9 @@ func (s *Sink) Refusals() (out []Refusal) {
 			}
 		}
 	})
+	s.fanMu.Lock()
+	out = append(out, s.startup.silent...)
+	s.fanMu.Unlock()
 	sortRefusals(out)
 	return out
 }

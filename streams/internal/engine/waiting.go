@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"io"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
@@ -16,7 +18,7 @@ import (
 // Consumers are not announced. Before a producer gives up its first items early, because it closes or they exceed the
 // limit, it asks its peers whether a consumer has yet to subscribe.
 
-// Limits for the wait for consumers. The first three count from the beginning of the startup period.
+// Limits for the wait for consumers. The timeouts count from the beginning of the startup period.
 const (
 	discoveryDelay       = time.Second            // for peers that a closing producer cannot ask
 	closeResponseTimeout = 2 * time.Second        // for a peer's first response, when the producer closes
@@ -41,7 +43,20 @@ func (s *Sink) linger(ctx context.Context) (lost uint64) {
 	if s.startup.newNode || s.svc.disc.Catalog().Len() > maxAskedPeers {
 		minWait = discoveryDelay
 	}
-	return items * uint64(s.awaitConsumers(ctx, minWait, closeResponseTimeout))
+	missing, silent := s.awaitConsumers(ctx, minWait, closeResponseTimeout)
+	for _, peer := range silent {
+		s.reportSilent(peer)
+	}
+	return items * uint64(missing)
+}
+
+// reportSilent warns about a peer that did not respond to the closing producer, and adds it to the producer's status.
+func (s *Sink) reportSilent(peer id.PeerID) {
+	const detail = "the peer did not respond before the producer closed; any consumer on it has missed the items"
+	s.svc.log.Warn(detail, "stream", s.cfg.Name, "peer", peer)
+	s.fanMu.Lock()
+	defer s.fanMu.Unlock()
+	s.startup.silent = append(s.startup.silent, Refusal{Peer: peer, Code: link.CodeTimeout, Detail: detail})
 }
 
 // waitingReport is a node's response to wire.WaitingProtocol.
@@ -51,12 +66,13 @@ type waitingReport struct {
 }
 
 // awaitConsumers blocks until no node has a consumer that has yet to subscribe, the startup period ends, or ctx is done.
-// It returns the number of nodes that still report such a consumer. It waits at least minWait for unknown peers, and at
-// most responseTimeout for silent peers.
-func (s *Sink) awaitConsumers(ctx context.Context, minWait, responseTimeout time.Duration) (missing int) {
+// It returns the number of nodes that still report such a consumer, and the peers that had time to respond but did not.
+// It waits at least minWait after the first contact for unknown peers, and at most responseTimeout for silent peers.
+func (s *Sink) awaitConsumers(ctx context.Context, minWait, responseTimeout time.Duration) (missing int, unresponsive []id.PeerID) {
 	s.fanMu.Lock()
 	s.beginStartupLocked(false)
 	began := s.startup.began
+	contacted := cmp.Or(s.startup.contacted, began)
 	s.fanMu.Unlock()
 	var requests sync.WaitGroup
 	defer requests.Wait()
@@ -64,10 +80,10 @@ func (s *Sink) awaitConsumers(ctx context.Context, minWait, responseTimeout time
 	defer cancel()
 	defer context.AfterFunc(s.startup.ctx, cancel)()
 	reports := make(chan waitingReport)
-	asked, silent, waiting := make(map[id.PeerID]bool), make(map[id.PeerID]bool), make(map[id.PeerID]bool)
+	asked, silent, waiting := make(map[id.PeerID]bool), make(map[id.PeerID]time.Time), make(map[id.PeerID]bool)
 	ask := func(peer id.PeerID) {
 		if !asked[peer] && len(asked) <= maxAskedPeers {
-			asked[peer], silent[peer] = true, true
+			asked[peer], silent[peer] = true, time.Now()
 			requests.Go(func() { s.pollWaiting(ctx, peer, reports) })
 		}
 	}
@@ -82,7 +98,7 @@ func (s *Sink) awaitConsumers(ctx context.Context, minWait, responseTimeout time
 		for p := range s.svc.disc.Catalog().Peers() {
 			ask(p.ID())
 		}
-		discovered := minWait == 0 || elapsed >= minWait+allowance
+		discovered := minWait == 0 || time.Since(contacted) >= minWait+allowance
 		responded := len(silent) == 0 || elapsed >= responseTimeout+2*allowance
 		if discovered && responded && len(waiting) == 0 {
 			break
@@ -100,8 +116,14 @@ func (s *Sink) awaitConsumers(ctx context.Context, minWait, responseTimeout time
 	}
 	for _, c := range s.Channels() { // these may have subscribed since their last report
 		delete(waiting, c.Consumer)
+		delete(silent, c.Consumer)
 	}
-	return len(waiting)
+	for peer, since := range silent {
+		if time.Since(since) >= burstResponseTimeout {
+			unresponsive = append(unresponsive, peer)
+		}
+	}
+	return len(waiting), unresponsive
 }
 
 // pollWaiting asks a node and reports its responses, until it has no waiting consumer or ctx is done.
