@@ -58,9 +58,11 @@ func Overview(n status.Network) string {
 	}
 	if len(streams) > 0 {
 		t := table.Table{}
-		t.Row("STREAM", "PRODUCERS", "CONSUMERS", "ITEMS", "WAITING", "DROPPED")
+		row := streamRows(&t, streams)
+		row("STREAM", "PRODUCERS", "CONSUMERS", "ITEMS", "WAITING", "DROPPED", "REPLACED")
 		for _, s := range streams {
-			t.Row(truncateLabel(s.name, maxLabel), humanize.Number(s.producers), humanize.Number(s.consumers), humanize.Number(s.items), humanize.Number(s.waiting), humanize.Number(s.dropped))
+			row(truncateLabel(s.name, maxLabel), humanize.Number(s.producers), humanize.Number(s.consumers), humanize.Number(s.items), humanize.Number(s.waiting), humanize.Number(s.dropped),
+				humanize.Number(s.replaced()))
 		}
 		out += "\n" + t.String()
 	}
@@ -196,9 +198,11 @@ func Streams(n status.Network) string {
 		out += fmt.Sprintf("\n%s: %s, %s\n", s.name, humanize.Count(s.producers, "producer"), humanize.Count(s.consumers, "consumer"))
 		if len(s.flows) > 0 {
 			t := table.Table{Indent: "  "}
-			t.Row("PRODUCER", "CONSUMER", "ITEMS", "WAITING", "DROPPED")
+			row := streamRows(&t, streams)
+			row("PRODUCER", "CONSUMER", "ITEMS", "WAITING", "DROPPED", "REPLACED")
 			for _, p := range s.flows {
-				t.Row(truncateLabel(label(n.Nodes, p.from), 30), truncateLabel(label(n.Nodes, p.to), 30), humanize.Number(p.items), humanize.Number(p.waiting), humanize.Number(p.dropped))
+				row(truncateLabel(label(n.Nodes, p.from), 30), truncateLabel(label(n.Nodes, p.to), 30), humanize.Number(p.items), humanize.Number(p.waiting), humanize.Number(p.dropped),
+					humanize.Number(p.replaced()))
 			}
 			out += t.String()
 		}
@@ -336,8 +340,27 @@ type streamSummary struct {
 
 // flow aggregates the channels from one node to another.
 type flow struct {
-	from, to                id.PeerID
-	items, waiting, dropped uint64
+	from, to                           id.PeerID
+	items, waiting, dropped            uint64
+	producerReplaced, consumerReplaced uint64
+}
+
+// replaced returns the number of replaced items. Consumers count both sides, but may be missing from the status.
+func (f *flow) replaced() uint64 { return max(f.producerReplaced, f.consumerReplaced) }
+
+func (s *streamSummary) replaced() (n uint64) {
+	for _, f := range s.flows {
+		n += f.replaced()
+	}
+	return n
+}
+
+// streamRows returns a function that adds a row to t. It omits the last column unless a stream has replaced items.
+func streamRows(t *table.Table, streams []*streamSummary) func(cells ...string) {
+	if slices.ContainsFunc(streams, func(s *streamSummary) bool { return s.replaced() > 0 }) {
+		return t.Row
+	}
+	return func(cells ...string) { t.Row(cells[:len(cells)-1]...) }
 }
 
 // summarizeStreams groups producers and consumers by stream. Sent and dropped items are counted at the producer, and
@@ -374,6 +397,9 @@ func summarizeStreams(all []status.Stream) []*streamSummary {
 				p.items += c.Items
 				p.dropped += c.Dropped
 				x.dropped += c.Dropped
+				p.producerReplaced += c.Replaced
+			} else {
+				p.consumerReplaced += c.Replaced
 			}
 			p.waiting += uint64(c.Waiting)
 			x.waiting += uint64(c.Waiting)

@@ -97,3 +97,17 @@ func TestNoRecoveryAdviceDuringRestore(t *testing.T) {
 		}
 	}
 }
+
+func TestRenderReplacedItems(t *testing.T) {
+	t.Parallel()
+	a, b := id.PeerID{1}, id.PeerID{2}
+	n := status.Network{Streams: []status.Stream{
+		{Node: a, Producer: true, Channels: []status.Channel{{Peer: b, Replaced: 100}}},
+		{Node: b, Channels: []status.Channel{{Peer: a, Replaced: 777}}},
+	}}
+	for _, got := range []string{Overview(n), Streams(n)} {
+		if !strings.Contains(got, "REPLACED") || !strings.Contains(got, "777") {
+			t.Errorf("want 777 replaced items, got\n%s", got)
+		}
+	}
+}

@@ -40,3 +40,28 @@ func TestPublishKeepLatest(t *testing.T) {
 		}
 	})
 }
+
+func TestPublishSkipsLinesWithoutKey(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		ctx, net, c := startPeer(t)
+		in, err := streams.ConsumeJSON(net, "prices")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer in.Close()
+		var log strings.Builder
+		c.Log, c.Lag, c.Key, c.In = &log, streams.KeepLatest, "s", strings.NewReader(`{"s":""}
+{"S":"a"}
+{"s":null}
+text
+`)
+		err = Publish(ctx, c)
+		if err == nil || !strings.Contains(err.Error(), "skipped 3 of 4") {
+			t.Errorf("Publish returned %v, want 3 skipped lines", err)
+		}
+		if got := log.String(); !strings.Contains(got, "skipped line 2") || strings.Contains(got, "mismatch") {
+			t.Errorf("the log should report line 2 and no schema mismatch:\n%s", got)
+		}
+	})
+}

@@ -78,7 +78,7 @@ const maxLineBytes = streams.MaxItemBytes
 // lines that are invalid for the format, logs their line numbers, and finally returns an error with their count.
 // Canceling ctx is not an error.
 func Publish(ctx context.Context, c Config) error {
-	if c.Lag == streams.KeepLatest && c.Key != "" && (c.Format == Text || c.Format == Bytes) {
+	if c.needsKey() && (c.Format == Text || c.Format == Bytes) {
 		return fmt.Errorf("items of the format %s have no keys, so all lines would replace each other: omit --format or --key", c.Format)
 	}
 	net, err := mosaik.New(ctx, c.Network, c.nodeOptions()...)
@@ -103,6 +103,9 @@ func Publish(ctx context.Context, c Config) error {
 		return c.unknownFormat()
 	}
 }
+
+// needsKey reports whether each line must have the key field. Lines without it would replace each other.
+func (c Config) needsKey() bool { return c.Lag == streams.KeepLatest && c.Key != "" }
 
 // producerOptions returns the options that all producers use.
 func (c Config) producerOptions() []streams.Option {
@@ -202,6 +205,11 @@ func publish(ctx context.Context, net *mosaik.Network, c Config, p producer, awa
 	lineNumber, skipped := 0, 0
 	for line := range lines {
 		lineNumber++
+		if c.needsKey() && !(document{line}).has(c.Key) {
+			skipped++
+			log.printf("skipped line %d: not a JSON object with the key field %q", lineNumber, c.Key)
+			continue
+		}
 		switch err := send(line); {
 		case errors.Is(err, streams.ErrEncode):
 			skipped++
@@ -212,7 +220,13 @@ func publish(ctx context.Context, net *mosaik.Network, c Config, p producer, awa
 	}
 	stop()
 	closeErr := p.Close()
-	log.printf("sent: %v", p.Status().Stats)
+	final := p.Status()
+	for _, r := range final.Refused {
+		if r.Reason == streams.TimedOut {
+			log.printf("warning: %s: %s", net.Discovery().Describe(r.Peer), r.Detail)
+		}
+	}
+	log.printf("sent: %v", final.Stats)
 	select {
 	case err := <-failed:
 		return ignoreCancel(ctx, err)
@@ -225,6 +239,9 @@ func publish(ctx context.Context, net *mosaik.Network, c Config, p producer, awa
 		what := string(c.Format)
 		if c.Format == Any {
 			what = "of the stream's type"
+		}
+		if c.needsKey() {
+			what += fmt.Sprintf(", or without the field %q", c.Key)
 		}
 		return fmt.Errorf("skipped %s of %s: not %s", humanize.Number(skipped), humanize.Count(lineNumber, "line"), what)
 	}
@@ -354,6 +371,13 @@ func (d *document) UnmarshalBinary(b []byte) error {
 	}
 	d.text = append(json.RawMessage(nil), b...)
 	return nil
+}
+
+// has reports whether the document is an object in which the named field is present and not null.
+func (d document) has(name string) bool {
+	var all map[string]*json.RawMessage
+	err := json.Unmarshal(d.text, &all)
+	return err == nil && all[name] != nil
 }
 
 // field returns the value of the named field: the contents of a string, or the JSON of any other value. It returns ""

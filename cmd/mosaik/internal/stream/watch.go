@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"time"
 
@@ -34,7 +35,8 @@ type watcher struct {
 	log         *logger
 	describe    func(streams.PeerID) string
 	format      Format
-	online      bool // the producer state that was last logged
+	online      bool                         // the producer state that was last logged
+	untyped     map[streams.PeerID]time.Time // when a rejection for an unknown item type was first seen
 	rejections  map[rejection]bool
 	mismatched  map[streams.PeerID]bool // peers with a different secret that were logged
 	unreachable map[streams.PeerID]bool // unreachable contacts that were logged
@@ -49,6 +51,7 @@ type rejection struct {
 // logs a producer's initial wait for consumers.
 func watch(log *logger, net *mosaik.Network, format Format, status func() streams.Status) (stop func()) {
 	w := &watcher{log: log, describe: net.Discovery().Describe, format: format, rejections: make(map[rejection]bool), mismatched: make(map[streams.PeerID]bool), unreachable: make(map[streams.PeerID]bool)}
+	w.untyped = make(map[streams.PeerID]time.Time)
 	poll := func() {
 		w.logStreamStatus(status())
 		s := net.Discovery().Status()
@@ -97,7 +100,7 @@ func (w *watcher) logRejection(r streams.Refusal, producer bool) {
 	hint := ""
 	switch r.Reason {
 	case streams.SchemaMismatch:
-		if r.Tries < 2 {
+		if w.negotiating(r) || r.Tries < 2 {
 			return // the consumer will request the producer's type and retry
 		}
 		hint = fmt.Sprintf("; both sides must use the same --format, and this side uses %s", w.format)
@@ -121,6 +124,18 @@ func (w *watcher) logRejection(r streams.Refusal, producer bool) {
 	} else {
 		w.log.printf("no items from a producer: %v%s", r, hint)
 	}
+}
+
+// negotiationGrace is how long schema mismatches are expected after a producer has begun to look for its item type.
+const negotiationGrace = 5 * time.Second
+
+// negotiating reports whether a schema mismatch is a normal step in the search for the item type. Only the detail of
+// the rejection identifies that search.
+func (w *watcher) negotiating(r streams.Refusal) bool {
+	if w.untyped[r.Peer].IsZero() && strings.Contains(r.Detail, "does not know its item type yet") {
+		w.untyped[r.Peer] = time.Now()
+	}
+	return time.Since(w.untyped[r.Peer]) < negotiationGrace
 }
 
 // minDialFailures is the number of consecutive failures after which an unreachable peer is logged. A single failure may
