@@ -140,3 +140,14 @@ func (h *host) staleConns(p id.PeerID) (out []*conn) {
 	}
 	return out
 }
+
+// confirmedStaleConns returns the connections to a peer that are stale, and still are after heartbeatGrace. When either
+// process resumes after a pause, one connection is always read before the other.
+func (h *host) confirmedStaleConns(p id.PeerID) []*conn {
+	before := h.staleConns(p)
+	if len(before) == 0 {
+		return nil
+	}
+	backoff.Sleep(h.ctx, heartbeatGrace)
+	return slices.DeleteFunc(h.staleConns(p), func(c *conn) bool { return !slices.Contains(before, c) })
+}

@@ -156,7 +156,7 @@ func (h *host) resolveDuplicates(p id.PeerID) {
 	tick := time.NewTicker(duplicateGrace)
 	defer tick.Stop()
 	for chans.Wait(h.ctx, tick.C) {
-		h.closeConns(h.staleConns(p), link.CodeTimeout)
+		h.closeConns(h.confirmedStaleConns(p), link.CodeTimeout)
 		h.mu.Lock()
 		st := h.peers[p]
 		if st == nil || len(st.usable) < 2 {
