@@ -69,7 +69,7 @@ func Overview(n status.Network) string {
 	if len(n.Functions) > 0 {
 		out += "\n" + functionTable(n).String()
 	}
-	notes := nodeNotes(n)
+	notes := append(nodeNotes(n), functionNotes(n)...)
 	for _, g := range n.Groups {
 		if g.Replaced {
 			continue // A replaced group is not a fault.
@@ -233,6 +233,16 @@ func functionTable(n status.Network) *table.Table {
 		t.Row(truncateLabel(cmp.Or(f.Name, f.ID.Short()), maxLabel), truncateLabel(label(n.Nodes, f.Node), 30), role, humanize.Number(f.Calls), humanize.Number(f.Failed), running, waiting)
 	}
 	return t
+}
+
+// functionNotes returns the reasons why handlers and callers reject or avoid their peers.
+func functionNotes(n status.Network) (notes []string) {
+	for _, f := range n.Functions {
+		for reason := range strings.Lines(f.Refusals) {
+			notes = append(notes, fmt.Sprintf("function %s on %s: %s", cmp.Or(f.Name, f.ID.Short()), label(n.Nodes, f.Node), strings.TrimSpace(reason)))
+		}
+	}
+	return notes
 }
 
 // uptime returns how long a node has been running. It is unknown if the node has not responded.

@@ -111,3 +111,11 @@ func TestRenderReplacedItems(t *testing.T) {
 		}
 	}
 }
+
+func TestRenderAvoidedHandler(t *testing.T) {
+	t.Parallel()
+	n := status.Network{Functions: []status.Function{{Name: "quote", Refusals: "b: avoided"}}}
+	if got := Overview(n); !strings.Contains(got, "function quote on") || !strings.Contains(got, "b: avoided") {
+		t.Errorf("want the avoided handler, got\n%s", got)
+	}
+}
