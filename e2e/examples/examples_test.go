@@ -102,8 +102,8 @@ func TestTheSumIsShared(t *testing.T) {
 	expect(`^sum: 12  commands: 4 `, b, c, h.start("statemachine"))
 }
 
-// Each price that a consumer subscribes to is either received or counted as missed by both sides. The slow consumer
-// misses some prices.
+// Each price that a consumer subscribes to is either received or replaced, and every consumer ends with the last price of
+// each of its symbols.
 func TestPricesAddUp(t *testing.T) {
 	const count = 1000
 	out := newHost(t).run("prices")
@@ -114,30 +114,26 @@ func TestPricesAddUp(t *testing.T) {
 	if !strings.HasPrefix(out, "the exchange published 3000 prices\n") {
 		t.Error("the first line does not report the number of published prices")
 	}
-	sent := make(map[string][2]int) // items sent and dropped per consumer, as the producer reports them
-	for _, m := range regexp.MustCompile(`(?m)^  to (.{12}) sent +(\d+), dropped +(\d+)$`).FindAllStringSubmatch(out, -1) {
-		sent[m[1]] = [2]int{number(m[2]), number(m[3])}
+	lines := regexp.MustCompile(`(?m)^(.{12}) +(\d+) received, +(\d+) replaced, last prices map\[(.*)\]$`).FindAllStringSubmatch(out, -1)
+	if len(lines) != 3 {
+		t.Fatalf("%d consumers", len(lines))
 	}
-	lines := regexp.MustCompile(`(?m)^(.{12}) received +(\d+) ETH, +(\d+) BTC, +(\d+) SOL, missed (\d+)$`).FindAllStringSubmatch(out, -1)
-	if len(sent) != 3 || len(lines) != 3 {
-		t.Fatalf("%d subscriptions and %d consumers", len(sent), len(lines))
-	}
+	last := []string{"BTC:100999", "ETH:100999", "SOL:100999"}
 	for i, want := range []struct {
 		name    string
 		symbols int
 		slow    bool
 	}{{"everything", 3, false}, {"ETH and BTC", 2, false}, {"slow", 3, true}} {
 		l := lines[i]
-		sol, missed := number(l[4]), number(l[5])
-		received := number(l[2]) + number(l[3]) + sol
-		if want.symbols == 2 && sol != 0 {
-			t.Errorf("%s received %d of SOL", want.name, sol)
+		received, replaced := number(l[2]), number(l[3])
+		if l[4] != strings.Join(last[:want.symbols], " ") {
+			t.Errorf("%s ended with %s", want.name, l[4])
 		}
-		if strings.TrimSpace(l[1]) != want.name || received+missed != want.symbols*count || sent[l[1]] != [2]int{received, missed} {
-			t.Errorf("%q received %d and missed %d, of %d; the producer reports %v", l[1], received, missed, want.symbols*count, sent[l[1]])
+		if strings.TrimSpace(l[1]) != want.name || received+replaced != want.symbols*count {
+			t.Errorf("%q received %d of %d, and %d were replaced", l[1], received, want.symbols*count, replaced)
 		}
-		if want.slow && missed == 0 {
-			t.Error("the slow consumer missed nothing")
+		if want.slow && replaced == 0 {
+			t.Error("no price of the slow consumer was replaced")
 		}
 	}
 }
