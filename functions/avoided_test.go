@@ -19,6 +19,7 @@ func TestAvoidanceIsVisibleWithoutCallers(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		reg := prometheus.NewRegistry()
 		net.Add(mosaik.WithMetrics(reg))
+		net.SetLink(1, 2, testnet.Link{Delay: 10 * time.Millisecond}) // Sequential calls would never reach a more distant broken handler.
 		net.DiscoverAll(t.Context())
 		serveInstances(t, net, 2, func(_ context.Context, node int) error {
 			if node == 0 {
