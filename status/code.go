@@ -37,6 +37,9 @@ const (
 	CodeOnlyObservers Code = "only-observers"
 	// CodeBootstrapBlocked means that the member does not bootstrap the group, because it may exist on an unreachable peer.
 	CodeBootstrapBlocked Code = "bootstrap-blocked"
+	// CodeHistoryUnreachable means that the member does not bootstrap the group, because it knows of a history on disk whose
+	// members are all unreachable.
+	CodeHistoryUnreachable Code = "history-unreachable"
 	// CodeRestoreBlocked means that the group does not start from a backup, because other nodes run it or the backups differ.
 	CodeRestoreBlocked Code = "restore-blocked"
 	// CodeBootstrapVoteHeld means that the member has voted for a bootstrap by a peer that has become unreachable.
@@ -65,6 +68,9 @@ const (
 const (
 	// CodeHistoryConflict means that the group has histories that merge only on request. See [Group.Conflicts].
 	CodeHistoryConflict Code = "history-conflict"
+	// CodeOlderHistory means that the member's history was bootstrapped without a seed host that holds an older history. The
+	// member is online, but not ready.
+	CodeOlderHistory Code = "older-history"
 	// CodeMerging means that the member knows other histories of the group, and that they will merge.
 	CodeMerging Code = "merging"
 	// CodeMergeBlocked means that the member's history cannot merge with another, because it has no quorum.

@@ -105,7 +105,7 @@ func (b *bootstrapper) sendToVoters(try *genesis.Campaign, m wire.Message) {
 // may not if it expects a larger quorum, because the remaining members could bootstrap a second history.
 func (b *bootstrapper) mayVote(expect int) bool {
 	return genesis.Quorum(expect) >= max(2, genesis.Quorum(b.r.joiner.initialPolicy.Expect)) && b.historyID.IsZero() &&
-		b.cfg.Preference != Observer && !b.r.joiner.bootstrapBlocked()
+		b.cfg.Preference != Observer && b.r.joiner.retained == nil && !b.r.joiner.bootstrapBlocked()
 }
 
 // persistBallot runs do once the changed ballot state is durable. try is this member's own ballot, or nil for another

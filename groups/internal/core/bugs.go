@@ -19,6 +19,8 @@ type InjectedBugs struct {
 	NoLeaseMargin      bool // members campaign as soon as their promise expires: no bug, but the worst case for leases
 	AllVote            bool // a leader promotes volatile members alongside durable ones, as v0.2 does
 	MergeAll           bool // members do not detect history conflicts, as in v0.3
+	ForgetHistories    bool // an unjoined member forgets a history when its peers disconnect, as in v0.8
+	EraseWhenRemoved   bool // a removed member erases its log immediately, as in v0.8
 
 	DirectWithFourVoters bool // one voter confirms a direct round although there are four
 	UngatedDirect        bool // a new leader allows direct rounds before an entry of its own term is committed

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
@@ -48,6 +49,7 @@ type Conflict struct {
 	HistoryID HistoryID
 	Peers     []id.PeerID // its connected members, sorted by peer ID
 	Seeded    bool        // it or an ancestor started from a saved state
+	Older     bool        // it was bootstrapped or restored before this member's history, which started empty
 }
 
 // protected reports whether this member's history is protected. A seeded history is not protected until a quorum has
@@ -188,12 +190,27 @@ func (c *conflictDetector) list() (out []Conflict) {
 		g := c.peers[peerID].hello.HistoryID
 		i := slices.IndexFunc(out, func(x Conflict) bool { return x.HistoryID == g })
 		if i < 0 {
-			i, out = len(out), append(out, Conflict{HistoryID: g, Seeded: !wire.SeedOf(c.peers[peerID].hello.Parents).IsZero()})
+			h := c.peers[peerID].hello
+			i, out = len(out), append(out, Conflict{HistoryID: g, Seeded: !wire.SeedOf(h.Parents).IsZero(), Older: c.predates(h)})
 		}
 		out[i].Peers = append(out[i].Peers, peerID)
 	}
 	slices.SortFunc(out, func(a, b Conflict) int { return bytes.Compare(a.HistoryID[:], b.HistoryID[:]) })
 	return out
+}
+
+// predates reports whether the data in the history of a peer is older than this member's history.
+func (c *conflictDetector) predates(h *wire.Hello) bool {
+	if c.rn == nil || !wire.SeedOf(c.ancestry.Parents).IsZero() {
+		return false
+	}
+	bootstrapped := func(g wire.HistoryID, parents []wire.Parent) clock.Time {
+		if n := len(parents); n > 0 {
+			g = parents[n-1].HistoryID
+		}
+		return g.Created()
+	}
+	return !wire.SeedOf(h.Parents).IsZero() || bootstrapped(h.HistoryID, h.Parents) < bootstrapped(c.historyID, c.ancestry.Parents)
 }
 
 // joinable decides which histories an unjoined member may join. If there is no conflict among its peers, it may join

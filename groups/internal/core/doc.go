@@ -48,6 +48,7 @@
 //	latency.go                              timeouts that allow for the round-trip time
 //	hello.go                                state that members announce to each other
 //	join.go, bootstrap.go, seed.go          joining or bootstrapping the first history
+//	obstacles.go, known.go, retained.go     reasons not to bootstrap; the log of a removed member
 //	history.go                              entering and leaving histories
 //	raft.go, filter.go, disk.go, log.go     raft messages and log entries
 //	redundant.go                            raft messages that need not be sent

@@ -133,7 +133,7 @@ func (e *env) newHistoryID() (g wire.HistoryID) {
 	for i := range g {
 		g[i] = byte(e.rng.Uint64())
 	}
-	return g
+	return g.CreatedAt(e.clocks.Wall)
 }
 
 // newRoundID returns a random nonzero ID for a recovery round.

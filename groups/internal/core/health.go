@@ -1,6 +1,8 @@
 package core
 
 import (
+	"math"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -116,7 +118,23 @@ func (hm *healthMonitor) health(row *member.Row) (healthy, dead bool) {
 			return !hm.responseOverdue(row.Peer, p.lastSeen, maxMissedHeartbeats*hm.cfg.Heartbeat) && !hm.logStalled(row.ID), false
 		}
 	}
-	return false, hm.departed[row.ID] || hm.silence(row) >= hm.removalTimeout(row) || hm.r.confChanger.isExpelled(row.Peer)
+	return false, hm.departed[row.ID] || (hm.timedOut(row) && !hm.irreplaceable(row)) || hm.r.confChanger.isExpelled(row.Peer)
+}
+
+// timedOut reports whether a member has had no bond for its removal timeout.
+func (hm *healthMonitor) timedOut(row *member.Row) bool {
+	return row.ID != hm.self && !hm.bondedWith(row.Peer) && hm.silence(row) >= hm.removalTimeout(row)
+}
+
+// irreplaceable reports whether a member is a durable voter that must stay however long it is silent. Two voters tolerate no
+// failure, while three tolerate one as soon as the silent voter returns, so only a spare justifies its removal.
+func (hm *healthMonitor) irreplaceable(row *member.Row) bool {
+	if !row.Voter || !row.Durable || hm.table.Voters() > 3 {
+		return false
+	}
+	return !slices.ContainsFunc(hm.table.All(), func(spare *member.Row) bool {
+		return !spare.Voter && hm.preference(spare) != member.Observer && !hm.isVolatile(spare) && hm.responsive(spare.ID)
+	})
 }
 
 // removalTimeout returns the silence after which a member without a bond is treated as dead.
@@ -142,6 +160,9 @@ func (hm *healthMonitor) untilNextPlan(row *member.Row) time.Duration {
 	silence := hm.silence(row)
 	if atLastPlan := silence - (hm.now - hm.r.confChanger.lastPlan); atLastPlan < hm.cfg.VolatileRemoval {
 		return hm.cfg.VolatileRemoval - silence
+	}
+	if silence >= hm.removalTimeout(row) && hm.irreplaceable(row) {
+		return math.MaxInt64
 	}
 	return hm.removalTimeout(row) - silence
 }

@@ -161,6 +161,9 @@ func (h *hellos) condition() wire.Condition {
 	if h.r.reclaimer.disk.Full {
 		c |= wire.DiskFull
 	}
+	if h.cfg.Durable && h.r.joiner.knowsHistory() {
+		c |= wire.KnowsHistory
+	}
 	return c
 }
 
@@ -226,6 +229,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 	switch {
 	case h.historyID.IsZero():
 		h.r.joiner.compareBackups(m.Backup)
+		h.r.joiner.observeHistory(m)
 		if !m.HistoryID.IsZero() {
 			h.r.joiner.onHistorySeen()
 		}

@@ -25,7 +25,7 @@ func (r *Replica) start(o wire.Ancestry) {
 	index, term := uint64(firstIndex), uint64(firstTerm)
 	start := &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: firstConf(o.Founders)}
 	r.enter(o)
-	r.joiner.removed = false
+	r.joiner.onEntered()
 	if _, ok := r.disk.submit(logstore.Batch{
 		Begin: start, State: &raftpb.HardState{Term: &term, Commit: &index}, Record: r.record(),
 	}); !ok {
@@ -96,9 +96,12 @@ func (r *Replica) startRaft(conf *raftpb.ConfState) {
 // new ID, with an empty state machine.
 func (r *Replica) rejoin() {
 	r.joiner.removed = true
+	retained := r.retainLog()
 	r.resetStateMachine()
 	r.leaveHistory()
-	r.forgetHistory()
+	if !retained {
+		r.forgetHistory()
+	}
 	r.hellos.announce()
 	r.joiner.joinBest()
 }
@@ -114,6 +117,9 @@ func (r *Replica) resetStateMachine() {
 func (r *Replica) leaveHistory() {
 	r.offset += r.delivered
 	r.joiner.lastHistory, r.joiner.successor = r.historyID, wire.HistoryID{}
+	if r.table.Durable() && !r.awaitingMembers() && !r.cfg.Bugs.ForgetHistories {
+		r.joiner.known = knownHistory{exists: true, id: r.historyID}
+	}
 	if r.policy.Valid() {
 		r.joiner.initialPolicy = r.policy
 		r.joiner.initialPolicy.Types = ""
@@ -137,19 +143,22 @@ func (r *Replica) leaveHistory() {
 	r.statusChanged()
 }
 
-// forgetHistory erases a durable log and keeps only the record that this member has left a history.
-func (r *Replica) forgetHistory() {
+// forgetHistory erases a durable log and keeps only the record that this member has left a history. It returns the
+// sequence number of the write, or zero if there is nothing to wait for.
+func (r *Replica) forgetHistory() (seq uint64) {
 	if !r.cfg.Durable {
-		return
+		return 0
 	}
 	r.joiner.removed = true
 	b := logstore.Forget()
 	b.Record = r.record()
-	if seq, _ := r.disk.submit(b); seq != 0 {
+	seq, _ = r.disk.submit(b)
+	if seq != 0 {
 		// The log may need its snapshots until the erasure is durable.
 		r.disk.waiters = append(r.disk.waiters, syncWaiter{seq: seq, drop: r.out.Drop})
 		r.out.Drop = nil
 	}
+	return seq
 }
 
 // enterFork moves to a fork of the current history under the member ID self. The log and the state machine are kept,

@@ -3,14 +3,12 @@ package core
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/status"
 )
 
 // rankDelay is the additional bootstrap delay per rank.
@@ -45,6 +43,9 @@ type joiner struct {
 	successor     wire.HistoryID       // history that the last one merged into; preferred over all others
 	lastHistory   wire.HistoryID       // history that this member left last, or zero
 	lastRequest   joinTarget           // target of the latest join request
+	known         knownHistory         // see known.go
+	retained      *retainedLog         // see retained.go; nil if there is none
+	erasing       bool                 // the erasure of the retained log is not durable yet
 
 	obstacles   []Obstacle    // as passed to SetObstacles
 	lastBlocked time.Duration // last time an obstacle without the Listed flag blocked the bootstrap
@@ -70,6 +71,10 @@ func (j *joiner) tick() {
 	if j.r.departure.active {
 		return
 	}
+	if j.cfg.Exists {
+		j.cfg.Exists = false
+		j.setKnown(knownHistory{exists: true, id: j.known.id})
+	}
 	if j.r.bootstrapper.releaseVote() {
 		j.r.saveRecord(func() {})
 	}
@@ -83,7 +88,9 @@ func (j *joiner) tick() {
 			j.joinBest()
 		}
 	case stepBootstrap:
-		if !j.awaitsLowerRank() {
+		if j.retained != nil { // only with Config.BootstrapAlone
+			j.eraseRetained()
+		} else if !j.awaitsLowerRank() {
 			j.r.bootstrapper.startBallot()
 		}
 	}
@@ -95,6 +102,9 @@ func (j *joiner) awaitsLowerRank() bool {
 	wait := time.Duration(j.position()) * j.responseTimeout(0)
 	return wait > 0 && j.now < j.lastNotDue+j.bootstrapDelay()+wait
 }
+
+// onEntered forgets the earlier histories when the member enters a history.
+func (j *joiner) onEntered() { j.removed, j.known, j.cfg.Exists = false, knownHistory{}, false }
 
 // joinStep is the next action of an unjoined member.
 type joinStep uint8
@@ -215,7 +225,7 @@ func (j *joiner) best() (best *wire.Hello) {
 		h := j.peers[peerID].hello
 		if h == nil || h.HistoryID.IsZero() || h.Leader.IsZero() || j.hasEnded(h.HistoryID) ||
 			!j.bondedWith(h.Leader) || j.canApply(h.Types.Last()) != nil ||
-			!joinable(h) || j.lacksBackup(h) {
+			!joinable(h) || j.lacksBackup(h) || !j.replacesRetained(h) {
 			continue
 		}
 		if h.HistoryID == successor {
@@ -246,7 +256,7 @@ func (j *joiner) sendJoin(g wire.HistoryID, leader id.PeerID) {
 
 // onAdmitted enters an existing history with an empty log, which the leader then fills.
 func (j *joiner) onAdmitted(from id.PeerID, m *wire.Admitted) {
-	if !j.historyID.IsZero() || m.Member != j.self || !validAncestry(&m.Ancestry) || j.hasEnded(m.Ancestry.HistoryID) {
+	if !j.historyID.IsZero() || j.erasing || m.Member != j.self || !validAncestry(&m.Ancestry) || j.hasEnded(m.Ancestry.HistoryID) {
 		return
 	}
 	if slices.ContainsFunc(m.Ancestry.Founders, func(f wire.Member) bool { return f.ID == j.self }) {
@@ -254,6 +264,10 @@ func (j *joiner) onAdmitted(from id.PeerID, m *wire.Admitted) {
 	}
 	if h := j.peers[from].hello; h == nil || h.HistoryID != m.Ancestry.HistoryID {
 		return // the sender has not announced this history
+	}
+	if j.retained != nil {
+		j.eraseRetained() // the leader repeats the message
+		return
 	}
 	j.r.start(m.Ancestry)
 	j.r.hellos.announce()
@@ -281,125 +295,4 @@ func (j *joiner) onRemoved(from id.PeerID, m *wire.Removed) {
 	default:
 		j.r.rejoin()
 	}
-}
-
-// Obstacle is a reason not to bootstrap a group: either a disconnected peer that may already be a member, or a local
-// problem that keeps other members from connecting.
-type Obstacle struct {
-	Text string // describes the problem and its remedy
-
-	// Code is the status code of an obstacle that needs a change of configuration. It is empty for other obstacles.
-	Code status.Code
-
-	// Rejected means that one side rejects the other, so the configuration has to change. Otherwise the peer is silent
-	// and may be down, and a quorum of the expected members can bootstrap without it.
-	Rejected bool
-
-	// Listed means that the peer advertises itself as a member of the group. Any other peer may know of further
-	// members, so the bootstrap delay restarts once that peer is reachable.
-	Listed bool
-
-	// Ticket means that this member needs a different ticket. Without it, no other member could join a group that this
-	// member bootstraps.
-	Ticket bool
-
-	// Discovery means that the first round of discovery is in progress, so members with a history may not be listed
-	// yet. This is a normal part of startup, ends by itself, and runs concurrently with the bootstrap delay.
-	Discovery bool
-}
-
-// formerText is the status reason of a removed durable member, which does not bootstrap a second history.
-const formerText = "removed from the group; waiting for another member in order to rejoin, " +
-	"because bootstrapping a second history would put the first at risk"
-
-// SetObstacles implements Engine.
-func (r *Replica) SetObstacles(now time.Duration, list []Obstacle) {
-	r.advance(now)
-	if !slices.Equal(list, r.joiner.obstacles) {
-		r.joiner.recordBlocked() // the previous obstacles may have lasted until now
-		r.joiner.obstacles = list
-		r.statusChanged()
-	}
-}
-
-// blocks reports whether an obstacle prevents this member from bootstrapping a group or voting in a bootstrap.
-func (j *joiner) blocks(o Obstacle) bool {
-	switch {
-	case j.cfg.BootstrapAlone:
-		return false
-	case o.Rejected || o.Discovery:
-		return true
-	case o.Listed && j.cfg.Restored: // the peer entry of a lost host
-		return false
-	default:
-		return genesis.Quorum(j.r.bootstrapper.expected()) == 1
-	}
-}
-
-// bootstrapBlocked reports whether this member must not bootstrap a group or vote in a bootstrap.
-func (j *joiner) bootstrapBlocked() bool {
-	return j.wasRemoved() || j.awaitsSuccessor() || slices.ContainsFunc(j.obstacles, j.blocks)
-}
-
-// wasRemoved reports whether this member's durable log was part of the group, so that it must not bootstrap a second
-// history.
-func (j *joiner) wasRemoved() bool { return j.removed && j.cfg.Durable && !j.cfg.BootstrapAlone }
-
-// recordBlocked restarts the bootstrap delay if a peer that may lead to other members blocks the bootstrap.
-func (j *joiner) recordBlocked() {
-	if slices.ContainsFunc(j.obstacles, func(o Obstacle) bool { return j.blocks(o) && !o.Listed && !o.Discovery }) {
-		j.lastBlocked = j.now
-	}
-}
-
-// tickObstacles records when obstacles last blocked the bootstrap. It also updates overdue and blocked for the status.
-func (j *joiner) tickObstacles() {
-	j.recordBlocked()
-	overdue := j.now >= j.unjoinedSince+j.bootstrapDelay()
-	if j.pendingDiscovery() != "" {
-		j.delayedTo = j.now - j.cfg.BootstrapDelay
-		j.r.reads.Postpone(j.delayedTo)
-	}
-	// The members that slow discovery has just listed get one bootstrap delay to connect before they are reported.
-	connecting := j.delayedTo > j.unjoinedSince && j.now < j.delayedTo+2*j.cfg.BootstrapDelay
-	persistent := func(o Obstacle) bool { return j.blocks(o) && !o.Discovery && !(connecting && o.Listed && !o.Rejected) }
-	j.setBlocked(overdue, overdue && (j.wasRemoved() || slices.ContainsFunc(j.obstacles, persistent)))
-}
-
-// pendingDiscovery describes what discovery is waiting for, if that keeps this member from bootstrapping the group.
-func (j *joiner) pendingDiscovery() string {
-	for _, o := range j.obstacles {
-		if o.Discovery && j.blocks(o) {
-			return o.Text
-		}
-	}
-	return ""
-}
-
-func (j *joiner) setBlocked(overdue, blocked bool) {
-	if overdue != j.overdue || blocked != j.blocked {
-		j.overdue, j.blocked = overdue, blocked
-		j.statusChanged()
-	}
-}
-
-// whyBlocked lists the obstacles for a status reason, each preceded by a semicolon.
-func (j *joiner) whyBlocked() string {
-	var out strings.Builder
-	for _, o := range j.obstacles {
-		if j.blocked || (j.overdue && !o.Rejected) { // otherwise the driver lists the rejected peers
-			out.WriteString("; " + o.Text)
-		}
-	}
-	return out.String()
-}
-
-// blockedCode returns the status code of a blocked bootstrap: the code of the first obstacle that has one.
-func (j *joiner) blockedCode() status.Code {
-	for _, o := range j.obstacles {
-		if o.Code != "" {
-			return o.Code
-		}
-	}
-	return status.CodeBootstrapBlocked
 }

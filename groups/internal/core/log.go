@@ -152,6 +152,8 @@ func (r *Replica) onMemberRemoved(row *member.Row) {
 		if !row.Voter || r.table.Voters() > 1 { // a last remaining voter confirms only once the removal is durable
 			r.departure.confirm()
 		}
+	case row.ID == r.self && r.cfg.offline:
+		r.cfg.Self = row.Peer // the table no longer has it
 	case row.ID == r.self:
 		r.evicted = true
 	case r.isLeader():

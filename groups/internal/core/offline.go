@@ -58,7 +58,7 @@ func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, apply fun
 	l := &offlineLog{Log: log, writable: true}
 	const tick = 100 * time.Millisecond
 	r, err := New(Config{
-		BootNonce: seed, Seed: seed, Durable: true, Saved: saved, Snapshots: len(saved) > 0,
+		BootNonce: seed, Seed: seed, Durable: true, Saved: saved, Snapshots: len(saved) > 0, offline: true,
 		Tick: tick, Heartbeat: 5 * tick, ElectionTimeout: 20 * tick, MaxVoters: 1, MaxInflight: 1, MaxEntryBytes: 1,
 		MaxPendingCalls: 1,
 		ChunkBytes:      1, KeepEntries: 1, MaxLogEntries: 1, MaxLogBytes: 1,
@@ -70,6 +70,9 @@ func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, apply fun
 	l.writable = false
 	if r.rn == nil {
 		o.status.Reason = "the member is not part of any history"
+		if r.joiner.known.exists {
+			o.status.Reason += ", and waits for one that it knows to exist"
+		}
 		return o, nil
 	}
 	history := r.historyID
@@ -77,7 +80,7 @@ func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, apply fun
 		return nil, err
 	}
 	if r.rn == nil {
-		o.status.HistoryID, o.status.Reason = history, "the member has left this history: it was removed, or the history was merged into another one"
+		o.status.HistoryID, o.status.Reason = history, "the member has left this history: the history was merged into another one"
 		return o, nil
 	}
 	if err := o.describe(); err != nil || apply == nil {
@@ -156,24 +159,28 @@ func (o *Offline) describe() error {
 	s.Committed, s.Commands = r.userIndex, end.userIndex
 	st := r.logReport(0)
 	s.Term, s.Last = st.Term, st.Last
-	me := r.table.Get(r.self)
 	for _, row := range r.table.All() {
 		s.Members = append(s.Members, Member{
 			ID: MemberID(row.ID), Peer: row.Peer, Preference: Preference(row.Preference), Voter: row.Voter, Durable: row.Durable,
 		})
 	}
-	if me == nil {
+	if me := r.table.Get(r.self); me != nil {
+		r.cfg.Self, r.cfg.Preference = me.Peer, Preference(me.Preference)
+	}
+	s.Self = r.cfg.Self
+	if s.Self.IsZero() {
 		s.Reason = "the member had not finished joining and has no data that other members lack"
 		return nil
 	}
-	s.Self = me.Peer
-	r.cfg.Self, r.cfg.Preference = me.Peer, Preference(me.Preference)
 	if r.fenced() {
 		s.Reason = "another group, whose state machine has a different signature, has taken over the state"
 		return nil
 	}
 	// Assume that all other members are lost.
-	s.Plan = r.rounds.plan([]Survivor{survivor(me.Peer, st)}, true)
+	s.Plan = r.rounds.plan([]Survivor{survivor(s.Self, st)}, true)
+	if r.joiner.removed { // the log lacks the later commands of its history
+		s.Plan.Needed, s.Plan.Lossless = true, false
+	}
 	for i := range s.Plan.Missing {
 		if m := &s.Plan.Missing[i]; !m.Dead {
 			m.Reason = "not asked while this node is stopped"
@@ -195,6 +202,7 @@ func (o *Offline) Fork() error {
 		return errors.New("core: recover: " + o.status.Reason)
 	}
 	o.log.writable = true
+	o.r.joiner.onEntered()
 	lossy := !o.status.Plan.Lossless
 	o.r.guard(func() { o.r.forker.fork(wire.Ordered, o.r.newRoundID(), lossy) })
 	o.log.writable = false

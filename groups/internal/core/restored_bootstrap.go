@@ -166,13 +166,18 @@ func (j *joiner) whyRestoreBlocked() string {
 // hasUnjoinedQuorum reports whether enough unjoined members are connected to bootstrap a history. With fewer of them, a history
 // without a quorum may be the restored one, whose members must keep their data.
 func (j *joiner) hasUnjoinedQuorum() bool {
+	return j.unjoinedVoters() >= genesis.Quorum(j.r.bootstrapper.expected())
+}
+
+// unjoinedVoters returns the number of connected members that could vote in a bootstrap, including this member.
+func (j *joiner) unjoinedVoters() int {
 	voters := len(j.bondedIf(func(p *peer) bool {
 		return p.hello != nil && p.hello.HistoryID.IsZero() && p.hello.Preference != member.Observer
 	}))
 	if j.cfg.Preference != Observer {
 		voters++
 	}
-	return voters >= genesis.Quorum(j.r.bootstrapper.expected())
+	return voters
 }
 
 func (j *joiner) describeBackup(holder id.PeerID) string {

@@ -147,7 +147,7 @@ func (s *seeder) start(o wire.Ancestry) {
 	s.seed = seed{} // the snapshot now belongs to the history
 	index, term := x.state.Index, x.state.Term
 	s.r.enter(o)
-	s.r.joiner.removed = false
+	s.r.joiner.onEntered()
 	if _, ok := s.r.disk.submit(logstore.Batch{
 		Begin: &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: x.state.Conf},
 		State: &raftpb.HardState{Term: &term, Commit: &index}, Record: s.r.record(),

@@ -83,7 +83,7 @@ func (pm *policyManager) proposeType() (wait bool) {
 }
 
 // nextType returns the type that can be activated now, or an empty string. The first type of a history must be readable
-// by all connected peers. Later types must be readable by disconnected members as well.
+// by all connected peers. Later types must be readable by disconnected members as well, until their removal timeout.
 func (pm *policyManager) nextType() string {
 	activeType, types := pm.policy.Types.Last(), []string{pm.cfg.Type}
 	for _, peerID := range pm.bondedIf(func(p *peer) bool { return !pm.r.conflicts.conflictsWith(p.hello) }) {
@@ -92,7 +92,7 @@ func (pm *policyManager) nextType() string {
 	if activeType != "" {
 		for _, row := range pm.table.All() {
 			switch p := pm.peers[row.Peer]; {
-			case row.Peer == pm.cfg.Self || (p != nil && p.up):
+			case row.Peer == pm.cfg.Self || (p != nil && p.up) || pm.r.monitor.timedOut(row):
 			case p == nil || p.commandType == "":
 				return ""
 			default:

@@ -25,6 +25,7 @@ const (
 	InMemory                                  // no member of the sender's history has a durable log
 	HasBackup                                 // the hello has the field Backup; added in level 4
 	HadBackup                                 // when the sender started, its store had the backup from which its history has started
+	KnowsHistory                              // the sender is unjoined, and knows that the group has a history on disk
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.

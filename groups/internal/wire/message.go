@@ -10,6 +10,7 @@
 package wire
 
 import (
+	"encoding/binary"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -19,11 +20,29 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// HistoryID identifies a history of a group. It consists of 16 random bytes. The zero value means no history.
+// HistoryID identifies a history of a group. It consists of 8 random bytes, the two bytes of createdMark, and the time
+// of its creation in milliseconds. Releases up to v0.8 use 16 random bytes. The zero value means no history.
 type HistoryID [16]byte
 
 // IsZero reports whether h is the zero value.
 func (h HistoryID) IsZero() bool { return h == HistoryID{} }
+
+const createdMark = 0xc7ea
+
+// CreatedAt returns h with the wall-clock time of its creation.
+func (h HistoryID) CreatedAt(wall clock.Time) HistoryID {
+	binary.BigEndian.PutUint64(h[8:], createdMark<<48|uint64(max(wall, 0))/uint64(time.Millisecond))
+	return h
+}
+
+// Created returns the time that was passed to CreatedAt, or zero if an earlier release has created the history.
+func (h HistoryID) Created() clock.Time {
+	v := binary.BigEndian.Uint64(h[8:])
+	if v>>48 != createdMark {
+		return 0
+	}
+	return clock.Time(v&(1<<48-1)) * clock.Time(time.Millisecond)
+}
 
 // Message is a message between the engines of two members.
 type Message interface {

@@ -1,0 +1,100 @@
+package core
+
+import (
+	"fmt"
+
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// A history with durable members outlives every connection to them, so their silence does not prove that it has ended. An
+// unjoined member that has seen such a history therefore neither bootstraps the group nor votes in a bootstrap, until it has
+// entered a history. A durable member stores that knowledge in its record, and announces it, so that its peers wait as well.
+//
+// Only an operator ends the wait: by deleting the record, by restoring a backup, or with Config.BootstrapAlone.
+
+// knownHistory is a history with durable members that an unjoined member knows to exist.
+type knownHistory struct {
+	exists bool
+	id     wire.HistoryID // zero if the member has learned of the history from Config.Exists
+}
+
+// observeHistory updates the known history from the hello of a peer.
+func (j *joiner) observeHistory(h *wire.Hello) {
+	// A seeded history holds only its seed until a quorum has joined it, and the members may repeat its bootstrap.
+	o := j.r.conflicts.originOf(h)
+	switch {
+	case h.HistoryID.IsZero() || j.hasEnded(h.HistoryID) || j.isDeleted(h.HistoryID) || (!o.seed.IsZero() && !o.settled):
+	case announcesDurableHistory(h):
+		j.setKnown(knownHistory{exists: true, id: h.HistoryID})
+	case h.HistoryID == j.known.id && !h.Joining: // its durable members have left
+		j.setKnown(knownHistory{})
+	}
+}
+
+// announcesDurableHistory reports whether the history of a peer is known to have durable members. Releases up to v0.7 report
+// that only for protected histories.
+func announcesDurableHistory(h *wire.Hello) bool {
+	if h.Condition&wire.DetectsRestores == 0 {
+		return h.Condition&wire.Protected != 0
+	}
+	return h.Condition&wire.InMemory == 0
+}
+
+// setKnown replaces the known history, and abandons this member's ballot.
+func (j *joiner) setKnown(k knownHistory) {
+	if k == j.known || j.startsFromBackup() || j.cfg.Bugs.ForgetHistories {
+		return
+	}
+	j.known, j.r.bootstrapper.campaign = k, nil
+	j.r.saveRecord(func() {})
+	j.statusChanged()
+}
+
+// isDeleted calls Config.Deleted.
+func (e *env) isDeleted(g wire.HistoryID) bool { return e.cfg.Deleted != nil && e.cfg.Deleted(g) }
+
+// startsFromBackup reports whether an operator has restored this member, and so has declared the earlier members lost.
+func (j *joiner) startsFromBackup() bool { return j.cfg.Restored && j.lastHistory.IsZero() }
+
+// knowsHistory reports whether this member is unjoined and must wait for a history that it knows to exist.
+func (j *joiner) knowsHistory() bool {
+	known := j.cfg.Exists || (j.known.exists && !j.isDeleted(j.known.id))
+	return j.historyID.IsZero() && (j.wasRemoved() || (known && !j.cfg.BootstrapAlone && !j.startsFromBackup()))
+}
+
+// witnesses returns the bonded peers that wait for a history that they know to exist.
+func (j *joiner) witnesses() []id.PeerID {
+	return j.bondedIf(func(p *peer) bool { return p.hello != nil && p.hello.Condition&wire.KnowsHistory != 0 })
+}
+
+// awaitsKnownHistory reports whether a history that this member or a peer knows of prevents the bootstrap.
+func (j *joiner) awaitsKnownHistory() bool {
+	return (j.knowsHistory() || len(j.witnesses()) > 0) && !j.overridden()
+}
+
+// overridden reports whether an operator has allowed a bootstrap although the group may exist.
+func (j *joiner) overridden() bool {
+	return j.cfg.BootstrapAlone || j.startsFromBackup() || len(j.backupHolders()) > 0
+}
+
+// knownHistoryText explains why a member for which awaitsKnownHistory is true is offline.
+func (j *joiner) knownHistoryText() string {
+	const (
+		wait       = ", and none of its members is reachable; start one of them, and recover it if it has no quorum; to start empty instead, "
+		deleteFrom = `, run "mosaik store delete DIR GROUP --yes" for this group, and start `
+	)
+	history := "a history on disk"
+	if !j.known.id.IsZero() {
+		history += fmt.Sprintf(" (%x)", j.known.id[:5])
+	}
+	switch {
+	case !j.knowsHistory():
+		return "bootstrap blocked: the group has a history on disk according to " + listPeers(j.witnesses(), j.cfg.PeerName) + wait +
+			"stop those nodes" + deleteFrom + "them again"
+	case j.cfg.Durable:
+		return "bootstrap blocked: the group has " + history + wait + "stop this node" + deleteFrom + "it again"
+	default:
+		return "bootstrap blocked: the group has " + history + wait + "restart this process"
+	}
+}

@@ -1,0 +1,76 @@
+package core
+
+import (
+	"fmt"
+
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+)
+
+// The log of a removed member may be the last copy of the data, because the members that removed it can fail before they admit
+// it again. A durable member therefore leaves its log and its snapshots on the disk until it is admitted to a related history.
+// Its record keeps the ancestry and gains the flag recordRemoved. With that record, the member restarts unjoined, and an
+// operator can recover the log; see offline.go.
+
+// retainedLog describes the log that a removed member keeps. The engine writes nothing to it.
+type retainedLog struct {
+	ancestry  wire.Ancestry
+	snapshots []uint64 // marker IDs
+}
+
+// retainLog keeps the log of the history that this member is about to leave. It returns false if the log has no commands that
+// are worth keeping.
+func (r *Replica) retainLog() bool {
+	if !r.cfg.Durable || (r.userIndex == 0 && !r.replaying()) || r.cfg.Bugs.EraseWhenRemoved {
+		return false
+	}
+	r.saveRecord(func() {})
+	r.joiner.retained = &retainedLog{ancestry: r.ancestry}
+	for _, sn := range r.snapshots.all {
+		r.joiner.retained.snapshots = append(r.joiner.retained.snapshots, sn.id)
+	}
+	r.snapshots.all = nil
+	return true
+}
+
+// resumeRemoved restarts a removed member as a new member that keeps the log of its record's history.
+func (r *Replica) resumeRemoved(saved []SavedSnapshot) {
+	r.joiner.retained, r.joiner.lastHistory = &retainedLog{ancestry: r.ancestry}, r.historyID
+	for _, sn := range saved {
+		r.joiner.retained.snapshots = append(r.joiner.retained.snapshots, sn.Marker)
+	}
+	r.enter(wire.Ancestry{})
+	r.self = r.newID()
+}
+
+// eraseRetained erases the retained log. The member enters no history until that is durable, because the snapshots of the next
+// history may have the same names.
+func (j *joiner) eraseRetained() {
+	j.out.Drop = append(j.out.Drop, j.retained.snapshots...)
+	j.retained, j.erasing = nil, true
+	j.r.disk.afterSync(j.r.forgetHistory(), func() {
+		j.erasing = false
+		j.joinBest()
+	})
+}
+
+// replacesRetained reports whether the history of a peer makes the retained log obsolete. It is true if there is no such log.
+func (j *joiner) replacesRetained(h *wire.Hello) bool {
+	if j.retained == nil {
+		return true
+	}
+	own := &j.retained.ancestry
+	return j.related(h, own.HistoryID, own.Parents) || j.isDeleted(own.HistoryID) || j.cfg.BootstrapAlone
+}
+
+// whyRetainedBlocks explains why a removed member joins none of its peers' histories. It returns an empty string if the
+// retained log is not the cause.
+func (j *joiner) whyRetainedBlocks() string {
+	inHistory := func(p *peer) bool { return p.hello != nil && !p.hello.HistoryID.IsZero() }
+	others := j.bondedIf(inHistory)
+	if len(others) == 0 || len(j.bondedIf(func(p *peer) bool { return inHistory(p) && j.replacesRetained(p.hello) })) > 0 {
+		return ""
+	}
+	return fmt.Sprintf("cannot join: history conflict: this removed member keeps a copy of history %x, which is unrelated to the history on %s; "+
+		`stop this node, and then discard the copy with "mosaik store delete", or continue it with "mosaik store recover"`,
+		j.retained.ancestry.HistoryID[:5], listPeers(others, j.cfg.PeerName))
+}
