@@ -225,7 +225,7 @@ func (d *Discovery) Status() Status {
 }
 
 // Unanswered returns the contacts that were configured at startup and that this node has never seen in the network.
-// Package groups does not bootstrap a group while there are any.
+// They can keep package groups from bootstrapping a group.
 func (d *Discovery) Unanswered() []ContactStatus {
 	d.neighbors.mu.Lock()
 	defer d.neighbors.mu.Unlock()

@@ -18,6 +18,9 @@ func (o *options) SetDeletedHistories(deleted func(history string) bool) {
 	o.deleted = func(h wire.HistoryID) bool { return deleted(host.HistoryName(h)) }
 }
 
+// SetExists implements groupaccess.WithExistingHistory.
+func (o *options) SetExists() { o.exists = true }
+
 // Access implements groupaccess.Of.
 func (*options) Access(k Key, signature id.ID, opts []Option) (groupaccess.Access, error) {
 	o, err := applyOptions(k, opts)

@@ -49,8 +49,8 @@ type Consensus struct {
 	RemoveAfter time.Duration
 
 	// RemoveDurableAfter is how long a member with a durable log must be unreachable before the leader removes it.
-	// Until then it can return as the same member, with the entries that it has acknowledged; see [WithStorage]. The
-	// default is 5 min, and the minimum is RemoveAfter.
+	// Until then it can return as the same member, with the entries that it has acknowledged; see [WithStorage]. One
+	// of three voters is removed only if a spare can replace it. The default is 5 min, and the minimum is RemoveAfter.
 	RemoveDurableAfter time.Duration
 
 	// MaxVoters is the maximum number of voters. Additional members replicate the state as spares, and are promoted
@@ -148,6 +148,7 @@ type options struct {
 	mayMerge       func() bool // see groupaccess.WithMergeGuard
 
 	deleted        func(wire.HistoryID) bool // see groupaccess.WithDeletedHistories
+	exists         bool                      // see groupaccess.WithExistingHistory
 	forkAfter      time.Duration             // set by AvailabilityFirst; zero means consistency first
 	waitForUpgrade bool                      // set by WaitForUpgrade
 	leaseError     time.Duration             // set by WithLeaseReads; zero disables lease reads
@@ -217,7 +218,8 @@ func ExpectMembers(n int) Option {
 //   - A peer is rejected because of its network secret, its ticket or its command type.
 //   - A member is in the catalog but unreachable.
 //   - A bootstrap peer has never responded.
-//   - This member's store belonged to the group before the member was removed.
+//   - This member or a connected member has seen a history on disk.
+//   - This member's store belonged to the group before the member was removed. The option discards its copy of the data.
 //
 // Use the option for a single start, when you know that those peers have no data that you need. If the group does
 // exist, the result is a second history; see [Group.Divergences]. BootstrapAlone does not replace the votes that

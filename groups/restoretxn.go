@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/logstore"
@@ -43,12 +44,20 @@ func beginRestore(store logstore.Store, groups restoring.Groups) (*restoreTxn, e
 
 // prepare removes the data of an interrupted restore, and checks that the store has no other data of the group.
 func (t *restoreTxn) prepare(group id.ID, interrupted bool) error {
+	waiting := false // the member has no data, and the restore ends its wait for a history that it has seen
 	err := withLog(t.store, group, func(log logstore.Log) error {
+		waiting = core.OnlyKnowsHistory(log.Record())
+		if waiting {
+			return nil
+		}
 		if interrupted && len(log.Record()) == 0 { // an earlier release ignores the mark, and may have started the group
 			return transfer.Forget(log.Images())
 		}
 		return host.CheckEmpty(log)
 	})
+	if err == nil && waiting {
+		err = host.Forget(t.store, group)
+	}
 	if err != nil {
 		return err
 	}

@@ -55,6 +55,9 @@ type Member struct {
 	Reachable bool
 	// LastSeen is the time of the local member's last contact with this member, or zero if there was none.
 	LastSeen time.Time
+	// Lost is true if the member is on disk and has been unreachable from the local member for [Consensus.RemoveDurableAfter].
+	// One of three voters stays a member in that state until it returns, is replaced or is removed on request.
+	Lost bool
 	// Stalled is the time since which the member has been connected but its disk has confirmed no writes. It is zero if
 	// the disk works.
 	Stalled time.Time
@@ -103,8 +106,9 @@ type Status struct {
 	// Replaced is true if a successor group has taken over the state, and this group rejects commands; see
 	// [Predecessor].
 	Replaced bool
-	// Ready is true if a rolling restart may continue with the next node. The member is then either online, or waiting
-	// for more nodes with the same program; see [Predecessor].
+	// Ready is true if a rolling restart may continue with the next node. The member is then online, or waits for
+	// running nodes to get the same program. A member that is online but not ready has the reason in Note. See
+	// docs/readiness.md.
 	Ready bool
 	// Reason explains why the member is offline. It is empty if Online is true.
 	Reason string
@@ -266,6 +270,7 @@ func members(g *host.Group, s *host.State, next string) []Member {
 			Durable:    m.Durable,
 			Zone:       m.Zone,
 			Reachable:  m.Reachable,
+			Lost:       g.Lost(&m),
 			LastSeen:   g.Time(m.LastSeen),
 			Stalled:    g.Time(m.Stalled),
 			Outdated:   g.Types().Blocker(s, m.Peer, next) != "",

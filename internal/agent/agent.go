@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -96,6 +97,11 @@ type Agent interface {
 	// reflects the result of the round, or after 45 s.
 	FirstRoundPending() string
 
+	// Seeds describes the hosts behind the seed addresses and the bootstrap peers.
+	Seeds() Seeds
+	// RefreshSeeds resolves the seed addresses again within five seconds. It does not block.
+	RefreshSeeds()
+
 	// ObserveRTT records a round-trip time that a service has measured. Peers that are not in the catalog are ignored.
 	ObserveRTT(p id.PeerID, rtt time.Duration)
 
@@ -133,6 +139,23 @@ type Agent interface {
 	// Kill stops discovery as if the process had crashed. It announces no departure and leaves the registry file in place.
 	Kill()
 }
+
+// Seeds describes the hosts that a node was configured to contact. A host is silent if it has never responded.
+type Seeds struct {
+	// Configured is true if the node has a seed address or a bootstrap peer.
+	Configured bool
+	// Peers lists the other nodes that are known to be seeds.
+	Peers []id.PeerID
+	// Pooled is the largest number of silent hosts behind one name that also resolves to a host that has responded. Pool is
+	// that name.
+	Pooled int
+	Pool   string
+	// Silent is the number of silent hosts behind all addresses of which no host has responded.
+	Silent int
+}
+
+// Has reports whether a peer is a seed.
+func (s Seeds) Has(p id.PeerID) bool { return slices.Contains(s.Peers, p) }
 
 // SecretMismatch describes a peer that has this network's ID but a different network secret.
 type SecretMismatch struct {

@@ -57,6 +57,11 @@ var advice = map[status.Code]Advice{
 			"one node with groups.BootstrapAlone().",
 		Connectivity: true,
 	},
+	status.CodeHistoryUnreachable: {
+		Action: `Start a node that has the group's data, and recover it with "mosaik store recover DIR" if it has no quorum. If ` +
+			`the data is permanently lost, restore a backup, or stop the waiting nodes and run "mosaik store delete DIR GROUP".`,
+		Connectivity: true,
+	},
 	status.CodeBootstrapVoteHeld: {
 		Action: "Restart the node that the reason names. If it is permanently lost, leave the group on this node and join" +
 			" it again.",
@@ -114,6 +119,10 @@ var advice = map[status.Code]Advice{
 	status.CodeHistoryConflict: {
 		Action: "After a restore, stop the old hosts and move their data directories away. Otherwise, give each installation its " +
 			`own network name. If the histories belong together, back up both and run "mosaik merge".`,
+	},
+	status.CodeOlderHistory: {
+		Action: "Stop the hosts that started empty, and move their data directories away. Recover the older history if it has " +
+			"no quorum, and start those hosts again.",
 	},
 	status.CodeMerging: wait,
 	status.CodeMergeBlocked: {
@@ -424,6 +433,7 @@ var notes = map[status.Code]Note{
 	status.CodeSyncFailed:          {"comparison", Info, "{who} could not synchronize its catalog"},
 
 	status.CodeHistoryConflict:      {"history-conflict", Error, "{group} was bootstrapped more than once"},
+	status.CodeOlderHistory:         {"history-conflict", Error, "{who} has started {group} again beside an older history"},
 	status.CodeTransferStalled:      {"member-stuck", Error, "{who} cannot fetch the state of {group}"},
 	status.CodeStateDiverged:        {"state-differs", Error, "the state of {group} has diverged on {who}"},
 	status.CodeMemberDiverged:       {OtherKind, Info, "another member of {group} has diverged, according to {who}"},

@@ -47,6 +47,15 @@ func WithDeletedHistories[O ~func(P) error, P interface{ SetDeletedHistories(fun
 	}
 }
 
+// WithExistingHistory returns an option that declares that the group has a history on disk. A new member then waits for that
+// history instead of bootstrapping another, also after a restart without the option. O and P are as for [Of].
+func WithExistingHistory[O ~func(P) error, P interface{ SetExists() }]() O {
+	return func(options P) error {
+		options.SetExists()
+		return nil
+	}
+}
+
 // Delay describes how the network delays the calls that need a quorum.
 type Delay struct {
 	// RoundTrip is the estimated network time of a small call, or zero if it is unknown.

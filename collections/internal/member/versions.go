@@ -63,6 +63,9 @@ func (c *member) checkMemberVersions(ctx context.Context, version uint8) error {
 		if version >= transport.VersionDeduplication && !m.LastSeen.IsZero() && !metEarlier {
 			continue
 		}
+		if m.Lost { // PeerVersionCheck rejects it if it returns with an earlier release
+			continue
+		}
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout(versionTimeout))
 		peerVersion, err := c.instance.Node.VersionOf(ctx, m.Peer)
 		cancel()

@@ -14,6 +14,8 @@ import (
 const (
 	// resolveInterval applies if all peers behind the address are known. A DNS name may gain new hosts in the meantime.
 	resolveInterval = 60 * time.Second
+	// refreshInterval replaces resolveInterval for one check after [Addresses.Refresh].
+	refreshInterval = 5 * time.Second
 	// maxSeedBackoff is the maximum backoff while a peer is missing. It is short because a node that starts at the
 	// address may know no other node.
 	maxSeedBackoff = 20 * time.Second
@@ -35,6 +37,7 @@ type Address struct {
 	LogThrottle
 
 	busy      bool
+	refresh   bool      // see Addresses.Refresh
 	settled   bool      // all of its peers were present at the last call to Due
 	reported  bool      // queued for TakeReached, and no peer has been absent since
 	checkedAt time.Time // when the last check finished
@@ -59,12 +62,6 @@ type Target struct {
 // of which only one works. An address family that has never responded is therefore ignored if another family has
 // responded.
 func (a *Address) Relevant() []Target {
-	family := func(s Target) string {
-		if len(s.Addrs) == 0 {
-			return ""
-		}
-		return strings.SplitN(s.Addrs[0], "/", 3)[1]
-	}
 	responded := make(map[string]bool)
 	for _, s := range a.Targets {
 		if !s.LastResponse.IsZero() {
@@ -75,6 +72,32 @@ func (a *Address) Relevant() []Target {
 		return a.Targets
 	}
 	return slices.DeleteFunc(slices.Clone(a.Targets), func(s Target) bool { return !responded[family(s)] })
+}
+
+// family returns the address family of a target, such as "ip4".
+func family(s Target) string {
+	if len(s.Addrs) == 0 {
+		return ""
+	}
+	return strings.SplitN(s.Addrs[0], "/", 3)[1]
+}
+
+// SilentHosts returns the number of hosts behind the address that have never responded, and whether another host has. It counts
+// the addresses of one family, because a host may have an address in each. An unresolved address counts as one host.
+func (a *Address) SilentHosts() (n int, pooled bool) {
+	if len(a.Targets) == 0 {
+		return 1, false
+	}
+	silent := make(map[string]int)
+	for _, s := range a.Relevant() {
+		if s.Peer.IsZero() {
+			silent[family(s)]++
+			n = max(n, silent[family(s)])
+		} else {
+			pooled = true
+		}
+	}
+	return n, pooled
 }
 
 // Failure returns the errors of name resolution and of all relevant targets, or nil if there are none.
@@ -120,10 +143,14 @@ func (e multiError) Unwrap() []error { return e }
 
 // Next returns the earliest time of the next check.
 func (a *Address) Next() time.Time {
-	if a.settled {
+	switch {
+	case !a.settled:
+		return a.Retry.At
+	case a.refresh:
+		return a.checkedAt.Add(refreshInterval)
+	default:
 		return a.checkedAt.Add(resolveInterval)
 	}
-	return a.Retry.At
 }
 
 // Addresses schedules the checks of a node's seed addresses. It is not safe for concurrent use.
@@ -228,7 +255,7 @@ func (a *Address) updatePresence(now time.Time, self id.PeerID, presence func(id
 // Done records the result of a check. If targets is empty, the previous targets are kept.
 func (a *Addresses) Done(text string, targets []Target, err error, now time.Time) Address {
 	k := a.get(text)
-	k.busy, k.checkedAt, k.Err = false, now, err
+	k.busy, k.refresh, k.checkedAt, k.Err = false, false, now, err
 	for i := range targets {
 		s := &targets[i]
 		if at := k.target(s.Addrs); at != nil && s.Err != nil {
@@ -244,6 +271,14 @@ func (a *Addresses) Done(text string, targets []Target, err error, now time.Time
 		k.Retry = Retry{Fails: k.Retry.Fails + 1, At: now.Add(backoffDelay(minBackoff, maxSeedBackoff, k.Retry.Fails, a.rng))}
 	}
 	return k.copy()
+}
+
+// Refresh brings the next check of each address forward. It reports whether that changes the schedule.
+func (a *Addresses) Refresh() (changed bool) {
+	for _, k := range a.list {
+		changed, k.refresh = changed || !k.refresh, true
+	}
+	return changed
 }
 
 // Learn assigns a peer to the targets that match the addresses in its entry, even if they cannot be dialed at the

@@ -17,8 +17,9 @@ type Note struct {
 	ID     id.ID // current ID of the group; the store may hold it under a former ID
 	Online bool  // whether the group has been online on this node under that ID
 
-	TimeBehind bool // see [core.Config.TimeWasBehind]
-	Restored   bool // the store holds a backup, and the node has not joined the group since the restore
+	TimeBehind  bool // see [core.Config.TimeWasBehind]
+	Restored    bool // the store holds a backup, and the node has not joined the group since the restore
+	Provisional bool // the member's history may lack seed hosts; see seeds.go
 }
 
 const noteHeaderSize = 1 + 1 + id.Size
@@ -28,6 +29,7 @@ const (
 	noteOnline = 1 << iota
 	noteTimeBehind
 	noteRestored
+	noteProvisional
 )
 
 func (n *Note) encode() []byte {
@@ -41,6 +43,9 @@ func (n *Note) encode() []byte {
 	}
 	if n.Restored {
 		b[1] |= noteRestored
+	}
+	if n.Provisional {
+		b[1] |= noteProvisional
 	}
 	return append(append(b, n.ID[:]...), n.Name...)
 }
@@ -58,6 +63,7 @@ func ReadNote(store logstore.Store, group id.ID) (n Note, err error) {
 	return Note{
 		Name: string(b[noteHeaderSize:]), ID: id.ID(b[2:noteHeaderSize]),
 		Online: b[1]&noteOnline != 0, TimeBehind: b[1]&noteTimeBehind != 0, Restored: b[1]&noteRestored != 0,
+		Provisional: b[1]&noteProvisional != 0,
 	}, nil
 }
 
@@ -75,7 +81,7 @@ func saveNote(store logstore.Store, group id.ID, note []byte) error {
 
 // updateNote stores the group's name and ID if they differ from the stored note.
 func (gs *groupStore) updateNote(was Note) {
-	now := Note{Name: gs.g.cfg.Name, ID: gs.g.cfg.ID, Online: was.Online && was.ID == gs.g.cfg.ID, TimeBehind: was.TimeBehind}
+	now := Note{Name: gs.g.cfg.Name, ID: gs.g.cfg.ID, Online: was.Online && was.ID == gs.g.cfg.ID, TimeBehind: was.TimeBehind, Provisional: was.Provisional}
 	gs.note.Store(&now)
 	gs.idChanged.Store(gs.storedAs != gs.g.cfg.ID && !now.Online)
 	if now != was {

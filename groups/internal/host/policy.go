@@ -181,13 +181,6 @@ func settings(p core.Policy) core.Policy {
 // During the rollout of a program with a new state machine, an upgraded node is a member of two groups. The new group
 // starts once enough nodes are upgraded, and its predecessor accepts commands until then.
 
-// Ready reports whether a rolling restart may continue with the next node. That is true if the group is online on this
-// node, if it needs more upgraded nodes while this node is online in the predecessor, or if it needs more nodes with
-// its new ID.
-func (g *Group) Ready(s *State) bool {
-	return s.Online || g.awaitsUpgrade(s) || g.store.awaitsIDChange(s)
-}
-
 // awaitsUpgrade reports whether the group has not started because its predecessor is still in use.
 func (g *Group) awaitsUpgrade(s *State) bool {
 	if s.Err != nil || s.Role != core.RoleUnjoined || g.cfg.Predecessor.IsZero() {

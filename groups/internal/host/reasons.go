@@ -203,7 +203,9 @@ func (g *Group) notes(s *State) reason.List {
 	if s.Err != nil {
 		return nil
 	}
-	notes := slices.Clone(s.Notes)
+	var notes reason.List
+	notes.Add(status.CodeOlderHistory, g.olderHistoryNote(s))
+	notes = append(notes, s.Notes...)
 	if s.Stuck != nil && s.Online {
 		notes.Add(status.CodeTransferStalled, "this member lags and cannot fetch the state of the group: "+s.Stuck.String())
 	}
@@ -287,6 +289,8 @@ type discoveryCache struct {
 	at         time.Duration
 	mismatches []agent.SecretMismatch
 	unanswered []discovery.ContactStatus
+	seedsAt    time.Duration
+	seeds      agent.Seeds
 }
 
 func (s *Service) missingPeers() (mismatches []agent.SecretMismatch, unanswered []discovery.ContactStatus) {
@@ -297,6 +301,16 @@ func (s *Service) missingPeers() (mismatches []agent.SecretMismatch, unanswered 
 		a.at, a.mismatches, a.unanswered = now, s.node.Agent.SecretMismatches(), s.node.Disc.Unanswered()
 	}
 	return a.mismatches, a.unanswered
+}
+
+func (s *Service) seeds() agent.Seeds {
+	a, now := &s.discoveryCache, s.now()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if now-a.seedsAt >= Tick/2 {
+		a.seedsAt, a.seeds = now, s.node.Agent.Seeds()
+	}
+	return a.seeds
 }
 
 // separationCauses returns the known causes that separate this node from running voters.
@@ -331,7 +345,7 @@ func isTransient(x *agent.SecretMismatch) bool {
 func (l *loop) obstacles() []core.Obstacle {
 	// Query discovery first: once it reports that it is done, the catalog lists all members that it has found.
 	pending := l.svc.node.Agent.FirstRoundPending()
-	list := l.knownObstacles()
+	list := append(l.svc.seedObstacles(), l.knownObstacles()...)
 	if pending != "" {
 		list = append(list, core.Obstacle{Text: "discovery is waiting for " + pending, Discovery: true})
 	}
@@ -420,7 +434,7 @@ func (l *loop) knownObstacles() []core.Obstacle {
 				disc.Describe(p.ID()), humanize.Timestamp(disc.ExpiresAt(p)))
 		}
 	})
-	all := append(rejected, silent...)
+	all := append(rejected, slices.Compact(silent)...) // one seed name may have several silent hosts
 	if len(all) <= maxListed+1 {
 		return all
 	}

@@ -40,6 +40,9 @@ type State struct {
 	LastFaults      string           // the faults that the last comparison found on any member, or empty
 	SlowCalls       []SlowCall       // slow state machine calls in progress
 
+	AwaitsRollout bool           // the group is new, and waits for running nodes to open it; see ready.go
+	OlderHistory  *core.Conflict // nil unless a seed has held an older history; see seeds.go
+
 	next chan struct{} // closed when a newer State replaces this State
 }
 
@@ -129,6 +132,11 @@ func (g *Group) WaitState(ctx context.Context, done <-chan struct{}, ok func(*St
 	}
 }
 
+// Lost reports whether a durable member has been unreachable from this member for longer than its removal timeout.
+func (g *Group) Lost(m *core.Member) bool {
+	return m.Durable && !m.Reachable && g.svc.now()-max(m.LastSeen, g.openedAt) >= g.cfg.Engine.DurableRemoval
+}
+
 // Applied returns the user index of the last applied command.
 func (g *Group) Applied() core.Index { return g.progress.user.Load() }
 
@@ -181,6 +189,7 @@ func (g *Group) Time(at time.Duration) time.Time {
 // publish publishes a new engine status, updates the metrics and emits the resulting events.
 func (l *loop) publish(status *core.Status) {
 	now := l.svc.now()
+	entered := l.gate.unjoined.Load() && status.Role != core.RoleUnjoined
 	l.gate.setUnjoined(status.Role == core.RoleUnjoined)
 	before, after := l.state.update(func(s *State) {
 		before := s.Status
@@ -188,6 +197,7 @@ func (l *loop) publish(status *core.Status) {
 			s.LeaderSince = now
 		}
 		s.Status = *status
+		s.AwaitsRollout = s.AwaitsRollout && slices.Contains(startupCodes, status.Code)
 		l.metrics.updateStatus(&before, status) // inside update, so that it cannot run after markStopped
 		l.metrics.upgradeBlocked.Set(oneIf(l.types.note(s) != ""))
 	})
@@ -198,6 +208,13 @@ func (l *loop) publish(status *core.Status) {
 		l.publishReset()
 		l.store.finishIDChange()
 	}
+	if status.Online && len(status.Members) > 1 {
+		l.svc.established.Store(true)
+	}
+	if entered {
+		l.markProvisional(after)
+	}
+	l.checkProvisional()
 	l.announceVoters(status)
 	l.discardSeed(status)
 	if status.Online {

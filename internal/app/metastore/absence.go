@@ -94,16 +94,17 @@ func Probe(ctx context.Context, net *mosaik.Network, key Key) (replicated bool, 
 		if i := slices.IndexFunc(n.Groups, func(g status.Group) bool { return g.Name == mapLabel }); i >= 0 {
 			meta = n.Groups[i]
 		}
+		blocked := meta.Code == status.CodeRestoreBlocked || meta.Code == status.CodeHistoryUnreachable
 		switch {
 		case replicated, knowsDefinitions(n) && (!mapExpected || meta.History != ""):
 			return replicated, nil
-		case meta.Code == status.CodeRestoreBlocked:
+		case blocked:
 			unknown = fmt.Errorf("%w: %s", ErrUnavailable, meta.Reason)
 		case unknown == nil:
 			unknown = errNoQuorum
 		}
 		absent = absent || knowsDefinitions(n)
-		stored = stored || meta.Code == status.CodeRestoreBlocked || slices.Contains(n.NoteCodes, status.CodeDefinitionsOffline)
+		stored = stored || blocked || slices.Contains(n.NoteCodes, status.CodeDefinitionsOffline)
 	}
 	if absent && !stored {
 		return false, nil

@@ -285,13 +285,14 @@ func (s *Store) followChanges(ctx context.Context, records *recordMap) error {
 	return groups.ErrClosed
 }
 
-// bootstrapped reports whether a peer that advertises the map has a history or a backup of it, or does not respond.
+// bootstrapped reports whether this node or a peer that advertises the map knows of a history or a backup of it, or whether such
+// a peer does not respond.
 func (s *Store) bootstrapped(ctx context.Context) bool {
-	peers := s.advertisers(s.group)
+	peers := append(s.advertisers(s.group), s.net.ID())
 	statuses := s.statusOf(ctx, peers)
 	return len(statuses) < len(peers) || slices.ContainsFunc(statuses, func(n status.Node) bool {
 		g := groupIn(&n, s.group)
-		return g != nil && (g.History != "" || slices.Contains(n.NoteCodes, status.CodeDefinitionsOffline))
+		return g != nil && (g.History != "" || g.Code == status.CodeHistoryUnreachable || slices.Contains(n.NoteCodes, status.CodeDefinitionsOffline))
 	})
 }
 

@@ -1,19 +1,33 @@
 package metastore
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// Ready returns why a rolling restart should wait for this node, or nil. A collection that is created while the node is
-// running counts only after the node has joined it, so that a creation does not take all nodes out of service.
+// This file implements the rows for "mosaik node" of the table in docs/readiness.md. Each group decides its own readiness.
+
+// Ready returns why a rolling restart or a load balancer should wait for this node, or nil. flagged holds the collections that
+// the node's flags name. A collection that is created while the node is running counts only after the node has joined it, so
+// that a creation does not take all nodes out of service.
 //
 // A node of a new network is ready without a quorum, because an orchestrator may start the next node only after that.
-// docs/howto/store.md lists all cases.
-func (k *Keeper) Ready() error {
+func (k *Keeper) Ready(flagged ...jsoncollection.Handle) error {
+	if node.Of(k.store.net).Draining() {
+		return errors.New("the node is shutting down")
+	}
+	for _, h := range flagged {
+		if err := groupReady(h); err != nil {
+			return err
+		}
+	}
 	if err := k.store.Ready(); err != nil {
 		return err
 	}
@@ -38,14 +52,36 @@ func (k *Keeper) Ready() error {
 	return nil
 }
 
+// ready returns why an active collection is not ready on this node, or nil.
+func (w *worker) ready() error {
+	w.keeper.mu.Lock()
+	replica, joined := w.replica, w.joined
+	w.keeper.mu.Unlock()
+	if r, _ := w.records.Get(w.key.mapKey()); !joined || r.State != stateActive {
+		return nil
+	}
+	if replica == nil {
+		return fmt.Errorf("%s %s: not open yet", w.key.Kind, w.key.Name)
+	}
+	return groupReady(replica)
+}
+
+// groupReady returns why the group of a collection is not ready, or nil.
+func groupReady(h jsoncollection.Handle) error {
+	if s := h.Status(); !s.Group.Ready {
+		return fmt.Errorf("%s %s: %s", s.Kind, s.Name, cmp.Or(s.Group.Reason, s.Group.Note))
+	}
+	return nil
+}
+
 // Ready returns why a rolling restart should wait for this node's replica of the map, or nil. A map that no node has
 // bootstrapped does not count.
 func (s *Store) Ready() error {
 	switch v := s.view.Load(); {
 	case v.absent, s.bootstrapping.Load():
 		return nil
-	case v.current() && v.records.Status().Group.Ready:
-		return nil
+	case v.current() && v.records.Status().Group.Online:
+		return groupReady(v.records)
 	default:
 		return s.unavailable()
 	}

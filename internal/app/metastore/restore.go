@@ -170,8 +170,8 @@ func (s *Store) awaitOnline(ctx context.Context, replica jsoncollection.Handle, 
 }
 
 // isRestored reports whether the history of a collection descends from a backup.
-func isRestored(replica jsoncollection.Handle) bool {
-	return slices.ContainsFunc(replica.Status().Group.Lineage, func(a groups.Ancestor) bool { return a.How == groups.BegunFrom })
+func isRestored(group *groups.Status) bool {
+	return slices.ContainsFunc(group.Lineage, func(a groups.Ancestor) bool { return a.How == groups.BegunFrom })
 }
 
 // handOver opens the collection in the scratch store, stages it, and leaves its group once the storage nodes have joined. The epoch
@@ -197,7 +197,7 @@ func (s *Store) handOver(ctx context.Context, r *Restore, resume bool) (epoch ui
 	case resume:
 		existing, _ := m.Get(r.Key.mapKey())
 		epoch = existing.Epoch
-	case !isRestored(replica) || replica.Status().Group.Leader != s.net.ID():
+	case !isRestored(new(replica.Status().Group)) || replica.Status().Group.Leader != s.net.ID():
 		err = errors.Join(fmt.Errorf("the %v was created in the meantime", r.Key), collectionadmin.Leave(stageCtx, replica))
 	default:
 		epoch, err = s.stage(stageCtx, m, r.Key, replica)

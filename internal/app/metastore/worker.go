@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -173,23 +172,6 @@ func (w *worker) set(replica jsoncollection.Handle, joined bool) {
 	w.replica, w.joined = replica, joined
 }
 
-// ready returns why an active collection is not ready on this node, or nil.
-func (w *worker) ready() error {
-	w.keeper.mu.Lock()
-	replica, joined := w.replica, w.joined
-	w.keeper.mu.Unlock()
-	if r, _ := w.records.Get(w.key.mapKey()); !joined || r.State != stateActive {
-		return nil
-	}
-	if replica == nil {
-		return fmt.Errorf("%s %s: not open yet", w.key.Kind, w.key.Name)
-	}
-	if s := replica.Status(); !s.Group.Ready {
-		return fmt.Errorf("%s %s: %s", w.key.Kind, w.key.Name, s.Group.Reason)
-	}
-	return nil
-}
-
 // updateFlagged records whether this node has the collection as a flag. A flag for a deleted collection removes its
 // tombstone, or revives it if it is still open.
 func (w *worker) updateFlagged(ctx context.Context, r *record) (err error) {
@@ -221,6 +203,7 @@ func (w *worker) updateFlagged(ctx context.Context, r *record) (err error) {
 // open opens the collection as a voter.
 func (w *worker) open(lifetime context.Context, r *record) error {
 	s := w.keeper.store
+	first := w.keeper.epochs.get(w.key) != r.Epoch
 	if !w.flagged {
 		if err := w.keeper.epochs.set(w.key, r.Epoch); err != nil {
 			return err
@@ -229,6 +212,10 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 	meta := w.records.Status().Group
 	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(max(s.opts.Members, meta.Voters, 1)),
 		collections.WithGroup(groupaccess.WithMergeGuard[groups.Option](w.mayMerge), groupaccess.WithDeletedHistories[groups.Option](w.isDeletedHistory)))
+	if first && r.State == stateActive && w.keeper.config.EpochFile != "" && !mayBeOmitted(&meta) {
+		// Only the first time, so that "mosaik store delete" ends the wait for a history that is lost.
+		opts = append(opts, collections.WithGroup(groupaccess.WithExistingHistory[groups.Option]()))
+	}
 	staged := isStaged(w.records, w.key, r)
 	if staged {
 		opts = append(opts, collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: stagedBootstrapDelay})))
@@ -250,6 +237,12 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 	w.set(replica, w.joined)
 	w.tasks.Go(func() { watchFailure(lifetime, w.key, replica, w.fail) })
 	return nil
+}
+
+// mayBeOmitted reports whether an active collection may lack a history because a restore has omitted it. meta is the status
+// of the map, whose unreachable members may have that history.
+func mayBeOmitted(meta *groups.Status) bool {
+	return isRestored(meta) && !slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Durable && !m.Reachable })
 }
 
 // remove closes the collection and deletes it from the node's store.
@@ -284,7 +277,7 @@ func (w *worker) apply(ctx context.Context, r *record) error {
 	if k := jsoncollection.KindOf(w.key.Kind); r.State == stateCreating && k.HasQuota() {
 		settings.Quota = cmp.Or(settings.Quota, w.keeper.config.Quota)
 	}
-	restored := r.Epoch == r.Revision && isRestored(w.replica) // an operator has put a backup into the stores since the deletion
+	restored := r.Epoch == r.Revision && isRestored(new(w.replica.Status().Group)) // an operator has put a backup into the stores since the deletion
 	settings.Reset = r.State == stateDeleting || r.State == stateCreating && r.Recreated && !restored
 	if settings.Reset {
 		settings.Quota, settings.Bound = new(valueOf(settings.Quota)), new(valueOf(settings.Bound))

@@ -3,11 +3,10 @@ package daemon
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net/http"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
-	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/web"
 )
 
@@ -32,13 +31,9 @@ func (d *daemon) serveStatus(w http.ResponseWriter, _ *http.Request) {
 // checkReady returns the reason why a rolling update or a load balancer should wait for this node, or nil if the node
 // is ready. Only the collections that the node replicates count.
 func (d *daemon) checkReady(context.Context) error {
-	if node.Of(d.net).Draining() {
-		return errors.New("the node is shutting down")
+	flagged := make([]jsoncollection.Handle, len(d.replicas))
+	for i, r := range d.replicas {
+		flagged[i] = r.Handle
 	}
-	for _, r := range d.replicas {
-		if s := r.Status(); !s.Group.Ready {
-			return errors.New(r.label() + ": " + s.Group.Reason)
-		}
-	}
-	return d.keeper.Ready()
+	return d.keeper.Ready(flagged...)
 }

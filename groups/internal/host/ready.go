@@ -1,0 +1,39 @@
+package host
+
+import (
+	"slices"
+
+	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/status"
+)
+
+// Ready reports whether a rolling restart may continue with the next node. It implements the rows for groups of the table in
+// docs/readiness.md. An offline member is ready only if the group waits for the nodes that the restart has not reached.
+func (g *Group) Ready(s *State) bool {
+	if s.Online {
+		return g.olderHistory(s) == nil
+	}
+	return s.Err == nil && (s.AwaitsRollout || g.awaitsUpgrade(s) || g.store.awaitsIDChange(s))
+}
+
+// startupCodes are the codes that a new group passes through on its way to being online.
+var startupCodes = []status.Code{
+	status.CodeTooFewMembers, status.CodeBootstrapping, status.CodeJoining, status.CodeElection, status.CodeCatchingUp,
+}
+
+// checkRollout runs on each tick and sets State.AwaitsRollout. The loop clears it when the status leaves startupCodes.
+func (l *loop) checkRollout(obstacles []core.Obstacle) {
+	s := l.State()
+	if s.AwaitsRollout || s.Code != status.CodeTooFewMembers || l.svc.now() < l.openedAt+l.cfg.Engine.BootstrapDelay {
+		return
+	}
+	// The group must be new: no peer may have it, also under another ID, which a wrong secret or signature would cause.
+	_, clash := l.findNameClash()
+	if clash || slices.ContainsFunc(obstacles, func(o core.Obstacle) bool { return o.Listed || o.Rejected || o.Discovery }) {
+		return
+	}
+	// The network must not be new: the nodes that will open the group are running.
+	if l.svc.established.Load() || (len(obstacles) == 0 && l.svc.peers() >= l.cfg.Engine.Expect-1) {
+		l.state.update(func(s *State) { s.AwaitsRollout = true })
+	}
+}

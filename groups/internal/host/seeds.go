@@ -1,0 +1,113 @@
+package host
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/genesis"
+	"github.com/mosaik-go/mosaik/internal/humanize"
+)
+
+// A quorum of the expected members may bootstrap a group while other seed hosts are silent, and those hosts may have the data.
+// A durable member first waits for them; see core.Obstacle. If it enters a history without them, that history is provisional
+// until all seeds and all expected members have joined it. A member whose seed turns out to hold an older history stops being
+// ready, so that a load balancer sends no requests to the history that lacks the data.
+
+// silentSeedTimeout is how long after its start a node waits for silent seed hosts that may be stale addresses. It covers a
+// delay of the routes plus the longest backoff between two dials.
+const silentSeedTimeout = 45 * time.Second
+
+// seedObstacles returns the obstacles that count the silent seed hosts.
+func (s *Service) seedObstacles() (list []core.Obstacle) {
+	seeds, recent := s.seeds(), s.now() < silentSeedTimeout
+	if n := seeds.Pooled; n > 0 {
+		list = append(list, core.Obstacle{Hosts: n, Pooled: true, Recent: recent, Text: fmt.Sprintf(
+			"the seed name %s resolves to %s that may run the group without this node, and that never responded", seeds.Pool, humanize.Count(n, "host"))})
+	}
+	if n := seeds.Silent; n > 0 && recent {
+		list = append(list, core.Obstacle{Hosts: n, Recent: true, Text: fmt.Sprintf(
+			"the seeds include %s that may run the group without this node, so the node waits up to %s after its start",
+			humanize.Count(n, "silent host"), humanize.Duration(silentSeedTimeout))})
+	}
+	return list
+}
+
+// markProvisional runs when a member has entered a history, and records whether that history is provisional.
+func (l *loop) markProvisional(s *State) {
+	seeds := l.svc.seeds()
+	incomplete := seeds.Silent+seeds.Pooled > 0 || len(s.Bonds)+1 < s.Ancestry.Policy.Expect
+	l.setProvisional(l.cfg.Engine.Durable && seeds.Configured && incomplete)
+}
+
+func (l *loop) setProvisional(provisional bool) {
+	if n := l.store.currentNote(); n.Provisional != provisional {
+		n.Provisional = provisional
+		l.store.writeNoteAsync(n)
+	}
+	if l.State().OlderHistory != nil {
+		l.state.update(func(s *State) { s.OlderHistory = nil })
+	}
+}
+
+// checkProvisional runs on each tick and after each change of the status. It confirms a provisional history, or records that a
+// seed holds an older one.
+func (l *loop) checkProvisional() {
+	s := l.State()
+	if s.Role == core.RoleUnjoined || !l.store.currentNote().Provisional {
+		return
+	}
+	if l.confirmed(s) {
+		l.setProvisional(false)
+		return
+	}
+	for _, c := range s.Conflicts {
+		if !c.Older || l.olderHistory(l.State()) != nil {
+			continue
+		}
+		if !slices.ContainsFunc(c.Peers, l.svc.seeds().Has) {
+			l.svc.node.Agent.RefreshSeeds() // the host may be new behind the name
+			continue
+		}
+		_, after := l.state.update(func(s *State) { s.OlderHistory = &c })
+		l.log.Error(l.olderHistoryNote(after))
+	}
+}
+
+// confirmed reports whether all seeds and all expected members have joined this member's history.
+func (g *Group) confirmed(s *State) bool {
+	seeds := g.svc.seeds()
+	if len(s.Conflicts) > 0 || len(s.Members) < s.Policy.Expect || seeds.Silent+seeds.Pooled > 0 {
+		return false
+	}
+	for _, peer := range seeds.Peers {
+		if !slices.ContainsFunc(s.Members, func(m core.Member) bool { return m.Peer == peer }) {
+			return false
+		}
+	}
+	return true
+}
+
+// olderHistory returns the older history that a seed holds, or nil. A disconnect does not change the result, because the
+// operator may stop that host in order to recover it.
+func (g *Group) olderHistory(s *State) *core.Conflict {
+	older := s.OlderHistory
+	if older == nil || g.confirmed(s) ||
+		slices.ContainsFunc(s.Absorbed, func(a genesis.Absorption) bool { return a.Finalized && a.From == older.HistoryID }) {
+		return nil
+	}
+	return older
+}
+
+// olderHistoryNote explains the result of olderHistory. It returns an empty string if that is nil.
+func (g *Group) olderHistoryNote(s *State) string {
+	older := g.olderHistory(s)
+	if older == nil {
+		return ""
+	}
+	return fmt.Sprintf("not ready: this history, %s, was bootstrapped without the seed %s, which holds the older history %s; "+
+		"to continue the older history, stop the hosts of this one, move their data directories away, and start them again; "+
+		"to keep this history, do that on the other hosts and restart this node",
+		HistoryName(s.HistoryID), g.Names().Describe(older.Peers[0]), HistoryName(older.HistoryID))
+}
