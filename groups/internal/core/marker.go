@@ -1,6 +1,7 @@
 package core
 
 import (
+	"bytes"
 	"encoding/binary"
 	"slices"
 	"time"
@@ -205,6 +206,11 @@ func decodeMarker(b []byte) (m markerEntry, err error) {
 	}
 }
 
+// isMarker reports whether the data of a normal entry is a marker, as opposed to its root or any other entry.
+func isMarker(data []byte) bool {
+	return bytes.HasPrefix(data, []byte{0, controlMarker, markerTake})
+}
+
 // commit applies a committed controlMarker entry.
 func (ms *markers) commit(e *raftpb.Entry, payload []byte, out *Apply) error {
 	m, err := decodeMarker(payload)
@@ -213,6 +219,9 @@ func (ms *markers) commit(e *raftpb.Entry, payload []byte, out *Apply) error {
 		return err
 	case m.take:
 		ms.takeMarker(e, m.chunk, out)
+		return nil
+	case ms.ancestry.Inherits(e.GetIndex()):
+		ms.r.snapshots.invalidate(m.index)
 		return nil
 	default:
 		return ms.agree(m.index, m.root)

@@ -53,6 +53,10 @@ import (
 // forces a snapshot at its current position and sends that. A forced snapshot has no agreed root, and only the leader
 // serves it. A follower forces a snapshot if only its own store needs one; see reclaim.go.
 //
+// The engine's state includes the ancestry and the members, so a fork cannot reproduce the roots that it inherits. It
+// therefore removes the markers from its log (forker.inherit). Earlier releases keep them, and a member that replays such
+// a log discards the snapshot when it reaches the inherited root (snapshots.invalidate).
+//
 // Snapshots are deleted some time after their last use.
 
 // Root identifies the state at a marker. It is the hash of the snapshot's manifest.
@@ -88,7 +92,7 @@ type snapshot struct {
 	conf          *raftpb.ConfState // configuration at the marker
 	root          Root              // zero until it is written, or if writing failed
 	written       bool              // the driver has reported success or failure
-	invalid       bool              // writing failed, or root differs from agreed
+	invalid       bool              // writing failed, root differs from agreed, or the agreed root is a parent's
 	agreed        Root              // root in the log, if isAgreed is set
 	isAgreed      bool
 	proposed      uint64         // term in which this member proposed the root, or zero
@@ -209,20 +213,36 @@ func (s *snapshots) onWritten(id uint64, root Root) {
 	if sn == nil {
 		s.out.Drop = append(s.out.Drop, id)
 	} else if !sn.written {
-		sn.written, sn.invalid = true, root == Root{}
+		sn.written = true
+		sn.invalid = sn.invalid || root == Root{}
 		sn.root, sn.lastUsed = root, s.now
 		s.checkRoot(sn)
 		s.statusChanged()
 	}
 }
 
-// agree records the agreed root for the marker at index. The first root in the log wins. Inherited snapshots are
-// skipped, because they contain the parent's history ID and so have a different root for the same state.
+// awaitsRoot reports whether a root in the log for the marker at index applies to the snapshot. The first root wins. None
+// applies to an inherited snapshot, which contains the parent's history ID and so has a different root for the same state.
+func (sn *snapshot) awaitsRoot(index uint64) bool {
+	return sn.index == index && !sn.isAgreed && !sn.forced && sn.inheritedFrom.IsZero()
+}
+
+// agree records the agreed root for the marker at index.
 func (s *snapshots) agree(index uint64, root Root) {
 	for _, sn := range s.all {
-		if sn.index == index && !sn.isAgreed && !sn.forced && sn.inheritedFrom.IsZero() {
+		if sn.awaitsRoot(index) {
 			sn.agreed, sn.isAgreed = root, true
 			s.checkRoot(sn)
+		}
+	}
+}
+
+// invalidate gives up the snapshot for the marker at index, whose root was agreed in a parent history. The snapshot cannot
+// match that root, and it cannot get another, because members of earlier releases verify it against the first.
+func (s *snapshots) invalidate(index uint64) {
+	for _, sn := range s.all {
+		if sn.awaitsRoot(index) {
+			sn.invalid = true
 		}
 	}
 }

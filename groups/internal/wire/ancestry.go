@@ -39,6 +39,11 @@ const (
 // Seeded reports whether the history started from a state that was given to its bootstrapping member.
 func (a *Ancestry) Seeded() bool { return len(a.Parents) > 0 && a.Parents[0].Reason == Restored }
 
+// Inherits reports whether the entry at a raft index was appended in a parent history.
+func (a *Ancestry) Inherits(index uint64) bool {
+	return len(a.Parents) > 0 && index <= a.Parents[0].Last
+}
+
 // SeedOf returns the ID of the state from which the oldest ancestor started, or zero if it started empty.
 func SeedOf(parents []Parent) HistoryID {
 	if n := len(parents); n > 0 && parents[n-1].Reason == Restored {
