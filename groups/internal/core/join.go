@@ -104,7 +104,10 @@ func (j *joiner) awaitsLowerRank() bool {
 }
 
 // onEntered forgets the earlier histories when the member enters a history.
-func (j *joiner) onEntered() { j.removed, j.known, j.cfg.Exists = false, knownHistory{}, false }
+func (j *joiner) onEntered() {
+	j.removed, j.cfg.Exists = false, false
+	j.known = knownHistory{}
+}
 
 // joinStep is the next action of an unjoined member.
 type joinStep uint8

@@ -36,9 +36,12 @@ func (s *Service) seedObstacles() (list []core.Obstacle) {
 
 // markProvisional runs when a member has entered a history, and records whether that history is provisional.
 func (l *loop) markProvisional(s *State) {
+	if !l.cfg.Engine.Durable {
+		return
+	}
 	seeds := l.svc.seeds()
 	incomplete := seeds.Silent+seeds.Pooled > 0 || len(s.Bonds)+1 < s.Ancestry.Policy.Expect
-	l.setProvisional(l.cfg.Engine.Durable && seeds.Configured && incomplete)
+	l.setProvisional(seeds.Configured && incomplete)
 }
 
 func (l *loop) setProvisional(provisional bool) {

@@ -172,24 +172,28 @@ func TestReadsDoNotWakeFollowers(t *testing.T) {
 	}
 }
 
-// A group quiesces while a durable member is down, and still removes that member on time or takes it back.
+// A group quiesces while a durable member is down, and still removes that member on time or takes it back. One of three voters
+// stays.
 func TestQuiescenceWithAbsentMember(t *testing.T) {
 	t.Parallel()
-	for _, returns := range []bool{false, true} {
-		s := durableFixture(t, 1, 3)
-		absent := s.other(s.leader())
+	for _, members := range []int{5, 3} {
+		s := durableFixture(t, 1, members)
+		s.within(10*time.Second, "all voters", func() bool { return s.leader().Status.Voters == members })
+		absent, down := s.other(s.leader()), map[int]time.Duration{5: 4 * time.Minute, 3: 20 * time.Minute}[members]
 		s.Crash(absent, false)
 		crashed := s.Now()
 		s.add(s.leader(), time.Second)
 		s.within(15*time.Second, "quiescence", s.quiescent)
 		before := s.quiescentTicks
-		s.Run(4 * time.Minute)
-		if got, all := s.quiescentTicks-before, 2*int(4*time.Minute/tick); got < all*95/100 {
+		s.Run(down)
+		if got, all := s.quiescentTicks-before, (members-1)*int(down/tick); got < all*95/100 {
 			t.Errorf("the members were quiescent for %d of %d ticks", got, all)
 		}
-		if returns {
+		if members == 3 {
 			n := s.Start(slices.Index(s.nodes, absent), core.Normal, 3)
-			s.within(5*time.Second, "the member's return", func() bool { return s.Converged() && s.isVoter(n) && len(n.Log) == 1 })
+			s.within(5*time.Second, "the member's return", func() bool {
+				return s.Converged() && s.isVoter(n) && len(n.Log) == 1 && n.Status.Member == absent.Status.Member
+			})
 			continue
 		}
 		s.within(time.Minute, "the removal", func() bool { return !s.isVoter(absent) })
