@@ -77,3 +77,30 @@ func TestFailureOfManyHostsIsSummarized(t *testing.T) {
 		t.Errorf("%q, want %q", err, want)
 	}
 }
+
+func TestSilentHosts(t *testing.T) {
+	t.Parallel()
+	target := func(family string, responded bool) Target {
+		s := Target{Addrs: []string{"/" + family + "/host/tcp/4001"}}
+		if responded {
+			s.Peer, s.LastResponse = id.PeerID{1}, time.Unix(1, 0)
+		}
+		return s
+	}
+	up4, up6, down4, down6 := target("ip4", true), target("ip6", true), target("ip4", false), target("ip6", false)
+	for name, c := range map[string]struct {
+		targets []Target
+		silent  int
+		pooled  bool
+	}{
+		"unresolved":                      {nil, 1, false},
+		"silent dual-stack host":          {[]Target{down4, down6}, 1, false},
+		"two of five":                     {[]Target{up4, up4, down4, down4, down4}, 3, true},
+		"dual stack with a missing host":  {[]Target{up4, up4, down4, up6, up6, down6}, 1, true},
+		"dual stack without IPv6 routing": {[]Target{up4, up4, up4, down6, down6, down6}, 0, true},
+	} {
+		if silent, pooled := (&Address{Targets: c.targets}).SilentHosts(); silent != c.silent || pooled != c.pooled {
+			t.Errorf("%s: %d silent hosts, pooled: %v", name, silent, pooled)
+		}
+	}
+}

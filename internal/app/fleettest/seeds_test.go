@@ -1,0 +1,132 @@
+package fleettest
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/status"
+)
+
+func TestNewPodsWaitForSilentHosts(t *testing.T) {
+	for added, late := range map[int]time.Duration{2: 2 * time.Minute, 3: 15 * time.Second, 4: 15 * time.Second} {
+		t.Run(fmt.Sprint(added), func(t *testing.T) {
+			simulate(t, func(f *fleet) {
+				old, fresh := f.cluster(), f.add(added)
+				f.partition(old, fresh)
+				f.start(fresh...)
+				f.stayOut(late, "stock", fresh...)
+				if reason := fresh[0].group("stock").Reason; !strings.Contains(reason, "shop resolves to 3 hosts") {
+					f.Errorf("the reason is %q", reason)
+				}
+				f.fabric.Heal()
+				f.serves("stock", true, fresh...)
+			})
+		})
+	}
+}
+
+func TestFirstStartWithSilentSeeds(t *testing.T) {
+	for name, c := range map[string]struct {
+		pods, stale int
+		listed      bool // the seeds list the stale addresses apart from the name
+		limit       time.Duration
+	}{
+		"one missing host":           {pods: 2, stale: 1, limit: 15 * time.Second},
+		"two stale records":          {pods: 3, stale: 2, limit: 15 * time.Second},
+		"many stale records":         {pods: 3, stale: 5, limit: time.Minute},
+		"many stale seeds":           {pods: 3, stale: 5, listed: true, limit: 15 * time.Second},
+		"a missing host, stale seed": {pods: 2, stale: 2, listed: true, limit: time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(f *fleet) {
+				pods := f.add(c.pods)
+				for i := range c.stale {
+					f.stale = append(f.stale, fmt.Sprint("/memory/", 100+i))
+				}
+				if c.listed {
+					for _, p := range pods {
+						p.seeds = append(p.seeds, f.stale...)
+					}
+					f.stale = nil
+				}
+				start := time.Now()
+				f.start(pods...)
+				f.serves("stock", false, pods...)
+				if took := time.Since(start); took > c.limit {
+					f.Errorf("the start took %v, want at most %v", took, c.limit)
+				}
+			})
+		})
+	}
+}
+
+// Two empty pods start before the pod with the data is listed. They stop being ready when it returns, also after a restart, and
+// stay so while it is recovered.
+func TestOlderHistoryEndsReadiness(t *testing.T) {
+	simulate(t, func(f *fleet) {
+		pods := f.cluster()
+		stop(pods...)
+		wipe(pods[:2]...)
+		f.start(pods[:2]...)
+		f.serves("stock", false, pods[:2]...)
+		stop(pods[0])
+		f.start(pods[0])
+		f.ready(pods[:2]...)
+		start := time.Now()
+		f.start(pods[2])
+		outdated := func(p *pod) bool {
+			return p.whyNotReady() != nil && slices.Contains(p.group("stock").NoteCodes, status.CodeOlderHistory)
+		}
+		f.wait("the older history", func() bool { return outdated(pods[0]) && outdated(pods[1]) })
+		if took := time.Since(start); took > 15*time.Second {
+			f.Errorf("the pods stayed ready for %v", took)
+		}
+		stop(pods[2])
+		time.Sleep(2 * time.Minute)
+		if !outdated(pods[0]) || !strings.Contains(pods[0].whyNotReady().Error(), "older history") {
+			f.Fatalf("without the older history's host: %v", pods[0].whyNotReady())
+		}
+		wipe(pods[2]) // the operator keeps the new history
+		f.start(pods[2])
+		f.serves("stock", false, pods...)
+	})
+}
+
+// Only the younger of two provisional histories stops being ready.
+func TestOlderHistoryStaysReady(t *testing.T) {
+	simulate(t, func(f *fleet) {
+		f.stale = []string{"/memory/100"}
+		old, fresh := f.cluster(), f.add(3)
+		f.partition(old, fresh)
+		f.start(fresh...)
+		f.serves("stock", false, fresh...)
+		f.fabric.Heal()
+		f.wait("the older history", func() bool { return !slices.ContainsFunc(fresh, func(p *pod) bool { return p.whyNotReady() == nil }) })
+		time.Sleep(time.Minute)
+		f.serves("stock", true, old...)
+	})
+}
+
+func TestSeparateInstallationsStayReady(t *testing.T) {
+	simulate(t, func(f *fleet) {
+		prod, staging := f.cluster(), f.add(3)
+		for _, p := range staging {
+			p.seeds = []string{staging[0].addr, staging[1].addr, staging[2].addr}
+		}
+		f.start(staging[:2]...)
+		f.ready(staging[:2]...)
+		f.start(staging[2]) // completes the provisional history
+		f.ready(staging...)
+		time.Sleep(5 * time.Second)
+		stop(staging[0])
+		staging[0].seeds = append(staging[0].seeds, prod[0].addr)
+		f.start(staging[0])
+		f.wait("the conflict", func() bool { return len(staging[0].group("stock").Conflicts) > 0 })
+		time.Sleep(30 * time.Second)
+		f.serves("stock", true, prod...)
+		f.serves("stock", false, staging...)
+	})
+}
