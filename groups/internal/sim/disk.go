@@ -124,6 +124,9 @@ func (l *diskLog) Submit(b logstore.Batch) (seq uint64, safe bool, err error) {
 		return 0, false, err
 	}
 	d := l.disk
+	if d.w.OnWrite != nil {
+		d.w.OnWrite(l.node, b)
+	}
 	d.ops = append(d.ops, func(m logstore.Log) { m.Submit(b) })
 	l.seq++
 	lazy := b.Begin == nil && b.Record == nil && len(b.Entries) == 0

@@ -391,6 +391,9 @@ func (n *Node) flush() {
 // post sends a message over a bond. The message is encoded and decoded on the way.
 func (n *Node) post(e core.Envelope) {
 	w := n.w
+	if w.OnSend != nil {
+		w.OnSend(n, e.Message)
+	}
 	to := int(e.To[0]) - 1
 	b := n.bonds[to]
 	if b == nil || w.blocked[[2]int{n.Index, to}] || w.Rng.Float64() < w.Net.Loss {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 )
 
@@ -72,6 +73,11 @@ type World struct {
 
 	// Filter, if not nil, is called for each message, and drops it by returning false.
 	Filter func(from, to *Node, m wire.Message) bool
+
+	// OnSend, if not nil, is called for each message that a node sends, even if the message is lost.
+	OnSend func(from *Node, m wire.Message)
+	// OnWrite, if not nil, is called for each batch that a node writes to its disk.
+	OnWrite func(*Node, logstore.Batch)
 
 	// OnStatus, if not nil, is called when a node's status changes, or when the node fails or leaves.
 	OnStatus func(*Node)
