@@ -57,7 +57,7 @@ packages_with() {
 }
 
 # The simulator's scenarios that also run with fresh seeds.
-random_scenarios='^Test(Simulation|Durable|MemberRemoval|ForcedRecovery|SplitBrain|SplitBrainWithCompaction|Availability)$'
+random_scenarios='^Test(Simulation|Durable|MemberRemoval|ForcedRecovery|SplitBrain|SplitBrainWithCompaction|Availability|Orchestrator)$'
 
 # simulate_fresh COUNT FIRST runs each of these scenarios with COUNT seeds, starting at FIRST.
 simulate_fresh() {

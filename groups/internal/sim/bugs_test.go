@@ -40,7 +40,7 @@ var bugs = []struct {
 
 // TestInjectedBugsAreCaught shows that the checks can fail. A checker timeout does not count as a detection. Neither
 // does permanent quorum loss or a fork, which [TestSimulation] occasionally allows. See also
-// [TestUnsafeRemovalIsCaught], [TestForgottenBallotIsCaught] and [TestLyingDisksAreCaught].
+// [TestUnsafeRemovalIsCaught], [TestForgottenBallotIsCaught], [TestLyingDisksAreCaught] and [TestOrchestratorBugsAreCaught].
 //
 // defects: 7, 10, 13, 39, 43
 func TestInjectedBugsAreCaught(t *testing.T) {

@@ -280,3 +280,26 @@ func TestOrchestrator(t *testing.T) {
 		t.Error("too few groups recovered, or too few members were readmitted")
 	}
 }
+
+// TestOrchestratorBugsAreCaught checks that each check of the auditor detects its bug.
+func TestOrchestratorBugsAreCaught(t *testing.T) {
+	injectsBugs(t)
+	for _, b := range []struct {
+		name string
+		bugs core.InjectedBugs
+		want error
+	}{
+		{"an unjoined member forgets a history", core.InjectedBugs{ForgetHistories: true}, errSecondHistory},
+		{"a removed member erases its log", core.InjectedBugs{EraseWhenRemoved: true}, errErased},
+	} {
+		t.Run(b.name, func(t *testing.T) {
+			for seed := uint64(1); seed <= 100; seed++ {
+				if _, err := runOrchestrator(t, seed, b.bugs); errors.Is(err, b.want) {
+					t.Logf("seed %d: %.200v", seed, err)
+					return
+				}
+			}
+			t.Fatal("not detected in 100 seeds")
+		})
+	}
+}
