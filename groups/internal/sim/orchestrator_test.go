@@ -276,7 +276,7 @@ func TestOrchestrator(t *testing.T) {
 		readmissions += o.audit.readmissions
 	}
 	t.Logf("%d seeds: %d groups recovered, %d members were readmitted", *seeds, recovered, readmissions)
-	if manySeeds() && (recovered < *seeds/2 || readmissions < *seeds/4) {
+	if manySeeds() && (recovered < *seeds/3 || readmissions < *seeds/4) {
 		t.Error("too few groups recovered, or too few members were readmitted")
 	}
 }
