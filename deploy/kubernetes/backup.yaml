@@ -4,8 +4,10 @@ metadata: {name: shop-backup}
 spec:
   schedule: "0 3 * * *"
   concurrencyPolicy: Forbid
+  startingDeadlineSeconds: 21600   # a backup may start up to six hours late
   jobTemplate:
     spec:
+      activeDeadlineSeconds: 7200  # a backup that hangs would block all later ones
       template:
         spec:
           restartPolicy: Never     # a retry starts again with the first step
@@ -14,20 +16,25 @@ spec:
             - name: create         # curl keeps the mode of an existing file
               image: busybox
               args: [install, -m, "600", /dev/null, /backups/new.tar]
+              resources: {requests: {cpu: 100m, memory: 32Mi}}
               volumeMounts: [{name: backups, mountPath: /backups}]
             - name: fetch
               image: curlimages/curl
               args: [-fsS, -H, "Authorization: Bearer $(TOKEN)", -o, /backups/new.tar, "http://shop-api:8080/api/backup"]
               env:
                 - {name: TOKEN, valueFrom: {secretKeyRef: {name: shop, key: token}}}
+              resources: {requests: {cpu: 100m, memory: 32Mi}}
               volumeMounts: [{name: backups, mountPath: /backups}]
             - name: verify
               image: registry.example/mosaik:1
               args: [verify, /backups/new.tar]
+              workingDir: /backups
+              resources: {requests: {cpu: 100m, memory: 128Mi}}
               volumeMounts: [{name: backups, mountPath: /backups}]
           containers:
             - name: keep           # one backup per weekday; or upload it to object storage
               image: busybox
               args: [sh, -c, "sync && mv /backups/new.tar /backups/shop-`date +%a`.tar"]
+              resources: {requests: {cpu: 100m, memory: 32Mi}}
               volumeMounts: [{name: backups, mountPath: /backups}]
           volumes: [{name: backups, persistentVolumeClaim: {claimName: shop-backups}}]

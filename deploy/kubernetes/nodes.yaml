@@ -20,7 +20,7 @@ spec:
   template:
     metadata: {labels: {app: shop}}
     spec:
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 35   # the preStop delay, and 30 s to stop
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -35,6 +35,7 @@ spec:
         - name: node
           image: registry.example/mosaik:1
           args: [node, shop, --map=stock, --members=3, --data=/data/mosaik, --http=:8080]
+          workingDir: /data        # the image's own is private to another user
           env:
             - {name: MOSAIK_REACH, value: lan}
             - {name: MOSAIK_PEERS, value: shop}
@@ -44,10 +45,20 @@ spec:
           ports:
             - {name: http, containerPort: 8080}
           readinessProbe: {httpGet: {path: /ready, port: 8080}}
+          lifecycle:
+            preStop: {sleep: {seconds: 5}}   # serve until shop-api stops routing to the pod
+          resources: {requests: {cpu: 500m, memory: 512Mi}}
           volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
     - metadata: {name: data}
-      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 4Gi}}}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: shop}
+spec:
+  maxUnavailable: 1                # keeps the quorum while hosts are drained
+  selector: {matchLabels: {app: shop}}
 ---
 apiVersion: v1
 kind: Service
