@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/status"
@@ -90,6 +92,25 @@ func TestVoterWithoutZoneIsReported(t *testing.T) {
 		join(t, net.Node(0), key)
 		join(t, net.Node(1), key)
 		net.WaitFor("the note", func() bool { return strings.Contains(g.Status().Note, "members without a zone have 1 of 3 votes") })
+	})
+}
+
+// The metric is 1 while two of three voters share a zone, and 0 once a third zone has a vote.
+func TestZoneHoldsQuorumMetric(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		net, key, reg := zonedNetwork(t, "ab"), groups.RandomKey(), prometheus.NewRegistry()
+		net.Add(mosaik.WithZone("b"), mosaik.WithMetrics(reg))
+		third := net.Add(mosaik.WithZone("c"))
+		net.DiscoverAll(t.Context())
+		join(t, net.Node(0), key)
+		join(t, net.Node(1), key)
+		g := join(t, net.Node(2), key)
+		net.WaitFor("the note", func() bool { return strings.Contains(g.Status().Note, "has 2 of 3 votes") })
+		equal(t, "in two zones", metric(t, reg, "mosaik_groups_zone_holds_quorum"), 1)
+		join(t, third, key)
+		net.WaitFor("a vote in each zone", func() bool { s := g.Status(); return s.Online && s.Voters == 3 && s.Note == "" })
+		equal(t, "in three zones", metric(t, reg, "mosaik_groups_zone_holds_quorum"), 0)
 	})
 }
 

@@ -83,6 +83,19 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="MosaikGroupAtRisk", alertstate="firing", severity="warning", network="shop", group="stock", group_id="1"}', value: 1}
 
+  - name: the quorum depends on one zone during a restart of five minutes, and later permanently; one member is briefly offline
+    interval: 1m
+    input_series:
+      - {series: 'mosaik_groups_zone_holds_quorum{job="shop", instance="host1", network="shop", group="stock", group_id="1"}', values: '0x9 1x4 0x14 1x29 0x9'}
+      - {series: 'mosaik_groups_zone_holds_quorum{job="shop", instance="host2", network="shop", group="stock", group_id="1"}', values: '0x9 1x4 0x14 1x9 0 1x18 0x9'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 44m, exp_samples: []}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 46m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MosaikZoneHoldsQuorum", alertstate="firing", severity="warning", network="shop", group="stock", group_id="1"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 61m, exp_samples: []}
+
   - name: the only nodes of a service are down for two hours
     interval: 1m
     input_series:

@@ -31,6 +31,18 @@ groups:
             voter. Restart it, or replace its host.
             Manual: howto/operate.md, Replace a host
 
+      # The delay outlasts a restart, during which the vote of a zone's only member moves to another zone.
+      - alert: MosaikZoneHoldsQuorum
+        expr: max by (network, group, group_id) (mosaik_groups_zone_holds_quorum) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }}: the loss of one zone can stop the group"
+          description: >-
+            `mosaik groups {{ $labels.network }}` shows the zone of each member. Restore the failed zone, add a member
+            in a third zone, or set the zone of the members that have none.
+            Manual: zones.md, When the quorum depends on one zone
+
       - alert: MosaikMemberOffline
         expr: |
           mosaik_groups_online == 0

@@ -53,7 +53,7 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, start := newTestEnv(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*testEnv) []fault{hostFaults, stateMachineFaults, memberFaults, diskFaults, damageFaults, conflictFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
+	for _, prepare := range []func(*testEnv) []fault{hostFaults, zoneFaults, stateMachineFaults, memberFaults, diskFaults, damageFaults, conflictFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
@@ -109,6 +109,21 @@ func hostFaults(w *testEnv) []fault {
 	return []fault{{
 		alerts: []string{"MosaikNodeDown hosts1", "MosaikNodeDown hosts2", "MosaikGroupOffline lost"},
 		inject: func() { s.kill(1); s.kill(2) },
+	}}
+}
+
+// zoneFaults adds a third member to a group in one zone. The new member is in another zone, so the first zone has two of
+// three votes.
+func zoneFaults(w *testEnv) []fault {
+	s := w.service("zones", 2, mosaik.WithZone("a"))
+	other := s.add(mosaik.WithZone("b"))
+	s.DiscoverAll(w.ctx)
+	for i := range 2 {
+		join[add](w, s.Node(i), "uneven", new(replica), groups.ExpectMembers(2))
+	}
+	return []fault{{
+		alerts: []string{"MosaikZoneHoldsQuorum uneven"},
+		inject: func() { join[add](w, other, "uneven", new(replica), groups.ExpectMembers(2)) },
 	}}
 }
 

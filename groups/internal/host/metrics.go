@@ -68,7 +68,7 @@ type groupMetrics struct {
 	diverged, merges, forks, divergedCommands, stuck metric.Number
 	ownTicketRejected, groupFailed, leaseReads       metric.Number
 	upgradeBlocked, conflicts, damagedParts          metric.Number
-	stateDiverged                                    metric.Number
+	stateDiverged, zoneHoldsQuorum                   metric.Number
 	damagedFiles, damageFound, verifiedBytes         metric.Number
 	lastBackup                                       metric.Number // seconds since the Unix epoch
 	slow, disk                                       metric.Number // seconds
@@ -143,7 +143,7 @@ func (m *groupMetrics) countOutcome(f core.Failure) {
 
 // markStopped resets the gauges of a stopped group. Any cause other than ErrClosed counts as a failure.
 func (m *groupMetrics) markStopped(cause error) {
-	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.stuck, &m.ownTicketRejected, &m.upgradeBlocked, &m.conflicts, &m.damagedParts, &m.damagedFiles, &m.slow, &m.disk} {
+	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.zoneHoldsQuorum, &m.stuck, &m.ownTicketRejected, &m.upgradeBlocked, &m.conflicts, &m.damagedParts, &m.damagedFiles, &m.slow, &m.disk} {
 		n.Set(0)
 	}
 	m.clock.Store(nil)
@@ -223,6 +223,7 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	s.MaxGauge("applied_index", "Index of the last command applied on this member.", func(m *groupMetrics) *metric.Number { return &m.committed })
 	s.MaxGauge("voters", "Voting members.", func(m *groupMetrics) *metric.Number { return &m.voters })
 	s.MaxGauge("voters_expendable", "Voters that can fail before the group loses its quorum.", func(m *groupMetrics) *metric.Number { return &m.expendable })
+	s.MaxGauge("zone_holds_quorum", "1 while the members are in several zones and the loss of one zone can leave the group without a quorum.", func(m *groupMetrics) *metric.Number { return &m.zoneHoldsQuorum })
 	s.MaxGauge("learners", "Members without a vote.", func(m *groupMetrics) *metric.Number { return &m.nonVoters })
 	s.MaxGauge("members", "Members.", func(m *groupMetrics) *metric.Number { return &m.size })
 	s.MaxGauge("members_expected", "Expected number of members in the group's policy; 1 by default.", func(m *groupMetrics) *metric.Number { return &m.expected })

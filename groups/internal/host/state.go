@@ -199,6 +199,7 @@ func (l *loop) publish(status *core.Status) {
 		s.Status = *status
 		s.AwaitsRollout = s.AwaitsRollout && slices.Contains(startupCodes, status.Code)
 		l.metrics.updateStatus(&before, status) // inside update, so that it cannot run after markStopped
+		l.metrics.zoneHoldsQuorum.Set(oneIf(placement{s, l.Group}.zoneNote() != ""))
 		l.metrics.upgradeBlocked.Set(oneIf(l.types.note(s) != ""))
 	})
 	if before == after {
