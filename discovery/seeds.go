@@ -7,12 +7,18 @@ import (
 
 // Seeds implements [agent.Agent].
 func (na nodeAgent) Seeds() (out agent.Seeds) {
+	// Gossip can identify a host that this node cannot reach. That only settles the question if the host is in no group.
+	catalog := na.Catalog()
+	reached := func(p PeerID) bool {
+		entry, known := catalog.Get(p)
+		return p == na.self || na.host.Connected(p) || (known && len(entry.Groups()) == 0)
+	}
 	ns := na.neighbors
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	for _, a := range ns.addresses.All() {
 		out.Configured = true
-		silent, pooled := a.SilentHosts()
+		silent, pooled := a.SilentHosts(reached)
 		switch {
 		case !pooled:
 			out.Silent += silent
@@ -30,7 +36,7 @@ func (na nodeAgent) Seeds() (out agent.Seeds) {
 			continue
 		}
 		out.Configured, out.Peers = true, append(out.Peers, k.Addr.ID)
-		if k.LastResponse.IsZero() && !na.store.known(k.Addr.ID) {
+		if k.LastResponse.IsZero() && !reached(k.Addr.ID) {
 			out.Silent++
 		}
 	}

@@ -270,7 +270,7 @@ func members(g *host.Group, s *host.State, next string) []Member {
 			Durable:    m.Durable,
 			Zone:       m.Zone,
 			Reachable:  m.Reachable,
-			Lost:       g.Lost(&m),
+			Lost:       g.Lost(s, &m),
 			LastSeen:   g.Time(m.LastSeen),
 			Stalled:    g.Time(m.Stalled),
 			Outdated:   g.Types().Blocker(s, m.Peer, next) != "",

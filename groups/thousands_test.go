@@ -32,8 +32,12 @@ func TestThousandsOfGroups(t *testing.T) {
 		net.WaitFor("a full entry", func() bool { return len(net.Node(0).Discovery().Me().Groups()) == discovery.MaxGroups })
 		durableKey, timeouts := groups.RandomKey(), groups.Consensus{RemoveAfter: 5 * time.Second, RemoveDurableAfter: 15 * time.Second}
 		var durable *counterGroup
-		for _, node := range net.Nodes() {
-			durable = join(t, node, durableKey, groups.WithStorage(newFakeDisk()), groups.ExpectMembers(3), groups.WithConsensus(timeouts))
+		for i, node := range net.Nodes() {
+			opts := []groups.Option{groups.WithStorage(newFakeDisk()), groups.ExpectMembers(3), groups.WithConsensus(timeouts)}
+			if i == 0 { // one of three voters would stay a member
+				opts = append(opts, groups.WithPreference(groups.Observer))
+			}
+			durable = join(t, node, durableKey, opts...)
 		}
 		var keys []groups.Key
 		var first, others []*counterGroup
@@ -71,7 +75,7 @@ func TestThousandsOfGroups(t *testing.T) {
 		}
 		net.Kill(0)
 		killed := time.Now()
-		net.WaitFor("the removal of the durable member", func() bool { return durable.Status().Voters == 2 })
+		net.WaitFor("the removal of the durable member", func() bool { return len(durable.Members()) == 2 })
 		if took := time.Since(killed); took < 10*time.Second || took > 25*time.Second {
 			t.Errorf("the durable member was removed %v after it had stopped", took)
 		}

@@ -59,7 +59,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeHistoryUnreachable: {
 		Action: `Start a node that has the group's data, and recover it with "mosaik store recover DIR" if it has no quorum. If ` +
-			`the data is permanently lost, restore a backup, or stop the waiting nodes and run "mosaik store delete DIR GROUP".`,
+			`the data is permanently lost, restore a backup, or stop the waiting nodes and run "mosaik store delete DIR GROUP --yes".`,
 		Connectivity: true,
 	},
 	status.CodeBootstrapVoteHeld: {
@@ -117,8 +117,8 @@ var advice = map[status.Code]Advice{
 	},
 
 	status.CodeHistoryConflict: {
-		Action: "After a restore, stop the old hosts and move their data directories away. Otherwise, give each installation its " +
-			`own network name. If the histories belong together, back up both and run "mosaik merge".`,
+		Action: "If a node reports an older history, follow its advice. After a restore, stop the old hosts and move their data " +
+			`directories away. Otherwise, give each installation its own network name. If the histories belong together, back up both and run "mosaik merge".`,
 	},
 	status.CodeOlderHistory: {
 		Action: "Stop the hosts that started empty, and move their data directories away. Recover the older history if it has " +

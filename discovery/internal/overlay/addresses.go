@@ -84,13 +84,14 @@ func family(s Target) string {
 
 // SilentHosts returns the number of hosts behind the address that have never responded, and whether another host has. It counts
 // the addresses of one family, because a host may have an address in each. An unresolved address counts as one host.
-func (a *Address) SilentHosts() (n int, pooled bool) {
+// reached reports whether a peer counts as having responded, although no check of the address has found it.
+func (a *Address) SilentHosts(reached func(id.PeerID) bool) (n int, pooled bool) {
 	if len(a.Targets) == 0 {
 		return 1, false
 	}
 	silent := make(map[string]int)
 	for _, s := range a.Relevant() {
-		if s.Peer.IsZero() {
+		if s.Checked.IsZero() && !reached(s.Peer) {
 			silent[family(s)]++
 			n = max(n, silent[family(s)])
 		} else {

@@ -83,7 +83,7 @@ func TestSilentHosts(t *testing.T) {
 	target := func(family string, responded bool) Target {
 		s := Target{Addrs: []string{"/" + family + "/host/tcp/4001"}}
 		if responded {
-			s.Peer, s.LastResponse = id.PeerID{1}, time.Unix(1, 0)
+			s.Checked, s.LastResponse = time.Unix(1, 0), time.Unix(1, 0)
 		}
 		return s
 	}
@@ -99,7 +99,7 @@ func TestSilentHosts(t *testing.T) {
 		"dual stack with a missing host":  {[]Target{up4, up4, down4, up6, up6, down6}, 1, true},
 		"dual stack without IPv6 routing": {[]Target{up4, up4, up4, down6, down6, down6}, 0, true},
 	} {
-		if silent, pooled := (&Address{Targets: c.targets}).SilentHosts(); silent != c.silent || pooled != c.pooled {
+		if silent, pooled := (&Address{Targets: c.targets}).SilentHosts(func(id.PeerID) bool { return false }); silent != c.silent || pooled != c.pooled {
 			t.Errorf("%s: %d silent hosts, pooled: %v", name, silent, pooled)
 		}
 	}

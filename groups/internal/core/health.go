@@ -2,7 +2,6 @@ package core
 
 import (
 	"math"
-	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -127,14 +126,9 @@ func (hm *healthMonitor) timedOut(row *member.Row) bool {
 }
 
 // irreplaceable reports whether a member is a durable voter that must stay however long it is silent. Two voters tolerate no
-// failure, while three tolerate one as soon as the silent voter returns, so only a spare justifies its removal.
+// failure, while three tolerate one as soon as the silent voter returns, so it is removed only once a spare has its vote.
 func (hm *healthMonitor) irreplaceable(row *member.Row) bool {
-	if !row.Voter || !row.Durable || hm.table.Voters() > 3 {
-		return false
-	}
-	return !slices.ContainsFunc(hm.table.All(), func(spare *member.Row) bool {
-		return !spare.Voter && hm.preference(spare) != member.Observer && !hm.isVolatile(spare) && hm.responsive(spare.ID)
-	})
+	return row.Voter && row.Durable && hm.table.Voters() <= 3
 }
 
 // removalTimeout returns the silence after which a member without a bond is treated as dead.

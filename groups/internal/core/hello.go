@@ -164,6 +164,9 @@ func (h *hellos) condition() wire.Condition {
 	if h.cfg.Durable && h.r.joiner.knowsHistory() {
 		c |= wire.KnowsHistory
 	}
+	if h.rn != nil && h.cfg.Provisional != nil && h.cfg.Provisional() {
+		c |= wire.Provisional
+	}
 	return c
 }
 

@@ -80,21 +80,21 @@ func (j *joiner) overridden() bool {
 
 // knownHistoryText explains why a member for which awaitsKnownHistory is true is offline.
 func (j *joiner) knownHistoryText() string {
-	const (
-		wait       = ", and none of its members is reachable; start one of them, and recover it if it has no quorum; to start empty instead, "
-		deleteFrom = `, run "mosaik store delete DIR GROUP --yes" for this group, and start `
-	)
-	history := "a history on disk"
-	if !j.known.id.IsZero() {
-		history += fmt.Sprintf(" (%x)", j.known.id[:5])
-	}
+	history, reset := "a history on disk", "restart this process"
+	command := fmt.Sprintf("run mosaik store delete DATA/store %q --yes", j.cfg.Name)
 	switch {
 	case !j.knowsHistory():
-		return "bootstrap blocked: the group has a history on disk according to " + listPeers(j.witnesses(), j.cfg.PeerName) + wait +
-			"stop those nodes" + deleteFrom + "them again"
+		history += " according to " + listPeers(j.witnesses(), j.cfg.PeerName)
+		reset = "stop those nodes, " + command + " on each, and start them again"
 	case j.cfg.Durable:
-		return "bootstrap blocked: the group has " + history + wait + "stop this node" + deleteFrom + "it again"
-	default:
-		return "bootstrap blocked: the group has " + history + wait + "restart this process"
+		reset = "stop this node, " + command + ", and start it again"
 	}
+	text := "bootstrap blocked: the group has " + history + ", and none of its members is reachable; " +
+		"start a node that has the data; to give up the data and start empty instead, " + reset
+	for _, o := range j.obstacles {
+		if o.Rejected {
+			text += "; " + o.Text
+		}
+	}
+	return text
 }

@@ -33,7 +33,19 @@ func (l *loop) checkRollout(obstacles []core.Obstacle) {
 		return
 	}
 	// The network must not be new: the nodes that will open the group are running.
-	if l.svc.established.Load() || (len(obstacles) == 0 && l.svc.peers() >= l.cfg.Engine.Expect-1) {
+	if l.svc.established.Load() || (len(obstacles) == 0 && l.svc.countSiblings() >= l.cfg.Engine.Expect-1) {
 		l.state.update(func(s *State) { s.AwaitsRollout = true })
 	}
+}
+
+// countSiblings returns the number of peers that are likely to run this node's program: its seeds, and peers with the same tags.
+func (s *Service) countSiblings() (n int) {
+	catalog, seeds := s.node.Disc.Catalog(), s.seeds()
+	tags := catalog.Local().Tags()
+	for p := range catalog.Peers() {
+		if seeds.Has(p.ID()) || (len(tags) > 0 && slices.Equal(p.Tags(), tags)) {
+			n++
+		}
+	}
+	return n
 }

@@ -70,7 +70,9 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 		}
 		parts = append(parts, fmt.Sprintf("no bond to %s: %s", g.Names().Describe(r.Peer), r))
 	}
-	if s.Role == core.RoleUnjoined && !upgradePending && len(s.Bonds) == 0 && len(rejected) == 0 {
+	if s.AwaitsRollout {
+		parts = append(parts, "the group is new, and starts when more nodes have opened it")
+	} else if s.Role == core.RoleUnjoined && !upgradePending && len(s.Bonds) == 0 && len(rejected) == 0 {
 		if n := g.svc.peersInOtherGroups(g.cfg.ID); n > 0 {
 			parts = append(parts, fmt.Sprintf("no peer is in this group, and %s in others: "+
 				"members need the same key, state machine signature and validators", humanize.Count(n, "peer")))
@@ -186,6 +188,9 @@ func quorumNextStep(s *State, rejected []bond.PeerRejection) reason.Reason {
 			return reason.New(status.CodeGroupSecretMismatch, remedy(r.Code))
 		}
 	}
+	if slices.ContainsFunc(s.Missing, func(m core.Missing) bool { return m.Durable }) {
+		return reason.Reason{Text: s.NextStep + `, or stop a survivor and run "mosaik store recover"`}
+	}
 	return reason.Reason{Text: s.NextStep}
 }
 
@@ -204,8 +209,14 @@ func (g *Group) notes(s *State) reason.List {
 		return nil
 	}
 	var notes reason.List
-	notes.Add(status.CodeOlderHistory, g.olderHistoryNote(s))
-	notes = append(notes, s.Notes...)
+	older := g.olderHistoryNote(s)
+	notes.Add(status.CodeOlderHistory, older)
+	for _, n := range s.Notes {
+		if older != "" && n.Code == status.CodeHistoryConflict { // the advice for separate installations does not apply
+			n.Text = "history conflict: this history does not merge with " + strings.Join(s.ConflictNames(), ", ")
+		}
+		notes = append(notes, n)
+	}
 	if s.Stuck != nil && s.Online {
 		notes.Add(status.CodeTransferStalled, "this member lags and cannot fetch the state of the group: "+s.Stuck.String())
 	}

@@ -7,11 +7,12 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // A quorum of the expected members may bootstrap a group while other seed hosts are silent, and those hosts may have the data.
-// A durable member first waits for them; see core.Obstacle. If it enters a history without them, that history is provisional
+// A durable member first waits for them; see core.Obstacle. If it bootstraps a history without them, that history is provisional
 // until all seeds and all expected members have joined it. A member whose seed turns out to hold an older history stops being
 // ready, so that a load balancer sends no requests to the history that lacks the data.
 
@@ -34,14 +35,17 @@ func (s *Service) seedObstacles() (list []core.Obstacle) {
 	return list
 }
 
-// markProvisional runs when a member has entered a history, and records whether that history is provisional.
+// markProvisional runs when a member has entered a history. An initial voter decides whether that history is provisional, and
+// later members learn it from their peers.
 func (l *loop) markProvisional(s *State) {
 	if !l.cfg.Engine.Durable {
 		return
 	}
 	seeds := l.svc.seeds()
 	incomplete := seeds.Silent+seeds.Pooled > 0 || len(s.Bonds)+1 < s.Ancestry.Policy.Expect
-	l.setProvisional(seeds.Configured && incomplete)
+	initial := slices.ContainsFunc(s.Ancestry.Founders, func(f wire.Member) bool { return core.MemberID(f.ID) == s.Member })
+	l.setProvisional(initial && seeds.Configured && incomplete)
+	l.mayInherit = !initial
 }
 
 func (l *loop) setProvisional(provisional bool) {
@@ -58,6 +62,10 @@ func (l *loop) setProvisional(provisional bool) {
 // seed holds an older one.
 func (l *loop) checkProvisional() {
 	s := l.State()
+	if l.mayInherit && s.HistoryID == l.provisionalHistory && s.Role != core.RoleUnjoined {
+		l.mayInherit = false
+		l.setProvisional(true)
+	}
 	if s.Role == core.RoleUnjoined || !l.store.currentNote().Provisional {
 		return
 	}
@@ -109,8 +117,7 @@ func (g *Group) olderHistoryNote(s *State) string {
 	if older == nil {
 		return ""
 	}
-	return fmt.Sprintf("not ready: this history, %s, was bootstrapped without the seed %s, which holds the older history %s; "+
-		"to continue the older history, stop the hosts of this one, move their data directories away, and start them again; "+
-		"to keep this history, do that on the other hosts and restart this node",
-		HistoryName(s.HistoryID), g.Names().Describe(older.Peers[0]), HistoryName(older.HistoryID))
+	return fmt.Sprintf("not ready: this history, %s, was bootstrapped without the seed %s, which holds an older history; "+
+		`stop the nodes of this history and move their data directories away, run "mosaik store recover" on that seed `+
+		"if it has no quorum, and start the nodes again", HistoryName(s.HistoryID), g.Names().Describe(older.Peers[0]))
 }

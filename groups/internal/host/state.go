@@ -27,6 +27,7 @@ import (
 type State struct {
 	core.Status
 	LeaderSince time.Duration // time at which the current leader became known
+	GrownAt     time.Duration // time at which this member last learned of another durable member
 	Bonds       []BondInfo    // sorted by peer ID
 	Err         error         // why the group has stopped on this node; nil while it runs
 
@@ -133,8 +134,8 @@ func (g *Group) WaitState(ctx context.Context, done <-chan struct{}, ok func(*St
 }
 
 // Lost reports whether a durable member has been unreachable from this member for longer than its removal timeout.
-func (g *Group) Lost(m *core.Member) bool {
-	return m.Durable && !m.Reachable && g.svc.now()-max(m.LastSeen, g.openedAt) >= g.cfg.Engine.DurableRemoval
+func (g *Group) Lost(s *State, m *core.Member) bool {
+	return m.Durable && !m.Reachable && g.svc.now()-cmp.Or(m.LastSeen, s.GrownAt) >= g.cfg.Engine.DurableRemoval
 }
 
 // Applied returns the user index of the last applied command.
@@ -195,6 +196,11 @@ func (l *loop) publish(status *core.Status) {
 		before := s.Status
 		if s.Leader != status.Leader {
 			s.LeaderSince = now
+		}
+		if slices.ContainsFunc(status.Members, func(m core.Member) bool {
+			return m.Durable && !slices.ContainsFunc(before.Members, func(old core.Member) bool { return old.ID == m.ID })
+		}) {
+			s.GrownAt = now
 		}
 		s.Status = *status
 		s.AwaitsRollout = s.AwaitsRollout && slices.Contains(startupCodes, status.Code)

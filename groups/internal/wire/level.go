@@ -26,6 +26,7 @@ const (
 	HasBackup                                 // the hello has the field Backup; added in level 4
 	HadBackup                                 // when the sender started, its store had the backup from which its history has started
 	KnowsHistory                              // the sender is unjoined, and knows that the group has a history on disk
+	Provisional                               // the sender's history was bootstrapped without some seeds or expected members, which have not joined it yet
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.

@@ -2,14 +2,16 @@ package fleettest
 
 import (
 	"bytes"
+	"context"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups/backup"
-	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -74,36 +76,80 @@ func TestRestoreEndsWait(t *testing.T) {
 		must(backup.Write(f.Context(), pods[0].net, &archive))(f.T)
 		f.loseQuorum(pods, "stock")
 		stop(pods[0])
-		pods[0].eachStored(func(s logstore.Store, _ groups.StoredGroup) error {
-			_, err := groups.RestoreAll(f.Context(), s, must(backup.NewReader(&archive))(f.T), groups.RestoreOptions{})
-			return err
-		})
+		pods[0].restore(archive.Bytes())
 		f.start(pods[0])
 		f.serves("stock", true, pods[:2]...)
 	})
 }
 
-// The definition of a run-time collection proves that it has a history, even to pods that have never seen its members.
+// The definition of a run-time collection proves that it has a history, even to pods that have never seen its members. Deleting
+// it from their stores ends the wait, and so does deleting the collection.
 func TestDefinedCollectionIsNotBootstrappedAgain(t *testing.T) {
+	for _, deleted := range []string{"from the stores", "the collection"} {
+		t.Run(deleted, func(t *testing.T) {
+			simulate(t, func(f *fleet) {
+				pods, fresh := f.cluster(), f.add(2)
+				pods[0].create("carts")
+				pods[0].put("carts", "old")
+				stop(pods...)
+				pods[2].recover()
+				pods[2].deleteStored("carts")
+				f.start(fresh...)
+				f.start(pods[2])
+				f.waitFor(status.CodeHistoryUnreachable, "carts", fresh...)
+				f.stayOut(30*time.Second, "carts", fresh...)
+				if deleted == "the collection" {
+					ctx, cancel := context.WithTimeout(f.Context(), time.Minute)
+					defer cancel()
+					must(fresh[0].meta.Delete(ctx, metastore.Key{Kind: "map", Name: "carts"}))(f.T)
+					fresh[0].create("carts")
+				} else {
+					stop(fresh...)
+					for _, p := range fresh {
+						p.deleteStored("carts")
+					}
+					f.start(fresh...)
+				}
+				f.serves("carts", false, fresh...)
+			})
+		})
+	}
+}
+
+func TestCollectionOmittedByRestoreStartsEmpty(t *testing.T) {
 	simulate(t, func(f *fleet) {
 		pods := f.cluster()
 		pods[0].create("carts")
 		pods[0].put("carts", "old")
-		stop(pods[:2]...)
-		fresh := f.add(2)
-		stop(pods[2])
-		pods[2].recover()
-		pods[2].deleteStored("carts")
-		f.start(fresh...)
-		f.start(pods[2])
-		f.waitFor(status.CodeHistoryUnreachable, "carts", fresh...)
-		f.stayOut(30*time.Second, "carts", fresh...)
-		stop(fresh...)
-		for _, p := range fresh {
+		var archive bytes.Buffer
+		must(backup.Write(f.Context(), pods[0].net, &archive))(f.T)
+		wipe(pods...)
+		for _, p := range pods[:2] {
+			p.restore(archive.Bytes())
 			p.deleteStored("carts")
 		}
-		f.start(fresh...)
-		f.serves("carts", false, fresh...)
+		f.start(pods...)
+		f.serves("stock", true, pods...)
+		f.serves("carts", false, pods...)
+	})
+}
+
+// A history in memory ends with its members, so a pod that has seen one may bootstrap the group.
+func TestHistoryInMemoryIsNotRemembered(t *testing.T) {
+	simulate(t, func(f *fleet) {
+		pods, programs := f.add(2), []*mosaik.Network{f.addProgram("/memory/50"), f.addProgram("/memory/51")}
+		f.fabric.SetName("shop", "/memory/50", "/memory/51")
+		var m *collections.Map[string, any]
+		for _, net := range programs {
+			m = must(collections.NewMap[string, any](net, "stock", collections.ExpectMembers(2)))(f.T)
+		}
+		must(m.Put(f.Context(), "old", true))(f.T)
+		node.Of(programs[0]).Kill()
+		f.stale = []string{"/memory/51"}
+		f.start(pods...)
+		f.waitFor(status.CodeQuorumLost, "stock", pods...)
+		node.Of(programs[1]).Kill()
+		f.serves("stock", false, pods...)
 	})
 }
 

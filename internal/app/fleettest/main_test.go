@@ -1,6 +1,7 @@
 package fleettest
 
 import (
+	"bytes"
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
@@ -18,6 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/groups/backup"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
@@ -111,6 +113,8 @@ func (p *pod) key() ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(seed[:])
 }
 
+func (p *pod) id() mosaik.PeerID { return mosaik.PeerID(p.key().Public().(ed25519.PublicKey)) }
+
 func (p *pod) start() {
 	t := p.f.T
 	p.store = must(pebble.Open(filepath.Join(p.volume, "store"), pebble.WithReserve(0)))(t)
@@ -134,6 +138,17 @@ func (p *pod) start() {
 			t.Errorf("%s: %v", p.addr, err)
 		}
 	})
+}
+
+// addProgram starts a node without groups that has the name as its seed.
+func (f *fleet) addProgram(addr string) *mosaik.Network {
+	net := must(mosaik.New(f.Context(), "shop", mosaik.WithoutRegistry(), mosaik.WithLogger(slog.New(slog.DiscardHandler)), func(c *node.Config) error {
+		c.NewHost, c.Listen = f.fabric.NewHost, []string{addr}
+		c.Peers = []string{"shop"}
+		return nil
+	}))(f.T)
+	f.Cleanup(node.Of(net).Kill)
+	return net
 }
 
 // stop kills the pods.
@@ -173,6 +188,13 @@ func (p *pod) recover() {
 	p.eachStored(func(s logstore.Store, g groups.StoredGroup) error { return groups.RecoverStore(p.f.Context(), s, g) })
 }
 
+func (p *pod) restore(archive []byte) {
+	t := p.f.T
+	store := must(pebble.Open(filepath.Join(p.volume, "store"), pebble.WithReserve(0)))(t)
+	defer store.Close()
+	must(groups.RestoreAll(t.Context(), store, must(backup.NewReader(bytes.NewReader(archive)))(t), groups.RestoreOptions{}))(t)
+}
+
 // deleteStored deletes the groups whose names have the given suffix from the store of a stopped pod.
 func (p *pod) deleteStored(suffix string) {
 	p.eachStored(func(s logstore.Store, g groups.StoredGroup) error {
@@ -183,7 +205,7 @@ func (p *pod) deleteStored(suffix string) {
 	})
 }
 
-func (p *pod) whyNotReady() error { return p.keeper.Ready(p.flagged...) }
+func (p *pod) whyNotReady() error { return p.keeper.NodeReady(p.flagged) }
 
 // group returns the status of a map, or the zero value.
 func (p *pod) group(name string) status.Group {
@@ -206,6 +228,15 @@ func (p *pod) use(name string, do func(*collections.Map[string, any])) {
 
 func (p *pod) put(name, key string) {
 	p.use(name, func(m *collections.Map[string, any]) { must(m.Put(p.f.Context(), key, true))(p.f.T) })
+}
+
+// merge merges the pod's history of a map with the conflicting one.
+func (p *pod) merge(name string) error {
+	h := must(jsoncollection.KindOf("map").Replica(p.net, name, collections.Voter()))(p.f.T)
+	defer h.Close()
+	return h.(interface {
+		Merge(context.Context, string) error
+	}).Merge(p.f.Context(), p.group(name).Conflicts[0])
 }
 
 func (p *pod) create(name string) {
@@ -271,7 +302,7 @@ func (f *fleet) partition(sides ...[]*pod) {
 	for _, side := range sides {
 		var peers []mosaik.PeerID
 		for _, p := range side {
-			peers = append(peers, mosaik.PeerID(p.key().Public().(ed25519.PublicKey)))
+			peers = append(peers, p.id())
 		}
 		ids = append(ids, peers)
 	}

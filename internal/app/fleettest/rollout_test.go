@@ -2,6 +2,7 @@ package fleettest
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -40,6 +41,27 @@ func TestRolloutAddsCollection(t *testing.T) {
 	}
 }
 
+// A pod that waits for the rollout stops being ready when it learns that the collection exists and has no quorum.
+func TestRolloutMeetsExistingCollection(t *testing.T) {
+	simulate(t, func(f *fleet) {
+		pods := f.add(3)
+		for _, p := range pods {
+			p.flags = []string{"stock", "mails"}
+		}
+		f.start(pods...)
+		f.ready(pods...)
+		f.wait("three voters", func() bool { return pods[2].group("mails").Voters == 3 })
+		stop(pods...)
+		pods[0].deleteStored("mails")
+		pods[1].flags = []string{"stock"}
+		f.start(pods[:2]...)
+		f.ready(pods[0])
+		f.start(pods[2])
+		f.wait("the quorum loss", func() bool { return strings.Contains(pods[0].group("mails").Reason, "no quorum") })
+		f.stayOut(time.Second, "mails", pods[0])
+	})
+}
+
 // A wrong secret gives a collection another group, which is no new collection.
 func TestRolloutWithWrongSecretStalls(t *testing.T) {
 	simulate(t, func(f *fleet) {
@@ -54,6 +76,8 @@ func TestRolloutWithWrongSecretStalls(t *testing.T) {
 func TestFirstPodWithCollectionIsNotReady(t *testing.T) {
 	simulate(t, func(f *fleet) {
 		pod := f.add(1)[0]
+		f.addProgram("/memory/50") // programs are not the missing members
+		f.addProgram("/memory/51")
 		f.start(pod)
 		f.waitFor(status.CodeTooFewMembers, "stock", pod)
 		f.stayOut(30*time.Second, "stock", pod)

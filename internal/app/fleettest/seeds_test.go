@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -128,5 +130,91 @@ func TestSeparateInstallationsStayReady(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		f.serves("stock", true, prod...)
 		f.serves("stock", false, staging...)
+	})
+}
+
+// A program that reaches both sides relays the entries of the old pods, which does not make them reachable.
+func TestRelayedEntriesDoNotEndWait(t *testing.T) {
+	simulate(t, func(f *fleet) {
+		old, fresh, program := f.cluster(), f.add(2), f.addProgram("/memory/50")
+		f.wait("the program's peers", func() bool { return program.Discovery().Catalog().Len() >= 3 })
+		for _, p := range fresh {
+			p.seeds = append(p.seeds, "/memory/50")
+			for _, o := range old {
+				f.fabric.Block(o.id(), p.id())
+				f.fabric.Block(p.id(), o.id())
+			}
+		}
+		f.fabric.Isolate(program.ID())
+		f.start(fresh...)
+		time.Sleep(12 * time.Second)
+		f.fabric.Rejoin(program.ID())
+		f.stayOut(90*time.Second, "stock", fresh...)
+	})
+}
+
+// A pod that joins a complete installation stays ready when another of its seeds turns out to belong to an older one.
+func TestJoiningDoesNotMakeHistoryProvisional(t *testing.T) {
+	simulate(t, func(f *fleet) {
+		prod, staging := f.cluster(), f.add(4)
+		for _, p := range staging {
+			p.seeds = []string{staging[0].addr, staging[1].addr, staging[2].addr}
+		}
+		f.start(staging[:3]...)
+		f.ready(staging[:3]...)
+		time.Sleep(5 * time.Second)
+		staging[3].seeds = append(staging[3].seeds, prod[0].addr)
+		f.partition(prod, staging)
+		f.start(staging[3])
+		f.ready(staging[3])
+		f.fabric.Heal()
+		f.wait("the conflict", func() bool { return len(staging[3].group("stock").Conflicts) > 0 })
+		time.Sleep(10 * time.Second)
+		f.serves("stock", false, staging...)
+	})
+}
+
+// A provisional history stays ready beside an older one that none of its seeds holds.
+func TestOlderHistoryOfOtherHostsIsOnlyConflict(t *testing.T) {
+	simulate(t, func(f *fleet) {
+		prod, staging := f.cluster(), f.add(2)
+		for _, p := range staging {
+			p.seeds = []string{staging[0].addr, staging[1].addr, "/memory/100"}
+		}
+		f.start(staging...)
+		f.ready(staging...)
+		must(0, prod[0].net.Discovery().SyncWith(f.Context(), staging[0].net.Addr()))(f.T)
+		f.wait("the conflict", func() bool { return len(staging[0].group("stock").Conflicts) > 0 })
+		time.Sleep(10 * time.Second)
+		f.serves("stock", false, staging...)
+	})
+}
+
+// Merging the definitions of two clusters does not make a collection that both have created count as deleted.
+func TestMergedDefinitionsKeepBothCopies(t *testing.T) {
+	simulate(t, func(f *fleet) {
+		pods := f.cluster()
+		pods[0].create("carts")
+		pods[0].put("carts", "old")
+		stop(pods...)
+		wipe(pods[:2]...)
+		f.start(pods[:2]...)
+		f.ready(pods[:2]...)
+		pods[0].create("carts")
+		for _, name := range []string{"a", "b"} { // the longer history of the definitions wins the merge
+			pods[0].create(name)
+		}
+		pods[2].recover()
+		f.start(pods[2])
+		for _, name := range []string{metastore.MapName, "carts"} {
+			f.wait("a conflict in "+name, func() bool { return pods[2].group(name).Online && len(pods[0].group(name).Conflicts) > 0 })
+			must(0, pods[0].merge(name))(f.T)
+			time.Sleep(10 * time.Second)
+		}
+		pods[0].use("carts", func(m *collections.Map[string, any]) {
+			if !m.Has("old") {
+				f.Error("the older copy is lost")
+			}
+		})
 	})
 }

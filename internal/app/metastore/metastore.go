@@ -303,7 +303,7 @@ var ErrUnavailable = errors.New("the shared state of the storage nodes is unavai
 func (s *Store) unavailable() error {
 	if v := s.view.Load(); v.records != nil {
 		if reason := v.records.Status().Reason; reason != "" {
-			return fmt.Errorf("%w: %s", ErrUnavailable, reason)
+			return fmt.Errorf("%w: %s: %s", ErrUnavailable, mapLabel, reason)
 		}
 	}
 	if s.searching() {

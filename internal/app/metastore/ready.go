@@ -14,12 +14,9 @@ import (
 
 // This file implements the rows for "mosaik node" of the table in docs/readiness.md. Each group decides its own readiness.
 
-// Ready returns why a rolling restart or a load balancer should wait for this node, or nil. flagged holds the collections that
-// the node's flags name. A collection that is created while the node is running counts only after the node has joined it, so
-// that a creation does not take all nodes out of service.
-//
-// A node of a new network is ready without a quorum, because an orchestrator may start the next node only after that.
-func (k *Keeper) Ready(flagged ...jsoncollection.Handle) error {
+// NodeReady returns why a rolling restart or a load balancer should wait for this node, or nil. flagged holds the collections
+// that the node's flags name.
+func (k *Keeper) NodeReady(flagged []jsoncollection.Handle) error {
 	if node.Of(k.store.net).Draining() {
 		return errors.New("the node is shutting down")
 	}
@@ -28,6 +25,14 @@ func (k *Keeper) Ready(flagged ...jsoncollection.Handle) error {
 			return err
 		}
 	}
+	return k.Ready()
+}
+
+// Ready is the part of NodeReady that concerns the run-time collections. A collection that is created while the node is running
+// counts only after the node has joined it, so that a creation does not take all nodes out of service.
+//
+// A node of a new network is ready without a quorum, because an orchestrator may start the next node only after that.
+func (k *Keeper) Ready() error {
 	if err := k.store.Ready(); err != nil {
 		return err
 	}

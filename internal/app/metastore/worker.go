@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 const (
@@ -117,7 +118,12 @@ func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 	if err := w.updateFlagged(ctx, &r); err != nil || w.flagged && !r.exists() {
 		return true, err
 	}
-	if stored := w.keeper.epochs.get(w.key); stored != 0 && (stored < r.Epoch || stored == r.Epoch && r.State == stateRemoved) {
+	if stored := w.keeper.epochs.get(w.key); stored != 0 && stored < r.Epoch && w.createdTwice(&r) {
+		if err := w.keeper.epochs.set(w.key, r.Epoch); err != nil {
+			return false, err
+		}
+	}
+	if stored := w.keeper.epochs.get(w.key); stored != 0 && (stored < r.Epoch || stored == r.Epoch && r.State == stateRemoved || w.awaitsDeletedHistory(&r)) {
 		if err := w.remove(ctx); err != nil {
 			return false, err
 		}
@@ -152,6 +158,23 @@ func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 		w.set(w.replica, true)
 	}
 	return w.joined, nil
+}
+
+// createdTwice reports whether a later epoch may come from another history of the map, in which the collection was created as
+// well. The local copy has not been deleted then, and must stay until an operator merges or discards it.
+func (w *worker) createdTwice(r *record) bool {
+	merged := slices.ContainsFunc(w.records.Status().Group.Lineage, func(a groups.Ancestor) bool { return a.How == groups.MergedInto })
+	return r.exists() && !r.Recreated && (merged || w.replica != nil && len(w.replica.Status().Group.Conflicts) > 0)
+}
+
+// awaitsDeletedHistory reports whether the replica has no data, and waits for a history that the definition has given up.
+func (w *worker) awaitsDeletedHistory(r *record) bool {
+	if w.replica == nil || r.State == stateActive || r.State == stateCreating && !r.Recreated || w.replica.Status().Group.History != "" {
+		return false
+	}
+	s := w.keeper.store
+	g := groupIn(new(s.net.Status()), s.groupOf(w.key))
+	return g != nil && g.Code == status.CodeHistoryUnreachable
 }
 
 // mayMerge reports whether the local history of the collection may merge with another one. After a partition, it may
@@ -359,7 +382,9 @@ func (w *worker) removable() bool {
 	}
 	holders := s.holders(own.Group)
 	for _, m := range own.Members {
-		holders = append(holders, m.Peer)
+		if !m.Lost { // it deletes its copy if it returns
+			holders = append(holders, m.Peer)
+		}
 	}
 	for p := range s.net.Discovery().Catalog().Lost() {
 		if slices.Contains(p.Groups(), own.Group) && !p.HasTag(RestoreTag) {

@@ -35,5 +35,5 @@ func (d *daemon) checkReady(context.Context) error {
 	for i, r := range d.replicas {
 		flagged[i] = r.Handle
 	}
-	return d.keeper.Ready(flagged...)
+	return d.keeper.NodeReady(flagged)
 }
