@@ -20,7 +20,7 @@ import (
 type Versions struct{ Min, Max uint8 }
 
 // SupportedVersions is the range of this release.
-var SupportedVersions = Versions{Min: 1, Max: 12}
+var SupportedVersions = Versions{Min: 1, Max: 13}
 
 // VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
@@ -51,6 +51,9 @@ const VersionStagedRestore = 10
 
 // VersionFormat7 is the first version whose collections can have format 7.
 const VersionFormat7 = 11
+
+// VersionFormat8 is the first version whose collections can have format 8.
+const VersionFormat8 = 13
 
 // VersionFragments is the first version whose links accept split frames; see [link.WriterConfig.Split].
 const VersionFragments = 12

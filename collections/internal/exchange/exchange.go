@@ -193,6 +193,7 @@ var Formats = [...]struct {
 	replica.Format5:            {transport.VersionFormat5, "format 5", "the collection has format 5, which v0.4 and earlier releases do not support"},
 	replica.Format6:            {transport.VersionFormat6, "format 6", "the collection has format 6, which v0.5 and earlier releases do not support"},
 	replica.Format7:            {transport.VersionFormat7, "format 7", "the collection has format 7, which v0.7 and earlier releases do not support"},
+	replica.Format8:            {transport.VersionFormat8, "format 8", "the collection has format 8, which v0.8 and earlier releases do not support"},
 }
 
 // AdaptToMember prepares a client's exchange for a member with a protocol version. The member decides whether a command keeps its

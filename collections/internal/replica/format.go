@@ -25,9 +25,11 @@ const (
 	Format6 Format = 6
 	// Format7 adds the features that docs/upgrading.md lists for it.
 	Format7 Format = 7
+	// Format8 adds the features that docs/upgrading.md lists for it.
+	Format8 Format = 8
 
 	// LatestFormat is the highest format that this release supports. CONTRIBUTING.md describes how to add one.
-	LatestFormat = Format7
+	LatestFormat = Format8
 )
 
 // Fields implements [wirefmt.Message].
