@@ -14,7 +14,8 @@ import (
 //
 // ctx must be derived from the context of a running handler of a job queue, a worker group or [Cursor.Run]. Otherwise the write
 // fails with [ErrNotApplied]. The name has 1 to 256 bytes, and identifies the write among those for the job, item or batch. In a
-// loop, include the index or key in the name; see [ErrStepReused].
+// loop, include a stable id of the element in the name, because an index may select another element in a retry. See
+// [ErrStepReused] and [StrictSteps].
 //
 // The write may be to any collection except a lock, and may be a transaction or a batch of up to 1 MiB. Step has no effect on
 // other calls, such as reads, functions and the commands of groups. A failed condition is an outcome, but an error is not: after
@@ -26,10 +27,27 @@ import (
 // handler is known to have lost its job or cursor, and with groups.ErrUnsupportedByMember while a member runs an earlier release.
 func Step(ctx context.Context, name string) context.Context { return engine.WithStep(ctx, name) }
 
-// ErrStepReused reports that one attempt has used a [Step] for two different writes. The attempt then fails, even if the handler
-// ignores the error. An equal write is a repetition, unless it has a function or belongs to a batch of several items: such a write
-// may be repeated only after an error. The error wraps [ErrNotApplied].
+// ErrStepReused reports that a [Step] was used for two writes: an attempt has used it for different writes or again after a success,
+// or a retry has used it with another method. With [StrictSteps], other keys count as well. The attempt then fails, even if the
+// handler ignores the error. The error wraps [ErrNotApplied].
+//
+// An equal write counts as a repetition while the first is in flight, and after another step of the attempt has failed. That does
+// not apply with StrictSteps, to a write with a function, or to a batch of several items.
 var ErrStepReused = fault.ErrStepReused
+
+// StrictSteps makes the handlers of a queue or a log fail if the retry of a [Step] has other keys than its first write. The error
+// is [ErrStepReused]. A job or an item becomes a dead letter without further attempts, as it does for another method, and
+// [Cursor.Run] stops. Without the option, the retry gets the first outcome and logs a warning, which suits a key such as the current
+// hour. Values are never compared, and neither are the keys of a Tx or of jobs that are not unique.
+//
+// The option applies to the handlers of this handle, and is not stored. Their steps raise the targets to format 8, and fail with
+// groups.ErrUnsupportedByMember while a member of a target runs an earlier release. Other collections ignore the option.
+func StrictSteps() Option {
+	return scopeStrictSteps.of(func(o *options) error {
+		o.StrictSteps = true
+		return nil
+	})
+}
 
 // ErrAlreadyFinished reports a [Step] for a job, item or batch that was finished before and whose outcomes are gone, as after a
 // Seek to an earlier position. If the handler returns the error, a job becomes a dead letter without further attempts, and

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
@@ -100,11 +101,12 @@ type call struct {
 	keyed          bool // the collection stores the idempotency key, or another identity of the write
 	final          bool // every repetition of the request gets the same response
 
-	collection heldCollection // acquired by openCollection
-	stepSource heldCollection // the queue or the log of a step, during serveOnce
-	readMemory *reservation   // nil unless the call reads a page or may read a large value
-	waitEnd    time.Time      // when a call with a wait stops waiting for a quorum; zero for other calls
-	stale      bool           // reads may return stale data
+	collection heldCollection    // acquired by openCollection
+	attempt    clientopt.Attempt // nil unless the write is a step
+	stepSource heldCollection    // the queue or the log of a step, during serveOnce
+	readMemory *reservation      // nil unless the call reads a page or may read a large value
+	waitEnd    time.Time         // when a call with a wait stops waiting for a quorum; zero for other calls
+	stale      bool              // reads may return stale data
 }
 
 // repeatable reports whether a write can be repeated at any server without an idempotency key.

@@ -28,7 +28,7 @@ var (
 	lastTimeParam    = param{"last_time", stringParam, "Time of the last item of that batch. If the offset was accepted for an earlier item, the response is 409 with history_changed."}
 
 	// itemParams identify a write by the job or the items that have caused it.
-	itemParams = []param{itemParam, stepParam, sourceParam, firstOffsetParam, lastOffsetParam, lastTimeParam, claimParam, firstTimeParam, itemTimeParam}
+	itemParams = []param{itemParam, stepParam, sourceParam, firstOffsetParam, lastOffsetParam, lastTimeParam, claimParam, firstTimeParam, itemTimeParam, strictParam}
 )
 
 // acceptingItems adds itemParams to the writes among the routes, and returns the routes.
@@ -125,12 +125,17 @@ func serveIdentified(ctx context.Context, c *call) (response, error) {
 	ctx, isDuplicate := collections.DetectDuplicate(ctx)
 	res, err := c.route.serve(ctx, c)
 	c.final = c.isStep() && (err == nil || toProblem(err).final)
+	otherKeys := c.attempt != nil && c.attempt.ChangedKeys()
+	if otherKeys && err != nil {
+		p := *toProblem(err)
+		p.OtherKeys, err = true, &p
+	}
 	switch v := res.value.(type) {
 	case outcome:
-		v.Duplicate = isDuplicate()
+		v.Duplicate, v.OtherKeys = isDuplicate(), otherKeys
 		res.value = v
 	case pushed:
-		v.Duplicate = isDuplicate()
+		v.Duplicate, v.OtherKeys = isDuplicate(), otherKeys
 		res.value = v
 	case logSpan:
 		v.Duplicate = isDuplicate()
@@ -152,11 +157,12 @@ func stableItemKey(c *call) string {
 func sequenceProblem(err error) *problem {
 	missing, forgotten := errors.Is(err, collections.ErrSequenceMissing), errors.Is(err, collections.ErrSequenceForgotten)
 	overlap, finished := errors.Is(err, collections.ErrBatchOverlap), errors.Is(err, collections.ErrAlreadyFinished)
-	if !missing && !forgotten && !overlap && !finished {
+	reused := errors.Is(err, collections.ErrStepReused)
+	if !missing && !forgotten && !overlap && !finished && !reused {
 		return nil
 	}
 	p := errorf(functions.Aborted, "%v", err)
-	p.SequenceMissing, p.SequenceForgotten, p.BatchOverlap, p.AlreadyFinished = missing, forgotten, overlap, finished
+	p.SequenceMissing, p.SequenceForgotten, p.BatchOverlap, p.AlreadyFinished, p.StepReused = missing, forgotten, overlap, finished, reused
 	return p
 }
 

@@ -37,8 +37,8 @@ func TestFeatures(t *testing.T) {
 		{node, "stage", "run"},
 		{python, "ephemeral", "blocking aio"},
 		{node, "ephemeral", "run"},
-		{python, "steps", "jobs stage aio"},
-		{node, "steps", "jobs stage"},
+		{python, "steps", "jobs stage aio changed"},
+		{node, "steps", "jobs stage changed"},
 		{node, "features", "collections pool retention log"},
 	} {
 		for scenario := range strings.FieldsSeq(x.scenarios) {

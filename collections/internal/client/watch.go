@@ -126,5 +126,9 @@ func (cl *Client) Export(ctx context.Context, w io.Writer) (writeErr error) {
 		_, writeErr = w.Write(x.Data)
 		return writeErr == nil
 	})
+	if err == nil && writeErr == nil && cl.Kind.Prioritized {
+		s, _ := cl.Status(ctx) // only for the warning
+		cl.WarnAboutExport(&s)
+	}
 	return errors.Join(err, writeErr)
 }

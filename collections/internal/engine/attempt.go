@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
@@ -17,10 +18,14 @@ import (
 // Attempt is one delivery of a job, an item or a batch to a handler. It gives the handler's steps their identities. It is safe for
 // concurrent use.
 type Attempt struct {
-	// Source is the queue or the log. Source and Delivery are constant.
+	// Source is the queue or the log. Source, Delivery and Strict are constant.
 	Source   *Collection
 	Delivery replica.Delivery
-	Steps    StepUses
+	// Strict applies StrictSteps.
+	Strict bool
+	Steps  StepUses
+	// changedKeys is set once a step has had other keys than in an earlier attempt.
+	changedKeys atomic.Bool
 
 	// marking is a semaphore that guards mark. The first step creates it.
 	create  sync.Once
@@ -157,7 +162,7 @@ func (s *step) writeID(ctx context.Context) (*WriteID, error) {
 	if err != nil {
 		return nil, err
 	}
-	call := &stepCall{uses: &a.Steps, name: s.name, batch: mark.Unit.First < mark.Unit.Last}
+	call := &stepCall{attempt: a, name: s.name, batch: mark.Unit.First < mark.Unit.Last}
 	return &WriteID{Mode: replica.BySource, Name: consumer, step: mark, call: call, Input: Input{Source: a.Source, History: mark.History}}, nil
 }
 

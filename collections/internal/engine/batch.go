@@ -43,6 +43,9 @@ func splitBatches(k Kind, ops []replica.Op, id *WriteID) (batches []batch) {
 		}
 		first = id.Identity(&request, 0)
 		if id.call != nil { // a step identifies one command
+			if len(ops) > 0 {
+				first.SetStepMethod(replica.MethodBatch + request.StepMethod())
+			}
 			return []batch{{ops, first}}
 		}
 	}

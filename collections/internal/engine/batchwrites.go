@@ -108,8 +108,10 @@ func executeReserved(ctx context.Context, c *Collection, cmd replica.Command) (*
 			return new(exchange.Reply), 0, err
 		}
 		res, version, err := c.Backend.Execute(ctx, cmd)
-		done(err == nil && (res.Replayed || cmd.IsFinal(&res.Result)), err)
-		return res, version, err
+		if err := done(res, err == nil && (res.Replayed || cmd.IsFinal(&res.Result)), err); err != nil {
+			return new(exchange.Reply), 0, err
+		}
+		return res, version, nil
 	}
 	if batchWritesOf(ctx, cmd.Identity) == nil {
 		return c.Backend.Execute(ctx, cmd)

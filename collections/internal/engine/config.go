@@ -18,6 +18,7 @@ type Config struct {
 	Lease       time.Duration    // see LeaseTime
 	Quota       *int64           // see Quota; nil if the option is not given
 	MaxAttempts uint64           // see MaxAttempts; zero: no limit
+	StrictSteps bool             // see StrictSteps
 	Votes       bool             // see Voter
 	Tickets     bool             // see RequireTicket
 	Passive     bool             // see clientopt.Passive

@@ -271,6 +271,21 @@ func (jc *jsonConverter) element(k Kind, x *replica.Change) (e exportElement, er
 	return e, nil
 }
 
+// KeyText returns an encoded key for a log message. It also works for a handle without types.
+func (c *Collection) KeyText(encoded string) string {
+	schema := c.Backend.Schema()
+	if own := c.Types.Row(); own != nil && own.Key != "" {
+		schema.Key = own.Key
+	}
+	text, err := newJSONConverter(&schema).decodeKey(schema.Key, encoded)
+	if err != nil {
+		return encoded
+	}
+	plain := string(text)
+	_ = json.Unmarshal(text, &plain) // removes the quotes of a string
+	return plain
+}
+
 // decodeKey converts the ordered encoding of a key or a priority to JSON.
 func (jc *jsonConverter) decodeKey(typ, ordered string) (out json.RawMessage, err error) {
 	c, err := jc.codec(typ)

@@ -116,10 +116,14 @@ func (id *WriteID) Identity(request *replica.Command, part uint64) *replica.Iden
 		if part == 0 {
 			id.call.digest = request.RequestDigest()
 		}
-		return &replica.Identity{
+		o := &replica.Identity{
 			Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.call.name, part), Tentative: id.tentative, Name: id.Name, Step: id.step, Call: id.call,
-			Input: &id.Input,
+			Input: &id.Input, Digest: request.StepShape(),
 		}
+		if id.call.attempt.Strict {
+			o.SetStrict()
+		}
+		return o
 	}
 	o := &replica.Identity{Mode: id.Mode, ID: replica.NewRecordID(id.Mode, id.Name, part), Sequence: id.Sequence, Tentative: id.tentative, Batch: id.batch}
 	o.Input = &id.Input
@@ -153,6 +157,9 @@ func (id *WriteID) TentativeIdentity(key *replica.Text) *replica.Identity {
 	if o != nil && id.call != nil {
 		id.call.opaque = true
 	}
+	if key == nil {
+		o.SetStepMethod(replica.MethodTx)
+	}
 	return o
 }
 
@@ -185,7 +192,9 @@ func (c *Collection) Recorded(ctx context.Context, o *replica.Identity, consiste
 	if err != nil {
 		return nil, err
 	}
-	done(true, nil)
+	if err := done(x.Result, true, nil); err != nil {
+		return nil, err
+	}
 	_, err = reserveBatch(ctx, c, o)
 	if err == nil {
 		err = checkAccepted(ctx, c, o, x.Result, 0)

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -29,6 +31,9 @@ const (
 type sourceMonitor struct {
 	mu      sync.Mutex
 	sources map[sourceKey]*monitoredSource
+	// changedSteps is nil until countChangedStep needs it. namedSteps holds its series by source and step.
+	changedSteps *prometheus.CounterVec
+	namedSteps   map[[2]string]prometheus.Counter
 }
 
 // monitoredSource is what a node knows about a source from its own writes.

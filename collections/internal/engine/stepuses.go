@@ -1,10 +1,13 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
@@ -26,19 +29,23 @@ type StepUses struct {
 	declined map[sourceKey]declinedWrite
 	// mayHaveOutcome is set once a step has not been rejected as one for a batch that must be split.
 	mayHaveOutcome bool
+	// failures counts the commands of steps that have failed.
+	failures int
 	// err is the error of a reuse.
 	err error
 }
 
 // stepCall is one call of a write with a step, which may send several commands. It is the replica.Identity.Call of each.
 type stepCall struct {
-	uses *StepUses
-	name string
+	attempt *Attempt
+	name    string
 	// batch is set if the step covers several items.
 	batch bool
 	// digest describes the request. opaque is set if it does not describe all of it, because the request has a function.
 	digest uint64
 	opaque bool
+	// changed is set once the call is known to differ from the write of an earlier attempt.
+	changed atomic.Bool
 }
 
 // stepUse is the latest call with a step.
@@ -49,23 +56,28 @@ type stepUse struct {
 	inFlight int
 	// decided is set once a call has received the outcome, and unknown once a command may have been applied.
 	decided, unknown bool
+	// failures is StepUses.failures at the latest response.
+	failures int
 }
 
-// admits reports whether a call may use the step. Equal requests of a batch are likely to come from a loop over its items.
+// admits reports whether a call may use the step. An equal request is a repetition if it overlaps with the first, or if
+// another step has failed since, because a handler may start over after an error. Equal requests of a batch are likely to come from a
+// loop over its items.
 func (u *stepUse) admits(call *stepCall, target id.ID) bool {
 	idle := u.inFlight == 0 && !u.decided
 	repeats := u.target == target && u.call.digest == call.digest
-	return u.call == call || (idle && !u.unknown) || (repeats && (idle || !call.opaque && !call.batch))
+	mayRepeat := (!u.decided || u.failures < call.attempt.Steps.failures) && !call.opaque && !call.batch && !call.attempt.Strict
+	return u.call == call || (idle && !u.unknown) || (repeats && (idle || mayRepeat))
 }
 
 // useStep must be called before a command with o is sent to c. It fails if another write has the same step. Otherwise the caller
-// must call done, which records whether the step has its outcome.
-func useStep(c *Collection, o *replica.Identity) (done func(decided bool, err error), _ error) {
+// must call done with the response. done records whether the step has its outcome, and returns the error of the write.
+func useStep(c *Collection, o *replica.Identity) (done func(res *exchange.Reply, decided bool, err error) error, _ error) {
 	if o == nil || o.Call == nil {
-		return func(bool, error) {}, nil
+		return func(_ *exchange.Reply, _ bool, err error) error { return err }, nil
 	}
 	call := o.Call.(*stepCall)
-	s, target := call.uses, c.Local.Access.Group
+	s, target := &call.attempt.Steps, c.Local.Access.Group
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u := s.byName[call.name]
@@ -78,20 +90,29 @@ func useStep(c *Collection, o *replica.Identity) (done func(decided bool, err er
 	}
 	if !u.admits(call, target) {
 		err := call.reuseError()
-		if s.err == nil {
-			s.err = err
-		}
+		s.err = cmp.Or(s.err, err)
 		return nil, err
 	}
 	u.call, u.target = call, target
 	u.inFlight++
-	return func(decided bool, err error) {
+	return func(res *exchange.Reply, decided bool, err error) error {
+		if err == nil {
+			err = call.checkChange(c, res.StepChange)
+		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		u.inFlight--
+		if err != nil {
+			s.failures++
+		}
+		u.failures = s.failures
 		u.decided = u.decided || decided
 		u.unknown = u.unknown || (err != nil && !errors.Is(err, groups.ErrNotApplied))
 		s.mayHaveOutcome = s.mayHaveOutcome || !(fault.NeedsSplit(err) || errors.Is(err, fault.ErrAlreadyFinished))
+		if errors.Is(err, fault.ErrStepReused) {
+			s.err = cmp.Or(s.err, err)
+		}
+		return err
 	}, nil
 }
 

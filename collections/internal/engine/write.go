@@ -125,17 +125,18 @@ func (c *Collection) ApplyIf(ctx context.Context, old any, r Request) (*exchange
 	}
 	cmd := c.Command(op)
 	cmd.If = []replica.Check{check}
-	return c.applyChecked(ctx, cmd, op.Act != replica.Delete && !op.Act.Pushes())
+	return c.applyChecked(ctx, cmd, replica.MethodConditional, op.Act != replica.Delete && !op.Act.Pushes())
 }
 
 // applyChecked executes a write with checks. If a check fails only because of the form of the stored value, it repeats the
 // command; see adjustExpected. echo makes the written value the outcome of a step, whose retry may have another value.
-func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, echo bool) (*exchange.Reply, groups.Index, error) {
+func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, method replica.StepMethod, echo bool) (*exchange.Reply, groups.Index, error) {
 	id, err := c.WriteID(ctx)
 	if err != nil {
 		return new(exchange.Reply), 0, err
 	}
 	cmd.Identity = id.Identity(&cmd, 0)
+	cmd.Identity.SetStepMethod(method)
 	if cmd.Identity != nil && cmd.Identity.Item == nil && cmd.Identity.Batch == nil { // such a failure must not be recorded
 		cmd.Identity.Tentative = !c.Backend.ValuesHaveOneForm()
 		cmd.Identity.Echo = echo && cmd.Identity.Step != nil
@@ -303,7 +304,7 @@ func (c *Collection) WriteAll(ctx context.Context, conditions []Condition, reque
 		}
 		cmd.If = append(cmd.If, check)
 	}
-	res, version, err := c.applyChecked(ctx, cmd, false)
+	res, version, err := c.applyChecked(ctx, cmd, replica.MethodAtomic, false)
 	if err == nil {
 		err = c.sumError(res.Problem)
 	}

@@ -105,7 +105,7 @@ func (s *stage) process(ctx context.Context, r *cursorReader, batch []RawItem) e
 			return context.Cause(ctx)
 		}
 		leased, stop := r.whileLeased(ctx)
-		a := &engine.Attempt{Source: s.log.coll, Delivery: replica.BatchDelivery(r.ref, unit)}
+		a := &engine.Attempt{Source: s.log.coll, Delivery: replica.BatchDelivery(r.ref, unit), Strict: s.log.coll.StrictSteps}
 		split, err := s.handle(a.Context(r.writes.Begin(leased)), batch)
 		interrupted := leased.Err() != nil
 		stop()

@@ -224,7 +224,7 @@ func AdaptToMember(x Exchange, version uint8) error {
 	case *AwaitTurn:
 		return adapt(&x.Command)
 	case *ReadRecorded:
-		return adapt(&replica.Command{Identity: &replica.Identity{Batch: x.Identity.Batch, Step: x.Identity.Step}})
+		return adapt(&replica.Command{Identity: &replica.Identity{Batch: x.Identity.Batch, Step: x.Identity.Step, Digest: x.Identity.Digest}})
 	case *ReadStepMark:
 		if version < transport.VersionFormat7 {
 			return fault.ErrEarlierMember

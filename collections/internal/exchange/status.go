@@ -29,6 +29,9 @@ type Status struct {
 	Group        groups.Status
 	Deduplicates bool
 	Sources      int
+
+	// Steps is set for a queue whose handlers have used steps.
+	Steps bool
 }
 
 // JobStats mirrors the type of package collections, which documents the fields. LastError includes the traceback.

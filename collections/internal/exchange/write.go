@@ -113,9 +113,24 @@ func commandField(c *wirefmt.Coder, cmd *replica.Command) {
 
 func resultFields(c *wirefmt.Coder, r *Reply) {
 	r.Result.Fields(c)
-	c.Bool(&r.Replayed)
+	replayedField(c, &r.Result)
 	wirefmt.Uint(c, &r.FirstVersion)
 	c.Text(&r.Type, maxWireText)
+}
+
+// replayedField encodes Replayed as a Boolean, to which it adds the StepChange. That is zero for the steps of earlier releases.
+func replayedField(c *wirefmt.Coder, r *replica.Result) {
+	var n replica.StepChange
+	if r.Replayed {
+		n = 1 + r.StepChange
+	}
+	wirefmt.Byte(c, &n)
+	switch {
+	case n > 1+replica.OtherMethod:
+		c.Fail("invalid kind of repetition %d", n)
+	case !c.Writes():
+		r.Replayed, r.StepChange = n > 0, max(n, 1)-1
+	}
 }
 
 // IsClaim reports whether a command only claims a job.

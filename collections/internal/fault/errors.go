@@ -30,7 +30,7 @@ var (
 	ErrResultDropped     = errors.New("collections: an earlier attempt applied the write, and its result is no longer available")
 	ErrSequenceForgotten = fmt.Errorf("%w: the collection no longer knows whether it has accepted this sequence number", groups.ErrNotApplied)
 	ErrSequenceMissing   = fmt.Errorf("%w: the collection does not have the previous write of the source", groups.ErrNotApplied)
-	ErrStepReused        = fmt.Errorf("%w: the attempt has already used this step for another write", groups.ErrNotApplied)
+	ErrStepReused        = fmt.Errorf("%w: this step was already used for another write", groups.ErrNotApplied)
 	ErrSuperseded        = fmt.Errorf("%w: the job was replaced or removed", ErrLost)
 	ErrTypeMismatch      = errors.New("collections: the collection has another type")
 	ErrUndecodable       = errors.New("collections: the item cannot be decoded")

@@ -164,6 +164,10 @@ func (c *member) sendWrite(ctx context.Context, cmd replica.Command) (*exchange.
 		if res.Value.Replayed {
 			res.Index = groups.Index(res.Value.FirstVersion)
 		}
+		if key := res.Value.DeadLetter; key != "" {
+			c.NewLogger().Warn("a new job has replaced a dead letter, and will repeat the steps that the dead letter has made; "+
+				"use Retry to continue a dead letter", "job", c.KeyText(key))
+		}
 		switch w := res.Value; w.Problem {
 		case replica.UnknownTypes:
 			if c.Kind.IsLock() && cmd.Type != c.Types.Digest() { // a detached lease cannot exist without its type

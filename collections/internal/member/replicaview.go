@@ -97,6 +97,7 @@ func (c *replicaView) Export(ctx context.Context, w io.Writer) error {
 	if f == nil {
 		return groups.ErrClosed
 	}
+	c.WarnAboutExport(new(c.replicaStatus()))
 	rows := f.ExportedRows()
 	if clientopt.IsEphemeralExport(ctx) {
 		rows = f.Rows()

@@ -33,6 +33,7 @@ func (c *replicaView) replicaStatus() exchange.Status {
 	c.state.inspect(func(m *stateMachine) {
 		schema, overfull = *m.data.Schema(), m.data.Overfull()
 		if c.Kind.Prioritized {
+			s.Steps = m.data.Queue().NumbersJobs()
 			s.Jobs = jobStatsOf(m.data.Queue(), c.Now())
 		}
 	})

@@ -248,8 +248,13 @@ type Result struct {
 
 	// Replayed reports that the command is a repetition and was not executed; see Command.Identity. The other fields then
 	// describe the first command, and FirstVersion is its version. For a Duplicate, that version may be later.
-	Replayed     bool
+	Replayed bool
+	// StepChange tells how a replayed step differs from its first write. Replicas may disagree on it; see Identity.SetStrict.
+	StepChange   StepChange
 	FirstVersion uint64
+
+	// DeadLetter is the key of a dead letter that the command has replaced, in a queue whose handlers use steps. It is not encoded.
+	DeadLetter string
 }
 
 // Evicted reports that a full queue evicted a row in the operation that pushed it.

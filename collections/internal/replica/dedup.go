@@ -82,7 +82,7 @@ func (rec *record) Fields(c *wirefmt.Coder) {
 	rec.result.Fields(c)
 }
 
-// Fields implements [wirefmt.Message]. It omits Replayed and FirstVersion.
+// Fields implements [wirefmt.Message]. It omits Replayed and the fields after it.
 func (r *Result) Fields(c *wirefmt.Coder) {
 	wirefmt.Byte(c, &r.Problem)
 	c.Bool(&r.OK)

@@ -107,6 +107,9 @@ func (r *Replica) raiseFormat(f Format) {
 
 // NeededFormat returns the format without which the command cannot be executed.
 func (c *Command) NeededFormat() Format {
+	if c.Identity.isStrictStep() {
+		return Format8
+	}
 	if (c.Identity != nil && c.Identity.Step != nil) || (len(c.Do) > 0 && NumberJobs <= c.Do[0].Act && c.Do[0].Act <= ExtendEntry) {
 		return Format7
 	}

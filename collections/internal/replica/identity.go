@@ -48,7 +48,8 @@ type Identity struct {
 	// Sequence is the sequence number of a slot or a source. Each number is accepted once, in any order. Only the result
 	// for the highest number is kept, and other repetitions fail with [Duplicate].
 	Sequence uint64
-	// Digest describes the request of a ByKey. A repetition with another digest fails with [KeyReused].
+	// Digest describes the request of a ByKey. A repetition with another digest fails with [KeyReused]. For a Step, it is
+	// the result of [Command.StepShape].
 	Digest uint64
 
 	// Tentative marks one attempt of a request that its caller repeats until it succeeds, such as a transaction or a

@@ -22,6 +22,9 @@ type jobNumbers struct {
 	highest uint64
 }
 
+// NumbersJobs reports whether the queue identifies its jobs for steps.
+func (q *Queue) NumbersJobs() bool { return q.numbers != nil }
+
 func (it *queueItem) orderSequence() uint64 {
 	return binary.BigEndian.Uint64([]byte(it.orderKey[len(it.priority()):]))
 }

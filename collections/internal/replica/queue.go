@@ -236,6 +236,9 @@ func (q *Queue) push(r *Replica, op *operation, v Value, res *Result) (grew bool
 		if had {
 			q.numbers.finish(&old)
 		}
+		if had && old.state() == JobFailed {
+			res.DeadLetter = p.key
+		}
 		q.numbers.add(&p, r.sequence())
 	}
 	res.OK, res.Value = had, old.Value

@@ -98,19 +98,27 @@ func unitOfKey(key string) Unit {
 
 // stepOutcomes holds the outcomes of steps. The zero value is empty.
 type stepOutcomes struct {
-	// byKey holds each outcome as its unitKey followed by an encoded record. The key is a prefix of that text.
-	byKey btree.Map[string, string]
+	// The keys of byKey are prefixes of the texts.
+	byKey btree.Map[string, stepOutcome]
 	bytes int
 }
 
-func (s *stepOutcomes) put(outcome string) {
-	s.byKey.Set(outcome[:outcomeKeySize], outcome)
-	s.bytes += len(outcome)
+// stepOutcome is the outcome of one step.
+type stepOutcome struct {
+	// text is the unitKey followed by an encoded record.
+	text string
+	// shape is the Identity.Digest of the step. It survives a snapshot only as the digest of the record; see Identity.SetStrict.
+	shape uint64
+}
+
+func (s *stepOutcomes) put(text string, shape uint64) {
+	s.byKey.Set(text[:outcomeKeySize], stepOutcome{text, shape})
+	s.bytes += len(text)
 }
 
 // ascend calls f with the keys of a consumer from a key on, until f returns false.
 func (s *stepOutcomes) ascend(from string, f func(key string) bool) {
-	s.byKey.Ascend(from, func(key, _ string) bool { return strings.HasPrefix(key, from[:consumerSize]) && f(key) })
+	s.byKey.Ascend(from, func(key string, _ stepOutcome) bool { return strings.HasPrefix(key, from[:consumerSize]) && f(key) })
 }
 
 // remove removes the outcomes of the units that end within a range and by a time. It returns their lowest number, or false
@@ -127,7 +135,7 @@ func (s *stepOutcomes) remove(source RecordID, r Range, time int64) (lowest uint
 	})
 	for _, key := range keys {
 		outcome, _ := s.byKey.Delete(key)
-		s.bytes -= len(outcome)
+		s.bytes -= len(outcome.text)
 	}
 	return lowest, len(keys) > 0
 }
@@ -161,14 +169,17 @@ func (s *stepOutcomes) copy() stepOutcomes { return stepOutcomes{*s.byKey.Copy()
 
 // fields reads or writes the outcomes in a snapshot.
 func (s *stepOutcomes) fields(c *wirefmt.Coder) {
-	all := func(yield func(string) bool) { s.byKey.Scan(func(_, outcome string) bool { return yield(outcome) }) }
+	all := func(yield func(string) bool) {
+		s.byKey.Scan(func(_ string, outcome stepOutcome) bool { return yield(outcome.text) })
+	}
 	wirefmt.Each(c, s.byKey.Len(), all, func(outcome *string, c *wirefmt.Coder) { c.Text(outcome, 4*maxTextSize) }, func(outcome *string) {
 		last, _, _ := s.byKey.Max()
-		if len(*outcome) < outcomeKeySize || (*outcome)[:outcomeKeySize] <= last || wirefmt.Decode([]byte((*outcome)[unitKeySize:]), new(record)) != nil {
+		var rec record
+		if len(*outcome) < outcomeKeySize || (*outcome)[:outcomeKeySize] <= last || wirefmt.Decode([]byte((*outcome)[unitKeySize:]), &rec) != nil {
 			c.Fail("invalid outcome of a step")
 			return
 		}
-		s.put(*outcome)
+		s.put(*outcome, rec.digest)
 	})
 }
 
@@ -177,8 +188,9 @@ func (t *dedupTable) judgeStep(source RecordID, o *Identity) (Result, bool) {
 	u := o.Step.Unit
 	if outcome, ok := t.steps.byKey.Get(unitKey(source, u) + string(o.ID[:])); ok {
 		var rec record
-		rec.decode(packed(outcome[unitKeySize:]))
+		rec.decode(packed(outcome.text[unitKeySize:]))
 		rec.result.Replayed, rec.result.FirstVersion = true, rec.at.Version
+		rec.result.StepChange = compareShapes(outcome.shape, o.Digest)
 		return rec.result, true
 	}
 	for id, s := range t.sourcesWithPrefix(source[:consumerSize]) {
@@ -221,7 +233,11 @@ func (t *dedupTable) applyStep(r *Replica, c *Command) Result {
 	}
 	res := r.executeIdentified(c)
 	if c.IsFinal(&res) {
-		t.steps.put(unitKey(source, o.Step.Unit) + t.encode(&record{id: o.ID, mode: BySource, at: at, result: res}))
+		rec := record{id: o.ID, mode: BySource, at: at, result: res}
+		if r.format >= Format8 {
+			rec.digest = o.Digest
+		}
+		t.steps.put(unitKey(source, o.Step.Unit)+t.encode(&rec), o.Digest)
 	}
 	return res
 }

@@ -115,6 +115,41 @@ func (d *dedupTest) checkFull(t *testing.T, n uint64, value Text) {
 	}
 }
 
+// A shape changes a snapshot only in Format8, in which it survives a restore.
+func TestStepShapeInSnapshots(t *testing.T) {
+	apply := func(d *dedupTest, key Text, shaped, strict bool) Result {
+		c := stepCommand(d.typ, jobMark(1), "s", "v")
+		c.Do[0].Key = key
+		if shaped {
+			c.Identity.Digest = c.StepShape()
+		}
+		if strict {
+			c.Identity.SetStrict()
+		}
+		c.Format = c.NeededFormat()
+		return d.Apply(LogPosition{d.Applied().Version + 1, int64(d.now)}, c)
+	}
+	released := newDedupTest()
+	apply(released, "a", false, false)
+	for strict, afterRestore := range map[bool]StepChange{false: SameStep, true: OtherKeys} {
+		d := newDedupTest()
+		apply(d, "a", true, strict)
+		saved := snapshotOf(t, d.Replica)
+		if (saved != snapshotOf(t, released.Replica)) != strict {
+			t.Errorf("strict is %v: wrong snapshot", strict)
+		}
+		if got, old := apply(d, "b", true, strict), apply(d, "b", false, false); got.StepChange != OtherKeys || old.StepChange != SameStep {
+			t.Errorf("strict is %v: got %+v, and %+v without a shape", strict, got, old)
+		}
+		if err := d.Restore(strings.NewReader(saved)); err != nil {
+			t.Fatal(err)
+		}
+		if got := apply(d, "b", true, strict); got.StepChange != afterRestore || !got.Replayed {
+			t.Errorf("strict is %v: got %+v after a restore", strict, got)
+		}
+	}
+}
+
 func TestStepOutcomeLimit(t *testing.T) {
 	tier.Need(t, tier.Long, "it stores a million outcomes")
 	d := newDedupTest()

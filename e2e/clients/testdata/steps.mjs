@@ -14,6 +14,7 @@ let latest;
 
 /** The first attempt ignores the reuse of a step, and the second must get the same outcomes. */
 export default async function bill(job) {
+  if (typeof job.value === "string") return change(job);
   latest = job;
   const key = await job.id();
   const numbers = await Promise.all([0, 1].map(() => job.step(sums, "number").add("invoice")));
@@ -24,6 +25,15 @@ export default async function bill(job) {
   if (job.attempt === 1) return job.step(sums, "pay").add("paid").catch(ignore(StepReusedError));
   assert.match(job.lastError, /already used the step "pay"/);
   await sums.put("billed", job.value);
+}
+
+/** The retry differs from the first attempt in the way that the job's value names. */
+async function change(job) {
+  const [step, first] = [job.step(sums, "write"), job.attempt === 1];
+  const key = first || job.value !== "keys" ? job.key : "other";
+  await (job.value === "method" && !first ? step.put(key, 1) : step.add(key, job.attempt)).catch(ignore(StepReusedError));
+  if (job.value === "twice" && !first) await step.add(key, job.attempt).catch(ignore(StepReusedError));
+  if (first) throw new Error("crash");
 }
 
 async function runUntil(source, processes, condition) {
@@ -81,6 +91,30 @@ const scenarios = {
     };
     await cursor.run(finish, { batchSize: 3, signal: stop.signal });
     equal(await sums.get("sum"), 12);
+  },
+
+  async changed() {
+    await create();
+    const warnings = [];
+    console.warn = (text) => warnings.push(text);
+    await queue.setPolicy({ maxAttempts: 3, backoff: 1 });
+    for (const [strictSteps, processes, want] of [
+      [false, undefined, "method 3,twice 3"],
+      [true, undefined, "keys 2,method 2,twice 3"],
+      [true, 1, "keys 2,method 2,twice 3"],
+    ]) {
+      for (const kind of ["values", "keys", "method", "twice"]) await queue.push(kind, { key: kind });
+      const drained = async () => (await all(queue.items())).every((job) => job.state === "failed");
+      await runUntil(net.queue(queue.name, { strictSteps }), processes, drained);
+      equal((await all(queue.items())).map((job) => `${job.key} ${job.attempts}`).sort().join(), want);
+    }
+    equal(await Promise.all(["values", "keys", "method", "twice", "other"].map((key) => sums.get(key))), [3, 3, 3, 3, undefined]);
+    equal(warnings.filter((text) => text.includes('step "write" of job keys has other keys')).length, 1);
+    const write = (batch) => batch.step(sums, "write").add(`${Math.random()}`).then(() => Promise.reject(new RangeError()));
+    await log.append(1);
+    for (const error of [RangeError, StepReusedError]) {
+      await assert.rejects(net.log(log.name, { strictSteps: true }).cursor("c").run(write), error);
+    }
   },
 
   async hedged() {

@@ -4,8 +4,10 @@ import asyncio
 import concurrent.futures
 import contextlib
 import copy
+import logging
 import sys
 import threading
+import uuid
 from typing import Any
 
 import mosaik
@@ -29,11 +31,11 @@ def bill(job: mosaik.Job) -> None:
     """The first attempt ignores the reuse of a step, and the second must get the same outcomes."""
     key = job.id()
     with concurrent.futures.ThreadPoolExecutor() as threads:
-        numbers = list(threads.map(lambda _: job.step(sums, "number").add("invoice"), range(2)))
+        number = threads.submit(lambda: job.step(sums, "number").add("invoice")).result()
     paid = job.step(sums, "pay").txn(expect={key: 7}, add={"paid": 1})
     opened = job.step(sums, "open").update(key, open_account)
     count = job.step(sums, "count").update("count", lambda n: (n or 0) + 1)
-    equal((numbers, paid.ok, opened, count), ([job.value] * 2, False, 7, job.value))
+    equal((number, paid.ok, opened, count), (job.value, False, 7, job.value))
     if job.attempt == 1:
         with contextlib.suppress(mosaik.StepReusedError):
             job.step(sums, "pay").add("paid")
@@ -136,6 +138,54 @@ def aio() -> None:
     log.append(1)
     asyncio.run(main())
     equal(sums.get("n"), 2)
+
+
+def change(job: mosaik.Job) -> None:
+    """The retry differs from the first attempt in the way that the job's value names."""
+    step, first = job.step(sums, "write"), job.attempt == 1
+    with contextlib.suppress(mosaik.StepReusedError):
+        if job.value == "method" and not first:
+            step.put(job.key, 1)
+        else:
+            step.add(job.key if first or job.value != "keys" else "other", job.attempt)
+        if job.value == "twice" and not first:
+            step.add(job.key, job.attempt)
+    if first:
+        raise RuntimeError("crash")
+
+
+class Drained:
+    """Stops a pool when only dead letters are left."""
+
+    def is_set(self) -> bool:
+        return all(job["state"] == "failed" for job in queue.items())
+
+
+def changed() -> None:
+    create()
+    warnings: list[str] = []
+    logging.getLogger("mosaik").addFilter(lambda record: warnings.append(record.getMessage()) or True)
+    queue.set_policy(mosaik.JobPolicy(max_attempts=3, backoff=0.001))
+    for strict, processes, want in (
+        (False, None, {"method": 3, "twice": 3}),
+        (True, None, {"keys": 2, "method": 2, "twice": 3}),
+        (True, 1, {"keys": 2, "method": 2, "twice": 3}),
+    ):
+        for kind in ("values", "keys", "method", "twice"):
+            queue.push(kind, kind)
+        net.queue(queue.name, strict_steps=strict).run_pool(change, stop=Drained(), processes=processes)
+        equal({job["key"]: job["attempts"] for job in queue.items()}, want)
+    equal([sums.get(key) for key in ("values", "keys", "method", "twice", "other")], [3, 3, 3, 3, None])
+    equal(len([text for text in warnings if "step 'write' of job keys has other keys" in text]), 1)
+
+    def write(batch: mosaik.Batch) -> None:
+        batch.step(sums, "write").add(str(uuid.uuid4()))
+        raise KeyError
+
+    log.append(1)
+    for error in (KeyError, mosaik.StepReusedError):
+        with contextlib.suppress(error):
+            net.log(log.name, strict_steps=True).cursor("c").run(write)
 
 
 def hedged() -> None:

@@ -90,6 +90,7 @@ function runChild(process, require, load) {
       const kinds = [];
       for (let o = Object(e); o; o = Object.getPrototypeOf(o)) kinds.push(o.constructor?.name, o.name);
       if ([e?.name, e?.cause?.name].includes("AlreadyFinishedError")) kinds.push("PermanentError");
+      if (e?.name === "StepReusedError" && e._body?.permanent) kinds.push("PermanentError");
       const kind = kinds.find((name) => name === "PermanentError" || name === "Snooze");
       return { kind, delay: Number(e?.delay ?? 0), text, stack: require("util").inspect(e) };
     } catch {
@@ -145,8 +146,8 @@ function runChild(process, require, load) {
     job.signal = new AbortController().signal; // The parent kills this process instead.
     const define = (/** @type {string} */ name, /** @type {Function} */ value) =>
       Object.defineProperty(job, name, { value, configurable: true });
-    /** @type {{ended?: boolean, error?: Error}} a StepUses */
-    const steps = {};
+    /** @type {{job: unknown, ended?: boolean, error?: Error}} a StepUses */
+    const steps = { job: job.key };
     for (const method of methods)
       define(method, async (/** @type {unknown[]} */ ...args) => {
         if (steps.error) throw steps.error;

@@ -46,9 +46,9 @@ export class LogFullError extends MosaikError {
 }
 
 /**
- * One attempt has used a step for two different writes. The attempt fails, even if the handler catches this. An equal write
- * is a repetition, unless it is an update or belongs to a batch of several items: such a write may be repeated only after an
- * error.
+ * A step was used for two writes: an attempt has used it for different writes or again after a success, or a retry has used it
+ * with another method. The attempt fails, even if the handler catches this. With strictSteps, other keys count as well, and such
+ * a retry makes its job a dead letter.
  */
 export class StepReusedError extends MosaikError {
   name = "StepReusedError";
@@ -159,7 +159,7 @@ export const needsSplit = (e) => e instanceof MosaikError && (e._body.batch_over
 
 /** Report whether a handler's exception makes its job a dead letter. @param {any} e */
 export const isPermanent = (e) =>
-  e instanceof PermanentError || [e, e?.cause].some((x) => x instanceof AlreadyFinishedError);
+  e instanceof PermanentError || (e instanceof StepReusedError && e._body.permanent === true) || [e, e?.cause].some((x) => x instanceof AlreadyFinishedError);
 
 /** @param {unknown} e @param {...string} codes */
 export const hasCode = (e, ...codes) => e instanceof MosaikError && codes.includes(e.code);

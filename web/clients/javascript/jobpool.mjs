@@ -191,7 +191,7 @@ const lazySignal = {
 };
 
 /** Return the parameters that all steps of a job share. @param {Claim} claim @param {any} grant */
-const stepQuery = (claim, grant) => ({ claim: claim.path, item_time: grant.time });
+const stepQuery = (claim, grant) => ({ claim: claim.path, item_time: grant.time, strict: claim.strictSteps });
 
 /**
  * @param {Claim} claim @param {any} grant @param {StepUses} steps @param {AbortController} controller
@@ -230,7 +230,7 @@ async function processJob(claim, grant, run, batcher, lateResults, controller, s
   const warn = (/** @type {Error} */ e) => console.warn(`the job ${plainText(grant.key)} may run again: ${e.message}`);
   let settled = false;
   /** @type {StepUses} */
-  const steps = {};
+  const steps = { job: grant.key };
   /** @type {Job["doneAndEnqueue"]} */
   const doneAndEnqueue = async (next, { result, ...unknown } = {}) => {
     warnUnknownOptions("doneAndEnqueue", unknown);

@@ -19,6 +19,12 @@ import { Transport } from "./transport.mjs";
 /** @import { PoolOptions } from "./pool.mjs" */
 
 /**
+ * @typedef {object} SourceOptions The options of a queue or a log.
+ * @property {boolean} [strictSteps] if the retry of a step has other keys than its first write, it throws StepReusedError, and
+ *   its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/steps.md.
+ */
+
+/**
  * Return a client for a network. No connection is opened until the first request.
  *
  * address is the URL of a server or a proxy, and may include the token. Several URLs are given as an array or separated
@@ -70,22 +76,31 @@ export class Network {
    * @template [T=any]
    * @overload
    * @param {string} name
+   * @param {SourceOptions} [options]
    * @returns {Queue<T>}
    */
   /**
    * Return a job queue. With this overload, ReturnType yields Queue<any> instead of Queue<unknown>.
    * @overload
    * @param {string} name
+   * @param {SourceOptions} [options]
    * @returns {Queue}
    */
-  /** @param {string} name */
-  queue(name) {
-    return new Queue(this._transport, "queues", name);
+  /** @param {string} name @param {SourceOptions} [options] */
+  queue(name, options) {
+    return new Queue(this.#sourceTransport("queue", options), "queues", name);
   }
 
-  /** Return a durable log. @param {string} name */
-  log(name) {
-    return new Log(this._transport, name);
+  /** Return a durable log. @param {string} name @param {SourceOptions} [options] */
+  log(name, options) {
+    return new Log(this.#sourceTransport("log", options), name);
+  }
+
+  /** @param {string} method @param {SourceOptions} [options] */
+  #sourceTransport(method, options) {
+    const { strictSteps, ...unknown } = options ?? {};
+    warnUnknownOptions(method, unknown);
+    return strictSteps ? new Transport(this._transport.cluster, true) : this._transport;
   }
 
   /** Return a stream. @param {string} name */

@@ -1,6 +1,6 @@
 // Steps: the writes of a handler that happen once.
 
-import { encoded, queryText } from "./encoding.mjs";
+import { encoded, plainText, queryText } from "./encoding.mjs";
 import {
   AlreadyFinishedError,
   examinable,
@@ -18,13 +18,15 @@ import { checkReturned } from "./handlers.mjs";
 /**
  * @typedef {<T extends {_forItem(query: ItemQuery, reserve?: undefined, steps?: StepUses): T}>(target: T, name: string) => T} Step
  *   Returns a collection or a log for one write, as in job.step(fees, "fee").add(account, 5). The write happens once, and
- *   every retry of the handler gets its first outcome. The name has 1 to 256 bytes; in a loop, include the index or key.
+ *   every retry of the handler gets its first outcome. The name has 1 to 256 bytes; in a loop, include a stable id.
  *   The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/steps.md.
  *
- * @typedef {object} StepUses The steps of one attempt. It starts as an empty object, so that a child process can create it.
+ * @typedef {object} StepUses The steps of one attempt. It is a plain object, so that a child process can create it.
+ * @property {unknown} [job] the key of a job or the offset of an item
  * @property {Map<string, StepUse>} [uses]
  * @property {boolean} [ended] the handler has returned
  * @property {number} [possibleOutcomes] while there are any, a batch must stay whole
+ * @property {number} [failures] the writes that have ended without an outcome
  * @property {MosaikError} [error] of the first reuse
  *
  * @typedef {object} StepUse The latest write with a step.
@@ -32,6 +34,7 @@ import { checkReturned } from "./handlers.mjs";
  * @property {number} inFlight
  * @property {boolean} [decided] a write has received the outcome
  * @property {boolean} [unknown] a write may have been applied
+ * @property {number} [failures] of the attempt, at the latest response
  */
 
 /** Call a handler, and throw if it has reused a step. @param {StepUses} steps @param {() => unknown} handler */
@@ -51,7 +54,7 @@ export async function withSteps(steps, handler) {
 /**
  * Send a write, or throw if another write has its step. A collection cannot tell a second write with a step from the first
  * write of a retry, and would drop it.
- * @template T
+ * @template {{value: any}} T
  * @param {StepUses} steps @param {ItemQuery} query @param {string} url @param {APIRequest} request @param {() => Promise<T>} send
  */
 export async function useStep(steps, query, url, request, send) {
@@ -68,8 +71,10 @@ export async function useStep(steps, query, url, request, send) {
   /** @type {StepUse} */
   const use = steps.uses?.get(key) ?? { text, inFlight: 0 };
   const idle = !use.inFlight && !use.decided;
-  // Equal writes of a batch are likely to come from a loop over its items.
-  if (!((idle && !use.unknown) || (use.text === text && (idle || !(update || batch))))) {
+  // A handler may start over after an error. Equal writes of a batch are likely to come from a loop over its items.
+  const succeeded = isStep && use.decided && use.failures === steps.failures;
+  const mayRepeat = !(succeeded || update || batch || query.strict);
+  if (!((idle && !use.unknown) || (use.text === text && (idle || mayRepeat)))) {
     const error = reuseError(query.step, batch);
     steps.error ??= error;
     throw error;
@@ -81,17 +86,39 @@ export async function useStep(steps, query, url, request, send) {
   try {
     const response = await send();
     use.decided = true;
+    checkKeys(steps, query, response.value);
     return response;
   } catch (e) {
     const finished = e instanceof MosaikError && e._body.already_finished;
     if (e instanceof MosaikError && e.effect === "none")
       use.decided ||= isMissing(e) || (isConflict(e) && isStep && !update);
     else use.unknown = true;
+    if (!isMissing(e) && !isConflict(e)) steps.failures = (steps.failures ?? 0) + 1;
     if (finished || needsSplit(e)) steps.possibleOutcomes--;
+    if (e instanceof MosaikError) checkKeys(steps, query, e._body);
+    if (e instanceof MosaikError && e._body.step_reused) {
+      const error = new StepReusedError(409, { ...e._body, permanent: Boolean(query.strict) });
+      steps.error ??= error;
+      throw error;
+    }
     throw finished ? new AlreadyFinishedError(409, { code: "aborted", message: /** @type {Error} */ (e).message }) : e;
   } finally {
     use.inFlight--;
+    use.failures = steps.failures;
   }
+}
+
+/**
+ * Warn if the body of a response has the outcome of a write with other keys.
+ * @param {StepUses} steps @param {ItemQuery} query @param {any} body
+ */
+function checkKeys(steps, query, body) {
+  if (!body?.other_keys) return;
+  const work = query.first_offset ? `offsets ${query.first_offset} to ${query.last_offset}` : `job ${plainText(steps.job)}`;
+  console.warn(
+    `the retry of the step "${query.step}" of ${work} has other keys than its first write, and was not applied; ` +
+      "if that is not intended, name steps by a stable id and use strictSteps",
+  );
 }
 
 /** @param {string} name @param {boolean} batch */

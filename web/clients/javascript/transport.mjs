@@ -19,9 +19,10 @@ const minWithdrawTimeout = 2000;
 
 /** Sends the requests of one client. */
 export class Transport {
-  /** @param {Cluster} cluster */
-  constructor(cluster) {
+  /** @param {Cluster} cluster @param {boolean} [strictSteps] applies to the jobs and cursors that the transport claims */
+  constructor(cluster, strictSteps = false) {
     this.cluster = cluster;
+    this.strictSteps = strictSteps;
     this.timeout = cluster.timeout;
     this.isStep = false;
     /** @type {Record<string, string>} */

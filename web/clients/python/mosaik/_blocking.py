@@ -87,13 +87,17 @@ class Network:
         """Return a write-once cell. The ok field of put's result reports whether that write set the value."""
         return Cell(self._core.once(name))
 
-    def queue(self, name: str) -> Queue:
-        """Return a job queue."""
-        return Queue(self._core.queue(name))
+    def queue(self, name: str, *, strict_steps: bool = False) -> Queue:
+        """Return a job queue.
 
-    def log(self, name: str) -> Log:
-        """Return a durable log."""
-        return Log(self._core.log(name))
+        If the retry of a step has other keys than its first write, it gets the first outcome and logs a warning. With
+        strict_steps, it raises StepReusedError instead, and the job becomes a dead letter. See docs/steps.md.
+        """
+        return Queue(self._core.queue(name, strict_steps=strict_steps))
+
+    def log(self, name: str, *, strict_steps: bool = False) -> Log:
+        """Return a durable log. strict_steps is as for a queue, and applies to worker groups and to Cursor.run."""
+        return Log(self._core.log(name, strict_steps=strict_steps))
 
     def stream(self, name: str) -> Stream:
         """Return a stream."""

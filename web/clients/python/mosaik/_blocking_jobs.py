@@ -58,7 +58,7 @@ class Job:
 
             number = job.step(counters, "number").add("invoice")
 
-        The name has 1 to 256 bytes; in a loop, include the index or key. Any thread can write while the handler or the
+        The name has 1 to 256 bytes; in a loop, include a stable id. Any thread can write while the handler or the
         "with" block is running. See also StepReusedError, AlreadyFinishedError and docs/steps.md.
         """
         return cast(_Target, self._core.step(cast(Any, target), name))

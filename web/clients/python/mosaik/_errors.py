@@ -47,13 +47,14 @@ class LogFullError(Error):
 
 
 class StepReusedError(Error):
-    """One attempt has used a step for two different writes. The attempt fails, even if the handler catches this.
+    """A step was used for two writes. The attempt fails, even if the handler catches this.
 
-    An equal write is a repetition, unless it is an update or belongs to a batch of several items: such a write may be
-    repeated only after an error.
+    An attempt has used the step for different writes or again after a success, or a retry has used it with another
+    method. With strict_steps, other keys count as well, and such a retry makes its job a dead letter.
     """
 
     __module__ = "mosaik"
+    _permanent = False
 
 
 class AlreadyFinishedError(Error):
@@ -102,7 +103,8 @@ def response_error(status: int, body: Any) -> Error:
     message = body.get("message") or f"the server responded with HTTP status {status}"
     effect = body.get("effect") or ("none" if status < 500 else "unknown")
     code = body.get("code", "unavailable" if status in (502, 503, 504) else "unknown")
-    kind = LogFullError if body.get("log_full") else AlreadyFinishedError if body.get("already_finished") else Error
+    kinds = {"log_full": LogFullError, "already_finished": AlreadyFinishedError, "step_reused": StepReusedError}
+    kind: type[Error] = next((kind for field, kind in kinds.items() if body.get(field)), Error)
     error = kind(code, message, effect, body.get("field", ""), status)
     error._body = body
     return error
@@ -125,6 +127,8 @@ def needs_split(error: Error) -> bool:
 
 def is_permanent(error: object) -> bool:
     """Report whether a handler's exception makes its job a dead letter."""
+    if isinstance(error, StepReusedError):
+        return error._permanent
     cause = getattr(error, "__cause__", None)
     return isinstance(error, (PermanentError, AlreadyFinishedError)) or isinstance(cause, AlreadyFinishedError)
 

@@ -20,7 +20,7 @@ from ._leases import AsyncLease, Claim
 from ._pool import StopEvent
 from ._runtime import AsyncFlag, Flag, T
 from ._stage import Stage, is_stage_outage
-from ._steps import StepUses
+from ._steps import StepUses, strict_query
 from ._transport import Transport
 
 Position = Union[int, str, datetime.datetime]
@@ -72,8 +72,9 @@ class AsyncLog:
 
     _has_steps = True
 
-    def __init__(self, transport: Transport, name: str) -> None:
+    def __init__(self, transport: Transport, name: str, strict_steps: bool = False) -> None:
         self._transport, self.name, self._path = transport, name, "logs/" + quoted(name)
+        self._strict_steps = strict_steps
 
     async def append(
         self,
@@ -282,6 +283,7 @@ class AsyncCursor(AsyncConsumer):
         batch, first, last = Batch(items), items[0], items[-1]
         offsets = {"first_offset": str(first.offset), "last_offset": str(last.offset)}
         batch._query = {"claim": self._lease._claim.path, "first_time": first.time, "last_time": last.time, **offsets}
+        batch._query.update(strict_query(self._log._strict_steps))
         batch._steps = steps
         return batch
 
@@ -334,7 +336,7 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
 
     def __init__(self, log: AsyncLog, name: str, take_query: Mapping[str, Any]) -> None:
         super().__init__(log, "workers", name)
-        self._take_query = take_query
+        self._take_query, self._strict_steps = take_query, log._strict_steps
 
     async def seek(self, to: Position) -> None:
         query = parameters(**{**self._take_query, "start": "", "to": _position(to)})

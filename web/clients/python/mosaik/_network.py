@@ -62,11 +62,13 @@ class AsyncNetwork:
     def once(self, name: str) -> AsyncCell:
         return AsyncCell(self._transport, "onces", name)
 
-    def queue(self, name: str) -> AsyncQueue:
-        return AsyncQueue(self._transport, "queues", name)
+    def queue(self, name: str, *, strict_steps: bool = False) -> AsyncQueue:
+        queue = AsyncQueue(self._transport, "queues", name)
+        queue._strict_steps = strict_steps
+        return queue
 
-    def log(self, name: str) -> AsyncLog:
-        return AsyncLog(self._transport, name)
+    def log(self, name: str, *, strict_steps: bool = False) -> AsyncLog:
+        return AsyncLog(self._transport, name, strict_steps)
 
     def stream(self, name: str) -> AsyncStream:
         return AsyncStream(self._transport, name)

@@ -12,7 +12,7 @@ from typing import Any
 
 from ._attempts import Request, Response
 from ._cluster import Cluster
-from ._errors import AlreadyFinishedError, Error, PermanentError, StepReusedError, is_missing, needs_split
+from ._errors import AlreadyFinishedError, Error, PermanentError, StepReusedError, is_missing, logger, needs_split
 from ._runtime import T, process_id
 from ._transport import ItemTransport
 
@@ -25,6 +25,7 @@ class _StepUse:
     in_flight: int = 0
     decided: bool = False  # a write has received the outcome
     unknown: bool = False  # a write may have been applied
+    failures: int = 0  # of the attempt, at the latest response
 
 
 class StepUses:
@@ -33,10 +34,13 @@ class StepUses:
     A collection cannot tell a second write with a step from the first write of a retry, and would drop it.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, job: object = None) -> None:
+        """job is the key of a job or the offset of an item, or None for a batch."""
+        self._job = job
         self._lock = threading.Lock()
         self._uses: dict[object, _StepUse] = {}
         self._owner: object = None  # the process in which the handler is running
+        self._failures = 0  # writes that have ended without an outcome
         self.possible_outcomes = 0  # while there are any, a batch must stay whole
         self.error: Error | None = None  # of the first reuse
 
@@ -81,29 +85,53 @@ class StepUses:
                 raise Error("failed_precondition", message)
             use = self._uses.setdefault(key, _StepUse(digest))
             idle = not use.in_flight and not use.decided
-            # Equal writes of a batch are likely to come from a loop over its items.
-            if not ((idle and not use.unknown) or (use.digest == digest and (idle or not (update or batch)))):
+            # A handler may start over after an error. Equal writes of a batch are likely to come from a loop.
+            succeeded = is_step and use.decided and use.failures == self._failures
+            may_repeat = not (succeeded or update or batch or "strict" in query)
+            if not ((idle and not use.unknown) or (use.digest == digest and (idle or may_repeat))):
                 error = _reuse_error(name, batch)
                 self.error = self.error or error
                 raise error
             use.digest = digest
             use.in_flight += 1
             self.possible_outcomes += 1
-        decided, unknown, rejected = False, True, False
+        decided, unknown, rejected, conflict = False, True, False, False
         try:
             yield
             decided = True
         except Error as e:
-            unknown = e.effect != "none"
-            decided = not unknown and (is_missing(e) or (e.status == 412 and is_step and not update))
+            unknown, conflict = e.effect != "none", e.status == 412
+            decided = not unknown and (is_missing(e) or (conflict and is_step and not update))
             rejected = needs_split(e) or isinstance(e, AlreadyFinishedError)
+            if isinstance(e, StepReusedError):
+                e._permanent = "strict" in query
+                self.error = self.error or e
+            self.check_keys(query, e._body)
             raise
         finally:
             with self._lock:
                 use.in_flight -= 1
+                self._failures += not decided and not conflict
+                use.failures = self._failures
                 use.decided |= decided
                 use.unknown |= unknown
                 self.possible_outcomes -= rejected
+
+    def check_keys(self, query: dict[str, str], body: object) -> None:
+        """Log a warning if the body of a response has the outcome of a write with other keys."""
+        if isinstance(body, dict) and body.get("other_keys"):
+            offsets = f"offsets {query.get('first_offset')} to {query.get('last_offset')}"
+            logger.warning(
+                "the retry of the step %r of %s has other keys than its first write, and was not applied; "
+                "if that is not intended, name steps by a stable id and use strict_steps",
+                query["step"],
+                offsets if "first_offset" in query else f"job {self._job}",
+            )
+
+
+def strict_query(strict: bool) -> dict[str, str]:
+    """Return the parameters with which a step applies the option strict_steps."""
+    return {"strict": "true"} if strict else {}
 
 
 def _is_update(request: Request) -> bool:
@@ -133,4 +161,6 @@ class StepTransport(ItemTransport):
         if request.method == "GET":
             return await super().send(request)
         with self._uses.use(self._query, self.cluster.servers[0].url, request):
-            return await super().send(request)
+            response = await super().send(request)
+        self._uses.check_keys(self._query, response.value)
+        return response
