@@ -77,6 +77,9 @@ func (a *clientAdmin) WithProgressTimeout(ctx context.Context, d time.Duration) 
 	return a.core.WithProgressTimeout(ctx, d)
 }
 
+// QuorumSilence implements clientopt.QuorumObserver.
+func (a *clientAdmin) QuorumSilence() (time.Duration, bool) { return a.core.QuorumSilence() }
+
 // WatchKeys implements clientopt.KeyWatcher.
 func (a *clientAdmin) WatchKeys(ctx context.Context, w clientopt.KeyWatch, yield func(Change[JSON, JSON]) bool) error {
 	return a.core.KeyChanges(ctx, new(JSON(w.Key)), w.Prefix, Version(w.From), w.Follow, func(e *engine.Event) bool {

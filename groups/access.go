@@ -38,6 +38,13 @@ func (*options) Delay(group any) groupaccess.Delay {
 	return group.(interface{ delay() groupaccess.Delay }).delay()
 }
 
+// QuorumSilence implements groupaccess.QuorumSilence.
+func (*options) QuorumSilence(group any) (time.Duration, bool) {
+	return group.(interface{ quorumSilence() (time.Duration, bool) }).quorumSilence()
+}
+
+func (g *handle) quorumSilence() (time.Duration, bool) { return g.host.QuorumSilence() }
+
 // delay adds the round trips to the leader and to the nearest quorum. The second stands for the leader's round trip to
 // its quorum, which a follower cannot measure.
 func (g *handle) delay() groupaccess.Delay {

@@ -93,6 +93,17 @@ func WithProgressTimeout(ctx context.Context, client any, d time.Duration) (cont
 	return collectionadmin.Backend[ProgressTimer](client).WithProgressTimeout(ctx, d)
 }
 
+// QuorumObserver is the backend of a client.
+type QuorumObserver interface {
+	QuorumSilence() (_ time.Duration, known bool)
+}
+
+// QuorumSilence returns the result of groupaccess.QuorumSilence for the replica that a client uses. known is false if that
+// replica is on another node.
+func QuorumSilence(client any) (_ time.Duration, known bool) {
+	return collectionadmin.Backend[QuorumObserver](client).QuorumSilence()
+}
+
 // Skipper is the backend of a client.
 type Skipper interface {
 	Skip(context.Context) (Outcome, error)

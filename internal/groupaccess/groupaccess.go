@@ -70,6 +70,16 @@ func DelayOf[O ~func(P) error, P interface{ Delay(group any) Delay }](group any)
 	return options.Delay(group)
 }
 
+// QuorumSilence returns the time since the member of a *groups.Group was last in contact with the leader and a quorum, in both
+// directions. known is false if there was no such contact, or if the member is offline or does not vote. Each call renews the
+// contact in the background, at a cost that all groups of the node share. O and P are as for [Of].
+func QuorumSilence[O ~func(P) error, P interface {
+	QuorumSilence(group any) (time.Duration, bool)
+}](group any) (_ time.Duration, known bool) {
+	var options P
+	return options.QuorumSilence(group)
+}
+
 // Accepts reports whether two handles on one node may share a replica: they must have the same validators, and a secret
 // in common.
 func (a *Access) Accepts(other *Access) bool {

@@ -120,6 +120,8 @@ type HostedReplica interface {
 	Now() int64
 	// Delay returns the delay between the replica and its quorum.
 	Delay() groupaccess.Delay
+	// QuorumSilence returns the result of [groupaccess.QuorumSilence].
+	QuorumSilence() (_ time.Duration, known bool)
 }
 
 // learnSchema records a schema that a member has sent, and adopts its types if the handle does that.

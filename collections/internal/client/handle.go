@@ -28,6 +28,7 @@ type Handle interface {
 	AwaitOnline(context.Context) error
 	AwaitOffline(context.Context) error
 	WithProgressTimeout(context.Context, time.Duration) (context.Context, context.CancelFunc)
+	QuorumSilence() (_ time.Duration, known bool)
 
 	// Fetch reads one element. The result is never nil.
 	Fetch(context.Context, RowQuery) (*Fetched, error)
@@ -173,6 +174,14 @@ func (cl *Client) Connection() (c Connection) {
 		c.Member = r.Session.Peer()
 	}
 	return c
+}
+
+// QuorumSilence implements Handle.
+func (cl *Client) QuorumSilence() (time.Duration, bool) {
+	if r := cl.router.View().Route; r != nil && r.Local != nil {
+		return r.Local.(HostedReplica).QuorumSilence()
+	}
+	return 0, false
 }
 
 // Status implements Handle.

@@ -196,6 +196,11 @@ func (h *clientHost) Now() int64 { return h.owner.Now() }
 // Delay implements client.HostedReplica.
 func (h *clientHost) Delay() groupaccess.Delay { return h.owner.Delay() }
 
+// QuorumSilence implements client.HostedReplica.
+func (h *clientHost) QuorumSilence() (time.Duration, bool) {
+	return groupaccess.QuorumSilence[groups.Option](h.owner.group)
+}
+
 // serve implements remote.Handler.
 func (h *clientHost) serve(ctx context.Context, body []byte, send func(wirefmt.Message) error) wirefmt.Message {
 	var request exchange.RequestMessage

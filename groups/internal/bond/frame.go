@@ -28,7 +28,7 @@ const (
 // frameKind is the first byte of a frame.
 //
 //	preface  version:uvarint
-//	ping     [level:uvarint]
+//	ping     [level:uvarint [response:uvarint time:uvarint]]
 //	hello    group:32 channel:uvarint nonce:32
 //	proof    channel:uvarint nonce:32 mac:32 fingerprint:32 codec:string type:string [mac:32]
 //	close    group:32 code:uvarint reason:string
@@ -40,6 +40,7 @@ const (
 //
 //   - preface is the first frame of each side.
 //   - ping is sent on an idle link. The first ping follows the preface and carries the sender's [wire.Level].
+//     A ping with a time is an echo request, or the response that returns this time; see [Bond.Echo].
 //   - hello starts a handshake and names the channel on which the sender receives. All other frames carry the
 //     receiver's channel.
 //   - proof shows that the sender knows the key. Its nonce is the receiver's nonce. The optional MAC proves a second

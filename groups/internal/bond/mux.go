@@ -25,6 +25,9 @@ type mux struct {
 
 	level atomic.Uint32 // protocol level of the peer, which precedes its first hello; see wire.Level
 
+	// echoRequested and echoAnswered hold echoFrame.sentAt of the latest request and of the latest response, or zero.
+	echoRequested, echoAnswered atomic.Int64
+
 	// The reader of the link reuses these buffers.
 	pulses    []channelPulse
 	responses pulseFrame
@@ -187,6 +190,7 @@ func (x *mux) Serve() error {
 
 // deliver passes messages to their group.
 func (x *mux) deliver(b *Bond, messages []wire.Message, bytes int) {
+	b.markHeard()
 	b.group.Traffic.Received.Add(float64(len(messages)))
 	b.group.Traffic.ReceivedBytes.Add(float64(bytes))
 	b.group.Sink.Receive(b, messages, bytes)
@@ -202,6 +206,7 @@ func (x *mux) handle(k frameKind, body []byte) error {
 		}
 		if hasLevel {
 			x.level.Store(level)
+			x.onEcho(body)
 		}
 	case kindPulses:
 		if err := x.onPulses(body); err != nil {

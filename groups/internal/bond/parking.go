@@ -2,6 +2,7 @@ package bond
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
@@ -31,9 +32,10 @@ type parkedBond struct {
 
 // parkedBonds holds the parked bonds of a mesh. Its mutex is locked after all others.
 type parkedBonds struct {
+	// turn is the number of the latest tick. It changes only while mu is held.
+	turn atomic.Int64
+
 	mu sync.Mutex // guards all following fields and Bond.lastHeard
-	// turn is the number of the latest tick.
-	turn int
 	// byLink holds the bonds of each link by their incoming channel numbers.
 	byLink map[*mux][]parkedBond
 }
@@ -89,7 +91,7 @@ func (m *Mesh) TickParked(turn int, pulses *PulseBatch) (silent []Sink) {
 	pb := &m.parked
 	pb.mu.Lock()
 	defer pb.mu.Unlock()
-	pb.turn = turn
+	pb.turn.Store(int64(turn))
 	if turn%ParkedTicks != 0 {
 		return nil
 	}
@@ -117,7 +119,7 @@ type channelPulse struct {
 // takePulses responds to the pulses that parked bonds expect, and returns the others. It reuses the slice.
 func (pb *parkedBonds) takePulses(x *mux, pulses []channelPulse, responses *pulseFrame) []channelPulse {
 	return pb.take(x, pulses, func(p *parkedBond, m wire.Pulse) bool {
-		late := pb.turn-p.LastHeard > p.Interval+1 // The group adapts its election timeout to late pulses.
+		late := int(pb.turn.Load())-p.LastHeard > p.Interval+1 // The group adapts its election timeout to late pulses.
 		if p.Sends || m != p.Pulse || late {
 			return false
 		}
@@ -137,7 +139,7 @@ func (pb *parkedBonds) take(x *mux, all []channelPulse, handle func(*parkedBond,
 	table, rest := pb.byLink[x], all[:0]
 	for _, m := range all {
 		if p := parkedAt(table, m.channel); p != nil && handle(p, m.Pulse) {
-			p.LastHeard = pb.turn
+			p.LastHeard = int(pb.turn.Load())
 		} else {
 			rest = append(rest, m)
 		}

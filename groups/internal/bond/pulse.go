@@ -115,7 +115,12 @@ func (x *mux) onPulses(body []byte) error {
 	responses.body, responses.count = responses.body[:0], 0
 	err := x.decodePulses(body, false, func(pulses []channelPulse) {
 		for _, m := range x.mesh.parked.takePulses(x, pulses, responses) {
-			if b := x.bondAt(m.channel); b != nil && b.isUp.Load() && b.group.Sink.Pulse(b, m.Pulse) {
+			b := x.bondAt(m.channel)
+			if b == nil || !b.isUp.Load() {
+				continue
+			}
+			b.markHeard()
+			if b.group.Sink.Pulse(b, m.Pulse) {
 				responses.addResponse(b.out, m.Term)
 			}
 		}
@@ -131,6 +136,7 @@ func (x *mux) onPulsed(body []byte) error {
 	return x.decodePulses(body, true, func(responses []channelPulse) {
 		for _, m := range x.mesh.parked.takeResponses(x, responses) {
 			if b := x.bondAt(m.channel); b != nil && b.isUp.Load() {
+				b.markHeard()
 				b.group.Sink.Pulsed(b, wire.Pulsed{Term: m.Term})
 			}
 		}

@@ -51,6 +51,7 @@
 //	directory.go, peers.go      the catalog for the mesh, and events from the mesh
 //	ticker.go                   ticks
 //	quiesce.go, parking.go      idle groups
+//	contact.go                  the latest contact with a quorum
 //	balance.go                  leader balancing
 //	state.go, reasons.go        status, and the reasons why a group is offline
 //	events.go, isolation.go     events and log messages
