@@ -128,7 +128,7 @@ func serveTurn(ctx context.Context, m *member, x *exchange.AwaitTurn) error {
 // errRecorded is the cause with which untilRecorded cancels its context.
 var errRecorded = errors.New("another attempt with the same identity has succeeded")
 
-// recordedPollInterval is the interval at which untilRecorded checks the replica.
+// recordedPollInterval is the minimum time between two checks of untilRecorded. An unchanged replica is not checked again.
 const recordedPollInterval = 200 * time.Millisecond
 
 // untilRecorded returns a context that is canceled once the local replica has a result for o, which may be nil. It ends the
@@ -141,8 +141,12 @@ func (c *member) untilRecorded(ctx context.Context, o *replica.Identity) (_ cont
 	var polling sync.WaitGroup
 	polling.Go(func() {
 		for c.Sleep(ctx, recordedPollInterval) {
-			if res, _ := c.Recorded(ctx, o, groups.Weak); res != nil {
+			committed := c.group.When().Committed()
+			res, err := c.Recorded(ctx, o, groups.Weak)
+			if res != nil {
 				cancel(errRecorded)
+			} else if err == nil {
+				_, _ = committed.Changed(ctx) // Sleep detects that ctx is done or the group has stopped
 			}
 		}
 	})
