@@ -55,9 +55,11 @@ const (
 	// offline later on, before its quorum counts as unreachable.
 	connectTimeout  = 3 * time.Second
 	electionTimeout = 1500 * time.Millisecond
-	// probeInterval and probeTimeout apply to the reads that check the quorum for listeners.
+	// probeInterval is the interval at which the quorum is checked for listeners, and probeTimeout limits a read that does so.
 	probeInterval = 500 * time.Millisecond
 	probeTimeout  = 2 * time.Second
+	// maxQuorumSilence is the age up to which the local replica's contact with the quorum replaces that read.
+	maxQuorumSilence = probeInterval * 3 / 2
 	// reconnectDelay is the delay after members have rejected this node.
 	reconnectDelay = 200 * time.Millisecond
 )
@@ -73,7 +75,7 @@ func (c *cachedCollection) close() {
 // context.
 func (c *cachedCollection) reachable() context.Context { return *c.period.Load() }
 
-// onOutage calls end once the quorum counts as unreachable, and probes the quorum until then. The caller must call stop,
+// onOutage calls end once the quorum counts as unreachable, and checks the quorum until then. The caller must call stop,
 // which returns false if end was called.
 func (c *cachedCollection) onOutage(end func()) (stop func() bool) {
 	c.listeners.Add(1)
@@ -134,8 +136,14 @@ func (c *cachedCollection) monitor(ctx context.Context, endPeriod context.Cancel
 			return
 		}
 		c.wasOnline.Store(true)
-		for c.staysOnline(ctx) {
-			if c.listeners.Load() > 0 && !c.responds(ctx) {
+		for contact := (time.Time{}); c.staysOnline(ctx); {
+			previous := contact
+			contact = time.Time{}
+			if c.listeners.Load() == 0 {
+				continue
+			}
+			contact = c.recentContact()
+			if contact.IsZero() && !c.responds(ctx, previous) {
 				endPeriod()
 				endPeriod = c.startPeriod(ctx)
 			}
@@ -143,17 +151,34 @@ func (c *cachedCollection) monitor(ctx context.Context, endPeriod context.Cancel
 	}
 }
 
-// staysOnline waits for probeInterval, and reports whether the collection was open and online all that time.
+// staysOnline waits for up to probeInterval, and reports whether the collection was open and online all that time.
 func (c *cachedCollection) staysOnline(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, probeInterval)
+	ctx, cancel := context.WithTimeout(ctx, untilMultiple(probeInterval))
 	defer cancel()
 	return errors.Is(c.When().Offline(ctx), context.DeadlineExceeded)
 }
 
+// recentContact returns when the local replica was last in contact with the quorum, or zero if that is unknown or longer ago
+// than maxQuorumSilence. Unlike a read, it lets an idle group stay quiescent.
+func (c *cachedCollection) recentContact() time.Time {
+	silence, known := clientopt.QuorumSilence(c.Client)
+	if !known || silence > maxQuorumSilence {
+		return time.Time{}
+	}
+	return time.Now().Add(-silence)
+}
+
 // responds reports whether a linearizable read succeeds within probeTimeout, not counting the time behind a transfer that
 // advances. It detects an outage sooner than an idle group or an idle connection does.
-func (c *cachedCollection) responds(ctx context.Context) bool {
-	ctx, cancel := clientopt.WithProgressTimeout(ctx, c.Client, probeTimeout+c.allowance())
+//
+// contact is the result of recentContact at the previous check. Unless it is zero, the read ends as if the previous check had
+// been a read at that time, so that the outage is detected no later. It still gets half of its timeout, in case this process was paused.
+func (c *cachedCollection) responds(ctx context.Context, contact time.Time) bool {
+	timeout := probeTimeout
+	if !contact.IsZero() {
+		timeout = max(time.Until(contact.Add(probeInterval+probeTimeout)), probeTimeout/2)
+	}
+	ctx, cancel := clientopt.WithProgressTimeout(ctx, c.Client, timeout+c.allowance())
 	defer cancel()
 	_, err := c.Len(ctx)
 	return err == nil
