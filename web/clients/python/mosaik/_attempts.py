@@ -211,8 +211,7 @@ class Attempts:
                 until = min(self._deadline, max(self._silence_limit(), upload_until))
                 if now >= until or (next_at == math.inf and not self._in_flight):
                     raise self._failure()
-                polls = request.stop or self._expired or upload_until
-                timeout = min(min(until, next_at) - now, POLL_INTERVAL if polls else 3600)
+                timeout = min(min(until, next_at) - now, POLL_INTERVAL if upload_until else self._check_interval())
                 waiting = {attempt.exchange.fileno(): attempt for attempt in self._in_flight}
                 ready = await runtime.wait_sockets({fd: a.exchange.want for fd, a in waiting.items()}, timeout)
                 # A complete response takes precedence over a heartbeat of another attempt.
@@ -229,6 +228,16 @@ class Attempts:
                 self._stop_probes.set()
             for attempt in self._in_flight:
                 attempt.exchange.close()
+
+    def _check_interval(self) -> float:
+        """Return the longest time between two checks of the stop conditions."""
+        stop = self._request.stop
+        if not stop and not self._expired:
+            return 3600
+        deferred = any("mosaik-deferred" in attempt.exchange.headers for attempt in self._in_flight)
+        if self._request.wait and deferred and not (stop and stop.is_set()):
+            return HEARTBEAT + POLL_INTERVAL  # An idle long poll wakes up only for its heartbeats.
+        return POLL_INTERVAL
 
     def _start(self) -> None:
         cluster, request = self._cluster, self._request
