@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -23,11 +24,16 @@ type idleQueue struct {
 	nodes []int
 }
 
+// durableStore makes a closed replica remain a member.
+type durableStore struct{ logstore.Store }
+
+func (durableStore) Durable() bool { return true }
+
 func newIdleQueue(t *testing.T, voters int) *idleQueue {
 	q := &idleQueue{cluster: &cluster{Sim: testnet.Simulated(t, 0), t: t}, registry: prometheus.NewRegistry()}
 	for i := range voters {
 		labeled := prometheus.WrapRegistererWith(prometheus.Labels{"index": string(rune('0' + i))}, q.registry)
-		q.Add(mosaik.WithMetrics(labeled))
+		q.Add(mosaik.WithMetrics(labeled), mosaik.WithStorage(durableStore{logstore.Memory()}))
 	}
 	q.DiscoverAll(t.Context())
 	for i, node := range q.Nodes() {
@@ -110,6 +116,13 @@ func TestIdlePollDetectsOutage(t *testing.T) {
 	}
 	isolate := func(q *idleQueue, server int) { q.Isolate(server) }
 	minority := func(q *idleQueue, _ int) { q.Partition(q.nodes[:2]) }
+	closeReplicas := func(kept int) func(*idleQueue, int) {
+		return func(q *idleQueue, _ int) {
+			for _, node := range q.nodes[kept:] {
+				q.replicas[node].Close()
+			}
+		}
+	}
 	for _, test := range []struct {
 		name           string
 		voters, server int
@@ -124,6 +137,8 @@ func TestIdlePollDetectsOutage(t *testing.T) {
 		{"follower cannot receive", 3, follower, cutOneWay(true), false},
 		{"leader in a minority", 5, leader, minority, false},
 		{"follower with the leader in a minority", 5, follower, minority, false},
+		{"only the leader has the queue open", 3, leader, closeReplicas(1), false},
+		{"only a minority has the queue open", 5, follower, closeReplicas(2), false},
 		{"frozen leader", 3, follower, func(q *idleQueue, _ int) { q.Pause(q.nodes[leader]) }, true},
 		{"frozen follower", 3, leader, func(q *idleQueue, _ int) { q.Pause(q.nodes[follower]) }, true},
 	} {
