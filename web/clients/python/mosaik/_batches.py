@@ -47,8 +47,9 @@ class JobBatcher:
         self._join: Callable[[], Awaitable[None]] = transport.runtime.spawn(self._send_all(), "mosaik batches")
 
     def note_backlog(self, ready: int) -> None:
-        if time.monotonic() > self._rejected_at + _BATCH_RETRY_DELAY:
+        if ready != self.backlog and time.monotonic() > self._rejected_at + _BATCH_RETRY_DELAY:
             self.backlog = ready
+            self._wake.set()
 
     async def take(self) -> tuple[Any, Stopwatch] | None:
         """Return a grant and the greatest age of its lease, or None if the next batch has no job for this worker."""
@@ -86,7 +87,8 @@ class JobBatcher:
             if not (self._waiters or self._finished):
                 if self._closed:
                     return
-                await runtime.wait_flag(self._wake, 0.1)
+                # During a backlog, a completion does not wake the sender.
+                await runtime.wait_flag(self._wake, 0.1 if self.backlog else math.inf)
                 continue
             waiters = [self._waiters.popleft() for _ in range(min(len(self._waiters), MAX_BATCH))]
             finished = [self._finished.popleft() for _ in range(min(len(self._finished), MAX_BATCH))]

@@ -14,6 +14,7 @@ from ._runtime import POLL_INTERVAL, Flag, Runtime, T
 
 _MAX_POLLS = 4  # idle workers that wait at the server; the others wait for their turn in this process
 _MAX_WORKERS = 1 << 16
+_IDLE_INTERVAL = 0.5  # seconds between the checks of a pool without running handlers
 _MIN_REPORT_TIME = 1.0  # seconds for requests after the stop and after each handler, however short the grace period is
 RELEASE_TIME = 2.0  # the same after a handler that was still running at the end of the grace period
 
@@ -56,7 +57,8 @@ class Pool(Generic[T]):
 
     take waits for a task. It raises StoppedError once its flag is set, and any other exception stops the pool. process
     gets the flag that is set when the grace period ends. release gives back a task that arrived too late to start.
-    supervise is called every POLL_INTERVAL, and returns the number of workers that the pool must not wait for.
+    supervise is called within _IDLE_INTERVAL of a handler's start and then every POLL_INTERVAL. It returns the number
+    of workers that the pool must not wait for.
     """
 
     def __init__(
@@ -116,7 +118,7 @@ class Pool(Generic[T]):
                 self._workers.append((done, self._runtime.spawn(work(done), "mosaik worker")))
             while not draining():
                 self._supervise()
-                await self._runtime.wait_flag(self.draining, POLL_INTERVAL)
+                await self._await_next_check(stop)
         finally:
             self.draining.set()
             # Noticing the stop, noticing this deadline and returning can each take one interval.
@@ -131,6 +133,16 @@ class Pool(Generic[T]):
                     await join()
         if self._failure:
             raise self._failure
+
+    async def _await_next_check(self, stop: StopEvent | None) -> None:
+        """Wait for POLL_INTERVAL, or longer if no handler is running and stop can interrupt the wait."""
+        interval = POLL_INTERVAL if self._handlers else _IDLE_INTERVAL
+        if stop is None:
+            await self._runtime.wait_flag(self.draining, interval)
+        elif isinstance(stop, threading.Event) and not self._runtime.suspends and not self._handlers:
+            stop.wait(interval)
+        else:
+            await self._runtime.wait_flag(self.draining, POLL_INTERVAL)
 
     async def _await_workers(self, until: float) -> None:
         while (left := until - time.monotonic()) > 0:
