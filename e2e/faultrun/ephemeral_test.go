@@ -16,6 +16,9 @@ import (
 const (
 	ephemeralKeys  = 3
 	overwrittenKey = 0 // the only key that clients overwrite and delete without owning it
+
+	// removalTime is the time allowed for committing the write that removes an expired entry.
+	removalTime = 250 * time.Millisecond
 )
 
 // doEphemeral writes to the map of ephemeral entries. opAcquire stores New, and returns zero if the key exists.
@@ -57,8 +60,8 @@ func (w *workload) useEphemeral(ctx context.Context, client int, p *process, num
 }
 
 // checkEphemeral verifies that each key has one live owner at a time, and that an entry exists while its owner is live and
-// for at most one lease afterwards. start is the hostTime at which the run started.
-func (r *checkResult) checkEphemeral(name string, history []*op, start time.Duration) {
+// for at most one lease afterwards. start is the hostTime at which the run started, and end is the time of the final state.
+func (r *checkResult) checkEphemeral(name string, history []*op, final *groupState, start, end time.Duration) {
 	for key := range uint32(ephemeralKeys) {
 		var reads, writes []*op
 		for _, o := range history {
@@ -70,15 +73,15 @@ func (r *checkResult) checkEphemeral(name string, history []*op, start time.Dura
 				reads = append(reads, o)
 			}
 		}
-		r.checkLifetimes(name, reads, writes, start)
+		r.checkLifetimes(name, reads, writes, final, start, end)
 		granted := slices.DeleteFunc(writes, func(o *op) bool { return o.Value == 0 })
 		r.checkLinearizable(fmt.Sprintf("%s, key %d", name, key), lockModel, lockHistory(granted, start))
 	}
 }
 
-// checkLifetimes compares the successful reads of one key with the lifetimes of its owners.
-func (r *checkResult) checkLifetimes(name string, reads, writes []*op, start time.Duration) {
-	seen := observations(reads, new(groupState), 0)
+// checkLifetimes compares the successful reads of one key and the final state with the lifetimes of the key's owners.
+func (r *checkResult) checkLifetimes(name string, reads, writes []*op, final *groupState, start, end time.Duration) {
+	seen := observations(reads, final, end)
 	releases := make(map[int64]*op) // by the value of the entry
 	for _, o := range writes {
 		if o.Command.Op == opRelease {
@@ -100,8 +103,11 @@ func (r *checkResult) checkLifetimes(name string, reads, writes []*op, start tim
 		default:
 			ended = time.Duration(release.Other) - start
 		}
-		if excess := visibleAfter(reads, value, ended+leaseTime); excess > lateTolerance {
+		if excess := visibleAfter(reads, value, ended+leaseTime); excess > removalTime {
 			r.violate(nil, "%s: the entry of %+v outlived its owner by a lease and %v with a quorum", name, *put, excess)
+		}
+		if excess := end - ended - leaseTime; final.Cells[put.Key] == value && excess > removalTime {
+			r.violate(nil, "%s: the entry of %+v is in the final state, and outlived its owner by a lease and %v", name, *put, excess)
 		}
 		if release == nil || put.Key == overwrittenKey {
 			continue
@@ -115,16 +121,19 @@ func (r *checkResult) checkLifetimes(name string, reads, writes []*op, start tim
 }
 
 // visibleAfter returns for how long the reads that started after a time kept returning a value. reads must be in the order
-// of their completion. A long gap between two reads may be an outage, in which nothing can remove an entry, so only a part
-// of it counts.
+// of their completion. Nothing can remove an entry during an outage, so the time counts from the first response. A long gap
+// between two responses may be another outage, and counts only in part.
 func visibleAfter(reads []*op, value int64, from time.Duration) (total time.Duration) {
-	const maxGap = 250 * time.Millisecond
-	previous := from
+	const maxGap = removalTime / 2
+	var previous *op
 	for _, read := range reads {
-		if read.Start > from && read.Value == value {
-			total += min(read.End-previous, maxGap)
-			previous = read.End
+		if read.Start <= from || read.Value != value {
+			continue
 		}
+		if previous != nil {
+			total += min(read.End-previous.End, maxGap)
+		}
+		previous = read
 	}
 	return total
 }

@@ -131,6 +131,7 @@ func (x *maintainer) step() bool {
 	if !running {
 		return false
 	}
+	wasLeader := c.group.IsLeader()
 	wait := engine.PollInterval // also limits the rate of warnings and of reads of a replaced state
 	if next != 0 {
 		wait = min(wait, x.cleanUp(next))
@@ -138,8 +139,21 @@ func (x *maintainer) step() bool {
 	if hasSchedules {
 		wait = min(wait, x.schedules.enqueueDue(c.Lifetime))
 	}
-	awake := wait <= 0 || c.Sleep(untilChange, wait) || untilChange.Err() != nil
+	awake := wait <= 0 || x.sleep(untilChange, wait, wasLeader) || untilChange.Err() != nil
 	return awake && c.Lifetime.Err() == nil
+}
+
+// sleep is like Sleep, but ends early when the member becomes the leader, whose work is due sooner. wasLeader is the role for which
+// d was computed.
+func (x *maintainer) sleep(ctx context.Context, d time.Duration, wasLeader bool) bool {
+	c := x.coll
+	if wasLeader && c.group.IsLeader() {
+		return c.Sleep(ctx, d)
+	}
+	timer, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	err := c.group.When().IsLeader(timer)
+	return ctx.Err() == nil && (err == nil || timer.Err() != nil)
 }
 
 // cleanUp removes expired entries if their time has come, and returns how long to wait before the next attempt. due is a result
