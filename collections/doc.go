@@ -104,6 +104,7 @@
 // # Ephemeral entries
 //
 // [Map.PutEphemeral] creates an entry that is removed when its [Lease] ends, for example because its process has crashed.
+// [Map.UpdateEphemeral] changes its value.
 // Together with a prefix watch, it provides service discovery.
 //
 // # Logs

@@ -9,9 +9,9 @@ import (
 // lease in the background, without events. The entry is removed when the lease is released, when the handle or the network is
 // closed, or a [LeaseTime] after the last renewal.
 //
-// Any other write that replaces or deletes the entry ends the lease, even if the owner makes it. [Lease.Done] is closed before
-// another PutEphemeral of the key succeeds. After a delete, PutEphemeral therefore waits until the previous owner has noticed, or
-// until that lease has expired.
+// Use [Map.UpdateEphemeral] to change the value. Any other write that replaces or deletes the entry ends the lease, even if the owner
+// makes it. [Lease.Done] is closed before another PutEphemeral of the key succeeds. After a delete, PutEphemeral therefore waits until
+// the previous owner has noticed, or until that lease has expired.
 //
 // After [ErrOutcomeUnknown], the entry may exist, but it is never renewed and is released in the background. The encoded key is
 // limited to 4,096 bytes, and a node to 10,000 leases per map and lease time. The call ignores steps and idempotency keys. It gives
@@ -36,6 +36,21 @@ func (m *Map[K, V]) PutLeased(ctx context.Context, key K, value V, lease time.Du
 	return LeaseToken(token), token != "", err
 }
 
+// UpdateEphemeral atomically replaces the value of the entry that belongs to a lease from [Map.PutEphemeral]. The lease and its
+// fencing token stay the same, and watchers receive one [Put]. If the lease has ended or was detached, the error wraps [ErrLost].
+// After [ErrOutcomeUnknown], the entry has either value, and the call can be repeated.
+//
+// The call ignores steps and idempotency keys. It gives the map format 8; see docs/upgrading.md.
+func (m *Map[K, V]) UpdateEphemeral(ctx context.Context, lease *Lease, value V) error {
+	return m.ephemeral.UpdateEphemeral(ctx, lease.held, &value)
+}
+
+// UpdateLeased is like [Map.UpdateEphemeral] for a detached lease, which it does not extend. It accepts an idempotency key, and can
+// be a [Step]. If the token is malformed or its lease has ended, the error wraps [ErrLost].
+func (m *Map[K, V]) UpdateLeased(ctx context.Context, token LeaseToken, value V) error {
+	return m.ephemeral.UpdateLeased(ctx, string(token), &value)
+}
+
 // ExtendLease makes the detached lease of an entry expire after the given duration from now, which must be at least 100 ms. If the
 // token is malformed or its lease has ended, the error wraps [ErrLost].
 func (m *Map[K, V]) ExtendLease(ctx context.Context, token LeaseToken, lease time.Duration) error {
@@ -56,6 +71,16 @@ func (m *MapClient[K, V]) PutEphemeral(ctx context.Context, key K, value V) (lea
 // PutLeased creates an entry with a detached lease; see [Map.PutLeased].
 func (m *MapClient[K, V]) PutLeased(ctx context.Context, key K, value V, lease time.Duration) (LeaseToken, bool, error) {
 	return m.writer.PutLeased(ctx, key, value, lease)
+}
+
+// UpdateEphemeral replaces the value of an entry and keeps its lease; see [Map.UpdateEphemeral].
+func (m *MapClient[K, V]) UpdateEphemeral(ctx context.Context, lease *Lease, value V) error {
+	return m.writer.UpdateEphemeral(ctx, lease, value)
+}
+
+// UpdateLeased replaces the value of an entry and keeps its detached lease; see [Map.UpdateLeased].
+func (m *MapClient[K, V]) UpdateLeased(ctx context.Context, token LeaseToken, value V) error {
+	return m.writer.UpdateLeased(ctx, token, value)
 }
 
 // ExtendLease extends the detached lease of an entry; see [Map.ExtendLease].

@@ -21,6 +21,8 @@ const entryLease = 10 * time.Second // the default
 type entryOwner interface {
 	PutEphemeral(context.Context, string, int) (*collections.Lease, bool, error)
 	PutLeased(context.Context, string, int, time.Duration) (collections.LeaseToken, bool, error)
+	UpdateEphemeral(context.Context, *collections.Lease, int) error
+	UpdateLeased(context.Context, collections.LeaseToken, int) error
 	ExtendLease(context.Context, collections.LeaseToken, time.Duration) error
 	Close() error
 }
@@ -250,4 +252,41 @@ func TestEphemeralLeaseLimit(t *testing.T) {
 		checkNotApplied(t, "a lease above the limit", err)
 		expect(t, "10000")(m.Len())
 	})
+}
+
+// The group applies the renewals, but the owner does not receive the responses before its deadline.
+func TestLateRenewalIsReleased(t *testing.T) {
+	withOwners(t, func(t *testing.T, net *testnet.Sim, m *counterMap, owner entryOwner) {
+		lease := mustOwn(t, owner, "k")
+		time.Sleep(3 * time.Second)
+		net.CutOneWay(0, 1)
+		<-lease.Done()
+		net.Heal()
+		time.Sleep(2 * time.Second)
+		expect(t, "false")(m.Has("k"))
+	})
+}
+
+// The leader fails shortly before an entry expires. Its successor must not wait as long as a follower does.
+func TestNewLeaderRemovesExpiredEntry(t *testing.T) {
+	t.Parallel()
+	for ahead := 100 * time.Millisecond; ahead < time.Second; ahead += 200 * time.Millisecond {
+		withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
+			var members []*counterMap
+			for _, node := range net.Nodes() {
+				members = append(members, must(collections.NewMap[string, int](node, "m", collections.ExpectMembers(3))))
+			}
+			net.WaitFor("all voters", func() bool { return members[0].Status().Group.Voters == 3 })
+			leader := net.IndexOf(members[0].Status().Group.Leader)
+			survivor := members[(leader+1)%3]
+			_, _, err := survivor.PutLeased(t.Context(), "k", 1, entryLease)
+			checkNoError(t, err)
+			time.Sleep(entryLease - ahead)
+			net.Kill(leader)
+			time.Sleep(ahead)
+			checkNoError(t, survivor.Strong(t.Context()))
+			time.Sleep(50 * time.Millisecond)
+			expect(t, "false")(survivor.Has("k"))
+		})
+	}
 }

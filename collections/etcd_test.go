@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"strings"
@@ -50,19 +51,57 @@ func register(ctx context.Context, r *registry, key, addr string) error {
 	}
 }
 
-// discover calls update with the addresses by key after each change. update must not keep the map.
+// gracePeriod is how long instances have to register again after an outage of the servers.
+const gracePeriod = 10 * time.Second
+
+// discover calls update with all addresses by key, at the start and after each change. update must not modify the map.
 func discover(ctx context.Context, r *registry, prefix string, update func(map[string]string)) {
-	live := make(map[string]string)
-	for c := range r.WatchPrefix(ctx, prefix, 0) {
-		switch c.Kind {
-		case collections.Put:
-			live[c.Key] = c.New
-		case collections.Deleted, collections.Expired:
-			delete(live, c.Key)
-		case collections.Cleared, collections.Reset:
-			clear(live)
+	changes := make(chan collections.Change[string, string])
+	go func() {
+		defer close(changes)
+		for c := range r.WatchPrefix(collections.WithReady(ctx), prefix, 0) {
+			changes <- c
 		}
-		update(live)
+	}()
+	live, ready := make(map[string]string), false
+	var reported map[string]string
+	var keepUntil time.Time // No instance is removed from the list before this time.
+	for tick := time.Tick(time.Second / 2); ; {
+		select {
+		case <-tick:
+		case c, open := <-changes:
+			if !open {
+				return
+			}
+			switch c.Kind {
+			case collections.Put:
+				live[c.Key] = c.New
+			case collections.Deleted, collections.Expired:
+				delete(live, c.Key)
+			case collections.Cleared:
+				clear(live)
+			case collections.Reset:
+				clear(live)
+				ready = false
+			case collections.Ready:
+				ready = true
+			}
+		}
+		if reported != nil && (!ready || !r.Connection().Online) {
+			keepUntil = time.Now().Add(gracePeriod)
+		}
+		if !ready {
+			continue
+		}
+		list := make(map[string]string)
+		if time.Now().Before(keepUntil) {
+			maps.Copy(list, reported)
+		}
+		maps.Copy(list, live)
+		if reported == nil || !maps.Equal(list, reported) {
+			reported = list
+			update(list)
+		}
 	}
 }
 
@@ -164,4 +203,50 @@ func TestLeaderRecipe(t *testing.T) {
 			t.Errorf("%+v follows %+v", second, first)
 		}
 	})
+}
+
+// An outage ends the leases of healthy instances. The caller must keep them, and still drop an instance that has crashed.
+func TestRegistryRecipeBridgesOutage(t *testing.T) {
+	t.Parallel()
+	for _, outage := range []time.Duration{7 * time.Second, 10 * time.Second, time.Minute, 0} { // zero loses the servers' data
+		t.Run(outage.String(), func(t *testing.T) {
+			withSim(t, 7, func(t *testing.T, net *testnet.Sim) {
+				serve := func(i int) {
+					must(collections.NewMap[string, string](net.Node(i), "services", collections.ExpectMembers(3)))
+				}
+				connect := func(i int) *registry { return must(collections.NewMapClient[string, string](net.Node(i), "services")) }
+				for i := range 3 {
+					serve(i)
+					go register(t.Context(), connect(3+i), fmt.Sprint("api/", i), "addr")
+					time.Sleep(time.Second)
+				}
+				time.Sleep(entryLease)
+				lists := make(chan string, 100)
+				for _, prefix := range []string{"api/", "db/"} {
+					go discover(t.Context(), connect(6), prefix, func(live map[string]string) { lists <- fmt.Sprint(prefix, len(live)) })
+					time.Sleep(time.Second)
+				}
+				if outage > 0 {
+					net.Isolate(0, 1)
+					time.Sleep(outage)
+					net.Kill(5)
+					net.Heal()
+				} else {
+					for _, i := range []int{0, 1, 2, 5} {
+						net.Kill(i)
+					}
+					for i := range 3 {
+						net.Restart(i)
+						serve(i)
+					}
+				}
+				time.Sleep(3 * gracePeriod)
+				var got []string
+				for len(lists) > 0 {
+					got = append(got, <-lists)
+				}
+				expect(t, "[api/3 db/0 api/2]")(got)
+			})
+		})
+	}
 }

@@ -89,7 +89,7 @@ func (r *MapReader[K, V]) Values() iter.Seq[V] {
 }
 
 // Watch returns the changes after a version in order, and waits for further changes. The loop exits when ctx is done or
-// the handle is closed. If from is zero, the loop starts with the current elements.
+// the handle is closed. If from is zero, the loop starts with the current elements. Use [WithReady] to learn when they are complete.
 //
 // A slow loop does not delay writes or other readers. Each node retains the latest changes, up to 16,384 changes or 4
 // MiB. A loop that needs older changes receives a [Reset] followed by the current elements. The same happens when its

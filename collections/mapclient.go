@@ -82,7 +82,8 @@ func (m *MapClient[K, V]) Prefix(ctx context.Context, p K) iter.Seq2[KeyValue[K,
 
 // Watch returns the changes after a version; see [MapReader.Watch]. The member sends them only as fast as the loop consumes
 // them. If the member fails, Watch continues at another member without a gap or a repetition; if that happens during the
-// initial elements, it delivers a [Reset] and starts again. It waits while no member is available.
+// initial elements, it delivers a [Reset] and starts again. It waits while no member is available. If the client's types are
+// incompatible with the collection, the loop ends at the first change, and the client logs a warning.
 func (m *MapClient[K, V]) Watch(ctx context.Context, from Version) iter.Seq[Change[K, V]] {
 	return m.writer.Watch(ctx, from)
 }

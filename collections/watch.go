@@ -1,5 +1,11 @@
 package collections
 
+import (
+	"context"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+)
+
 // ChangeKind is the kind of a [Change].
 type ChangeKind uint8
 
@@ -16,10 +22,11 @@ const (
 	Inserted            // New was inserted at position At of a Vec
 	Replaced            // New has replaced Old at position At of a Vec
 	Removed             // Old was removed from position At of a Vec, by a write or by eviction
+	Ready               // the elements received so far are complete; delivered only with [WithReady]
 )
 
 var changeKinds = [...]string{Reset: "reset", Put: "put", Deleted: "deleted", Expired: "expired", Evicted: "evicted", Cleared: "cleared",
-	Inserted: "inserted", Replaced: "replaced", Removed: "removed"}
+	Inserted: "inserted", Replaced: "replaced", Removed: "removed", Ready: "ready"}
 
 // String returns the kind in lower case.
 func (k ChangeKind) String() string {
@@ -27,6 +34,16 @@ func (k ChangeKind) String() string {
 		return "unknown"
 	}
 	return changeKinds[k]
+}
+
+// WithReady returns a context with which the Watch, WatchKey and WatchPrefix loops of collections also receive a [Ready] change. It
+// follows the initial elements, even if there are none, and the elements after each [Reset]. A loop that resumes from a position
+// receives it after the changes that it has missed. Ready has only a Version and a Resume.
+//
+// Such a loop first waits until the collection is online. It ends with a logged warning if the handle's types are incompatible with
+// the collection. Pass the context only to loops that expect Ready.
+func WithReady(ctx context.Context) context.Context {
+	return context.WithValue(ctx, engine.ReadyKey{}, true)
 }
 
 // Change is one change of a collection.

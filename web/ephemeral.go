@@ -17,6 +17,8 @@ func ephemeralRoutes() []*route {
 	return []*route{
 		{method: "POST", path: "api/maps/{name}/{key}/ephemeral", summary: "Create an entry that is removed when its lease ends; responds with 409 if the key does not become free in time",
 			serve: putEphemeral, request: anyValue{}, response: held{}, claims: true, queryKeyOnly: true, params: []param{leaseParam, waitParam, timeoutParam}},
+		{method: "POST", path: "api/maps/{name}/leases/{id}/update", summary: "Replace the value of an ephemeral entry, and keep its lease",
+			serve: updateEphemeral, request: anyValue{}, response: outcome{}, params: []param{timeoutParam}},
 		{method: "POST", path: "api/maps/{name}/leases/{id}/extend", summary: "Extend the lease of an ephemeral entry",
 			serve: extendEphemeral, response: held{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
 		{method: "POST", path: "api/maps/{name}/leases/{id}/release", summary: "Release the lease of an ephemeral entry, which removes the entry",
@@ -62,6 +64,15 @@ func awaitFreeKey(ctx context.Context, m *jsonMap, key collections.JSON, until t
 		}
 	}
 	return nil
+}
+
+func updateEphemeral(ctx context.Context, c *call) (response, error) {
+	value, err := c.bodyValue(ctx)
+	if err != nil {
+		return response{}, err
+	}
+	token := collections.LeaseToken(c.pathParams["id"])
+	return response{value: outcome{OK: true}}, ephemeralError(token, handleOf[*jsonMap](c).UpdateLeased(ctx, token, value))
 }
 
 func extendEphemeral(ctx context.Context, c *call) (response, error) {

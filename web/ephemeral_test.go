@@ -59,3 +59,20 @@ func TestEphemeralEntryAfterFailover(t *testing.T) {
 		c.want(2, 200, "", put, "2", keyed("second")...)
 	})
 }
+
+func TestUpdateEphemeralEntry(t *testing.T) {
+	withCluster(t, []*kind{mapKind}, func(c *cluster) {
+		c.want(outsider, 409, "is lost", "POST maps/c/leases/unknown/update", "1")
+		lease := "POST maps/c/leases/" + c.want(outsider, 200, "", "POST maps/c/ephemeral?key=k", "1").id()
+		c.want(0, 200, `"ok":true`, lease+"/update", "2", keyed("first")...)
+		c.once(200, `"ok":true`, lease+"/update", "3")
+		c.want(outsider, 200, `"ok":true`, lease+"/update", "2", keyed("first")...) // A late repetition changes nothing.
+		c.want(1, 422, "", lease+"/update", "4", keyed("first")...)
+		c.want(1, 400, "", lease+"/update", "{")
+		c.want(1, 400, "step", lease+"/update?step=s", "4")
+		c.want(2, 200, "3", "GET maps/c?key=k", "")
+		c.once(200, `"ok":true`, lease+"/release", "")
+		c.once(409, "is lost", lease+"/update", "4")
+		c.want(0, 404, "", "GET maps/c?key=k", "")
+	})
+}

@@ -27,8 +27,37 @@ func (cl *Client) WatchKeys(ctx context.Context, key any, prefix bool, from grou
 		}
 	}
 	if filter, ok := cl.Types.EncodeFilter(key, prefix); ok {
-		_ = cl.streamChanges(ctx, filter, from, true, yield, nil)
+		cl.watch(ctx, filter, from, yield)
 	}
+}
+
+// watch is WatchKeys with an encoded filter.
+func (cl *Client) watch(ctx context.Context, filter replica.KeyFilter, from groups.Index, yield func(*engine.Event) bool) {
+	var err error
+	if engine.WantsReady(ctx) {
+		err = cl.watchWithReady(ctx, filter, from, yield)
+	} else {
+		err = cl.streamChanges(ctx, filter, from, true, yield, nil)
+	}
+	if errors.Is(err, fault.ErrTypeMismatch) { // Connection and When report the other causes
+		cl.WarnWatchEnded(err)
+	}
+}
+
+// watchWithReady is watch with Ready events.
+func (cl *Client) watchWithReady(ctx context.Context, filter replica.KeyFilter, from groups.Index, yield func(*engine.Event) bool) error {
+	for { // a stream without changes has no schema, so it would not reveal incompatible types
+		err := cl.Prepare(ctx)
+		if err == nil {
+			break
+		}
+		if errors.Is(err, fault.ErrTypeMismatch) || !cl.Sleep(ctx, engine.OfflineRetryDelay) {
+			return err
+		}
+	}
+	deliver, caughtUp := cl.AddReady(yield)
+	x := &exchange.Watch{From: from, Sync: !exchange.IsStale(ctx), Filter: filter}
+	return cl.runWatch(ctx, x, true, deliver, caughtUp)
 }
 
 // KeyChanges implements Handle.
@@ -45,9 +74,16 @@ func (cl *Client) KeyChanges(ctx context.Context, key any, prefix bool, from gro
 
 // streamChanges is KeyChanges with an encoded filter. caughtUp may be nil.
 func (cl *Client) streamChanges(ctx context.Context, filter replica.KeyFilter, from groups.Index, follow bool, yield func(*engine.Event) bool, caughtUp func(groups.Index) bool) error {
-	// The request is updated after each change, so that another member can continue the stream.
 	x := &exchange.Watch{From: from, Sync: !exchange.IsStale(ctx) && (from == 0 || !follow), Follow: follow, Filter: filter}
-	deliver := cl.EventsOf(yield)
+	return cl.runWatch(ctx, x, follow, yield, caughtUp)
+}
+
+// runWatch performs x, and updates it after each change, so that another member can continue the stream.
+//
+// A member does not report that it has caught up if it has nothing to send. If follow is set but x.Follow is not, the end of the
+// first stream is therefore passed to caughtUp, and a second stream follows the later changes.
+func (cl *Client) runWatch(ctx context.Context, x *exchange.Watch, follow bool, yield func(*engine.Event) bool, caughtUp func(groups.Index) bool) error {
+	filter, deliver := x.Filter, cl.EventsOf(yield)
 	var partial partialWrite
 	var mismatch error
 	each := func() bool {
@@ -73,8 +109,18 @@ func (cl *Client) streamChanges(ctx context.Context, filter replica.KeyFilter, f
 		}
 		return true
 	}
-	for {
-		err := cl.stream(ctx, &restartableWatch{x, &partial}, exchange.ReadMode(ctx), each)
+	for more := true; ; {
+		err := cl.stream(ctx, &restartableWatch{x, &partial}, exchange.ReadMode(ctx), func() bool {
+			more = each()
+			return more
+		})
+		if err == nil && more && follow && !x.Follow {
+			x.Follow = true
+			if !caughtUp(x.From) {
+				return nil
+			}
+			continue
+		}
 		if err == nil || !follow || ctx.Err() != nil || !cl.Sleep(ctx, engine.OfflineRetryDelay) {
 			return errors.Join(err, mismatch)
 		}
@@ -115,7 +161,7 @@ type restartableWatch struct {
 
 // Watch implements engine.Handle.
 func (cl *Client) Watch(ctx context.Context, from groups.Index, yield func(*engine.Event) bool) {
-	_ = cl.Changes(ctx, from, true, yield) // Connection and When report the causes
+	cl.watch(ctx, replica.KeyFilter{}, from, yield)
 }
 
 // Export implements engine.Handle.

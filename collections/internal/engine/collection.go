@@ -57,8 +57,10 @@ type Collection struct {
 	Tasks *service.TaskGroup
 	// Closers close what is built on the collection, while it can still execute commands.
 	Closers []func()
-	Turns   Turns
-	updates updateBatcher
+	// BeforeWrite, if set, is called with the operations of each command. Its result, unless nil, is called once they are applied.
+	BeforeWrite atomic.Pointer[func([]replica.Op) (applied func())]
+	Turns       Turns
+	updates     updateBatcher
 }
 
 // New returns a collection without a backend and a lifetime. The key type of priorityPair is the priority type of
@@ -148,10 +150,17 @@ func (c *Collection) Apply(ctx context.Context, cmd replica.Command) (res *excha
 	} else if cmd.Type != 0 || !cmd.Managed && cmd.Identity == nil { // a policy can be set before any writer has declared the types
 		err = c.EnsureDeclared(ctx)
 	}
+	var applied func()
+	if before := c.BeforeWrite.Load(); before != nil {
+		applied = (*before)(cmd.Do)
+	}
 	if err == nil {
 		res, version, err = executeChecked(ctx, c, cmd)
 	} else {
 		res = new(exchange.Reply)
+	}
+	if applied != nil && err == nil && res.Problem == replica.None && !res.Replayed {
+		applied()
 	}
 	if res.Replayed {
 		NoteDuplicate(ctx, cmd.Identity)

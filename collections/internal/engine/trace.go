@@ -35,6 +35,7 @@ var operationNames = map[replica.Action]string{
 	replica.OpenWorkers: "open workers", replica.ClaimItems: "take", replica.SeekWorkers: "seek workers", replica.DeleteWorkers: "delete workers",
 	replica.AppendIf: "append", replica.Trim: "trim", replica.SetKeepUnread: "set retention",
 	replica.PutEphemeral: "put ephemeral", replica.RenewEntries: "update leases", replica.ExtendEntry: "update lease",
+	replica.UpdateEntry: "update ephemeral",
 }
 
 // operationName returns the name of a command in spans.

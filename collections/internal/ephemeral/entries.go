@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // maxKeySize limits an encoded key, in bytes, because a lease token contains it.
@@ -26,6 +27,8 @@ const maxKeySize = 4096
 type Handle interface {
 	PutEphemeral(ctx context.Context, key, value any) (leasing.Lease, error)
 	PutLeased(ctx context.Context, key, value any, lease time.Duration) (token string, err error)
+	UpdateEphemeral(ctx context.Context, held leasing.Lease, value any) error
+	UpdateLeased(ctx context.Context, token string, value any) error
 	ExtendLease(ctx context.Context, token string, lease time.Duration) error
 	ReleaseLease(ctx context.Context, token string) error
 }
@@ -34,6 +37,8 @@ type Handle interface {
 type entries struct {
 	coll *engine.Collection
 	ttl  time.Duration
+	// keepers is nil if the node was closed before the handle was opened.
+	keepers *keepers
 
 	// hook guards unregister, which is nil until the first PutEphemeral has registered the shutdown hook.
 	hook       sync.Once
@@ -51,6 +56,10 @@ type entries struct {
 func New(c *engine.Collection, ttl time.Duration) Handle {
 	e := &entries{coll: c, ttl: min(ttl, engine.MaxLease)}
 	c.Closers = append(c.Closers, e.close)
+	if s, err := keepersOf(c.Local.Node); err == nil {
+		e.keepers = s
+		c.BeforeWrite.Store(new(e.checkOverwrite))
+	}
 	return e
 }
 
@@ -81,7 +90,7 @@ func (e *entries) PutEphemeral(ctx context.Context, key, value any) (leasing.Lea
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.keeper = k
-	return k.add(e, credential, sentAt), nil
+	return k.add(e, key, credential, sentAt), nil
 }
 
 func (e *entries) PutLeased(ctx context.Context, key, value any, lease time.Duration) (string, error) {
@@ -142,6 +151,45 @@ func (e *entries) create(ctx context.Context, put replica.Op, credential *leasin
 	}
 }
 
+func (e *entries) UpdateEphemeral(ctx context.Context, held leasing.Lease, value any) error {
+	l, ok := held.(*lease)
+	if !ok || l.keeper.group != e.coll.Local.Access.Group {
+		return fault.NotApplied(fmt.Errorf("the lease does not belong to an entry of map %q", e.coll.Name))
+	}
+	if chans.Ready(l.Done()) {
+		return errLost
+	}
+	op, err := e.encodeUpdate(ctx, l.credential, value)
+	if err != nil {
+		return err
+	}
+	return e.applyToLease(ctx, e.coll.Command(op), nil)
+}
+
+func (e *entries) UpdateLeased(ctx context.Context, token string, value any) error {
+	credential, err := parseToken(token)
+	if err != nil {
+		return err
+	}
+	op, err := e.encodeUpdate(ctx, credential, value)
+	if err != nil {
+		return err
+	}
+	identity, err := e.coll.TokenIdentity(ctx, token, op)
+	if err != nil {
+		return err
+	}
+	return e.applyToLease(ctx, e.coll.Command(op), identity)
+}
+
+func (e *entries) encodeUpdate(ctx context.Context, credential *leasing.Credential, value any) (replica.Op, error) {
+	if err := e.coll.PrepareWrite(ctx); err != nil {
+		return replica.Op{}, err
+	}
+	put, err := e.coll.PrepareRequest(ctx, &engine.Request{Act: replica.Put, Value: value})
+	return replica.UpdateEntryOp(credential.Key, put.Value, credential.Proof(), credential.Number), err
+}
+
 func (e *entries) ExtendLease(ctx context.Context, token string, lease time.Duration) error {
 	credential, err := parseToken(token)
 	if err = cmp.Or(engine.CheckLease(lease), err); err != nil {
@@ -173,6 +221,11 @@ func parseToken(token string) (*leasing.Credential, error) {
 // extend executes a replica.ExtendEntryOp. identity may be nil.
 func (e *entries) extend(ctx context.Context, credential *leasing.Credential, lease time.Duration, identity *replica.Identity) error {
 	cmd := replica.NewCommand(0, replica.ExtendEntryOp(credential.Key, credential.Proof(), credential.Number, min(lease, engine.MaxLease)))
+	return e.applyToLease(ctx, cmd, identity)
+}
+
+// applyToLease executes a command that needs a valid lease. identity may be nil.
+func (e *entries) applyToLease(ctx context.Context, cmd replica.Command, identity *replica.Identity) error {
 	cmd.Identity = identity
 	res, _, err := e.coll.Apply(ctx, cmd)
 	if err == nil && res.Problem == replica.CheckFailed {

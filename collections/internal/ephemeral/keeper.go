@@ -33,6 +33,15 @@ type keepers struct {
 
 	mu  sync.Mutex // guards all and keeper.reserved
 	all map[keeperKey]*keeper
+
+	owned ownedEntries
+}
+
+func keepersOf(n *node.Node) (*keepers, error) {
+	return node.Attach(n, "ephemeral entries", func(*node.Node) (*keepers, error) {
+		ctx, cancel := context.WithCancel(context.Background())
+		return &keepers{ctx: ctx, cancel: cancel, all: make(map[keeperKey]*keeper)}, nil
+	})
 }
 
 type keeperKey struct {
@@ -65,17 +74,16 @@ type keeper struct {
 	// reserved counts the leases and the calls that may add one. The keeper stops when it reaches zero.
 	reserved int
 
-	mu     sync.Mutex // guards leases
+	mu     sync.Mutex // guards the following fields
 	leases map[*lease]struct{}
+	// expired holds the leases that have missed their deadline, until releaseExpired takes them.
+	expired []*lease
 }
 
 // reserve returns the keeper for a handle, with room for one more lease. The caller must call add or unreserve.
 func reserve(e *entries) (*keeper, error) {
-	s, err := node.Attach(e.coll.Local.Node, "ephemeral entries", func(*node.Node) (*keepers, error) {
-		ctx, cancel := context.WithCancel(context.Background())
-		return &keepers{ctx: ctx, cancel: cancel, all: make(map[keeperKey]*keeper)}, nil
-	})
-	if err != nil {
+	s := e.keepers
+	if s == nil {
 		return nil, groups.ErrClosed
 	}
 	s.mu.Lock()
@@ -112,13 +120,14 @@ func (k *keeper) unreserve() {
 }
 
 // add starts renewing a lease. sentAt is the clock reading before its request was sent.
-func (k *keeper) add(e *entries, credential *leasing.Credential, sentAt time.Duration) *lease {
+func (k *keeper) add(e *entries, key any, credential *leasing.Credential, sentAt time.Duration) *lease {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	l := &lease{handle: e, keeper: k, credential: credential, done: make(chan struct{}), deadline: leasing.Deadline(sentAt, k.ttl)}
+	l := &lease{handle: e, keeper: k, key: key, credential: credential, done: make(chan struct{}), deadline: leasing.Deadline(sentAt, k.ttl)}
 	now, _ := k.clock.Read()
 	l.timer = time.AfterFunc(l.deadline-now, func() { l.end() })
 	k.leases[l] = struct{}{}
+	k.service.owned.add(l)
 	chans.Signal(k.added)
 	if now-sentAt > k.ttl/4 {
 		chans.Signal(k.urgent)
@@ -243,6 +252,36 @@ func (k *keeper) release(ctx context.Context, e *entries, leases []*lease) {
 	}
 	if len(leases) > 0 {
 		_, _, _ = e.coll.Apply(ctx, k.command(leases, 0)) // after a failure, the leases expire
+	}
+}
+
+// expireLocked ends a lease that has missed its deadline, and releases it in the background.
+func (k *keeper) expireLocked(l *lease) {
+	l.endLocked()
+	k.expired = append(k.expired, l)
+	if len(k.expired) == 1 {
+		k.service.tasks.TryGo(k.releaseExpired)
+	}
+}
+
+// releaseExpired frees the keys of the expired leases. A renewal that was not confirmed in time may still have been applied, and the
+// entry would then block its key for another lease time.
+func (k *keeper) releaseExpired() {
+	k.leasesOf(nil) // ends the other leases with the same deadline, so that one write releases them all
+	k.mu.Lock()
+	leases := k.expired
+	k.expired = nil
+	k.mu.Unlock()
+
+	margin := k.ttl - leasing.Deadline(0, k.ttl)
+	ctx, cancel := context.WithTimeout(k.service.ctx, margin+k.ttl) // afterwards, even a late renewal has expired
+	defer cancel()
+	backoff.Sleep(ctx, margin) // the owner has as much time to stop as without the renewal
+	for ctx.Err() == nil {
+		if _, _, err := leases[0].handle.coll.Apply(ctx, k.command(leases, 0)); !fault.IsTransient(err) {
+			return
+		}
+		backoff.Sleep(ctx, engine.OfflineRetryDelay)
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 type lease struct {
 	handle     *entries
 	keeper     *keeper
+	key        any // points to the caller's key
 	credential *leasing.Credential
 	done       chan struct{}
 
@@ -46,11 +47,15 @@ func (l *lease) Done() <-chan struct{} {
 // remainingLocked returns how much longer the lease is guaranteed. If the deadline has passed, it ends the lease.
 func (l *lease) remainingLocked() time.Duration {
 	now, _ := l.keeper.clock.Read()
-	if now >= l.deadline || chans.Ready(l.done) {
-		l.endLocked()
+	switch {
+	case chans.Ready(l.done):
 		return 0
+	case now >= l.deadline:
+		l.keeper.expireLocked(l)
+		return 0
+	default:
+		return l.deadline - now
 	}
-	return l.deadline - now
 }
 
 // end closes done and stops the renewals. It reports whether the lease was valid until then.
@@ -66,6 +71,7 @@ func (l *lease) endLocked() {
 		close(l.done)
 		l.timer.Stop()
 		delete(l.keeper.leases, l)
+		l.keeper.service.owned.remove(l)
 		l.keeper.unreserve()
 	}
 }

@@ -25,14 +25,20 @@ func awaitLeaseEvent(ctx context.Context, c *replicaView, op *replica.Op) error 
 	return context.Cause(ctx)
 }
 
-// checkLeaseFormat rejects a command on the lease of an entry if the map cannot have leases, so that an invalid token does not
-// raise the format.
+// checkLeaseFormat rejects a command on the lease of an entry if it would raise the format although its token is invalid.
 func checkLeaseFormat(ctx context.Context, c *member, cmd *replica.Command) error {
-	if !cmd.StartsWith(replica.RenewEntries, replica.ExtendEntry) || c.instance.HasFormat(replica.Format7) {
+	if !cmd.StartsWith(replica.RenewEntries, replica.ExtendEntry, replica.UpdateEntry) || c.instance.HasFormat(cmd.NeededFormat()) {
 		return nil
 	}
-	if err := c.Strong(ctx); err != nil || c.instance.HasFormat(replica.Format7) {
+	if err := c.Strong(ctx); err != nil {
 		return err
+	}
+	mayBeValid := c.instance.HasFormat(replica.Format7)
+	if op := cmd.Do[0]; op.Act == replica.UpdateEntry {
+		c.inspect(func(m *stateMachine) { mayBeValid = m.data.Format() >= replica.Format8 || m.data.OwnsEntry(&op) })
+	}
+	if mayBeValid {
+		return nil
 	}
 	return fault.NotApplied(fault.ErrLost)
 }

@@ -14,7 +14,7 @@ import (
 
 // Watch implements engine.Handle.
 func (c *replicaView) Watch(ctx context.Context, from groups.Index, yield func(*engine.Event) bool) {
-	c.streamChanges(ctx, replica.KeyFilter{}, from, c.EventsOf(yield), func(groups.Index) bool { return true })
+	c.watch(ctx, replica.KeyFilter{}, from, yield)
 }
 
 // WatchKeys implements engine.Handle.
@@ -27,8 +27,24 @@ func (c *replicaView) WatchKeys(ctx context.Context, key any, prefix bool, from 
 		}
 	}
 	if filter, ok := c.Types.EncodeFilter(key, prefix); ok {
-		c.streamChanges(ctx, filter, from, c.EventsOf(yield), func(groups.Index) bool { return true })
+		c.watch(ctx, filter, from, yield)
 	}
+}
+
+// watch is WatchKeys with an encoded filter.
+func (c *replicaView) watch(ctx context.Context, filter replica.KeyFilter, from groups.Index, yield func(*engine.Event) bool) {
+	caughtUp := func(groups.Index) bool { return true }
+	if engine.WantsReady(ctx) {
+		if err := c.group.When().Online(ctx); err != nil { // until then, the replica may lack elements
+			return
+		}
+		if err := c.CheckSchema(); err != nil {
+			c.WarnWatchEnded(err)
+			return
+		}
+		yield, caughtUp = c.AddReady(yield)
+	}
+	c.streamChanges(ctx, filter, from, c.EventsOf(yield), caughtUp)
 }
 
 // Resume implements Handle.
@@ -169,6 +185,9 @@ func serveWatch(ctx context.Context, m *member, x *exchange.Watch, flush func() 
 		x.Schema = *s
 		x.Changes = append(x.Changes, exchange.WatchedChange{Change: *change, Resume: resume})
 		x.CaughtUp = false
+		if change.Kind == exchange.ChangeReset {
+			sent = exchange.ResumeWithReset // the end of the elements must be reported, even at the same position
+		}
 		size += len(change.Key) + len(change.Priority) + len(change.OldPriority) + len(change.New.Data) + len(change.Old.Data)
 		return (len(x.Changes) < exchange.MaxChunkChanges && size < exchange.MaxChunkBytes) || send()
 	}, func(position groups.Index) bool {

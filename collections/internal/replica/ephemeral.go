@@ -19,6 +19,9 @@ const (
 	ExtendEntry  Action = 89 // see ExtendEntryOp
 )
 
+// UpdateEntry needs Format8; see UpdateEntryOp.
+const UpdateEntry Action = 90
+
 // PutEphemeralOp turns a Put into an operation that creates a row with a lease of its TTL. The result has a fencing token above
 // tokenFloor. The problem is CheckFailed if the row exists, and MustWait if a revoked lease reserves the key. owner identifies the
 // sender of the renewals, and is zero for a detached lease.
@@ -44,6 +47,12 @@ func RenewEntriesCommand(owner uint64, tokens []uint64, lease time.Duration) Com
 // problem is CheckFailed unless the lease was valid. A token of zero matches any lease with the proof.
 func ExtendEntryOp(key string, proof [ProofSize]byte, token uint64, lease time.Duration) Op {
 	return Op{Act: ExtendEntry, Key: Text(key), To: Text(proof[:]), With: token, TTL: int64(lease)}
+}
+
+// UpdateEntryOp returns an operation that replaces the value of an ephemeral row, and leaves its lease unchanged. The problem is
+// CheckFailed unless the lease with the proof and the fencing token is valid.
+func UpdateEntryOp(key string, value Text, proof [ProofSize]byte, token uint64) Op {
+	return Op{Act: UpdateEntry, Key: Text(key), Value: value, To: Text(proof[:]), With: token}
 }
 
 // StartsWith reports whether the first operation of a command has one of the actions.
@@ -144,9 +153,15 @@ func (t *Table) applyEphemeral(r *Replica, op *operation, typ uint16, res *Resul
 	case r.format < Format7 || r.kind != KindTable:
 	case op.act == PutEphemeral:
 		t.putEphemeral(r, op, typ, res)
+	case op.act == UpdateEntry:
+		if r.format < Format8 || !t.ownsRow(op) {
+			res.Problem = CheckFailed
+			return
+		}
+		old, _ := t.cell(op.key)
+		t.store(r, op.key, cell{Value: r.preserveFields(op.key, old.Value, Value{op.value, typ})}, new(Result))
 	case op.act == ExtendEntry:
-		e, ok := t.leases.get(op.key)
-		ok = ok && op.proof() != "" && e.value.proof == op.proof() && (op.token() == 0 || e.value.token == op.token())
+		e, ok := t.leaseOf(op)
 		if ok {
 			e.value.owner = 0
 			t.extendLease(r, e, op.ttl)
@@ -167,6 +182,22 @@ func (t *Table) applyEphemeral(r *Replica, op *operation, typ uint16, res *Resul
 		}
 		res.Key = string(outcomes)
 	}
+}
+
+// leaseOf returns the lease that an ExtendEntry or an UpdateEntry identifies. The lease may be revoked.
+func (t *Table) leaseOf(op *operation) (expiringEntry[entryLease], bool) {
+	e, ok := t.leases.get(op.key)
+	return e, ok && op.proof() != "" && e.value.proof == op.proof() && (op.token() == 0 || e.value.token == op.token())
+}
+
+func (t *Table) ownsRow(op *operation) bool {
+	e, ok := t.leaseOf(op)
+	return ok && e.value.token == op.token() && !e.value.revoked
+}
+
+// OwnsEntry reports whether the lease of an UpdateEntry is valid.
+func (r *Replica) OwnsEntry(update *Op) bool {
+	return r.kind == KindTable && r.Table().ownsRow(new(update.plain()))
 }
 
 func (t *Table) putEphemeral(r *Replica, op *operation, typ uint16, res *Result) {

@@ -107,7 +107,7 @@ func (r *Replica) raiseFormat(f Format) {
 
 // NeededFormat returns the format without which the command cannot be executed.
 func (c *Command) NeededFormat() Format {
-	if c.Identity.isStrictStep() {
+	if c.Identity.isStrictStep() || c.StartsWith(UpdateEntry) {
 		return Format8
 	}
 	if (c.Identity != nil && c.Identity.Step != nil) || (len(c.Do) > 0 && NumberJobs <= c.Do[0].Act && c.Do[0].Act <= ExtendEntry) {

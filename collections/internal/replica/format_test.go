@@ -10,7 +10,7 @@ import (
 var releasedActions = map[Format][][2]Action{
 	Format6: {{1, 44}, {64, 78}, {80, 83}},
 	Format7: {{84, 89}},
-	Format8: {},
+	Format8: {{90, 90}},
 }
 
 // A program that uses no new feature must stay able to roll back.

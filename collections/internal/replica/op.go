@@ -33,6 +33,7 @@ import (
 //	PutEphemeral      owner                     token floor
 //	RenewEntries      owner
 //	ExtendEntry                                 fencing token
+//	UpdateEntry                                 fencing token
 
 // DeclareOp returns an operation that adds a writer's types to the schema. The first declaration also sets the
 // capacity of a queue or a list; zero means unlimited.

@@ -29,7 +29,7 @@ const maxNumberSize = 10
 func (c *Command) MaxGrowth() (n int64) {
 	for i := range c.Do {
 		switch op := &c.Do[i]; op.Act {
-		case Put, PutEphemeral, Edit, Insert, Replace, Push, Schedule, Enqueue, SetPriority, SetValue:
+		case Put, PutEphemeral, UpdateEntry, Edit, Insert, Replace, Push, Schedule, Enqueue, SetPriority, SetValue:
 			n += int64(op.Size())
 		case Add:
 			n += int64(len(op.Key) + maxNumberSize)

@@ -109,7 +109,7 @@ func (t *Table) apply(r *Replica, op *operation, typ uint16, res *Result) {
 		r.token = max(r.token+1, uint64(r.applied.Time))
 		res.Token = r.token
 		t.put(r, op, Value{string(binary.BigEndian.AppendUint64(nil, r.token)) + op.value, typ}, res)
-	case PutEphemeral, RenewEntries, ExtendEntry:
+	case PutEphemeral, RenewEntries, ExtendEntry, UpdateEntry:
 		t.applyEphemeral(r, op, typ, res)
 	case Edit:
 		old, _ := t.cell(op.key)
@@ -163,10 +163,15 @@ func (r *Replica) expiry(ttl int64) int64 {
 	return r.applied.Time + ttl
 }
 
+// set writes a row, and revokes its lease.
 func (t *Table) set(r *Replica, key string, c cell, res *Result) {
 	if t.leases != nil {
 		t.leases.revoke(r, key)
 	}
+	t.store(r, key, c, res)
+}
+
+func (t *Table) store(r *Replica, key string, c cell, res *Result) {
 	if c.expires != 0 {
 		t.due.Set(dueKey(c.expires, key), struct{}{})
 	}
