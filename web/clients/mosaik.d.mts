@@ -351,6 +351,13 @@ export type ReadOptions = {
     strong?: boolean | undefined;
 };
 /**
+ * An ephemeral entry. update replaces its value
+ *  and keeps the lease. If the lease has ended, the error has the code "aborted".
+ */
+export type HeldEntry = HeldLock & {
+    update: (value: any) => Promise<void>;
+};
+/**
  * An object, a Map, or an array of [key, value].
  */
 export type Entries = Record<string, any> | Iterable<[any, any]>;
@@ -894,12 +901,13 @@ export class MosaikMap extends Collection {
      * Create an entry, call run, remove the entry, and return run's result. The options and errors are the same as for
      * Network.lock, except that wait is 0 by default: if the key exists, the error has the code "aborted".
      *
-     * Overwriting or deleting the entry ends the lease, and the next renewal aborts held.signal.
+     * Change the value with held.update. Any other write to the entry ends the lease, and the next renewal aborts
+     * held.signal.
      *
      * @template T
-     * @param {any} key @param {any} value @param {(held: HeldLock) => Promise<T> | T} run @param {LockOptions} [options]
+     * @param {any} key @param {any} value @param {(held: HeldEntry) => Promise<T> | T} run @param {LockOptions} [options]
      */
-    putEphemeral<T>(key: any, value: any, run: (held: HeldLock) => Promise<T> | T, { wait, lease, signal, ...unknown }?: LockOptions): Promise<T>;
+    putEphemeral<T>(key: any, value: any, run: (held: HeldEntry) => Promise<T> | T, { wait, lease, signal, ...unknown }?: LockOptions): Promise<T>;
     /**
      * Add to a number, and return the sum.
      * @param {any} key @param {number | bigint} [amount] @param {{ttl?: number}} [options]
@@ -1370,6 +1378,9 @@ declare class Shutdown {
  * @typedef {object} ReadOptions
  * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,
  *   the read may return stale data. Each page of a listing is a separate read.
+ *
+ * @typedef {HeldLock & {update: (value: any) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
+ *   and keeps the lease. If the lease has ended, the error has the code "aborted".
  *
  * @typedef {Record<string, any> | Iterable<[any, any]>} Entries An object, a Map, or an array of [key, value].
  */

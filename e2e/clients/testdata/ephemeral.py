@@ -18,9 +18,13 @@ def overwrite() -> None:
 
 
 def blocking() -> None:
-    with services.put_ephemeral("api/1", {"port": 80}):
+    with services.put_ephemeral("api/1", {"port": 80}) as held:
         equal(services.get("api/1"), {"port": 80})
+        held.update(None)
+        equal(services.get("api/1", 0), None)
         fails("aborted", "none", "", services.put_ephemeral("api/1", 2).__enter__)
+    fails("aborted", "none", "", lambda: held.update(1))
+    fails("failed_precondition", "none", "", lambda: services.put_ephemeral("api/1", 1).update(2))
     equal(list(services.items()), [])
     fails("aborted", "unknown", "", overwrite)
     equal(services.get("api/1"), "permanent")
@@ -35,6 +39,8 @@ async def take_turns() -> None:
             async with leaders.put_ephemeral("leader", number, wait=None) as held:
                 tokens.append(held.token)
                 equal(await leaders.get("leader"), number)
+                await held.update("draining")
+                equal(await leaders.get("leader"), "draining")
 
         await asyncio.gather(lead(0), lead(1))
     assert 0 < tokens[0] < tokens[1]

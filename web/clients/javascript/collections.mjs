@@ -22,6 +22,9 @@ import { ItemTransport } from "./transport.mjs";
  * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,
  *   the read may return stale data. Each page of a listing is a separate read.
  *
+ * @typedef {HeldLock & {update: (value: any) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
+ *   and keeps the lease. If the lease has ended, the error has the code "aborted".
+ *
  * @typedef {Record<string, any> | Iterable<[any, any]>} Entries An object, a Map, or an array of [key, value].
  */
 
@@ -106,10 +109,11 @@ export class MosaikMap extends Collection {
    * Create an entry, call run, remove the entry, and return run's result. The options and errors are the same as for
    * Network.lock, except that wait is 0 by default: if the key exists, the error has the code "aborted".
    *
-   * Overwriting or deleting the entry ends the lease, and the next renewal aborts held.signal.
+   * Change the value with held.update. Any other write to the entry ends the lease, and the next renewal aborts
+   * held.signal.
    *
    * @template T
-   * @param {any} key @param {any} value @param {(held: HeldLock) => Promise<T> | T} run @param {LockOptions} [options]
+   * @param {any} key @param {any} value @param {(held: HeldEntry) => Promise<T> | T} run @param {LockOptions} [options]
    */
   async putEphemeral(key, value, run, { wait = 0, lease, signal, ...unknown } = {}) {
     warnUnknownOptions("putEphemeral", unknown);
@@ -120,7 +124,14 @@ export class MosaikMap extends Collection {
       this._path,
       { key },
       { wait, lease, signal },
-      (claim, { token }) => run({ token, signal: claim.signal }),
+      (claim, { token }) =>
+        run({
+          token,
+          signal: claim.signal,
+          update: async (body) => {
+            await claim.ask("update", { body });
+          },
+        }),
       { body: value },
     );
   }

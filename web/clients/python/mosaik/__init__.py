@@ -19,7 +19,7 @@ The manual is docs/howto/python.md.
 from ._blocking import Network, connect
 from ._blocking_collections import Cell, List, Map, Set, Stream
 from ._blocking_jobs import Job, Queue
-from ._blocking_leases import Lease
+from ._blocking_leases import EntryLease, Lease
 from ._blocking_log import Cursor, Log, Workers
 from ._claimed_job import AsyncJob
 from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream, Outcome
@@ -38,7 +38,7 @@ from ._errors import (
 from ._events import Event
 from ._job_spec import JobSpec
 from ._jobs import AsyncQueue
-from ._leases import AsyncLease
+from ._leases import AsyncEntryLease, AsyncLease
 from ._log import AsyncCursor, AsyncLog, AsyncWorkers, Batch, LogItem, Span
 from ._network import AsyncNetwork, connect_async
 from ._runtime import AsyncFlag
@@ -48,6 +48,7 @@ __all__ = [
     "AlreadyFinishedError",
     "AsyncCell",
     "AsyncCursor",
+    "AsyncEntryLease",
     "AsyncFlag",
     "AsyncJob",
     "AsyncLease",
@@ -63,6 +64,7 @@ __all__ = [
     "Cell",
     "CollectionInfo",
     "Cursor",
+    "EntryLease",
     "Error",
     "Event",
     "Job",

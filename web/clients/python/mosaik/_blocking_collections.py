@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Callable, Generic, TypeVar
 
-from ._blocking_leases import Lease
+from ._blocking_leases import EntryLease
 from ._collections import AsyncCell, AsyncCollection, AsyncList, AsyncMap, AsyncSet, AsyncStream, Outcome
 from ._events import Event
 from ._runtime import iterate_blocking, run_blocking
@@ -43,16 +43,16 @@ class Map(Collection[AsyncMap]):
         """Set the value of a key. If ttl is not 0, the entry expires after that many seconds."""
         return run_blocking(self._core.put(key, value, ttl))
 
-    def put_ephemeral(self, key: Any, value: Any, wait: float | None = 0, lease: float = 30.0) -> Lease:
+    def put_ephemeral(self, key: Any, value: Any, wait: float | None = 0, lease: float = 30.0) -> EntryLease:
         """Return a lease for a "with" statement, which creates the entry and removes it at the end of the block.
 
         If the key still exists after wait seconds, an Error with the code "aborted" is raised. None means no limit. If
         this process crashes, the entry is removed 2 seconds after its lease expires.
 
-        Overwriting or deleting the entry ends the lease, and the next renewal sets lost. Leaving the block raises the
-        same errors as for Network.lock.
+        Change the value with EntryLease.update. Any other write to the entry ends the lease, and the next renewal sets
+        lost. Leaving the block raises the same errors as for Network.lock.
         """
-        return Lease(self._core.put_ephemeral(key, value, wait, lease))
+        return EntryLease(self._core.put_ephemeral(key, value, wait, lease))
 
     def add(self, key: Any, amount: Any = 1, ttl: float = 0) -> Any:
         """Add to a number, and return the sum."""

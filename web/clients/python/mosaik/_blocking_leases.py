@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import threading
 from types import TracebackType
+from typing import Any
 
-from ._leases import AsyncLease
+from ._leases import AsyncEntryLease, AsyncLease
 from ._runtime import run_blocking
 
 
@@ -29,3 +30,17 @@ class Lease:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         run_blocking(self._core.__aexit__(kind, error, trace))
+
+
+class EntryLease(Lease):
+    """The lease of an ephemeral entry. See Map.put_ephemeral."""
+
+    _core: AsyncEntryLease
+
+    def __enter__(self) -> EntryLease:
+        super().__enter__()
+        return self
+
+    def update(self, value: Any) -> None:
+        """Replace the entry's value, and keep the lease. If the lease has ended, the Error has the code "aborted"."""
+        run_blocking(self._core.update(value))

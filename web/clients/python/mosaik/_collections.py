@@ -10,7 +10,7 @@ from ._attempts import Delivery, Request
 from ._encoding import consistency, duration_string, encoded, key_string, parameters, position_path, quoted
 from ._errors import Error, is_missing, logger
 from ._events import Event, closing, subscribe
-from ._leases import AsyncLease
+from ._leases import AsyncEntryLease
 from ._transport import Transport
 
 
@@ -76,10 +76,10 @@ class AsyncMap(AsyncCollection):
     async def put(self, key: Any, value: Any, ttl: float = 0) -> Outcome:
         return await self._write("PUT", "", encoded(value), key=key_string(key), ttl=ttl)
 
-    def put_ephemeral(self, key: Any, value: Any, wait: float | None = 0, lease: float = 30.0) -> AsyncLease:
+    def put_ephemeral(self, key: Any, value: Any, wait: float | None = 0, lease: float = 30.0) -> AsyncEntryLease:
         query = parameters(key=key_string(key), lease=lease)
         kind = f"entry {key!r} in the map"
-        return AsyncLease(self._transport, self.name, self._path, query, wait, kind, encoded(value))
+        return AsyncEntryLease(self._transport, self.name, self._path, query, wait, kind, encoded(value))
 
     async def add(self, key: Any, amount: Any = 1, ttl: float = 0) -> Any:
         return (await self._write("POST", "/add", encoded(amount), key=key_string(key), ttl=ttl)).value

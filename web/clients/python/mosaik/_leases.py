@@ -11,7 +11,7 @@ from types import TracebackType
 from typing import Any, Callable
 
 from ._attempts import Backoff, Delivery, Request, StoppedError
-from ._encoding import parameters
+from ._encoding import encoded, parameters
 from ._errors import Error, is_temporary, logger
 from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
 from ._transport import Transport
@@ -40,7 +40,7 @@ class Claim:
         self._count_from(age)
 
     async def ask(self, action: str, query: dict[str, Any] | None = None, body: bytes = b"", **optional: str) -> Any:
-        """Send a request that ends the claim, such as "done"."""
+        """Send a request about the claim, such as "done"."""
         return await self.transport.ask(Request("POST", f"{self.path}/{action}", query or {}, body, optional=optional))
 
     async def confirm(self) -> None:
@@ -223,3 +223,18 @@ class AsyncLease:
         if kind is None:
             raise problem from failure
         logger.warning("%s", problem)  # The block's exception takes precedence.
+
+
+class AsyncEntryLease(AsyncLease):
+    """The asyncio form of EntryLease."""
+
+    async def __aenter__(self) -> AsyncEntryLease:
+        await super().__aenter__()
+        return self
+
+    async def update(self, value: Any) -> None:
+        if not self.token:
+            raise Error(
+                "failed_precondition", f'{self._description} does not exist yet: use a "with" statement', "none"
+            )
+        await self._claim.ask("update", body=encoded(value))
