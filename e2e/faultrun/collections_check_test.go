@@ -238,7 +238,7 @@ func (c *cluster) checkCollections(history []*op, final []*groupState) *checkRes
 		case collLock:
 			v.checkLinearizable(name, lockModel, lockHistory(mine, start))
 		case collEphemeral:
-			v.checkEphemeral(name, mine, final[group], start, end)
+			v.checkEphemeral(name, mine, final[group], start)
 		case collJobs:
 			v.checkJobs(name, mine, final[group])
 		case collVec, collQueue:

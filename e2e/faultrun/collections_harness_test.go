@@ -97,7 +97,7 @@ func TestCheckCollections(t *testing.T) {
 		{"entry outlives its owner", collEphemeral, stillRead(owned(0, 1, 7), ownedUntil(50, 1, 7)), groupState{}, "outlived"},
 		{"entry read after an outage", collEphemeral, []*op{owned(0, 1, 7), ownedUntil(50, 1, 7), read(4000, 9000, 1, 7)}, groupState{}, ""},
 		{"entry outlives a killed owner", collEphemeral, stillRead(owned(0, 1, 7), do(50, 51, command{Op: opRelease, Key: 1, Old: 7, New: 7}, outcomeUnknown, 0)), groupState{}, "outlived"},
-		{"entry in the final state", collEphemeral, []*op{owned(0, 1, 7), do(50, 51, command{Op: opRelease, Key: 1, Old: 7, New: 7}, outcomeUnknown, 0)}, groupState{Cells: cells{1: 7}}, "final state"},
+		{"entry in the final state", collEphemeral, []*op{owned(0, 1, 7), do(50, 51, command{Op: opRelease, Key: 1, Old: 7, New: 7}, outcomeUnknown, 0), read(2400, 2401, 2, 0)}, groupState{Cells: cells{1: 7}}, "final state"},
 		{"entry without an owner renewed", collEphemeral, stillRead(do(0, 1, command{Op: opAcquire, Key: 1, New: 7}, outcomeUnknown, 0), read(9, 10, 1, 7)), groupState{}, "outlived"},
 		{"jobs in turn", collJobs, []*op{push(0, 1, 0, 5), taken(2, 3, 5, 1), taken(2500, 2501, 5, 2), ends(2600, 2601, 5), push(0, 1, 0, 6)}, groupState{Log: []uint64{6}}, ""},
 		{"job with two workers", collJobs, []*op{push(0, 1, 0, 5), taken(2, 3, 5, 1), taken(1000, 1001, 5, 2)}, groupState{Log: []uint64{5}}, "still held"},

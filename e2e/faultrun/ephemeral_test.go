@@ -60,8 +60,12 @@ func (w *workload) useEphemeral(ctx context.Context, client int, p *process, num
 }
 
 // checkEphemeral verifies that each key has one live owner at a time, and that an entry exists while its owner is live and
-// for at most one lease afterwards. start is the hostTime at which the run started, and end is the time of the final state.
-func (r *checkResult) checkEphemeral(name string, history []*op, final *groupState, start, end time.Duration) {
+// for at most one lease afterwards. start is the hostTime at which the run started.
+func (r *checkResult) checkEphemeral(name string, history []*op, final *groupState, start time.Duration) {
+	var end time.Duration // The final state is read after this time.
+	for _, o := range history {
+		end = max(end, o.End)
+	}
 	for key := range uint32(ephemeralKeys) {
 		var reads, writes []*op
 		for _, o := range history {
@@ -106,7 +110,7 @@ func (r *checkResult) checkLifetimes(name string, reads, writes []*op, final *gr
 		if excess := visibleAfter(reads, value, ended+leaseTime); excess > removalTime {
 			r.violate(nil, "%s: the entry of %+v outlived its owner by a lease and %v with a quorum", name, *put, excess)
 		}
-		if excess := end - ended - leaseTime; final.Cells[put.Key] == value && excess > removalTime {
+		if excess := end - ended - leaseTime; value != 0 && final.Cells[put.Key] == value && excess > removalTime {
 			r.violate(nil, "%s: the entry of %+v is in the final state, and outlived its owner by a lease and %v", name, *put, excess)
 		}
 		if release == nil || put.Key == overwrittenKey {
