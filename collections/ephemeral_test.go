@@ -270,7 +270,8 @@ func TestLateRenewalIsReleased(t *testing.T) {
 // The leader fails shortly before an entry expires. Its successor must not wait as long as a follower does.
 func TestNewLeaderRemovesExpiredEntry(t *testing.T) {
 	t.Parallel()
-	for ahead := 100 * time.Millisecond; ahead < time.Second; ahead += 200 * time.Millisecond {
+	const ahead = 50 * time.Millisecond
+	for lease := time.Second; lease < 2*time.Second; lease += 200 * time.Millisecond { // followers poll once per second
 		withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 			var members []*counterMap
 			for _, node := range net.Nodes() {
@@ -279,9 +280,9 @@ func TestNewLeaderRemovesExpiredEntry(t *testing.T) {
 			net.WaitFor("all voters", func() bool { return members[0].Status().Group.Voters == 3 })
 			leader := net.IndexOf(members[0].Status().Group.Leader)
 			survivor := members[(leader+1)%3]
-			_, _, err := survivor.PutLeased(t.Context(), "k", 1, entryLease)
+			_, _, err := survivor.PutLeased(t.Context(), "k", 1, lease)
 			checkNoError(t, err)
-			time.Sleep(entryLease - ahead)
+			time.Sleep(lease - ahead)
 			net.Kill(leader)
 			time.Sleep(ahead)
 			checkNoError(t, survivor.Strong(t.Context()))
