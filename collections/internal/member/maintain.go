@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/collections/internal/schedule"
+	"github.com/mosaik-go/mosaik/groups"
 )
 
 // expiryGrace is how long other members wait for the leader to remove expired entries before they do it themselves.
@@ -106,6 +107,7 @@ func (x *maintainer) step() bool {
 	c := x.coll
 	untilChange, stop := c.instance.Keys.UntilEvent(c.Lifetime, replica.ScheduleEvent)
 	defer stop()
+	committed := c.group.When().Committed()
 	var next int64
 	var rejection string
 	var running, hasSchedules bool
@@ -140,7 +142,25 @@ func (x *maintainer) step() bool {
 		wait = min(wait, x.schedules.enqueueDue(c.Lifetime))
 	}
 	awake := wait <= 0 || x.sleep(untilChange, wait, wasLeader) || untilChange.Err() != nil
+	if awake && next != 0 && !hasSchedules {
+		x.sleepWhileUnchanged(committed, next)
+	}
 	return awake && c.Lifetime.Err() == nil
+}
+
+// maxIdleTime limits sleepWhileUnchanged, because the group's clock can jump.
+const maxIdleTime = 30 * time.Second
+
+// sleepWhileUnchanged waits until the replica changes, or until shortly before a cleanup is due. Most collections have a distant
+// cleanup, such as the expiry of a client's record, and would otherwise wake the process every second.
+func (x *maintainer) sleepWhileUnchanged(committed groups.Watch, due int64) {
+	idle := time.Duration(due-x.coll.Now()) - engine.PollInterval
+	if idle <= 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(x.coll.Lifetime, min(idle, maxIdleTime))
+	defer cancel()
+	_, _ = committed.Changed(ctx) // the next step detects that the handle is closed
 }
 
 // sleep is like Sleep, but ends early when the member becomes the leader, whose work is due sooner. wasLeader is the role for which
