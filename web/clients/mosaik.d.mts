@@ -45,16 +45,20 @@ export type FollowOptions = {
 };
 /**
  * Returns a collection or a log for one write, as in job.step(fees, "fee").add(account, 5). The write happens once, and
- * every retry of the handler gets its first outcome. The name has 1 to 256 bytes; in a loop, include the index or key.
+ * every retry of the handler gets its first outcome. The name has 1 to 256 bytes; in a loop, include a stable id.
  * The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/steps.md.
  */
 export type Step = <T extends {
     _forItem(query: ItemQuery, reserve?: undefined, steps?: StepUses): T;
 }>(target: T, name: string) => T;
 /**
- * The steps of one attempt. It starts as an empty object, so that a child process can create it.
+ * The steps of one attempt. It is a plain object, so that a child process can create it.
  */
 export type StepUses = {
+    /**
+     * the key of a job or the offset of an item
+     */
+    job?: unknown;
     uses?: Map<string, StepUse> | undefined;
     /**
      * the handler has returned
@@ -64,6 +68,10 @@ export type StepUses = {
      * while there are any, a batch must stay whole
      */
     possibleOutcomes?: number | undefined;
+    /**
+     * the writes that have ended without an outcome
+     */
+    failures?: number | undefined;
     /**
      * of the first reuse
      */
@@ -86,6 +94,10 @@ export type StepUse = {
      * a write may have been applied
      */
     unknown?: boolean | undefined;
+    /**
+     * of the attempt, at the latest response
+     */
+    failures?: number | undefined;
 };
 export type PoolOptions = {
     /**
@@ -165,6 +177,16 @@ export type StageOptions = {
 export type ServedFunction = (argument: any, call: {
     signal: AbortSignal;
 }) => unknown;
+/**
+ * The options of a queue or a log.
+ */
+export type SourceOptions = {
+    /**
+     * if the retry of a step has other keys than its first write, it throws StepReusedError, and
+     * its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/steps.md.
+     */
+    strictSteps?: boolean | undefined;
+};
 export type HTTPRequest = {
     method: string;
     headers: Record<string, string>;
@@ -675,6 +697,11 @@ export class Cell extends Collection {
     add(amount?: number | bigint): Promise<any>;
 }
 /**
+ * @typedef {object} SourceOptions The options of a queue or a log.
+ * @property {boolean} [strictSteps] if the retry of a step has other keys than its first write, it throws StepReusedError, and
+ *   its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/steps.md.
+ */
+/**
  * Return a client for a network. No connection is opened until the first request.
  *
  * address is the URL of a server or a proxy, and may include the token. Several URLs are given as an array or separated
@@ -994,18 +1021,20 @@ export class Network {
      * @template [T=any]
      * @overload
      * @param {string} name
+     * @param {SourceOptions} [options]
      * @returns {Queue<T>}
      */
-    queue<T = any>(name: string): Queue<T>;
+    queue<T = any>(name: string, options?: SourceOptions | undefined): Queue<T>;
     /**
      * Return a job queue. With this overload, ReturnType yields Queue<any> instead of Queue<unknown>.
      * @overload
      * @param {string} name
+     * @param {SourceOptions} [options]
      * @returns {Queue}
      */
-    queue(name: string): Queue;
-    /** Return a durable log. @param {string} name */
-    log(name: string): Log;
+    queue(name: string, options?: SourceOptions | undefined): Queue;
+    /** Return a durable log. @param {string} name @param {SourceOptions} [options] */
+    log(name: string, options?: SourceOptions): Log;
     /** Return a stream. @param {string} name */
     stream(name: string): Stream;
     /**
@@ -1083,6 +1112,7 @@ export class Network {
      * @param {string | string[]} of @param {FollowOptions} [options]
      */
     follow(of: string | string[], options?: FollowOptions): AsyncGenerator<Event, void, void>;
+    #private;
 }
 /** Throw this from a job's handler to make the job a dead letter without further attempts. */
 export class PermanentError extends Error {
@@ -1276,9 +1306,9 @@ export class Snooze extends Error {
     delay: number;
 }
 /**
- * One attempt has used a step for two different writes. The attempt fails, even if the handler catches this. An equal write
- * is a repetition, unless it is an update or belongs to a batch of several items: such a write may be repeated only after an
- * error.
+ * A step was used for two writes: an attempt has used it for different writes or again after a success, or a retry has used it
+ * with another method. The attempt fails, even if the handler catches this. With strictSteps, other keys count as well, and such
+ * a retry makes its job a dead letter.
  */
 export class StepReusedError extends MosaikError {
 }
@@ -1429,9 +1459,10 @@ declare class Consumer {
 }
 /** Sends the requests of one client. */
 declare class Transport {
-    /** @param {Cluster} cluster */
-    constructor(cluster: Cluster);
+    /** @param {Cluster} cluster @param {boolean} [strictSteps] applies to the jobs and cursors that the transport claims */
+    constructor(cluster: Cluster, strictSteps?: boolean);
     cluster: Cluster;
+    strictSteps: boolean;
     timeout: number;
     isStep: boolean;
     /** @type {Record<string, string>} */

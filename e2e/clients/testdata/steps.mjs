@@ -31,7 +31,9 @@ export default async function bill(job) {
 async function change(job) {
   const [step, first] = [job.step(sums, "write"), job.attempt === 1];
   const key = first || job.value !== "keys" ? job.key : "other";
-  await (job.value === "method" && !first ? step.put(key, 1) : step.add(key, job.attempt)).catch(ignore(StepReusedError));
+  await (job.value === "method" && !first ? step.put(key, 1) : step.add(key, job.attempt)).catch(
+    ignore(StepReusedError),
+  );
   if (job.value === "twice" && !first) await step.add(key, job.attempt).catch(ignore(StepReusedError));
   if (first) throw new Error("crash");
 }
@@ -106,11 +108,27 @@ const scenarios = {
       for (const kind of ["values", "keys", "method", "twice"]) await queue.push(kind, { key: kind });
       const drained = async () => (await all(queue.items())).every((job) => job.state === "failed");
       await runUntil(net.queue(queue.name, { strictSteps }), processes, drained);
-      equal((await all(queue.items())).map((job) => `${job.key} ${job.attempts}`).sort().join(), want);
+      equal(
+        (await all(queue.items()))
+          .map((job) => `${job.key} ${job.attempts}`)
+          .sort()
+          .join(),
+        want,
+      );
     }
-    equal(await Promise.all(["values", "keys", "method", "twice", "other"].map((key) => sums.get(key))), [3, 3, 3, 3, undefined]);
+    equal(await Promise.all(["values", "keys", "method", "twice", "other"].map((key) => sums.get(key))), [
+      3,
+      3,
+      3,
+      3,
+      undefined,
+    ]);
     equal(warnings.filter((text) => text.includes('step "write" of job keys has other keys')).length, 1);
-    const write = (batch) => batch.step(sums, "write").add(`${Math.random()}`).then(() => Promise.reject(new RangeError()));
+    const write = (batch) =>
+      batch
+        .step(sums, "write")
+        .add(`${Math.random()}`)
+        .then(() => Promise.reject(new RangeError()));
     await log.append(1);
     for (const error of [RangeError, StepReusedError]) {
       await assert.rejects(net.log(log.name, { strictSteps: true }).cursor("c").run(write), error);

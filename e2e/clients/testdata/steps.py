@@ -4,6 +4,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import copy
+import io
 import logging
 import sys
 import threading
@@ -163,8 +164,8 @@ class Drained:
 
 def changed() -> None:
     create()
-    warnings: list[str] = []
-    logging.getLogger("mosaik").addFilter(lambda record: warnings.append(record.getMessage()) or True)
+    warnings = io.StringIO()
+    logging.getLogger("mosaik").addHandler(logging.StreamHandler(warnings))
     queue.set_policy(mosaik.JobPolicy(max_attempts=3, backoff=0.001))
     for strict, processes, want in (
         (False, None, {"method": 3, "twice": 3}),
@@ -176,7 +177,7 @@ def changed() -> None:
         net.queue(queue.name, strict_steps=strict).run_pool(change, stop=Drained(), processes=processes)
         equal({job["key"]: job["attempts"] for job in queue.items()}, want)
     equal([sums.get(key) for key in ("values", "keys", "method", "twice", "other")], [3, 3, 3, 3, None])
-    equal(len([text for text in warnings if "step 'write' of job keys has other keys" in text]), 1)
+    equal(warnings.getvalue().count("step 'write' of job keys has other keys"), 1)
 
     def write(batch: mosaik.Batch) -> None:
         batch.step(sums, "write").add(str(uuid.uuid4()))

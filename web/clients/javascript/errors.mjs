@@ -159,7 +159,9 @@ export const needsSplit = (e) => e instanceof MosaikError && (e._body.batch_over
 
 /** Report whether a handler's exception makes its job a dead letter. @param {any} e */
 export const isPermanent = (e) =>
-  e instanceof PermanentError || (e instanceof StepReusedError && e._body.permanent === true) || [e, e?.cause].some((x) => x instanceof AlreadyFinishedError);
+  e instanceof PermanentError ||
+  (e instanceof StepReusedError && e._body.permanent === true) ||
+  [e, e?.cause].some((x) => x instanceof AlreadyFinishedError);
 
 /** @param {unknown} e @param {...string} codes */
 export const hasCode = (e, ...codes) => e instanceof MosaikError && codes.includes(e.code);

@@ -104,7 +104,13 @@ export const isStageOutage = (e) => isTemporary(e) || (e instanceof MosaikError 
 function batchOf(items, claim, steps) {
   const [first, last] = [items[0], items[items.length - 1]];
   const offsets = { first_offset: String(first.offset), last_offset: String(last.offset) };
-  const query = { claim: claim.path, first_time: first.time, last_time: last.time, strict: claim.strictSteps, ...offsets };
+  const query = {
+    claim: claim.path,
+    first_time: first.time,
+    last_time: last.time,
+    strict: claim.strictSteps,
+    ...offsets,
+  };
   /** @type {Step} */
   const step = (target, name) => {
     checkStep(target, name);

@@ -114,7 +114,9 @@ export async function useStep(steps, query, url, request, send) {
  */
 function checkKeys(steps, query, body) {
   if (!body?.other_keys) return;
-  const work = query.first_offset ? `offsets ${query.first_offset} to ${query.last_offset}` : `job ${plainText(steps.job)}`;
+  const work = query.first_offset
+    ? `offsets ${query.first_offset} to ${query.last_offset}`
+    : `job ${plainText(steps.job)}`;
   console.warn(
     `the retry of the step "${query.step}" of ${work} has other keys than its first write, and was not applied; ` +
       "if that is not intended, name steps by a stable id and use strictSteps",
