@@ -125,7 +125,7 @@ func serveIdentified(ctx context.Context, c *call) (response, error) {
 	ctx, isDuplicate := collections.DetectDuplicate(ctx)
 	res, err := c.route.serve(ctx, c)
 	c.final = c.isStep() && (err == nil || toProblem(err).final)
-	otherKeys := c.attempt != nil && c.attempt.ChangedKeys()
+	otherKeys := c.stepAttempt != nil && c.stepAttempt.ChangedKeys()
 	if otherKeys && err != nil {
 		p := *toProblem(err)
 		p.OtherKeys, err = true, &p

@@ -61,7 +61,7 @@ func attemptOf(ctx context.Context, c *call) (_ clientopt.Attempt, err error) {
 	return clientopt.Steps(c.collection.Client).AttemptOf(ctx, d)
 }
 
-// identifyStep is identifyWrite for a step. It sets c.stepKey and c.attempt, and acquires c.stepSource. The client needs the access
+// identifyStep is identifyWrite for a step. It sets c.stepKey and c.stepAttempt, and acquires c.stepSource. The client needs the access
 // with which it could extend the lease.
 func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 	if !c.params.hasAny(stepParam) || c.params.hasAny(itemParam, sourceParam, sequenceParam, previousParam) {
@@ -80,12 +80,12 @@ func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 	if err != nil {
 		return nil, source.annotate(err, false)
 	}
-	c.attempt, err = attemptOf(ctx, source)
+	c.stepAttempt, err = attemptOf(ctx, source)
 	if err != nil {
 		return nil, err
 	}
 	// A step ignores the fingerprint, but fingerprint.Tentative requires one.
-	ctx, c.stepKey, err = c.attempt.BindStep(fingerprint.With(ctx, 0), queryParam(c.params, stepParam.name, ""))
+	ctx, c.stepKey, err = c.stepAttempt.BindStep(fingerprint.With(ctx, 0), queryParam(c.params, stepParam.name, ""))
 	return ctx, err
 }
 
