@@ -44,6 +44,7 @@ export async function runJobs(client, path, query, handler, options) {
   }
   warnUnknownOptions("runPool", unknown);
   const transport = new PoolTransport(client.cluster);
+  transport.strictSteps = client.strictSteps;
   transport.claimHeaders = await workerHeaders();
   const runner =
     typeof handler === "function"
