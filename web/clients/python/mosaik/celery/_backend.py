@@ -50,7 +50,7 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
         super().__init__(app, url=url, **options)
         conf, own = app.conf, app.conf.result_backend_transport_options or {}
         inherited = conf.broker_transport_options if "mosaik" in str(conf.broker_transport) else {}
-        self._store = open_store({**inherited, **own}, url, None if "url" in own else str(conf.broker_url))
+        self._store = open_store({**inherited, **own}, url, None if "url" in own else conf.broker_url)
         self._last_sent = ""
 
     def __reduce__(self, args: tuple[Any, ...] = (), kwargs: Any = None) -> Any:
@@ -59,16 +59,20 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
     def as_uri(self, include_password: bool = False) -> str:
         return self._store.uri
 
+    def prepare_expires(self, value: Any, type: Any = None) -> Any:
+        seconds = super().prepare_expires(value, type)
+        return float(seconds) if isinstance(seconds, str) else seconds
+
     def exception_safe_to_retry(self, exc: Exception) -> bool:
         return isinstance(exc, Error) and is_temporary(exc)
 
     def encode(self, data: object) -> str:
         """Serialize data as text. Celery records an EncodeError as the failure of the task."""
+        return _checked(self._serialize(data))
+
+    def _serialize(self, data: object) -> str:
         payload = super().encode(data)
-        text = payload if isinstance(payload, str) else _BINARY + base64.b64encode(payload).decode()
-        if (size := len(encoded(text))) > MAX_VALUE_BYTES:
-            raise EncodeError(too_large("the result", size))
-        return text
+        return payload if isinstance(payload, str) else _BINARY + base64.b64encode(payload).decode()
 
     def decode(self, payload: Any) -> Any:
         binary = isinstance(payload, str) and payload.startswith(_BINARY)
@@ -89,13 +93,28 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
 
     def _encode_meta(self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None) -> str:
         try:
-            return self.encode({**self._get_result_meta(result, state, traceback, request), "task_id": task_id})
+            return self._fit({**self._get_result_meta(result, state, traceback, request), "task_id": task_id})
         except EncodeError as e:
             if state not in states.EXCEPTION_STATES:
                 raise
             # Celery would record nothing if the failure itself cannot be stored.
             meta = self._get_result_meta(self.prepare_exception(e), state, None, None)
             return self.encode({**meta, "task_id": task_id, "children": []})
+
+    def _fit(self, meta: Meta) -> str:
+        """Encode a state, with as much of Celery's own metadata as the size limit allows."""
+        full, text = meta, self._serialize(meta)
+        while len(encoded(text)) > MAX_VALUE_BYTES:
+            if children := meta.get("children"):
+                meta = {**meta, "children": children[: len(children) // 2]}
+            elif meta.get("args") or meta.get("kwargs"):  # result_extended adds them.
+                meta = {**full, "args": None, "kwargs": None}
+            else:
+                return _checked(text)
+            text = self._serialize(meta)
+        if omitted := [name for name in full if meta[name] is not full[name]]:
+            logger.warning("the result of the task %s is too large for all its %s", meta["task_id"], ", ".join(omitted))
+        return text
 
     def _store_result(
         self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **_: Any
@@ -275,6 +294,12 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
                 cause = meta["result"]
                 raise exceptions.ChordError(f"Dependency {meta['task_id']} raised {cause!r}") from cause
         return [meta["result"] for _, meta in parts]
+
+
+def _checked(text: str) -> str:
+    if (size := len(encoded(text))) > MAX_VALUE_BYTES:
+        raise EncodeError(too_large("the result", size))
+    return text
 
 
 def _tasks(result: Any) -> list[Any]:

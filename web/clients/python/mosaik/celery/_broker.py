@@ -5,27 +5,33 @@ from __future__ import annotations
 import contextlib
 import functools
 import math
+import os
 import socket
 import time
 import uuid
-from collections.abc import Iterator
 from typing import Any, Callable
 
+from celery import current_app
 from celery.exceptions import ImproperlyConfigured
-from celery.signals import task_prerun
+from celery.signals import task_received
 from celery.worker.consumer import Gossip, Mingle
-from kombu.transport import base, virtual
+from kombu.exceptions import OperationalError
+from kombu.transport import TRANSPORT_ALIASES, base, virtual
 from kombu.utils import json
 
 from .._attempts import Request, random_key
 from .._encoding import encoded
 from .._errors import Error, is_temporary, logger
-from .._runtime import process_id
+from .._runtime import T, process_id
 from ._claims import Claims, Lease
-from ._early_ack import CLAIM_PROPERTY, acknowledge_early
+from ._gate import Gate
 from ._inbox import Inbox
-from ._store import MAX_VALUE_BYTES, Store, open_store, too_large
-from ._subscriptions import UUID, Subscription, is_private, log_of
+from ._outbox import Outbox, Outgoing
+from ._publishers import Patience, in_task, patience
+from ._routing import outbox_of, writes
+from ._store import MAX_VALUE_BYTES, SCHEMES, Store, is_untrusted, open_store, too_large, with_timeout
+from ._subscriptions import MAX_SPLIT_BYTES, UUID, Subscription, is_private, log_of
+from ._time_limits import postpone_time_limits
 
 _MIN_LEASE, _DEFAULT_LEASE, _MAX_LEASE = 1, 30, 3600  # seconds
 
@@ -33,33 +39,58 @@ _MIN_LEASE, _DEFAULT_LEASE, _MAX_LEASE = 1, 30, 3600  # seconds
 Mingle.compatible_transports.add("mosaik")
 Gossip.compatible_transports.add("mosaik")
 
-task_prerun.connect(acknowledge_early)
+# "celery report" opens broker_url without broker_transport, and then selects the transport by the scheme.
+for _scheme in SCHEMES:
+    TRANSPORT_ALIASES.setdefault(_scheme, "mosaik.celery:Transport")
 
 
-@contextlib.contextmanager
-def _reporting_outages(store: Store) -> Iterator[None]:
-    """Raise temporary errors as ConnectionError, to which Kombu applies its retry policies."""
+def _on_task_received(sender: Any, request: Any, **_: Any) -> None:
+    if isinstance(request.message.channel, Channel):
+        request.message.channel.guard(sender, request)
+
+
+task_received.connect(_on_task_received)
+
+
+@functools.lru_cache(maxsize=32)
+def _warn_once(message: str) -> None:
+    logger.warning("%s", message)
+
+
+def _call(store: Store, operation: Callable[[], T], limits: Patience | None = None) -> T:
+    """Run an idempotent operation with the patience of its caller.
+
+    Temporary errors become ConnectionError, to which Kombu applies its retry policies, unless the caller's own timeout
+    has passed.
+    """
+    timeout, unlimited = limits or patience()
     try:
-        yield
+        return store.retry(operation, final=is_untrusted) if unlimited else with_timeout(timeout, operation)
     except Error as e:
         store.note_failure(e)
         if is_temporary(e):
-            raise ConnectionError(str(e)) from e
+            raise (ConnectionError if timeout is None else OperationalError)(str(e)) from e
         if e.status == 401:
             advice = "set MOSAIK_WEB_TOKEN_FILE, or token_file in broker_transport_options"
             raise Error(e.code, f"the broker needs a valid token; {advice}", e.effect, status=e.status) from e
         raise
 
 
+class Message(virtual.Message):  # type: ignore[misc]
+    lease: Lease | None = None  # None if the message needs no acknowledgement
+
+
 class Channel(virtual.Channel):  # type: ignore[misc]
     """A Kombu channel. The map "bindings" lists the queues and the logs of each exchange."""
 
+    Message = Message
     max_priority = 255
 
     def __init__(self, connection: Transport, **options: Any) -> None:
         super().__init__(connection, **options)
         self._transport, self._store, self._owner = connection, connection.store, process_id()
         self._claims: Claims | None = None
+        self._gate: Gate | None = None
 
     def prepare_queue_arguments(self, arguments: Any, **options: Any) -> Any:
         return base.to_rabbitmq_queue_arguments(arguments, **options)
@@ -70,8 +101,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             if UUID.fullmatch(queue):
                 raise ImproperlyConfigured("the mosaik transport does not support the backend rpc://; use mosaik://")
             self._transport.private.setdefault(queue, {})
-        with _reporting_outages(self._store):
-            return super().queue_declare(queue, passive, **options)
+        return _call(self._store, functools.partial(super().queue_declare, queue, passive, **options))
 
     def _new_queue(self, queue: str, **_: Any) -> None:
         if queue not in self._transport.private:
@@ -94,8 +124,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]
     def _count(self, queue: str, method: str, route: str, field: str) -> int:
         if queue in self._transport.private:
             return 0
-        with _reporting_outages(self._store):
-            return int(self._store.ask(Request(method, self._store.path("queue", queue) + route))[field])
+        store = self._store
+        return int(_call(store, lambda: store.ask(Request(method, store.path("queue", queue) + route)))[field])
 
     def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any) -> None:
         if if_empty and self._size(queue):
@@ -120,10 +150,11 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             log, prefix = log_of(exchange, routing_key)
             table = self.get_table(exchange)
             if log not in subscriptions:
-                with _reporting_outages(self._store):
-                    subscriptions[log] = Subscription(
-                        self._store, log, lambda key: queue in kind.lookup(list(table), exchange, key, None)
-                    )
+
+                def matches(key: str) -> bool:
+                    return queue in kind.lookup(list(table), exchange, key, None)
+
+                subscriptions[log] = _call(self._store, lambda: Subscription(self._store, log, matches))
             self._store_binding(exchange, "logs", (log, prefix), True)
         super().queue_bind(queue, exchange, routing_key, **options)
 
@@ -140,38 +171,44 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             others = [other for other in stored[kind] if other != list(binding)]
             return {**stored, "type": self.typeof(exchange).type, kind: [*others, binding] if bound else others}
 
-        with _reporting_outages(self._store):
+        def update() -> None:
             bindings = self._store.map("bindings")
             if (list(binding) in bindings.get(exchange, {}).get(kind, ())) != bound:
                 bindings.update(exchange, change)
 
-    def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
+        _call(self._store, update)
+
+    def basic_publish(
+        self, message: dict[str, Any], exchange: str, routing_key: str, timeout: float | None = None, **_: Any
+    ) -> None:
+        if not exchange and routing_key in self._transport.private:
+            raise ImproperlyConfigured(f"the private queue {routing_key} needs an exchange and a routing key")
         self._inplace_augment_message(message, exchange, routing_key)
         store, text = self._store, json.dumps(message)  # A string keeps the order of keys and the form of numbers.
-        body, query = encoded(text), {"priority": self._get_message_priority(message)}
-        if len(body) > MAX_VALUE_BYTES:
-            raise Error("invalid_argument", too_large("the message", len(body)), status=413)
-        with _reporting_outages(store):
-            queues, logs = self._route(exchange, routing_key or "")
-            for queue in queues:
-                store.ask(Request("POST", store.path("queue", queue), query, body))
-            for log in logs:
-                item = encoded({"routing_key": routing_key, "message": text})
-                store.ask(Request("POST", store.path("log", log), body=item))
-        if not (queues or logs) and "task" in message["headers"]:
+        outgoing = Outgoing(exchange or "", routing_key or "", text, self._get_message_priority(message))
+        is_event = bool(exchange) and exchange == current_app.conf.event_exchange
+        is_control = outgoing.exchange.endswith(".pidbox")
+        size, limit = len(encoded(text)), MAX_SPLIT_BYTES if is_event or is_control else MAX_VALUE_BYTES
+        if size > limit:
+            raise Error("invalid_argument", too_large("the message", size, limit), status=413)
+        # The child process of a task could exit before its outbox is empty.
+        if (is_event and not in_task()) or (is_control and "ticket" in message["headers"]):
+            self._transport.open_outbox().put(outgoing)
+            return
+        limits = patience() if timeout is None else Patience(timeout)
+        pending = _call(store, lambda: writes(store, [outgoing]), limits)
+        for write in pending:
+            _call(store, write, limits)
+        if not pending and "task" in message["headers"]:
             logger.warning("dropping a task: the exchange %s has no queue for the key %r", exchange, routing_key)
 
-    def _route(self, exchange: str, routing_key: str) -> tuple[list[str], list[str]]:
-        """Return the queues and the logs that receive a message."""
-        if not exchange:
-            if routing_key in self._transport.private:
-                raise ImproperlyConfigured(f"the private queue {routing_key} needs an exchange and a routing key")
-            return [routing_key], []
-        bound = self._store.map("bindings").get(exchange)
-        if not bound:
-            return [], []
-        queues = self.exchange_types[bound["type"]].lookup(bound["queues"], exchange, routing_key, None)
-        return sorted(queues), [log for log, prefix in bound["logs"] if routing_key.startswith(prefix)]
+    def guard(self, consumer: Any, request: Any) -> None:
+        """Let a task that a worker has received from this channel start only while the channel holds its claim."""
+        if self._gate is None:
+            self._gate = Gate(consumer, self._open_claims(), self._transport.inbox)
+            if consumer.hub:
+                postpone_time_limits(consumer.pool, consumer.hub, self._store)
+        self._gate.guard(request, request.message.lease)
 
     def basic_consume(
         self, queue: str, no_ack: bool, callback: Callable[[Any], object], consumer_tag: str, **_: Any
@@ -197,12 +234,13 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             subscription.stop()
         if self._claims:
             self._claims.cancel(queue)
+        if self._gate:
+            self._gate.on_cancel()
 
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Any:
         if queue in self._transport.private:
             raise NotImplementedError(f"the private queue {queue} supports only consumers")
-        with _reporting_outages(self._store):
-            lease = self._open_claims().take(queue)
+        lease = _call(self._store, lambda: self._open_claims().take(queue))
         return self._leased_message(lease, no_ack) if lease else None
 
     def _leased_message(self, lease: Lease, no_ack: bool) -> Any:
@@ -210,7 +248,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         if message is None or no_ack:
             self._settle(lease.tag, "fail" if message is None else "done")
         else:
-            message.properties[CLAIM_PROPERTY] = [lease.queue, lease.grant["id"]]
+            message.lease = lease
         return message
 
     def _decode(self, queue: str, text: Any, tag: str, redelivered: bool = False) -> Any:
@@ -236,6 +274,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         self.qos.prefetch_count = prefetch_count
         if self._claims:
             self._claims.set_prefetch(prefetch_count)
+        if self._gate:  # The pool may have grown.
+            self._gate.wake()
 
     def _settle(self, tag: str, action: str) -> None:
         if self._claims and self._owner == process_id():
@@ -248,6 +288,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]
 
     def close(self) -> None:
         super().close()
+        if self._gate and self._owner == process_id():
+            self._gate.close()
         claims, self._claims = self._claims, None
         if claims:
             claims.close()
@@ -270,18 +312,28 @@ class Transport(virtual.Transport):  # type: ignore[misc]
 
     def __init__(self, client: Any, **options: Any) -> None:
         super().__init__(client, **options)
-        self.store = open_store(client.transport_options, client.hostname)
+        client.transport_options = {  # "inspect stats" sends the options as JSON.
+            name: os.fspath(value) if isinstance(value, os.PathLike) else value
+            for name, value in client.transport_options.items()
+        }
+        client.cycle = None  # The store fails over between all URLs, so Kombu must not switch to one of them.
+        self.store = open_store(client.transport_options, client.alt or client.hostname)
         self.lease: float = client.transport_options.get("lease", _DEFAULT_LEASE)
         if not (isinstance(self.lease, (int, float)) and _MIN_LEASE <= self.lease <= _MAX_LEASE):
             raise ImproperlyConfigured(f"lease must be from {_MIN_LEASE} to {_MAX_LEASE} seconds, not {self.lease!r}")
         self.private: dict[str, dict[str, Subscription]] = {}  # by queue and log
         self._owner = process_id()
         self._cleanup = contextlib.ExitStack()
+        self._outbox: Outbox | None = None
 
     @functools.cached_property
     def inbox(self) -> Inbox:
         self._cleanup.callback(delattr, self, "inbox")
         return self._cleanup.enter_context(contextlib.closing(Inbox()))
+
+    def open_outbox(self) -> Outbox:
+        self._outbox = outbox_of(self.store, process_id())
+        return self._outbox
 
     @property
     def default_connection_params(self) -> dict[str, str]:
@@ -291,14 +343,30 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         return self.store.uri
 
     def establish_connection(self) -> Any:
-        with _reporting_outages(self.store):
-            self.store.ask(Request("GET", "about", timeout=self.client.connect_timeout))
+        self._warn_about_isolation()
+        _call(self.store, lambda: self.store.ask(Request("GET", "about", timeout=self.client.connect_timeout)))
         return super().establish_connection()
+
+    def _warn_about_isolation(self) -> None:
+        """Warn about the settings that would keep an application's tasks apart with another transport."""
+        scheme, separator, _ = (self.client.hostname or "").partition("://")
+        if separator and scheme not in SCHEMES:
+            _warn_once(
+                f"broker_url ({scheme}://) is ignored, because broker_transport selects mosaik: tasks go to the "
+                f"workers of {self.store.uri}; unset broker_transport to use that URL"
+            )
+        if self.client.transport_options.get("global_keyprefix") and "prefix" not in self.client.transport_options:
+            _warn_once(
+                f"global_keyprefix is ignored: this application shares its tasks and results with the others on "
+                f'{self.store.uri}; set the transport option "prefix" to separate them'
+            )
 
     def close_connection(self, connection: Any) -> None:
         super().close_connection(connection)
         if self._owner == process_id():  # A forked child shares the parent's poller, and may inherit a held lock.
             self._cleanup.close()
+        if self._outbox:
+            self._outbox.flush()
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:
         loop.add_reader(self.inbox.fileno(), self.inbox.deliver)

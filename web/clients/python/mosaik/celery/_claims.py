@@ -7,12 +7,13 @@ has a long poll. The queues with a backlog take turns in batches, which also car
 from __future__ import annotations
 
 import atexit
+import contextlib
 import dataclasses
 import functools
 import math
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Callable
 
 from .._attempts import Delivery, Request, random_key
@@ -28,6 +29,7 @@ from ._store import Store, is_inaccessible, start_thread
 _MAX_BATCH = 64  # claims, completions or renewals of a request
 _MAX_UNDELIVERED = 256  # messages that wait for the event loop, even if the prefetch count allows more
 _LINGER = 0.005  # seconds for which a batch waits for further acknowledgements
+_VALID_SHARE = 0.9  # of a lease, within which a task may start; the rest allows for the handover to the pool
 _CLOSE_TIMEOUT = 10.0  # seconds after which closing leaves the remaining leases to expire
 
 
@@ -41,6 +43,9 @@ class Lease:
     tag: str = dataclasses.field(default_factory=random_key)
     action: str = ""  # the request that settles the message, once that is decided
     lost: bool = False
+    acknowledging: bool = False  # confirm has sent, or is about to send, the acknowledgement
+    acknowledged: bool = False  # confirm has stored it
+    withdrawn: bool = False
 
 
 @dataclasses.dataclass(eq=False)
@@ -63,11 +68,13 @@ class Claims:
 
         self._changed = threading.Condition()  # guards the following fields, and wakes the sender of batches
         self._prefetch, self._claiming, self._closing = prefetch, 0, False
+        self._paused = False
         self._consumers: dict[str, _Consumer] = {}  # by queue, in the order of their turns
         self._held: dict[tuple[str, str], Lease] = {}  # by queue and key, until a server has settled them
         self._unacked: dict[str, Lease] = {}  # by tag
         self._undelivered: set[Lease] = set()
         self._settled: list[Lease] = []
+        self._helpers: set[threading.Thread] = set()  # of confirm and withdraw; at most one for each slot of the pool
 
         self._pollers: list[threading.Thread] = []
         self._sender = start_thread("batches", self._send_batches)
@@ -113,6 +120,81 @@ class Claims:
                 if len(self._settled) == 1 or self._batch_is_due():
                     self._changed.notify()
 
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """Claim nothing while the event loop may be blocked."""
+        with self._changed:
+            self._paused = True
+        try:
+            yield
+        finally:
+            with self._changed:
+                self._paused = False
+                self._changed.notify()
+
+    def is_valid(self, lease: Lease) -> bool:
+        """Report whether no other worker can have the message."""
+        return not (lease.lost or lease.action) and lease.age.elapsed() < self._lease * _VALID_SHARE
+
+    def confirm(self, lease: Lease, acknowledge: bool, callback: Callable[[bool], bool]) -> None:
+        """Renew or acknowledge a lease through any outage, and tell callback in the event loop whether it was held."""
+
+        def run() -> None:
+            held = not lease.action and (self._acknowledge(lease) if acknowledge else self._renew([lease]))
+            if not held:  # This also releases a grant that has replaced the lost one in the meantime.
+                self.settle(lease.tag, "snooze")
+            self._inbox.put(functools.partial(callback, held))
+
+        lease.acknowledging = acknowledge
+        self._start_helper(run)
+
+    def withdraw(self, lease: Lease) -> None:
+        """Send a message again if confirm has acknowledged it or will do so, because its task will not start."""
+        with self._changed:
+            lease.withdrawn = True
+            if lease.acknowledged:
+                self._start_helper(functools.partial(self._push_again, lease))
+
+    def _start_helper(self, work: Callable[[], None]) -> None:
+        def run() -> None:
+            try:
+                work()
+            finally:
+                with self._changed:
+                    self._helpers.remove(thread)
+
+        with self._changed:
+            thread = start_thread("confirmation", run)
+            self._helpers.add(thread)
+
+    def _acknowledge(self, lease: Lease) -> bool:
+        # A batch reports a repeated completion as lost. Only an idempotency key tells the two apart after an outage.
+        route, key = f"/jobs/{lease.grant['id']}/done", random_key()
+
+        def complete() -> bool:
+            try:
+                self._store.ask(Request("POST", self._store.path("queue", lease.queue) + route, key=key))
+            except Error as e:
+                if e.code != "aborted":
+                    raise
+                return False
+            return True
+
+        if not self._retry(complete, False):
+            return False
+        with self._changed:
+            lease.acknowledged, lease.action, withdrawn = True, "done", lease.withdrawn
+            self._unacked.pop(lease.tag, None)
+            self._forget([lease])
+            self._changed.notify()
+        if withdrawn:
+            self._push_again(lease)
+        return True
+
+    def _push_again(self, lease: Lease) -> None:
+        push = self._store.writer("queue", lease.queue, lease.grant["value"], priority=lease.grant["priority"])
+        self._retry(push, None)
+
     def return_all(self) -> None:
         with self._changed:
             for tag in list(self._unacked):
@@ -126,7 +208,9 @@ class Claims:
         deadline = time.monotonic() + _CLOSE_TIMEOUT
         for queue in list(self._consumers):
             self.cancel(queue)
-        for thread in self._pollers:
+        with self._changed:
+            threads = [*self._pollers, *self._helpers]
+        for thread in threads:
             thread.join(deadline - time.monotonic())
         with self._changed:
             self.return_all()
@@ -136,8 +220,12 @@ class Claims:
         self._closed.set()
         if self._held:
             logger.warning("%d messages were not settled, and return when their leases expire", len(self._held))
+        if self._helpers:
+            logger.warning("%d tasks have not started, but may have been acknowledged", len(self._helpers))
 
     def _room(self) -> int:
+        if self._paused:
+            return 0
         allowed = (self._prefetch or math.inf) - len(self._unacked)
         return int(max(min(allowed, _MAX_UNDELIVERED - len(self._undelivered)) - self._claiming, 0))
 
@@ -299,17 +387,17 @@ class Claims:
             for batch in _batches([x for x in held if not x.lost and x.age.elapsed() > self._lease / 4]):
                 self._renew(batch)
 
-    def _renew(self, leases: list[Lease]) -> None:
+    def _renew(self, leases: list[Lease]) -> bool:
+        """Renew the leases of one queue, and report whether all of them are held."""
         age, ids = Stopwatch(), [lease.grant["id"] for lease in leases]
         extended = self._retry(lambda: self._extend(leases[0].queue, ids), [])
         with self._changed:
             for lease, sent, ok in zip(leases, ids, extended):
                 if lease.grant["id"] == sent:
                     lease.age, lease.lost = age, not ok
-        if lost := sum(lease.lost and not lease.action for lease in leases):
-            logger.warning(
-                "%d messages of the queue %s have lost their leases and may run twice", lost, leases[0].queue
-            )
+        if lost := sum(lease.lost and not (lease.action or lease.acknowledging) for lease in leases):
+            logger.warning("%d messages of the queue %s have lost their leases", lost, leases[0].queue)
+        return bool(extended) and not any(lease.lost for lease in leases)
 
     def _extend(self, queue: str, ids: list[str]) -> list[bool]:
         try:

@@ -2,28 +2,50 @@
 
 from __future__ import annotations
 
+import contextvars
+import dataclasses
 import functools
 import hashlib
 import re
 import ssl
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Callable
 
 from celery.exceptions import ImproperlyConfigured
 
-from .._attempts import Backoff, Request, Response, StoppedError
+from .._attempts import Backoff, Request, Response, StoppedError, random_key
 from .._blocking import connect
 from .._blocking_collections import Map
+from .._encoding import encoded
 from .._errors import Error, is_temporary, logger
 from .._events import resumable_events
 from .._runtime import Flag, T, iterate_blocking, run_blocking
+from .._transport import Transport
 
 MAX_VALUE_BYTES = 1_000_000  # of an encoded message or result; leaves room for its key in a write of 1 MiB
 _MAX_NAME_BYTES = 54
 _LOG_RETENTION: dict[str, Any] = {"keep_for": 300, "keep_bytes": 64 << 20}
 _REJECTION_DELAY = 5.0  # seconds before a background thread repeats a request that a server has rejected
 _OPTIONS = ("url", "token", "token_file", "ca_file", "tls", "timeout", "prefix")
+SCHEMES = ("mosaik", "http", "https")  # of the URLs that name servers
+
+_timeout: contextvars.ContextVar[float | None] = contextvars.ContextVar("timeout", default=None)
+
+
+class _Transport(Transport):
+    async def send(self, request: Request) -> Response:
+        timeout = _timeout.get()
+        return await super().send(request if timeout is None else dataclasses.replace(request, timeout=timeout))
+
+
+def with_timeout(timeout: float | None, operation: Callable[[], T]) -> T:
+    """Run an operation whose requests have the given timeout. None keeps their own."""
+    token = _timeout.set(timeout)
+    try:
+        return operation()
+    finally:
+        _timeout.reset(token)
 
 
 class Store:
@@ -32,7 +54,8 @@ class Store:
     def __init__(self, prefix: str = "celery.", **options: Any) -> None:
         self._prefix, self._network = prefix, connect(**options)
         self._names: dict[tuple[str, str], str] = {}  # of the collections that exist
-        self.transport = self._network._core._transport
+        core = self._network._core
+        self.transport = core._transport = _Transport(core._transport.cluster)
         self.uri = "mosaik://" + ",".join(server.authority for server in self.transport.cluster.servers)
 
     def name(self, name: str) -> str:
@@ -74,6 +97,11 @@ class Store:
     def ask(self, request: Request) -> Any:
         return self.send(request).value
 
+    def writer(self, kind: str, name: str, value: object, route: str = "", **query: Any) -> Callable[[], Any]:
+        """Return a function that posts a value to a collection. All its calls have the same idempotency key."""
+        body, key = encoded(value), random_key()
+        return lambda: self.ask(Request("POST", self.path(kind, name) + route, query, body, key=key))
+
     def send(self, request: Request) -> Response:
         return run_blocking(self.transport.send(request))
 
@@ -113,7 +141,7 @@ class Store:
 _shared_store = functools.lru_cache(maxsize=32)(Store)
 
 
-def open_store(options: Mapping[str, Any], *urls: str | None) -> Store:
+def open_store(options: Mapping[str, Any], *urls: str | Sequence[str] | None) -> Store:
     """Return the store for Celery's transport options. The first URL with servers replaces the option "url"."""
     known = {name: options[name] for name in _OPTIONS if name in options}
     servers = next(filter(None, map(_servers_of, urls)), known.get("url", ""))
@@ -121,9 +149,15 @@ def open_store(options: Mapping[str, Any], *urls: str | None) -> Store:
     return _shared_store(**known)
 
 
-def _servers_of(url: str | None) -> str:
+def _servers_of(urls: str | Sequence[str] | None) -> str:
+    """Return the servers of all URLs. Celery accepts several as a list, or separated by semicolons."""
+    listed = urls.split(";") if isinstance(urls, str) else urls or ()
+    return ",".join(dict.fromkeys(filter(None, map(_servers_of_one, listed))))
+
+
+def _servers_of_one(url: str) -> str:
     """Return the servers in a broker or backend URL. The URL of another broker has none."""
-    if not url or not url.startswith(("mosaik://", "http://", "https://")):
+    if not url.startswith(tuple(scheme + "://" for scheme in SCHEMES)):
         return ""
     if url.startswith("mosaik://") and (number := re.search(r"/\d+/?$", url)):
         raise ImproperlyConfigured(f'mosaik has no numbered databases; remove "{number[0]}" from the URL')
@@ -153,8 +187,8 @@ def start_thread(name: str, work: Callable[[], object]) -> threading.Thread:
     return thread
 
 
-def too_large(what: str, size: int) -> str:
+def too_large(what: str, size: int, limit: int = MAX_VALUE_BYTES) -> str:
     return (
-        f"{what} has {size:,} bytes when encoded, and the limit of mosaik is {MAX_VALUE_BYTES:,}; "
+        f"{what} has {size:,} bytes when encoded, and the limit of mosaik is {limit:,}; "
         "store the data elsewhere and pass a reference"
     )

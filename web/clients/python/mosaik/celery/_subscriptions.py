@@ -12,14 +12,18 @@ import threading
 from collections.abc import Mapping
 from typing import Any, Callable
 
-from .._attempts import Request
+from .._attempts import Request, random_key
+from .._encoding import encoded
 from .._errors import logger
 from .._runtime import POLL_INTERVAL, Flag
 from ._inbox import Inbox
-from ._store import Store, start_thread
+from ._store import MAX_VALUE_BYTES, Store, start_thread
 
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _MAX_UNDELIVERED = 256  # messages of a subscription that wait for the event loop
+MAX_SPLIT_BYTES = 32 << 20  # of a message in several items; half of what a log retains
+_PART_LENGTH = 450_000  # ASCII characters, which escaping can double
+_MAX_INCOMPLETE_BYTES = 2 * MAX_SPLIT_BYTES
 
 
 def is_private(queue: str, declaration: Mapping[str, Any]) -> bool:
@@ -34,6 +38,35 @@ def log_of(exchange: str, routing_key: str) -> tuple[str, str]:
     return (exchange + ".workers", "worker.") if routing_key == "worker.#" else (exchange, "")
 
 
+def split(routing_key: str, text: str) -> list[dict[str, Any]]:
+    """Return the log items of a message. Readers of earlier releases skip the parts of a large one."""
+    if len(encoded(text)) <= MAX_VALUE_BYTES:
+        return [{"routing_key": routing_key, "message": text}]
+    common = {"routing_key": routing_key, "id": random_key(), "length": len(text)}
+    return [{**common, "offset": i, "part": text[i : i + _PART_LENGTH]} for i in range(0, len(text), _PART_LENGTH)]
+
+
+class _Assembler:
+    """Joins the parts of messages. Publishers can die, so it forgets the oldest incomplete messages when it is full."""
+
+    def __init__(self) -> None:
+        self._incomplete: dict[str, str] = {}  # by ID
+
+    def add(self, item: Mapping[str, Any]) -> Any:
+        """Return the message that an item completes, or None."""
+        if "part" not in item:
+            return item.get("message")
+        text = self._incomplete.get(item["id"], "")
+        if item["offset"] != len(text):
+            return None
+        text = self._incomplete[item["id"]] = text + item["part"]
+        if len(text) == item["length"]:
+            return self._incomplete.pop(item["id"])
+        while sum(map(len, self._incomplete.values())) > _MAX_INCOMPLETE_BYTES:
+            del self._incomplete[next(iter(self._incomplete))]
+        return None
+
+
 class Subscription:
     """Delivers the messages that a log receives after the creation of the subscription."""
 
@@ -44,14 +77,14 @@ class Subscription:
     def start(self, inbox: Inbox, deliver: Callable[[str], bool]) -> None:
         self.stop()
         stop = self._stop = Flag()
-        room, position = threading.Semaphore(_MAX_UNDELIVERED), self._position
+        room, position, assembler = threading.Semaphore(_MAX_UNDELIVERED), self._position, _Assembler()
 
-        def deliver_item(item: Mapping[str, Any]) -> bool:
+        def deliver_item(text: str, resume: str) -> bool:
             room.release()
             if stop.is_set():
                 return False
-            self._position = item["resume"]
-            return deliver(item["value"]["message"])
+            self._position = resume
+            return deliver(text)
 
         def tail() -> None:
             nonlocal position
@@ -62,11 +95,12 @@ class Subscription:
                     return
                 elif event["kind"] == "item":
                     position = event["resume"]
-                    if self._wants(event.get("value")):
+                    text = assembler.add(event["value"]) if self._wants(event.get("value")) else None
+                    if text is not None:
                         while not room.acquire(timeout=POLL_INTERVAL):
                             if stop.is_set():
                                 return
-                        inbox.put(functools.partial(deliver_item, event))
+                        inbox.put(functools.partial(deliver_item, text, position), urgent=self._log.endswith(".pidbox"))
 
         def run() -> None:
             nonlocal position
@@ -80,4 +114,4 @@ class Subscription:
         self._stop.set()
 
     def _wants(self, value: object) -> bool:
-        return isinstance(value, dict) and "message" in value and self._matches(str(value.get("routing_key")))
+        return isinstance(value, dict) and self._matches(str(value.get("routing_key")))
