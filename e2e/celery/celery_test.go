@@ -19,7 +19,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	parallel.Tests(4) // The scenarios wait for leases.
+	parallel.Tests(6) // The scenarios wait for leases.
 	os.Exit(leak.Check(m.Run()))
 }
 
@@ -36,6 +36,14 @@ func TestCelery(t *testing.T) {
 		c.env = append(c.env, "TOKEN_OF_QUEUE_A="+c.mosaik("token", "issue", "key", "--scope", "write:celery.a", "--for", "1h"))
 		c.run("adapter.py")
 	})
+	for _, pool := range tier.Pick(nil, []string{"prefork"}, []string{"prefork", "threads", "solo"}) {
+		t.Run("outages-"+pool, func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, bin, tier.Pick(0, 1, 3))
+			c.env = append(c.env, "LEASE=2")
+			c.run("outages.py", pool, strconv.Itoa(len(c.nodes)))
+		})
+	}
 	for _, pool := range []string{"prefork", "threads"} {
 		t.Run(pool, func(t *testing.T) {
 			t.Parallel()
@@ -83,7 +91,7 @@ func (c *cluster) run(script string, args ...string) {
 	}
 }
 
-// execute runs a script's command: "kill NODE", "start NODE" or "requests".
+// execute runs a script's command. "start NODE" is "launch NODE" followed by "ready", which waits for all nodes.
 func (c *cluster) execute(command string) (response string) {
 	verb, argument, _ := strings.Cut(command, " ")
 	node, _ := strconv.Atoi(argument)
@@ -93,6 +101,14 @@ func (c *cluster) execute(command string) (response string) {
 	case "start":
 		c.startNode(node)
 		c.awaitReady()
+	case "launch":
+		c.startNode(node)
+	case "ready":
+		c.awaitReady()
+	case "pause":
+		c.nodes[node].Signal(syscall.SIGSTOP)
+	case "resume":
+		c.nodes[node].Signal(syscall.SIGCONT)
 	case "requests":
 		return strings.Join(c.takeRequests(), " ")
 	default:

@@ -2,14 +2,17 @@
 
 import os
 import socket
+import tempfile
 import time
 import unittest
+from pathlib import Path
 
 import celery
 import kombu
 import mosaik
 from celery.app.task import Context
 from celery.exceptions import ImproperlyConfigured
+from kombu.utils import json
 
 TRANSPORT, TIMEOUT = "mosaik.celery:Transport", 60
 net = mosaik.connect()
@@ -112,6 +115,27 @@ class TransportTest(unittest.TestCase):
         self.assertIsNone(self.connection.default_channel.basic_get(second))
         self.assertEqual(self.connection.default_channel.basic_get(first, no_ack=True).payload, "x")
 
+    def test_large_control_message(self):
+        exchange, body = kombu.Exchange("large.pidbox", "fanout"), ["x" * 2_500_000]
+        self.connection.Consumer([kombu.Queue("a.large.pidbox", exchange)], on_message=self.messages.append).consume()
+        for headers in ({}, {"ticket": "of a reply"}):
+            self.publish("", body, exchange=exchange, headers=headers)
+            self.assertEqual(self.receive().payload, body)
+
+    def test_ignored_isolation_is_logged(self):
+        for url, options, text in (("memory://", {}, "memory://"), (None, {"global_keyprefix": "a"}, "keyprefix")):
+            with kombu.Connection(url, transport=TRANSPORT, transport_options=options) as connection:
+                with self.assertLogs("mosaik", "WARNING") as logs:
+                    connection.connect()
+                self.assertIn(text, logs.output[0])
+
+    def test_token_file_as_path(self):
+        with tempfile.NamedTemporaryFile("w") as file:
+            print(os.environ["MOSAIK_WEB_TOKEN"], file=file, flush=True)
+            with connect(token_file=Path(file.name)) as connection:
+                connection.connect()
+                self.assertIn(file.name, json.dumps(connection.info()["transport_options"]))
+
     def test_invalid_lease(self):
         for lease in (0.9, 3601, "30"):
             self.assertRaises(ImproperlyConfigured, connect(lease=lease).connect)
@@ -142,6 +166,28 @@ class BackendTest(unittest.TestCase):
         self.assertEqual({app.connection().as_uri(), app.backend.as_uri()}, {"mosaik://127.0.0.2:1,127.0.0.3:1"})
         with self.assertRaisesRegex(ImproperlyConfigured, 'remove "/0"'):
             self.app(broker="mosaik://127.0.0.2:1/0").connection().as_uri()
+
+    def test_several_broker_urls(self):
+        urls = ["mosaik://127.0.0.2:1", "mosaik://127.0.0.3:1"]
+        for form in (urls, ";".join(urls)):
+            app = self.app(broker=form)
+            self.assertEqual({app.connection().as_uri(), app.backend.as_uri()}, {"mosaik://127.0.0.2:1,127.0.0.3:1"})
+            self.assertIn("mosaik://127.0.0.2:1,127.0.0.3:1", app.bugreport())
+
+    def test_expiry_as_text(self):
+        app = self.app(result_expires="3600")
+        app.backend.mark_as_done("expiry", 1)
+        self.assertEqual(app.AsyncResult("expiry").get(TIMEOUT), 1)
+
+    def test_many_children(self):
+        app, task = self.app(), celery.uuid()
+        children = [app.AsyncResult(f"{i:01000}") for i in range(1500)]
+        request = Context(id=task)
+        request.children.extend(children)
+        with self.assertLogs("mosaik", "WARNING"):
+            app.backend.mark_as_done(task, 1, request)
+        self.assertEqual(app.AsyncResult(task).get(TIMEOUT), 1)
+        self.assertEqual(app.AsyncResult(task).children, children[:750])
 
     def test_rpc_is_rejected(self):
         self.assertRaisesRegex(ImproperlyConfigured, "rpc://", self.app("rpc://").send_task, "task")

@@ -8,8 +8,9 @@ import time
 
 from celery import Celery, signals
 from celery.exceptions import Reject
+from kombu.exceptions import OperationalError
 
-LEASE = 12  # seconds; long enough for an election on a busy host
+LEASE = int(os.environ.get("LEASE", 12))  # seconds; the default is long enough for an election on a busy host
 WORKER = os.environ.get("WORKER", "")
 
 app = Celery("shop", backend="mosaik://")
@@ -22,6 +23,9 @@ app.conf.update(
     task_routes={"shop.mail": {"queue": "mail"}},
     beat_schedule={"tick": {"task": "shop.echo", "args": ["tick"], "schedule": 0.2}},
 )
+if WORKER and "LEASE" in os.environ:  # A short outage must exhaust Celery's own retries.
+    app.conf.broker_transport_options["timeout"] = LEASE
+    app.conf.update(task_publish_retry_policy={"max_retries": 0}, broker_connection_timeout=LEASE)
 journal = os.open("journal", os.O_CREAT | os.O_APPEND | os.O_WRONLY, 0o600)
 
 
@@ -86,6 +90,27 @@ def requeue_until(file):
 def run_until(file):
     while not os.path.exists(file):
         time.sleep(0.1)
+
+
+@app.task(acks_late=False)
+def early(value):
+    return value
+
+
+@app.task(acks_late=False)
+def start_after(file):
+    record("blocked", file=file)
+    run_until(file)
+
+
+@app.task(acks_late=False, ignore_result=True)
+def send_after(file):
+    start_after(file)
+    for options in ({"retry": False}, {"timeout": 0.2}):
+        try:
+            echo.apply_async([1], queue="unserved", **options)
+        except OperationalError:
+            record("refused", file=file)
 
 
 @app.task(acks_late=False)
