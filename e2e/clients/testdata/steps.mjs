@@ -29,7 +29,8 @@ export default async function bill(job) {
 
 /** The retry differs from the first attempt in the way that the job's value names. */
 async function change(job) {
-  const [step, first] = [job.step(sums, "write"), job.attempt === 1];
+  const target = net.map("js steps changed m"); // A child process does not know the scenario.
+  const [step, first] = [job.step(target, "write"), job.attempt === 1];
   const key = first || job.value !== "keys" ? job.key : "other";
   await (job.value === "method" && !first ? step.put(key, 1) : step.add(key, job.attempt)).catch(
     ignore(StepReusedError),
