@@ -31,14 +31,14 @@ func Step(ctx context.Context, name string) context.Context { return engine.With
 // or a retry has used it with another method. With [StrictSteps], other keys count as well. The attempt then fails, even if the
 // handler ignores the error. The error wraps [ErrNotApplied].
 //
-// An equal write counts as a repetition while the first is in flight, and after another step of the attempt has failed. That does
+// An equal write counts as a repetition while a step of the attempt has no outcome, because it is in flight or has failed. That does
 // not apply with StrictSteps, to a write with a function, or to a batch of several items.
 var ErrStepReused = fault.ErrStepReused
 
 // StrictSteps makes the handlers of a queue or a log fail if the retry of a [Step] has other keys than its first write. The error
 // is [ErrStepReused]. A job or an item becomes a dead letter without further attempts, as it does for another method, and
 // [Cursor.Run] stops. Without the option, the retry gets the first outcome and logs a warning, which suits a key such as the current
-// hour. Values are never compared, and neither are the keys of a Tx or of jobs that are not unique.
+// hour. Values are never compared, and neither are the keys of a Tx or those that Enqueue gives to jobs that are not unique.
 //
 // The option applies to the handlers of this handle, and is not stored. Their steps raise the targets to format 8, and fail with
 // groups.ErrUnsupportedByMember while a member of a target runs an earlier release. Other collections ignore the option.

@@ -107,6 +107,14 @@ func TestStepsStartOverAfterError(t *testing.T) {
 			checkNoError(w.T, w.add(ctx, "first", 1))
 			loseResponse(w.T, collections.Step(ctx, "second"), w.sums, methodCall{"Add", "second", 1})
 			checkNoError(w.T, errors.Join(w.add(ctx, "first", 1), w.add(ctx, "second", 1)))
+
+			limited, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			absent := must(collections.NewMapClient[string, int](w.net.Node(1), "absent"))
+			if _, err := absent.Put(collections.Step(limited, "third"), "a", 1); err == nil {
+				w.Error("a map without members has accepted a write")
+			}
+			checkNoError(w.T, w.add(ctx, "first", 1))
 		})
 		w.wantSum("first", 1)
 		w.wantSum("second", 1)

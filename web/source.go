@@ -58,6 +58,9 @@ func identifyWrite(ctx context.Context, c *call) (context.Context, error) {
 		return identifyBatch(ctx, c)
 	case q.hasAny(itemParam, stepParam):
 		item, step := queryParam(q, itemParam.name, ""), queryParam(q, stepParam.name, "")
+		if !q.hasAny(itemParam) {
+			return nil, invalidf(itemParam.name, "the parameter step requires claim, or the deprecated item")
+		}
 		if item == "" || step == "" || q.hasAny(sourceParam, sequenceParam, previousParam) {
 			return nil, invalidf(itemParam.name, "the parameters item and step require each other, and exclude source, sequence and previous")
 		}

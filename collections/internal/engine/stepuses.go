@@ -29,8 +29,8 @@ type StepUses struct {
 	declined map[sourceKey]declinedWrite
 	// mayHaveOutcome is set once a step has not been rejected as one for a batch that must be split.
 	mayHaveOutcome bool
-	// failures counts the commands of steps that have failed.
-	failures int
+	// open holds the steps that the handler has named, and that have no outcome yet.
+	open map[string]bool
 	// err is the error of a reuse.
 	err error
 }
@@ -56,17 +56,14 @@ type stepUse struct {
 	inFlight int
 	// decided is set once a call has received the outcome, and unknown once a command may have been applied.
 	decided, unknown bool
-	// failures is StepUses.failures at the latest response.
-	failures int
 }
 
-// admits reports whether a call may use the step. An equal request is a repetition if it overlaps with the first, or if
-// another step has failed since, because a handler may start over after an error. Equal requests of a batch are likely to come from a
-// loop over its items.
+// admits reports whether a call may use the step. An equal request is a repetition while any step lacks its outcome, because a
+// handler may start over after an error. Equal requests of a batch are likely to come from a loop over its items.
 func (u *stepUse) admits(call *stepCall, target id.ID) bool {
 	idle := u.inFlight == 0 && !u.decided
 	repeats := u.target == target && u.call.digest == call.digest
-	mayRepeat := (!u.decided || u.failures < call.attempt.Steps.failures) && !call.opaque && !call.batch && !call.attempt.Strict
+	mayRepeat := len(call.attempt.Steps.open) > 0 && !call.opaque && !call.batch && !call.attempt.Strict
 	return u.call == call || (idle && !u.unknown) || (repeats && (idle || mayRepeat))
 }
 
@@ -102,10 +99,9 @@ func useStep(c *Collection, o *replica.Identity) (done func(res *exchange.Reply,
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		u.inFlight--
-		if err != nil {
-			s.failures++
+		if decided {
+			delete(s.open, call.name)
 		}
-		u.failures = s.failures
 		u.decided = u.decided || decided
 		u.unknown = u.unknown || (err != nil && !errors.Is(err, groups.ErrNotApplied))
 		s.mayHaveOutcome = s.mayHaveOutcome || !(fault.NeedsSplit(err) || errors.Is(err, fault.ErrAlreadyFinished))
@@ -114,6 +110,19 @@ func useStep(c *Collection, o *replica.Identity) (done func(res *exchange.Reply,
 		}
 		return err
 	}, nil
+}
+
+// name records that the handler is about to write with a step. That write can fail before it reaches useStep.
+func (s *StepUses) name(step string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if u := s.byName[step]; u != nil && u.decided {
+		return
+	}
+	if s.open == nil {
+		s.open = make(map[string]bool)
+	}
+	s.open[step] = true
 }
 
 const reuseAdvice = "keep that name for the first write, and give each further write its own"

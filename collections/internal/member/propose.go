@@ -164,9 +164,9 @@ func (c *member) sendWrite(ctx context.Context, cmd replica.Command) (*exchange.
 		if res.Value.Replayed {
 			res.Index = groups.Index(res.Value.FirstVersion)
 		}
-		if key := res.Value.DeadLetter; key != "" {
-			c.NewLogger().Warn("a new job has replaced a dead letter, and will repeat the steps that the dead letter has made; "+
-				"use Retry to continue a dead letter", "job", c.KeyText(key))
+		if w := res.Value; w.DeadLetters > 0 {
+			c.NewLogger().Warn("a new job has replaced a dead letter, and will repeat the steps that the dead letter may have made; "+
+				"check its targets, and retry dead letters instead of replacing them", "replaced", w.DeadLetters, "last_job", c.KeyText(w.DeadLetter))
 		}
 		switch w := res.Value; w.Problem {
 		case replica.UnknownTypes:

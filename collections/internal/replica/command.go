@@ -253,8 +253,10 @@ type Result struct {
 	StepChange   StepChange
 	FirstVersion uint64
 
-	// DeadLetter is the key of a dead letter that the command has replaced, in a queue whose handlers use steps. It is not encoded.
-	DeadLetter string
+	// DeadLetters counts the dead letters that the command has replaced in a queue whose handlers use steps, and DeadLetter is the
+	// key of the last one. They are not encoded.
+	DeadLetters int
+	DeadLetter  string
 }
 
 // Evicted reports that a full queue evicted a row in the operation that pushed it.

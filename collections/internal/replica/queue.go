@@ -237,7 +237,7 @@ func (q *Queue) push(r *Replica, op *operation, v Value, res *Result) (grew bool
 			q.numbers.finish(&old)
 		}
 		if had && old.state() == JobFailed {
-			res.DeadLetter = p.key
+			res.DeadLetters, res.DeadLetter = res.DeadLetters+1, p.key
 		}
 		q.numbers.add(&p, r.sequence())
 	}

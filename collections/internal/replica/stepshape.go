@@ -12,7 +12,7 @@ import (
 //
 // The bits are stored in logs and snapshots, and must not change.
 const (
-	shapeKeys        = 1<<32 - 1 // a hash of the keys
+	shapeKeys        = 1<<32 - 1 // a hash of the keys; zero matches all keys
 	shapeMethodShift = 32        // of the StepMethod
 	shapeStrict      = 1 << 41   // see Identity.SetStrict
 	shapeMethod      = shapeStrict - 1 - shapeKeys
@@ -64,7 +64,13 @@ func (c *Command) StepShape() uint64 {
 		keys = append(keys, check.Key)
 	}
 	for i := range c.Do {
-		keys = append(keys, c.Do[i].stepKey())
+		if op := &c.Do[i]; op.Act != Enqueue || op.At != 0 { // the key of a job that is not unique may be random
+			keys = append(keys, op.stepKey())
+		}
+	}
+	method := uint64(c.StepMethod()) << shapeMethodShift
+	if len(keys) == 0 && len(c.Do) > 0 {
+		return method
 	}
 	slices.Sort(keys)
 	text := make([]byte, 0, 128)
@@ -72,7 +78,7 @@ func (c *Command) StepShape() uint64 {
 		text = append(binary.AppendUvarint(text, uint64(len(key))), key...)
 	}
 	sum := blake3.Sum256(text)
-	return uint64(c.StepMethod())<<shapeMethodShift | uint64(max(binary.BigEndian.Uint32(sum[:]), 1))
+	return method | uint64(max(binary.BigEndian.Uint32(sum[:]), 1))
 }
 
 // stepKey returns what selects the elements that an operation changes.
@@ -84,12 +90,9 @@ func (o *Op) stepKey() Text {
 		return o.Key + "\x00" + o.To
 	case Trim: // the position is often derived from the clock
 		return ""
-	case Enqueue:
-		if o.At == 0 { // the key of a job that is not unique may be random
-			return ""
-		}
+	default:
+		return o.Key
 	}
-	return o.Key
 }
 
 // SetStepMethod replaces the method in the shape of a step. It does nothing for other identities and for nil.

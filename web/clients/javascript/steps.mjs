@@ -26,7 +26,7 @@ import { checkReturned } from "./handlers.mjs";
  * @property {Map<string, StepUse>} [uses]
  * @property {boolean} [ended] the handler has returned
  * @property {number} [possibleOutcomes] while there are any, a batch must stay whole
- * @property {number} [failures] the writes that have ended without an outcome
+ * @property {Set<string>} [named] the steps for which the handler has called step
  * @property {MosaikError} [error] of the first reuse
  *
  * @typedef {object} StepUse The latest write with a step.
@@ -34,7 +34,6 @@ import { checkReturned } from "./handlers.mjs";
  * @property {number} inFlight
  * @property {boolean} [decided] a write has received the outcome
  * @property {boolean} [unknown] a write may have been applied
- * @property {number} [failures] of the attempt, at the latest response
  */
 
 /** Call a handler, and throw if it has reused a step. @param {StepUses} steps @param {() => unknown} handler */
@@ -72,7 +71,7 @@ export async function useStep(steps, query, url, request, send) {
   const use = steps.uses?.get(key) ?? { text, inFlight: 0 };
   const idle = !use.inFlight && !use.decided;
   // A handler may start over after an error. Equal writes of a batch are likely to come from a loop over its items.
-  const succeeded = isStep && use.decided && use.failures === steps.failures;
+  const succeeded = isStep && use.decided && allDecided(steps);
   const mayRepeat = !(succeeded || update || batch || query.strict);
   if (!((idle && !use.unknown) || (use.text === text && (idle || mayRepeat)))) {
     const error = reuseError(query.step, batch);
@@ -93,7 +92,6 @@ export async function useStep(steps, query, url, request, send) {
     if (e instanceof MosaikError && e.effect === "none")
       use.decided ||= isMissing(e) || (isConflict(e) && isStep && !update);
     else use.unknown = true;
-    if (!isMissing(e) && !isConflict(e)) steps.failures = (steps.failures ?? 0) + 1;
     if (finished || needsSplit(e)) steps.possibleOutcomes--;
     if (e instanceof MosaikError) checkKeys(steps, query, e._body);
     if (e instanceof MosaikError && e._body.step_reused) {
@@ -104,9 +102,11 @@ export async function useStep(steps, query, url, request, send) {
     throw finished ? new AlreadyFinishedError(409, { code: "aborted", message: /** @type {Error} */ (e).message }) : e;
   } finally {
     use.inFlight--;
-    use.failures = steps.failures;
   }
 }
+
+/** @param {StepUses} steps */
+const allDecided = (steps) => [...(steps.named ?? [])].every((name) => steps.uses?.get(JSON.stringify(name))?.decided);
 
 /**
  * Warn if the body of a response has the outcome of a write with other keys.

@@ -180,6 +180,7 @@ export class ItemTransport extends Transport {
     this.#query = query;
     this.#steps = steps;
     this.isStep = "claim" in query;
+    if (steps && this.isStep) (steps.named ??= new Set()).add(query.step);
   }
 
   /** @override @param {APIRequest} request */

@@ -135,14 +135,12 @@ class Pool(Generic[T]):
             raise self._failure
 
     async def _await_next_check(self, stop: StopEvent | None) -> None:
-        """Wait for POLL_INTERVAL, or longer if no handler is running and stop can interrupt the wait."""
-        interval = POLL_INTERVAL if self._handlers else _IDLE_INTERVAL
-        if stop is None:
-            await self._runtime.wait_flag(self.draining, interval)
-        elif isinstance(stop, threading.Event) and not self._runtime.suspends and not self._handlers:
-            stop.wait(interval)
-        else:
-            await self._runtime.wait_flag(self.draining, POLL_INTERVAL)
+        """Wait for POLL_INTERVAL, or longer if no handler is running and there is no stop to poll.
+
+        Waiting on stop itself would hold its lock, and a signal handler that sets it would then deadlock.
+        """
+        idle = stop is None and not self._handlers
+        await self._runtime.wait_flag(self.draining, _IDLE_INTERVAL if idle else POLL_INTERVAL)
 
     async def _await_workers(self, until: float) -> None:
         while (left := until - time.monotonic()) > 0:

@@ -25,7 +25,6 @@ class _StepUse:
     in_flight: int = 0
     decided: bool = False  # a write has received the outcome
     unknown: bool = False  # a write may have been applied
-    failures: int = 0  # of the attempt, at the latest response
 
 
 class StepUses:
@@ -40,7 +39,7 @@ class StepUses:
         self._lock = threading.Lock()
         self._uses: dict[object, _StepUse] = {}
         self._owner: object = None  # the process in which the handler is running
-        self._failures = 0  # writes that have ended without an outcome
+        self._named: set[str] = set()  # the steps for which bind was called
         self.possible_outcomes = 0  # while there are any, a batch must stay whole
         self.error: Error | None = None  # of the first reuse
 
@@ -68,6 +67,8 @@ class StepUses:
             bound._core = self.bind(bound._core, query)
         else:
             bound._transport = StepTransport(bound._transport.cluster, query, self)
+            if "claim" in query:
+                self._named.add(str(query["step"]))
         result: T = bound
         return result
 
@@ -86,7 +87,7 @@ class StepUses:
             use = self._uses.setdefault(key, _StepUse(digest))
             idle = not use.in_flight and not use.decided
             # A handler may start over after an error. Equal writes of a batch are likely to come from a loop.
-            succeeded = is_step and use.decided and use.failures == self._failures
+            succeeded = is_step and use.decided and self._all_decided()
             may_repeat = not (succeeded or update or batch or "strict" in query)
             if not ((idle and not use.unknown) or (use.digest == digest and (idle or may_repeat))):
                 error = _reuse_error(name, batch)
@@ -95,13 +96,13 @@ class StepUses:
             use.digest = digest
             use.in_flight += 1
             self.possible_outcomes += 1
-        decided, unknown, rejected, conflict = False, True, False, False
+        decided, unknown, rejected = False, True, False
         try:
             yield
             decided = True
         except Error as e:
-            unknown, conflict = e.effect != "none", e.status == 412
-            decided = not unknown and (is_missing(e) or (conflict and is_step and not update))
+            unknown = e.effect != "none"
+            decided = not unknown and (is_missing(e) or (e.status == 412 and is_step and not update))
             rejected = needs_split(e) or isinstance(e, AlreadyFinishedError)
             if isinstance(e, StepReusedError):
                 e._permanent = "strict" in query
@@ -111,11 +112,12 @@ class StepUses:
         finally:
             with self._lock:
                 use.in_flight -= 1
-                self._failures += not decided and not conflict
-                use.failures = self._failures
                 use.decided |= decided
                 use.unknown |= unknown
                 self.possible_outcomes -= rejected
+
+    def _all_decided(self) -> bool:
+        return all(name in self._uses and self._uses[name].decided for name in self._named.copy())
 
     def check_keys(self, query: dict[str, str], body: object) -> None:
         """Log a warning if the body of a response has the outcome of a write with other keys."""
