@@ -319,18 +319,19 @@ func TestRemovedMemberRejoins(t *testing.T) {
 	tier.Need(t, tier.CI, "it runs several nodes on disk")
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
-		cl := newCluster(t, 3, groups.ExpectMembers(1), groups.WithConsensus(groups.Consensus{
+		// One of three voters would be removed only for a replacement.
+		cl := newCluster(t, 5, groups.ExpectMembers(1), groups.WithConsensus(groups.Consensus{
 			BootstrapDelay: 300 * time.Millisecond, RemoveAfter: 2 * time.Second, RemoveDurableAfter: 3 * time.Second, Patience: time.Minute,
 		}))
-		cl.waitOnline(0, 1, 2)
-		cl.waitVoters(0, 3)
+		cl.waitOnline(0, 1, 2, 3, 4)
+		cl.waitVoters(0, 5)
 		cl.write(0, "one")
 		cl.net.Kill(2)
 		cl.net.WaitFor("the member is removed", func() bool { return len(cl.groups[0].Members()) == 2 })
 		cl.restart(2)
 		cl.waitOnline(2)
 		cl.checkLines([]string{"one"}, 2)
-		cl.net.WaitFor("it votes again", func() bool { return cl.groups[0].Status().Voters == 3 })
+		cl.net.WaitFor("it votes again", func() bool { return cl.groups[0].Status().Voters == 5 })
 		cl.net.Close(2)
 		if s := inspectOnlyGroup(t, cl.stores[2]).Schema; s != "postcard/1 string" {
 			t.Errorf("after rejoining, the schema of the log is %q", s)
