@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 
 func TestCelery(t *testing.T) {
 	tier.Need(t, tier.CI, "it installs Celery and builds the command")
-	bin := install(t)
+	bin := install(t, "constraints.txt")
 	t.Run("kills", func(t *testing.T) {
 		t.Parallel()
 		startCluster(t, bin, 3).run("kills.py", tier.Pick("", "1", "8"))
@@ -54,15 +54,22 @@ func TestCelery(t *testing.T) {
 	}
 }
 
-// install returns a directory with the mosaik command and a Python interpreter that has Celery and the client.
-func install(t *testing.T) string {
+func TestGeventOnOldestCelery(t *testing.T) {
+	tier.Need(t, tier.Long, "it installs a second version of Celery")
+	startCluster(t, install(t, "constraints-oldest.txt", "gevent"), 1).run("concurrency.py", "gevent")
+}
+
+// install returns a directory with the mosaik command and a Python interpreter that has Celery, the client and the given
+// packages. The file constraints in testdata selects their versions.
+func install(t *testing.T, constraints string, packages ...string) string {
 	python, dir := tier.Tool(t, "python3"), t.TempDir()
 	bin := filepath.Join(dir, "bin")
 	proctest.MustRun(t, exec.Command(python, "-m", "venv", dir))
 	built := make(chan error, 1)
 	go func() { built <- build.Programs(bin, nil, "./cmd/mosaik") }()
-	output, err := proctest.Run(t, exec.Command(filepath.Join(bin, "pip"), "install", "--quiet", "--no-compile", "--disable-pip-version-check",
-		"--constraint", "testdata/constraints.txt", filepath.Join(build.Root(), "web", "clients")+"[celery]"))
+	args := []string{"install", "--quiet", "--no-compile", "--disable-pip-version-check",
+		"--constraint", filepath.Join("testdata", constraints), filepath.Join(build.Root(), "web", "clients") + "[celery]"}
+	output, err := proctest.Run(t, exec.Command(filepath.Join(bin, "pip"), append(args, packages...)...))
 	check(t, <-built)
 	if err != nil {
 		tier.Unavailable(t, "cannot install Celery: %v\n%s", err, output)

@@ -77,7 +77,9 @@ class Gate:
         self._admitted.clear()
 
     def _can_admit(self) -> bool:
-        has_slot = len(self._admitted) < max(self._pool.num_processes, 1)
+        # In Celery 5.5, num_processes of the gevent pool counts only the running greenlets.
+        size = self._pool._pool.size if self._pool.is_green else self._pool.num_processes
+        has_slot = len(self._admitted) < max(size, 1)
         return bool(self._waiting and has_slot and self._pool.active and not self._closed)
 
     def _admit_one(self) -> bool:
