@@ -7,8 +7,10 @@ It would therefore fail a task that has returned in time, and lose the rest of i
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import math
 import time
+import weakref
 from typing import Any, Callable
 
 from .._attempts import Request
@@ -16,42 +18,61 @@ from .._encoding import parameters
 from .._errors import Error
 from ._store import Store, start_thread
 
-# After an outage, a task gets as long to finish as its limit was postponed, up to this number of seconds.
-_GRACE = {"on_soft_timeout": 5.0, "on_hard_timeout": 10.0}
+# After an outage, a task gets as long to finish as its limit was postponed, within these bounds in seconds.
+_MIN_GRACE = 2.0  # covers the backoff of a task that waits for a quorum
+_SOFT_GRACE, _HARD_GRACE = 5.0, 10.0
+_MIN_OUTAGE = 0.25  # seconds; a shorter wait is the latency of a request, to which _MIN_GRACE does not apply
 _CHECK_INTERVAL = 0.02  # seconds
 
 
 def postpone_time_limits(pool: Any, hub: Any, store: Store) -> None:
     """Replace the handlers that the pool's timers call. A pool without them keeps its limits."""
     processes = getattr(pool, "_pool", None)
-    for name, grace in _GRACE.items():
+    raised_at: weakref.WeakKeyDictionary[Any, float] = weakref.WeakKeyDictionary()
+    for name, soft in (("on_soft_timeout", True), ("on_hard_timeout", False)):
         handler = getattr(processes, name, None)
         if handler and not isinstance(handler, _Postponed):
-            setattr(processes, name, _Postponed(handler, grace, hub, store))
+            setattr(processes, name, _Postponed(handler, soft, raised_at, hub, store))
 
 
+@dataclasses.dataclass
 class _Postponed:
-    def __init__(self, handler: Callable[[Any], object], grace: float, hub: Any, store: Store) -> None:
-        self._handler, self._grace, self._hub, self._store = handler, grace, hub, store
+    handler: Callable[[Any], object]
+    soft: bool
+    raised_at: weakref.WeakKeyDictionary[Any, float]  # the time of each job's soft limit; infinite while it is postponed
+    hub: Any
+    store: Store
 
     def __call__(self, job: Any) -> None:
         start, due = time.monotonic(), math.inf
+        if self.soft:
+            self.raised_at[job] = math.inf
 
         def await_quorum() -> None:
             nonlocal due
-            path, query = "maps/" + self._store.name("bindings"), parameters(key="celery", strong=True)
+            path, query = "maps/" + self.store.name("bindings"), parameters(key="celery", strong=True)
             with contextlib.suppress(Error):  # Any permanent error, such as a missing key, ends the wait too.
-                self._store.retry(lambda: self._store.ask(Request("GET", path, query)))
+                self.store.retry(lambda: self.store.ask(Request("GET", path, query)))
             now = time.monotonic()
-            due = now + min(now - start, self._grace)
+            grace = now - start if now - start < _MIN_OUTAGE else max(now - start, _MIN_GRACE)
+            due = now + min(grace, _SOFT_GRACE if self.soft else _HARD_GRACE)
 
         def check() -> None:
             if job.ready():
                 return
-            if time.monotonic() >= due:
-                self._handler(job)
-            else:
-                self._hub.call_later(_CHECK_INTERVAL, check)
+            now = time.monotonic()
+            if now < due or self._awaits_cleanup(job, now):
+                self.hub.call_later(_CHECK_INTERVAL, check)
+                return
+            if self.soft:
+                self.raised_at[job] = now
+            self.handler(job)
 
         start_thread("time limit", await_quorum)
         check()
+
+    def _awaits_cleanup(self, job: Any, now: float) -> bool:
+        """Report whether a hard limit must wait, so that the task has time to handle its soft limit."""
+        if self.soft or job not in self.raised_at:
+            return False
+        return bool(now < self.raised_at[job] + min(job._timeout - job._soft_timeout, _HARD_GRACE - _SOFT_GRACE))
