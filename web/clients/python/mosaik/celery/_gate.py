@@ -31,14 +31,24 @@ class _Task:
     job: Any = None  # what the prefork pool has returned
 
 
+@dataclasses.dataclass
+class _Slots:
+    """The occupancy of a pool, whose tasks outlive their channel when the worker reconnects."""
+
+    wake: Callable[[], None]  # of the latest gate
+    tasks: set[_Task] = dataclasses.field(default_factory=set)
+
+
 class Gate:
     """The tasks of one channel. Tasks may arrive and end in any thread, and start in that of the event loop."""
 
     def __init__(self, consumer: Any, claims: Claims, inbox: Inbox) -> None:
         self._consumer, self._pool, self._claims, self._inbox = consumer, consumer.pool, claims, inbox
         self._waiting: collections.deque[_Task] = collections.deque()  # bounded by the prefetch count
-        self._admitted: set[_Task] = set()  # the tasks that have a slot
+        self._admitted: set[_Task] = set()  # the tasks of this channel that have a slot
         self._closed = False
+        self._slots: _Slots = vars(self._pool).setdefault("_mosaik_slots", _Slots(self.wake))
+        self._slots.wake = self.wake
 
         # The prefork pool runs all callbacks in the event loop, and its worker acquires a semaphore for each task.
         self._in_loop = bool(consumer.hub and self._pool.uses_semaphore)
@@ -74,12 +84,15 @@ class Gate:
             # The prefork pool discards a job that it has not written to a child, such as one that is being replaced.
             if task.lease and (not task.in_pool or getattr(task.job, "_write_to", True) is None):
                 self._claims.withdraw(task.lease)
+            # The prefork pool may never report the end of a job that no child has accepted.
+            if not (task.in_pool and getattr(task.job, "_accepted", True)):
+                self._slots.tasks.discard(task)
         self._admitted.clear()
 
     def _can_admit(self) -> bool:
         # In Celery 5.5, num_processes of the gevent pool counts only the running greenlets.
         size = self._pool._pool.size if self._pool.is_green else self._pool.num_processes
-        has_slot = len(self._admitted) < max(size, 1)
+        has_slot = len(self._slots.tasks) < max(size, 1)
         return bool(self._waiting and has_slot and self._pool.active and not self._closed)
 
     def _admit_one(self) -> bool:
@@ -91,6 +104,7 @@ class Gate:
     def _admit(self) -> None:
         task = self._waiting.popleft()
         self._admitted.add(task)
+        self._slots.tasks.add(task)
         self._decide(task)
 
     def _decide(self, task: _Task) -> None:
@@ -129,6 +143,7 @@ class Gate:
                 job = task.execute()
             task.job = job if self._in_loop else None
         except TaskRevokedError:
+            self._slots.tasks.discard(task)  # The inbox discards its callbacks if the connection closes.
             self._inbox.put(functools.partial(self._drop, task))
         finally:  # The pool has the callbacks now, and a cycle would delay the release of the arguments.
             del request.on_success, request.on_failure, request.on_timeout
@@ -147,5 +162,6 @@ class Gate:
 
     def _free(self, task: _Task) -> None:
         self._admitted.discard(task)
+        self._slots.tasks.discard(task)
         task.job = None
-        self.wake()
+        self._slots.wake()
