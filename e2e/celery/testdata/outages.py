@@ -6,7 +6,7 @@ import sys
 import time
 from pathlib import Path
 
-from celery import uuid
+from celery import chord, uuid
 from celery.exceptions import TimeLimitExceeded
 from kombu.exceptions import OperationalError
 from shop import LEASE, app, early, echo, send_after, start_after
@@ -79,6 +79,8 @@ def outage(begin, end):
         time.sleep(LEASE)
         Path(file).touch()
         raises(OperationalError, "", echo.apply_async, [1], queue="unserved", timeout=0.2)
+        unserved = echo.si(1).set(queue="unserved")
+        raises(OperationalError, "", chord([unserved], unserved.clone()).apply_async, timeout=0.2)
         assert time.monotonic() < over + 15, "apply_async has ignored its timeout"
         wait_for(lambda: not SLOTS or len(records("refused", file=file)) == 2)
         time.sleep(max(over - time.monotonic(), 0))

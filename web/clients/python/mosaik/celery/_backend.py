@@ -16,13 +16,14 @@ from celery.backends.base import KeyValueStoreBackend
 from celery.canvas import maybe_signature
 from celery.result import GroupResult, ResultSet, allow_join_result, result_from_tuple
 from celery.utils.functional import _regen
-from kombu.exceptions import EncodeError
+from kombu.exceptions import EncodeError, OperationalError
 from kombu.utils.encoding import bytes_to_str
 
 from .._attempts import Request
 from .._encoding import encoded, parameters
 from .._errors import Error, is_missing, is_temporary, logger
 from ._chords import Chord
+from ._publishers import call, chord_patience
 from ._store import MAX_VALUE_BYTES, open_store, too_large
 from ._waiting import MAX_WATCHED, watch
 
@@ -242,13 +243,21 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]
     def apply_chord(self, header_result_args: Any, body: Any, **_: Any) -> None:
         group_id, members = header_result_args
         chord = self._chord(group_id)
-        chord.open()
+        self._prepare_chord(chord.open)
         # A generator must stay lazy, so its results are flat.
         if not isinstance(members, _regen) and any(isinstance(member, GroupResult) for member in members):
-            chord.put("header", self.encode(self.app.GroupResult(group_id, members).as_tuple()))
+            header = self.encode(self.app.GroupResult(group_id, members).as_tuple())
+            self._prepare_chord(lambda: chord.put("header", header))
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
-        self._chord(group_id).put("size", chord_size)
+        self._prepare_chord(lambda: self._chord(group_id).put("size", chord_size))
+
+    def _prepare_chord(self, write: Callable[[], None]) -> None:
+        """Run a write that is part of sending a chord, and wait or fail as its messages would."""
+        try:
+            call(self._store, write, chord_patience())
+        except ConnectionError as e:  # Kombu converts only the errors of a transport.
+            raise OperationalError(str(e)) from e
 
     def add_to_chord(self, group_id: str, result: Any) -> None:
         self._chord(group_id).grow()

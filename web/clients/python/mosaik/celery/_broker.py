@@ -15,21 +15,20 @@ from celery import current_app
 from celery.exceptions import ImproperlyConfigured
 from celery.signals import task_received
 from celery.worker.consumer import Gossip, Mingle
-from kombu.exceptions import OperationalError
 from kombu.transport import TRANSPORT_ALIASES, base, virtual
 from kombu.utils import json
 
 from .._attempts import Request, random_key
 from .._encoding import encoded
-from .._errors import Error, is_temporary, logger
-from .._runtime import T, process_id
+from .._errors import Error, logger
+from .._runtime import process_id
 from ._claims import Claims, Lease
 from ._gate import Gate
 from ._inbox import Inbox
 from ._outbox import Outbox, Outgoing
-from ._publishers import Patience, in_task, patience
+from ._publishers import Patience, call, in_task, patience
 from ._routing import outbox_of, writes
-from ._store import MAX_VALUE_BYTES, SCHEMES, Store, is_untrusted, open_store, too_large, with_timeout
+from ._store import MAX_VALUE_BYTES, SCHEMES, open_store, too_large
 from ._subscriptions import MAX_SPLIT_BYTES, UUID, Subscription, is_private, log_of
 from ._time_limits import postpone_time_limits
 
@@ -57,25 +56,6 @@ def _warn_once(message: str) -> None:
     logger.warning("%s", message)
 
 
-def _call(store: Store, operation: Callable[[], T], limits: Patience | None = None) -> T:
-    """Run an idempotent operation with the patience of its caller.
-
-    Temporary errors become ConnectionError, to which Kombu applies its retry policies, unless the caller's own timeout
-    has passed.
-    """
-    timeout, unlimited = limits or patience()
-    try:
-        return store.retry(operation, final=is_untrusted) if unlimited else with_timeout(timeout, operation)
-    except Error as e:
-        store.note_failure(e)
-        if is_temporary(e):
-            raise (ConnectionError if timeout is None else OperationalError)(str(e)) from e
-        if e.status == 401:
-            advice = "set MOSAIK_WEB_TOKEN_FILE, or token_file in broker_transport_options"
-            raise Error(e.code, f"the broker needs a valid token; {advice}", e.effect, status=e.status) from e
-        raise
-
-
 class Message(virtual.Message):  # type: ignore[misc]
     lease: Lease | None = None  # None if the message needs no acknowledgement
 
@@ -101,7 +81,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             if UUID.fullmatch(queue):
                 raise ImproperlyConfigured("the mosaik transport does not support the backend rpc://; use mosaik://")
             self._transport.private.setdefault(queue, {})
-        return _call(self._store, functools.partial(super().queue_declare, queue, passive, **options))
+        return call(self._store, functools.partial(super().queue_declare, queue, passive, **options))
 
     def _new_queue(self, queue: str, **_: Any) -> None:
         if queue not in self._transport.private:
@@ -125,7 +105,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         if queue in self._transport.private:
             return 0
         store = self._store
-        return int(_call(store, lambda: store.ask(Request(method, store.path("queue", queue) + route)))[field])
+        return int(call(store, lambda: store.ask(Request(method, store.path("queue", queue) + route)))[field])
 
     def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any) -> None:
         if if_empty and self._size(queue):
@@ -154,7 +134,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
                 def matches(key: str) -> bool:
                     return queue in kind.lookup(list(table), exchange, key, None)
 
-                subscriptions[log] = _call(self._store, lambda: Subscription(self._store, log, matches))
+                subscriptions[log] = call(self._store, lambda: Subscription(self._store, log, matches))
             self._store_binding(exchange, "logs", (log, prefix), True)
         super().queue_bind(queue, exchange, routing_key, **options)
 
@@ -176,7 +156,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             if (list(binding) in bindings.get(exchange, {}).get(kind, ())) != bound:
                 bindings.update(exchange, change)
 
-        _call(self._store, update)
+        call(self._store, update)
 
     def basic_publish(
         self, message: dict[str, Any], exchange: str, routing_key: str, timeout: float | None = None, **_: Any
@@ -196,9 +176,9 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             self._transport.open_outbox().put(outgoing)
             return
         limits = patience() if timeout is None else Patience(timeout)
-        pending = _call(store, lambda: writes(store, [outgoing]), limits)
+        pending = call(store, lambda: writes(store, [outgoing]), limits)
         for write in pending:
-            _call(store, write, limits)
+            call(store, write, limits)
         if not pending and "task" in message["headers"]:
             logger.warning("dropping a task: the exchange %s has no queue for the key %r", exchange, routing_key)
 
@@ -240,7 +220,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Any:
         if queue in self._transport.private:
             raise NotImplementedError(f"the private queue {queue} supports only consumers")
-        lease = _call(self._store, lambda: self._open_claims().take(queue))
+        lease = call(self._store, lambda: self._open_claims().take(queue))
         return self._leased_message(lease, no_ack) if lease else None
 
     def _leased_message(self, lease: Lease, no_ack: bool) -> Any:
@@ -344,7 +324,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
 
     def establish_connection(self) -> Any:
         self._warn_about_isolation()
-        _call(self.store, lambda: self.store.ask(Request("GET", "about", timeout=self.client.connect_timeout)))
+        call(self.store, lambda: self.store.ask(Request("GET", "about", timeout=self.client.connect_timeout)))
         return super().establish_connection()
 
     def _warn_about_isolation(self) -> None:

@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 import inspect
-from typing import NamedTuple
+from collections.abc import Mapping
+from typing import Any, Callable, NamedTuple
 
 from celery import current_app
+from kombu.exceptions import OperationalError
+
+from .._errors import Error, is_temporary
+from .._runtime import T
+from ._store import Store, is_untrusted, with_timeout
 
 
 class Patience(NamedTuple):
@@ -29,8 +35,37 @@ def patience() -> Patience:
     frame = inspect.currentframe()
     while frame and frame.f_code.co_name != "send_task_message":
         frame = frame.f_back
-    if frame is None:
-        return Patience()
-    arguments = frame.f_locals
+    return _patience_of(frame.f_locals) if frame else Patience()
+
+
+def chord_patience() -> Patience:
+    """Return the limits of the chord that this thread is sending. Celery does not pass its options to a backend."""
+    frame = inspect.currentframe()
+    while frame and frame.f_globals.get("__name__") != "celery.canvas":
+        frame = frame.f_back
+    options = frame.f_locals.get("options", {}) if frame else {}
+    return _patience_of({"retry": current_app.conf.task_publish_retry, **options})
+
+
+def _patience_of(arguments: Mapping[str, Any]) -> Patience:
     timeout, has_policy = arguments.get("timeout"), arguments.get("retry") is False or arguments.get("retry_policy")
     return Patience(timeout, timeout is None and not has_policy and in_task())
+
+
+def call(store: Store, operation: Callable[[], T], limits: Patience | None = None) -> T:
+    """Run an idempotent operation with the patience of its caller.
+
+    Temporary errors become ConnectionError, to which Kombu applies its retry policies, unless the caller's own timeout
+    has passed.
+    """
+    timeout, unlimited = limits or patience()
+    try:
+        return store.retry(operation, final=is_untrusted) if unlimited else with_timeout(timeout, operation)
+    except Error as e:
+        store.note_failure(e)
+        if is_temporary(e):
+            raise (ConnectionError if timeout is None else OperationalError)(str(e)) from e
+        if e.status == 401:
+            advice = "set MOSAIK_WEB_TOKEN_FILE, or token_file in broker_transport_options"
+            raise Error(e.code, f"the broker needs a valid token; {advice}", e.effect, status=e.status) from e
+        raise
