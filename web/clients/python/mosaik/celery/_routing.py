@@ -10,6 +10,7 @@ from typing import Any, Callable
 from kombu.transport.virtual.exchange import STANDARD_EXCHANGE_TYPES
 
 from .._encoding import encoded
+from .._errors import Error, logger
 from ._outbox import Outbox, Outgoing
 from ._store import MAX_VALUE_BYTES, Store
 from ._subscriptions import split
@@ -38,7 +39,10 @@ def outbox_of(store: Store, process: object) -> Outbox:
 
     def send(messages: list[Outgoing]) -> None:
         for write in store.retry(lambda: writes(store, messages)):
-            store.retry(write)
+            try:
+                store.retry(write)
+            except Error as e:  # The other logs may accept their messages.
+                logger.error("dropping events or replies: %s", e)
 
     outbox = Outbox(send)
     atexit.register(outbox.flush)
