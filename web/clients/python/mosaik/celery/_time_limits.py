@@ -39,7 +39,7 @@ def postpone_time_limits(pool: Any, hub: Any, store: Store) -> None:
 class _Postponed:
     handler: Callable[[Any], object]
     soft: bool
-    raised_at: weakref.WeakKeyDictionary[Any, float]  # the time of each job's soft limit; infinite while it is postponed
+    raised_at: weakref.WeakKeyDictionary[Any, float]  # of each job's soft limit; infinite while it is postponed
     hub: Any
     store: Store
 
