@@ -10,6 +10,7 @@ worker = start_worker("main", sys.argv[1], "--without-mingle")
 results = [start_after.delay("done") for _ in range(5)]
 wait_for(lambda: len(records("blocked")) >= 3 and len(records("received")) == 5)
 equal(len(records("blocked")), 3)
+wait_for(app.control.ping)  # A green worker subscribes to control commands in the background.
 app.control.pool_grow(2)
 wait_for(lambda: len(records("blocked")) == 5)
 Path("done").touch()
