@@ -327,7 +327,7 @@ func TestRemovedMemberRejoins(t *testing.T) {
 		cl.waitVoters(0, 5)
 		cl.write(0, "one")
 		cl.net.Kill(2)
-		cl.net.WaitFor("the member is removed", func() bool { return len(cl.groups[0].Members()) == 2 })
+		cl.net.WaitFor("the member is removed", func() bool { return len(cl.groups[0].Members()) == 4 })
 		cl.restart(2)
 		cl.waitOnline(2)
 		cl.checkLines([]string{"one"}, 2)
