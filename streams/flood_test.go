@@ -161,12 +161,14 @@ func TestFloodOfCancels(t *testing.T) {
 	p := produce[int](t, victim, streams.Named("flooded"), streams.Require(b.allow))
 	hello := wire.AppendPreface(nil, victim.NetworkID())
 	s := openLink(t, net.Node(1), victim, framed(hello))
-	go func() { // the loop calls the barrier only when there is a consumer to check
+	var subscribing sync.WaitGroup
+	subscribing.Go(func() { // the loop calls the barrier only when there is a consumer to check
 		s.Write(framed((&wire.Subscribe{
 			Channel: 1 << 30, Stream: p.StreamID(), Codec: "postcard/1", Window: wire.Window{Items: 9, Bytes: 9},
 		}).Append(nil)))
-	}()
+	})
 	b.raise()
+	subscribing.Wait() // a stream has one writer
 	before := heap()
 	var cancels []byte
 	for i := range framesInBlock {
