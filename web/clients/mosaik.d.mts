@@ -69,9 +69,9 @@ export type StepUses = {
      */
     possibleOutcomes?: number | undefined;
     /**
-     * the writes that have ended without an outcome
+     * the steps for which the handler has called step
      */
-    failures?: number | undefined;
+    named?: Set<string> | undefined;
     /**
      * of the first reuse
      */
@@ -94,10 +94,6 @@ export type StepUse = {
      * a write may have been applied
      */
     unknown?: boolean | undefined;
-    /**
-     * of the attempt, at the latest response
-     */
-    failures?: number | undefined;
 };
 export type PoolOptions = {
     /**
