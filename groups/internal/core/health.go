@@ -126,7 +126,7 @@ func (hm *healthMonitor) timedOut(row *member.Row) bool {
 }
 
 // irreplaceable reports whether a member is a durable voter that must stay however long it is silent. Two voters tolerate no
-// failure, while three tolerate one as soon as the silent voter returns, so it is removed only once a spare has its vote.
+// failure, while three tolerate one as soon as the silent voter returns, so it stays until a spare has caught up to replace it.
 func (hm *healthMonitor) irreplaceable(row *member.Row) bool {
 	return row.Voter && row.Durable && hm.table.Voters() <= 3
 }

@@ -81,7 +81,7 @@ func (j *joiner) overridden() bool {
 // knownHistoryText explains why a member for which awaitsKnownHistory is true is offline.
 func (j *joiner) knownHistoryText() string {
 	history, reset := "a history on disk", "restart this process"
-	command := fmt.Sprintf("run mosaik store delete DATA/store %q --yes", j.cfg.Name)
+	command := fmt.Sprintf("run mosaik store delete DATA/store %s --yes", j.cfg.Group.Short())
 	switch {
 	case !j.knowsHistory():
 		history += " according to " + listPeers(j.witnesses(), j.cfg.PeerName)

@@ -2,7 +2,6 @@ package fleettest
 
 import (
 	"bytes"
-	"context"
 	"strings"
 	"testing"
 	"time"
@@ -99,9 +98,7 @@ func TestDefinedCollectionIsNotBootstrappedAgain(t *testing.T) {
 				f.waitFor(status.CodeHistoryUnreachable, "carts", fresh...)
 				f.stayOut(30*time.Second, "carts", fresh...)
 				if deleted == "the collection" {
-					ctx, cancel := context.WithTimeout(f.Context(), time.Minute)
-					defer cancel()
-					must(fresh[0].meta.Delete(ctx, metastore.Key{Kind: "map", Name: "carts"}))(f.T)
+					fresh[0].delete("carts")
 					fresh[0].create("carts")
 				} else {
 					stop(fresh...)

@@ -230,6 +230,11 @@ func (p *pod) put(name, key string) {
 	p.use(name, func(m *collections.Map[string, any]) { must(m.Put(p.f.Context(), key, true))(p.f.T) })
 }
 
+func (p *pod) has(name, key string) (found bool) {
+	p.use(name, func(m *collections.Map[string, any]) { found = m.Has(key) })
+	return found
+}
+
 // merge merges the pod's history of a map with the conflicting one.
 func (p *pod) merge(name string) error {
 	h := must(jsoncollection.KindOf("map").Replica(p.net, name, collections.Voter()))(p.f.T)

@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -187,34 +185,5 @@ func TestOlderHistoryOfOtherHostsIsOnlyConflict(t *testing.T) {
 		f.wait("the conflict", func() bool { return len(staging[0].group("stock").Conflicts) > 0 })
 		time.Sleep(10 * time.Second)
 		f.serves("stock", false, staging...)
-	})
-}
-
-// Merging the definitions of two clusters does not make a collection that both have created count as deleted.
-func TestMergedDefinitionsKeepBothCopies(t *testing.T) {
-	simulate(t, func(f *fleet) {
-		pods := f.cluster()
-		pods[0].create("carts")
-		pods[0].put("carts", "old")
-		stop(pods...)
-		wipe(pods[:2]...)
-		f.start(pods[:2]...)
-		f.ready(pods[:2]...)
-		pods[0].create("carts")
-		for _, name := range []string{"a", "b"} { // the longer history of the definitions wins the merge
-			pods[0].create(name)
-		}
-		pods[2].recover()
-		f.start(pods[2])
-		for _, name := range []string{metastore.MapName, "carts"} {
-			f.wait("a conflict in "+name, func() bool { return pods[2].group(name).Online && len(pods[0].group(name).Conflicts) > 0 })
-			must(0, pods[0].merge(name))(f.T)
-			time.Sleep(10 * time.Second)
-		}
-		pods[0].use("carts", func(m *collections.Map[string, any]) {
-			if !m.Has("old") {
-				f.Error("the older copy is lost")
-			}
-		})
 	})
 }

@@ -18,7 +18,8 @@ const (
 	collectionPrefix = "collection/"
 	// programPrefix is followed by KIND/NAME of a collection that a program has stored. The record is zero.
 	programPrefix = "program/"
-	// historyPrefix is followed by the name of a history of a removed collection. The record has only its Epoch.
+	// historyPrefix is followed by the name of a history of a removed collection, or by a placeholder if that is unknown. The
+	// record has only its Epoch.
 	historyPrefix = "history/"
 	// restorePrefix is followed by KIND/NAME of a restored collection. The record has the Epoch of the definition, and the
 	// restoring node in Flagged. Its State is stateCreating until the restore is committed, and then stateActive.

@@ -89,6 +89,7 @@ func discardRestore(ctx context.Context, m *recordMap, key Key, epoch uint64) er
 		if restore.State == stateCreating && restore.Epoch == epoch && r.Epoch == epoch && r.Applied < epoch {
 			r.revise()
 			tx.Put(key.mapKey(), record{State: stateRemoved, Revision: r.Revision, Applied: r.Revision, Epoch: epoch}, collections.TTL(tombstoneTTL))
+			recordDeletedEpoch(tx, epoch)
 			// The record remains, so that a worker that has just read the old definition does not take it for committed.
 			tx.Put(key.restoreKey(), restore, collections.TTL(tombstoneTTL))
 		}

@@ -19,8 +19,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
-	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/status"
 )
 
 const (
@@ -50,6 +48,8 @@ type worker struct {
 	replica  jsoncollection.Handle // nil while the collection is not open
 	joined   bool                  // the collection counts for readiness
 	revision uint64                // the highest revision seen
+	// mapHistory is the history of the map in which the worker has last seen the epoch of the local copy.
+	mapHistory string
 	// storageNodes lists the members that are known to be storage nodes, which they remain while they are down.
 	storageNodes []id.PeerID
 	// restorerSeen is when the restoring node was last a member of the map. It is zero unless the replica is staged.
@@ -99,7 +99,7 @@ func (w *worker) run(ctx context.Context) {
 //	cleared   not removable                    keep the empty collection open    cleared
 //	removed   stored under the record's epoch  close, delete from the store      removed
 //
-// Before it applies the table, step deletes a copy from an earlier epoch, and opens the collection unless it is removed. It
+// Before it applies the table, step deletes an obsolete copy, and opens the collection unless it is removed. It
 // does nothing while the map replays its log, or if the collection has no record.
 func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 	confirmed := w.confirmed.Load()
@@ -118,15 +118,8 @@ func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 	if err := w.updateFlagged(ctx, &r); err != nil || w.flagged && !r.exists() {
 		return true, err
 	}
-	if stored := w.keeper.epochs.get(w.key); stored != 0 && stored < r.Epoch && w.createdTwice(&r) {
-		if err := w.keeper.epochs.set(w.key, r.Epoch); err != nil {
-			return false, err
-		}
-	}
-	if stored := w.keeper.epochs.get(w.key); stored != 0 && (stored < r.Epoch || stored == r.Epoch && r.State == stateRemoved || w.awaitsDeletedHistory(&r)) {
-		if err := w.remove(ctx); err != nil {
-			return false, err
-		}
+	if err := w.removeObsolete(ctx, &r); err != nil {
+		return false, err
 	}
 	if r.State == stateRemoved {
 		return true, nil
@@ -158,23 +151,6 @@ func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 		w.set(w.replica, true)
 	}
 	return w.joined, nil
-}
-
-// createdTwice reports whether a later epoch may come from another history of the map, in which the collection was created as
-// well. The local copy has not been deleted then, and must stay until an operator merges or discards it.
-func (w *worker) createdTwice(r *record) bool {
-	merged := slices.ContainsFunc(w.records.Status().Group.Lineage, func(a groups.Ancestor) bool { return a.How == groups.MergedInto })
-	return r.exists() && !r.Recreated && (merged || w.replica != nil && len(w.replica.Status().Group.Conflicts) > 0)
-}
-
-// awaitsDeletedHistory reports whether the replica has no data, and waits for a history that the definition has given up.
-func (w *worker) awaitsDeletedHistory(r *record) bool {
-	if w.replica == nil || r.State == stateActive || r.State == stateCreating && !r.Recreated || w.replica.Status().Group.History != "" {
-		return false
-	}
-	s := w.keeper.store
-	g := groupIn(new(s.net.Status()), s.groupOf(w.key))
-	return g != nil && g.Code == status.CodeHistoryUnreachable
 }
 
 // mayMerge reports whether the local history of the collection may merge with another one. After a partition, it may
@@ -266,22 +242,6 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 // of the map, whose unreachable members may have that history.
 func mayBeOmitted(meta *groups.Status) bool {
 	return isRestored(meta) && !slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Durable && !m.Reachable })
-}
-
-// remove closes the collection and deletes it from the node's store.
-func (w *worker) remove(ctx context.Context) error {
-	s := w.keeper.store
-	if w.replica != nil {
-		_ = w.replica.Close() // reports that the last copy is lost, which is intended
-	}
-	w.set(nil, false)
-	if store := node.Of(s.net).Storage; store != nil {
-		if err := groups.DeleteStored(context.WithoutCancel(ctx), store, s.groupOf(w.key)); err != nil {
-			return err
-		}
-	}
-	s.log.Info("removed a deleted collection", "collection", w.key.Kind+" "+w.key.Name)
-	return w.keeper.epochs.set(w.key, 0)
 }
 
 // apply applies the pending revision to the collection, and records that in the definition.
