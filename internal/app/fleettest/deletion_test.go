@@ -42,6 +42,10 @@ func TestReturningPodDeletesAbandonedHistory(t *testing.T) {
 		pods[2].deleteStored("carts")
 		f.start(append(fresh, pods[2])...)
 		f.waitFor(status.CodeHistoryUnreachable, "carts", fresh...)
+		f.start(pods[0]) // A holder in the catalog postpones the removal, so the collection is created again while it is open.
+		f.waitFor(status.CodeQuorumLost, "carts", fresh...)
+		stop(pods[0])
+		f.waitFor(status.CodeHistoryUnreachable, "carts", fresh...)
 		fresh[0].delete("carts")
 		fresh[0].create("carts")
 		f.start(pods[0])
