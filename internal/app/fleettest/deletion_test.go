@@ -56,33 +56,34 @@ func TestReturningPodDeletesAbandonedHistory(t *testing.T) {
 	})
 }
 
-// twoDefinitions returns the pods of a cluster with the map "carts". The first two have lost their disks, have started a second
-// history of the definitions, and have run second. The histories are then merged, and the younger one wins if youngerWins is set.
-func (f *fleet) twoDefinitions(youngerWins bool, second func(*pod)) []*pod {
-	pods := f.cluster()
-	lengthen := func() { // the longer history wins
-		for _, name := range []string{"a", "b", "c", "d"} {
-			pods[0].create(name)
+// twoDefinitions starts a cluster and runs first, and then does the same with a second cluster while the first is down. It merges
+// their definitions, of which the longer history wins.
+func (f *fleet) twoDefinitions(youngerWins bool, first, second func(*pod)) (older, younger []*pod) {
+	run := func(pods []*pod, use func(*pod), wins bool) {
+		f.start(pods...)
+		f.ready(pods...)
+		use(pods[0])
+		for i := 0; wins && i < 8; i++ {
+			pods[0].create(fmt.Sprint("filler", i))
 		}
+		time.Sleep(5 * time.Second)
 	}
-	pods[0].create("carts")
-	pods[0].put("carts", "old")
-	if !youngerWins {
-		lengthen()
+	older, younger = f.add(3), f.add(2)
+	run(older, first, !youngerWins)
+	stop(older...)
+	run(younger, second, youngerWins)
+	f.start(older...)
+	before := younger[0].group(metastore.MapName).History
+	f.mergeConflict(metastore.MapName, younger[0], older[0])
+	if (younger[0].group(metastore.MapName).History == before) != youngerWins {
+		f.Fatal("the other history has won")
 	}
-	f.serves("carts", true, pods...)
-	stop(pods...)
-	wipe(pods[:2]...)
-	f.start(pods[:2]...)
-	f.ready(pods[:2]...)
-	second(pods[0])
-	if youngerWins {
-		lengthen()
-	}
-	pods[2].recover()
-	f.start(pods[2])
-	f.mergeConflict(metastore.MapName, pods[0], pods[2])
-	return pods
+	return older, younger
+}
+
+func fillCarts(p *pod) {
+	p.create("carts")
+	p.put("carts", "old")
 }
 
 // mergeConflict merges the histories that two pods have of a map.
@@ -93,51 +94,74 @@ func (f *fleet) mergeConflict(name string, a, b *pod) {
 	time.Sleep(10 * time.Second)
 }
 
-// Merging the definitions of two clusters does not make a collection that both have created count as deleted.
+// Merging the definitions of two clusters does not make a collection that both have created count as deleted. A later deletion
+// removes it from all pods.
 func TestMergedDefinitionsKeepBothCopies(t *testing.T) {
 	for _, c := range []struct{ youngerWins, recreated bool }{{true, false}, {true, true}, {false, false}, {false, true}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			simulate(t, func(f *fleet) {
-				pods := f.twoDefinitions(c.youngerWins, func(p *pod) {
+				older, younger := f.twoDefinitions(c.youngerWins, fillCarts, func(p *pod) {
 					p.create("carts")
 					if c.recreated {
 						p.delete("carts")
 						p.create("carts")
 					}
 				})
-				f.mergeConflict("carts", pods[0], pods[2])
-				f.wait("the older copy", func() bool { return pods[0].has("carts", "old") })
+				if !older[0].has("carts", "old") {
+					f.Fatal("the older copy is lost")
+				}
+				f.mergeConflict("carts", younger[0], older[0])
+				older[0].delete("carts")
+				f.wait("the removal", func() bool {
+					return !slices.ContainsFunc(f.pods, func(p *pod) bool { return p.group("carts").Name != "" })
+				})
 			})
 		})
 	}
 }
 
-// A deletion in the other history of the definitions leaves the copy in the store, where a flag finds it.
+// A deletion in the other history of the definitions leaves the copy in the store, even if the name is then created again.
 func TestMergedDeletionKeepsOtherCopy(t *testing.T) {
-	simulate(t, func(f *fleet) {
-		pods := f.twoDefinitions(true, func(p *pod) {
-			p.create("carts")
-			p.delete("carts")
+	for _, youngerDeletes := range []bool{true, false} {
+		t.Run(fmt.Sprint(youngerDeletes), func(t *testing.T) {
+			simulate(t, func(f *fleet) {
+				first, second := fillCarts, func(p *pod) {
+					p.create("carts")
+					p.delete("carts")
+				}
+				if !youngerDeletes {
+					first, second = second, first
+				}
+				holders, others := f.twoDefinitions(youngerDeletes, first, second)
+				if !youngerDeletes {
+					holders, others = others, holders
+				}
+				ctx, cancel := context.WithTimeout(f.Context(), time.Minute)
+				defer cancel()
+				_, err := others[0].meta.Create(ctx, metastore.Key{Kind: "map", Name: "carts"}, metastore.Config{})
+				if err == nil { // the others are a quorum
+					f.wait("the kept copy", func() bool { return holders[0].has("carts", "old") })
+					return
+				}
+				for _, p := range holders {
+					stop(p)
+					if p.storedHistory("carts") == "" {
+						f.Fatal("the copy is lost")
+					}
+					p.deleteStored("carts")
+					f.start(p)
+				}
+				others[0].create("carts")
+				f.wait("the new collection", func() bool { return !holders[0].has("carts", "old") })
+			})
 		})
-		stop(pods...)
-		if pods[2].storedHistory("carts") == "" {
-			f.Fatal("the older copy is lost")
-		}
-		for _, p := range pods {
-			p.flags = []string{"carts"}
-		}
-		f.start(pods...)
-		f.wait("the older copy", func() bool { return pods[2].has("carts", "old") })
-	})
+	}
 }
 
 // After a merge of the definitions, a pod that was down still deletes its copy of a collection that was deleted and created again.
 func TestDeletionAfterMergedDefinitions(t *testing.T) {
 	simulate(t, func(f *fleet) {
-		pods := f.twoDefinitions(false, func(p *pod) { p.create("other") })
-		f.wait("three voters", func() bool {
-			return !slices.ContainsFunc([]string{"carts", metastore.MapName}, func(name string) bool { return pods[0].group(name).Voters != 3 })
-		})
+		pods, _ := f.twoDefinitions(false, fillCarts, func(p *pod) { p.create("other") })
 		stop(pods[2])
 		pods[0].delete("carts")
 		time.Sleep(7 * time.Minute)

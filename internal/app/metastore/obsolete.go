@@ -1,6 +1,7 @@
 package metastore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,37 +15,37 @@ import (
 
 // This file decides when the local copy of a collection belongs to a deleted collection.
 
-var errDeletedElsewhere = errors.New("the collection is deleted according to another history of " + MapName + ", which never had this " +
-	"node's copy; the copy stays in the store, and the nodes serve it again if they are started with a flag for the collection")
+var errDeletedElsewhere = errors.New("another history of " + MapName + " has deleted the collection, but not this node's copy, " +
+	`which stays in the store; stop the node, save the copy with "mosaik store backup", and discard it with "mosaik store delete"`)
 
 // removeObsolete deletes the local copy if the definition r has outlived it. It may give r a new epoch.
 func (w *worker) removeObsolete(ctx context.Context, r *record) error {
 	stored := w.keeper.epochs.get(w.key)
-	if stored != 0 && w.awaitsDeletedHistory(r) {
+	if stored == 0 {
+		return nil
+	}
+	if stored == r.Epoch && w.awaitsDeletedHistory(r) {
 		if err := w.abandonEpoch(ctx, r); err != nil {
 			return err
 		}
 	}
-	switch outdated := stored != 0 && stored < r.Epoch; {
-	case stored != 0 && stored == r.Epoch && r.State == stateRemoved, outdated && w.wasDeleted(stored):
+	switch {
+	case stored == r.Epoch && r.State != stateRemoved:
+		return nil
+	case stored == r.Epoch || w.wasDeleted(stored, r):
 		return w.remove(ctx)
-	case outdated && !r.exists():
-		return errDeletedElsewhere
-	case outdated: // both histories of the map have created it, and an operator must merge or discard the copies
+	case r.discardsData():
+		return w.setAside()
+	default: // Both histories of the map have created it, so an operator must merge or discard the copies.
 		return w.keeper.epochs.set(w.key, r.Epoch)
 	}
-	w.mapHistory = w.records.Status().Group.History
-	return nil
 }
 
-// wasDeleted reports whether an earlier epoch has ended with a deletion. The later epoch proves that unless it may come from
-// another history of the map. Only a tombstone does then, which releases before v0.8 do not write.
-func (w *worker) wasDeleted(epoch uint64) bool {
-	meta := w.records.Status().Group
-	merged := slices.ContainsFunc(meta.Lineage, func(a groups.Ancestor) bool { return a.How == groups.MergedInto })
-	switched := w.mapHistory != "" && w.mapHistory != meta.History && // the lineage lists a merge only after its end
-		!slices.ContainsFunc(meta.Lineage, func(a groups.Ancestor) bool { return a.History == w.mapHistory })
-	if !merged && !switched {
+// wasDeleted reports whether an epoch other than that of r has ended with a deletion. A later epoch proves that, unless it may
+// come from another history of the map. Only a tombstone does then, which releases before v0.8 do not write.
+func (w *worker) wasDeleted(epoch uint64, r *record) bool {
+	merged := slices.ContainsFunc(w.records.Status().Group.Lineage, func(a groups.Ancestor) bool { return a.How == groups.MergedInto })
+	if epoch < r.Epoch && !merged {
 		return true
 	}
 	for _, tombstone := range w.records.Prefix(historyPrefix) {
@@ -55,10 +56,20 @@ func (w *worker) wasDeleted(epoch uint64) bool {
 	return false
 }
 
+// setAside closes the collection, so that no worker clears it. It returns errDeletedElsewhere while the store has the copy.
+func (w *worker) setAside() error {
+	w.close()
+	s := w.keeper.store
+	all, err := node.Of(s.net).LoadStoredGroups()
+	if err != nil || slices.Contains(all, s.groupOf(w.key)) {
+		return cmp.Or(err, errDeletedElsewhere)
+	}
+	return w.keeper.epochs.set(w.key, 0)
+}
+
 // awaitsDeletedHistory reports whether the replica has no data, and waits for a history from before a deletion.
 func (w *worker) awaitsDeletedHistory(r *record) bool {
-	deleted := r.State == stateDeleting || r.State == stateCleared || r.State == stateCreating && r.Recreated
-	if !deleted || r.Epoch == r.Revision || w.replica == nil || w.replica.Status().Group.History != "" {
+	if !r.discardsData() || r.State == stateRemoved || r.Epoch > r.Applied || w.replica == nil || w.replica.Status().Group.History != "" {
 		return false
 	}
 	s := w.keeper.store
@@ -74,7 +85,9 @@ func (w *worker) abandonEpoch(ctx context.Context, r *record) error {
 			return errUnchanged
 		}
 		recordDeletedEpoch(tx, now.Epoch)
+		now.revise()
 		now.Epoch = now.Revision
+		now.revise() // Only a creation has the revision of its epoch.
 		return nil
 	})
 	if err == nil && now.State != 0 {
@@ -88,13 +101,17 @@ func recordDeletedEpoch(tx *collections.Tx[string, record], epoch uint64) {
 	tx.Put(fmt.Sprint(historyPrefix, "epoch-", epoch), record{Epoch: epoch}, collections.TTL(tombstoneTTL))
 }
 
-// remove closes the collection and deletes it from the node's store.
-func (w *worker) remove(ctx context.Context) error {
-	s := w.keeper.store
+func (w *worker) close() {
 	if w.replica != nil {
 		_ = w.replica.Close() // reports that the last copy is lost, which is intended
 	}
 	w.set(nil, false)
+}
+
+// remove closes the collection and deletes it from the node's store.
+func (w *worker) remove(ctx context.Context) error {
+	s := w.keeper.store
+	w.close()
 	if store := node.Of(s.net).Storage; store != nil {
 		if err := groups.DeleteStored(context.WithoutCancel(ctx), store, s.groupOf(w.key)); err != nil {
 			return err

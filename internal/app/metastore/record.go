@@ -72,6 +72,9 @@ type record struct {
 // exists reports whether the collection has been created and not deleted.
 func (r *record) exists() bool { return r.State == stateCreating || r.State == stateActive }
 
+// discardsData reports whether the collection has been deleted, and has not been in use since.
+func (r *record) discardsData() bool { return !r.exists() || r.State == stateCreating && r.Recreated }
+
 // revise gives the record a new revision. Revisions follow the clock, so that they also increase after a tombstone has
 // expired.
 func (r *record) revise() { r.Revision = max(r.Revision+1, uint64(max(time.Now().UnixMicro(), 0))) }

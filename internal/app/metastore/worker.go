@@ -48,8 +48,7 @@ type worker struct {
 	replica  jsoncollection.Handle // nil while the collection is not open
 	joined   bool                  // the collection counts for readiness
 	revision uint64                // the highest revision seen
-	// mapHistory is the history of the map in which the worker has last seen the epoch of the local copy.
-	mapHistory string
+	history  string                // the history of the map that had that revision
 	// storageNodes lists the members that are known to be storage nodes, which they remain while they are down.
 	storageNodes []id.PeerID
 	// restorerSeen is when the restoring node was last a member of the map. It is zero unless the replica is staged.
@@ -107,14 +106,16 @@ func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 		confirmed = &started
 	}
 	r, ok := w.records.Get(w.key.mapKey())
-	if !w.keeper.store.view.Load().current() || ok && r.Revision < w.revision {
+	meta := w.records.Status().Group
+	lostMerge := slices.ContainsFunc(meta.Lineage, func(a groups.Ancestor) bool { return a.History == w.history && a.How == groups.MergedInto })
+	if !w.keeper.store.view.Load().current() || ok && r.Revision < w.revision && !lostMerge {
 		return false, nil // the replica of the map is replaying its log
 	}
 	if !ok {
 		w.confirmed.Store(confirmed)
 		return true, nil // only a tombstone justifies deleting data
 	}
-	w.revision = r.Revision
+	w.revision, w.history = r.Revision, meta.History
 	if err := w.updateFlagged(ctx, &r); err != nil || w.flagged && !r.exists() {
 		return true, err
 	}
