@@ -18,8 +18,8 @@ import (
 // owned by the watcher's goroutine.
 type scheduler struct {
 	self     id.PeerID
-	unlisted bool // this node is not in other catalogs, so it must fetch the list of nodes itself
-	started  time.Time
+	unlisted bool        // this node is not in other catalogs, so it must fetch the list of nodes itself
+	started  time.Time   // when the watcher started, or last stopped being idle
 	own      status.Node // the latest status of this node
 	targets  map[id.PeerID]*target
 	order    []id.PeerID // the keys of targets, in the order of the catalog
@@ -83,6 +83,7 @@ func (s *scheduler) refresh(now time.Time, own status.Node, exited func(*status.
 // setIdle switches between the normal and the idle poll interval.
 func (s *scheduler) setIdle(idle bool) {
 	if s.idle && !idle {
+		s.started, s.lastState = s.lastTick, time.Time{}
 		for _, t := range s.targets {
 			t.nextPoll = s.lastTick
 		}
@@ -93,7 +94,7 @@ func (s *scheduler) setIdle(idle bool) {
 // interval returns the interval at which each node is polled.
 func (s *scheduler) interval() time.Duration {
 	if s.idle {
-		return max(idleInterval, time.Duration(len(s.order))*time.Second/idleRequestRate)
+		return max(s.stateInterval(), time.Duration(len(s.order))*time.Second/idleRequestRate)
 	}
 	return s.every
 }
@@ -110,7 +111,7 @@ func (s *scheduler) tickPeriod(now time.Time) time.Duration {
 // stateInterval returns the time between two states when nothing urgent happens.
 func (s *scheduler) stateInterval() time.Duration {
 	if s.idle {
-		return idleInterval
+		return min(max(idleInterval, time.Duration(len(s.own.Groups))*time.Second/idleGroupRate), maxIdleInterval)
 	}
 	return normalStateInterval
 }
@@ -240,7 +241,11 @@ func (s *scheduler) stateDue(now time.Time) bool {
 	return s.dirty && (since >= s.stateInterval() || s.dirtyUrgent && since >= minStateInterval)
 }
 
-func (s *scheduler) pending(peer id.PeerID) bool { return s.targets[peer].problem == NotPolled }
+// pending reports whether the first state lacks a current response of a node.
+func (s *scheduler) pending(peer id.PeerID) bool {
+	t := s.targets[peer]
+	return t.problem == NotPolled || t.response != nil && !t.response.At.After(s.started)
+}
 
 // round returns the input for the next state.
 func (s *scheduler) round(now time.Time, name string) Round {

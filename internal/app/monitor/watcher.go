@@ -28,7 +28,9 @@ const (
 	minStateInterval    = 100 * time.Millisecond
 
 	idleAfter       = 15 * time.Second       // the watcher is idle after this time without a reader
-	idleInterval    = 5 * time.Second        // between polls and between states, while the watcher is idle
+	idleInterval    = 5 * time.Second        // the shortest time between polls and between states, while the watcher is idle
+	idleGroupRate   = 2                      // groups per second of a node's status while the watcher is idle, because a status grows with its groups
+	maxIdleInterval = time.Minute            // the longest interval that results from idleGroupRate
 	idleRequestRate = 2                      // requests per second while the watcher is idle, unless something urgent happens
 	idleTick        = 500 * time.Millisecond // replaces tick at such times
 )
@@ -59,12 +61,15 @@ func Start(net *mosaik.Network) *Watcher {
 
 // State returns the latest [State] as JSON, and a channel that is closed when a newer state is available. If brief is
 // true, the state has only the latest [BriefEvents] events. The JSON is nil until the first state is built, which takes
-// about a second. The caller must not modify it.
+// about a second, and likewise after an idle period with long intervals. The caller must not modify it.
 func (w *Watcher) State(brief bool) (encoded []byte, changed <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if time.Since(w.lastRead) > idleAfter {
 		chans.Signal(w.read)
+		if w.state != nil && w.state.Every > float64(idleInterval.Milliseconds()) {
+			w.state = nil
+		}
 	}
 	w.lastRead = time.Now()
 	if w.state == nil {

@@ -98,3 +98,35 @@ func TestWatcher(t *testing.T) {
 		})
 	})
 }
+
+// An unread watcher polls a node with many groups rarely, but its next reader gets a current state.
+func TestIdleWatcherWithManyGroups(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		net := testnet.Simulated(t, 2)
+		net.DiscoverAll(t.Context())
+		join := func(node int) {
+			if _, err := groups.Join(net.Node(node), groups.RandomKey(), func() *adder { return new(adder) }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for range 60 {
+			join(0)
+		}
+		w := Start(net.Node(0))
+		defer w.Close()
+		time.Sleep(2 * time.Minute)
+		w.mu.Lock()
+		every, changed := w.state.Every, w.changed
+		w.mu.Unlock()
+		if every != 30_000 {
+			t.Errorf("the interval is %v ms, want 30 s", every)
+		}
+		<-changed
+		join(1)
+		time.Sleep(time.Second)
+		if s, took := await(t, w, "any content", func(*State) bool { return true }); len(s.Groups) != 61 || took > firstStateTimeout {
+			t.Errorf("the state has %d groups after %v, want 61", len(s.Groups), took)
+		}
+	})
+}
