@@ -3,6 +3,7 @@ package collections_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"strings"
@@ -160,5 +161,30 @@ func TestStepWarnings(t *testing.T) {
 		enqueue()
 		enqueue()
 		want("a new job has replaced a dead letter", 1)
+	})
+}
+
+// Step names may contain ids, so the metric counts those beyond its limit without a name.
+func TestChangedStepsBeyondLimitOfMetric(t *testing.T) {
+	withStepWorld(t, func(w *stepWorld) {
+		reg := prometheus.NewRegistry()
+		node := w.net.Add(mosaik.WithLogger(slog.New(slog.DiscardHandler)), mosaik.WithMetrics(reg))
+		w.net.DiscoverAll(w.Context())
+		must(collections.NewPriorityQueue[int, string, int](node, "orders", collections.ExpectMembers(1)))
+		w.queue, w.sums = must(jobs.Connect[int](node, "orders")), must(collections.NewMapClient[string, int](node, "sums"))
+		must(w.queue.Enqueue(w.Context(), 0))
+		w.runJobs(func(ctx context.Context, j *jobs.Job[int]) error {
+			for i := range 105 {
+				must(w.sums.Add(collections.Step(ctx, fmt.Sprint("pay", i)), strings.Repeat("a", j.Attempt()), 1))
+			}
+			if j.Attempt() == 1 {
+				return errStepCrash
+			}
+			return jobs.Permanent(errStepCrash)
+		})
+		got := gatherMetrics(w.T, reg)
+		if last, beyond := got["steps_changed_total queue:orders pay99"], got["steps_changed_total queue:orders "]; last != 1 || beyond != 5 {
+			w.Errorf("the last named step is counted %v times, and the others %v times", last, beyond)
+		}
 	})
 }

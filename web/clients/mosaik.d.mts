@@ -1506,6 +1506,8 @@ declare class Cluster {
     /** @param {string | string[] | undefined} address @param {ConnectOptions} options */
     constructor(address: string | string[] | undefined, { token, tokenFile, timeout, caFile, ...unknown }: ConnectOptions);
     link: Link;
+    /** @type {Set<object>} the long polls in progress */
+    polls: Set<object>;
     token: Token;
     timeout: number;
     defaultTimeout: boolean;

@@ -19,6 +19,8 @@ import { Backoff, onAbort, sleep, stopwatch, watchdog } from "./timing.mjs";
 const heartbeatInterval = 400;
 export const maxSilence = 2000; // without a heartbeat, after which a connection that cannot be hedged is given up
 export const maxResponseLength = 1 << 28; // characters of a response or an event
+const pollsPerStep = 8; // concurrent long polls that add one heartbeatInterval to the interval of the next
+const maxHeartbeatInterval = 1600; // a failover must take less than 3 s
 const fastHedges = 8; // attempts that start at the hedge delay; later ones start at doubling intervals
 const maxHedgeInterval = 2000;
 const maxInFlight = 10; // attempts of one request
@@ -89,6 +91,8 @@ export class Attempts {
   #key = "";
   #optional;
   #heartbeat;
+  #isPoll;
+  #interval; // between heartbeats
   #index; // of the server for the next attempt
   #pin;
   #backoff;
@@ -134,6 +138,9 @@ export class Attempts {
     const optional = cluster.legacy ? {} : { ...request.optional };
     this.#optional = optional;
     this.#heartbeat = (request.heartbeat || this.#pinned) && !cluster.legacy;
+    this.#isPoll = Boolean(this.#heartbeat && request.wait && !this.#pinned);
+    const steps = this.#isPoll ? Math.floor(cluster.polls.size / pollsPerStep) : 0;
+    this.#interval = Math.min(heartbeatInterval * (1 + steps), maxHeartbeatInterval);
     this.#index = request.affinity?.server ?? cluster.current;
     this.#pin = cluster.servers[this.#index].id;
     this.#backoff = new Backoff(cluster.servers.length);
@@ -148,6 +155,7 @@ export class Attempts {
     const wake = () => this.#wake();
     const forget = onAbort(signal, wake);
     shutdown?.listeners.add(wake);
+    if (this.#isPoll) this.#cluster.polls.add(this);
     try {
       for (;;) {
         if (this.#outcome instanceof MosaikError) throw this.#outcome;
@@ -179,6 +187,7 @@ export class Attempts {
     } finally {
       forget();
       shutdown?.listeners.delete(wake);
+      this.#cluster.polls.delete(this);
       if (affinity && signal?.aborted && this.#inFlight.length > 0)
         affinity.server = this.#cluster.servers.indexOf(this.#inFlight[0].server);
       for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
@@ -282,7 +291,7 @@ export class Attempts {
   #headers() {
     const headers = { ...this.#request.headers };
     if (this.#cluster.token.value) headers.Authorization = "Bearer " + this.#cluster.token.value;
-    if (this.#heartbeat) headers["Mosaik-Heartbeat"] = durationText(heartbeatInterval);
+    if (this.#heartbeat) headers["Mosaik-Heartbeat"] = durationText(this.#interval);
     if (this.#body !== undefined) {
       headers["Content-Type"] = "application/json";
       if (!this.#cluster.legacy) headers["Mosaik-Values"] = "json";
@@ -300,7 +309,7 @@ export class Attempts {
     const doublings = this.#pinned ? this.#hedges : Math.max(this.#hedges - fastHedges, 0);
     const base = Math.max(this.#cluster.link.hedgeDelay(), this.#request.hedgeAfter ?? 0);
     const delay = Math.max(Math.min(base * 2 ** doublings, maxHedgeInterval), base);
-    return delay + (this.#heartbeat ? heartbeatInterval : (this.#request.wait ?? 0)) + this.#uploadTime();
+    return delay + (this.#heartbeat ? this.#interval : (this.#request.wait ?? 0)) + this.#uploadTime();
   }
 
   #uploadTime() {

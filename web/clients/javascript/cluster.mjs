@@ -29,6 +29,8 @@ const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlock
 /** The configuration and the shared state of all requests. */
 export class Cluster {
   link = new Link();
+  /** @type {Set<object>} the long polls in progress */
+  polls = new Set();
   #caFile;
   /** @type {Promise<HTTPClient> | undefined} */
   #client;

@@ -32,6 +32,8 @@ from ._runtime import POLL_INTERVAL, Flag, Stopwatch
 
 HEARTBEAT = 0.4  # seconds between the heartbeats that the client requests
 MAX_SILENCE = 2.0  # seconds without a heartbeat after which a connection that cannot be hedged is given up
+_POLLS_PER_STEP = 8  # concurrent long polls that add one HEARTBEAT to the interval of the next
+_MAX_HEARTBEAT = 1.6  # seconds; a failover must take less than 3
 _FAST_HEDGES = 8  # attempts that start at the hedge delay; later ones start at doubling intervals
 _MAX_HEDGE_INTERVAL = 2.0  # seconds
 _MAX_IN_FLIGHT = 10  # attempts of one request
@@ -156,6 +158,9 @@ class Attempts:
         self._key = request.key if request.key and not self._pinned else random_key()
         self._optional = {} if cluster.legacy else dict(request.optional)
         self._heartbeat = (request.heartbeat or self._pinned) and not cluster.legacy
+        self._is_poll = bool(self._heartbeat and request.wait and not self._pinned)
+        steps = len(cluster.polls) // _POLLS_PER_STEP if self._is_poll else 0
+        self._interval = min(HEARTBEAT * (1 + steps), _MAX_HEARTBEAT)  # between heartbeats
         self._index = cluster.current  # of the server for the next attempt
         if request.affinity and request.affinity.server is not None:
             self._index = request.affinity.server
@@ -177,12 +182,16 @@ class Attempts:
         self._duplicate: Response | None = None  # the result, unless an attempt in flight has applied the write
 
     async def run(self) -> Response:
+        if self._is_poll:
+            self._cluster.polls.add(self)
         try:
             return await self._run()
         except Error:
             if self._duplicate:
                 return self._duplicate
             raise
+        finally:
+            self._cluster.polls.discard(self)
 
     async def _run(self) -> Response:
         request, runtime = self._request, self._cluster.runtime
@@ -234,9 +243,9 @@ class Attempts:
         stop = self._request.stop
         if not stop and not self._expired:
             return 3600
-        deferred = any("mosaik-deferred" in attempt.exchange.headers for attempt in self._in_flight)
-        if self._request.wait and deferred and not (stop and stop.is_set()):
-            return HEARTBEAT + POLL_INTERVAL  # An idle long poll wakes up only for its heartbeats.
+        idle = self._heartbeat and self._in_flight and time.monotonic() > self._started + HEARTBEAT
+        if self._request.wait and idle and not (stop and stop.is_set()):
+            return self._interval + POLL_INTERVAL  # An idle long poll wakes up only for its heartbeats.
         return POLL_INTERVAL
 
     def _start(self) -> None:
@@ -319,7 +328,7 @@ class Attempts:
     def _headers(self) -> dict[str, str]:
         headers = dict(self._request.headers)
         if self._heartbeat:
-            headers["Mosaik-Heartbeat"] = duration_string(HEARTBEAT)
+            headers["Mosaik-Heartbeat"] = duration_string(self._interval)
         if self._request.body:
             headers["Content-Type"] = "application/json"
             if not self._cluster.legacy:
@@ -337,7 +346,7 @@ class Attempts:
         doublings = self._hedges if self._pinned else max(self._hedges - _FAST_HEDGES, 0)
         base = max(self._cluster.link.hedge_delay(), self._request.hedge_after)
         delay: float = max(min(base * 2 ** min(doublings, 8), _MAX_HEDGE_INTERVAL), base)
-        expected = HEARTBEAT if self._heartbeat else self._request.wait
+        expected = self._interval if self._heartbeat else self._request.wait
         return delay + expected + len(self._request.body) / 1e6
 
     def _silence_limit(self) -> float:

@@ -65,6 +65,7 @@ class Cluster:
         self.probe_at = 0.0  # when to ask a server for its features again
         self.keeps_paths = False  # a probe has shown that no proxy decodes paths
         self.reached = ReachedCollections()
+        self.polls: set[object] = set()  # the long polls in progress
         self.link = Link()
 
     def exchange(self, server: Server, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Exchange:
