@@ -176,3 +176,26 @@ func TestDeletionAfterMergedDefinitions(t *testing.T) {
 		}
 	})
 }
+
+// A creation that waits for the lost history of a former flag can be undone, and then repeated.
+func TestUnfinishedCreationCanBeDeleted(t *testing.T) {
+	simulate(t, func(f *fleet) {
+		pods := f.cluster()
+		f.loseQuorum(pods, "stock")
+		wipe(pods[2])
+		stop(pods...)
+		for _, p := range pods {
+			p.flags = nil
+		}
+		f.start(pods...)
+		f.ready(pods...)
+		ctx, cancel := context.WithTimeout(f.Context(), 30*time.Second)
+		defer cancel()
+		if _, err := pods[0].meta.Create(ctx, metastore.Key{Kind: "map", Name: "stock"}, metastore.Config{}); err == nil {
+			f.Fatal("the creation has not waited for the history")
+		}
+		pods[0].delete("stock")
+		pods[0].create("stock")
+		f.serves("stock", false, pods...)
+	})
+}

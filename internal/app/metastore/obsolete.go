@@ -15,7 +15,7 @@ import (
 
 // This file decides when the local copy of a collection belongs to a deleted collection.
 
-var errDeletedElsewhere = errors.New("another history of " + MapName + " has deleted the collection, but not this node's copy, " +
+var errDeletedElsewhere = errors.New("the collection is deleted, but " + MapName + " has no record that the deletion covers this node's copy, " +
 	`which stays in the store; stop the node, save the copy with "mosaik store backup", and discard it with "mosaik store delete"`)
 
 // removeObsolete deletes the local copy if the definition r has outlived it. It may give r a new epoch.
@@ -34,6 +34,8 @@ func (w *worker) removeObsolete(ctx context.Context, r *record) error {
 		return nil
 	case stored == r.Epoch || w.wasDeleted(stored, r):
 		return w.remove(ctx)
+	case r.State == stateRemoved && w.keeper.config.EpochFile == "":
+		return nil // Closing would erase a copy in memory.
 	case r.discardsData():
 		return w.setAside()
 	default: // Both histories of the map have created it, so an operator must merge or discard the copies.
@@ -44,8 +46,9 @@ func (w *worker) removeObsolete(ctx context.Context, r *record) error {
 // wasDeleted reports whether an epoch other than that of r has ended with a deletion. A later epoch proves that, unless it may
 // come from another history of the map. Only a tombstone does then, which releases before v0.8 do not write.
 func (w *worker) wasDeleted(epoch uint64, r *record) bool {
-	merged := slices.ContainsFunc(w.records.Status().Group.Lineage, func(a groups.Ancestor) bool { return a.How == groups.MergedInto })
-	if epoch < r.Epoch && !merged {
+	meta := w.records.Status().Group
+	merged := slices.ContainsFunc(meta.Lineage, func(a groups.Ancestor) bool { return a.How == groups.MergedInto })
+	if epoch < r.Epoch && !merged && !isRestored(&meta) { // a backup does not list merges
 		return true
 	}
 	for _, tombstone := range w.records.Prefix(historyPrefix) {
@@ -69,7 +72,7 @@ func (w *worker) setAside() error {
 
 // awaitsDeletedHistory reports whether the replica has no data, and waits for a history from before a deletion.
 func (w *worker) awaitsDeletedHistory(r *record) bool {
-	if !r.discardsData() || r.State == stateRemoved || r.Epoch > r.Applied || w.replica == nil || w.replica.Status().Group.History != "" {
+	if !r.discardsData() || r.State == stateRemoved || r.Revision <= r.Epoch+1 || w.replica == nil || w.replica.Status().Group.History != "" {
 		return false
 	}
 	s := w.keeper.store
@@ -87,7 +90,7 @@ func (w *worker) abandonEpoch(ctx context.Context, r *record) error {
 		recordDeletedEpoch(tx, now.Epoch)
 		now.revise()
 		now.Epoch = now.Revision
-		now.revise() // Only a creation has the revision of its epoch.
+		now.Revision++
 		return nil
 	})
 	if err == nil && now.State != 0 {

@@ -55,8 +55,8 @@ type record struct {
 	// Revision increases with each requested change, also across deletions. Applied is the revision that the collection
 	// is known to have.
 	Revision, Applied uint64
-	// Epoch is the revision at which the storage nodes started to replicate the collection. What a node has stored for an
-	// earlier epoch belongs to a deleted collection.
+	// Epoch is the revision at which the storage nodes started to replicate the collection from scratch; see obsolete.go.
+	// Revision equals Epoch after a creation, and Epoch+1 only after worker.abandonEpoch.
 	Epoch uint64
 	// Recreated is set if the collection has been deleted before, so that its creation must clear it.
 	Recreated bool
@@ -77,7 +77,7 @@ func (r *record) discardsData() bool { return !r.exists() || r.State == stateCre
 
 // revise gives the record a new revision. Revisions follow the clock, so that they also increase after a tombstone has
 // expired.
-func (r *record) revise() { r.Revision = max(r.Revision+1, uint64(max(time.Now().UnixMicro(), 0))) }
+func (r *record) revise() { r.Revision = max(r.Revision+2, uint64(max(time.Now().UnixMicro(), 0))) }
 
 func (k Key) mapKey() string { return collectionPrefix + k.Kind + "/" + k.Name }
 

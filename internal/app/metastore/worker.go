@@ -84,8 +84,8 @@ func (w *worker) run(ctx context.Context) {
 // step performs the actions that the current definition requires. It returns false if it must be repeated even without a
 // change of the definition. lifetime is the context of the keeper.
 //
-// A revision is pending while Applied is less than Revision. A new revision comes from the [Store], or from updateFlagged
-// if a flag revives a deleted collection. The workers make these transitions:
+// A revision is pending while Applied is less than Revision. A new revision comes from the [Store], from abandonEpoch, or
+// from updateFlagged if a flag revives a deleted collection. The workers make these transitions:
 //
 //	state     condition                        action                            next state
 //	any       staged by a restore              see watchRestore                  unchanged or removed
@@ -105,8 +105,8 @@ func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 	if started := time.Now(); w.mergeWanted.Swap(false) && w.records.Strong(ctx) == nil {
 		confirmed = &started
 	}
+	meta := w.records.Status().Group // before the record, whose revision must not be older than this history
 	r, ok := w.records.Get(w.key.mapKey())
-	meta := w.records.Status().Group
 	lostMerge := slices.ContainsFunc(meta.Lineage, func(a groups.Ancestor) bool { return a.History == w.history && a.How == groups.MergedInto })
 	if !w.keeper.store.view.Load().current() || ok && r.Revision < w.revision && !lostMerge {
 		return false, nil // the replica of the map is replaying its log
