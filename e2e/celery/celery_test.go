@@ -33,8 +33,19 @@ func TestCelery(t *testing.T) {
 	t.Run("adapter", func(t *testing.T) {
 		t.Parallel()
 		c := startCluster(t, bin, 1)
-		c.env = append(c.env, "TOKEN_OF_QUEUE_A="+c.mosaik("token", "issue", "key", "--scope", "write:celery.a", "--for", "1h"))
+		token := c.mosaik("token", "issue", "key", "--scope", "write:celery.a", "--scope", "read:celery.bindings", "--for", "1h")
+		c.env = append(c.env, "TOKEN_OF_QUEUE_A="+token)
 		c.run("adapter.py")
+	})
+	t.Run("reconnect", func(t *testing.T) {
+		tier.Need(t, tier.Long, "it needs a worker of its own")
+		t.Parallel()
+		startCluster(t, bin, 1).run("reconnect.py")
+	})
+	t.Run("soft-limit", func(t *testing.T) {
+		tier.Need(t, tier.Long, "it waits for postponed time limits")
+		t.Parallel()
+		startCluster(t, bin, 1).run("soft_limit.py")
 	})
 	for _, pool := range tier.Pick(nil, []string{"prefork"}, []string{"prefork", "threads", "solo"}) {
 		t.Run("outages-"+pool, func(t *testing.T) {

@@ -80,6 +80,14 @@ class TransportTest(unittest.TestCase):
                 self.receive().ack()
         wait_until(lambda: self.queue.stats()["taken"] == 0)
 
+    def test_rejected_write_does_not_drop_the_rest_of_the_outbox(self):
+        exchange = kombu.Exchange("replies.pidbox", "direct")
+        for name in "Aa":  # The writes are in the order of the names.
+            kombu.Queue(name, exchange, "key")(self.connection).declare()
+        with connect(token=os.environ["TOKEN_OF_QUEUE_A"]) as connection, self.assertLogs("mosaik", "ERROR"):
+            connection.Producer().publish("x", "key", exchange=exchange, headers={"ticket": "of a reply"})
+            wait_until(lambda: self.queue.stats()["ready"] == 1)
+
     def test_unlimited_prefetch_is_bounded(self):
         self.publish("a", *range(257))
         self.consume("a", 0)

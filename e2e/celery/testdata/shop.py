@@ -7,7 +7,8 @@ import threading
 import time
 
 from celery import Celery, signals
-from celery.exceptions import Reject
+from celery.exceptions import Reject, SoftTimeLimitExceeded
+from celery.worker.control import control_command
 from kombu.exceptions import OperationalError
 
 LEASE = int(os.environ.get("LEASE", 12))  # seconds; the default is long enough for an election on a busy host
@@ -51,6 +52,17 @@ def on_received(request, **_):
 @signals.task_prerun.connect
 def on_run(task_id, task, args, **_):
     record("run", id=task_id, task=task.name, args=repr(list(args))[:40])
+
+
+@control_command()
+def reconnect(state):
+    """Make the worker replace its connection, as it does after a connection error."""
+
+    def disconnect():
+        record("disconnected")
+        raise ConnectionError("the test has requested a new connection")
+
+    state.consumer.call_soon(disconnect)
 
 
 @app.task
@@ -111,6 +123,15 @@ def send_after(file):
             echo.apply_async([1], queue="unserved", **options)
         except OperationalError:
             record("refused", file=file)
+
+
+@app.task
+def clean_up_at_soft_limit(seconds):
+    try:
+        start_after("never")
+    except SoftTimeLimitExceeded:
+        time.sleep(seconds)
+        return "clean"
 
 
 @app.task(acks_late=False)
