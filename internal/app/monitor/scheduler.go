@@ -111,15 +111,24 @@ func (s *scheduler) tickPeriod(now time.Time) time.Duration {
 // stateInterval returns the time between two states when nothing urgent happens.
 func (s *scheduler) stateInterval() time.Duration {
 	if s.idle {
-		return min(max(idleInterval, time.Duration(len(s.own.Groups))*time.Second/idleGroupRate), maxIdleInterval)
+		return s.stretched(idleInterval)
 	}
 	return normalStateInterval
+}
+
+// stretched returns a longer interval than d while the watcher is idle and the node has many groups, because a status grows with
+// its groups.
+func (s *scheduler) stretched(d time.Duration) time.Duration {
+	if !s.idle {
+		return d
+	}
+	return d * time.Duration(min(max(len(s.own.Groups)/groupsPerStretch, 1), maxStretch))
 }
 
 // refreshDue reports whether the status of this node should be read again.
 func (s *scheduler) refreshDue(now time.Time) bool {
 	since := now.Sub(s.lastRefresh)
-	return since >= s.stateInterval() || s.catalogChanged && since >= minStateInterval
+	return since >= s.stateInterval() || s.catalogChanged && since >= s.stretched(minStateInterval)
 }
 
 // due returns the nodes to poll now, and marks their requests as in flight.
@@ -142,7 +151,7 @@ func (s *scheduler) due(now time.Time) (out []id.PeerID) {
 		t.inFlight, t.lastPoll = true, now
 		every := s.interval()
 		if now.Before(t.urgentUntil) {
-			every = urgentInterval
+			every = s.stretched(urgentInterval)
 		}
 		t.nextPoll = now.Add(every)
 		out = append(out, t.peer.ID)
@@ -160,7 +169,7 @@ func (s *scheduler) prioritize(now time.Time, peers []id.PeerID) {
 		if !now.Before(t.urgentUntil) {
 			t.urgentUntil = now.Add(urgentPeriod)
 		}
-		if soon := t.lastPoll.Add(urgentInterval); soon.Before(t.nextPoll) {
+		if soon := t.lastPoll.Add(s.stretched(urgentInterval)); soon.Before(t.nextPoll) {
 			t.nextPoll = soon
 		}
 	}
@@ -238,7 +247,7 @@ func (s *scheduler) stateDue(now time.Time) bool {
 		return false
 	}
 	since := now.Sub(s.lastState)
-	return s.dirty && (since >= s.stateInterval() || s.dirtyUrgent && since >= minStateInterval)
+	return s.dirty && (since >= s.stateInterval() || s.dirtyUrgent && since >= s.stretched(minStateInterval))
 }
 
 // pending reports whether the first state lacks a current response of a node.

@@ -29,10 +29,11 @@ const (
 
 	idleAfter       = 15 * time.Second       // the watcher is idle after this time without a reader
 	idleInterval    = 5 * time.Second        // the shortest time between polls and between states, while the watcher is idle
-	idleGroupRate   = 2                      // groups per second of a node's status while the watcher is idle, because a status grows with its groups
-	maxIdleInterval = time.Minute            // the longest interval that results from idleGroupRate
 	idleRequestRate = 2                      // requests per second while the watcher is idle, unless something urgent happens
 	idleTick        = 500 * time.Millisecond // replaces tick at such times
+
+	groupsPerStretch = 10 // an idle watcher multiplies its intervals by the number of its groups divided by this
+	maxStretch       = 12
 )
 
 // Watcher maintains the state of a network. It polls all nodes periodically, more often after a change, and less often
