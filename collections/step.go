@@ -31,7 +31,7 @@ func Step(ctx context.Context, name string) context.Context { return engine.With
 // or a retry has used it with another method. With [StrictSteps], other keys count as well. The attempt then fails, even if the
 // handler ignores the error. The error wraps [ErrNotApplied].
 //
-// An equal write counts as a repetition while a step of the attempt has no outcome, because it is in flight or has failed. That does
+// An equal write counts as a repetition while a step of the attempt is in flight, and after one has failed. That does
 // not apply with StrictSteps, to a write with a function, or to a batch of several items.
 var ErrStepReused = fault.ErrStepReused
 

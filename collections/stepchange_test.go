@@ -100,15 +100,31 @@ func TestStrictStepsInLog(t *testing.T) {
 	})
 }
 
-// A handler may repeat all of its steps after one of them has failed.
+// A step that is named but not used does not excuse the reuse of another.
+func TestUnusedStepExcusesNoReuse(t *testing.T) {
+	withStepWorld(t, func(w *stepWorld) {
+		must(w.queue.Enqueue(w.Context(), 0))
+		w.runJobs(func(ctx context.Context, _ *jobs.Job[int]) error {
+			debit, _ := collections.Step(ctx, "debit"), collections.Step(ctx, "credit")
+			must(w.sums.Add(debit, "ann", 1))
+			if _, err := w.sums.Add(debit, "ann", 1); !errors.Is(err, collections.ErrStepReused) {
+				w.Errorf("the second write: %v", err)
+			}
+			return jobs.Permanent(errStepCrash)
+		})
+	})
+}
+
+// A handler may repeat all of its steps in any order after one of them has failed.
 func TestStepsStartOverAfterError(t *testing.T) {
 	withStepWorld(t, func(w *stepWorld) {
 		w.net.SetLinks(testnet.Link{Delay: time.Millisecond})
 		w.runAttempts(func(ctx context.Context) {
 			checkNoError(w.T, w.add(ctx, "first", 1))
 			loseResponse(w.T, collections.Step(ctx, "second"), w.sums, methodCall{"Add", "second", 1})
-			checkNoError(w.T, errors.Join(w.add(ctx, "first", 1), w.add(ctx, "second", 1)))
-
+			checkNoError(w.T, errors.Join(w.add(ctx, "second", 1), w.add(ctx, "first", 1)))
+		}, func(ctx context.Context) {
+			checkNoError(w.T, w.add(ctx, "first", 1))
 			limited, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
 			absent := must(collections.NewMapClient[string, int](w.net.Node(1), "absent"))

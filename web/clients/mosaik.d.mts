@@ -69,9 +69,9 @@ export type StepUses = {
      */
     possibleOutcomes?: number | undefined;
     /**
-     * the steps for which the handler has called step
+     * a request of a step has failed, so the handler may start over
      */
-    named?: Set<string> | undefined;
+    failed?: boolean | undefined;
     /**
      * of the first reuse
      */

@@ -126,9 +126,6 @@ type step struct {
 // WithStep implements Step.
 func WithStep(ctx context.Context, name string) context.Context {
 	a, _ := ctx.Value(attemptKey{}).(*Attempt)
-	if a != nil {
-		a.Steps.name(name)
-	}
 	return context.WithValue(ctx, WriteIDKey{}, &step{a, name})
 }
 

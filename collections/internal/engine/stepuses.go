@@ -2,6 +2,7 @@ package engine
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -29,8 +30,9 @@ type StepUses struct {
 	declined map[sourceKey]declinedWrite
 	// mayHaveOutcome is set once a step has not been rejected as one for a batch that must be split.
 	mayHaveOutcome bool
-	// open holds the steps that the handler has named, and that have no outcome yet.
-	open map[string]bool
+	// open holds the steps whose write has started, and that have no outcome yet. failed is set once a step is known to have failed.
+	open   map[string]bool
+	failed bool
 	// err is the error of a reuse.
 	err error
 }
@@ -58,12 +60,13 @@ type stepUse struct {
 	decided, unknown bool
 }
 
-// admits reports whether a call may use the step. An equal request is a repetition while any step lacks its outcome, because a
-// handler may start over after an error. Equal requests of a batch are likely to come from a loop over its items.
+// admits reports whether a call may use the step. An equal request is a repetition while a step is in flight and after one has
+// failed, because a handler may start over after an error. Equal requests of a batch are likely to come from a loop over its items.
 func (u *stepUse) admits(call *stepCall, target id.ID) bool {
 	idle := u.inFlight == 0 && !u.decided
 	repeats := u.target == target && u.call.digest == call.digest
-	mayRepeat := len(call.attempt.Steps.open) > 0 && !call.opaque && !call.batch && !call.attempt.Strict
+	s := &call.attempt.Steps
+	mayRepeat := (len(s.open) > 0 || s.failed) && !call.opaque && !call.batch && !call.attempt.Strict
 	return u.call == call || (idle && !u.unknown) || (repeats && (idle || mayRepeat))
 }
 
@@ -112,8 +115,8 @@ func useStep(c *Collection, o *replica.Identity) (done func(res *exchange.Reply,
 	}, nil
 }
 
-// name records that the handler is about to write with a step. That write can fail before it reaches useStep.
-func (s *StepUses) name(step string) {
+// start records the start of a write with a step. That write can fail before it reaches useStep.
+func (s *StepUses) start(step string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if u := s.byName[step]; u != nil && u.decided {
@@ -122,7 +125,20 @@ func (s *StepUses) name(step string) {
 	if s.open == nil {
 		s.open = make(map[string]bool)
 	}
+	s.failed = s.failed || s.open[step]
 	s.open[step] = true
+}
+
+// recordStepFailure records err if it is not nil and ends the write of a step before that has started.
+func recordStepFailure(ctx context.Context, err error) {
+	s, ok := ctx.Value(WriteIDKey{}).(*step)
+	if err == nil || !ok || s.attempt == nil {
+		return
+	}
+	uses := &s.attempt.Steps
+	uses.mu.Lock()
+	defer uses.mu.Unlock()
+	uses.failed = true
 }
 
 const reuseAdvice = "keep that name for the first write, and give each further write its own"

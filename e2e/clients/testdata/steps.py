@@ -6,6 +6,7 @@ import contextlib
 import copy
 import io
 import logging
+import os
 import sys
 import threading
 import uuid
@@ -38,8 +39,12 @@ def bill(job: mosaik.Job) -> None:
     count = job.step(sums, "count").update("count", lambda n: (n or 0) + 1)
     equal((number, paid.ok, opened, count), (job.value, False, 7, job.value))
     if job.attempt == 1:
+        job.step(sums, "unused")
         with contextlib.suppress(mosaik.StepReusedError):
             job.step(sums, "pay").add("paid")
+        with contextlib.suppress(mosaik.StepReusedError):
+            job.step(sums, "number").add("invoice")
+            os._exit(3)  # An equal write after a success must fail.
     else:
         assert "already used the step 'pay'" in job.last_error, job.last_error
         sums.put("billed", job.value)

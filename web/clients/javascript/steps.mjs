@@ -26,7 +26,7 @@ import { checkReturned } from "./handlers.mjs";
  * @property {Map<string, StepUse>} [uses]
  * @property {boolean} [ended] the handler has returned
  * @property {number} [possibleOutcomes] while there are any, a batch must stay whole
- * @property {Set<string>} [named] the steps for which the handler has called step
+ * @property {boolean} [failed] a request of a step has failed, so the handler may start over
  * @property {MosaikError} [error] of the first reuse
  *
  * @typedef {object} StepUse The latest write with a step.
@@ -71,7 +71,7 @@ export async function useStep(steps, query, url, request, send) {
   const use = steps.uses?.get(key) ?? { text, inFlight: 0 };
   const idle = !use.inFlight && !use.decided;
   // A handler may start over after an error. Equal writes of a batch are likely to come from a loop over its items.
-  const succeeded = isStep && use.decided && allDecided(steps);
+  const succeeded = isStep && !steps.failed && [...(steps.uses?.values() ?? [])].every((u) => u.decided);
   const mayRepeat = !(succeeded || update || batch || query.strict);
   if (!((idle && !use.unknown) || (use.text === text && (idle || mayRepeat)))) {
     const error = reuseError(query.step, batch);
@@ -105,8 +105,11 @@ export async function useStep(steps, query, url, request, send) {
   }
 }
 
-/** @param {StepUses} steps */
-const allDecided = (steps) => [...(steps.named ?? [])].every((name) => steps.uses?.get(JSON.stringify(name))?.decided);
+/** Record the error of a request with a step, and throw it. @param {StepUses} steps @param {unknown} e @returns {never} */
+export function stepFailed(steps, e) {
+  steps.failed ||= !(isMissing(e) || isConflict(e) || e instanceof StepReusedError);
+  throw e;
+}
 
 /**
  * Warn if the body of a response has the outcome of a write with other keys.

@@ -245,7 +245,8 @@ class Attempts:
             return 3600
         idle = self._heartbeat and self._in_flight and time.monotonic() > self._started + HEARTBEAT
         if self._request.wait and idle and not (stop and stop.is_set()):
-            return self._interval + POLL_INTERVAL  # An idle long poll wakes up only for its heartbeats.
+            # An idle long poll wakes up only for its heartbeats, but a pool's grace period may be shorter than those.
+            return (HEARTBEAT if self._expired else self._interval) + POLL_INTERVAL
         return POLL_INTERVAL
 
     def _start(self) -> None:

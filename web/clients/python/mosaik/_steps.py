@@ -39,7 +39,7 @@ class StepUses:
         self._lock = threading.Lock()
         self._uses: dict[object, _StepUse] = {}
         self._owner: object = None  # the process in which the handler is running
-        self._named: set[str] = set()  # the steps for which bind was called
+        self.failed = False  # a request of a step has failed, so the handler may start over
         self.possible_outcomes = 0  # while there are any, a batch must stay whole
         self.error: Error | None = None  # of the first reuse
 
@@ -67,8 +67,6 @@ class StepUses:
             bound._core = self.bind(bound._core, query)
         else:
             bound._transport = StepTransport(bound._transport.cluster, query, self)
-            if "claim" in query:
-                self._named.add(str(query["step"]))
         result: T = bound
         return result
 
@@ -87,7 +85,7 @@ class StepUses:
             use = self._uses.setdefault(key, _StepUse(digest))
             idle = not use.in_flight and not use.decided
             # A handler may start over after an error. Equal writes of a batch are likely to come from a loop.
-            succeeded = is_step and use.decided and self._all_decided()
+            succeeded = is_step and not self.failed and all(u.decided for u in self._uses.values())
             may_repeat = not (succeeded or update or batch or "strict" in query)
             if not ((idle and not use.unknown) or (use.digest == digest and (idle or may_repeat))):
                 error = _reuse_error(name, batch)
@@ -115,9 +113,6 @@ class StepUses:
                 use.decided |= decided
                 use.unknown |= unknown
                 self.possible_outcomes -= rejected
-
-    def _all_decided(self) -> bool:
-        return all(name in self._uses and self._uses[name].decided for name in self._named.copy())
 
     def check_keys(self, query: dict[str, str], body: object) -> None:
         """Log a warning if the body of a response has the outcome of a write with other keys."""
@@ -160,9 +155,14 @@ class StepTransport(ItemTransport):
         self._uses, self.is_step = uses, "claim" in query
 
     async def send(self, request: Request) -> Response:
-        if request.method == "GET":
-            return await super().send(request)
-        with self._uses.use(self._query, self.cluster.servers[0].url, request):
-            response = await super().send(request)
+        try:
+            if request.method == "GET":
+                return await super().send(request)
+            with self._uses.use(self._query, self.cluster.servers[0].url, request):
+                response = await super().send(request)
+        except BaseException as e:
+            if not (isinstance(e, Error) and (is_missing(e) or e.status == 412 or isinstance(e, StepReusedError))):
+                self._uses.failed = True
+            raise
         self._uses.check_keys(self._query, response.value)
         return response
