@@ -1519,6 +1519,8 @@ declare class Cluster {
     probeAt: number;
     keepsPaths: boolean;
     reached: ReachedCollections;
+    /** Return the factor for the wait and the heartbeat interval of a long poll, which keeps many polls cheap. */
+    pollStretch(): number;
     /** Report whether a request could reach another server. */
     hasAlternatives(): boolean;
     /** @returns {Promise<HTTPClient>} */

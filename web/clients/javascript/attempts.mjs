@@ -19,8 +19,6 @@ import { Backoff, onAbort, sleep, stopwatch, watchdog } from "./timing.mjs";
 const heartbeatInterval = 400;
 export const maxSilence = 2000; // without a heartbeat, after which a connection that cannot be hedged is given up
 export const maxResponseLength = 1 << 28; // characters of a response or an event
-const pollsPerStep = 8; // concurrent long polls that add one heartbeatInterval to the interval of the next
-const maxHeartbeatInterval = 1600; // a failover must take less than 3 s
 const fastHedges = 8; // attempts that start at the hedge delay; later ones start at doubling intervals
 const maxHedgeInterval = 2000;
 const maxInFlight = 10; // attempts of one request
@@ -139,8 +137,7 @@ export class Attempts {
     this.#optional = optional;
     this.#heartbeat = (request.heartbeat || this.#pinned) && !cluster.legacy;
     this.#isPoll = Boolean(this.#heartbeat && request.wait && !this.#pinned);
-    const steps = this.#isPoll ? Math.floor(cluster.polls.size / pollsPerStep) : 0;
-    this.#interval = Math.min(heartbeatInterval * (1 + steps), maxHeartbeatInterval);
+    this.#interval = heartbeatInterval * (this.#isPoll ? cluster.pollStretch() : 1);
     this.#index = request.affinity?.server ?? cluster.current;
     this.#pin = cluster.servers[this.#index].id;
     this.#backoff = new Backoff(cluster.servers.length);

@@ -8,6 +8,8 @@ import { defaultClient, environment, importBuiltin, privateCAClient } from "./pl
 /** @import { HTTPClient } from "./platform.mjs" */
 
 const maxReached = 1 << 16; // collections that a client remembers; for further ones, a 404 is always final
+const pollsPerStretch = 8;
+const maxStretch = 4; // a failover must take less than 3 s
 const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlocks|logs)\/[^/]+/;
 
 /**
@@ -58,6 +60,11 @@ export class Cluster {
     this.probeAt = 0; // when to ask a server for its features again
     this.keepsPaths = false; // a probe has shown that no proxy decodes paths
     this.reached = new ReachedCollections();
+  }
+
+  /** Return the factor for the wait and the heartbeat interval of a long poll, which keeps many polls cheap. */
+  pollStretch() {
+    return Math.min(1 + Math.floor(this.polls.size / pollsPerStretch), maxStretch);
   }
 
   /** Report whether a request could reach another server. */

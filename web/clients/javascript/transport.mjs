@@ -131,7 +131,7 @@ export class Transport {
     // Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
     for (let found = this.cluster.reached.has(poll(0)); ;) {
       try {
-        const wait = Math.min(Math.max(until - performance.now(), 0), found ? maxWait : 0);
+        const wait = Math.min(Math.max(until - performance.now(), 0), found ? maxWait * this.cluster.pollStretch() : 0);
         const grant = await this.ask({ ...poll(wait), timeout: wait + this.timeout, extensible: true, signal });
         if (grant || performance.now() >= until) return { grant, age };
         found = true;

@@ -32,8 +32,6 @@ from ._runtime import POLL_INTERVAL, Flag, Stopwatch
 
 HEARTBEAT = 0.4  # seconds between the heartbeats that the client requests
 MAX_SILENCE = 2.0  # seconds without a heartbeat after which a connection that cannot be hedged is given up
-_POLLS_PER_STEP = 8  # concurrent long polls that add one HEARTBEAT to the interval of the next
-_MAX_HEARTBEAT = 1.6  # seconds; a failover must take less than 3
 _FAST_HEDGES = 8  # attempts that start at the hedge delay; later ones start at doubling intervals
 _MAX_HEDGE_INTERVAL = 2.0  # seconds
 _MAX_IN_FLIGHT = 10  # attempts of one request
@@ -159,8 +157,7 @@ class Attempts:
         self._optional = {} if cluster.legacy else dict(request.optional)
         self._heartbeat = (request.heartbeat or self._pinned) and not cluster.legacy
         self._is_poll = bool(self._heartbeat and request.wait and not self._pinned)
-        steps = len(cluster.polls) // _POLLS_PER_STEP if self._is_poll else 0
-        self._interval = min(HEARTBEAT * (1 + steps), _MAX_HEARTBEAT)  # between heartbeats
+        self._interval = HEARTBEAT * (cluster.poll_stretch() if self._is_poll else 1)  # between heartbeats
         self._index = cluster.current  # of the server for the next attempt
         if request.affinity and request.affinity.server is not None:
             self._index = request.affinity.server

@@ -14,6 +14,8 @@ from ._runtime import Runtime
 
 _DEFAULT_TIMEOUT = 30.0  # seconds
 _MAX_REACHED = 1 << 16  # collections that a client remembers; for further ones, a 404 is always final
+_POLLS_PER_STRETCH = 8
+_MAX_STRETCH = 4  # a failover must take less than 3 s
 _COLLECTION_PREFIX = re.compile(r"(?:maps|sets|lists|cells|onces|queues|locks|keyedlocks|logs)/[^/]+")
 
 
@@ -67,6 +69,10 @@ class Cluster:
         self.reached = ReachedCollections()
         self.polls: set[object] = set()  # the long polls in progress
         self.link = Link()
+
+    def poll_stretch(self) -> int:
+        """Return the factor for the wait and the heartbeat interval of a long poll, which keeps many polls cheap."""
+        return min(1 + len(self.polls) // _POLLS_PER_STRETCH, _MAX_STRETCH)
 
     def exchange(self, server: Server, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Exchange:
         """Prepare an exchange on an idle or a new connection. Raise OSError if no socket can be created."""

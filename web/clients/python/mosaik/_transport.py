@@ -134,7 +134,7 @@ class Transport:
         try:
             while True:
                 try:
-                    wait = min(max(until - time.monotonic(), 0), MAX_WAIT if found else 0)
+                    wait = min(max(until - time.monotonic(), 0), MAX_WAIT * self.cluster.poll_stretch() if found else 0)
                     grant = await self.ask(poll(wait, self.timeout, stop))
                     if grant is not None or time.monotonic() >= until:
                         return grant, age
