@@ -20,7 +20,7 @@ import (
 type Versions struct{ Min, Max uint8 }
 
 // SupportedVersions is the range of this release.
-var SupportedVersions = Versions{Min: 1, Max: 13}
+var SupportedVersions = Versions{Min: 1, Max: 14}
 
 // VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
@@ -54,6 +54,9 @@ const VersionFormat7 = 11
 
 // VersionFormat8 is the first version whose collections can have format 8.
 const VersionFormat8 = 13
+
+// VersionWindows is the first version whose receivers can enlarge the windows of streams and of the calls of clients.
+const VersionWindows = 14
 
 // VersionFragments is the first version whose links accept split frames; see [link.WriterConfig.Split].
 const VersionFragments = 12
