@@ -36,6 +36,7 @@ type Settings struct {
 	// The following fields inject bugs for the simulator.
 	AcceptDuplicates bool // the leader accepts calls that it already has
 	AcceptGaps       bool // the leader accepts calls out of order
+	JoinSentReads    bool // a read joins a request that has been sent
 }
 
 // Engine is the interface through which the components reach the engine.

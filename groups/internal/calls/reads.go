@@ -15,6 +15,9 @@ import (
 // Ongaro, Consensus: Bridging Theory and Practice, §6.4). It first waits until an entry of the current term is committed,
 // because until then it does not know what earlier leaders committed. One round serves all waiting reads, and rounds
 // are never reused.
+//
+// The request of a voter can take the place of a round. That relies on one rule here: a read never joins a request that has
+// been sent. See docs/decisions/0042-follower-reads.md.
 
 // Reads tracks this member's strong reads and, on the leader, the read requests of all members.
 type Reads struct {
@@ -82,6 +85,10 @@ func (r *Reads) DropRound() { r.queue, r.round = nil, nil }
 // Flush sends one request to the leader for all reads that were added since the last call. If the path has changed, it
 // resends the last request.
 func (r *Reads) Flush(leader id.PeerID, at Path) {
+	if r.JoinSentReads && len(r.requested) > 0 {
+		last := r.requested[len(r.requested)-1]
+		last.reads, r.waiting = append(last.reads, r.waiting...), nil
+	}
 	if len(r.waiting) > 0 {
 		r.lastID++
 		r.requested = append(r.requested, &readBatch{id: r.lastID, reads: r.waiting, since: r.waiting[0].since})
@@ -101,7 +108,11 @@ func (r *Reads) request(leader id.PeerID, at Path) {
 		r.queue = append(r.queue, readWaiter{leader, last})
 		return
 	}
-	r.Engine.Send(leader, &wire.Read{HistoryID: r.Engine.HistoryID(), ID: last})
+	m := &wire.Read{HistoryID: r.Engine.HistoryID(), ID: last}
+	if at.Confirms {
+		m.Member, m.Term = at.Member, at.Term
+	}
+	r.Engine.Send(leader, m)
 }
 
 // Enqueue queues another member's request on the leader.

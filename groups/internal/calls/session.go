@@ -51,7 +51,10 @@ func NewSession(env *Env, id uint64) Session { return Session{Env: env, ID: id, 
 func (s *Session) Detached() Load { return s.detached }
 
 // Path identifies the route to the leader. Messages that were sent on a different path may be lost.
-type Path struct{ Member, Leader, Term, Bond uint64 }
+type Path struct {
+	Member, Leader, Term, Bond uint64
+	Confirms                   bool // this member would respond to a read round of the leader; set only for reads
+}
 
 const (
 	maxForwardBytes = 256 << 10              // limit on one message of forwarded calls

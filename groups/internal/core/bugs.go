@@ -25,6 +25,8 @@ type InjectedBugs struct {
 	DirectWithFourVoters bool // one voter confirms a direct round although there are four
 	UngatedDirect        bool // a new leader allows direct rounds before an entry of its own term is committed
 	DirectWithoutOffset  bool // the read index of a direct round lacks the offset of the history
+	ConfirmAnyTerm       bool // a read request from another term confirms the leader
+	JoinSentReads        bool // a read joins a request that has been sent
 }
 
 // unsafeRemovalPlan overrides the plan with the removal of the first unhealthy voter.

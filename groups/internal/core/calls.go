@@ -27,7 +27,7 @@ func newCallsEnv(e *env) *calls.Env {
 	return &calls.Env{Engine: callsEnv{e}, Settings: calls.Settings{
 		Self: c.Self, MaxEntryBytes: c.MaxEntryBytes, MaxPendingCalls: c.MaxPendingCalls, MaxPendingBytes: c.MaxPendingBytes,
 		Patience: c.Patience, Heartbeat: c.Heartbeat, Typed: c.Type != "", Rewrite: c.Rewrite,
-		AcceptDuplicates: c.Bugs.AcceptDuplicates, AcceptGaps: c.Bugs.AcceptGaps,
+		AcceptDuplicates: c.Bugs.AcceptDuplicates, AcceptGaps: c.Bugs.AcceptGaps, JoinSentReads: c.Bugs.JoinSentReads,
 	}}
 }
 
@@ -95,6 +95,31 @@ func (r *Replica) Read(now time.Duration, x *Read) {
 		r.confirmer.nextFullRound = 0 // another voter may be faster
 	}
 	r.reads.Add(x)
+}
+
+// takesPartInReads reports whether this member may count toward the quorum that confirms its leader.
+func (r *Replica) takesPartInReads() bool {
+	return r.rn != nil && r.lead != 0 && (r.isLeader() || r.catchUpIndex != 0) && r.fatal == nil && !r.stopped && !r.muted &&
+		!r.rounds.paused()
+}
+
+// onRead responds to a request immediately if the request confirms this leader, and otherwise queues it for a round.
+func (r *Replica) onRead(from id.PeerID, m *wire.Read) {
+	switch {
+	case !r.isLeader():
+	case r.isConfirmedBy(from, m):
+		r.send(from, &wire.ReadIndex{HistoryID: r.historyID, ID: m.ID, Index: r.commitIndex})
+	default:
+		r.reads.Enqueue(from, m.ID)
+	}
+}
+
+// isConfirmedBy reports whether the sender of a request and this leader are a quorum that was in the leader's term after the
+// sender's reads had started; see docs/decisions/0042-follower-reads.md.
+func (r *Replica) isConfirmedBy(from id.PeerID, m *wire.Read) bool {
+	sameTerm := m.Term == r.term || (r.cfg.Bugs.ConfirmAnyTerm && m.Term != 0)
+	row := r.table.Get(m.Member)
+	return sameTerm && row != nil && row.Peer == from && r.takesPartInReads() && r.confirmer.formsQuorumWith(m.Member)
 }
 
 // startReadRound starts one read round for all pending reads. It does nothing while a round is in flight, before the

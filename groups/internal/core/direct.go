@@ -42,20 +42,25 @@ type directState struct {
 
 // directState returns the parameters that the driver may use until the next Flush.
 func (c *readConfirmer) directState() directState {
-	maxVoters, offset := 3, c.r.offset
-	if c.cfg.Bugs.DirectWithFourVoters {
-		maxVoters++
-	}
+	offset := c.r.offset
 	if c.cfg.Bugs.DirectWithoutOffset {
 		offset = 0
 	}
-	if len(c.fastest) == 0 || len(c.conf.Voters) > maxVoters || len(c.conf.VotersOutgoing) > 0 || !c.isVoter() ||
-		!c.canAsk(c.fastest[0]) ||
-		c.awaitingMembers() || (!c.r.leader.ownTermCommitted() && !c.cfg.Bugs.UngatedDirect) {
+	if len(c.fastest) == 0 || !c.formsQuorumWith(c.fastest[0]) {
 		return directState{}
 	}
 	peer, _ := c.peerOf(c.fastest[0])
 	return directState{voter: c.fastest[0], peer: peer, index: offset + c.r.commitIndex, latency: c.latency, until: c.nextFullRound}
+}
+
+// formsQuorumWith reports whether this leader may serve a read at its commit index once one other member has confirmed it.
+func (c *readConfirmer) formsQuorumWith(member uint64) bool {
+	maxVoters := 3
+	if c.cfg.Bugs.DirectWithFourVoters {
+		maxVoters++
+	}
+	return len(c.conf.Voters) <= maxVoters && len(c.conf.VotersOutgoing) == 0 && c.isVoter() && c.canAsk(member) &&
+		!c.awaitingMembers() && (c.r.leader.ownTermCommitted() || c.cfg.Bugs.UngatedDirect)
 }
 
 // DirectPeer returns the peer that direct rounds go to, or zero if they are disabled.

@@ -320,8 +320,7 @@ func isAnswered(m *raftpb.Message) bool {
 
 // heartbeatState returns the state that the driver may use until the next Flush.
 func (q *quiescer) heartbeatState() (b HeartbeatState) {
-	if q.rn == nil || q.lead == 0 || (!q.isLeader() && q.catchUpIndex == 0) || q.fatal != nil || q.r.stopped || q.muted ||
-		q.r.rounds.paused() {
+	if !q.r.takesPartInReads() {
 		return b
 	}
 	b = HeartbeatState{historyID: q.historyID, self: q.self, leader: q.lead, term: q.term}

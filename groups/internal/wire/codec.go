@@ -57,6 +57,8 @@ func newMessage(kind byte) Message {
 		return new(Expect)
 	case kindRead:
 		return new(Read)
+	case kindReadConfirming:
+		return &Read{Term: 1}
 	case kindReadIndex:
 		return new(ReadIndex)
 	case kindRaft:
@@ -242,6 +244,14 @@ func (m *Expect) Fields(c *wirefmt.Coder) {
 func (m *Read) Fields(c *wirefmt.Coder) {
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.ID)
+	if m.Term == 0 {
+		return
+	}
+	wirefmt.Uint(c, &m.Member)
+	wirefmt.Uint(c, &m.Term)
+	if m.Term == 0 {
+		c.Fail("the term is zero")
+	}
 }
 
 // Fields implements [wirefmt.Message].

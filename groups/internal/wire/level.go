@@ -2,7 +2,7 @@ package wire
 
 // Level is the protocol level of this release. Members exchange their levels when they connect, so that a group can
 // have members of several releases. A release that sends no level has level 0.
-const Level = 4
+const Level = 5
 
 // Condition is a set of flags that describe the sender of a Hello. It was added in level 1. Receivers ignore unknown
 // bits.
@@ -50,6 +50,9 @@ func ForLevel(level int, m Message) Message {
 		old := *f
 		old.Traced = false
 		return &old
+	}
+	if r, ok := m.(*Read); ok && level < 5 && r.Term != 0 {
+		return &Read{HistoryID: r.HistoryID, ID: r.ID}
 	}
 	return m
 }

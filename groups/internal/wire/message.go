@@ -66,7 +66,10 @@ const (
 	kindRaft
 )
 
-const kindHelloCondition byte = 29 // a Hello followed by its condition
+const (
+	kindHelloCondition byte = 29 // a Hello followed by its condition
+	kindReadConfirming byte = 63 // a Read followed by its member and term
+)
 
 // Message kinds for bootstrap, merge, recovery and administrative requests.
 const (
@@ -228,6 +231,9 @@ type Expect struct {
 type Read struct {
 	HistoryID HistoryID
 	ID        uint64
+	// Member and Term state that the sender was in that term after its reads had started, which confirms the leader of the
+	// term. Term is zero if the sender makes no such statement. Both were added in level 5.
+	Member, Term uint64
 }
 
 // ReadIndex is the response to a Read.
@@ -259,6 +265,13 @@ func (m *Forward) kind() byte {
 	return kindForward
 }
 
+func (m *Read) kind() byte {
+	if m.Term != 0 {
+		return kindReadConfirming
+	}
+	return kindRead
+}
+
 func (*Join) kind() byte      { return kindJoin }
 func (*Admitted) kind() byte  { return kindAdmitted }
 func (*Removed) kind() byte   { return kindRemoved }
@@ -266,6 +279,5 @@ func (*Leave) kind() byte     { return kindLeave }
 func (*Left) kind() byte      { return kindLeft }
 func (*Ack) kind() byte       { return kindAck }
 func (*Expect) kind() byte    { return kindExpect }
-func (*Read) kind() byte      { return kindRead }
 func (*ReadIndex) kind() byte { return kindReadIndex }
 func (*Raft) kind() byte      { return kindRaft }

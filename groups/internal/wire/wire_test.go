@@ -137,7 +137,11 @@ func drawMessage(t *rapid.T) Message {
 	case 7:
 		return &Expect{HistoryID: g, Next: n("next"), Attempt: n("attempt")}
 	case 8:
-		return &Read{HistoryID: g, ID: n("id")}
+		m := &Read{HistoryID: g, ID: n("id"), Term: n("term")}
+		if m.Term != 0 {
+			m.Member = n("member")
+		}
+		return m
 	case 9:
 		return &ReadIndex{HistoryID: g, ID: n("id"), Index: n("index")}
 	case 10:
