@@ -20,75 +20,21 @@ import (
 )
 
 // The swarm dials QUIC shortly after TCP and keeps the first connection that is ready. The transports in this file fix
-// two problems that this causes on loopback and private addresses. On a loaded host, the TCP handshake takes longer
-// than its head start. And a QUIC dial to a closed port fails only after a timeout.
+// two problems that this causes on loopback and private addresses. On a loaded host or a long link, the TCP handshake
+// takes longer than its head start. And a QUIC dial to a closed port fails only after a timeout.
 
-// tcpHandshakeWait bounds how long a QUIC dial waits for a TCP handshake that is in progress.
-const tcpHandshakeWait = time.Second
-
-// handshakeRoundTrips is the number of round trips that a TCP dial gets after the peer has accepted it: two for the
-// handshake, and the others for retransmissions.
-const handshakeRoundTrips = 2 + retransmitRoundTrips
+const (
+	// upgradeRoundTrips is the number of round trips of the handshake after the peer has accepted a TCP connection.
+	upgradeRoundTrips = 2
+	// handshakeRoundTrips is the number of round trips that a TCP dial gets for the handshake and retransmissions.
+	handshakeRoundTrips = upgradeRoundTrips + retransmitRoundTrips
+)
 
 // portProbeDelay is how long a QUIC dial may take before portClosed starts to probe the port.
 const portProbeDelay = 10 * time.Millisecond
 
 // portProbeBackoff determines how long each probe waits for an ICMP error.
 var portProbeBackoff = backoff.Policy{Initial: 2 * portProbeDelay, Max: 500 * time.Millisecond, Factor: 2}
-
-// handshakeTracker counts, for each peer, the outbound TCP connections whose handshake is in progress. It is safe for
-// concurrent use.
-type handshakeTracker struct {
-	mu    sync.Mutex
-	peers map[peer.ID]*peerHandshakes
-}
-
-type peerHandshakes struct {
-	count int           // handshakes in progress
-	idle  chan struct{} // closed when count drops to zero
-}
-
-func newHandshakeTracker() *handshakeTracker {
-	return &handshakeTracker{peers: make(map[peer.ID]*peerHandshakes)}
-}
-
-func (hs *handshakeTracker) add(p peer.ID) {
-	hs.mu.Lock()
-	defer hs.mu.Unlock()
-	w := hs.peers[p]
-	if w == nil {
-		w = &peerHandshakes{idle: make(chan struct{})}
-		hs.peers[p] = w
-	}
-	w.count++
-}
-
-func (hs *handshakeTracker) done(p peer.ID) {
-	hs.mu.Lock()
-	defer hs.mu.Unlock()
-	w := hs.peers[p]
-	w.count--
-	if w.count == 0 {
-		delete(hs.peers, p)
-		close(w.idle)
-	}
-}
-
-// wait blocks until no handshake with the peer is in progress, for at most tcpHandshakeWait.
-func (hs *handshakeTracker) wait(ctx context.Context, p peer.ID) error {
-	hs.mu.Lock()
-	w := hs.peers[p]
-	hs.mu.Unlock()
-	if w == nil {
-		return nil
-	}
-	select {
-	case <-w.idle:
-	case <-time.After(tcpHandshakeWait):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
-}
 
 // tcpTransport wraps libp2p's TCP transport and tracks the handshakes that are in progress.
 type tcpTransport struct {
@@ -121,8 +67,9 @@ func (t *tcpTransport) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p p
 	wg.Go(func() {
 		select {
 		case u := <-connected:
-			timer.Reset(timeout + handshakeRoundTrips*time.Since(start))
-			t.handshakes.add(p)
+			rtt := time.Since(start)
+			timer.Reset(timeout + handshakeRoundTrips*rtt)
+			t.handshakes.add(p, rtt)
 			defer t.handshakes.done(p)
 			u.Addr = to // The swarm identifies the dial by the masked address.
 			select {
@@ -159,9 +106,24 @@ func (t *quicTransport) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (t
 	if manet.IsPublicAddr(to) {
 		return t.Transport.Dial(ctx, to, p)
 	}
-	ctx, stop := context.WithTimeout(ctx, dialTimeoutLocal)
+	// TCP connects within one round trip, so with its head start it preempts this dial before the peer sees a QUIC
+	// connection. If TCP is blocked, this dial is not delayed any further.
+	deadline := time.Now().Add(dialTimeoutLocal)
+	first, stop := t.handshakes.untilHandshake(ctx, p)
+	c, err := t.dialPrivate(first, deadline, to, p)
+	stop()
+	if err == nil || context.Cause(first) != errTCPConnected {
+		return c, err
+	}
+	rtt := t.handshakes.wait(ctx, p) // If TCP succeeds, the swarm cancels ctx.
+	return t.dialPrivate(ctx, deadline.Add(handshakeRoundTrips*rtt), to, p)
+}
+
+// dialPrivate makes one attempt to dial a loopback or private address.
+func (t *quicTransport) dialPrivate(ctx context.Context, deadline time.Time, to ma.Multiaddr, p peer.ID) (tpt.CapableConn, error) {
+	ctx, stop := context.WithDeadline(ctx, deadline)
 	defer stop()
-	if err := t.handshakes.wait(ctx, p); err != nil {
+	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
