@@ -58,6 +58,9 @@ const VersionFormat8 = 13
 // VersionWindows is the first version whose receivers can enlarge the windows of streams and of the calls of clients.
 const VersionWindows = 14
 
+// VersionQuietIdle is the first version that accepts compact pings and pongs, and lists of neighbors on gossip links.
+const VersionQuietIdle = 14
+
 // VersionFragments is the first version whose links accept split frames; see [link.WriterConfig.Split].
 const VersionFragments = 12
 

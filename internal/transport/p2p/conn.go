@@ -36,6 +36,7 @@ type conn struct {
 	earlyStreams    atomic.Int32 // inbound streams that are waiting for the hello
 	lastFrameAt     atomic.Int64 // when the last control frame arrived
 	rtt             atomic.Int64 // the latest round-trip time in nanoseconds; zero before the first pong
+	streamBytes     atomic.Int64 // bytes that the streams have read and written, excluding the control stream
 	lastUsedAt      atomic.Int64 // when a stream was last opened or closed
 	sentIncarnation atomic.Int64 // the incarnation in this side's hello
 	helloSentAt     atomic.Int64 // when this side's hello was sent

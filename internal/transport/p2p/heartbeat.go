@@ -2,25 +2,34 @@ package p2p
 
 import (
 	"encoding/binary"
+	"math"
 	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/network"
 
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // Each side of a connection sends pings and responds with pongs. Any received data counts as a heartbeat, because a
-// ping can be queued behind a large transfer.
+// ping can be queued behind a large transfer. On a quiet connection, only the dialer sends pings; see
+// [control.pingIsRedundant].
 const (
 	// lateWakeThreshold detects that this process was suspended or starved. Such a process finds its read deadline
 	// expired before it has read the data that arrived meanwhile. If the expiry is noticed more than lateWakeThreshold
 	// late, the deadline is extended once, by lateWakeThreshold plus one heartbeat interval.
 	lateWakeThreshold = time.Second
 
-	// pingSize is the size of a ping or pong: a type, a sequence number and padding. A restarted process responds to a
-	// packet of an unknown QUIC connection with a stateless reset only if the packet is larger than that reset.
-	pingSize = 1 + 8 + 16
+	// pingJitterDivisor divides the heartbeat interval into the time by which a punctual ping may be late.
+	pingJitterDivisor = 16
+
+	// rttNoise is the difference, in addition to an eighth, up to which two round-trip times count as equal.
+	rttNoise = 250 * time.Microsecond
+
+	// maxQuietBytes is the amount of stream data between two pings up to which a connection is quiet. It takes 16 ms at
+	// 1 Mbit/s, so it builds no queue.
+	maxQuietBytes = 2 << 10
 
 	// maxControlRate limits the frames that a peer may send per second. One ping and one pong every two seconds are
 	// normal.
@@ -41,10 +50,14 @@ type control struct {
 	raw  network.Stream
 	in   *link.Reader
 
-	pongs chan uint64 // sequence numbers of pings to respond to; dropped when full
+	pings chan pingFrame // pings to respond to; dropped when full
+
+	// Only writeLoop uses these fields. They hold the time and conn.streamBytes at the peer's previous ping.
+	peerPingAt      time.Time
+	bytesAtPeerPing int64
 
 	mu      sync.Mutex // guards the following fields
-	pingSeq uint64     // sequence number of the latest ping
+	pingSeq uint16     // sequence number of the latest ping
 	// pingSentAt holds the times of the latest pings by sequence number, with zero after a pong. The round trip of a busy
 	// link can exceed the interval between pings.
 	pingSentAt [timedPings]time.Time
@@ -55,7 +68,7 @@ func newControl(c *conn, raw network.Stream) *control {
 		conn:  c,
 		raw:   raw,
 		in:    link.NewReader(raw, maxControlFrame),
-		pongs: make(chan uint64, 4),
+		pings: make(chan pingFrame, 4),
 	}
 }
 
@@ -90,18 +103,18 @@ func (ctl *control) readLoop() {
 			c.close(link.CodeOverloaded)
 			return
 		}
-		switch {
-		case len(b) == pingSize && b[0] == framePing:
-			c.firstPingAt.CompareAndSwap(0, now)
-			select {
-			case ctl.pongs <- binary.BigEndian.Uint64(b[1:9]):
-			default:
-			}
-		case len(b) == pingSize && b[0] == framePong:
-			ctl.handlePong(binary.BigEndian.Uint64(b[1:9]))
-		default:
+		switch f, ok := decodePingFrame(b); {
+		case !ok:
 			c.close(link.CodeProtocolViolation)
 			return
+		case f.kind == framePing:
+			c.firstPingAt.CompareAndSwap(0, now)
+			select {
+			case ctl.pings <- f:
+			default:
+			}
+		default:
+			ctl.handlePong(f.seq)
 		}
 	}
 }
@@ -138,7 +151,7 @@ func (ctl *control) nextFrame() ([]byte, error) {
 func (ctl *control) handlePong(ping uint64) {
 	ctl.mu.Lock()
 	var sent time.Time
-	if ctl.pingSeq-ping < timedPings {
+	if ping <= math.MaxUint16 && ctl.pingSeq-uint16(ping) < timedPings {
 		sent, ctl.pingSentAt[ping%timedPings] = ctl.pingSentAt[ping%timedPings], time.Time{}
 	}
 	ctl.mu.Unlock()
@@ -166,25 +179,47 @@ func nextRoundTrip(previous, sample time.Duration) time.Duration {
 	return min(sample, 4*previous+10*time.Millisecond)
 }
 
+// punctualPingGap returns the longest time between two punctual pings.
+func (h *host) punctualPingGap() time.Duration {
+	return h.pingInterval + h.pingInterval/pingJitterDivisor
+}
+
+// pingIsRedundant records a ping of the peer, and reports whether it replaces this side's next ping. One ping and its
+// pong show both sides that the other is alive, so the accepting side needs its own pings only to measure the round trip.
+// It omits them while the dialer pings as often as it would, reports the same round-trip time, and no transfer is about
+// to change that time.
+func (ctl *control) pingIsRedundant(ping pingFrame) bool {
+	c := ctl.conn
+	now, bytes, rtt := time.Now(), c.streamBytes.Load(), c.roundTrip()
+	punctual := now.Sub(ctl.peerPingAt) <= c.host.punctualPingGap()
+	quiet := bytes-ctl.bytesAtPeerPing <= maxQuietBytes
+	sameRTT := ping.rtt > 0 && rtt > 0 && (ping.rtt-rtt).Abs() <= rtt/8+rttNoise
+	ctl.peerPingAt, ctl.bytesAtPeerPing = now, bytes
+	return !c.dialed && punctual && quiet && sameRTT
+}
+
 // writeLoop sends pings and pongs. If this side closes the connection, it sends the close frame.
 func (ctl *control) writeLoop() {
 	c := ctl.conn
 	due := time.NewTimer(0) // Send the first ping immediately.
 	defer due.Stop()
+	compact := c.activity != nil && c.versions.Max >= transport.VersionQuietIdle
 	for {
-		body := make([]byte, pingSize)
+		var f pingFrame
 		select {
-		case n := <-ctl.pongs:
-			body[0] = framePong
-			binary.BigEndian.PutUint64(body[1:], n)
+		case ping := <-ctl.pings:
+			f = pingFrame{kind: framePong, seq: ping.seq}
+			redundant := ctl.pingIsRedundant(ping)
+			if redundant {
+				due.Reset(c.host.punctualPingGap())
+			}
 		case <-due.C:
 			due.Reset(c.host.pingInterval)
 			ctl.mu.Lock()
 			ctl.pingSeq++
 			ctl.pingSentAt[ctl.pingSeq%timedPings] = time.Now()
-			binary.BigEndian.PutUint64(body[1:], ctl.pingSeq)
+			f = pingFrame{kind: framePing, seq: uint64(ctl.pingSeq), rtt: c.roundTrip()}
 			ctl.mu.Unlock()
-			body[0] = framePing
 		case <-c.done:
 			if reason := c.closeReason(); !reason.Remote {
 				ctl.raw.SetWriteDeadline(time.Now().Add(closeWait))
@@ -193,7 +228,7 @@ func (ctl *control) writeLoop() {
 			return
 		}
 		ctl.raw.SetWriteDeadline(time.Now().Add(c.host.pingInterval))
-		if n, err := c.write(ctl.raw, append([]byte{0, 0, 0, pingSize}, body...)); err != nil {
+		if n, err := c.write(ctl.raw, f.encode(compact)); err != nil {
 			// Skip a frame that is blocked behind a large transfer. readLoop decides whether the peer is alive, and
 			// determines why a connection broke.
 			if n == 0 && isTimeout(err) {

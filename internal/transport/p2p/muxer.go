@@ -18,6 +18,10 @@ const writeTimeout = time.Minute
 // payload and its headers would need a second frame for the last few bytes.
 const maxMuxerFrame = 66 << 10
 
+// muxerPingInterval is the time between yamux's own pings. It sends the first immediately, and uses the round-trip time
+// only to decide when to enlarge the window of a stream.
+const muxerPingInterval = 5 * time.Minute
+
 // muxer is the stream multiplexer for TCP: yamux on top of an [activityConn].
 type muxer struct{ yamux network.Multiplexer }
 
@@ -25,6 +29,7 @@ func newMuxer() network.Multiplexer {
 	c := *yamux.DefaultTransport.Config()
 	c.MaxMessageSize = maxMuxerFrame
 	c.EnableKeepAlive = false // The control stream has its own heartbeat.
+	c.MeasureRTTInterval = muxerPingInterval
 	c.ConnectionWriteTimeout = writeTimeout
 	t := yamux.Transport(yamuxlib.Config(c))
 	return muxer{&t}

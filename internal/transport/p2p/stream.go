@@ -104,6 +104,7 @@ func (s *stream) Read(b []byte) (int, error) {
 	n, err := s.raw.Read(b)
 	if n > 0 {
 		s.conn.host.metrics.ingress.Add(float64(n))
+		s.conn.streamBytes.Add(int64(n))
 		return n, nil
 	}
 	return 0, s.translate(err)
@@ -115,6 +116,7 @@ func (s *stream) Write(b []byte) (int, error) {
 		n, err = s.writeRaw(b)
 	}
 	s.conn.host.metrics.egress.Add(float64(n))
+	s.conn.streamBytes.Add(int64(n))
 	return n, s.translate(err)
 }
 
