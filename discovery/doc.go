@@ -13,7 +13,8 @@
 //
 // # Protocol
 //
-// Each node gossips with about six neighbors. It forwards an update if and only if the update changed its catalog.
+// Each node gossips with about six neighbors. It forwards an update if and only if the update changed its catalog,
+// but does not forward a heartbeat to the neighbors of its signer.
 // There are three kinds of update, all signed by the peer that they describe:
 //
 //   - An entry is sent whenever its content changes.

@@ -19,8 +19,8 @@ import (
 //	Updates …, Prefixes …, Done      ──▶
 //	                                 ◀──     Updates …, Done
 //
-// The responder applies all updates before it sends the final Done. A stream that starts with Updates is a
-// notification: the responder applies the updates and replies with Done.
+// A neighbor or an unlisted node omits its entry. The responder applies all updates before it sends the final Done.
+// A stream that starts with Updates is a notification: the responder applies the updates and replies with Done.
 type exchange struct {
 	d      *Discovery
 	stream transport.Stream
@@ -80,8 +80,8 @@ func (x *exchange) write(ctx context.Context, f wire.Frame) error { return x.w.A
 func (x *exchange) initiate(ctx context.Context) error {
 	items := x.d.store.items()
 	purgeAfter := x.d.cfg.PurgeAfter.Milliseconds()
-	open := &wire.Open{Step: max(1, purgeAfter/3)} // the resolution at which heartbeat times are compared
-	if !x.d.env.Unlisted {
+	open := &wire.Open{Step: max(1, purgeAfter/3)}              // the resolution at which heartbeat times are compared
+	if !x.d.env.Unlisted && !x.d.neighbors.isNeighbor(x.peer) { // a neighbor gets the entry by gossip
 		open.Self = x.d.store.local()
 	}
 	rand.Read(open.Salt[:]) // documented never to fail

@@ -240,6 +240,8 @@ func (d *Discovery) readLink(n *neighbor, r *link.Reader) error {
 		case wire.Wants:
 			limiter.WaitN(d.loopCtx, len(f)) // fails only during shutdown
 			d.serveWants(n, f)
+		case wire.Neighbors:
+			d.neighbors.setNeighborsOf(n, f)
 		case wire.KeepAlive:
 		default:
 			err = violation("unexpected frame %T on a gossip link", f)

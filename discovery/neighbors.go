@@ -19,8 +19,9 @@ const (
 	// heartbeatBatchDelay is how long heartbeats are collected before they are sent in one frame.
 	heartbeatBatchDelay   = 100 * time.Millisecond
 	maxHeartbeatsPerFrame = 256
-	// keepAliveInterval is how long a link may be idle before a keepalive is sent.
-	keepAliveInterval = 20 * time.Second
+	// keepAliveInterval is how long a link may be idle before a keepalive is sent. It exceeds the default time between
+	// heartbeats, which make keepalives unnecessary. A keepalive can be late by another interval.
+	keepAliveInterval = 25 * time.Second
 	// linkIdleTimeout is how long a link may receive nothing before it is closed.
 	linkIdleTimeout = 60 * time.Second
 	// linkBufferBytes is the size of the send queue of each link.
@@ -51,10 +52,12 @@ type neighbor struct {
 	syncedAt  time.Time // when the last sync finished
 	sentAt    time.Time // when the last frame was queued
 	closing   bool      // this side is closing the link gracefully
+	// theirs and ours are the latest lists of neighbors that were received and sent on this link.
+	theirs, ours wire.Neighbors
 }
 
-// pendingHeartbeat is a heartbeat that is waiting to be forwarded. It is not sent back to the neighbor that it came
-// from.
+// pendingHeartbeat is a heartbeat that is waiting to be forwarded. It is not sent to the neighbors that already have it; see
+// [neighborSet.hasHeartbeat].
 type pendingHeartbeat struct {
 	wire.Update
 	since time.Time
@@ -277,19 +280,20 @@ func (ns *neighborSet) broadcast(u wire.Update, from PeerID) {
 	}
 }
 
-// send queues a frame. If the neighbor's queue is full, send drops the frame and schedules a sync instead. The caller
-// holds ns.mu.
-func (ns *neighborSet) send(n *neighbor, now time.Time, body []byte) {
+// send queues a frame and reports whether it has. If the neighbor's queue is full, send drops the frame and schedules a
+// sync instead. The caller holds ns.mu.
+func (ns *neighborSet) send(n *neighbor, now time.Time, body []byte) bool {
 	if n.closing {
-		return
+		return false
 	}
 	if !n.w.TryAppend(func(dst []byte) []byte { return append(dst, body...) }) {
 		ns.d.metrics.dropped.Inc()
 		n.needsSync = true
 		ns.wake()
-		return
+		return false
 	}
 	n.sentAt = now
+	return true
 }
 
 // queueHeartbeat adds a heartbeat to the next batch, replacing any pending heartbeat of the same peer.
@@ -306,10 +310,13 @@ func (ns *neighborSet) queueHeartbeat(b wire.Update, from PeerID) {
 
 func (ns *neighborSet) flushHeartbeats(now time.Time) {
 	ns.heartbeatsDue = time.Time{}
+	if _, own := ns.heartbeats[ns.d.self]; own {
+		ns.announceNeighbors(now)
+	}
 	for p, n := range ns.links {
 		frame := make(wire.Updates, 0, min(len(ns.heartbeats), maxHeartbeatsPerFrame))
 		for _, k := range ns.heartbeats {
-			if k.from == p || k.Peer() == p {
+			if ns.hasHeartbeat(p, k) {
 				continue
 			}
 			k.Age += max(0, now.Sub(k.since).Milliseconds()) // the heartbeat may have been queued after now was read
@@ -344,6 +351,13 @@ func (ns *neighborSet) closeLink(n *neighbor) {
 			n.stream.Abort(link.CodeSuccess)
 		}
 	})
+}
+
+// isNeighbor reports whether the node has a gossip link to a peer.
+func (ns *neighborSet) isNeighbor(p PeerID) bool {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	return ns.links[p] != nil
 }
 
 // alone reports whether the node has no neighbors.

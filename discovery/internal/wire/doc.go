@@ -22,11 +22,12 @@
 //	frames     1 greeting   isolated:bool clock:varint update   first frame of each side of a gossip link
 //	           2 updates    n update…
 //	           3 wants      n peer[32]…                         requests the entries for unmatched heartbeats
-//	           4 keepalive                                      sent after 20 s idle; a link times out after 60 s
+//	           4 keepalive                                      sent after 25 s idle; a link times out after 60 s
 //	           5 open       salt[16] step:varint log2(buckets) hash[8]… update
 //	           6 rows       n bucket:varint…  n (prefix[8] start:varint update:varint alive:varint departed:bool check[4] age:varint)…
 //	           7 prefixes   n prefix[8]…  n prefix[8]…          requests entries, and heartbeats alone
 //	           8 done
+//	           9 neighbors  n peer[32]…                         from protocol version 14; they get the sender's heartbeats directly
 //
 // Signatures are Ed25519 (RFC 8032) over a domain separator, the network ID and the encoded value, so a signature is
 // not valid for another kind of value or another network. The separators are mosaik/discovery/entry/1, …/beat/1 and
@@ -45,6 +46,6 @@
 // first four bytes of the entry's signature, and alive is compared in steps of a third of PurgeAfter. Updates beyond 8
 // MiB are sent in a further exchange.
 //
-// Any change to these formats requires new protocol IDs, so that old and new nodes reject each other's streams instead
-// of misinterpreting them.
+// A new frame is sent only to peers whose protocol version has it. Any other change to these formats requires new protocol
+// IDs, so that old and new nodes reject each other's streams instead of misinterpreting them.
 package wire

@@ -20,9 +20,12 @@ const (
 	MaxRows    = 4096
 	MaxBuckets = 1 << 14
 	minBuckets = 16
+
+	MaxNeighbors = 256
 )
 
-// Frame is a decoded frame: a [*Greeting], [Updates], [Wants], [KeepAlive], [*Open], [*Rows], [*Prefixes] or [Done].
+// Frame is a decoded frame: a [*Greeting], [Updates], [Wants], [KeepAlive], [Neighbors], [*Open], [*Rows],
+// [*Prefixes] or [Done].
 type Frame interface{ Append(dst []byte) []byte }
 
 const (
@@ -34,6 +37,7 @@ const (
 	frameRows      = 6
 	framePrefixes  = 7
 	frameDone      = 8
+	frameNeighbors = 9
 )
 
 // Greeting is the first frame that each side sends on a gossip link.
@@ -55,6 +59,9 @@ type Wants []id.PeerID
 // KeepAlive is an empty frame that keeps an idle link from timing out.
 type KeepAlive struct{}
 
+// Neighbors lists the peers to which the sender sends its own heartbeats. It replaces the previous list on the link.
+type Neighbors []id.PeerID
+
 // Done marks the end of one side's turn in a sync.
 type Done struct{}
 
@@ -69,6 +76,9 @@ func (w Wants) Append(dst []byte) []byte { return wirefmt.Append(append(dst, fra
 
 // Append implements [Frame].
 func (KeepAlive) Append(dst []byte) []byte { return append(dst, frameKeepAlive) }
+
+// Append implements [Frame].
+func (n Neighbors) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameNeighbors), &n) }
 
 // Append implements [Frame].
 func (Done) Append(dst []byte) []byte { return append(dst, frameDone) }
@@ -93,6 +103,11 @@ func (w *Wants) Fields(c *wirefmt.Coder) {
 	wirefmt.List(c, (*[]id.PeerID)(w), MaxWants, id.Size, func(p *id.PeerID, c *wirefmt.Coder) { c.Array(p[:]) })
 }
 
+// Fields implements [wirefmt.Message].
+func (n *Neighbors) Fields(c *wirefmt.Coder) {
+	wirefmt.List(c, (*[]id.PeerID)(n), MaxNeighbors, id.Size, func(p *id.PeerID, c *wirefmt.Coder) { c.Array(p[:]) })
+}
+
 // Decode decodes the body of a frame.
 func Decode(body []byte) (Frame, error) {
 	if len(body) == 0 {
@@ -115,6 +130,10 @@ func Decode(body []byte) (Frame, error) {
 		f = w
 	case frameKeepAlive:
 		f = KeepAlive{}
+	case frameNeighbors:
+		n := Neighbors{}
+		n.Fields(&c)
+		f = n
 	case frameOpen:
 		o := new(Open)
 		o.Fields(&c)

@@ -27,7 +27,7 @@ type Open struct {
 	Step int64
 	// Digests holds one hash per bucket. Its length is a power of two, at least 16.
 	Digests []uint64
-	// Self is the sender's entry. It is empty if the sender is unlisted.
+	// Self is the sender's entry. It is empty if the sender is unlisted or a neighbor of the receiver.
 	Self Update
 }
 

@@ -81,7 +81,7 @@ func genPayload(t *rapid.T) Update {
 
 func genFrame(t *rapid.T) Frame {
 	prefixes := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Prefix { id := genID(t, "prefix"); return Prefix(id[:PrefixSize]) }), 0, 3)
-	switch rapid.IntRange(frameGreeting, frameDone).Draw(t, "frame") {
+	switch rapid.IntRange(frameGreeting, frameNeighbors).Draw(t, "frame") {
 	case frameGreeting:
 		e := genEntry(t)
 		return &Greeting{Isolated: rapid.Bool().Draw(t, "isolated"), Clock: rapid.Int64Range(0, 1<<41).Draw(t, "clock"), Self: Update{Entry: SignEntry(e, testKey)}}
@@ -97,6 +97,8 @@ func genFrame(t *rapid.T) Frame {
 			w[i] = id.PeerID(genID(t, "want"))
 		}
 		return w
+	case frameNeighbors:
+		return Neighbors{id.PeerID(genID(t, "neighbor"))}
 	case frameKeepAlive:
 		return KeepAlive{}
 	case frameOpen:
