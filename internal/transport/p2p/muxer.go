@@ -28,6 +28,7 @@ type muxer struct{ yamux network.Multiplexer }
 func newMuxer() network.Multiplexer {
 	c := *yamux.DefaultTransport.Config()
 	c.MaxMessageSize = maxMuxerFrame
+	c.InitialStreamWindowSize = initialMuxerWindow
 	c.EnableKeepAlive = false // The control stream has its own heartbeat.
 	c.MeasureRTTInterval = muxerPingInterval
 	c.ConnectionWriteTimeout = writeTimeout
@@ -87,10 +88,12 @@ type activityConn struct {
 	lastReadAt atomic.Int64 // a monoNow value
 	bytesRead  atomic.Int64
 	queue      sendQueue
+	credit     creditRepair
 }
 
 // Write writes one yamux frame.
 func (c *activityConn) Write(frame []byte) (int, error) {
+	c.credit.repair(frame)
 	n, err := c.Conn.Write(frame)
 	c.queue.onWritten(frame)
 	return n, err
