@@ -85,6 +85,7 @@ func readPage[T any](ctx context.Context, c client.Handle, r client.PageRequest,
 //
 //go:noinline
 func readAll[T any](ctx context.Context, c client.Handle, r client.PageRequest, decode itemDecoder[T]) iter.Seq2[T, error] {
+	r.All = true
 	return func(yield func(T, error) bool) {
 		_, err := c.Pages(ctx, r, func(position int, f *client.Fetched) bool {
 			item, ok := decode(position, f)

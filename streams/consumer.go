@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/streamkey"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
+	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 )
 
 // Consumer receives the items of all producers of a stream. All methods are safe for concurrent use. If several
@@ -63,15 +64,16 @@ func consume[T any](net *mosaik.Network, s *settings) (*Consumer[T], error) {
 	t := reflect.TypeFor[T]()
 	isBytes := t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8
 	src, err := st.svc.Consume(engine.SourceConfig{
-		Stream:  st.id,
-		Name:    st.label,
-		Schema:  st.schema(),
-		Any:     takesAny,
-		Resolve: st.resolve,
-		Window:  s.limits(DefaultWindowBytes),
-		Keys:    s.keys,
-		Admit:   s.admit,
-		Online:  s.onlineRule(0),
+		Stream:    st.id,
+		Name:      st.label,
+		Schema:    st.schema(),
+		Any:       takesAny,
+		Resolve:   st.resolve,
+		Window:    s.limits(DefaultWindowBytes),
+		SetLimits: fanout.Limits{Items: s.items, Bytes: s.bytes},
+		Keys:      s.keys,
+		Admit:     s.admit,
+		Online:    s.onlineRule(0),
 		Backoff: engine.Backoff{
 			Policy: backoff.Policy{Initial: b.Initial, Max: b.Max, Factor: b.Multiplier, Jitter: b.Jitter},
 			GiveUp: b.GiveUp,

@@ -116,6 +116,7 @@ func sinkConfig[T any](st *stream[T], s *settings) engine.SinkConfig {
 		Policy:       fanout.Policy(s.lag),
 		Stall:        cmp.Or(s.stall, DefaultStallTimeout),
 		Queue:        s.limits(DefaultQueueBytes),
+		SetLimits:    fanout.Limits{Items: s.items, Bytes: s.bytes},
 		MaxConsumers: s.maxConsumers,
 		Admit:        s.admit,
 		Online:       s.onlineRule(1),

@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/flow"
 	"github.com/mosaik-go/mosaik/internal/logqueue"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/names"
@@ -111,6 +112,9 @@ type Node struct {
 	Disc   *discovery.Discovery // the public side of discovery
 	Agent  agent.Agent          // the side of discovery that the node and its services use
 	Tracer *tracing.Tracer      // nil if tracing is disabled
+
+	// Windows limits the growth of the receive windows of all services.
+	Windows flow.Budget
 
 	// OpeningStored is set on a storage node until it has opened the run-time collections in its store, which needs a quorum.
 	OpeningStored atomic.Bool

@@ -27,6 +27,15 @@ func (cl *Client) Perform(ctx context.Context, x exchange.Exchange, mode exchang
 	return cl.stream(ctx, x, mode, nil)
 }
 
+// ReadAhead performs an exchange that reads the following batches of a loop as chunks, and calls each for them until it returns
+// false. It ends early if the member is near or runs an earlier release, and the loop then continues with single requests.
+func (cl *Client) ReadAhead(ctx context.Context, x exchange.Exchange, mode exchange.CallMode, each func() bool) error {
+	if r := cl.router.View().Route; r == nil || r.Local != nil || !r.Session.ReadsAhead() {
+		return nil
+	}
+	return IgnoreEarlierMember(cl.stream(ctx, x, mode, each))
+}
+
 // retryBackoff spaces the attempts of a call while the client's view does not change.
 var retryBackoff = backoff.Exponential(5*time.Millisecond, 250*time.Millisecond)
 

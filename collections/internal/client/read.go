@@ -84,6 +84,8 @@ func (cl *Client) Fetch(ctx context.Context, q RowQuery) (*Fetched, error) {
 type PageRequest struct {
 	From, After, To, Prefix any
 	Order                   exchange.QueueOrder
+	// All is set if the caller wants all pages, so that they may be read ahead.
+	All bool
 	// The following fields come from a JobQuery.
 	State       *replica.JobState
 	Cursor      string
@@ -137,33 +139,47 @@ func (cl *Client) Pages(ctx context.Context, r PageRequest, add func(position in
 	if err != nil {
 		return p, fault.NotApplied(err)
 	}
-	for x.Stale = exchange.IsStale(ctx); ; {
-		if err := cl.Perform(ctx, x, exchange.ModeOf(x.Stale)); err != nil {
-			return p, err
-		}
+	x.Stale = exchange.IsStale(ctx)
+	more := true
+	deliver := func() bool {
+		more = false
 		cl.learnSchema(&x.Schema)
-		if err := cl.Types.CheckSchema(&x.Schema); err != nil {
-			return p, fault.NotApplied(err)
+		if mismatch := cl.Types.CheckSchema(&x.Schema); mismatch != nil {
+			err = fault.NotApplied(mismatch)
+			return false
 		}
 		for i, job := range x.Rows {
 			if !add(x.Skip+i, &Fetched{Row: cl.RowOf(&x.Schema, job.Key, job.Priority, job.Value), Job: job}) {
-				return p, nil
+				return false
 			}
 		}
 		p.More, p.Version, p.Resume = x.More, x.Version, x.Resume
 		switch cl.Kind.Rows {
 		case replica.KindList:
-			x.Skip, p.Next = x.Next, x.Next
+			p.Next = x.Next
 		case replica.KindQueue:
 			p.Next, p.Cursor = p.Next+x.Next, base64.RawURLEncoding.EncodeToString([]byte(x.NextToken))
-			x.Skip, x.Token = 0, x.NextToken
-		default:
-			x.From = x.NextToken + "\x00"
 		}
-		if !x.More || !next() {
-			return p, nil
+		x.Advance(cl.Kind.Rows)
+		more = x.More && next()
+		return more
+	}
+	for more {
+		if err := cl.Perform(ctx, x, exchange.ModeOf(x.Stale)); err != nil {
+			return p, err
+		}
+		deliver()
+		if more && r.All {
+			limit := x.Limit
+			x.Limit = exchange.MaxPageLimit
+			failed := cl.ReadAhead(ctx, &exchange.ReadPages{ReadPage: x}, exchange.ModeOf(x.Stale), deliver)
+			x.Limit = limit
+			if failed != nil {
+				return p, failed
+			}
 		}
 	}
+	return p, err
 }
 
 // CompletedJobs implements Handle. The keys of the jobs are JSON.

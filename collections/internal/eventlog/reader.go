@@ -140,17 +140,51 @@ func (l *Log) Tail(ctx context.Context, from logread.Position, yield ItemFunc) {
 func (l *Log) scan(ctx context.Context, s *logread.Scan, follow bool, yield ItemFunc) (err error) {
 	for more := true; more && !s.Done(); {
 		more, err = l.scanBatch(ctx, s, follow, yield)
+		if more && s.IsBehind() {
+			more, err = l.scanAhead(ctx, s, follow, yield)
+		}
 	}
 	return err
 }
 
+// aheadReader is implemented by the backend of a client; see client.Client.ReadAhead.
+type aheadReader interface {
+	ReadAhead(ctx context.Context, x exchange.Exchange, mode exchange.CallMode, each func() bool) error
+}
+
+// scanAhead is like scanBatch for the batches that a distant member sends without further requests. There may be none.
+func (l *Log) scanAhead(ctx context.Context, s *logread.Scan, follow bool, yield ItemFunc) (more bool, err error) {
+	client, ok := l.coll.Backend.(aheadReader)
+	if !ok {
+		return true, nil
+	}
+	more = true
+	x := &exchange.LogReads{LogRead: exchange.LogRead{Batch: &logread.Batch{From: s.At, To: s.To}}}
+	failed := client.ReadAhead(ctx, x, scanMode(ctx, follow), func() bool {
+		more, err = l.deliver(ctx, s, x.Batch, yield)
+		x.From = s.At // another member continues here
+		return more
+	})
+	switch {
+	case failed == nil || follow && fault.IsTransient(failed) && ctx.Err() == nil: // scanBatch waits through the outage
+		return more, err
+	case ctx.Err() != nil:
+		return false, context.Cause(ctx)
+	default:
+		return false, failed
+	}
+}
+
+func scanMode(ctx context.Context, follow bool) exchange.CallMode {
+	if !follow && exchange.IsStale(ctx) {
+		return exchange.CallStale
+	}
+	return exchange.CallPoll
+}
+
 // scanBatch is like scan for the items of one read. It reports whether the scan can continue.
 func (l *Log) scanBatch(ctx context.Context, s *logread.Scan, follow bool, yield ItemFunc) (more bool, err error) {
-	mode := exchange.CallPoll
-	if !follow && exchange.IsStale(ctx) {
-		mode = exchange.CallStale
-	}
-	x := &exchange.LogRead{Batch: s.Next()}
+	mode, x := scanMode(ctx, follow), &exchange.LogRead{Batch: s.Next()}
 	fetch := func() error {
 		if err := l.call(ctx, x, mode); err != nil || len(x.Records) == 0 {
 			return err
@@ -167,15 +201,21 @@ func (l *Log) scanBatch(ctx context.Context, s *logread.Scan, follow bool, yield
 		return false, context.Cause(ctx)
 	case err != nil:
 		return false, err
-	case x.Diverged:
+	}
+	return l.deliver(ctx, s, x.Batch, yield)
+}
+
+// deliver yields the items of a batch, and reports whether the scan can continue.
+func (l *Log) deliver(ctx context.Context, s *logread.Scan, x *logread.Batch, yield ItemFunc) (more bool, err error) {
+	if x.Diverged {
 		return false, fault.ErrHistoryChanged
 	}
-	loss := s.Skip(x.Batch)
+	loss := s.Skip(x)
 	if loss.Count > 0 && !yield(&RawItem{Offset: loss.Last}, l.trimmed(loss.Count, x.Start, loss.Estimated)) {
 		return false, nil
 	}
 	var raw RawItem
-	return s.Deliver(ctx, x.Batch, func(r *replica.Record, newRecord bool, offset uint64, value []byte) bool {
+	return s.Deliver(ctx, x, func(r *replica.Record, newRecord bool, offset uint64, value []byte) bool {
 		if newRecord {
 			l.describeRecord(&raw, r, x.Types)
 		}

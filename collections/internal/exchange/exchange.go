@@ -48,6 +48,7 @@ const (
 	methodSchedules     method = 16
 	methodStepMark      method = 17
 	methodFindClaim     method = 18
+	methodPages         method = 19
 
 	MethodLogLocate    method = 32
 	methodLogRead      method = 33
@@ -57,6 +58,7 @@ const (
 	methodLogFetch     method = 37
 	methodLogItemMark  method = 38
 	methodLogTrimPoint method = 39
+	methodLogReads     method = 40
 )
 
 // Methods returns an empty exchange for each method.
@@ -80,6 +82,7 @@ var Methods = map[method]func() Exchange{
 	methodSchedules:     func() Exchange { return new(ReadSchedules) },
 	methodStepMark:      func() Exchange { return new(ReadStepMark) },
 	methodFindClaim:     func() Exchange { return new(FindClaim) },
+	methodPages:         func() Exchange { return &ReadPages{new(ReadPage)} },
 
 	MethodLogLocate:    func() Exchange { return new(LogLocate) },
 	methodLogRead:      func() Exchange { return &LogRead{new(logread.Batch)} },
@@ -89,6 +92,7 @@ var Methods = map[method]func() Exchange{
 	methodLogFetch:     func() Exchange { return new(LogFetch) },
 	methodLogItemMark:  func() Exchange { return new(LogItemMark) },
 	methodLogTrimPoint: func() Exchange { return new(LogTrimPoint) },
+	methodLogReads:     func() Exchange { return &LogReads{LogRead{new(logread.Batch)}} },
 }
 
 // maxWireText limits the strings in exchanges, in bytes.
@@ -225,6 +229,10 @@ func AdaptToMember(x Exchange, version uint8) error {
 		return adapt(&x.Command)
 	case *ReadRecorded:
 		return adapt(&replica.Command{Identity: &replica.Identity{Batch: x.Identity.Batch, Step: x.Identity.Step, Digest: x.Identity.Digest}})
+	case *ReadPages, *LogReads:
+		if version < transport.VersionWindows {
+			return fault.ErrEarlierMember
+		}
 	case *ReadStepMark:
 		if version < transport.VersionFormat7 {
 			return fault.ErrEarlierMember

@@ -33,6 +33,11 @@ func (*LogRead) method() method              { return methodLogRead }
 func (x *LogRead) request(c *wirefmt.Coder)  { x.RequestFields(c) }
 func (x *LogRead) response(c *wirefmt.Coder) { x.ResponseFields(c) }
 
+// LogReads reads a batch and the following batches, each as a chunk. The response has no items.
+type LogReads struct{ LogRead }
+
+func (*LogReads) method() method { return methodLogReads }
+
 // LogInspect reads a LogInfo.
 type LogInspect struct {
 	Stale bool

@@ -71,6 +71,23 @@ func (x *ReadPage) response(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &x.Resume)
 }
 
+// Advance turns the request into that for the following page of a collection with the given rows.
+func (x *ReadPage) Advance(rows replica.Kind) {
+	switch rows {
+	case replica.KindList:
+		x.Skip = x.Next
+	case replica.KindQueue:
+		x.Skip, x.Token = 0, x.NextToken
+	default:
+		x.From = x.NextToken + "\x00"
+	}
+}
+
+// ReadPages reads a page and all following pages, each as a chunk. The response has no rows.
+type ReadPages struct{ *ReadPage }
+
+func (*ReadPages) method() method { return methodPages }
+
 // Describe reads the schema and the summary of a collection.
 type Describe struct {
 	Stale, WithStatus bool

@@ -32,6 +32,9 @@ func (s *Scan) Next() *Batch {
 	return &s.batch
 }
 
+// IsBehind reports whether the latest batch was large enough to expect further items.
+func (s *Scan) IsBehind() bool { return len(s.batch.Records) >= minBatch/2 && !s.Done() }
+
 // Loss describes the items that were trimmed before a scan reached them.
 type Loss struct {
 	// Count is the number of items, and Last is the offset of the last one.

@@ -22,7 +22,9 @@ func serveExchange(ctx context.Context, m *member, x exchange.Exchange, flush fu
 	case *exchange.ReadClaim:
 		return serveClaim(ctx, m, x)
 	case *exchange.ReadPage:
-		return servePage(ctx, m, x)
+		return readPage(ctx, m, x, consistencyOf(x.Stale), exchange.MaxPageBytes)
+	case *exchange.ReadPages:
+		return servePages(ctx, m, x, flush)
 	case *exchange.Describe:
 		return serveDescribe(ctx, m, x)
 	case *exchange.ReadRow:
@@ -55,6 +57,8 @@ func serveExchange(ctx context.Context, m *member, x exchange.Exchange, flush fu
 		return serveLogLocate(ctx, m, x)
 	case *exchange.LogRead:
 		return serveLogRead(ctx, m, x)
+	case *exchange.LogReads:
+		return serveLogReads(ctx, m, x, flush)
 	case *exchange.LogInspect:
 		return serveLogInspect(ctx, m, x)
 	case *exchange.LogAwaitJobs:
@@ -82,12 +86,13 @@ func consistencyOf(stale bool) groups.Consistency {
 	return groups.Strong
 }
 
-func servePage(ctx context.Context, m *member, x *exchange.ReadPage) error {
+// readPage sets the response of x. The page ends after maxBytes.
+func readPage(ctx context.Context, m *member, x *exchange.ReadPage, consistency groups.Consistency, maxBytes int) error {
 	if m.Kind == engine.KindLog {
 		return fault.NotApplied(errors.New("a log has no pages"))
 	}
 	var f *replica.Frozen
-	if err := m.runQuery(ctx, queryFunc(func(sm *stateMachine) { f = sm.freeze() }), consistencyOf(x.Stale)); err != nil {
+	if err := m.runQuery(ctx, queryFunc(func(sm *stateMachine) { f = sm.freeze() }), consistency); err != nil {
 		return err
 	}
 	x.Schema = *f.Schema()
@@ -99,7 +104,7 @@ func servePage(ctx context.Context, m *member, x *exchange.ReadPage) error {
 	size := 0
 	for token, row := range pageRows(x, f, m.Kind, m.Now()) {
 		if x.State == nil || row.Job.State == *x.State {
-			x.More = len(x.Rows) >= x.Limit || size >= exchange.MaxPageBytes
+			x.More = len(x.Rows) >= x.Limit || size >= maxBytes
 			if x.More {
 				break
 			}

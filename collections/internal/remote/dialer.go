@@ -256,7 +256,7 @@ func (l *clientLink) handle(h header, body []byte, m *control) error {
 				c.session.noteProgressLocked()
 			}
 			l.finishLocked(c, reply{body: bytes.Clone(body)})
-		case len(c.replies) >= cap(c.replies)-1: // the last place is reserved for the response
+		case len(c.replies) >= window+int(c.peakExtra.Load()):
 			return link.Violation("a chunk exceeds the window")
 		default:
 			c.replies <- reply{body: bytes.Clone(body), chunk: true}

@@ -24,8 +24,6 @@ const (
 	MaxRequest  = 3 << 20
 	MaxResponse = 12 << 20
 
-	// window is the number of chunks that a member sends before it needs credit.
-	window = 4
 	// maxReason limits the texts that explain a state or a rejection, in bytes.
 	maxReason = 4096
 	// maxRoundTrip limits the round trip that a member reports.
@@ -53,7 +51,7 @@ const (
 	frameResponse  frameKind = 8 // member: call, session, body
 	frameReject    frameKind = 9 // member, for a request that it has not started: call, reason
 	frameCancel    frameKind = 10
-	frameCredit    frameKind = 11 // client, for each consumed chunk: call
+	frameCredit    frameKind = 11 // client, for one further chunk: call
 	frameHeartbeat frameKind = 12 // member
 	frameDelay     frameKind = 13 // member: session, delayReport
 	// frameWithdraw overtakes a canceled request, which the member then ignores. Otherwise that request could be executed

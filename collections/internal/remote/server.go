@@ -102,10 +102,10 @@ type serverCall struct {
 	request  []byte
 	ctx      context.Context
 	cancel   context.CancelFunc
-	// unread holds a value for each chunk that the client has not consumed. It is nil unless the class is Waiting.
-	unread chan struct{}
-	// streamed is set once the call has sent a chunk.
-	streamed bool
+	// credits holds a value for each unused credit of the client. It is nil unless the class is Waiting.
+	credits chan struct{}
+	// chunks counts the chunks that the call has started to send.
+	chunks int
 }
 
 func (s *server) serveLink(stream transport.Stream) {
@@ -349,7 +349,7 @@ func (l *serverLink) start(h header, request []byte) error {
 	case Quorum:
 		s.endpoint.quorumCalls.Add(1)
 	case Waiting:
-		c.unread = make(chan struct{}, window)
+		c.credits = make(chan struct{}, maxWindow)
 	}
 	s.endpoint.metrics.Requests.Inc()
 	l.calls[h.call] = c
@@ -376,7 +376,7 @@ func (l *serverLink) steer(h header) {
 		c.cancel()
 	default:
 		select {
-		case <-c.unread:
+		case c.credits <- struct{}{}:
 		default:
 		}
 	}
@@ -385,13 +385,11 @@ func (l *serverLink) steer(h header) {
 // runWorker serves a call, and then further calls unless enough workers are idle.
 func (l *serverLink) runWorker(c *serverCall) {
 	send := func(chunk wirefmt.Message) error {
-		select {
-		case c.unread <- struct{}{}:
-			c.streamed = true
-			return c.lanes.streams.Append(c.ctx, header{kind: frameChunk, call: c.call, session: c.session}.with(chunk))
-		case <-c.ctx.Done():
+		allowed := c.awaitCredit()
+		if !allowed {
 			return context.Cause(c.ctx)
 		}
+		return c.lanes.streams.Append(c.ctx, header{kind: frameChunk, call: c.call, session: c.session}.with(chunk))
 	}
 	for {
 		l.finish(c, c.endpoint.handler(c.ctx, c.request, send))
@@ -412,7 +410,7 @@ func (l *serverLink) runWorker(c *serverCall) {
 // respond queues the response of a call behind its chunks. It waits while the lane is full.
 func (l *serverLink) respond(c *serverCall, response wirefmt.Message) error {
 	frame := header{kind: frameResponse, call: c.call, session: c.session}.with(response)
-	if c.streamed {
+	if c.chunks > 0 {
 		return c.lanes.streams.Append(l.ctx, frame)
 	}
 	lane, queued := c.lanes.tryAppend(frame)

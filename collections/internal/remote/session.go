@@ -255,8 +255,10 @@ type call struct {
 	id      uint64
 	class   Class
 	session *Session
-	replies chan reply
-	lane    link.Lane // carries the request; only the caller uses it
+	replies chan reply // has room for the largest window and the response
+	// peakExtra is the largest chunkWindow.extra of the call.
+	peakExtra atomic.Int32
+	lane      link.Lane // carries the request; only the caller uses it
 }
 
 // reply is a chunk, a response or the failure of a call.
@@ -283,7 +285,7 @@ func (l *clientLink) finishLocked(c *call, r reply) {
 //
 // If the error is a *[NotStartedError], the request has no effect. After any other error it may have an effect.
 func (s *Session) Call(ctx context.Context, abandon <-chan struct{}, class Class, request wirefmt.Message, each func([]byte) error) ([]byte, error) {
-	c, err := s.register(class)
+	c, err := s.register(class, each != nil)
 	if err != nil {
 		return nil, &NotStartedError{err}
 	}
@@ -292,15 +294,22 @@ func (s *Session) Call(ctx context.Context, abandon <-chan struct{}, class Class
 		s.cancel(c)
 		return nil, &NotStartedError{err}
 	}
+	var w chunkWindow
+	if each != nil {
+		w = s.newChunkWindow()
+		defer w.flow.Close()
+	}
 	for err == nil {
 		select {
 		case r := <-c.replies:
 			if !r.chunk {
-				c.session = nil
-				l.spareCalls.Put(c)
+				if each == nil {
+					c.session = nil
+					l.spareCalls.Put(c)
+				}
 				return r.body, r.err
 			}
-			l.writer.Control(header{kind: frameCredit, call: c.id}.with(nil))
+			w.credit(c, len(r.body))
 			err = s.deliver(c, r.body, each)
 		case <-ctx.Done():
 			err = context.Cause(ctx)
@@ -328,14 +337,19 @@ func (s *Session) deliver(c *call, chunk []byte, each func([]byte) error) error 
 	return err
 }
 
-func (s *Session) register(class Class) (*call, error) {
+func (s *Session) register(class Class, chunks bool) (*call, error) {
 	l := s.link
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := s.health.Load().Err; err != nil {
 		return nil, err
 	}
-	c, _ := l.spareCalls.Get().(*call)
+	var c *call
+	if chunks {
+		c = &call{replies: make(chan reply, maxWindow+1)}
+	} else {
+		c, _ = l.spareCalls.Get().(*call)
+	}
 	if c == nil {
 		c = &call{replies: make(chan reply, window+1)}
 	}

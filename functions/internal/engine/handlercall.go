@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/flow"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 )
@@ -119,8 +120,9 @@ func (c *Call) Types() any { return c.types }
 // Caller returns the caller's entry in the catalog, if there is one.
 func (c *Call) Caller() (discovery.PeerInfo, bool) { return c.handler.svc.peer(c.caller) }
 
-// streamWindow is the maximum size of the unconsumed items of a stream, in bytes.
-const streamWindow = 1 << 20
+// streamWindow is the size of the items that a stream may send beyond the caller's credit, in bytes. A distant caller enlarges
+// the window with credit for items that it has not consumed yet.
+const streamWindow = flow.Base
 
 // Send sends an item of a stream. It blocks while the window is full. The error is a *Refusal if the caller is no
 // longer allowed.

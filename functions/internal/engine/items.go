@@ -5,17 +5,19 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/flow"
 )
 
 // itemQueue buffers the received items of a stream.
 type itemQueue struct {
-	sendCredit func(size uint64) // reports the total of consumed bytes to the handler
+	sendCredit func(size uint64) // reports the total of consumed bytes, plus the growth of the window, to the handler
+	window     *flow.Window      // nil for a handler on this node
 
 	mu       sync.Mutex // guards all following fields
 	queue    []item
 	buffered uint64        // bytes in the queue, as counted by itemSize
 	consumed uint64        // total of consumed bytes
-	reported uint64        // the total that was last reported
+	reported uint64        // consumed at the last credit
 	signal   chan struct{} // capacity 1; signals a new item
 }
 
@@ -28,7 +30,7 @@ type item struct {
 func (q *itemQueue) put(body []byte, response string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.buffered > streamWindow {
+	if q.buffered > uint64(q.window.Peak()) {
 		return false
 	}
 	q.buffered += itemSize(body)
@@ -48,14 +50,14 @@ func (q *itemQueue) next() (x item, ok bool) {
 	q.queue = q.queue[1:]
 	q.buffered -= itemSize(x.body)
 	q.consumed += itemSize(x.body)
-	report := q.consumed-q.reported > streamWindow/4
-	if report {
+	var credit uint64
+	if n := q.consumed - q.reported; n > streamWindow/4 {
 		q.reported = q.consumed
+		credit = q.consumed + uint64(q.window.Consumed(int(n), int(q.buffered))-streamWindow)
 	}
-	consumed := q.consumed
 	q.mu.Unlock()
-	if report {
-		q.sendCredit(consumed)
+	if credit > 0 {
+		q.sendCredit(credit) // the handler keeps the highest total
 	}
 	return x, true
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 )
 
 // ErrStopped is returned by Stream if yield returned false.
@@ -68,6 +69,10 @@ func (c *Caller) streamFrom(ctx context.Context, cand *candidate, request []byte
 		}
 	}()
 	p := &pending{result: make(chan result, 1), items: &itemQueue{signal: make(chan struct{}, 1)}}
+	if cand.peer != c.svc.self {
+		p.items.window = c.svc.node.Windows.NewWindow(func() (time.Duration, bool) { return c.svc.host.RTT(cand.peer) })
+		defer p.items.window.Close()
+	}
 	a, err := c.startAttempt(ctx, cand, p, request)
 	if err != nil {
 		return err

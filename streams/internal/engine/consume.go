@@ -194,6 +194,7 @@ func (s *Service) subscribeRemote(sub *subscription, c *client) {
 	c.lastChannel++
 	frame.Channel = c.lastChannel
 	cs := &ConsumerSide{src: sub.src, peer: sub.peer, sub: sub, number: c.lastChannel, window: frame.Window, slow: sub.slow, client: c, decoder: sub.decoder}
+	cs.flow = s.newFlow(c)
 	c.mu.Lock()
 	if c.subs == nil {
 		c.mu.Unlock()
@@ -387,6 +388,7 @@ func (s *Service) unsubscribe(sub *subscription, code link.Code, detail string) 
 // closeChannel cleans up after the current attempt or channel of a subscription, regardless of which side closed it.
 func (s *Service) closeChannel(cs *ConsumerSide, code link.Code, detail string) {
 	sub := cs.sub
+	cs.flow.Close()
 	if sub.state == subOpen {
 		sub.src.metrics.producers.Add(-1)
 	}

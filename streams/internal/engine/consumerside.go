@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/flow"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
@@ -44,6 +45,11 @@ type ConsumerSide struct {
 
 	// creditItems and creditBytes are the totals for the next credit frame.
 	creditItems, creditBytes atomic.Uint64
+	// flow sizes the window, and is nil if that is fixed. growth is its size beyond flow.Base, and sentGrowth is the value that the
+	// link's writer has last sent.
+	flow       *flow.Window
+	growth     atomic.Int64
+	sentGrowth int64
 	// scheduled is set while the link's writer is due to call Fill.
 	scheduled atomic.Bool
 	// creditShift sets how often credit is sent: after window>>creditShift items or bytes have been consumed.
@@ -108,9 +114,13 @@ func (cs *ConsumerSide) markConsumed(size int) {
 		return
 	}
 	cs.creditShift.Store(creditShiftDefault)
+	consumed := fanout.Limits{Items: int(cs.consumedItems - cs.reportedItems), Bytes: int(cs.consumedBytes - cs.reportedBytes)}
 	cs.reportedItems, cs.reportedBytes = cs.consumedItems, cs.consumedBytes
 	if cs.closed.Load() || cs.latest {
 		return
+	}
+	if cs.flow != nil {
+		cs.adaptWindow(consumed)
 	}
 	cs.creditBytes.Store(cs.consumedBytes)
 	cs.creditItems.Store(cs.consumedItems)
@@ -128,13 +138,18 @@ func (cs *ConsumerSide) scheduleCredit() {
 	}
 }
 
-// Fill implements link.Source. It writes a credit frame.
+// Fill implements link.Source. It writes a credit frame, preceded by a change of the window.
 func (cs *ConsumerSide) Fill(out *link.Batch) (more bool) {
 	cs.scheduled.Store(false)
-	if !cs.closed.Load() {
-		items := cs.creditItems.Load() // load the items first, so that the bytes cover at least these items
-		out.Frame(wire.Credit{Channel: cs.number, Items: items, Bytes: cs.creditBytes.Load()}.Append)
+	if cs.closed.Load() {
+		return false
 	}
+	if growth := cs.growth.Load(); growth != cs.sentGrowth {
+		cs.sentGrowth = growth
+		out.Frame(wire.Resize{Channel: cs.number, Window: cs.windowOf(flow.Base + int(growth))}.Append)
+	}
+	items := cs.creditItems.Load() // load the items first, so that the bytes cover at least these items
+	out.Frame(wire.Credit{Channel: cs.number, Items: items, Bytes: cs.creditBytes.Load()}.Append)
 	return false
 }
 
@@ -143,7 +158,11 @@ func (cs *ConsumerSide) Fill(out *link.Batch) (more bool) {
 func (cs *ConsumerSide) checkCredit(count, size int) error {
 	items := cs.receivedItems + uint64(count) - cs.creditItems.Load()
 	bytes := cs.receivedBytes + uint64(size) - cs.creditBytes.Load()
-	if items > uint64(cs.window.Items) || bytes > uint64(cs.window.Bytes)+wire.MaxItem+wire.MaxBatch {
+	window := cs.window
+	if peak := cs.flow.Peak(); peak > flow.Base {
+		window = cs.windowOf(peak)
+	}
+	if items > uint64(window.Items) || bytes > uint64(window.Bytes)+wire.MaxItem+wire.MaxBatch {
 		return link.Violation("%d items and %d bytes exceed the granted credit", items, bytes)
 	}
 	cs.receivedItems += uint64(count)

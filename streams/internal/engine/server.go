@@ -69,6 +69,14 @@ func (srv *server) handle(kind wire.Kind, body []byte) error {
 		if ps := srv.sub(f.Channel); ps != nil {
 			ps.credit(f)
 		}
+	case wire.KindResize:
+		var f wire.Resize
+		if err := wirefmt.Decode(body, &f); err != nil {
+			return link.Violation("resize: %w", err)
+		}
+		if ps := srv.sub(f.Channel); ps != nil {
+			ps.resize(f.Window)
+		}
 	case wire.KindCancel:
 		var f wire.Cancel
 		if err := wirefmt.Decode(body, &f); err != nil {

@@ -24,6 +24,7 @@ type SourceConfig struct {
 	// the loop.
 	Resolve    func(wire.Schema) (decoder any, err error)
 	Window     fanout.Limits // limits what is buffered per producer
+	SetLimits  fanout.Limits // the fields of Window that the program has set, which do not grow; zero otherwise
 	Keys       []string      // nil means all items
 	Admit      admission.Policy
 	Online     Online

@@ -218,6 +218,9 @@ func (q *Queue) AddCredit(items, bytes int) {
 	q.inFlight.Bytes = max(0, q.inFlight.Bytes-bytes)
 }
 
+// SetWindow replaces the limit on what may be sent but not yet consumed.
+func (q *Queue) SetWindow(window Limits) { q.window = window }
+
 // Ready reports whether Dequeue would return a batch.
 func (q *Queue) Ready() bool {
 	if q.items == 0 {

@@ -64,6 +64,8 @@ const MaxControl = 1 + 2*binary.MaxVarintLen64 + MaxCodec + 64 + MaxKeys*(MaxKey
 //	          [age:uvarint]                         nanoseconds, not zero; requires transport.VersionFragments
 //	credit    channel items:uvarint bytes:uvarint   totals consumed since the acceptance; the first credit is zero
 //	                                                and confirms the acceptance, after which items are sent
+//	resize    channel window:uvarint bytes:uvarint  replaces the window, within the producer's limits; requires
+//	                                                transport.VersionWindows
 //	cancel    channel code:uvarint                  closes the subscription
 //
 //	from the producer's node:
@@ -103,6 +105,7 @@ const (
 	KindAcceptLatest
 	KindKeys
 	KindFinal
+	KindResize
 )
 
 // Schema describes the item type of a stream.
