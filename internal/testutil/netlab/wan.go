@@ -67,6 +67,17 @@ func (w *WAN) Inside(site int, do func() error) error { return w.sites[site].Ins
 // Traffic returns the bytes that were delivered between two sites in both directions, including IP headers.
 func (w *WAN) Traffic(a, b int) int64 { return w.lines[[2]int{min(a, b), max(a, b)}].delivered.Load() }
 
+// Disconnect makes all links of a site drop their packets. The other sites receive no error.
+func (w *WAN) Disconnect(site int) error {
+	var commands []string
+	for other := range w.sites {
+		if other != site {
+			commands = append(commands, "link set "+deviceTo(other)+" down")
+		}
+	}
+	return w.sites[site].IP(commands...)
+}
+
 // Close removes the network. All processes in the namespaces must have exited.
 func (w *WAN) Close() {
 	for _, line := range w.lines {
