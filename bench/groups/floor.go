@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/mosaik-go/mosaik/bench/certs"
 	"github.com/mosaik-go/mosaik/bench/server"
 )
 
@@ -38,7 +39,7 @@ type floorMember struct {
 }
 
 func startFloor(ctx context.Context, p memberConfig) (member, error) {
-	config, err := p.mutualTLS()
+	config, err := certs.Mutual(p.Certs)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/mosaik-go/mosaik/bench/certs"
 )
 
 // The TCP transport of hashicorp/raft has no TLS. The system hashicorptls adds TLS 1.3 to every connection, to match
@@ -26,7 +28,7 @@ func init() {
 		return startHashicorp(p, transport)
 	}
 	systems["hashicorptls"] = func(_ context.Context, p memberConfig) (member, error) {
-		config, err := p.mutualTLS()
+		config, err := certs.Mutual(p.Certs)
 		if err != nil {
 			return nil, err
 		}

@@ -2,9 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"math/rand/v2"
 	"net"
@@ -75,7 +72,7 @@ func newConfigs(root string, durable bool) (out [3]memberConfig, err error) {
 	if root, err = os.MkdirTemp(root, "bench-groups-"); err != nil {
 		return out, err
 	}
-	if err := writeCerts(root); err != nil {
+	if err := certs.Write(root); err != nil {
 		return out, err
 	}
 	var addrs [3]string
@@ -119,36 +116,4 @@ func waitReady(ctx context.Context, m member) error {
 		}
 		return nil
 	})
-}
-
-// writeCerts writes a self-signed certificate for 127.0.0.1 that serves as the CA, server and client certificate.
-func writeCerts(dir string) error {
-	cert, key, err := certs.New()
-	if err != nil {
-		return err
-	}
-	secret, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return err
-	}
-	public := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
-	return errors.Join(
-		os.WriteFile(filepath.Join(dir, "ca.pem"), public, 0o600),
-		os.WriteFile(filepath.Join(dir, "cert.pem"), public, 0o600),
-		os.WriteFile(filepath.Join(dir, "key.pem"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}), 0o600))
-}
-
-// mutualTLS loads the certificates for systems that take a tls.Config instead of file names.
-func (c memberConfig) mutualTLS() (*tls.Config, error) {
-	cert, err := tls.LoadX509KeyPair(filepath.Join(c.Certs, "cert.pem"), filepath.Join(c.Certs, "key.pem"))
-	if err != nil {
-		return nil, err
-	}
-	ca, err := os.ReadFile(filepath.Join(c.Certs, "ca.pem"))
-	if err != nil {
-		return nil, err
-	}
-	pool := x509.NewCertPool()
-	pool.AppendCertsFromPEM(ca)
-	return &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert, MinVersion: tls.VersionTLS13}, nil
 }

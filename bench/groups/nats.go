@@ -14,6 +14,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/mosaik-go/mosaik/bench/certs"
 )
 
 func init() { systems["nats"] = startNATS }
@@ -25,7 +27,7 @@ const stream = "BENCH"
 // "Syncing data to disk"). Routes use TLS. Callers connect in-process, without a socket. JetStream does not guarantee
 // linearizable reads.
 func startNATS(ctx context.Context, p memberConfig) (member, error) {
-	tls, err := p.mutualTLS()
+	tls, err := certs.Mutual(p.Certs)
 	if err != nil {
 		return nil, err
 	}
