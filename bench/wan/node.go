@@ -1,0 +1,217 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik/bench/harness"
+	"github.com/mosaik-go/mosaik/bench/report"
+	"github.com/mosaik-go/mosaik/bench/server"
+)
+
+// nodeEnv makes this program run a node. It holds a nodeConfig in JSON.
+const nodeEnv = "BENCH_WAN_NODE"
+
+const (
+	port            = 4001
+	itemSize        = 1 << 10
+	sequentialCalls = 9
+	callInterval    = 10 * time.Millisecond // between the starts of concurrent calls
+)
+
+var (
+	small = randomBytes(64)       // the value of writes, and the request and response of calls
+	item  = randomBytes(itemSize) // the item of streams and logs
+)
+
+func randomBytes(n int) []byte {
+	b := make([]byte, n)
+	rand.Read(b)
+	return b
+}
+
+type role string
+
+const (
+	voter     role = "voter"      // is one of three replicas of a key-value store
+	producer  role = "producer"   // sends an endless stream, and echoes calls
+	consumer  role = "consumer"   // receives the stream, and calls the producer
+	logServer role = "log server" // has the only replica of a log
+	logReader role = "log reader" // reads that log from its start
+)
+
+// roles holds the functions that start the nodes of a system. A node runs until its process is killed.
+type roles map[role]func(context.Context, nodeConfig) (*node, error)
+
+type nodeConfig struct {
+	setup
+	Role   role
+	Site   int
+	Hosts  [sites]string // IP addresses
+	Dir    string        // the node's data directory
+	Certs  string        // the directory for certs.Mutual
+	Period time.Duration // the value of -time
+}
+
+// addr returns the address of the node at a site.
+func (c nodeConfig) addr(site int) string { return net.JoinHostPort(c.Hosts[site], strconv.Itoa(port)) }
+
+// logItems returns a number of items that the link cannot deliver before the measurement of a replay ends.
+func (c nodeConfig) logItems() int {
+	return int((2*c.Period + time.Second).Seconds() * bitsPerSecond / 8 / itemSize)
+}
+
+// node holds the operations of a role. The others are nil.
+type node struct {
+	write    func(context.Context) error
+	read     func(context.Context) error // linearizable
+	call     func(context.Context) error
+	isLeader func() bool
+	// transfer sends or receives items until it fails. A receiver adds their sizes to received.
+	transfer func(ctx context.Context, received *atomic.Int64) error
+}
+
+// command is a line of a node's standard input. The node responds with a number, or exits with an error.
+type command string
+
+const (
+	awaitStart  command = "await start"
+	awaitWrite  command = "await write"  // responds when a write has succeeded
+	checkLeader command = "check leader" // 1 on the leader, and 0 on a follower
+	timeWrites  command = "time writes"  // the median in milliseconds
+	timeReads   command = "time reads"   // the median in milliseconds
+	timeCalls   command = "time calls"   // the 99th percentile in milliseconds
+	measureRate command = "measure rate" // Mbit/s of items
+)
+
+// unsupported is the response of a node that lacks an operation.
+const unsupported = -1
+
+// runNode starts a node, and executes commands until the standard input ends.
+func runNode(ctx context.Context, encoded string) error {
+	var config nodeConfig
+	if err := json.Unmarshal([]byte(encoded), &config); err != nil {
+		return err
+	}
+	n, err := systems[config.System][config.Role](ctx, config)
+	if err != nil {
+		return err
+	}
+	var received atomic.Int64
+	if n.transfer != nil {
+		go func() { log.Fatal("the transfer has ended: ", n.transfer(ctx, &received)) }()
+	}
+	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+		var result float64
+		switch command(input.Text()) {
+		case awaitStart:
+		case awaitWrite:
+			err = untilSuccess(ctx, n.write)
+		case checkLeader:
+			if n.isLeader() {
+				result = 1
+			}
+		case timeWrites:
+			result, err = medianLatency(ctx, n.write)
+		case timeReads:
+			result, err = medianLatency(ctx, n.read)
+		case timeCalls:
+			result, err = tailLatency(ctx, n.call, config.Period)
+		case measureRate:
+			result, err = steadyRate(ctx, &received, config.Period)
+		}
+		if err != nil {
+			return err
+		}
+		fmt.Println(result)
+	}
+	return nil
+}
+
+// untilSuccess starts op at a fixed interval until one call succeeds, so that a system's timeouts and backoff do not add
+// to its failover time.
+func untilSuccess(ctx context.Context, op func(context.Context) error) error {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	trying, succeed := context.WithCancel(ctx)
+	defer succeed()
+	for ticks := time.Tick(5 * callInterval); trying.Err() == nil; {
+		calls.Go(func() {
+			call, cancel := context.WithTimeout(trying, 10*time.Second)
+			defer cancel()
+			if op(call) == nil {
+				succeed()
+			}
+		})
+		select {
+		case <-ticks:
+		case <-trying.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+// medianLatency times sequential calls of op.
+func medianLatency(ctx context.Context, op func(context.Context) error) (float64, error) {
+	if op == nil {
+		return unsupported, nil
+	}
+	times := make([]float64, sequentialCalls)
+	for i := range times {
+		start := time.Now()
+		if err := op(ctx); err != nil {
+			return 0, err
+		}
+		times[i] = milliseconds(time.Since(start))
+	}
+	return report.Median(times), nil
+}
+
+// tailLatency starts op at a fixed interval for one period, and returns the 99th percentile of its latency.
+func tailLatency(ctx context.Context, op func(context.Context) error, period time.Duration) (float64, error) {
+	if err := op(ctx); err != nil { // The first call may have to find the server.
+		return 0, err
+	}
+	times := make([]float64, 1+period/callInterval)
+	begin := time.Now()
+	err := harness.Concurrently(len(times), func(i int) error {
+		start := begin.Add(time.Duration(i) * callInterval)
+		time.Sleep(time.Until(start))
+		err := op(ctx)
+		times[i] = milliseconds(time.Since(start))
+		return err
+	})
+	slices.Sort(times)
+	return times[len(times)*99/100], err
+}
+
+// steadyRate returns the Mbit/s that are received in the second period after the first item.
+func steadyRate(ctx context.Context, received *atomic.Int64, period time.Duration) (float64, error) {
+	err := server.Poll(ctx, func() error {
+		if received.Load() == 0 {
+			return errors.New("no item has arrived")
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	time.Sleep(period)
+	start, before := time.Now(), received.Load()
+	time.Sleep(period)
+	return float64(received.Load()-before) * 8 / 1e6 / time.Since(start).Seconds(), nil
+}
+
+func milliseconds(d time.Duration) float64 { return d.Seconds() * 1000 }
