@@ -62,7 +62,8 @@ func (l *Line) addEnd(n *Namespace, device string, kind uint16) error {
 	if err != nil {
 		return err
 	}
-	return n.IP("link set " + device + " up")
+	// With the default length of its queue, the device drops bursts before the line has read them.
+	return n.IP(fmt.Sprintf("link set %s txqueuelen %d up", device, maxInFlight))
 }
 
 // copy starts copying frames in one direction until from is closed.
