@@ -4,9 +4,9 @@
 //	cd bench && go run ./wan [-rtt 80,250] [-rows 'read|replay'] [-systems mosaik,etcd] [-rounds 3] [-time 6s]
 //
 // Each measurement creates three sites, which are network namespaces without a route out. Each pair of sites has a link
-// of 100 Mbit/s without random loss, whose queue holds one round trip of data. TCP uses CUBIC. Each node is a process.
-// All systems except plain TCP use TLS, and sync a write on a quorum; TMPDIR selects the disk. The source file of each
-// system gives its settings.
+// of 100 Mbit/s without random loss, whose queue holds one round trip of data. TCP uses CUBIC, with the host's limits
+// for its buffers. Each node is a process. All systems except plain TCP use TLS, and sync a write on a quorum; TMPDIR
+// selects the disk. The source file of each system gives its settings.
 package main
 
 import (
