@@ -68,7 +68,7 @@ type nodeConfig struct {
 // addr returns the address of the node at a site.
 func (c nodeConfig) addr(site int) string { return net.JoinHostPort(c.Hosts[site], strconv.Itoa(port)) }
 
-// logItems returns a number of items that the link cannot deliver before the measurement of a replay ends.
+// logItems returns a number of items that the link cannot deliver before the measurement of a replay is complete.
 func (c nodeConfig) logItems() int {
 	return int((2*c.Period + time.Second).Seconds() * bitsPerSecond / 8 / itemSize)
 }
@@ -99,7 +99,7 @@ const (
 // unsupported is the response of a node that lacks an operation.
 const unsupported = -1
 
-// runNode starts a node, and executes commands until the standard input ends.
+// runNode starts a node, and executes commands until the standard input is closed.
 func runNode(ctx context.Context, encoded string) error {
 	var config nodeConfig
 	if err := json.Unmarshal([]byte(encoded), &config); err != nil {
@@ -111,7 +111,7 @@ func runNode(ctx context.Context, encoded string) error {
 	}
 	var received atomic.Int64
 	if n.transfer != nil {
-		go func() { log.Fatal("the transfer has ended: ", n.transfer(ctx, &received)) }()
+		go func() { log.Fatal("the transfer has stopped: ", n.transfer(ctx, &received)) }()
 	}
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		var result float64
