@@ -43,7 +43,7 @@ func Serve[Q, R any](net *mosaik.Network, name string, fn func(ctx context.Conte
 }
 
 // ServeStream is like [Serve], for a function that responds with a stream of items. send blocks while about 1 MiB of
-// items has not been consumed by the caller. It fails if the caller cancels the call or is no longer allowed (see
+// items has not been consumed by the caller, or up to 16 MiB on a long link. It fails if the caller cancels the call or is no longer allowed (see
 // [Allow]), and fn should then return. send may be called concurrently until fn returns.
 func ServeStream[Q, R any](net *mosaik.Network, name string, fn func(ctx context.Context, q Q, send func(R) error) error, opts ...Option) (*Handler, error) {
 	responses, err := codec.For[R]()

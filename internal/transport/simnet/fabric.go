@@ -43,7 +43,7 @@ type Options struct {
 	// DialTimeout limits one connection attempt, including the hello; zero means 3 s.
 	DialTimeout time.Duration
 	// Window is the maximum number of unread bytes in each direction of a stream; zero means 256 KiB. Write blocks
-	// while the window is full.
+	// while the window is full. The window grows on a link whose bandwidth and delay need that.
 	Window int
 }
 

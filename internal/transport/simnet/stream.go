@@ -32,6 +32,7 @@ type stream struct {
 	remoteClosed bool   // the peer has closed its write direction
 	readClosed   bool   // this side has closed its read direction
 	consumed     int    // bytes read since the last window update
+	growth       int    // bytes by which this side has enlarged the peer's window
 
 	writable      sync.Cond
 	writeErr      *link.CloseError
@@ -171,11 +172,26 @@ func (s *stream) credit(n int) {
 	s.consumed += n
 	if increment := s.consumed; increment*4 >= s.endpoint.f.opts.Window && !s.remoteClosed {
 		s.consumed = 0
+		increment += s.growWindow()
 		s.sendToRemote(0, func(t *stream) {
 			t.window += increment
 			t.writable.Broadcast()
 		})
 	}
+}
+
+// maxWindow limits the growth of a stream's window, in bytes.
+const maxWindow = 16 << 20
+
+// growWindow enlarges the window of a stream that is being read to twice the data that its link holds, as the real transports do.
+// It returns the additional bytes.
+func (s *stream) growWindow() int {
+	f, out := s.endpoint.f, s.endpoint.out.dir
+	in := f.linkOf(direction{from: out.to, to: out.from}).link
+	size := min(int(2*float64(in.Bandwidth)*(in.Delay+f.linkOf(out).link.Delay).Seconds()), maxWindow)
+	growth := max(size-f.opts.Window-s.growth, 0)
+	s.growth += growth
+	return growth
 }
 
 func (s *stream) SetReadDeadline(t time.Time) error {

@@ -1,0 +1,203 @@
+package flow_test
+
+import (
+	"context"
+	"encoding/binary"
+	"iter"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/streams"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+const (
+	bandwidth = 5e6 // bytes per second
+	delay     = 300 * time.Millisecond
+	itemSize  = 20_000
+	items     = 2000
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// item returns a value that starts with its number.
+func item(i int) []byte {
+	return binary.BigEndian.AppendUint32(make([]byte, 0, itemSize), uint32(i))[:itemSize]
+}
+
+// transfer prepares the items on the nodes from, and returns a loop that receives them on the node to.
+type transfer func(t *testing.T, to *mosaik.Network, from ...*mosaik.Network) iter.Seq[[]byte]
+
+func stream(sent *atomic.Int64, producer, consumer []streams.Option) transfer {
+	return func(t *testing.T, to *mosaik.Network, from ...*mosaik.Network) iter.Seq[[]byte] {
+		p := must(streams.Produce[[]byte](from[0], append(producer, streams.Named("s"))...))
+		c := must(streams.Consume[[]byte](to, append(consumer, streams.Named("s"))...))
+		go func() {
+			for i := 0; i < items && p.Send(t.Context(), item(i)) == nil; i++ {
+				sent.Add(1)
+			}
+		}()
+		return c.All(t.Context())
+	}
+}
+
+func call(sent *atomic.Int64) transfer {
+	return func(t *testing.T, to *mosaik.Network, from ...*mosaik.Network) iter.Seq[[]byte] {
+		must(functions.ServeStream(from[0], "f", func(_ context.Context, _ int, send func([]byte) error) (err error) {
+			for i := 0; i < items && err == nil; i++ {
+				err = send(item(i))
+				sent.Add(1)
+			}
+			return err
+		}))
+		return values(t, must(functions.NewCaller[int, []byte](to, "f")).Stream(t.Context(), 0), func(b []byte) []byte { return b })
+	}
+}
+
+func scan(t *testing.T, to *mosaik.Network, from ...*mosaik.Network) iter.Seq[[]byte] {
+	var m *collections.Map[int, []byte]
+	for _, n := range from {
+		m = must(collections.NewMap[int, []byte](n, "m", collections.ExpectMembers(len(from))))
+	}
+	for i := range items {
+		must(m.Put(t.Context(), i, item(i)))
+	}
+	all := must(collections.NewMapClient[int, []byte](to, "m")).All(t.Context())
+	return values(t, all, func(e collections.KeyValue[int, []byte]) []byte { return e.Value })
+}
+
+func replay(t *testing.T, to *mosaik.Network, from ...*mosaik.Network) iter.Seq[[]byte] {
+	var l *collections.Log[[]byte]
+	for _, n := range from {
+		l = must(collections.NewLog[[]byte](n, "l", collections.ExpectMembers(len(from))))
+	}
+	for i := range items {
+		must(l.Append(t.Context(), item(i)))
+	}
+	all := must(collections.NewLogClient[[]byte](to, "l")).Tail(t.Context(), collections.Oldest())
+	return values(t, all, func(it collections.Item[[]byte]) []byte { return it.Value })
+}
+
+func values[T any](t *testing.T, all iter.Seq2[T, error], value func(T) []byte) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for v, err := range all {
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !yield(value(v)) {
+				return
+			}
+		}
+	}
+}
+
+// overLongLink runs a transfer from senders with a protocol version, and checks the items. It calls each after every item, and
+// returns the share of the link that the last third has used.
+func overLongLink(t *testing.T, senders int, version uint8, x transfer, each func(net *testnet.Sim, i int)) (share float64) {
+	synctest.Test(t, func(t *testing.T) {
+		net := testnet.Simulated(t, 1)
+		for i := range senders {
+			net.Add(func(c *node.Config) error {
+				newHost := c.NewHost
+				c.NewHost = func(config transport.Config) (transport.Host, error) {
+					config.Versions = transport.Versions{Min: 1, Max: version}
+					return newHost(config)
+				}
+				return nil
+			})
+			net.SetLink(0, i+1, testnet.Link{Delay: delay, Bandwidth: bandwidth})
+		}
+		net.DiscoverAll(t.Context())
+		n, start := 0, time.Time{}
+		for v := range x(t, net.Node(0), net.Nodes()[1:]...) {
+			if got := int(binary.BigEndian.Uint32(v)); got != n {
+				t.Fatalf("received item %d, want %d", got, n)
+			}
+			n++
+			each(net, n)
+			if n == items*2/3 {
+				start = time.Now()
+			}
+			if n == items {
+				break
+			}
+		}
+		if n != items {
+			t.Fatalf("received %d items", n)
+		}
+		share = items / 3 * itemSize / time.Since(start).Seconds() / bandwidth
+	})
+	return share
+}
+
+func TestTransfersFillLongLink(t *testing.T) {
+	sent, limit := new(atomic.Int64), []streams.Option{streams.BufferBytes(1 << 20)}
+	const current, earlier = transport.VersionWindows, transport.VersionWindows - 1
+	for name, c := range map[string]struct {
+		x       transfer
+		version uint8
+		fills   bool
+	}{
+		"stream":                   {stream(sent, nil, nil), current, true},
+		"stream, consumer's bytes": {stream(sent, nil, limit), current, false},
+		"stream, producer's bytes": {stream(sent, limit, nil), current, false},
+		"stream, consumer's items": {stream(sent, nil, []streams.Option{streams.BufferSize(50)}), current, false},
+		"stream, producer's items": {stream(sent, []streams.Option{streams.BufferSize(50)}, nil), current, false},
+		"stream, earlier release":  {stream(sent, nil, nil), earlier, false},
+		"call":                     {call(sent), earlier, true},
+		"scan":                     {scan, current, true},
+		"scan, earlier release":    {scan, earlier, false},
+		"replay":                   {replay, current, true},
+		"replay, earlier release":  {replay, earlier, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if share := overLongLink(t, 1, c.version, c.x, func(*testnet.Sim, int) {}); share > 0.85 != c.fills {
+				t.Errorf("it uses %.2f of the link", share)
+			}
+		})
+	}
+}
+
+// After the consumer has slowed down, the handler is no further ahead than without growth.
+func TestWindowShrinksForSlowConsumer(t *testing.T) {
+	t.Parallel()
+	var sent atomic.Int64
+	overLongLink(t, 1, transport.VersionWindows, call(&sent), func(_ *testnet.Sim, n int) {
+		if n > items/2 {
+			time.Sleep(100 * time.Millisecond)
+		}
+		ahead := (int(sent.Load()) - n) * itemSize
+		if n == items/2 && ahead < 2<<20 || n == items*4/5 && ahead > 1<<20+2*itemSize {
+			t.Errorf("at item %d, the handler is %d bytes ahead", n, ahead)
+		}
+	})
+}
+
+// A loop that reads ahead continues at another member without a gap or a repetition.
+func TestReadAheadSurvivesLossOfMember(t *testing.T) {
+	for name, x := range map[string]transfer{"scan": scan, "replay": replay} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			overLongLink(t, 3, transport.VersionWindows, x, func(net *testnet.Sim, n int) {
+				if member := n / (items / 5); n%(items/5) == 0 && member <= 3 { // one of them is the client's
+					net.Heal()
+					net.Cut(0, member)
+					net.Reset(0, member)
+				}
+			})
+		})
+	}
+}
