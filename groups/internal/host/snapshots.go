@@ -33,6 +33,11 @@ func (d transferDriver) Open(ctx context.Context, peer id.PeerID) (transport.Str
 	return d.g.svc.node.Host.Open(ctx, peer, snap.Protocol)
 }
 
+func (d transferDriver) RTT(peer id.PeerID) time.Duration {
+	rtt, _ := d.g.svc.node.Host.RTT(peer)
+	return rtt
+}
+
 func (d transferDriver) Sources() (peers []id.PeerID, leader id.PeerID) {
 	s := d.g.State()
 	for _, b := range s.Bonds {

@@ -8,7 +8,7 @@ import (
 )
 
 // Protocol is the protocol of the streams that carry snapshots. A stream belongs to one fetch. The side that opened it
-// sends one request at a time, and the other side responds. Each message is one frame:
+// sends requests, possibly several at once, and the other side responds in order. Each message is one frame:
 //
 //	request    group:32 root:32 item:uvarint range    item is 0 for the manifest and n+1 for chunk n
 //	range      hash:32 offset:uvarint length:uvarint  optional; requests a range of a part instead of the item

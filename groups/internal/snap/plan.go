@@ -10,12 +10,12 @@ import (
 )
 
 // Plan schedules the requests of one fetch. It first requests the manifest from any source and checks it against the
-// root. It then requests the chunks in order, with one request in flight per source, so faster sources serve more
-// chunks. The leader has other work, so it is used only while fewer than two other sources are available. A
+// root. It then requests the chunks in order. Each source gets as many requests as it needs to stay busy, so faster
+// sources serve more chunks. The leader has other work, so it is used only while fewer than two other sources are available. A
 // source whose response takes longer than Limits.StallTimeout does not count.
 //
 // A source that times out or does not have the snapshot is retried with backoff. A source that sends wrong data is
-// banned. A failed request is passed to another source. The fetch fails if nothing arrives for Limits.StallTimeout or
+// banned. The requests of a failed source are passed to other sources. The fetch fails if nothing arrives for Limits.StallTimeout or
 // if all sources are banned.
 //
 // Chunks are returned in order, and Limits.Window bounds how many are buffered. A Plan is not safe for concurrent use.
@@ -38,19 +38,24 @@ type Plan struct {
 
 // Limits configures a Plan. Zero fields select the defaults.
 type Limits struct {
-	Window         int           // limit on chunks that are in flight or buffered; default 32
+	Window         int           // limit on chunks that are in flight or buffered
 	RequestTimeout time.Duration // time without data after which a request fails; default 10 s
 	Backoff        time.Duration // initial backoff, which doubles up to 16 times this value; default 500 ms
 	StallTimeout   time.Duration // time without data after which the fetch fails; default 30 s
 
 	Describe func(id.PeerID) string // formats a source for errors; default id.PeerID.Short
+
+	RTT func(id.PeerID) time.Duration // round-trip time to a source; if nil, each source gets one request at a time
 }
+
+// DefaultWindow is the default of Limits.Window.
+const DefaultWindow = 32
 
 func (l Limits) withDefaults() Limits {
 	if l.Describe == nil {
 		l.Describe = id.PeerID.Short
 	}
-	l.Window = cmp.Or(l.Window, 32)
+	l.Window = cmp.Or(l.Window, DefaultWindow)
 	l.RequestTimeout = cmp.Or(l.RequestTimeout, 10*time.Second)
 	l.Backoff = cmp.Or(l.Backoff, 500*time.Millisecond)
 	l.StallTimeout = cmp.Or(l.StallTimeout, 30*time.Second)
@@ -73,9 +78,10 @@ type source struct {
 	reachable   bool          // whether the member is reachable
 	banned      bool          // whether it has sent wrong data
 	lacking     bool          // whether its last response was StatusNotFound
-	inFlight    *Request      // request in flight, or nil
-	since       time.Duration // time at which inFlight was sent
-	received    int64         // bytes of the response to inFlight
+	inFlight    []Request     // requests in flight, in the order of their responses
+	ahead       int           // number of requests that may be in flight behind the first
+	since       time.Duration // time at which inFlight[0] became the first
+	received    int64         // bytes of the response to inFlight[0]
 	receivedAt  time.Duration // time at which received last grew, or since
 	truncated   int           // responses that ended early since the last success
 	backoff     time.Duration // current backoff; zero after a success
@@ -83,7 +89,8 @@ type source struct {
 	lastFailure string        // description of the last failure
 }
 
-// Assignment tells the driver to send a request to a peer. The driver reports the result with OnResponse or Fail.
+// Assignment tells the driver to send a request to a peer. The driver reports the results of each peer in order, with
+// OnResponse or Fail.
 type Assignment struct {
 	Peer id.PeerID
 	Request
@@ -136,7 +143,7 @@ func (p *Plan) Next(now time.Duration) []Assignment {
 		return nil
 	}
 	for _, s := range p.sources {
-		if s.inFlight != nil && now-s.receivedAt >= p.limits.RequestTimeout {
+		if s.busy() && now-s.receivedAt >= p.limits.RequestTimeout {
 			p.backOff(s, now, "timed out")
 		}
 	}
@@ -151,22 +158,46 @@ func (p *Plan) Next(now time.Duration) []Assignment {
 	var assignments []Assignment
 	others := 0 // usable sources other than the leader
 	for _, s := range p.sources {
-		if !s.leader && s.usable(now) && (s.inFlight == nil || now-s.since < p.limits.StallTimeout) {
+		if !s.leader && s.usable(now) && (!s.busy() || now-s.since < p.limits.StallTimeout) {
 			others++
 		}
 	}
-	for _, s := range p.sources {
-		if !s.usable(now) || s.inFlight != nil || s.leader && others >= 2 {
-			continue
+	for {
+		var idlest *source
+		for _, s := range p.sources {
+			free := s.usable(now) && len(s.inFlight) <= s.ahead && (!s.leader || others < 2)
+			if free && (idlest == nil || len(s.inFlight) < len(idlest.inFlight)) {
+				idlest = s
+			}
+		}
+		if idlest == nil {
+			return assignments
 		}
 		want, ok := p.nextRequest()
 		if !ok {
-			break
+			return assignments
 		}
-		s.inFlight, s.since, s.receivedAt = &want, now, now
-		assignments = append(assignments, Assignment{s.peer, want})
+		if !idlest.busy() {
+			idlest.since, idlest.receivedAt = now, now
+		}
+		idlest.inFlight = append(idlest.inFlight, want)
+		assignments = append(assignments, Assignment{idlest.peer, want})
 	}
-	return assignments
+}
+
+func (s *source) busy() bool { return len(s.inFlight) > 0 }
+
+// awaits reports whether the source's next response belongs to r.
+func (s *source) awaits(r Request) bool { return s.busy() && s.inFlight[0] == r }
+
+// requestsAhead returns how many requests may wait behind the one that a source is serving. current is the previous
+// result, and took is the time between the last two responses. The requests cover two round trips, and their number at
+// most doubles in each. The result is zero if a round trip is negligible compared to a response, as on a slow link.
+func requestsAhead(current int, took, rtt time.Duration) int {
+	if 16*rtt <= took {
+		return 0
+	}
+	return min(current+1, int(2*rtt/max(took, time.Microsecond))+1, DefaultWindow-1)
 }
 
 func (s *source) usable(now time.Duration) bool { return s.reachable && !s.banned && now >= s.retryAt }
@@ -174,10 +205,8 @@ func (s *source) usable(now time.Duration) bool { return s.reachable && !s.banne
 // nextRequest selects and reserves the next request. It returns false if there is none.
 func (p *Plan) nextRequest() (Request, bool) {
 	if p.manifest == nil {
-		for _, s := range p.sources {
-			if s.inFlight != nil {
-				return Request{}, false // the manifest is already requested
-			}
+		if slices.ContainsFunc(p.sources, (*source).busy) {
+			return Request{}, false // the manifest is already requested
 		}
 		return Request{Manifest: true}, true
 	}
@@ -196,13 +225,13 @@ func (p *Plan) nextRequest() (Request, bool) {
 // Awaits reports whether a request to the peer is in flight. The driver cancels the requests that have timed out.
 func (p *Plan) Awaits(peerID id.PeerID) bool {
 	s := p.source(peerID)
-	return s != nil && s.inFlight != nil
+	return s != nil && s.busy()
 }
 
-// OnProgress reports how many bytes of a peer's response have arrived so far.
+// OnProgress reports how many bytes of a peer's next response have arrived so far.
 func (p *Plan) OnProgress(now time.Duration, peerID id.PeerID, received int64) {
 	s := p.source(peerID)
-	if s == nil || s.inFlight == nil || received <= s.received {
+	if s == nil || !s.busy() || received <= s.received {
 		return
 	}
 	s.received, s.receivedAt = received, now
@@ -214,7 +243,7 @@ func (p *Plan) OnProgress(now time.Duration, peerID id.PeerID, received int64) {
 // OnResponse handles a peer's response. The plan takes ownership of bytes.
 func (p *Plan) OnResponse(now time.Duration, peerID id.PeerID, r Request, status Status, bytes []byte) {
 	s := p.source(peerID)
-	if s == nil || s.inFlight == nil || *s.inFlight != r {
+	if s == nil || !s.awaits(r) {
 		return // the request has timed out and was reassigned
 	}
 	s.lacking = status == StatusNotFound
@@ -245,29 +274,35 @@ func (p *Plan) OnResponse(now time.Duration, peerID id.PeerID, r Request, status
 		}
 		p.arrived[r.Chunk] = bytes
 		p.done += int64(len(bytes))
+		if p.limits.RTT != nil {
+			s.ahead = requestsAhead(s.ahead, now-s.since, p.limits.RTT(peerID))
+		}
 	}
-	s.inFlight, s.backoff, s.retryAt, s.lastFailure = nil, 0, 0, ""
+	s.inFlight, s.since, s.receivedAt = s.inFlight[1:], now, now
+	s.backoff, s.retryAt, s.lastFailure = 0, 0, ""
 	s.received, s.truncated = 0, 0
 	p.lastProgress = now
 }
 
 // Fail reports that a request failed because of a connection error.
 func (p *Plan) Fail(now time.Duration, peerID id.PeerID, r Request, reason string) {
-	if s := p.source(peerID); s != nil && s.inFlight != nil && *s.inFlight == r {
+	if s := p.source(peerID); s != nil && s.awaits(r) {
 		p.backOff(s, now, reason)
 	}
 }
 
-// backOff releases the source's request for reassignment and starts the source's backoff.
+// backOff releases the source's requests for reassignment and starts the source's backoff.
 func (p *Plan) backOff(s *source, now time.Duration, reason string) {
-	if r := s.inFlight; r != nil && !r.Manifest {
-		at, _ := slices.BinarySearch(p.retry, r.Chunk)
-		p.retry = slices.Insert(p.retry, at, r.Chunk)
+	for _, r := range s.inFlight {
+		if !r.Manifest {
+			p.retry = append(p.retry, r.Chunk)
+		}
 	}
+	slices.Sort(p.retry)
 	if s.received > 0 {
 		s.truncated++
 	}
-	s.inFlight, s.received = nil, 0
+	s.inFlight, s.ahead, s.received = nil, 0, 0
 	s.backoff = p.limits.nextBackoff(s.backoff)
 	s.retryAt = now + s.backoff
 	s.lastFailure = reason

@@ -363,3 +363,39 @@ func TestPlanFailsOnTruncatedResponses(t *testing.T) {
 		}
 	}
 }
+
+func TestRequestsAhead(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		current   int
+		took, rtt time.Duration
+		want      int
+	}{
+		"slow link":       {3, 8 * second, 100 * ms, 0},
+		"unknown RTT":     {3, 0, 0, 0},
+		"grows gradually": {1, 84 * ms, 250 * ms, 2},
+		"two round trips": {9, 84 * ms, 250 * ms, 6},
+		"window":          {40, 0, 250 * ms, DefaultWindow - 1},
+	} {
+		if got := requestsAhead(c.current, c.took, c.rtt); got != c.want {
+			t.Errorf("%s: %d requests, want %d", name, got, c.want)
+		}
+	}
+}
+
+// A distant source gets several requests within the window, and all of them are reassigned if it fails.
+func TestPlanPipelinesRequests(t *testing.T) {
+	t.Parallel()
+	s := newTestSnapshot(t, 1000, 100)
+	p := NewPlan(0, s.root(), Limits{Window: 4, RTT: func(id.PeerID) time.Duration { return second }})
+	p.SetSources([]id.PeerID{peer(1)}, peer(9))
+	s.serve(p, 0, p.Next(0)...)
+	s.serve(p, second, wantAssignments(t, "first", p.Next(0), "1:0")...)
+	assignments := wantAssignments(t, "second round trip", p.Next(second), "1:1 1:2")
+	s.serve(p, 2*second, assignments[0])
+	wantAssignments(t, "to the end of the window", p.Next(2*second), "1:3")
+	p.Fail(2*second, peer(1), assignments[1].Request, "the stream broke")
+	p.SetSources([]id.PeerID{peer(1), peer(2), peer(3)}, peer(9))
+	wantAssignments(t, "elsewhere", p.Next(2*second), "2:2 3:3")
+}

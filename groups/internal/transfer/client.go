@@ -25,44 +25,51 @@ type response struct {
 	err     error
 }
 
-// source is the goroutine that sends the requests of a fetch to one peer.
+// source is the stream of a fetch to one peer. It is canceled when the stream fails.
 type source struct {
 	peer     id.PeerID
 	ctx      context.Context
 	cancel   context.CancelFunc
-	requests chan snap.Request
-	received atomic.Int64 // bytes of the current response
-	busy     bool         // a request is in flight; owned by fetch.run
+	unsent   chan snap.Request // requests for the goroutine that writes
+	unread   chan snap.Request // the same requests, for the goroutine that reads the responses
+	received atomic.Int64      // bytes of the current response
+	inFlight int               // number of requests without a response; owned by fetch.run
 }
 
-// dispatch cancels the requests that have timed out, and sends the plan's next requests.
+// dispatch cancels the requests that the plan has given up, and sends the plan's next requests.
 func (f *fetch) dispatch(plan *snap.Plan) {
 	next := plan.Next(f.driver.Now())
 	for peer, src := range f.sources {
-		if src.busy && !plan.Awaits(peer) {
+		if src.inFlight > 0 && !plan.Awaits(peer) {
 			src.cancel()
 		}
 	}
 	for _, a := range next {
 		src := f.sources[a.Peer]
 		if src == nil || src.ctx.Err() != nil {
-			src = &source{peer: a.Peer, requests: make(chan snap.Request, 1)}
+			src = &source{peer: a.Peer, unsent: make(chan snap.Request, snap.DefaultWindow), unread: make(chan snap.Request, snap.DefaultWindow)}
 			src.ctx, src.cancel = context.WithCancel(f.ctx)
 			f.sources[a.Peer] = src
 			f.wg.Go(func() { f.runSource(src) })
 		}
-		src.busy = true
-		src.received.Store(0)
-		src.requests <- a.Request
+		src.inFlight++
+		for _, queue := range []chan snap.Request{src.unsent, src.unread} {
+			select {
+			case queue <- a.Request:
+			default: // only a peer that responds to unsent requests can fill a queue; its requests then time out
+				src.cancel()
+			}
+		}
 	}
 }
 
 // onResponse passes a response to the plan, unless its request was canceled.
 func (f *fetch) onResponse(plan *snap.Plan, r response) {
-	r.source.busy = false
+	r.source.inFlight--
 	switch {
 	case r.source.ctx.Err() != nil:
 	case r.err != nil:
+		r.source.cancel()
 		plan.Fail(f.driver.Now(), r.source.peer, r.request, r.err.Error())
 		queued := f.reportQueued(f.driver, r.err)
 		if queued {
@@ -74,43 +81,47 @@ func (f *fetch) onResponse(plan *snap.Plan, r response) {
 	}
 }
 
-// runSource sends the requests for one peer sequentially. It reuses a stream until that stream fails.
+// runSource opens a stream to a peer, and reads its responses until the stream fails or the source is canceled.
 func (f *fetch) runSource(src *source) {
-	var s transport.Stream
-	var stop func() bool
-	abort := func(code link.Code) {
-		if s != nil {
-			stop()
-			s.Abort(code)
-			s = nil
-		}
+	s, err := f.driver.Open(src.ctx, src.peer)
+	if err == nil {
+		f.wg.Go(func() { f.sendRequests(src, s) })
+		defer s.Abort(link.CodeCancelled)
+		defer context.AfterFunc(src.ctx, func() { s.Abort(link.CodeCancelled) })()
 	}
-	defer abort(link.CodeCancelled)
 	for {
-		var r snap.Request
+		resp := response{source: src, err: err}
 		select {
-		case r = <-src.requests:
+		case resp.request = <-src.unread:
 		case <-src.ctx.Done():
 			return
 		}
-		resp := response{source: src, request: r}
-		if s == nil {
-			if s, resp.err = f.driver.Open(src.ctx, src.peer); resp.err == nil {
-				open := s
-				stop = context.AfterFunc(src.ctx, func() { open.Abort(link.CodeCancelled) })
-			} else {
-				s = nil
+		if err == nil {
+			resp.status, resp.bytes, resp.err = f.receive(f.driver, s, &src.received)
+			src.received.Store(0)
+			if resp.err != nil {
+				s.Abort(link.CodeOf(resp.err))
 			}
-		}
-		if resp.err == nil {
-			frame := &snap.RequestFrame{Group: f.group, Root: f.request.Root, Request: r}
-			resp.status, resp.bytes, resp.err = f.roundTrip(f.driver, s, frame, &src.received)
-		}
-		if resp.err != nil {
-			abort(link.CodeOf(resp.err))
 		}
 		select {
 		case f.responses <- resp:
+		case <-src.ctx.Done():
+			return
+		}
+		if resp.err != nil {
+			return
+		}
+	}
+}
+
+// sendRequests writes the requests of a source. If a write fails, the read of its response fails too.
+func (f *fetch) sendRequests(src *source, s transport.Stream) {
+	for {
+		select {
+		case r := <-src.unsent:
+			if err := send(s, &snap.RequestFrame{Group: f.group, Root: f.request.Root, Request: r}); err != nil {
+				return
+			}
 		case <-src.ctx.Done():
 			return
 		}
@@ -139,17 +150,19 @@ func (c *client) reportQueued(d Driver, err error) bool {
 	return true
 }
 
-// roundTrip sends one request and returns the result of readResponse. It counts the data in received as it arrives.
-func (c *client) roundTrip(d Driver, s transport.Stream, r *snap.RequestFrame, received *atomic.Int64) (snap.Status, []byte, error) {
+// send writes a request.
+func send(s transport.Stream, r *snap.RequestFrame) error {
 	q := wirefmt.Append(make([]byte, link.HeaderSize, maxRequestSize), r)
 	binary.BigEndian.PutUint32(q, uint32(len(q)-link.HeaderSize))
+	s.SetWriteDeadline(time.Now().Add(readTimeout))
+	_, err := s.Write(q)
+	return err
+}
+
+// receive returns the result of readResponse for the next response. It counts the data in received as it arrives.
+func (c *client) receive(d Driver, s transport.Stream, received *atomic.Int64) (snap.Status, []byte, error) {
 	in := &progressReader{stream: s, received: received, node: d.NodeReceived(), fastest: &c.fastest, start: time.Now()}
-	deadline := in.start.Add(readTimeout)
-	s.SetWriteDeadline(deadline)
-	s.SetReadDeadline(deadline)
-	if _, err := s.Write(q); err != nil {
-		return 0, nil, err
-	}
+	s.SetReadDeadline(in.start.Add(readTimeout))
 	status, data, err := readResponse(in, &c.buffers)
 	if err == nil && status == snap.StatusOK {
 		c.fastest.record(s.Peer(), in.rate())

@@ -167,7 +167,7 @@ func (e *UnservedError) Unwrap() error { return e.error }
 // run fetches the snapshot and returns the engine's part of it.
 func (f *fetch) run() ([]byte, error) {
 	now := f.driver.Now
-	plan := snap.NewPlan(now(), f.request.Root, snap.Limits{Describe: f.driver.Describe})
+	plan := snap.NewPlan(now(), f.request.Root, snap.Limits{Describe: f.driver.Describe, RTT: f.driver.RTT})
 	plan.SetSources(f.driver.Sources())
 	var feed chan []byte // nil until the manifest and the parts have arrived
 	var restored chan error

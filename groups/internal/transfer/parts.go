@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // ErrNotPartKeeper reports that a state has parts, but that the state machine does not support them.
@@ -87,8 +88,8 @@ func (f *fetch) fetchParts() error {
 	})
 }
 
-// partFetch executes a snap.PartPlan, with one stream for each part. If a stream fails, the next one continues the part
-// at the same byte.
+// partFetch executes a snap.PartPlan, with one stream for each part in flight. If a stream fails, the next one continues
+// the part at the same byte.
 type partFetch struct {
 	*Snapshots
 	client
@@ -99,6 +100,9 @@ type partFetch struct {
 	stored   int          // number of parts that were stored
 	sources  []id.PeerID  // members that have sent a part
 }
+
+// maxRangesInFlight limits the requests in flight for one part. All parts together then stay within snap.DefaultWindow.
+const maxRangesInFlight = 8
 
 // partialPart is the received prefix of a part. One worker at a time uses it.
 type partialPart struct {
@@ -120,9 +124,10 @@ func (x *partialPart) discard() {
 type partResult struct {
 	snap.PartAssignment
 	status   snap.Status
-	mixed    bool  // the data came from several members
-	err      error // error of the connection
-	storeErr error // error of the local store
+	stream   transport.Stream // the stream if it can carry another part, or nil
+	mixed    bool             // the data came from several members
+	err      error            // error of the connection
+	storeErr error            // error of the local store
 }
 
 // run fetches and stores parts. It calls progress at the start and after data has arrived. The error is an
@@ -134,6 +139,9 @@ func (p *partFetch) run(ctx context.Context, refs []snap.PartRef, progress func(
 			x.discard()
 		}
 	}()
+	// The next part reuses the stream of the previous part, because the window of a new stream grows over several round trips.
+	var idle transport.Stream
+	defer func() { closeStream(idle) }()
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -154,15 +162,24 @@ func (p *partFetch) run(ctx context.Context, refs []snap.PartRef, progress func(
 		for _, a := range assignments {
 			x := cmp.Or(partial[a.Part], new(partialPart))
 			partial[a.Part] = x
+			var s transport.Stream
+			if idle != nil && idle.Peer() == a.Peer {
+				s, idle = idle, nil
+			}
 			workers.Go(func() {
+				r := p.fetchOne(ctx, a, x, s)
 				select {
-				case results <- p.fetchOne(ctx, a, x):
+				case results <- r:
 				case <-ctx.Done():
+					closeStream(r.stream)
 				}
 			})
 		}
+		closeStream(idle)
+		idle = nil
 		select {
 		case r := <-results:
+			idle = r.stream
 			switch {
 			case errors.Is(r.storeErr, parts.ErrWrongContent) && r.mixed:
 				plan.Fail(now(), r.PartAssignment, r.storeErr.Error()) // another member may be the cause
@@ -198,26 +215,45 @@ func (p *partFetch) run(ctx context.Context, refs []snap.PartRef, progress func(
 	return nil
 }
 
-// fetchOne fetches the rest of a part from one member and stores it.
-func (p *partFetch) fetchOne(ctx context.Context, a snap.PartAssignment, x *partialPart) (r partResult) {
-	r.PartAssignment = a
-	s, err := p.driver.Open(ctx, a.Peer)
-	r.err = err
-	if err != nil {
-		return r
+// closeStream closes s unless it is nil.
+func closeStream(s transport.Stream) {
+	if s != nil {
+		s.Close()
 	}
+}
+
+// fetchOne fetches the rest of a part from one member and stores it. It takes ownership of s, or opens a stream if s is nil.
+func (p *partFetch) fetchOne(ctx context.Context, a snap.PartAssignment, x *partialPart, s transport.Stream) (r partResult) {
+	r.PartAssignment = a
+	if s == nil {
+		if s, r.err = p.driver.Open(ctx, a.Peer); r.err != nil {
+			return r
+		}
+	}
+	var inFlight []snap.PartRange
 	defer context.AfterFunc(ctx, func() { s.Abort(link.CodeCancelled) })()
 	defer func() {
-		if r.err != nil {
+		switch {
+		case r.err != nil:
 			s.Abort(link.CodeOf(r.err))
-		} else {
-			s.Close()
+		case len(inFlight) > 0:
+			s.Abort(link.CodeCancelled)
+		default:
+			r.stream = s
 		}
 	}()
-	for x.writer == nil || x.size < a.Part.Size {
-		want := snap.PartRange{Hash: a.Part.Hash, Offset: x.size, Length: int(min(int64(p.chunk), a.Part.Size-x.size))}
+	for requested := x.size; x.writer == nil || x.size < a.Part.Size; {
+		for len(inFlight) == 0 || len(inFlight) < maxRangesInFlight && requested < a.Part.Size { // an empty part has one range
+			next := snap.PartRange{Hash: a.Part.Hash, Offset: requested, Length: int(min(int64(p.chunk), a.Part.Size-requested))}
+			if r.err = send(s, &snap.RequestFrame{Group: p.group, Root: p.root, Part: next}); r.err != nil {
+				return r
+			}
+			inFlight, requested = append(inFlight, next), requested+int64(next.Length)
+		}
+		want := inFlight[0]
+		inFlight = inFlight[1:]
 		var data []byte
-		r.status, data, r.err = p.roundTrip(p.driver, s, &snap.RequestFrame{Group: p.group, Root: p.root, Part: want}, &p.received)
+		r.status, data, r.err = p.receive(p.driver, s, &p.received)
 		if len(data) > want.Length || (r.err == nil && r.status == snap.StatusOK && len(data) < want.Length) {
 			p.received.Add(-int64(len(data)))
 			r.status, r.err = snap.StatusNotReady, nil // treat its copy as damaged

@@ -49,7 +49,7 @@ func (r *progressReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// rate returns the bytes per second since the request was sent.
+// rate returns the bytes per second since the wait for the response began.
 func (r *progressReader) rate() float64 {
 	return float64(r.bytes) / max(time.Since(r.start), time.Microsecond).Seconds()
 }

@@ -212,3 +212,15 @@ func TestFetchBehindStalledStreamsFails(t *testing.T) {
 		}
 	})
 }
+
+// With one request at a time, the small chunks would take 100 s or more.
+func TestFetchPipelinesRequests(t *testing.T) {
+	overSlowLinks(t, []int{125_000}, func(t *testing.T, f *slowFetch) {
+		marker := firstMarker(8)
+		marker.ID, marker.Chunk = 2, 16<<10
+		f.sources[0].snapshots.Take(marker)
+		f.request.Root = f.sources[0].event(t, Written).Root
+		f.snapshots.Fetch(f.request)
+		f.finish(40 * time.Second)
+	})
+}

@@ -60,6 +60,9 @@ type Driver interface {
 	// Sources returns the members that can serve a snapshot, and the leader.
 	Sources() (peers []id.PeerID, leader id.PeerID)
 
+	// RTT returns the round-trip time to a peer, or zero if it is unknown.
+	RTT(peer id.PeerID) time.Duration
+
 	// Describe formats a peer for error messages.
 	Describe(peer id.PeerID) string
 

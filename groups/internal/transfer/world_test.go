@@ -116,6 +116,11 @@ func (m *testMember) Sources() ([]id.PeerID, id.PeerID) {
 	return all, id.PeerID{}
 }
 
+func (m *testMember) RTT(peer id.PeerID) time.Duration {
+	rtt, _ := m.host.RTT(peer)
+	return rtt
+}
+
 func (m *testMember) Open(ctx context.Context, peer id.PeerID) (transport.Stream, error) {
 	return m.host.Open(ctx, peer, snap.Protocol)
 }
