@@ -257,7 +257,8 @@ func FoundAlone() Option { return BootstrapAlone() }
 type Retention struct {
 	// Keep is the number of recent entries that compaction keeps for lagging members, in addition to the entries that a
 	// reachable member still needs. Until the log is first compacted, new members replay it instead of fetching a
-	// snapshot. The default is 10,000.
+	// snapshot. A new replica of a collection also skips a log that is much larger than the state, unless Keep is changed
+	// or MaxBytes is raised. The default is 10,000.
 	Keep int
 
 	// MaxEntries and MaxBytes limit the log, even if other members still need its entries. While members fetch a
@@ -283,13 +284,19 @@ type Retention struct {
 	MostBytes int64
 }
 
+// Defaults of Retention.Keep and Retention.MaxBytes.
+const (
+	defaultKeep        = 10_000
+	defaultMaxLogBytes = 128 << 20
+)
+
 // withDefaults returns r with its zero fields set to their defaults. It folds the deprecated fields into their
 // replacements, so that equivalent settings compare equal.
 func (r Retention) withDefaults() Retention {
 	return Retention{
-		Keep:       cmp.Or(r.Keep, 10_000),
+		Keep:       cmp.Or(r.Keep, defaultKeep),
 		MaxEntries: cmp.Or(r.MaxEntries, r.Most, max(100_000, r.Keep)),
-		MaxBytes:   cmp.Or(r.MaxBytes, r.MostBytes, 128<<20),
+		MaxBytes:   cmp.Or(r.MaxBytes, r.MostBytes, defaultMaxLogBytes),
 		Chunk:      cmp.Or(r.Chunk, 1<<20),
 	}
 }

@@ -77,6 +77,10 @@ type VersionChecker interface {
 	// The result may be nil, and must remain valid like the result of PeerVersionCheck.
 	SnapshotDue() func() bool
 
+	// MaxReplayBytes returns a function that gives the size of the log above which a new member should fetch a snapshot
+	// instead. The result must remain valid like the result of PeerVersionCheck.
+	MaxReplayBytes() func() int64
+
 	// Peek returns the content of a snapshot for a caller that does not store it, so a snapshot that is due remains due.
 	Peek() io.WriterTo
 

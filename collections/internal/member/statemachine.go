@@ -122,6 +122,21 @@ func (m *stateMachine) Snapshot() (groups.View, error) {
 	return snapshot{m.freeze()}, nil
 }
 
+// A new replica skips a log that is larger than minSkippedLog and than skippedLogFactor times the state.
+const (
+	minSkippedLog    = 4 << 20 // in bytes; the replay of a smaller log gives Watch the changes that it resumes from
+	skippedLogFactor = 4
+	rowOverhead      = 32 // estimated bytes that a row adds to a snapshot, besides its key and value
+)
+
+// MaxReplayBytes implements transport.VersionChecker.
+func (m *stateMachine) MaxReplayBytes() func() int64 {
+	i := m.instance
+	return func() int64 {
+		return max(minSkippedLog, skippedLogFactor*(i.usage.size.Get()+rowOverhead*i.metrics.elements.Get()))
+	}
+}
+
 // freeze returns an immutable copy of the rows. Calls at the same version return the same copy.
 func (m *stateMachine) freeze() *replica.Frozen {
 	m.mu.Lock()

@@ -123,7 +123,9 @@ func (c *Config) compactionIndex(s logStats) uint64 {
 		maxIndex = min(maxIndex, s.pinned)
 	}
 	upTo := uint64(0)
-	if keep := uint64(c.KeepEntries); !s.fewVoters && s.last > keep {
+	// A snapshot that lets a new member skip the log must not cause a compaction before a snapshot is due.
+	early := c.MaxReplayBytes != nil && s.persistent && count <= uint64(c.MaxLogEntries) && s.bytes <= c.MaxLogBytes/2
+	if keep := uint64(c.KeepEntries); !s.fewVoters && !early && s.last > keep {
 		upTo = min(s.last-keep, s.minMatch)
 	}
 	// Beyond the limits, lagging members have to fetch a snapshot.

@@ -32,11 +32,25 @@ type markers struct {
 	latest     uint64        // raft index of the latest marker, installed snapshot or fork
 	wanted     bool          // raft requested a snapshot, and none was available
 	wantedAt   time.Duration // time of the last such request
+	wantedFrom time.Duration // time of the first of the consecutive requests
 	proposed   uint64        // term in which this member proposed an undelivered marker, or zero
 	proposedAt time.Duration // time of the last proposal, or zero
 }
 
-func (ms *markers) want(now time.Duration) { ms.wanted, ms.wantedAt = true, now }
+func (ms *markers) want(now time.Duration) {
+	if !ms.wanted {
+		ms.wantedFrom = now
+	}
+	ms.wanted, ms.wantedAt = true, now
+}
+
+// wantedFor returns how long raft has been waiting for a snapshot.
+func (ms *markers) wantedFor() time.Duration {
+	if !ms.wanted {
+		return 0
+	}
+	return ms.now - ms.wantedFrom
+}
 
 // startAt records that the log starts after a snapshot at index.
 func (ms *markers) startAt(index uint64) { ms.latest = index }
@@ -45,7 +59,8 @@ func (ms *markers) idle() bool { return !ms.wanted && ms.proposed == 0 }
 
 // onMemberAdded requests a marker in advance if a new member will need a snapshot, and none is suitable.
 func (ms *markers) onMemberAdded() {
-	if first, err := ms.log.FirstIndex(); err == nil && first > firstIndex+1 && ms.cfg.Snapshots && ms.r.sender.offer() == nil {
+	needed := ms.compactedIndex() > firstIndex || ms.r.sender.skipsLogAfter(firstIndex)
+	if needed && ms.cfg.Snapshots && ms.r.sender.offer() == nil {
 		ms.want(ms.now)
 	}
 }

@@ -70,7 +70,11 @@ func (s *snapshotSender) offer() *snapshot {
 	if err != nil {
 		return nil
 	}
-	return s.r.snapshots.offer(first, s.installable, s.r.leader.stuck())
+	sn := s.r.snapshots.offer(first, s.installable, s.r.leader.stuck())
+	if sn != nil && !covers(sn.conf, s.conf) && s.skipsLogAfter(sn.index) {
+		return nil // a member that was added since would have to replay too much
+	}
+	return sn
 }
 
 // installable reports whether all members can install a snapshot with the given configuration. Members that run an earlier

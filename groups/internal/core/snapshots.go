@@ -49,6 +49,8 @@ import (
 // If the members have a persistent snapshot from before d's addition, b sends that, and no member writes a new one. Raft
 // ignores a snapshot that does not list its receiver, so d adds itself for that step; see fetcher.step.
 //
+// A new member may also receive a snapshot although the log has the entries; see shortcut.go.
+//
 // There is one special case. Committing a marker may require a voter that itself needs a snapshot. The leader then
 // forces a snapshot at its current position and sends that. A forced snapshot has no agreed root, and only the leader
 // serves it. A follower forces a snapshot if only its own store needs one; see reclaim.go.

@@ -43,7 +43,7 @@ func (n *Node) takeSnapshot(m *core.Marker) {
 	s := (&snapshot{state: n.State, log: n.Log, engine: w.Bugs.engineState(m.State)}).clone()
 	w.After(time.Duration(w.Rng.Int64N(int64(500*time.Millisecond))), func() {
 		n.do(func() {
-			if w.Rng.IntN(20) == 0 {
+			if w.Rng.IntN(20) == 0 || w.SnapshotsFail {
 				n.eng.SnapshotWritten(n.clock(), m.ID, core.Root{})
 				return
 			}

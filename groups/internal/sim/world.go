@@ -58,6 +58,9 @@ type World struct {
 	// OneHost runs all nodes as processes on one host, so that each is notified when another exits.
 	OneHost bool
 
+	// SnapshotsFail makes every write of a snapshot fail.
+	SnapshotsFail bool
+
 	// NoComparisons turns off the automatic comparison of states.
 	NoComparisons bool
 	corrupted     bool // see Node.Corrupt

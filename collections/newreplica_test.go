@@ -1,0 +1,151 @@
+package collections_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+func openReplica(t *testing.T, net *testnet.Sim, node int, opts ...collections.Option) *textMap {
+	t.Helper()
+	return mustOpen[*textMap](t)(collections.NewMap[string, string](net.Node(node), "m", opts...))
+}
+
+// openVoters opens a map on n consecutive nodes, and waits until all of them vote.
+func openVoters(t *testing.T, net *testnet.Sim, first, n int, opts ...collections.Option) (all []*textMap) {
+	t.Helper()
+	for i := range n {
+		all = append(all, openReplica(t, net, first+i, opts...))
+	}
+	net.WaitFor("the voters", func() bool { return all[0].Status().Group.Voters == n })
+	return all
+}
+
+// putLarge writes n values of 100 kB, to the given number of keys in turn.
+func putLarge(t *testing.T, m *textMap, prefix string, n, keys int) {
+	t.Helper()
+	for i := range n {
+		must(m.Put(t.Context(), prefix+strings.Repeat("k", i%keys), strings.Repeat("v", 100_000+i)))
+	}
+}
+
+func TestNewReplicaSkipsLargeLog(t *testing.T) {
+	t.Parallel()
+	retain := collections.WithGroup(groups.WithRetention(groups.Retention{Keep: 50_000}))
+	available := collections.WithGroup(groups.AvailabilityFirst(time.Minute))
+	for name, c := range map[string]struct {
+		voters, writes, keys int
+		opts                 []collections.Option
+		skips                bool
+	}{
+		"large log":          {3, 45, 1, nil, true},
+		"small log":          {3, 35, 1, nil, false},
+		"large state":        {3, 45, 15, nil, false},
+		"one voter":          {1, 45, 1, nil, false},
+		"raised retention":   {3, 45, 1, []collections.Option{retain}, false},
+		"availability first": {3, 45, 1, []collections.Option{available}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
+				voters := openVoters(t, net, 0, c.voters, c.opts...)
+				putLarge(t, voters[0], "", c.writes, c.keys)
+				for i := range 3 {
+					net.SetLink(i, 3, testnet.Link{Delay: 20 * time.Millisecond, Bandwidth: 500_000})
+				}
+				start := time.Now()
+				late := openReplica(t, net, 3, c.opts...)
+				waitVersion(t, voters[0].Version(), late)
+				took := time.Since(start) // the log takes at least 7 s
+				if skipped := late.Status().Group.LogCut; skipped != c.skips || c.skips != (took < 3*time.Second) || late.Len() != c.keys {
+					t.Errorf("after %v: %d entries, skipped the log: %v", took, late.Len(), skipped)
+				}
+				time.Sleep(time.Minute)
+				for i, m := range voters {
+					if m.Status().Group.LogCut {
+						t.Errorf("node %d has compacted its log", i)
+					}
+				}
+			})
+		})
+	}
+}
+
+// A snapshot would reset the loop, although only other keys have changed.
+func TestLaggingReplicaReceivesLargeLog(t *testing.T) {
+	t.Parallel()
+	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
+		writer := openVoters(t, net, 0, 3)[0]
+		lagging := openReplica(t, net, 3)
+		waitVersion(t, must(writer.Put(t.Context(), "watched", "old")).Version, lagging)
+		next := make(chan collections.ChangeKind, 1)
+		go func() {
+			for c := range lagging.WatchKey(t.Context(), "watched", lagging.Resume()) {
+				next <- c.Kind
+				return
+			}
+		}()
+		synctest.Wait()
+		net.Isolate(3)
+		putLarge(t, writer, "", 45, 1)
+		net.Reset(net.IndexOf(writer.Status().Group.Leader), 3)
+		must(writer.Put(t.Context(), "watched", "new"))
+		net.Heal()
+		if kind := <-next; kind != collections.Put || lagging.Status().Group.LogCut {
+			t.Errorf("the loop received %v", kind)
+		}
+	})
+}
+
+// Both histories have a leader that has skipped the log, so another voter must carry the commands over.
+func TestMergeAfterSkippedLogs(t *testing.T) {
+	t.Parallel()
+	withSim(t, 10, func(t *testing.T, net *testnet.Sim) {
+		net.Partition([]int{0, 1, 2, 3, 4})
+		var all []*textMap
+		for prefix, first := range map[string]int{"a": 0, "b": 5} {
+			voters := openVoters(t, net, first, 3, collections.WithGroup(groups.WithPreference(groups.Reluctant)))
+			putLarge(t, voters[0], prefix, 45, 1)
+			late := []*textMap{openReplica(t, net, first+3), openReplica(t, net, first+4)}
+			net.WaitFor("a leader without the log", func() bool {
+				leader := net.IndexOf(voters[0].Status().Group.Leader) - first - 3
+				return leader >= 0 && late[leader].Status().Group.LogCut
+			})
+			all = append(append(all, voters...), late...)
+		}
+		for i := range 5 {
+			for j := range 5 {
+				net.SetLink(i, 5+j, testnet.Link{Delay: 20 * time.Millisecond, Bandwidth: 1_000_000})
+			}
+		}
+		net.Heal()
+		for _, m := range all {
+			net.WaitFor("the entries of both histories", func() bool { return m.Len() == 2 })
+		}
+	})
+}
+
+// With one request at a time, a source would deliver one chunk per round trip.
+func TestSnapshotFillsLongLink(t *testing.T) {
+	t.Parallel()
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+		small := collections.WithGroup(groups.WithRetention(groups.Retention{Keep: 1, MaxEntries: 2, Chunk: 16 << 10}))
+		source := openVoters(t, net, 0, 1, small)[0]
+		putLarge(t, source, "", 40, 40)
+		net.WaitFor("a compacted log", func() bool { return source.Status().Group.LogCut })
+		net.SetLink(0, 1, testnet.Link{Delay: 125 * time.Millisecond, Bandwidth: 400_000})
+		time.Sleep(15 * time.Second) // the nodes measure the round trip
+		late := must(collections.NewMap[string, string](net.Node(1), "m", small))
+		defer late.Close()
+		net.WaitFor("the start of the fetch", func() bool { return late.Status().Group.Fetched > 0 })
+		start := time.Now()
+		net.WaitFor("the snapshot", func() bool { return late.Len() > 0 })
+		if took := time.Since(start); took > 12*time.Second { // the data takes 10 s
+			t.Errorf("the fetch took %v", took)
+		}
+	})
+}
