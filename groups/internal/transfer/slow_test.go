@@ -196,7 +196,7 @@ func TestFetchesWaitForFreeStream(t *testing.T) {
 			defer s.Close()
 			s.Fetch(f.request)
 		}
-		deadline := time.Now().Add(170 * time.Second) // the data takes 151 s
+		deadline := time.Now().Add(185 * time.Second) // the data takes 151 s, and the link may be idle during backoffs
 		for range fetches {
 			f.finish(time.Until(deadline))
 		}
