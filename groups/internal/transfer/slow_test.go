@@ -196,7 +196,7 @@ func TestFetchesWaitForFreeStream(t *testing.T) {
 			defer s.Close()
 			s.Fetch(f.request)
 		}
-		deadline := time.Now().Add(170 * time.Second) // the data takes 151 s
+		deadline := time.Now().Add(185 * time.Second) // the data takes 151 s, and the link may be idle during backoffs
 		for range fetches {
 			f.finish(time.Until(deadline))
 		}
@@ -210,5 +210,17 @@ func TestFetchBehindStalledStreamsFails(t *testing.T) {
 		if f.event(t, Fetched).Err == nil {
 			t.Error("the fetch succeeded")
 		}
+	})
+}
+
+// With one request at a time, the small chunks would take 100 s or more.
+func TestFetchPipelinesRequests(t *testing.T) {
+	overSlowLinks(t, []int{125_000}, func(t *testing.T, f *slowFetch) {
+		marker := firstMarker(8)
+		marker.ID, marker.Chunk = 2, 16<<10
+		f.sources[0].snapshots.Take(marker)
+		f.request.Root = f.sources[0].event(t, Written).Root
+		f.snapshots.Fetch(f.request)
+		f.finish(40 * time.Second)
 	})
 }
