@@ -62,7 +62,7 @@ func call(sent *atomic.Int64) transfer {
 			}
 			return err
 		}))
-		return values(t, must(functions.NewCaller[int, []byte](to, "f")).Stream(t.Context(), 0), func(b []byte) []byte { return b })
+		return values(t, must(functions.NewCaller[int, []byte](to, "f")).CallStream(t.Context(), 0), func(b []byte) []byte { return b })
 	}
 }
 
