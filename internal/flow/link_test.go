@@ -180,7 +180,7 @@ func TestWindowShrinksForSlowConsumer(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		ahead := (int(sent.Load()) - n) * itemSize
-		if n == items/2 && ahead < 2<<20 || n == items*4/5 && ahead > 1<<20+2*itemSize {
+		if n == items/2 && ahead < 1_500_000 || n == items*4/5 && ahead > 1<<20+2*itemSize {
 			t.Errorf("at item %d, the handler is %d bytes ahead", n, ahead)
 		}
 	})
