@@ -104,7 +104,8 @@ func (w *Window) target(elapsed time.Duration) int {
 	case p.maxBacklog > Base/2:
 		target = min(target, size)
 	}
-	return min(max(target, Base), Max)
+	// The sender keeps half of the consumer's rate while the window shrinks, so that it is not blocked until the backlog is gone.
+	return min(max(target, size-p.consumed/2, Base), Max)
 }
 
 // Peak returns the largest size that the window has had.

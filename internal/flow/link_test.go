@@ -201,3 +201,55 @@ func TestReadAheadSurvivesLossOfMember(t *testing.T) {
 		})
 	}
 }
+
+// A shrinking window does not block the sender until the backlog is gone.
+func TestSenderAdvancesWhileWindowShrinks(t *testing.T) {
+	t.Parallel()
+	var sent atomic.Int64
+	last, lastAt := int64(0), 0
+	overLongLink(t, 1, transport.VersionWindows, call(&sent), func(_ *testnet.Sim, n int) {
+		if n > items/2 {
+			time.Sleep(100 * time.Millisecond)
+		}
+		if now := sent.Load(); now != last || now == items {
+			last, lastAt = now, n
+		}
+		if n > items/2 && (n-lastAt)*itemSize > 1<<20 {
+			t.Fatalf("the handler has sent nothing between the items %d and %d", lastAt, n)
+		}
+	})
+}
+
+func TestWatchDoesNotWaitForScan(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		net, ctx := testnet.Simulated(t, 2), t.Context()
+		net.SetLinks(testnet.Link{Delay: 40 * time.Millisecond, Bandwidth: 125e3})
+		net.DiscoverAll(ctx)
+		m := must(collections.NewMap[int, []byte](net.Node(1), "m", collections.ExpectMembers(1)))
+		for i := range 3000 {
+			must(m.Put(ctx, i, make([]byte, 1000)))
+		}
+		c := must(collections.NewMapClient[int, []byte](net.Node(0), "m"))
+		events := make(chan struct{}, 1)
+		go func() {
+			for change := range c.Watch(ctx, m.Version()) {
+				if change.Key < 0 {
+					events <- struct{}{}
+				}
+			}
+		}()
+		time.Sleep(5 * time.Second)
+		for e := range c.All(ctx) {
+			if e.Key%100 != 0 {
+				continue
+			}
+			start := time.Now()
+			must(m.Put(ctx, -1-e.Key, nil))
+			<-events
+			if took := time.Since(start); took > 500*time.Millisecond {
+				t.Fatalf("the event at key %d took %v", e.Key, took)
+			}
+		}
+	})
+}

@@ -119,7 +119,7 @@ func useStep(c *Collection, o *replica.Identity) (done func(res *exchange.Reply,
 func (s *StepUses) start(step string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if u := s.byName[step]; u != nil && u.decided {
+	if u := s.byName[step]; u != nil && (u.decided || u.inFlight > 0) {
 		return
 	}
 	if s.open == nil {

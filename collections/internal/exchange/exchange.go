@@ -143,6 +143,11 @@ func (m *ResponseMessage) Fields(c *wirefmt.Coder) {
 	}
 }
 
+// IsBulk implements remote.Bulk.
+func (m *ResponseMessage) IsBulk() bool {
+	return m.X.method() == methodPages || m.X.method() == methodLogReads
+}
+
 // optionalField encodes or decodes whether a pointer is set, and returns that. When decoding, it allocates the value.
 func optionalField[T any](c *wirefmt.Coder, p **T) bool {
 	set := *p != nil

@@ -24,7 +24,7 @@ func servePages(ctx context.Context, m *member, x *exchange.ReadPages, flush fun
 	}
 }
 
-// serveLogReads ends with the range, or with the first batch that has no items.
+// serveLogReads ends with the range, or with the first batch that shows that the client has caught up.
 func serveLogReads(ctx context.Context, m *member, x *exchange.LogReads, flush func() error) error {
 	defer func() { x.Records = nil }()
 	s := logread.Scan{At: x.From, To: x.To}
@@ -34,7 +34,7 @@ func serveLogReads(ctx context.Context, m *member, x *exchange.LogReads, flush f
 		if err := serveLogRead(ctx, m, &x.LogRead); err != nil {
 			return err
 		}
-		if err := flush(); err != nil || len(x.Records) == 0 {
+		if err := flush(); err != nil || !s.IsBehind() {
 			return err
 		}
 		s.Skip(x.Batch)

@@ -8,8 +8,19 @@ import (
 )
 
 // lanes are the lanes of one session in one direction. Small calls have their own lane, so that they do not wait for the
-// session's bulk data. Chunks, and the responses that follow them, use the lane streams.
+// session's bulk data. Chunks, and the responses that follow them, use the lane streams, unless they are [Bulk].
 type lanes struct{ small, large, streams link.Lane }
+
+// Bulk is implemented by chunks that may stand for large responses, which must not delay the chunks of a watch.
+type Bulk interface{ IsBulk() bool }
+
+// forChunk returns the lane of a chunk.
+func (l *lanes) forChunk(chunk any) link.Lane {
+	if b, ok := chunk.(Bulk); ok && b.IsBulk() {
+		return l.large
+	}
+	return l.streams
+}
 
 func newLanes(w *link.Writer, session uint64) lanes {
 	return lanes{w.Lane(3 * session), w.Lane(3*session + 1), w.Lane(3*session + 2)}

@@ -106,6 +106,8 @@ type serverCall struct {
 	credits chan struct{}
 	// chunks counts the chunks that the call has started to send.
 	chunks int
+	// chunkLane is the lane of its chunks, and is zero until the first.
+	chunkLane link.Lane
 }
 
 func (s *server) serveLink(stream transport.Stream) {
@@ -389,7 +391,8 @@ func (l *serverLink) runWorker(c *serverCall) {
 		if !allowed {
 			return context.Cause(c.ctx)
 		}
-		return c.lanes.streams.Append(c.ctx, header{kind: frameChunk, call: c.call, session: c.session}.with(chunk))
+		c.chunkLane = c.lanes.forChunk(chunk)
+		return c.chunkLane.Append(c.ctx, header{kind: frameChunk, call: c.call, session: c.session}.with(chunk))
 	}
 	for {
 		l.finish(c, c.endpoint.handler(c.ctx, c.request, send))
@@ -410,8 +413,8 @@ func (l *serverLink) runWorker(c *serverCall) {
 // respond queues the response of a call behind its chunks. It waits while the lane is full.
 func (l *serverLink) respond(c *serverCall, response wirefmt.Message) error {
 	frame := header{kind: frameResponse, call: c.call, session: c.session}.with(response)
-	if c.chunks > 0 {
-		return c.lanes.streams.Append(l.ctx, frame)
+	if c.chunkLane != (link.Lane{}) {
+		return c.chunkLane.Append(l.ctx, frame)
 	}
 	lane, queued := c.lanes.tryAppend(frame)
 	if queued {

@@ -194,7 +194,7 @@ func (s *Service) subscribeRemote(sub *subscription, c *client) {
 	c.lastChannel++
 	frame.Channel = c.lastChannel
 	cs := &ConsumerSide{src: sub.src, peer: sub.peer, sub: sub, number: c.lastChannel, window: frame.Window, slow: sub.slow, client: c, decoder: sub.decoder}
-	cs.flow = s.newFlow(c)
+	cs.flow = s.newFlow(c, sub.src.cfg.SetLimits)
 	c.mu.Lock()
 	if c.subs == nil {
 		c.mu.Unlock()

@@ -13,9 +13,9 @@ import (
 // The window of a subscription grows with the link; see package flow. Its items and bytes grow by the same factor, up to the sizes
 // that the programs have set. Credit still follows the accepted window, so the consumer need not know the producer's limits.
 
-// newFlow returns the flow control for a subscription over c. It is nil if the producer cannot resize a window.
-func (s *Service) newFlow(c *client) *flow.Window {
-	if c.Stream.PeerVersions().Max < transport.VersionWindows {
+// newFlow returns the flow control for a subscription over c. It is nil if the window cannot grow.
+func (s *Service) newFlow(c *client, set fanout.Limits) *flow.Window {
+	if c.Stream.PeerVersions().Max < transport.VersionWindows || set.Items > 0 && set.Bytes > 0 {
 		return nil
 	}
 	return s.node.Windows.NewWindow(func() (time.Duration, bool) { return s.host.RTT(c.Peer) })
