@@ -36,23 +36,23 @@ func putLarge(t *testing.T, m *textMap, prefix string, n, keys int) {
 
 func TestNewReplicaSkipsLargeLog(t *testing.T) {
 	t.Parallel()
-	retain := collections.WithGroup(groups.WithRetention(groups.Retention{Keep: 50_000}))
-	available := collections.WithGroup(groups.AvailabilityFirst(time.Minute))
+	retain := collections.WithGroup(groups.WithRetention(groups.Retention{MaxEntries: 500_000}))
+	observer := []collections.Option{collections.Observer()}
 	for name, c := range map[string]struct {
 		voters, writes, keys int
 		opts                 []collections.Option
 		skips                bool
 	}{
-		"large log":          {3, 45, 1, nil, true},
-		"small log":          {3, 35, 1, nil, false},
-		"large state":        {3, 45, 15, nil, false},
-		"one voter":          {1, 45, 1, nil, false},
-		"raised retention":   {3, 45, 1, []collections.Option{retain}, false},
-		"availability first": {3, 45, 1, []collections.Option{available}, false},
+		"large log":        {3, 45, 1, observer, true},
+		"one voter":        {1, 45, 1, observer, true},
+		"small log":        {3, 35, 1, observer, false},
+		"large state":      {3, 45, 15, observer, false},
+		"raised retention": {3, 45, 1, append(observer, retain), false},
+		"spare":            {3, 45, 1, nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
-				voters := openVoters(t, net, 0, c.voters, c.opts...)
+				voters := openVoters(t, net, 0, c.voters, c.opts[min(len(c.opts), 1):]...) // without Observer
 				putLarge(t, voters[0], "", c.writes, c.keys)
 				for i := range 3 {
 					net.SetLink(i, 3, testnet.Link{Delay: 20 * time.Millisecond, Bandwidth: 500_000})
@@ -80,7 +80,7 @@ func TestLaggingReplicaReceivesLargeLog(t *testing.T) {
 	t.Parallel()
 	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
 		writer := openVoters(t, net, 0, 3)[0]
-		lagging := openReplica(t, net, 3)
+		lagging := openReplica(t, net, 3, collections.Observer())
 		waitVersion(t, must(writer.Put(t.Context(), "watched", "old")).Version, lagging)
 		next := make(chan collections.ChangeKind, 1)
 		go func() {
@@ -101,25 +101,20 @@ func TestLaggingReplicaReceivesLargeLog(t *testing.T) {
 	})
 }
 
-// Both histories have a leader that has skipped the log, so another voter must carry the commands over.
-func TestMergeAfterSkippedLogs(t *testing.T) {
+// The voters of both histories keep their logs through a rolling restart, so a merge loses no write.
+func TestMergeAfterRollingRestarts(t *testing.T) {
 	t.Parallel()
 	withSim(t, 10, func(t *testing.T, net *testnet.Sim) {
 		net.Partition([]int{0, 1, 2, 3, 4})
 		var all []*textMap
 		for prefix, first := range map[string]int{"a": 0, "b": 5} {
-			voters := openVoters(t, net, first, 3, collections.WithGroup(groups.WithPreference(groups.Reluctant)))
+			voters := openVoters(t, net, first, 5)
 			putLarge(t, voters[0], prefix, 45, 1)
-			late := []*textMap{openReplica(t, net, first+3), openReplica(t, net, first+4)}
-			net.WaitFor("a leader without the log", func() bool {
-				leader := net.IndexOf(voters[0].Status().Group.Leader) - first - 3
-				return leader >= 0 && late[leader].Status().Group.LogCut
-			})
-			all = append(append(all, voters...), late...)
-		}
-		for i := range 5 {
-			for j := range 5 {
-				net.SetLink(i, 5+j, testnet.Link{Delay: 20 * time.Millisecond, Bandwidth: 1_000_000})
+			for i, old := range voters {
+				checkNoError(t, old.Close())
+				m := openReplica(t, net, first+i)
+				net.WaitFor("the restart", func() bool { return m.Len() == 1 && m.Status().Group.Voters == 5 })
+				all = append(all, m)
 			}
 		}
 		net.Heal()

@@ -257,8 +257,8 @@ func FoundAlone() Option { return BootstrapAlone() }
 type Retention struct {
 	// Keep is the number of recent entries that compaction keeps for lagging members, in addition to the entries that a
 	// reachable member still needs. Until the log is first compacted, new members replay it instead of fetching a
-	// snapshot. A new replica of a collection also skips a log that is much larger than the state, unless Keep is changed
-	// or MaxBytes is raised. The default is 10,000.
+	// snapshot. A new replica of a collection without a vote also skips a log that is much larger than the state, unless
+	// Keep is changed or a limit is raised. The default is 10,000.
 	Keep int
 
 	// MaxEntries and MaxBytes limit the log, even if other members still need its entries. While members fetch a
@@ -284,10 +284,11 @@ type Retention struct {
 	MostBytes int64
 }
 
-// Defaults of Retention.Keep and Retention.MaxBytes.
+// Defaults of Retention.
 const (
-	defaultKeep        = 10_000
-	defaultMaxLogBytes = 128 << 20
+	defaultKeep          = 10_000
+	defaultMaxLogEntries = 100_000
+	defaultMaxLogBytes   = 128 << 20
 )
 
 // withDefaults returns r with its zero fields set to their defaults. It folds the deprecated fields into their
@@ -295,7 +296,7 @@ const (
 func (r Retention) withDefaults() Retention {
 	return Retention{
 		Keep:       cmp.Or(r.Keep, defaultKeep),
-		MaxEntries: cmp.Or(r.MaxEntries, r.Most, max(100_000, r.Keep)),
+		MaxEntries: cmp.Or(r.MaxEntries, r.Most, max(defaultMaxLogEntries, r.Keep)),
 		MaxBytes:   cmp.Or(r.MaxBytes, r.MostBytes, defaultMaxLogBytes),
 		Chunk:      cmp.Or(r.Chunk, 1<<20),
 	}

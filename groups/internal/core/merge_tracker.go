@@ -25,7 +25,6 @@ type mergeTracker struct {
 	merger   genesis.Merger                    // merge of this history into another
 	outgoing outgoingMerge                     // calls for that merge; zero until they are needed
 	incoming map[wire.HistoryID]*incomingMerge // keyed by the absorbed history; allocated lazily
-	yielded  bool                              // see yieldToLongerLog
 }
 
 // incomingMerge tracks queued calls from another history until they are committed.

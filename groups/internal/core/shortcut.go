@@ -1,18 +1,20 @@
 package core
 
 import (
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
-	"github.com/mosaik-go/mosaik/groups/internal/genesis"
+	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// A new member skips a log that is larger than Config.MaxReplayBytes, and fetches a snapshot instead.
-// A member that has entries does not, because a snapshot would replace its log and its state machine. The transfer is the
-// same as for a compacted log; see snapshots.go.
+// A new member that will not vote skips a log that is larger than Config.MaxReplayBytes, and fetches a snapshot instead.
+// A member that may vote does not, because a merge needs the log of the leader. Neither does a member that has entries, because
+// a snapshot would replace its state machine. The transfer is the same as for a compacted log; see snapshots.go.
 
 // maxSkipDelay is how long a new member waits for a snapshot before it gets the log after all.
 const maxSkipDelay = 10 * time.Second
@@ -31,34 +33,20 @@ func (s *snapshotSender) skipsLogAfter(index uint64) bool {
 	if s.cfg.MaxReplayBytes == nil || !s.r.compactor.enabled() {
 		return false
 	}
-	mayMerge := s.table.Voters() < minVotersToCompact || s.policy.Available != 0 || s.r.merger.hasRivals
 	unavailable := s.r.leader.stuck() || s.r.markers.wantedFor() > maxSkipDelay
-	return !mayMerge && !unavailable && sizeAfter(s.log, index) > s.cfg.MaxReplayBytes()
+	return !unavailable && sizeAfter(s.log, index) > s.cfg.MaxReplayBytes() && (index > firstIndex || s.onlyObserversAreNew())
 }
 
-// yieldToLongerLog transfers leadership to a voter whose log reaches back to the raft index common, and reports whether it
-// has started a transfer. A leader that has skipped the log calls it before a merge, which would otherwise lose commands.
-// It makes one attempt per term.
-func (mg *merger) yieldToLongerLog(common uint64) bool {
-	if mg.cfg.MaxReplayBytes == nil || mg.tracker.yielded {
-		return false
-	}
-	for _, s := range mg.r.monitor.states(0) {
-		suitable := !s.Leader && s.Voter && s.Healthy && !s.Leaving && !s.Closing
-		if suitable && !compactedPast(mg.peers[mg.table.Get(s.ID).Peer].hello.Cut, common) {
-			mg.tracker.yielded = true
-			mg.r.hellos.announce() // the next leader may have compacted its log since its last hello, and must not yield back
-			mg.r.leader.transferTo(s.ID)
-			return true
+// onlyObserversAreNew reports whether there are members without entries, and none of them is a candidate for a vote.
+func (s *snapshotSender) onlyObserversAreNew() bool {
+	empty := make(map[uint64]bool)
+	s.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if p.Match <= firstIndex && id != s.self {
+			empty[id] = true
 		}
-	}
-	return false
-}
-
-// neededForMerge reports whether the leader must keep its role against its preference, because a merge needs its log and
-// other voters may have skipped theirs.
-func (l *leaderState) neededForMerge() bool {
-	return l.cfg.MaxReplayBytes != nil && l.mergeState.Phase == genesis.Frozen
+	})
+	isCandidate := func(m member.State) bool { return empty[m.ID] && (m.Voter || !m.Observer) }
+	return len(empty) > 0 && !slices.ContainsFunc(s.r.monitor.states(0), isCandidate)
 }
 
 // sizeAfter returns the approximate size in bytes of the entries after index. It returns zero if some are compacted.

@@ -43,7 +43,7 @@ func TestNewMemberSkipsLog(t *testing.T) {
 			}
 			return true
 		}
-		s.Start(3, core.Normal, 3)
+		s.Start(3, core.Observer, 3)
 		awaitAgreement(t, s.World, calls)
 		s.Run(time.Minute)
 		if now := s.leader().Status.LogFirst; s.Installed != 1 || entries > 20 || now != first {
@@ -57,7 +57,7 @@ func TestNewMemberGetsLogIfSnapshotsFail(t *testing.T) {
 	t.Parallel()
 	s := durableSkipping(t, 60)
 	s.SnapshotsFail = true
-	s.Start(3, core.Normal, 3)
+	s.Start(3, core.Observer, 3)
 	awaitAgreement(t, s.World, 60)
 	if s.Installed != 0 {
 		t.Errorf("%d snapshots were installed", s.Installed)

@@ -165,7 +165,8 @@ func (c *client) receive(d Driver, s transport.Stream, received *atomic.Int64) (
 	s.SetReadDeadline(in.start.Add(readTimeout))
 	status, data, err := readResponse(in, &c.buffers)
 	if err == nil && status == snap.StatusOK {
-		c.fastest.record(s.Peer(), in.rate())
+		// A response that has arrived together with the previous one says nothing about the rate.
+		c.fastest.record(s.Peer(), min(in.rate(), float64(in.bytes)/max(d.RTT(s.Peer()), time.Microsecond).Seconds()))
 	}
 	return status, data, err
 }

@@ -277,8 +277,9 @@ class Claims:
         )
 
     def _poll(self, consumer: _Consumer) -> None:
-        claim = functools.partial(self._claim, consumer.queue, MAX_WAIT, consumer.stop)
         while consumer.empty.wait() and not consumer.stop.is_set():
+            wait = MAX_WAIT * self._store.transport.cluster.poll_stretch()
+            claim = functools.partial(self._claim, consumer.queue, wait, consumer.stop)
             grant, age = self._store.retry(claim, consumer.stop)
             if grant is None:
                 continue
