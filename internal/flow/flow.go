@@ -104,8 +104,10 @@ func (w *Window) target(elapsed time.Duration) int {
 	case p.maxBacklog > Base/2:
 		target = min(target, size)
 	}
-	// The sender keeps half of the consumer's rate while the window shrinks, so that it is not blocked until the backlog is gone.
-	return min(max(target, size-p.consumed/2, Base), Max)
+	if p.maxBacklog > Base/2 { // The sender keeps half of the consumer's rate, so that it is not blocked until the backlog is gone.
+		target = max(target, size-p.consumed/2)
+	}
+	return min(max(target, Base), Max)
 }
 
 // Peak returns the largest size that the window has had.

@@ -29,6 +29,7 @@ func TestSize(t *testing.T) {
 			{"a fast consumer", rtt, 10e6, 0, 5e6},
 			{"a queue in the link", 4 * rtt, 10e6, 0, 5e6},
 			{"a lower rate", rtt, 4e6, 0, 2e6},
+			{"a trickle", rtt, 1000, 0, Base},
 			{"a rate beyond the limit", rtt, 100e6, 0, Max},
 			{"a consumer that falls behind", rtt, 100e6, 4 * Base, Base},
 		} {

@@ -220,7 +220,7 @@ func TestSenderAdvancesWhileWindowShrinks(t *testing.T) {
 	})
 }
 
-func TestWatchDoesNotWaitForScan(t *testing.T) {
+func TestWatchAndReadsDoNotWaitForScan(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net, ctx := testnet.Simulated(t, 2), t.Context()
@@ -247,8 +247,9 @@ func TestWatchDoesNotWaitForScan(t *testing.T) {
 			start := time.Now()
 			must(m.Put(ctx, -1-e.Key, nil))
 			<-events
-			if took := time.Since(start); took > 500*time.Millisecond {
-				t.Fatalf("the event at key %d took %v", e.Key, took)
+			must(c.Page(ctx, collections.PageQuery[int]{Limit: 6}))
+			if took := time.Since(start); took > time.Second {
+				t.Fatalf("the event and the page at key %d took %v", e.Key, took)
 			}
 		}
 	})

@@ -9,21 +9,22 @@ import (
 
 // lanes are the lanes of one session in one direction. Small calls have their own lane, so that they do not wait for the
 // session's bulk data. Chunks, and the responses that follow them, use the lane streams, unless they are [Bulk].
-type lanes struct{ small, large, streams link.Lane }
+type lanes struct{ small, large, streams, bulk link.Lane }
 
-// Bulk is implemented by chunks that may stand for large responses, which must not delay the chunks of a watch.
+// Bulk is implemented by chunks that may stand for large responses. Those have their own lane, so that they delay neither a
+// watch nor other calls.
 type Bulk interface{ IsBulk() bool }
 
 // forChunk returns the lane of a chunk.
-func (l *lanes) forChunk(chunk any) link.Lane {
+func (ls *lanes) forChunk(chunk any) link.Lane {
 	if b, ok := chunk.(Bulk); ok && b.IsBulk() {
-		return l.large
+		return ls.bulk
 	}
-	return l.streams
+	return ls.streams
 }
 
 func newLanes(w *link.Writer, session uint64) lanes {
-	return lanes{w.Lane(3 * session), w.Lane(3*session + 1), w.Lane(3*session + 2)}
+	return lanes{w.Lane(4 * session), w.Lane(4*session + 1), w.Lane(4*session + 2), w.Lane(4*session + 3)}
 }
 
 // supportsLanes reports whether the peer supports fragments, frameDelay and frameWithdraw.
@@ -48,11 +49,12 @@ func (ls *lanes) tryAppend(encode func([]byte) []byte) (lane link.Lane, ok bool)
 }
 
 func (ls *lanes) backlogged() bool {
-	return ls.small.Backlogged() || ls.large.Backlogged() || ls.streams.Backlogged()
+	return ls.small.Backlogged() || ls.large.Backlogged() || ls.streams.Backlogged() || ls.bulk.Backlogged()
 }
 
 func (ls *lanes) discard() {
 	ls.small.Discard()
 	ls.large.Discard()
 	ls.streams.Discard()
+	ls.bulk.Discard()
 }

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -12,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// A new member that will not vote skips a log that is larger than Config.MaxReplayBytes, and fetches a snapshot instead.
+// A new observer skips a log that is larger than Config.MaxReplayBytes, and fetches a snapshot instead.
 // A member that may vote does not, because a merge needs the log of the leader. Neither does a member that has entries, because
 // a snapshot would replace its state machine. The transfer is the same as for a compacted log; see snapshots.go.
 
@@ -34,19 +33,22 @@ func (s *snapshotSender) skipsLogAfter(index uint64) bool {
 		return false
 	}
 	unavailable := s.r.leader.stuck() || s.r.markers.wantedFor() > maxSkipDelay
-	return !unavailable && sizeAfter(s.log, index) > s.cfg.MaxReplayBytes() && (index > firstIndex || s.onlyObserversAreNew())
+	return !unavailable && sizeAfter(s.log, index) > s.cfg.MaxReplayBytes() && s.onlyObserversAreNew()
 }
 
-// onlyObserversAreNew reports whether there are members without entries, and none of them is a candidate for a vote.
+// onlyObserversAreNew reports whether there are members without known entries, and all of them are observers.
 func (s *snapshotSender) onlyObserversAreNew() bool {
-	empty := make(map[uint64]bool)
+	observers, others := 0, 0
 	s.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		if p.Match <= firstIndex && id != s.self {
-			empty[id] = true
+		switch row := s.table.Get(id); {
+		case p.Match > firstIndex || id == s.self:
+		case row != nil && !row.Voter && s.r.monitor.preference(row) == member.Observer:
+			observers++
+		default:
+			others++
 		}
 	})
-	isCandidate := func(m member.State) bool { return empty[m.ID] && (m.Voter || !m.Observer) }
-	return len(empty) > 0 && !slices.ContainsFunc(s.r.monitor.states(0), isCandidate)
+	return observers > 0 && others == 0
 }
 
 // sizeAfter returns the approximate size in bytes of the entries after index. It returns zero if some are compacted.
