@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -199,13 +200,12 @@ func (s *Scenario) Run() error {
 			return err
 		}
 		var differ error
-		// a promotion may be in flight
-		w.Until(10*time.Second, func() bool { differ = sameMembers(w.nodes); return differ == nil })
+		w.Until(10*time.Second, func() bool { // a promotion or a policy change may be in flight
+			differ = cmp.Or(sameMembers(w.nodes), s.checker.checkFinalPolicies(w.nodes))
+			return differ == nil
+		})
 		if differ != nil {
 			return differ
-		}
-		if err := s.checker.checkFinalPolicies(w.nodes); err != nil {
-			return err
 		}
 	}
 	verdict := Linearizable(s.History, s.CheckTimeout)
