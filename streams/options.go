@@ -210,7 +210,7 @@ func WithCodec[T any](c codec.Codec[T]) Option {
 // BufferSize limits the number of items in each queue. On a producer, it applies to the input queue, to the queue for
 // each consumer, and to each consumer's receive window. On a consumer, it sets the receive window: the number of items
 // from each producer that may be buffered. The smaller window of the two sides applies. The default is 16,384, and the
-// default window grows like that of [BufferBytes].
+// default window grows on a long link; see [BufferBytes].
 func BufferSize(n int) Option {
 	return newOption("BufferSize", both, func(s *settings) error {
 		if n < 1 || n > wire.MaxWindow {
@@ -223,7 +223,8 @@ func BufferSize(n int) Option {
 
 // BufferBytes limits the size in bytes of the queues that [BufferSize] describes, except for the input queue, which
 // holds 1 MiB. An item always fits into an empty queue. The default is 16 MiB for producers and 1 MiB for consumers.
-// On a long link, the default window grows up to 16 MiB while the consumer keeps up. A size that is set does not grow.
+// On a long link, the default window grows up to 16 MiB while the consumer keeps up. A size that is set does not grow,
+// and neither does the window for a producer with a [History].
 func BufferBytes(n int) Option {
 	return newOption("BufferBytes", both, func(s *settings) error {
 		if n < 1 || n > wire.MaxWindow {

@@ -39,6 +39,8 @@ func (b *Budget) reserve(n int) int {
 type Window struct {
 	budget *Budget
 	rtt    func() (time.Duration, bool)
+	// revocable is set if the sender is told of a smaller size. Otherwise, it keeps the credit that it has been given.
+	revocable bool
 	// peak is the largest growth so far. Data that was sent under it may still be in flight.
 	peak atomic.Int64
 
@@ -60,6 +62,11 @@ type period struct {
 // NewWindow returns a window whose link has the round-trip time that rtt returns. The caller must close it.
 func (b *Budget) NewWindow(rtt func() (time.Duration, bool)) *Window {
 	return &Window{budget: b, rtt: rtt}
+}
+
+// NewRevocableWindow is like NewWindow, for a protocol in which a smaller size takes unused credit back.
+func (b *Budget) NewRevocableWindow(rtt func() (time.Duration, bool)) *Window {
+	return &Window{budget: b, rtt: rtt, revocable: true}
 }
 
 // Consumed records that the consumer has taken n bytes, and that backlog further bytes have arrived. It returns the size of the
@@ -106,6 +113,9 @@ func (w *Window) target(elapsed time.Duration) int {
 	}
 	if p.maxBacklog > Base/2 { // The sender keeps half of the consumer's rate, so that it is not blocked until the backlog is gone.
 		target = max(target, size-p.consumed/2)
+	}
+	if !w.revocable { // Credit counts toward the budget until the sender has used it.
+		target = max(target, size-p.consumed)
 	}
 	return min(max(target, Base), Max)
 }

@@ -18,7 +18,7 @@ func run(w *Window, rate, backlog int) (size int) {
 func TestSize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rtt := 250 * time.Millisecond
-		w := new(Budget).NewWindow(func() (time.Duration, bool) { return rtt, true })
+		w := new(Budget).NewRevocableWindow(func() (time.Duration, bool) { return rtt, true })
 		for _, c := range []struct {
 			what                string
 			rtt                 time.Duration
@@ -40,6 +40,20 @@ func TestSize(t *testing.T) {
 		}
 		if w.Peak() != Max {
 			t.Errorf("the peak is %d", w.Peak())
+		}
+	})
+}
+
+func TestUnusedCreditStaysInBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := new(Budget).NewWindow(func() (time.Duration, bool) { return 250 * time.Millisecond, true })
+		run(w, 100e6, 0)
+		if got := run(w, 1000, 0); got < Max-Base {
+			t.Errorf("after 5,000 bytes, the size is %d", got)
+		}
+		run(w, 2e6, 0)
+		if got := run(w, 2e6, 0); got != Base {
+			t.Errorf("after 20 MB, the size is %d", got)
 		}
 	})
 }

@@ -155,6 +155,7 @@ func TestTransfersFillLongLink(t *testing.T) {
 		"stream, producer's bytes": {stream(sent, limit, nil), current, false},
 		"stream, consumer's items": {stream(sent, nil, []streams.Option{streams.BufferSize(50)}), current, false},
 		"stream, producer's items": {stream(sent, []streams.Option{streams.BufferSize(50)}, nil), current, false},
+		"stream, history":          {stream(sent, []streams.Option{streams.History(1000)}, nil), current, false},
 		"stream, earlier release":  {stream(sent, nil, nil), earlier, false},
 		"call":                     {call(sent), earlier, true},
 		"scan":                     {scan, current, true},
@@ -253,4 +254,51 @@ func TestWatchAndReadsDoNotWaitForScan(t *testing.T) {
 			}
 		}
 	})
+}
+
+// scanOver scans a map of n items over a link, and calls each after every item. It returns the share of the link that it has used.
+func scanOver(t *testing.T, link testnet.Link, n int, each func(i int)) (share float64) {
+	synctest.Test(t, func(t *testing.T) {
+		net, ctx := testnet.Simulated(t, 2), t.Context()
+		net.SetLinks(link)
+		net.DiscoverAll(ctx)
+		m := must(collections.NewMap[int, []byte](net.Node(1), "m", collections.ExpectMembers(1)))
+		for i := range n {
+			must(m.Put(ctx, i, item(i)))
+		}
+		i, start := 0, time.Now()
+		for e, err := range must(collections.NewMapClient[int, []byte](net.Node(0), "m")).All(ctx) {
+			if err != nil || e.Key != i {
+				t.Fatalf("received key %d, want %d: %v", e.Key, i, err)
+			}
+			i++
+			each(i)
+		}
+		if i != n {
+			t.Fatalf("received %d items", i)
+		}
+		share = float64(n*itemSize) / time.Since(start).Seconds() / float64(link.Bandwidth)
+	})
+	return share
+}
+
+func TestScanFillsSlowestLink(t *testing.T) {
+	t.Parallel()
+	if share := scanOver(t, testnet.Link{Delay: 400 * time.Millisecond, Bandwidth: 125e3}, 400, func(int) {}); share < 0.85 {
+		t.Errorf("it uses %.2f of the link", share)
+	}
+}
+
+// The link would hold 80 MB. The window reaches its limit, and the client buffers all of it while the loop pauses.
+func TestScanBeyondLargestWindow(t *testing.T) {
+	t.Parallel()
+	const n = 5000
+	share := scanOver(t, testnet.Link{Delay: 400 * time.Millisecond, Bandwidth: 100e6}, n, func(i int) {
+		if i == n*3/4 {
+			time.Sleep(2 * time.Second)
+		}
+	})
+	if perRoundTrip := share * 80e6; perRoundTrip < 3e6 || perRoundTrip > 16<<20 {
+		t.Errorf("it receives %.0f bytes per round trip", perRoundTrip)
+	}
 }

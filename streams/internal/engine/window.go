@@ -18,7 +18,7 @@ func (s *Service) newFlow(c *client, set fanout.Limits) *flow.Window {
 	if c.Stream.PeerVersions().Max < transport.VersionWindows || set.Items > 0 && set.Bytes > 0 {
 		return nil
 	}
-	return s.node.Windows.NewWindow(func() (time.Duration, bool) { return s.host.RTT(c.Peer) })
+	return s.node.Windows.NewRevocableWindow(func() (time.Duration, bool) { return s.host.RTT(c.Peer) })
 }
 
 // windowOf returns the window that corresponds to a size of the flow control.
@@ -44,9 +44,13 @@ func (cs *ConsumerSide) adaptWindow(consumed fanout.Limits) {
 	cs.growth.Store(int64(cs.flow.Consumed(cs.loadOf(consumed), cs.loadOf(backlog)) - flow.Base))
 }
 
-// resize applies the consumer's new window.
+// resize applies the consumer's new window. A producer with a history keeps the accepted window, because the history has to cover
+// the items that a lost connection had in flight.
 func (ps *producerSide) resize(w wire.Window) {
 	cfg := &ps.sink.cfg
+	if cfg.History > 0 {
+		return
+	}
 	w = clampWindow(w, fanout.Limits{Items: cmp.Or(cfg.SetLimits.Items, wire.MaxWindow), Bytes: cfg.Queue.Bytes})
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
