@@ -75,6 +75,20 @@ func TestNewReplicaSkipsLargeLog(t *testing.T) {
 	}
 }
 
+// A reader votes once its node opens a writer, so it needs the log.
+func TestNewReaderReceivesLargeLog(t *testing.T) {
+	t.Parallel()
+	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
+		putLarge(t, openVoters(t, net, 0, 3)[0], "", 45, 1)
+		reader := must(collections.NewMapReader[string, string](net.Node(3), "m"))
+		defer reader.Close()
+		net.WaitFor("the entry", func() bool { return reader.Len() == 1 })
+		if reader.Status().Group.LogCut {
+			t.Error("the reader has skipped the log")
+		}
+	})
+}
+
 // A snapshot would reset the loop, although only other keys have changed.
 func TestLaggingReplicaReceivesLargeLog(t *testing.T) {
 	t.Parallel()
@@ -141,6 +155,25 @@ func TestSnapshotFillsLongLink(t *testing.T) {
 		net.WaitFor("the snapshot", func() bool { return late.Len() > 0 })
 		if took := time.Since(start); took > 12*time.Second { // the data takes 10 s
 			t.Errorf("the fetch took %v", took)
+		}
+	})
+}
+
+// One source needs longer for the snapshot than the leader waits for one to be ready, and the log would take 80 s.
+func TestObserverSkipsLogOnSlowestLink(t *testing.T) {
+	t.Parallel()
+	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
+		voters := openVoters(t, net, 0, 3)
+		putLarge(t, voters[0], "", 100, 15)
+		for i := range 3 {
+			net.SetLink(i, 3, testnet.Link{Delay: 400 * time.Millisecond, Bandwidth: 125e3})
+		}
+		time.Sleep(15 * time.Second) // the nodes measure the round trip
+		start, late := time.Now(), must(collections.NewMap[string, string](net.Node(3), "m", collections.Observer()))
+		defer late.Close()
+		net.WaitFor("the entries", func() bool { return late.Version() == voters[0].Version() })
+		if took := time.Since(start); !late.Status().Group.LogCut || took > 30*time.Second {
+			t.Errorf("after %v, skipped the log: %v", took, late.Status().Group.LogCut)
 		}
 	})
 }

@@ -84,6 +84,9 @@ type VersionChecker interface {
 	// instead. The result must remain valid like the result of PeerVersionCheck.
 	MaxReplayBytes() func() int64
 
+	// SkipsLog reports whether this member accepts that snapshot. It must be false if the member may vote later.
+	SkipsLog() bool
+
 	// Peek returns the content of a snapshot for a caller that does not store it, so a snapshot that is due remains due.
 	Peek() io.WriterTo
 

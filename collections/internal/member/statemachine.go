@@ -137,6 +137,9 @@ func (m *stateMachine) MaxReplayBytes() func() int64 {
 	}
 }
 
+// SkipsLog implements transport.VersionChecker.
+func (m *stateMachine) SkipsLog() bool { return m.instance.neverVotes }
+
 // freeze returns an immutable copy of the rows. Calls at the same version return the same copy.
 func (m *stateMachine) freeze() *replica.Frozen {
 	m.mu.Lock()

@@ -63,6 +63,9 @@ type peer struct {
 	ancestryRequested bool           // this member has requested forkAncestry
 }
 
+// announces reports whether the last hello of a peer, which may be nil, had a condition.
+func (p *peer) announces(c wire.Condition) bool { return p != nil && p.condition&c != 0 }
+
 // statusChanged marks the status as possibly changed.
 func (e *env) statusChanged() { e.dirty = true }
 

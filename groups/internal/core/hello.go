@@ -143,6 +143,12 @@ func (h *hellos) condition() wire.Condition {
 	if h.cfg.Snapshots {
 		c |= wire.ComparesStates
 	}
+	if h.cfg.MaxReplayBytes != nil {
+		c |= wire.DefersCompaction
+	}
+	if h.cfg.SkipsLog {
+		c |= wire.SkipsLog
+	}
 	if h.cfg.Zone != "" {
 		c |= wire.HasZone
 	}

@@ -8,10 +8,11 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/mosaik-go/mosaik/groups/internal/member"
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// A new observer skips a log that is larger than Config.MaxReplayBytes, and fetches a snapshot instead.
+// A new observer with Config.SkipsLog skips a log that is larger than Config.MaxReplayBytes, and fetches a snapshot instead.
 // A member that may vote does not, because a merge needs the log of the leader. Neither does a member that has entries, because
 // a snapshot would replace its state machine. The transfer is the same as for a compacted log; see snapshots.go.
 
@@ -33,16 +34,28 @@ func (s *snapshotSender) skipsLogAfter(index uint64) bool {
 		return false
 	}
 	unavailable := s.r.leader.stuck() || s.r.markers.wantedFor() > maxSkipDelay
-	return !unavailable && sizeAfter(s.log, index) > s.cfg.MaxReplayBytes() && s.onlyObserversAreNew()
+	return !unavailable && sizeAfter(s.log, index) > s.cfg.MaxReplayBytes() && s.onlyObserversAreNew() && s.membersDeferCompaction()
 }
 
-// onlyObserversAreNew reports whether there are members without known entries, and all of them are observers.
+// membersDeferCompaction reports whether all members on disk are known to keep their logs after an additional snapshot.
+// Members of v0.8 and earlier compact up to every snapshot that they have stored.
+func (s *snapshotSender) membersDeferCompaction() bool {
+	all := true
+	s.rn.WithProgress(func(id uint64, _ raft.ProgressType, _ tracker.Progress) {
+		if row := s.table.Get(id); row != nil && row.Durable && id != s.self {
+			all = all && s.peers[row.Peer].announces(wire.DefersCompaction)
+		}
+	})
+	return all
+}
+
+// onlyObserversAreNew reports whether there are members without known entries, and all of them are observers that skip it.
 func (s *snapshotSender) onlyObserversAreNew() bool {
 	observers, others := 0, 0
 	s.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		switch row := s.table.Get(id); {
 		case p.Match > firstIndex || id == s.self:
-		case row != nil && !row.Voter && s.r.monitor.preference(row) == member.Observer:
+		case row != nil && !row.Voter && s.r.monitor.preference(row) == member.Observer && s.peers[row.Peer].announces(wire.SkipsLog):
 			observers++
 		default:
 			others++

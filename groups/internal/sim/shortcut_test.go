@@ -12,6 +12,7 @@ import (
 func skipLogs(c *core.Config) {
 	smallLogs(c)
 	c.KeepEntries, c.MaxLogEntries, c.MaxReplayBytes = 3, 100, func() int64 { return 500 }
+	c.SkipsLog = true
 }
 
 // durableSkipping returns three durable voters with skipLogs that have executed n calls.
@@ -50,6 +51,27 @@ func TestNewMemberSkipsLog(t *testing.T) {
 			t.Errorf("%d calls: %d snapshots were installed and %d entries sent; the log started at %d, and now at %d",
 				calls, s.Installed, entries, first, now)
 		}
+	}
+}
+
+// A member of an earlier release would compact its log up to the additional snapshot.
+func TestNewMemberGetsLogBesideEarlierRelease(t *testing.T) {
+	t.Parallel()
+	s := durableSkipping(t, 60)
+	old := (s.leader().Index + 1) % 3
+	s.Filter = func(from, _ *Node, m wire.Message) bool {
+		if m, ok := m.(*wire.Hello); ok && from.Index == old {
+			m.Condition &^= wire.DefersCompaction
+		}
+		return true
+	}
+	s.Crash(s.Nodes()[old], false)
+	s.Start(old, core.Normal, 3)
+	s.Run(time.Minute)
+	s.Start(3, core.Observer, 3)
+	awaitAgreement(t, s.World, 60)
+	if s.Installed != 0 {
+		t.Errorf("%d snapshots were installed", s.Installed)
 	}
 }
 

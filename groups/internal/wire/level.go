@@ -27,6 +27,8 @@ const (
 	HadBackup                                 // when the sender started, its store had the backup from which its history has started
 	KnowsHistory                              // the sender is unjoined, and knows that the group has a history on disk
 	Provisional                               // the sender's history was bootstrapped without some seeds or expected members, which have not joined it yet
+	DefersCompaction                          // a snapshot for a new observer does not make the sender compact its log early
+	SkipsLog                                  // the sender never votes, and accepts a snapshot instead of a large log
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
