@@ -136,26 +136,40 @@ func (c *cachedCollection) monitor(ctx context.Context, endPeriod context.Cancel
 			return
 		}
 		c.wasOnline.Store(true)
-		for contact := (time.Time{}); c.staysOnline(ctx); {
-			previous := contact
-			contact = time.Time{}
-			if c.listeners.Load() == 0 {
-				continue
-			}
-			contact = c.recentContact()
-			if contact.IsZero() && !c.responds(ctx, previous) {
-				endPeriod()
-				endPeriod = c.startPeriod(ctx)
-			}
-		}
+		c.probeWhileOnline(ctx, func() {
+			endPeriod()
+			endPeriod = c.startPeriod(ctx)
+		})
 	}
 }
 
-// staysOnline waits for up to probeInterval, and reports whether the collection was open and online all that time.
-func (c *cachedCollection) staysOnline(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, untilMultiple(probeInterval))
-	defer cancel()
-	return errors.Is(c.When().Offline(ctx), context.DeadlineExceeded)
+// probeWhileOnline checks the quorum for listeners, and calls failed after each check that fails. It returns when the collection
+// has been offline or is closed, or ctx is done.
+func (c *cachedCollection) probeWhileOnline(ctx context.Context, failed func()) {
+	offline := make(chan struct{})
+	go func() {
+		defer close(offline)
+		_ = c.When().Offline(ctx)
+	}()
+	timer := time.NewTimer(probeInterval)
+	defer timer.Stop()
+	for contact := (time.Time{}); ; {
+		timer.Reset(backoff.UntilMultiple(probeInterval))
+		select {
+		case <-offline:
+			return
+		case <-timer.C:
+		}
+		previous := contact
+		contact = time.Time{}
+		if c.listeners.Load() == 0 {
+			continue
+		}
+		contact = c.recentContact()
+		if contact.IsZero() && !c.responds(ctx, previous) {
+			failed()
+		}
+	}
 }
 
 // recentContact returns when the local replica was last in contact with the quorum, or zero if that is unknown or longer ago

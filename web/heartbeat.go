@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 const (
@@ -85,16 +87,10 @@ func (c *call) startHeartbeats() *heartbeats {
 		}
 		// If a write fails, net/http cancels the request.
 		if _, err := io.WriteString(w, "\n"); err == nil && http.NewResponseController(w).Flush() == nil {
-			h.timer.Reset(untilMultiple(c.heartbeat))
+			h.timer.Reset(backoff.UntilMultiple(c.heartbeat))
 		}
 	})
 	return h
-}
-
-// untilMultiple returns the time until the clock shows the next multiple of an interval. Timers that use it expire together,
-// so an idle process wakes up once for all of them.
-func untilMultiple(interval time.Duration) time.Duration {
-	return interval - time.Duration(time.Now().UnixNano())%interval
 }
 
 // stop stops the heartbeats and reports whether they have deferred the response. h may be nil.

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -147,7 +148,7 @@ func TestIdlePollDetectsOutage(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					q := newIdleQueue(t, test.voters)
 					server := q.nodes[test.server]
-					time.Sleep(untilMultiple(probeInterval))
+					time.Sleep(backoff.UntilMultiple(probeInterval))
 					time.AfterFunc(start, func() { test.fault(q, server) })
 					r := q.poll(server)
 					if took := r.took - start; test.continues && r.took < time.Minute {

@@ -70,6 +70,16 @@ func SleepOrWake(ctx context.Context, d time.Duration, wake <-chan struct{}) boo
 	return ctx.Err() == nil
 }
 
+// UntilMultiple returns the time until the clock shows the next multiple of an interval, which is more than zero and at most the
+// interval. Timers that use it expire together, so an idle process wakes up once for all of them.
+func UntilMultiple(interval time.Duration) time.Duration {
+	now := time.Now()
+	return now.Truncate(interval).Add(interval).Sub(now)
+}
+
+// Coalesce shortens d by less than a third, so that timers that start at similar times expire together.
+func Coalesce(d time.Duration) time.Duration { return d - d/3 + UntilMultiple(d/3) }
+
 // Earlier returns the earlier of two due times. The zero time means that nothing is due.
 func Earlier(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {

@@ -3,6 +3,7 @@ package backoff_test
 import (
 	"math"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/backoff"
@@ -30,4 +31,19 @@ func TestDelay(t *testing.T) {
 			t.Errorf("%+v after %d failures with %v: %v, want %v", c.p, c.failures, c.random, got, c.want)
 		}
 	}
+}
+
+func TestTimersExpireTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now() // a whole minute
+		for elapsed := time.Duration(0); elapsed < 10*time.Second; elapsed = time.Since(start) {
+			if got := elapsed + backoff.UntilMultiple(10*time.Second); got != 10*time.Second {
+				t.Errorf("UntilMultiple after %v expires after %v", elapsed, got)
+			}
+			if got := elapsed + backoff.Coalesce(30*time.Second); got != 30*time.Second {
+				t.Errorf("Coalesce after %v expires after %v", elapsed, got)
+			}
+			time.Sleep(1111 * time.Millisecond)
+		}
+	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
@@ -152,7 +153,7 @@ func (h *clientHost) run() {
 	for when := h.owner.group.When(); h.Health().Err == nil && h.owner.Sleep(h.owner.Lifetime, time.Millisecond); {
 		wait, limit := when.Online, engine.PollInterval // the reason changes while the replica is offline
 		if h.Health().Online {
-			wait, limit = when.Offline, announceInterval
+			wait, limit = when.Offline, backoff.Coalesce(announceInterval)
 		}
 		ctx, cancel := context.WithTimeout(h.owner.Lifetime, limit)
 		err := wait(ctx)

@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/collections/internal/schedule"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // expiryGrace is how long other members wait for the leader to remove expired entries before they do it themselves.
@@ -158,7 +159,7 @@ func (x *maintainer) sleepWhileUnchanged(committed groups.Watch, due int64) {
 	if idle <= 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(x.coll.Lifetime, min(idle, maxIdleTime))
+	ctx, cancel := context.WithTimeout(x.coll.Lifetime, min(idle, backoff.Coalesce(maxIdleTime)))
 	defer cancel()
 	_, _ = committed.Changed(ctx) // the next step detects that the handle is closed
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/admission"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
@@ -210,8 +211,8 @@ func (m *Mesh) loop() {
 	changed, stop := m.env.Directory.Watch()
 	defer stop()
 	defer m.env.Host.Watch(m.onTransportEvent)()
-	ticker := time.NewTicker(reconcileInterval)
-	defer ticker.Stop()
+	timer := time.NewTimer(reconcileInterval)
+	defer timer.Stop()
 	for update := true; ; {
 		m.reconcile(time.Now(), update)
 		update = false
@@ -219,7 +220,8 @@ func (m *Mesh) loop() {
 		case <-changed:
 			update = true
 		case <-m.wakeup:
-		case <-ticker.C:
+		case <-timer.C:
+			timer.Reset(backoff.UntilMultiple(reconcileInterval))
 		case <-m.ctx.Done():
 			return
 		}

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -21,6 +22,8 @@ const (
 	scrubBytesPerSecond = 8 << 20
 	// minScrubReadBytes is the size that a small read counts for, which limits the files per second.
 	minScrubReadBytes = 64 << 10
+	// scrubBurstBytes is the size that is read without a delay, so that the process does not wake up for each small file.
+	scrubBurstBytes = 1 << 20
 
 	firstScrubDelay = 30 * time.Second
 	// The time between two passes is scrubIdleFactor times the duration of the last pass, within these bounds.
@@ -32,6 +35,7 @@ const (
 // scrubber verifies the files of the groups in one store.
 type scrubber struct {
 	finished atomic.Pointer[time.Time] // end of the latest pass; nil before the first
+	burst    int                       // bytes that run has read since its last delay
 }
 
 // run verifies the groups in passes until ctx is done.
@@ -39,7 +43,7 @@ func (s *scrubber) run(ctx context.Context, groups func() []*Group) {
 	for delay := firstScrubDelay; backoff.Sleep(ctx, delay); {
 		start := time.Now()
 		for _, g := range groups() {
-			err := scrubGroup(ctx, g)
+			err := s.scrubGroup(ctx, g)
 			if err != nil && ctx.Err() == nil && g.Err() == nil {
 				g.log.Warn("cannot verify the stored data of the group", "err", err)
 			}
@@ -50,13 +54,15 @@ func (s *scrubber) run(ctx context.Context, groups func() []*Group) {
 }
 
 // scrubGroup verifies the entry files, snapshots and parts of a group.
-func scrubGroup(ctx context.Context, g *Group) error {
+func (s *scrubber) scrubGroup(ctx context.Context, g *Group) error {
 	pace := func(bytes int) error {
 		g.metrics.verifiedBytes.Add(bytes)
-		if !backoff.Sleep(ctx, time.Duration(max(bytes, minScrubReadBytes))*time.Second/scrubBytesPerSecond) {
-			return ctx.Err()
+		s.burst += max(bytes, minScrubReadBytes)
+		if s.burst >= scrubBurstBytes {
+			backoff.Sleep(ctx, time.Duration(s.burst)*time.Second/scrubBytesPerSecond)
+			s.burst = 0
 		}
-		return g.Err()
+		return cmp.Or(ctx.Err(), g.Err())
 	}
 	if err := pace(0); err != nil {
 		return err

@@ -34,6 +34,11 @@ type storeKeeper struct {
 	store    logstore.Store
 	space    func() logstore.Space
 	scrubber scrubber
+	due      chan struct{} // requests a visit; capacity 1
+
+	// These fields describe the latest request. Only storeKeepers.tick uses them.
+	wasFull     bool
+	requestedAt time.Duration
 }
 
 // storeKeepers holds the keepers of a node's stores. There is rarely more than one.
@@ -55,7 +60,7 @@ func (s *Service) keeperFor(store logstore.Store) *storeKeeper {
 			return k
 		}
 	}
-	k := &storeKeeper{svc: s, store: store, space: func() logstore.Space { return logstore.Space{} }}
+	k := &storeKeeper{svc: s, store: store, due: make(chan struct{}, 1), space: func() logstore.Space { return logstore.Space{} }}
 	if r, ok := store.(logstore.SpaceReporter); ok {
 		k.space = r.Space
 	}
@@ -70,17 +75,23 @@ func (k *storeKeeper) groups() []*Group {
 	return slices.DeleteFunc(k.svc.allGroups(), func(g *Group) bool { return g.store.keeper != k || g.stopped.Load() })
 }
 
-// run visits the groups periodically, and whenever the disk has become full or has space again, until ctx is done.
-func (k *storeKeeper) run(ctx context.Context) {
-	ticker := time.NewTicker(Tick)
-	defer ticker.Stop()
-	var wasFull bool
-	var visitedAt time.Duration
-	for chans.Wait(ctx, ticker.C) {
-		if now, space := k.svc.now(), k.space(); space.Full != wasFull || now-visitedAt >= upkeepInterval {
-			wasFull, visitedAt = space.Full, now
-			k.visit(now, space)
+// tick requests a visit of each store periodically, and whenever its disk has become full or has space again. The node's ticker
+// calls it, so that the keepers need no timer that wakes an idle process.
+func (ks *storeKeepers) tick(now time.Duration) {
+	ks.mu.Lock()
+	defer ks.mu.Unlock()
+	for _, k := range ks.all {
+		if full := k.space().Full; full != k.wasFull || now-k.requestedAt >= upkeepInterval {
+			k.wasFull, k.requestedAt = full, now
+			chans.Signal(k.due)
 		}
+	}
+}
+
+// run visits the groups on request, until ctx is done.
+func (k *storeKeeper) run(ctx context.Context) {
+	for chans.Wait(ctx, k.due) {
+		k.visit(k.svc.now(), k.space())
 	}
 }
 

@@ -198,6 +198,7 @@ func (s *Service) runTicker(ticks <-chan time.Time, done <-chan struct{}) {
 		}
 		count := s.countGroups()
 		t.tick(s.now(), turn, count > manyGroups, s.workers.overloaded())
+		s.keepers.tick(s.now())
 		if turn%clockWatchTicks == 0 {
 			clocks.check(readClocks(s.monotonic), s.allGroups)
 		}

@@ -128,11 +128,12 @@ func (m *spaceMonitor) recordQuota(err error) {
 
 // run measures the free space until ctx is done.
 func (m *spaceMonitor) run(ctx context.Context) {
-	ticker := time.NewTicker(spaceInterval)
-	defer ticker.Stop()
+	timer := time.NewTimer(spaceInterval)
+	defer timer.Stop()
 	for {
 		select {
-		case <-ticker.C:
+		case <-timer.C:
+			timer.Reset(backoff.UntilMultiple(spaceInterval))
 		case <-m.wake:
 		case <-ctx.Done():
 			return

@@ -14,7 +14,7 @@ import (
 // program can return with the old data at any time. The storage nodes therefore keep the group of the collection after its
 // deletion: the program then rejoins the same history, in which the collection is empty.
 
-// memberCheckInterval is the time between two checks of the members of a collection. A stopped member on disk remains in
+// memberCheckInterval is the maximum time between two checks of the members of a collection. A stopped member on disk remains in
 // the member table for much longer.
 const memberCheckInterval = 30 * time.Second
 

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
@@ -72,7 +73,7 @@ func (w *worker) run(ctx context.Context) {
 			logged = err.Error()
 			w.keeper.store.log.Warn("cannot apply the definition of a run-time collection yet", "collection", w.key.Kind+" "+w.key.Name, "err", err)
 		}
-		retry = time.After(memberCheckInterval)
+		retry = time.After(backoff.Coalesce(memberCheckInterval))
 		if err != nil || !settled {
 			retry = time.After(retryInterval)
 		} else if w.replica == nil && w.keeper.retire(w) {
