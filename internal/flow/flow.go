@@ -55,7 +55,7 @@ type Window struct {
 // period is a measurement of at least one round trip.
 type period struct {
 	start                  time.Time
-	consumed               int
+	consumed, usedCredit   int
 	minBacklog, maxBacklog int
 }
 
@@ -71,14 +71,18 @@ func (b *Budget) NewRevocableWindow(rtt func() (time.Duration, bool)) *Window {
 
 // Consumed records that the consumer has taken n bytes, and that backlog further bytes have arrived. It returns the size of the
 // window. It reads the clock, so it should be called once per credit and not for each item.
-func (w *Window) Consumed(n, backlog int) (size int) {
+func (w *Window) Consumed(n, backlog int) (size int) { return w.ConsumedChunk(n, n, backlog) }
+
+// ConsumedChunk is like Consumed, for a protocol in which the n bytes have used a larger credit.
+func (w *Window) ConsumedChunk(n, credit, backlog int) (size int) {
 	if w == nil {
 		return Base
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now, p := time.Now(), &w.period
-	p.consumed, p.minBacklog, p.maxBacklog = p.consumed+n, min(p.minBacklog, backlog), max(p.maxBacklog, backlog)
+	p.consumed, p.usedCredit = p.consumed+n, min(p.usedCredit+credit, Max)
+	p.minBacklog, p.maxBacklog = min(p.minBacklog, backlog), max(p.maxBacklog, backlog)
 	if elapsed := now.Sub(p.start); elapsed >= max(w.baseRTT, minPeriod) && !w.closed {
 		w.measureRTT()
 		w.growth += w.budget.reserve(w.target(elapsed) - Base - w.growth)
@@ -115,7 +119,7 @@ func (w *Window) target(elapsed time.Duration) int {
 		target = max(target, size-p.consumed/2)
 	}
 	if !w.revocable { // Credit counts toward the budget until the sender has used it.
-		target = max(target, size-p.consumed)
+		target = max(target, size-p.usedCredit)
 	}
 	return min(max(target, Base), Max)
 }

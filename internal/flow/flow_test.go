@@ -58,6 +58,20 @@ func TestUnusedCreditStaysInBudget(t *testing.T) {
 	})
 }
 
+func TestSmallChunksReturnBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := new(Budget).NewWindow(func() (time.Duration, bool) { return 250 * time.Millisecond, true })
+		size := run(w, 100e6, 0)
+		for range 70 {
+			time.Sleep(time.Second)
+			size = w.ConsumedChunk(100, Max/64, 0)
+		}
+		if size != Base {
+			t.Errorf("after 70 small chunks, the size is %d", size)
+		}
+	})
+}
+
 func TestBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b Budget

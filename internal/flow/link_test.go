@@ -293,12 +293,17 @@ func TestScanFillsSlowestLink(t *testing.T) {
 func TestScanBeyondLargestWindow(t *testing.T) {
 	t.Parallel()
 	const n = 5000
-	share := scanOver(t, testnet.Link{Delay: 400 * time.Millisecond, Bandwidth: 100e6}, n, func(i int) {
+	var resumed time.Time
+	buffered := 0
+	scanOver(t, testnet.Link{Delay: 400 * time.Millisecond, Bandwidth: 100e6}, n, func(i int) {
 		if i == n*3/4 {
 			time.Sleep(2 * time.Second)
+			resumed = time.Now()
+		} else if time.Now().Equal(resumed) {
+			buffered += itemSize
 		}
 	})
-	if perRoundTrip := share * 80e6; perRoundTrip < 3e6 || perRoundTrip > 16<<20 {
-		t.Errorf("it receives %.0f bytes per round trip", perRoundTrip)
+	if buffered < 8<<20 || buffered > 17<<20 {
+		t.Errorf("it has buffered %d bytes", buffered)
 	}
 }

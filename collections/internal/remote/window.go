@@ -43,8 +43,9 @@ func (s *Session) newChunkWindow() chunkWindow {
 
 // credit sends the credit for a chunk that the caller has taken. It sends more or none if the window has grown or shrunk.
 func (w *chunkWindow) credit(c *call, chunk int) {
-	size := w.flow.Consumed(chunk, len(c.replies)*chunk)
-	credits := max(1+max(size/max(chunk, chunkSize)-window, 0)-w.extra, 0)
+	perCredit := max(chunk, chunkSize)
+	size := w.flow.ConsumedChunk(chunk, perCredit, len(c.replies)*chunk)
+	credits := max(1+max(size/perCredit-window, 0)-w.extra, 0)
 	w.extra += credits - 1
 	c.peakExtra.Store(max(c.peakExtra.Load(), int32(w.extra)))
 	for range credits {
