@@ -78,13 +78,15 @@ func TestNewReplicaSkipsLargeLog(t *testing.T) {
 // A reader votes once its node opens a writer, so it needs the log.
 func TestNewReaderReceivesLargeLog(t *testing.T) {
 	t.Parallel()
-	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 5, func(t *testing.T, net *testnet.Sim) {
 		putLarge(t, openVoters(t, net, 0, 3)[0], "", 45, 1)
-		reader := must(collections.NewMapReader[string, string](net.Node(3), "m"))
-		defer reader.Close()
-		net.WaitFor("the entry", func() bool { return reader.Len() == 1 })
-		if reader.Status().Group.LogCut {
-			t.Error("the reader has skipped the log")
+		for i, options := range [][]collections.Option{nil, {collections.Observer()}} {
+			reader := must(collections.NewMapReader[string, string](net.Node(3+i), "m", options...))
+			defer reader.Close()
+			net.WaitFor("the entry", func() bool { return reader.Len() == 1 })
+			if reader.Status().Group.LogCut {
+				t.Errorf("reader %d has skipped the log", i)
+			}
 		}
 	})
 }

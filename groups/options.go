@@ -257,7 +257,7 @@ func FoundAlone() Option { return BootstrapAlone() }
 type Retention struct {
 	// Keep is the number of recent entries that compaction keeps for lagging members, in addition to the entries that a
 	// reachable member still needs. Until the log is first compacted, new members replay it instead of fetching a
-	// snapshot. A new replica with collections.Observer also skips a log that is much larger than the state,
+	// snapshot. A new writer with collections.Observer also skips a log that is much larger than the state,
 	// unless Keep is changed or a limit is raised. The default is 10,000.
 	Keep int
 

@@ -28,7 +28,7 @@ type instance struct {
 	tickets bool
 	// observer is set until a voting handle is opened. An observer has no vote and cannot bootstrap the collection.
 	observer atomic.Bool
-	// neverVotes reports whether the program has asked for an observer. A reader, in contrast, votes once a writer is opened.
+	// neverVotes reports whether the first handle is a writer with Observer. A reader, in contrast, votes once a writer is opened.
 	neverVotes bool
 
 	metrics instanceMetrics

@@ -46,7 +46,7 @@ type member struct {
 
 // Open joins the group of a collection and starts the handle's background work. It does not wait for other nodes.
 func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pair, priorityPair coding.Pair) (Opened, error) {
-	own := &instance{secret: o.Secret, tickets: o.Tickets, neverVotes: groups.PreferenceOf(o.Groups...) == groups.Observer}
+	own := &instance{secret: o.Secret, tickets: o.Tickets}
 	coll, err := engine.New(net, k, o, pair, priorityPair, &own.Local)
 	if err != nil {
 		return nil, err
@@ -63,6 +63,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 		group = append(group, groups.WithPreference(groups.Observer))
 	}
 	own.observer.Store(!votes)
+	own.neverVotes = votes && groups.PreferenceOf(o.Groups...) == groups.Observer
 	own.memory.log = logger
 	if k == engine.KindLog {
 		c.group, err = joinLog(net, o.Key, own, append(group, o.Groups...))

@@ -146,7 +146,7 @@ func (h *hellos) condition() wire.Condition {
 	if h.cfg.MaxReplayBytes != nil {
 		c |= wire.DefersCompaction
 	}
-	if h.cfg.SkipsLog {
+	if h.r.fetcher.skipsLog() {
 		c |= wire.SkipsLog
 	}
 	if h.cfg.Zone != "" {

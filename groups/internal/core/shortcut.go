@@ -37,6 +37,26 @@ func (s *snapshotSender) skipsLogAfter(index uint64) bool {
 	return !unavailable && sizeAfter(s.log, index) > s.cfg.MaxReplayBytes() && s.onlyObserversAreNew() && s.membersDeferCompaction()
 }
 
+// skipsLog reports whether this member asks for a snapshot instead of a large log. It gives up after two failed fetches.
+func (f *fetcher) skipsLog() bool { return f.cfg.SkipsLog && f.backoff <= minFetchBackoff }
+
+// fallBackToLog sends the log to the new members whose snapshot has failed, unless they should still skip it. Raft assumes that such
+// a member lacks even the first index, at which all logs match, and would send it nothing but snapshots.
+func (s *snapshotSender) fallBackToLog() {
+	if s.compactedIndex() > firstIndex || s.skipsLogAfter(firstIndex) {
+		return
+	}
+	var members []uint64
+	s.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if p.State == tracker.StateProbe && p.Next <= firstIndex && id != s.self {
+			members = append(members, id)
+		}
+	})
+	for _, id := range members {
+		s.rn.Step(&raftpb.Message{Type: new(raftpb.MsgAppResp), From: &id, To: new(s.self), Term: new(s.term), Index: new(uint64(firstIndex))})
+	}
+}
+
 // membersDeferCompaction reports whether all members on disk are known to keep their logs after an additional snapshot.
 // Members of v0.8 and earlier compact up to every snapshot that they have stored.
 func (s *snapshotSender) membersDeferCompaction() bool {
@@ -49,7 +69,7 @@ func (s *snapshotSender) membersDeferCompaction() bool {
 	return all
 }
 
-// onlyObserversAreNew reports whether there are members without known entries, and all of them are observers that skip it.
+// onlyObserversAreNew reports whether there are members without known entries, and all of them are observers that skip the log.
 func (s *snapshotSender) onlyObserversAreNew() bool {
 	observers, others := 0, 0
 	s.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {

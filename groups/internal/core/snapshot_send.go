@@ -114,6 +114,9 @@ func (s *snapshotSender) tick() {
 	for _, m := range append(s.expire(pending), s.outdated()...) {
 		s.rn.SnapshotFailed(m)
 	}
+	if s.r.markers.wanted {
+		s.fallBackToLog()
+	}
 }
 
 // pending returns the raft index of the pending snapshot of each member.
@@ -177,6 +180,7 @@ func (s *snapshotSender) onFetching(from id.PeerID, m *wire.Fetching) {
 	known := s.recordProgress(m)
 	if m.Failed && (known || s.pending()[m.Member] == m.Index) { // the fetch may fail before tick has added it to sent
 		s.rn.SnapshotFailed(m.Member)
+		s.fallBackToLog()
 	}
 }
 

@@ -85,3 +85,12 @@ func TestNewMemberGetsLogIfSnapshotsFail(t *testing.T) {
 		t.Errorf("%d snapshots were installed", s.Installed)
 	}
 }
+
+func TestNewMemberGetsLogIfFetchesFail(t *testing.T) {
+	t.Parallel()
+	s := durableSkipping(t, 60)
+	s.FetchesFail = true
+	s.Start(3, core.Observer, 3)
+	s.within(15*time.Second, "the observer online", func() bool { return s.Nodes()[3].Status.Online })
+	awaitAgreement(t, s.World, 60)
+}

@@ -104,7 +104,7 @@ func (n *Node) scheduleFetch(since time.Duration) {
 		}
 		marker, s := from.snapshotOf(f.Root)
 		switch {
-		case w.now-since > 5*time.Second:
+		case w.now-since > 5*time.Second || w.FetchesFail:
 			n.eng.Fetched(n.clock(), f.ID, nil, errors.New("no member has it"))
 			return
 		case from == n || !reachable() || s == nil:

@@ -61,6 +61,9 @@ type World struct {
 	// SnapshotsFail makes every write of a snapshot fail.
 	SnapshotsFail bool
 
+	// FetchesFail makes every fetch of a snapshot fail.
+	FetchesFail bool
+
 	// NoComparisons turns off the automatic comparison of states.
 	NoComparisons bool
 	corrupted     bool // see Node.Corrupt
