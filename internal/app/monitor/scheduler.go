@@ -105,7 +105,7 @@ func (s *scheduler) tickPeriod(now time.Time) time.Duration {
 	if !s.idle || s.dirtyUrgent || s.catalogChanged || slices.ContainsFunc(s.order, urgent) {
 		return tick
 	}
-	return idleTick
+	return s.stretched(idleTick)
 }
 
 // stateInterval returns the time between two states when nothing urgent happens.

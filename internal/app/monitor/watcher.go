@@ -8,7 +8,6 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
-	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
@@ -124,7 +123,8 @@ func (w *Watcher) run(ctx context.Context) {
 	results := make(chan result, maxInFlight)
 	catalogChanged, unwatch := w.net.Discovery().Watch()
 	defer unwatch()
-	clock := time.NewTimer(tick)
+	period := tick
+	clock := time.NewTicker(period)
 	defer clock.Stop()
 	var analyzer Analyzer
 	p := newScheduler(w.net.ID(), w.node.Unlisted, time.Now())
@@ -161,7 +161,10 @@ func (w *Watcher) run(ctx context.Context) {
 			w.publish(s)
 			p.prioritize(now, analyzer.Urgent(s))
 		}
-		clock.Reset(backoff.UntilMultiple(p.tickPeriod(now)))
+		if next := p.tickPeriod(now); next != period {
+			period = next
+			clock.Reset(period)
+		}
 	}
 }
 
