@@ -37,11 +37,12 @@ func (s *snapshotSender) skipsLogAfter(index uint64) bool {
 	return !unavailable && sizeAfter(s.log, index) > s.cfg.MaxReplayBytes() && s.onlyObserversAreNew() && s.membersDeferCompaction()
 }
 
-// skipsLog reports whether this member asks for a snapshot instead of a large log. It gives up after two failed fetches.
+// skipsLog reports whether this member asks for a snapshot instead of a large log. It gives up after two consecutive failures.
 func (f *fetcher) skipsLog() bool { return f.cfg.SkipsLog && f.backoff <= minFetchBackoff }
 
 // fallBackToLog sends the log to the new members whose snapshot has failed, unless they should still skip it. Raft assumes that such
-// a member lacks even the first index, at which all logs match, and would send it nothing but snapshots.
+// a member lacks even the first index, at which all logs match, and would send it nothing but snapshots. The leader
+// therefore acknowledges that index on the member's behalf.
 func (s *snapshotSender) fallBackToLog() {
 	if s.compactedIndex() > firstIndex || s.skipsLogAfter(firstIndex) {
 		return

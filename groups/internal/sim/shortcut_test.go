@@ -94,3 +94,24 @@ func TestNewMemberGetsLogIfFetchesFail(t *testing.T) {
 	s.within(15*time.Second, "the observer online", func() bool { return s.Nodes()[3].Status.Online })
 	awaitAgreement(t, s.World, 60)
 }
+
+// After the restart, the observer receives only heartbeats and snapshots at first, which do not carry the leader's commit index.
+func TestRestartedObserverIsOfflineWithoutState(t *testing.T) {
+	t.Parallel()
+	s := durableSkipping(t, 60)
+	s.FetchesFail = true
+	offered := false
+	s.Filter = func(_, _ *Node, m wire.Message) bool {
+		_, fetching := m.(*wire.Fetching)
+		offered = offered || fetching
+		return true
+	}
+	s.Start(3, core.Observer, 3)
+	s.within(15*time.Second, "a fetch", func() bool { return offered })
+	s.Crash(s.Nodes()[3], false)
+	s.Start(3, core.Observer, 3)
+	s.within(15*time.Second, "the observer online", func() bool { return s.Nodes()[3].Status.Online })
+	if applied := len(s.Nodes()[3].Log); applied != 60 {
+		t.Errorf("the observer is online with %d of 60 commands", applied)
+	}
+}
