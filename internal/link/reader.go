@@ -186,10 +186,9 @@ func (r *Reader) extendDeadline() error {
 	if r.setDeadline == nil {
 		return nil
 	}
-	now := time.Now()
-	if until := r.deadlineAt.Sub(now); until > r.idleTimeout-r.idleTimeout/4 {
+	if time.Until(r.deadlineAt) > r.idleTimeout-r.idleTimeout/4 {
 		return nil
 	}
-	r.deadlineAt = now.Add(r.idleTimeout)
+	r.deadlineAt = time.Now().Add(r.idleTimeout)
 	return r.setDeadline(r.deadlineAt)
 }

@@ -73,14 +73,23 @@ func (s *HeartbeatState) StartRound(now, timeout time.Duration, round uint64) (r
 	if d := &s.direct; d.voter == 0 || now >= d.until || d.latency > timeout/2 {
 		return nil, 0
 	}
-	// copy, because s may be replaced before the heartbeat is encoded
-	typ := raftpb.MsgHeartbeat
-	self := s.self
-	voter := s.direct.voter
-	term := s.term
-	return &wire.Raft{HistoryID: s.historyID, Msg: &raftpb.Message{
-		Type: &typ, From: &self, To: &voter, Term: &term, Context: binary.LittleEndian.AppendUint64(nil, directRound|round),
-	}}, s.direct.index
+	return s.message(raftpb.MsgHeartbeat, s.direct.voter, directRound|round), s.direct.index
+}
+
+// message returns a heartbeat or a response in one allocation. It copies its fields, because s may be replaced before the message
+// is encoded.
+func (s *HeartbeatState) message(typ raftpb.MessageType, to, context uint64) *wire.Raft {
+	m := &struct {
+		wire.Raft
+		msg            raftpb.Message
+		typ            raftpb.MessageType
+		from, to, term uint64
+		context        [8]byte
+	}{typ: typ, from: s.self, to: to, term: s.term}
+	binary.LittleEndian.PutUint64(m.context[:], context)
+	m.msg.Type, m.msg.From, m.msg.To, m.msg.Term, m.msg.Context = &m.typ, &m.from, &m.to, &m.term, m.context[:]
+	m.HistoryID, m.Msg = s.historyID, &m.msg
+	return &m.Raft
 }
 
 // Confirms reports whether response confirms the round of request. It must be called on the leader that started the

@@ -349,14 +349,9 @@ func (s *HeartbeatState) Handle(from id.PeerID, m *wire.Raft) (response *wire.Ra
 		if from != s.peer || m.Msg.GetFrom() != s.leader {
 			return nil, false
 		}
-		// copy, because s may be replaced before the response is encoded
-		typ := raftpb.MsgHeartbeatResp
-		self := s.self
-		leader := s.leader
-		term := s.term
-		response := &raftpb.Message{Type: &typ, From: &self, To: &leader, Term: &term, Context: m.Msg.Context}
+		response = s.message(raftpb.MsgHeartbeatResp, s.leader, contextValue(m.Msg.Context))
 		m.Msg.Context = answeredContext
-		return &wire.Raft{HistoryID: s.historyID, Msg: response}, true
+		return response, true
 	case raftpb.MsgHeartbeatResp:
 		return nil, s.leader == s.self && contextValue(m.Msg.Context) <= s.confirmed
 	default:
