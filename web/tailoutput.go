@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
@@ -74,7 +75,11 @@ func (o *tailOutput) run(ctx context.Context) {
 		if err := o.flush(comment); err != nil {
 			return
 		}
-		heartbeat.Reset(s.commentInterval())
+		interval := s.commentInterval()
+		if comment != "" && s.heartbeat != 0 {
+			interval = backoff.UntilMultiple(interval)
+		}
+		heartbeat.Reset(interval)
 	}
 }
 

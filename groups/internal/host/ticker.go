@@ -89,13 +89,13 @@ func (t *ticker) tick(now time.Duration, turn int, many, overloaded bool) {
 	}
 	skip, settling := many && overloaded && turn%overloadTicks != 0, 0
 	for _, g := range due {
-		if unjoined := g.gate.unjoined.Load(); many && unjoined && g.gate.startWaiting(now) {
+		if unjoined := many && g.gate.unjoined.Load(); unjoined && g.gate.startWaiting(now) {
 			t.waiting = append(t.waiting, g)
 		} else if turn < t.throttledUntil && g.gate.throttle(turn, skip) {
 			t.active = append(t.active, g)
 		} else if !g.tickOrPark(turn, many, &t.pulses) {
 			t.active = append(t.active, g)
-			if unjoined || !g.State().Online {
+			if unjoined || many && !g.State().Online {
 				settling++
 			}
 		}
