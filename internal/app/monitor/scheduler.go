@@ -81,9 +81,9 @@ func (s *scheduler) refresh(now time.Time, own status.Node, exited func(*status.
 }
 
 // setIdle switches between the normal and the idle poll interval.
-func (s *scheduler) setIdle(idle bool) {
+func (s *scheduler) setIdle(now time.Time, idle bool) {
 	if s.idle && !idle {
-		s.started, s.lastState = s.lastTick, time.Time{}
+		s.started, s.lastState = now, time.Time{}
 		for _, t := range s.targets {
 			t.nextPoll = s.lastTick
 		}
@@ -105,7 +105,7 @@ func (s *scheduler) tickPeriod(now time.Time) time.Duration {
 	if !s.idle || s.dirtyUrgent || s.catalogChanged || slices.ContainsFunc(s.order, urgent) {
 		return tick
 	}
-	return s.stretched(idleTick)
+	return min(s.stretched(idleTick), idleInterval) // a longer tick would not reach idleRequestRate
 }
 
 // stateInterval returns the time between two states when nothing urgent happens.
@@ -253,7 +253,7 @@ func (s *scheduler) stateDue(now time.Time) bool {
 // pending reports whether the first state lacks a current response of a node.
 func (s *scheduler) pending(peer id.PeerID) bool {
 	t := s.targets[peer]
-	return t.problem == NotPolled || t.response != nil && !t.response.At.After(s.started)
+	return t.problem == NotPolled || t.response != nil && t.response.At.Before(s.started)
 }
 
 // round returns the input for the next state.

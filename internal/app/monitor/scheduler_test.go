@@ -78,7 +78,7 @@ func TestPollSchedule(t *testing.T) {
 		{5, false, 30, 30}, {100, false, 30, 30}, {300, false, 30, 10}, {1000, false, 30, 3}, {5, true, 6, 6}, {60, true, 6, 1},
 	} {
 		a := newTestScheduler(x.nodes)
-		a.setIdle(x.rests)
+		a.setIdle(a.now, x.rests)
 		states, requests := a.run(30 * time.Second)
 		if requests > 30*maxRequestRate || requests < x.nodes*x.each*9/10 || requests > x.nodes*(x.each+1) {
 			t.Errorf("%d nodes were polled %d times in 30 s, want about %d each", x.nodes, requests, x.each)

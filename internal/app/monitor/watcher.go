@@ -141,7 +141,7 @@ func (w *Watcher) run(ctx context.Context) {
 		case <-w.read:
 		}
 		now := time.Now()
-		p.setIdle(w.idle(now))
+		p.setIdle(now, w.idle(now))
 		if p.refreshDue(now) {
 			p.refresh(now, w.net.Status(), w.exited)
 		}

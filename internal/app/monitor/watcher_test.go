@@ -123,8 +123,9 @@ func TestIdleWatcherWithManyGroups(t *testing.T) {
 			t.Errorf("the interval is %v ms, want 30 s", every)
 		}
 		<-changed
-		join(1)
 		time.Sleep(time.Second)
+		join(1)
+		time.Sleep(1500 * time.Millisecond) // longer than firstStateTimeout after the last tick
 		if s, took := await(t, w, "any content", func(*State) bool { return true }); len(s.Groups) != 61 || took > firstStateTimeout {
 			t.Errorf("the state has %d groups after %v, want 61", len(s.Groups), took)
 		}
