@@ -129,8 +129,8 @@ func (f *raftFilter) observeCommit(m *raftpb.Message) {
 	case !known && m.GetType() == raftpb.MsgHeartbeat:
 		f.catchUpIndex, f.firstHeartbeat = 0, f.now
 		return
-	case m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() <= firstIndex:
-		return // the leader sends no entries to a member that waits for a snapshot
+	case m.GetType() == raftpb.MsgHeartbeat && max(m.GetCommit(), f.commitIndex) <= firstIndex:
+		return // the leader sends no entries to a member that waits for its first snapshot
 	case m.GetType() == raftpb.MsgHeartbeat && (!f.responseOverdue(f.leaderPeer(), f.firstHeartbeat, 0) || f.transferring(f.leaderPeer())):
 		return
 	}
