@@ -87,7 +87,7 @@ func (s *HeartbeatState) message(typ raftpb.MessageType, to, context uint64) *wi
 		context        [8]byte
 	}{typ: typ, from: s.self, to: to, term: s.term}
 	binary.LittleEndian.PutUint64(m.context[:], context)
-	m.msg.Type, m.msg.From, m.msg.To, m.msg.Term, m.msg.Context = &m.typ, &m.from, &m.to, &m.term, m.context[:]
+	m.msg = raftpb.Message{Type: &m.typ, From: &m.from, To: &m.to, Term: &m.term, Context: m.context[:]}
 	m.HistoryID, m.Msg = s.historyID, &m.msg
 	return &m.Raft
 }
