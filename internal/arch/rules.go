@@ -51,6 +51,7 @@ var layers = []layer{
 	{10, "codec", "encoding of values"},
 	{10, "status", "plain status types that services fill in"},
 	{11, "internal/reason", "pairs status messages with codes; needs only status and the close codes of links"},
+	{11, "internal/bootstrap", "decides whether a group is new; needs only status"},
 	{11, "internal/diagnose", "maps status codes to advice; needs only status"},
 	{10, "tickets", "credentials that discovery carries and services validate"},
 	{10, "internal/link", "framing on a byte stream"},

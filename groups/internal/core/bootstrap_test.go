@@ -6,6 +6,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/bootstrap"
 )
 
 // An unjoined member joins a history if a peer has one. Otherwise it bootstraps a history after the bootstrap delay,
@@ -47,8 +48,8 @@ func TestBootstrapTiming(t *testing.T) {
 		"expects 3, sees 2":                 {func(b *joiner) { b.initialPolicy.Expect = 3; others(b, 1) }, false, 2 * delay},
 		"expects 3, sees 3":                 {func(b *joiner) { b.initialPolicy.Expect = 3; others(b, 2) }, false, delay},
 		"a peer expects 5, sees 2":          {func(b *joiner) { others(b, 1); b.peers[id.PeerID{2}].hello.Expect = 5 }, false, never},
-		"a peer is rejected":                {func(b *joiner) { b.obstacles = []Obstacle{{Rejected: true}} }, false, never},
-		"rejected peer, but BootstrapAlone": {func(b *joiner) { b.obstacles, b.cfg.BootstrapAlone = []Obstacle{{Rejected: true}}, true }, false, delay},
+		"a peer is rejected":                {func(b *joiner) { b.obstacles = []Obstacle{{Kind: bootstrap.RejectedPeer}} }, false, never},
+		"rejected peer, but BootstrapAlone": {func(b *joiner) { b.obstacles, b.cfg.BootstrapAlone = []Obstacle{{Kind: bootstrap.RejectedPeer}}, true }, false, delay},
 	} {
 		b := &newBareReplica().joiner
 		b.initialPolicy = Policy{Expect: 1}

@@ -48,7 +48,7 @@ type joiner struct {
 	erasing       bool                 // the erasure of the retained log is not durable yet
 
 	obstacles   []Obstacle    // as passed to SetObstacles
-	lastBlocked time.Duration // last time an obstacle without the Listed flag blocked the bootstrap
+	lastBlocked time.Duration // last time a peer that may lead to members blocked the bootstrap
 	lastNotDue  time.Duration // last time at which the bootstrap was not due
 	overdue     bool          // the bootstrap delay has expired
 	blocked     bool          // the bootstrap is overdue because of obstacles

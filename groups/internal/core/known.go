@@ -68,17 +68,12 @@ func (j *joiner) witnesses() []id.PeerID {
 	return j.bondedIf(func(p *peer) bool { return p.hello != nil && p.hello.Condition&wire.KnowsHistory != 0 })
 }
 
-// awaitsKnownHistory reports whether a history that this member or a peer knows of prevents the bootstrap.
-func (j *joiner) awaitsKnownHistory() bool {
-	return (j.knowsHistory() || len(j.witnesses()) > 0) && !j.overridden()
-}
-
 // overridden reports whether an operator has allowed a bootstrap although the group may exist.
 func (j *joiner) overridden() bool {
 	return j.cfg.BootstrapAlone || j.startsFromBackup() || len(j.backupHolders()) > 0
 }
 
-// knownHistoryText explains why a member for which awaitsKnownHistory is true is offline.
+// knownHistoryText explains why a member that waits for a known history is offline.
 func (j *joiner) knownHistoryText() string {
 	history, reset := "a history on disk", "restart this process"
 	command := fmt.Sprintf("run mosaik store delete DATA/store %s --yes", j.cfg.Group.Short())
@@ -92,7 +87,7 @@ func (j *joiner) knownHistoryText() string {
 	text := "bootstrap blocked: the group has " + history + ", and none of its members is reachable; " +
 		"start a node that has the data; to give up the data and start empty instead, " + reset
 	for _, o := range j.obstacles {
-		if o.Rejected {
+		if o.Kind.Rejected() {
 			text += "; " + o.Text
 		}
 	}

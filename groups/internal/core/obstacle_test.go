@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/bootstrap"
 )
 
 // bootstrapsDespite gives a lone member the obstacles for two minutes. It reports whether the member bootstraps a group
@@ -28,7 +30,7 @@ func bootstrapsDespite(t *testing.T, list []Obstacle, set func(*Config)) (during
 
 func TestObstaclesBlockBootstrap(t *testing.T) {
 	t.Parallel()
-	rejected, silent, listed := Obstacle{Text: "rejected", Rejected: true}, Obstacle{Text: "silent"}, Obstacle{Text: "listed", Listed: true}
+	rejected, silent, listed := Obstacle{Text: "rejected", Kind: bootstrap.RejectedPeer}, Obstacle{Text: "silent"}, Obstacle{Text: "listed", Kind: bootstrap.SilentMember}
 	alone := func(c *Config) { c.BootstrapAlone = true }
 	for _, x := range []struct {
 		name   string
@@ -54,17 +56,17 @@ func TestObstaclesBlockBootstrap(t *testing.T) {
 // already have a group.
 func TestQuorumOverridesOnlySilentObstacles(t *testing.T) {
 	t.Parallel()
-	for _, o := range []Obstacle{{Text: "the peer"}, {Text: "the peer", Rejected: true}} {
+	for _, o := range []Obstacle{{Text: "the peer"}, {Text: "the peer", Kind: bootstrap.RejectedPeer}} {
 		c := newCluster()
 		three := func(cfg *Config) { cfg.Expect = 3 }
 		a, b := c.start("a", three), c.start("b", three)
 		c.bond(a, b)
 		a.eng.SetObstacles(c.now, []Obstacle{o})
 		c.advance(time.Minute)
-		if online := a.status.Online && b.status.Online; online == o.Rejected {
+		if online := a.status.Online && b.status.Online; online == o.Kind.Rejected() {
 			t.Errorf("%+v: online: %v", o, online)
 		}
-		if o.Rejected && (!a.status.BootstrapBlocked || !strings.Contains(a.status.Reason, "the peer") || !strings.Contains(b.status.Reason, "the status of the other members")) {
+		if o.Kind.Rejected() && (!a.status.BootstrapBlocked || !strings.Contains(a.status.Reason, "the peer") || !strings.Contains(b.status.Reason, "the status of the other members")) {
 			t.Errorf("%+v: a's reason is %q, b's reason is %q", o, a.status.Reason, b.status.Reason)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/internal/bootstrap"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -29,7 +30,7 @@ func (l *loop) checkRollout(obstacles []core.Obstacle) {
 	}
 	// The group must be new: no peer may have it, also under another ID, which a wrong secret or signature would cause.
 	_, clash := l.findNameClash()
-	if clash || slices.ContainsFunc(obstacles, func(o core.Obstacle) bool { return o.Listed || o.Rejected || o.Discovery }) {
+	if !bootstrap.Judge(bootstrap.Evidence{Obstacles: obstacles, Known: clash}).New {
 		return
 	}
 	// The network must not be new: the nodes that will open the group are running.

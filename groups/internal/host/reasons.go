@@ -18,7 +18,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/agent"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/status"
@@ -341,129 +340,6 @@ func (s *Service) separationCauses(missing []core.Missing) (out reason.List) {
 		}
 	}
 	return out
-}
-
-// transientPeerTimeout is how long a rejected peer blocks bootstraps if it does not reconnect. Long-running nodes retry
-// sooner, but a command such as "mosaik status" does not retry.
-const transientPeerTimeout = 10 * time.Second
-
-// isTransient reports whether a rejected peer was present only briefly.
-func isTransient(x *agent.SecretMismatch) bool {
-	return time.Since(x.Last) > transientPeerTimeout && x.Last.Sub(x.Since) < transientPeerTimeout
-}
-
-// obstacles returns the current reasons not to bootstrap the group, as the status shows them.
-func (l *loop) obstacles() []core.Obstacle {
-	// Query discovery first: once it reports that it is done, the catalog lists all members that it has found.
-	pending := l.svc.node.Agent.FirstRoundPending()
-	list := append(l.svc.seedObstacles(), l.knownObstacles()...)
-	if pending != "" {
-		list = append(list, core.Obstacle{Text: "discovery is waiting for " + pending, Discovery: true})
-	}
-	return list
-}
-
-// knownObstacles returns the obstacles that concern this node itself or a particular peer.
-func (l *loop) knownObstacles() []core.Obstacle {
-	var rejected, silent []core.Obstacle
-	add := func(isRejected, isListed bool, format string, args ...any) {
-		o := core.Obstacle{Text: fmt.Sprintf(format, args...), Rejected: isRejected, Listed: isListed}
-		if isRejected {
-			rejected = append(rejected, o)
-		} else {
-			silent = append(silent, o)
-		}
-	}
-	if own := l.State().TicketRejection; own != "" {
-		text := fmt.Sprintf("the group's validators reject this node's ticket: %s; %s", own, remedy(link.CodeGroupNotAllowed))
-		rejected = append(rejected, core.Obstacle{Text: text, Code: status.CodeNotAllowed, Rejected: true, Listed: true, Ticket: true})
-	} else if l.svc.mesh.OwnTicketPending(l.cfg.ID) {
-		add(true, true, "the group's validators are checking this node's ticket")
-	}
-	if text := l.nameClashObstacle(); text != "" {
-		add(true, true, "%s", text)
-		rejected[len(rejected)-1].Code = status.CodeNameReused
-	}
-	disc := l.svc.node.Disc
-	mismatches, unanswered := l.svc.missingPeers()
-	address := make(map[id.PeerID]string) // as configured on this node
-	for _, c := range unanswered {
-		address[c.Addr.ID] = c.Address
-	}
-	rejectedPeers := make(map[id.PeerID]bool)
-	for _, x := range mismatches {
-		rejectedPeers[x.Peer] = true
-		if isTransient(&x) {
-			continue
-		}
-		peer := disc.Describe(x.Peer)
-		if at := address[x.Peer]; at != "" {
-			peer = names.Label(at, x.Peer.Short())
-		}
-		add(true, false, "peer %s of this network is rejected: another network secret; all nodes need the same secret, or none", peer)
-		rejected[len(rejected)-1].Code = status.CodeSecretMismatch
-	}
-	for _, c := range unanswered {
-		peer := c.Address
-		if peer == "" {
-			peer = disc.Describe(c.Addr.ID)
-		}
-		c.Address = peer
-		switch {
-		case rejectedPeers[c.Addr.ID]:
-		case c.Refusal() != "":
-			add(true, false, "%s", c.Problem())
-			rejected[len(rejected)-1].Code = c.ProblemCode()
-		case l.svc.node.Agent.IsDNSError(c.Err):
-			add(false, false, "%s", c.Problem())
-		default:
-			add(false, false, "bootstrap peer %s has not responded; start it, or remove it from the list", peer)
-		}
-	}
-	for _, p := range l.svc.peersWithUnknownGroups() {
-		if l.cfg.Engine.Durable || !l.svc.node.Agent.ExitedLocally(p.Addr()) {
-			add(false, true, "peer %s has more groups than its peer entry lists, and has not sent the complete list yet; "+
-				"unless it responds, its peer entry expires at %s", disc.Describe(p.ID()), humanize.Timestamp(disc.ExpiresAt(p)))
-		}
-	}
-	l.forEachUnbonded(func(p discovery.PeerInfo, r *bond.PeerRejection) {
-		denied := r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote
-		switch {
-		case denied && !l.cfg.ValidatorsMayDiffer:
-			// All members have the same validators, so this peer can neither join nor bootstrap a history.
-		case !l.cfg.Engine.Durable && l.svc.node.Agent.ExitedLocally(p.Addr()):
-			// The state of an in-memory member was lost with its process.
-		case denied:
-			add(true, true, "no bond to %s: %s; it may run the group with the previous validators, and needs a ticket that the new validators accept",
-				disc.Describe(p.ID()), r)
-		case r != nil && r.Permanent():
-			add(true, true, "no bond to %s: %s; %s", disc.Describe(p.ID()), r, remedy(r.Code))
-			rejected[len(rejected)-1].Code = reason.FromLink(r.Code)
-			rejected[len(rejected)-1].Ticket = r.Code == link.CodeGroupNotAllowed
-		default:
-			add(false, true, "member %s cannot be reached; unless it returns, its peer entry expires at %s",
-				disc.Describe(p.ID()), humanize.Timestamp(disc.ExpiresAt(p)))
-		}
-	})
-	all := append(rejected, slices.Compact(silent)...) // one seed name may have several silent hosts
-	if len(all) <= maxListed+1 {
-		return all
-	}
-	shown, more := all[:maxListed:maxListed], all[maxListed:]
-	return append(shown, core.Obstacle{
-		Text: fmt.Sprintf("and %d more peers", len(more)), Rejected: more[0].Rejected,
-		Listed: !slices.ContainsFunc(more, func(o core.Obstacle) bool { return !o.Listed }),
-	})
-}
-
-// peersWithUnknownGroups returns the peers, including lost peers, that may be in any group.
-func (s *Service) peersWithUnknownGroups() (peers []discovery.PeerInfo) {
-	unknown, catalog := s.node.Agent.PeersWithUnknownGroups(), s.node.Disc.Catalog()
-	if len(unknown) == 0 {
-		return nil
-	}
-	peers = slices.AppendSeq(slices.Collect(catalog.Peers()), catalog.Lost())
-	return slices.DeleteFunc(peers, func(p discovery.PeerInfo) bool { return !slices.Contains(unknown, p.ID()) })
 }
 
 // forEachUnbonded calls do for each peer that lists the group and has no bond to this node. The rejection is nil if

@@ -8,11 +8,12 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/bootstrap"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // A quorum of the expected members may bootstrap a group while other seed hosts are silent, and those hosts may have the data.
-// A durable member first waits for them; see core.Obstacle. If it bootstraps a history without them, that history is provisional
+// A durable member first waits for them; see bootstrap.Judge. If it bootstraps a history without them, that history is provisional
 // until all seeds and all expected members have joined it. A member whose seed turns out to hold an older history stops being
 // ready, so that a load balancer sends no requests to the history that lacks the data.
 
@@ -24,11 +25,11 @@ const silentSeedTimeout = 45 * time.Second
 func (s *Service) seedObstacles() (list []core.Obstacle) {
 	seeds, recent := s.seeds(), s.now() < silentSeedTimeout
 	if n := seeds.Pooled; n > 0 {
-		list = append(list, core.Obstacle{Hosts: n, Pooled: true, Recent: recent, Text: fmt.Sprintf(
+		list = append(list, core.Obstacle{Kind: bootstrap.SilentPool, Hosts: n, Recent: recent, Text: fmt.Sprintf(
 			"the seed name %s resolves to %s that may run the group without this node, and that never responded", seeds.Pool, humanize.Count(n, "host"))})
 	}
 	if n := seeds.Silent; n > 0 && recent {
-		list = append(list, core.Obstacle{Hosts: n, Recent: true, Text: fmt.Sprintf(
+		list = append(list, core.Obstacle{Kind: bootstrap.SilentHosts, Hosts: n, Recent: true, Text: fmt.Sprintf(
 			"the seeds include %s that may run the group without this node, so the node waits up to %s after its start",
 			humanize.Count(n, "silent host"), humanize.Duration(silentSeedTimeout))})
 	}

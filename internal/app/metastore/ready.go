@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/bootstrap"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -97,8 +98,12 @@ func (s *Store) Ready() error {
 func (s *Store) looksNew() bool {
 	checked, storageNodes := s.view.Load().checked, s.storageNodes()
 	unchecked := func(p id.PeerID) bool { return slices.Contains(storageNodes, p) && !slices.Contains(checked, p) }
-	return s.remainingDiscovery() < 0 && !s.historySeen.Load() && !s.peerHasCollections() &&
-		!slices.ContainsFunc(s.advertisers(s.group), unchecked)
+	var e bootstrap.Evidence
+	if s.remainingDiscovery() >= 0 {
+		e.Obstacles = append(e.Obstacles, bootstrap.Obstacle{Kind: bootstrap.Discovery})
+	}
+	e.Known = s.historySeen.Load() || s.peerHasCollections() || slices.ContainsFunc(s.advertisers(s.group), unchecked)
+	return bootstrap.Judge(e).New
 }
 
 // peerHasCollections reports whether another storage node advertises a group other than the map.
