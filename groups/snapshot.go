@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 )
 
 // Snapshotter is an optional interface of a [Machine] that enables log compaction. Members that join later then fetch a
@@ -75,7 +75,7 @@ func (a *adapter[C, Q, R]) Peek() (transfer.View, error) { return a.view(peek) }
 
 // peek returns a view that is not stored as a snapshot.
 func peek(m Snapshotter) (View, error) {
-	if v, ok := m.(transport.VersionChecker); ok {
+	if v, ok := m.(groupaccess.VersionChecker); ok {
 		return plainView{v.Peek()}, nil
 	}
 	return m.Snapshot()

@@ -62,7 +62,7 @@ var layers = []layer{
 	{1, "internal/collectionadmin", "operations of package collections that are not public; needs only id"},
 	{1, "internal/scope", "the scopes of access tokens; needs only input"},
 	{1, "internal/revocation", "revocation files, which validators read and the command writes"},
-	{11, "internal/groupaccess", "who may use a group; needs only tickets"},
+	{21, "internal/groupaccess", "what collections share with groups; needs only tickets and protocol versions"},
 	{11, "internal/handshake", "proof of a shared secret over a link"},
 	{20, "internal/transport", "the transport interface"},
 	{21, "internal/peerlink", "one link per peer; needs only a transport"},

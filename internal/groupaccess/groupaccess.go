@@ -1,5 +1,6 @@
 // Package groupaccess describes who may use a group. It lets the clients of a collection apply the rules of its group
-// without joining it, and without public functions in package groups that would reveal secrets.
+// without joining it, and without public functions in package groups that would reveal secrets. It also holds the other
+// options and interfaces of groups that are not public.
 package groupaccess
 
 import (

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -26,7 +27,9 @@ const (
 	formatRetryDelay = 10 * time.Second
 )
 
-// PeerVersionCheck implements transport.VersionChecker.
+var _ groupaccess.VersionChecker = (*stateMachine)(nil)
+
+// PeerVersionCheck implements groupaccess.VersionChecker.
 func (m *stateMachine) PeerVersionCheck() transport.VersionCheck {
 	i := m.instance
 	return func(peer transport.Versions) error {
@@ -40,13 +43,13 @@ func (m *stateMachine) PeerVersionCheck() transport.VersionCheck {
 	}
 }
 
-// SnapshotDue implements transport.VersionChecker.
+// SnapshotDue implements groupaccess.VersionChecker.
 func (m *stateMachine) SnapshotDue() func() bool {
 	i := m.instance
 	return func() bool { return i.Format.Load() > i.snapshotFormat.Load() }
 }
 
-// Peek implements transport.VersionChecker. It does not cache the copy, which an idle collection would keep.
+// Peek implements groupaccess.VersionChecker. It does not cache the copy, which an idle collection would keep.
 func (m *stateMachine) Peek() io.WriterTo { return m.clone() }
 
 // noteSnapshot records that the current state is in a snapshot.
