@@ -21,6 +21,9 @@ func (o *options) SetDeletedHistories(deleted func(history string) bool) {
 // SetExists implements groupaccess.WithExistingHistory.
 func (o *options) SetExists() { o.exists = true }
 
+// SetNew implements groupaccess.WithNewHistory.
+func (o *options) SetNew() { o.isNew = true }
+
 // Access implements groupaccess.Of.
 func (*options) Access(k Key, signature id.ID, opts []Option) (groupaccess.Access, error) {
 	o, err := applyOptions(k, opts)

@@ -150,6 +150,7 @@ type options struct {
 
 	deleted        func(wire.HistoryID) bool // see groupaccess.WithDeletedHistories
 	exists         bool                      // see groupaccess.WithExistingHistory
+	isNew          bool                      // see groupaccess.WithNewHistory
 	forkAfter      time.Duration             // set by AvailabilityFirst; zero means consistency first
 	waitForUpgrade bool                      // set by WaitForUpgrade
 	leaseError     time.Duration             // set by WithLeaseReads; zero disables lease reads

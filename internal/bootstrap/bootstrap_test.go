@@ -22,6 +22,8 @@ func TestJudge(t *testing.T) {
 		"small pool":                {Obstacle{Kind: SilentPool, Hosts: 1}, nil, true, NoWait},
 		"pool, all connected":       {pool, func(e *Evidence) { e.Connected = 3 }, true, NoWait},
 		"pool, in memory":           {pool, func(e *Evidence) { e.Durable = false }, true, NoWait},
+		"pool, just created":        {pool, func(e *Evidence) { e.Created = true }, true, NoWait},
+		"known, just created":       {pool, func(e *Evidence) { e.Known, e.Created = true, true }, false, WaitHistory},
 		"hosts":                     {hosts, nil, true, WaitObstacles},
 		"hosts, all connected":      {hosts, func(e *Evidence) { e.Connected = 3 }, true, NoWait},
 		"known history":             {pool, func(e *Evidence) { e.Known = true }, false, WaitHistory},

@@ -57,6 +57,15 @@ func WithExistingHistory[O ~func(P) error, P interface{ SetExists() }]() O {
 	}
 }
 
+// WithNewHistory returns an option that declares that the group has just been created, so that its bootstrap waits for no
+// silent seed. O and P are as for [Of].
+func WithNewHistory[O ~func(P) error, P interface{ SetNew() }]() O {
+	return func(options P) error {
+		options.SetNew()
+		return nil
+	}
+}
+
 // Delay describes how the network delays the calls that need a quorum.
 type Delay struct {
 	// RoundTrip is the estimated network time of a small call, or zero if it is unknown.

@@ -105,7 +105,7 @@ func (j *joiner) awaitsLowerRank() bool {
 
 // onEntered forgets the earlier histories when the member enters a history.
 func (j *joiner) onEntered() {
-	j.removed, j.cfg.Exists = false, false
+	j.removed, j.cfg.Exists, j.cfg.Created = false, false, false
 	j.known = knownHistory{}
 }
 

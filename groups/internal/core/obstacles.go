@@ -33,7 +33,7 @@ func (j *joiner) verdict() bootstrap.Verdict {
 	return bootstrap.Judge(bootstrap.Evidence{
 		Obstacles: j.obstacles, Removed: j.wasRemoved(), Known: j.knowsHistory() || len(j.witnesses()) > 0,
 		Durable: j.cfg.Durable, Alone: j.cfg.BootstrapAlone, Restored: j.cfg.Restored, Overridden: j.overridden(),
-		Connected: j.unjoinedVoters(), Expected: expected, Quorum: genesis.Quorum(expected),
+		Created: j.cfg.Created, Connected: j.unjoinedVoters(), Expected: expected, Quorum: genesis.Quorum(expected),
 	})
 }
 

@@ -1,12 +1,14 @@
 package fleettest
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -185,5 +187,20 @@ func TestOlderHistoryOfOtherHostsIsOnlyConflict(t *testing.T) {
 		f.wait("the conflict", func() bool { return len(staging[0].group("stock").Conflicts) > 0 })
 		time.Sleep(10 * time.Second)
 		f.serves("stock", false, staging...)
+	})
+}
+
+func TestCreationWaitsForNoSeed(t *testing.T) {
+	simulate(t, func(f *fleet) {
+		f.stale = []string{"/memory/100", "/memory/101"}
+		pods := f.cluster()
+		pods[0].create("first")
+		stop(pods[2])
+		ctx, cancel := context.WithTimeout(f.Context(), 15*time.Second)
+		defer cancel()
+		must(pods[0].meta.Create(ctx, metastore.Key{Kind: "map", Name: "second"}, metastore.Config{}))(f.T)
+		pods[0].put("second", "old")
+		f.start(pods[2])
+		f.serves("second", true, pods...)
 	})
 }

@@ -217,10 +217,14 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 		// Only the first time, so that "mosaik store delete" ends the wait for a history that is lost.
 		opts = append(opts, collections.WithGroup(groupaccess.WithExistingHistory[groups.Option]()))
 	}
+	votes := slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == meta.Self && m.Voter })
+	if votes && r.Applied < r.Epoch { // the quorums of the map's voters intersect, so they bootstrap only one history
+		opts = append(opts, collections.WithGroup(groupaccess.WithNewHistory[groups.Option]()))
+	}
 	staged := isStaged(w.records, w.key, r)
 	if staged {
 		opts = append(opts, collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: stagedBootstrapDelay})))
-	} else if r.State == stateCreating && !r.Adopted && slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == meta.Self && m.Voter }) {
+	} else if r.State == stateCreating && !r.Adopted && votes {
 		opts = append(opts, fastBootstrap())
 	}
 	if w.flagged {
