@@ -7,6 +7,22 @@ trap 'rm -rf "$temporary"' EXIT
 # step TITLE prints a heading with the seconds since the script started.
 step() { printf '\n== %s (at %d s)\n' "$*" "$SECONDS"; }
 
+# run_parts SCRIPT PART... calls the function part_PART for each part. If one is unknown, it prints the usage of the script instead.
+run_parts() {
+	local part
+	for part in "${@:2}"; do
+		if ! declare -F "part_$part" >/dev/null; then
+			sed -n '2,/^set/s/^# \{0,1\}//p' "$1" >&2
+			exit 2
+		fi
+	done
+	for part in "${@:2}"; do
+		step "$part"
+		"part_$part"
+	done
+	step "all parts passed"
+}
+
 # apt_get ARG... runs apt-get. If that fails, it updates the package lists and tries once more.
 apt_get() {
 	local apt=(env DEBIAN_FRONTEND=noninteractive apt-get -qq -o Acquire::Retries=1)
