@@ -88,3 +88,33 @@ func TestRemoveMemberWithoutQuorum(t *testing.T) {
 		net.WaitFor("both members are online", func() bool { return gs[0].Status().Online && gs[1].Status().Online && len(gs[0].Members()) == 2 })
 	})
 }
+
+// A lost third voter fails no comparison, and keeps neither the leader nor the follower from leaving.
+func TestLostVoterAllowsVerifyAndLeave(t *testing.T) {
+	for name, offset := range map[string]int{"leader": 0, "follower": 1} {
+		t.Run(name, func(t *testing.T) {
+			simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
+				var gs []*counterGroup
+				key := groups.RandomKey()
+				for i := range 3 {
+					gs = append(gs, joinSnapCounter(t, net.Node(i), key, new(snapFaults), groups.WithStorage(newFakeDisk()), groups.ExpectMembers(3),
+						groups.WithConsensus(groups.Consensus{RemoveDurableAfter: time.Minute})))
+				}
+				waitForVoters(t, net.Net, 3, gs)
+				execute(t, gs[0], 1)
+				net.Kill(2)
+				time.Sleep(30 * time.Second)
+				if gs[0].Verify(t.Context()) == nil {
+					t.Error("the comparison has skipped a member that is not lost yet")
+				}
+				time.Sleep(time.Minute)
+				within(t, 10*time.Second, "verify", gs[0].Verify)
+				equal(t, "voters", gs[0].Status().Voters, 3)
+				leaver := (leaderOf(t, gs[:2]) + offset) % 2
+				within(t, 10*time.Second, "leave", gs[leaver].Leave)
+				net.Kill(leaver)
+				execute(t, gs[1-leaver], 1)
+			})
+		})
+	}
+}

@@ -56,7 +56,8 @@ type Member struct {
 	// LastSeen is the time of the local member's last contact with this member, or zero if there was none.
 	LastSeen time.Time
 	// Lost is true if the member is on disk and has been unreachable from the local member for [Consensus.RemoveDurableAfter].
-	// One of three voters stays a member in that state until it returns, is replaced or is removed on request.
+	// One of three voters stays a member in that state until it returns, is replaced or is removed on request, or until
+	// another voter leaves.
 	Lost bool
 	// Stalled is the time since which the member has been connected but its disk has confirmed no writes. It is zero if
 	// the disk works.

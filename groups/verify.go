@@ -18,6 +18,7 @@ var ErrStateDiverged = host.ErrStateDiverged
 //
 // Verify returns nil only if every member was compared and all hashes are equal. If they differ, the error wraps
 // [ErrStateDiverged], and names the members that differ from the majority and the last index at which all agreed.
+// A member with [Member.Lost] is skipped, and a warning in the log names it.
 //
 // Any other error means that the result is unknown. It wraps [ErrNotSnapshotter] if the state machine has no snapshots, and
 // [ErrOffline] if there was no leader for [Consensus.Patience]. Otherwise it names the members that could not be compared,

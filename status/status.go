@@ -273,6 +273,8 @@ type Member struct {
 	Reachable bool `json:"reachable"`
 	// Seen is when the reporting member last heard from this member.
 	Seen time.Time `json:"seen,omitzero"`
+	// Lost is true if the member is on disk, and has been unreachable from the reporting member for its removal timeout.
+	Lost bool `json:"lost,omitempty"`
 	// Stalled is when the disk of a connected member stopped completing writes. It is zero while the disk works.
 	Stalled time.Time `json:"stalled,omitzero"`
 	// Preference is "Reluctant" or "Observer", or empty for a normal member.

@@ -91,3 +91,45 @@ func TestCompareAndRepair(t *testing.T) {
 	}
 	check(compare("equal on 3 members", " stock "))
 }
+
+func TestCompareSkipsLostVoter(t *testing.T) {
+	tier.Need(t, tier.CI, "it waits for a removal timeout in real time")
+	t.Parallel()
+	const network = "compare lost"
+	var last *mosaik.Network
+	var member *groups.Group[int64, struct{}, int64]
+	for i := range 3 {
+		store, err := pebble.Open(t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer store.Close()
+		last, err = mosaik.New(t.Context(), network, mosaik.WithReach(mosaik.Host), mosaik.WithName(fmt.Sprint("host", i)),
+			mosaik.WithStorage(store), mosaik.WithKeyFile(t.TempDir()+"/node.key"), mosaik.WithLogger(slog.New(slog.DiscardHandler)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer last.Close()
+		member, err = groups.Join(last, groups.KeyFrom("stock"), func() *skewedCounter { return new(skewedCounter) }, groups.ExpectMembers(3),
+			groups.WithConsensus(groups.Consensus{RemoveAfter: 5 * time.Second, RemoveDurableAfter: 5 * time.Second}))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	var text string
+	var err error
+	await := func(done func() bool) {
+		t.Helper()
+		for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(200 * time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatalf("timed out with %q and %v", text, err)
+			}
+		}
+	}
+	await(func() bool { return member.Status().Voters == 3 })
+	last.Close()
+	await(func() bool {
+		text, err = run(t, "compare", network, "--reach", "host")
+		return err == nil && strings.Contains(text, "equal on 2 members; skipped 1 lost member: host2")
+	})
+}

@@ -2,6 +2,7 @@ package core
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -117,7 +118,7 @@ func (hm *healthMonitor) health(row *member.Row) (healthy, dead bool) {
 			return !hm.responseOverdue(row.Peer, p.lastSeen, maxMissedHeartbeats*hm.cfg.Heartbeat) && !hm.logStalled(row.ID), false
 		}
 	}
-	return false, hm.departed[row.ID] || (hm.timedOut(row) && !hm.irreplaceable(row)) || hm.r.confChanger.isExpelled(row.Peer)
+	return false, hm.departed[row.ID] || (hm.timedOut(row) && !hm.irreplaceable(row)) || hm.blocksDeparture(row) || hm.r.confChanger.isExpelled(row.Peer)
 }
 
 // timedOut reports whether a member has had no bond for its removal timeout.
@@ -129,6 +130,19 @@ func (hm *healthMonitor) timedOut(row *member.Row) bool {
 // failure, while three tolerate one as soon as the silent voter returns, so it stays until a spare has caught up to replace it.
 func (hm *healthMonitor) irreplaceable(row *member.Row) bool {
 	return row.Voter && row.Durable && hm.table.Voters() <= 3
+}
+
+// blocksDeparture reports whether a disconnected voter is lost while another voter gives up its vote. The remaining voters would
+// have no quorum, so the lost voter is removed first. A departing leader transfers leadership, so the silence includes earlier terms.
+func (hm *healthMonitor) blocksDeparture(row *member.Row) bool {
+	seen := hm.r.joiner.unjoinedSince
+	if p := hm.peers[row.Peer]; p != nil {
+		seen = p.lastSeen
+	}
+	givesUpVote := func(other *member.Row) bool {
+		return other.Voter && other != row && (hm.r.departure.departing(other) || hm.preference(other) == member.Observer)
+	}
+	return hm.irreplaceable(row) && hm.now-seen >= hm.cfg.DurableRemoval && slices.ContainsFunc(hm.table.All(), givesUpVote)
 }
 
 // removalTimeout returns the silence after which a member without a bond is treated as dead.

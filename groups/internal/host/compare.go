@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -128,7 +129,7 @@ func (l *loop) setMismatch(text string) {
 	}
 }
 
-// Verify compares the states of all members, and returns an error unless all of them are equal. offline reports that the
+// Verify compares the states of the members that are not lost, and returns an error unless all of them are equal. offline reports that the
 // error is the reason why there is no leader.
 func (g *Group) Verify(ctx context.Context, done <-chan struct{}) (offline bool, err error) {
 	if !g.cfg.Engine.Snapshots {
@@ -141,11 +142,19 @@ func (g *Group) Verify(ctx context.Context, done <-chan struct{}) (offline bool,
 		return outcome == core.FailedOffline, err
 	case q.Comparison.Diverged():
 		return false, fmt.Errorf("%w: %s", ErrStateDiverged, describeFaults(q.Comparison, g.Names().Describe))
-	case len(q.Comparison.Exceptions) > 0:
+	case slices.ContainsFunc(q.Comparison.Exceptions, func(x wire.Exception) bool { return !g.skips(x) }):
 		return false, errors.New(describeOmissions(q.Comparison, g.Names().Describe))
-	default:
-		return false, nil
 	}
+	for _, x := range q.Comparison.Exceptions {
+		g.log.Warn("the comparison of states has skipped a lost member", "peer", x.Peer)
+	}
+	return false, nil
+}
+
+// skips reports whether a comparison is complete without a member, because that member is lost.
+func (g *Group) skips(x wire.Exception) bool {
+	s := g.State()
+	return x.Finding == wire.Disconnected && slices.ContainsFunc(s.Members, func(m core.Member) bool { return m.Peer == x.Peer && g.Lost(s, &m) })
 }
 
 // Verify implements node.Verifier.

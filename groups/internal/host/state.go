@@ -294,7 +294,7 @@ func (g *Group) describe() status.Group {
 	for _, m := range s.Members {
 		x := status.Member{
 			ID: m.Peer, Name: table.Name(m.Peer), Voter: m.Voter, Durable: m.Durable, Reachable: m.Reachable, Zone: m.Zone,
-			Seen: g.Time(m.LastSeen), Stalled: g.Time(m.Stalled), Outdated: g.types.Blocker(s, m.Peer, next) != "",
+			Seen: g.Time(m.LastSeen), Stalled: g.Time(m.Stalled), Outdated: g.types.Blocker(s, m.Peer, next) != "", Lost: g.Lost(s, &m),
 		}
 		if m.Preference != core.Normal {
 			x.Preference = preferenceNames[m.Preference]

@@ -12,7 +12,9 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // CompareCommand returns "mosaik compare".
@@ -27,7 +29,8 @@ Run it as the user of the service, on a host with a running member. It changes n
 GROUP is the name of a group or collection, or a prefix of its id. The default is every group that
 has a member on this host.
 
-The exit code is 0 only if every member of these groups was compared and found equal. See
+The exit code is 0 only if every member of these groups was compared and found equal. A member
+that has been unreachable for longer than its removal timeout is skipped and named. See
 docs/divergence.md.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, out := cmd.Context(), cmd.OutOrStdout()
@@ -52,7 +55,7 @@ docs/divergence.md.`,
 				if ctx.Err() != nil {
 					return ctx.Err()
 				}
-				result := "equal on " + humanize.Count(len(m.group.Members), "member")
+				result := describeSuccess(m.group.Members)
 				if err != nil {
 					result = describeFailure(err)
 					failed++
@@ -71,6 +74,21 @@ docs/divergence.md.`,
 	}
 	network.Add(cmd)
 	return cmd
+}
+
+// describeSuccess counts the compared members, and names the lost members that the comparison has skipped.
+func describeSuccess(members []status.Member) string {
+	var lost []string
+	for _, m := range members {
+		if m.Lost {
+			lost = append(lost, names.Label(m.Name, m.ID.Short()))
+		}
+	}
+	text := "equal on " + humanize.Count(len(members)-len(lost), "member")
+	if len(lost) > 0 {
+		text += fmt.Sprintf("; skipped %s: %s", humanize.Count(len(lost), "lost member"), strings.Join(lost, ", "))
+	}
+	return text
 }
 
 // describeFailure distinguishes a divergence from a comparison without a result. The error of a node arrives as text.
