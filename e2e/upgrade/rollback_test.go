@@ -20,7 +20,7 @@ func TestRollbackAfterFormatChange(t *testing.T) {
 		{oldRelease, "v0.4", "Enqueue b", []string{"a", "b"}},
 		{"v0.4", "v0.5", "push-numbered b", []string{"a", "b"}},
 		{"v0.5", format6Release, "SetPaused", []string{"a"}},
-		{format6Release, latestRelease, "step b", []string{"b", "a"}},
+		{format6Release, "v0.8", "step b", []string{"b", "a"}},
 	} {
 		t.Run(string(tc.refuses)+"/snapshot", func(t *testing.T) {
 			needPrograms(t, tc.refuses, tc.reads, currentRelease)
