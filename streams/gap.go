@@ -35,7 +35,8 @@ type GapCause uint8
 
 const (
 	// Lagged means that the consumer was too slow. The producer either dropped items or disconnected the consumer (see
-	// [Disconnect]), which then missed the items sent until it reconnected.
+	// [Disconnect]), which then missed the items sent until it reconnected. A consumer that subscribes late to a new
+	// producer can also get this cause for items that [Producer.Undelivered] has yielded.
 	Lagged GapCause = iota + 1
 	// Away means that the items were sent while the consumer was disconnected.
 	Away

@@ -236,8 +236,10 @@ func (p *sharedProducer[T]) decode(item []byte) (commit func(buf []byte, parent 
 // happens if there is no consumer, if no consumer wants the item's key, or if all matching queues are full. The
 // iterator blocks for the next such item, and stops when ctx is done or the producer is closed. It buffers up to
 // [BufferSize] items and then drops the oldest, which it logs as a warning; [Stats] counts all undelivered items. The
-// buffer is released when ctx is done. A consumer that subscribes later may still receive such an item, from the
-// [History] or because it was running before the producer started.
+// buffer is released when ctx is done.
+//
+// A consumer that subscribes later receives a yielded item only from the [History] or under [KeepLatest]. Otherwise, a
+// consumer that was running before the producer started gets a [Gap] for the item.
 func (p *Producer[T]) Undelivered(ctx context.Context) iter.Seq[T] {
 	u := p.sink.Undelivered()
 	context.AfterFunc(ctx, u.Close)

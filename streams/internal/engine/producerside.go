@@ -187,13 +187,14 @@ func (ps *producerSide) wasQueued(r *fanout.Run, i int) bool {
 	return r.Number(i) < ps.offered
 }
 
-// seed queues the items of history whose numbers are at least from.
-func (ps *producerSide) seed(history []*fanout.Run, from uint64) {
+// seed queues the items of history whose numbers are at least from. The numbers in omit become gaps.
+func (ps *producerSide) seed(history []*fanout.Run, from uint64, omit []uint64) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for _, r := range history {
 		if r.Last() >= from {
-			ps.queue.Seed(r, sort.Search(r.Len(), func(i int) bool { return r.Number(i) >= from }))
+			ps.queue.Seed(r, sort.Search(r.Len(), func(i int) bool { return r.Number(i) >= from }), omit)
+			ps.offered = r.Last() + 1
 		}
 	}
 }

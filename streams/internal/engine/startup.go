@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery"
@@ -11,6 +12,7 @@ import (
 
 // The first consumer releases Send while others are still subscribing. A producer therefore retains its first items
 // during a startup period. A consumer that was already running receives them, or a gap if they have been released.
+// It also gets a gap for the items that an Undelivered reader has received, so that no item is handled twice.
 
 const (
 	// startupPeriod is how long the first items are retained, without the allowance for round trips.
@@ -33,6 +35,9 @@ type startup struct {
 	runs      []*fanout.Run // all items so far; nil once released
 	bytes     int           // memory used by runs
 	released  bool
+
+	yielded []uint64        // numbers of the retained items that were passed to an Undelivered reader, in ascending order
+	seeded  []*producerSide // subscriptions that received the latest run from runs
 }
 
 func newStartup(svc *Service) startup {
@@ -41,7 +46,27 @@ func newStartup(svc *Service) startup {
 }
 
 // release discards the retained items and stops retaining.
-func (st *startup) release() { st.runs, st.released = nil, true }
+func (st *startup) release() { st.runs, st.yielded, st.released = nil, nil, true }
+
+// markYielded records that an item was passed to an Undelivered reader.
+func (st *startup) markYielded(number uint64) {
+	if st.runs != nil {
+		st.yielded = append(st.yielded, number)
+	}
+}
+
+// replayTo records that ps receives the retained items. It returns the number of the first item to replay, and the
+// numbers of the later items to omit. The history, which starts at the number historyStart, is replayed in full.
+func (st *startup) replayTo(ps *producerSide, historyStart uint64) (first uint64, omit []uint64) {
+	st.seeded = append(st.seeded, ps)
+	n, _ := slices.BinarySearch(st.yielded, historyStart)
+	first, omit = 1, st.yielded[:n]
+	// With a filter, only the queue can tell which of the omitted items the consumer misses.
+	for !ps.filtered && len(omit) > 0 && omit[0] == first {
+		first, omit = first+1, omit[1:]
+	}
+	return first, omit
+}
 
 // accepting reports whether the producer accepts subscriptions, which it still does while it lingers.
 func (s *Sink) accepting() bool { return s.startup.ctx.Err() == nil }
@@ -67,6 +92,7 @@ func (s *Sink) recordContact() {
 // releaseFirstItems.
 func (s *Sink) retainLocked(r *fanout.Run) (exceeded bool) {
 	st := &s.startup
+	st.seeded = nil
 	if st.released {
 		return false
 	}

@@ -1,6 +1,9 @@
 package fanout
 
-import "sort"
+import (
+	"slices"
+	"sort"
+)
 
 // Policy determines what happens to items that do not fit into a consumer's queue.
 type Policy uint8
@@ -99,9 +102,17 @@ func (q *Queue) DropOnOverflow() {
 }
 
 // Seed queues the items of r from index from on, ignoring the capacity. It is used to replay history to a new consumer.
-func (q *Queue) Seed(r *Run, from int) {
+// The items whose numbers are in omit, which must be sorted, are reported as lost but do not count as dropped.
+func (q *Queue) Seed(r *Run, from int, omit []uint64) {
 	if q.filter != nil {
 		r, from = r.filter(from, q.filter), 0
+	}
+	for i := from; len(omit) > 0 && i < r.Len(); i++ {
+		if _, found := slices.BinarySearch(omit, r.Number(i)); found {
+			q.push(r, from, i)
+			q.lost, q.lastLost = q.lost+1, r.Number(i)
+			from = i + 1
+		}
 	}
 	q.push(r, from, r.Len())
 }
