@@ -22,6 +22,7 @@ const addressRateLimit = 1000
 
 // RateLimit sets the number of requests per second that the handler accepts for each token, with bursts of twice that
 // number. Zero removes the limit. The default is [DefaultRateLimit]. Requests that fail authentication do not count.
+// After a poll for a function call has waited for at least a second and received no call, the next poll does not count.
 //
 // A handler without tokens applies the limit to each client address. With [Authorize], it does so before it calls the
 // application, and the default is 1,000.
@@ -44,11 +45,11 @@ func rateOf(perSecond int) (rate.Limit, int) {
 }
 
 // newLimiter returns the token bucket for a client that the handler accepts.
-func (l *limits) newLimiter() *rate.Limiter { return rate.NewLimiter(l.perSecond, l.burst) }
+func (l *limits) newLimiter() *limiter { return newLimiter(l.perSecond, l.burst) }
 
 // rateLimiters holds the token buckets of a server, except for the buckets of scoped tokens.
 type rateLimiters struct {
-	static   *rate.Limiter   // for the static token
+	static   *limiter        // for the static token
 	accepted addressLimiters // for clients that need no token
 	rejected addressLimiters // for requests that fail authentication
 }
@@ -68,7 +69,8 @@ func (s *server) configureAccess() {
 func (s *server) admit(r *http.Request, relPath string) (_ *http.Request, release func(), err error) {
 	release = func() {}
 	if s.options.authorize != nil { // The limit also protects the application's function.
-		if err := s.takeToken(r, relPath, s.rateLimiters.accepted.get(r, s.limits.newLimiter), "from this address"); err != nil {
+		r, err = s.takeToken(r, relPath, s.rateLimiters.accepted.get(r, s.limits.newLimiter), "from this address")
+		if err != nil {
 			return r, release, err
 		}
 	}
@@ -76,19 +78,19 @@ func (s *server) admit(r *http.Request, relPath string) (_ *http.Request, releas
 	switch {
 	case s.options.authorize != nil:
 	case err != nil:
-		newLimiter := func() *rate.Limiter { return rate.NewLimiter(rateOf(addressRateLimit)) }
-		if !s.rateLimiters.rejected.get(r, newLimiter).Allow() {
+		create := func() *limiter { return newLimiter(rateOf(addressRateLimit)) }
+		if !s.rateLimiters.rejected.get(r, create).Allow() {
 			err = errorf(functions.ResourceExhausted, "rate limit exceeded: more than %d rejected requests per second from this address", addressRateLimit)
 		}
 	case token != nil:
 		var ctx context.Context
 		ctx, release = s.tokens.bind(r.Context(), token)
 		r = r.WithContext(ctx)
-		err = s.takeToken(r, relPath, token.limiter, "with this token")
+		r, err = s.takeToken(r, relPath, token.limiter, "with this token")
 	case s.options.tokenHash != nil:
-		err = s.takeToken(r, relPath, s.rateLimiters.static, "with this token")
+		r, err = s.takeToken(r, relPath, s.rateLimiters.static, "with this token")
 	default:
-		err = s.takeToken(r, relPath, s.rateLimiters.accepted.get(r, s.limits.newLimiter), "from this address")
+		r, err = s.takeToken(r, relPath, s.rateLimiters.accepted.get(r, s.limits.newLimiter), "from this address")
 	}
 	if err == nil && s.options.readOnly && !isSafeMethod(r.Method) && r.Method != http.MethodOptions {
 		err = errorf(functions.PermissionDenied, "this API is read-only")
@@ -99,19 +101,26 @@ func (s *server) admit(r *http.Request, relPath string) (_ *http.Request, releas
 	return r, release, err
 }
 
-// takeToken charges a request to a token bucket. whose describes the bucket for the error.
-func (s *server) takeToken(r *http.Request, relPath string, bucket *rate.Limiter, whose string) error {
+// takeToken charges a request to a token bucket. whose describes the bucket for the error. It returns the request to use
+// from then on.
+func (s *server) takeToken(r *http.Request, relPath string, bucket *limiter, whose string) (*http.Request, error) {
+	if isFunctionPoll(r.Method, relPath) {
+		r = r.WithContext(context.WithValue(r.Context(), limiterKey{}, bucket))
+		if bucket.takePollCredit() {
+			return r, nil
+		}
+	}
 	if isEventSourcePath(relPath) { // Wait instead of rejecting, because EventSource does not retry after an error status.
 		ctx, cancel := context.WithTimeout(r.Context(), s.limits.uploadTimeout)
 		defer cancel()
 		if bucket.Wait(ctx) == nil {
-			return nil
+			return r, nil
 		}
 	}
 	if !bucket.Allow() {
-		return errorf(functions.ResourceExhausted, "rate limit exceeded: more than %v requests per second %s", bucket.Limit(), whose)
+		return r, errorf(functions.ResourceExhausted, "rate limit exceeded: more than %v requests per second %s", bucket.Limit(), whose)
 	}
-	return nil
+	return r, nil
 }
 
 // accessError adjusts the error of a request to its token. It reports a cancellation because of the token as an
@@ -131,11 +140,11 @@ const cachedAddresses = 10_000
 // addressLimiters holds a token bucket for each client address. It is safe for concurrent use.
 type addressLimiters struct {
 	mu      sync.Mutex
-	buckets generations[netip.Addr, *rate.Limiter]
+	buckets generations[netip.Addr, *limiter]
 }
 
 // get returns the token bucket for the address of a request. It calls create if there is none.
-func (a *addressLimiters) get(r *http.Request, create func() *rate.Limiter) *rate.Limiter {
+func (a *addressLimiters) get(r *http.Request, create func() *limiter) *limiter {
 	remote, _ := netip.ParseAddrPort(r.RemoteAddr)
 	from := remote.Addr()
 	if from.Is6() && !from.Is4In6() {

@@ -7,6 +7,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions"
@@ -67,6 +69,13 @@ func functionWorkerRoutes() []*route {
 	}
 }
 
+// isFunctionPoll reports whether a request is for takeCall. The rate limit needs to know that before routing.
+func isFunctionPoll(method, relPath string) bool {
+	rest, ok := strings.CutPrefix(relPath, "api/functions/")
+	_, action, _ := strings.Cut(rest, "/")
+	return ok && method == http.MethodPost && action == "take"
+}
+
 func takeCall(ctx context.Context, c *call) (response, error) {
 	name := input.Text(c.pathParams["name"])
 	if name == "" {
@@ -77,14 +86,18 @@ func takeCall(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	lease := min(queryParam(c.params, "lease", defaultCallLease), maxTimeout)
+	start := time.Now()
 	taken, err := broker.Take(ctx, name, c.workerName(), min(queryParam(c.params, "wait", defaultCallWait), maxTimeout), lease)
 	switch {
 	case errors.Is(err, callbroker.ErrServedByProgram):
 		return response{}, errorf(functions.AlreadyExists, "cannot serve %q: %v; use another server", name, err)
 	case errors.Is(err, callbroker.ErrTooManyFunctions):
 		return response{}, errorf(functions.ResourceExhausted, "cannot serve %q: %v", name, err)
-	case taken == nil:
+	case err != nil:
 		return response{}, err
+	case taken == nil:
+		creditEmptyPoll(c.http, time.Since(start))
+		return response{}, nil
 	}
 	out := takenCall{ID: taken.ID, Argument: json.RawMessage(taken.Argument), LeaseMS: lease.Milliseconds()}
 	if !taken.Deadline.IsZero() {

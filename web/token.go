@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/scope"
@@ -68,7 +66,7 @@ type scopedToken struct {
 	id       string
 	scopes   scope.Set
 	expires  time.Time // zero if the token never expires
-	limiter  *rate.Limiter
+	limiter  *limiter
 	revision atomic.Uint64 // revision of the validator at the last validation
 }
 
@@ -138,7 +136,7 @@ func (tc *tokenCache) validate(ctx context.Context, text string) (*scopedToken, 
 		if json.Unmarshal(raw, &perSecond) != nil || perSecond < 0 {
 			return nil, invalidToken(errors.New("the claim " + scope.RateClaim + " is not a number of requests"))
 		}
-		t.limiter = rate.NewLimiter(rateOf(perSecond))
+		t.limiter = newLimiter(rateOf(perSecond))
 	}
 	return t, nil
 }
