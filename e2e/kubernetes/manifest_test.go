@@ -132,6 +132,45 @@ func TestEvictionsKeepQuorum(t *testing.T) {
 	}
 }
 
+// Kubernetes rejects an update of these fields, so a change would make "kubectl apply" fail for existing clusters. A new
+// name or namespace would create a second StatefulSet with empty volumes.
+func TestStatefulSetKeepsImmutableFields(t *testing.T) {
+	const released = `# v0.9
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: shop}
+spec:
+  serviceName: shop
+  podManagementPolicy: Parallel
+  selector: {matchLabels: {app: shop}}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 4Gi}}}
+`
+	object, err := decode([]byte(released))
+	if err != nil {
+		t.Fatal(err)
+	}
+	immutable := func(s *appsv1.StatefulSet) string {
+		text, err := yaml.Marshal(map[string]any{
+			"name":                 s.Name,
+			"namespace":            s.Namespace,
+			"serviceName":          s.Spec.ServiceName,
+			"podManagementPolicy":  s.Spec.PodManagementPolicy,
+			"revisionHistoryLimit": s.Spec.RevisionHistoryLimit, // immutable in older versions of Kubernetes
+			"selector":             s.Spec.Selector,
+			"volumeClaimTemplates": s.Spec.VolumeClaimTemplates,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	if got, want := immutable(find[appsv1.StatefulSet](t)), immutable(object.(*appsv1.StatefulSet)); got != want {
+		t.Errorf("the immutable fields are\n%s\nwant\n%s", got, want)
+	}
+}
+
 // A log keeps 1 GiB by default. The store's reserve and its Raft and write-ahead logs take most of a second GiB.
 func TestVolumeHoldsDefaultLog(t *testing.T) {
 	size := find[appsv1.StatefulSet](t).Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage()
