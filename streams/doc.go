@@ -9,9 +9,11 @@
 //
 // # Guarantees
 //
-//   - A consumer receives the items of one producer in the order in which they were sent, each at most once.
+//   - A consumer receives the items of one producer in the order in which they were sent, each at most once. Under
+//     [KeepLatest], order holds only per key, and a reconnect repeats the latest item of each key.
 //   - Loss is reported. Items are numbered, so a consumer learns how many items it missed and why (see [OnGap]). The
-//     producer counts the dropped items of each consumer (see [Channel]).
+//     producer counts the dropped items of each consumer (see [Channel]). A consumer that is unreachable for the whole
+//     life of a producer may get no report, and some counts are only bounds (see [Gap]).
 //   - The default policy applies backpressure instead of dropping items: [Producer.Send] waits for a consumer as long
 //     as it makes progress, and disconnects a consumer that has consumed nothing for 5 s (see [StallTimeout]). Use
 //     [OnLag] if recent items matter more than completeness.
