@@ -328,7 +328,9 @@ func TestCapacityExhaustion(t *testing.T) {
 		go first()
 		net.WaitFor("the first call runs", func() bool { return full.Stats().Running == 1 })
 		_, err := call(t, 2*time.Second, c, "x")
-		if !errors.Is(err, functions.ErrNotBegun) || !strings.Contains(err.Error(), "busy") {
+		// The outcome is unknown if the deadline passes while a retry is in flight.
+		busy := errors.Is(err, functions.ErrNotBegun) && strings.Contains(err.Error(), "busy")
+		if !errors.Is(err, context.DeadlineExceeded) || !busy && !errors.Is(err, functions.ErrOutcomeUnknown) {
 			t.Errorf("a call to a full handler: %v", err)
 		}
 		if n := full.Stats().Refused; n == 0 || n > 20 {
