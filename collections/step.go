@@ -27,18 +27,21 @@ import (
 // handler is known to have lost its job or cursor, and with groups.ErrUnsupportedByMember while a member runs an earlier release.
 func Step(ctx context.Context, name string) context.Context { return engine.WithStep(ctx, name) }
 
-// ErrStepReused reports that a [Step] was used for two writes: an attempt has used it for different writes or again after a success,
-// or a retry has used it with another method. With [StrictSteps], other keys count as well. The attempt then fails, even if the
-// handler ignores the error. The error wraps [ErrNotApplied].
+// ErrStepReused reports that a [Step] was used for two writes: an attempt has used it for different writes, or a retry has used it
+// with another method. With [StrictSteps], other keys count as well. The attempt then fails, even if the handler ignores the error.
+// The error wraps [ErrNotApplied].
 //
-// An equal write counts as a repetition while a step of the attempt is in flight, and after one has failed. That does
-// not apply with StrictSteps, to a write with a function, or to a batch of several items.
+// Within one attempt, a write that equals one that has its outcome or is in flight is a repetition: it gets the first outcome and
+// logs a warning. With StrictSteps, for a write with a function, and in a batch of several items, it fails with this error instead.
 var ErrStepReused = fault.ErrStepReused
 
 // StrictSteps makes the handlers of a queue or a log fail if the retry of a [Step] has other keys than its first write. The error
 // is [ErrStepReused]. A job or an item becomes a dead letter without further attempts, as it does for another method, and
 // [Cursor.Run] stops. Without the option, the retry gets the first outcome and logs a warning, which suits a key such as the current
 // hour. Values are never compared, and neither are the keys of a Tx or those that Enqueue gives to jobs that are not unique.
+//
+// The option also fails an attempt that repeats a step with an equal write, unless the earlier write has returned an error. Such a
+// job is retried according to its policy.
 //
 // The option applies to the handlers of this handle, and is not stored. Their steps raise the targets to format 8, and fail with
 // groups.ErrUnsupportedByMember while a member of a target runs an earlier release. Other collections ignore the option.

@@ -100,18 +100,61 @@ func TestStrictStepsInLog(t *testing.T) {
 	})
 }
 
-// A step that is named but not used does not excuse the reuse of another.
-func TestUnusedStepExcusesNoReuse(t *testing.T) {
+// A loop visits one element three times. Its step is reported once, and a write that is repeated after an error is not reported.
+func TestEqualStepIsRepetition(t *testing.T) {
 	withStepWorld(t, func(w *stepWorld) {
-		must(w.queue.Enqueue(w.Context(), 0))
+		var log syncBuffer
+		reg := prometheus.NewRegistry()
+		node := w.net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))), mosaik.WithMetrics(reg))
+		w.net.DiscoverAll(w.Context())
+		w.net.SetLinks(testnet.Link{Delay: time.Millisecond})
+		w.queue, w.sums = must(jobs.Connect[int](node, "work")), must(collections.NewMapClient[string, int](node, "sums"))
+		must(w.queue.Enqueue(w.Context(), 0, jobs.Key("seven")))
 		w.runJobs(func(ctx context.Context, _ *jobs.Job[int]) error {
-			debit, _ := collections.Step(ctx, "debit"), collections.Step(ctx, "credit")
-			must(w.sums.Add(debit, "ann", 1))
-			if _, err := w.sums.Add(debit, "ann", 1); !errors.Is(err, collections.ErrStepReused) {
-				w.Errorf("the second write: %v", err)
+			for _, seller := range []string{"ann", "ann", "ann", "bob"} {
+				if err := w.add(ctx, seller, 1); err != nil {
+					return err
+				}
 			}
-			return jobs.Permanent(errStepCrash)
+			loseResponse(w.T, collections.Step(ctx, "fee"), w.sums, methodCall{"Add", "fee", 1})
+			return w.add(ctx, "fee", 1)
 		})
+		for _, key := range []string{"ann", "bob", "fee"} {
+			w.wantSum(key, 1)
+		}
+		if text := log.String(); strings.Count(text, "has repeated a step") != 1 || !strings.Contains(text, "source=queue:work job=seven step=ann") {
+			w.Errorf("want one warning about the step ann:\n%s", text)
+		}
+		if got := gatherMetrics(w.T, reg)["steps_repeated_total queue:work ann"]; got != 1 {
+			w.Errorf("the metric is %v, want 1", got)
+		}
+	})
+}
+
+// A handler starts over between its steps, as after an error of an external service. Only StrictSteps rejects that.
+func TestStepsStartOverAfterSuccess(t *testing.T) {
+	forEachConsumer(t, func(w *stepWorld, process func(func(context.Context) error) bool) {
+		var err error
+		transfer := func(ctx context.Context) error {
+			for range 2 {
+				err = w.add(ctx, "debit", -5)
+				if err != nil {
+					return err
+				}
+			}
+			return w.add(ctx, "credit", 5)
+		}
+		if finished := process(transfer); !finished {
+			w.Errorf("the handler has not finished: %v", err)
+		}
+		w.wantSum("debit", -5)
+		w.wantSum("credit", 5)
+
+		w.log = must(collections.NewLogClient[int](w.net.Node(1), "in", collections.StrictSteps()))
+		w.queue = must(jobs.Connect[int](w.net.Node(1), "work", collections.StrictSteps()))
+		if finished := process(transfer); finished || !errors.Is(err, collections.ErrStepReused) {
+			w.Errorf("with StrictSteps: finished is %v, and the error is %v", finished, err)
+		}
 	})
 }
 

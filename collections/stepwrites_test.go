@@ -129,7 +129,7 @@ func (w *stepWorld) runAttempts(attempts ...func(context.Context)) {
 	}))
 }
 
-// Every write method gives a retry its first outcome, and accepts a repetition after an unknown outcome.
+// Every write method gives a retry its first outcome, and accepts a repetition within an attempt.
 func TestStepWriteMethods(t *testing.T) {
 	t.Parallel()
 	for name, kind := range stepKinds() {
@@ -187,6 +187,9 @@ func (k stepKind) checkCall(w *stepWorld, replica, handle any, call methodCall, 
 			w.Errorf("%v: duplicate: %v, %v", call, duplicate, err)
 		}
 		first, state = text, contentsOf(ctx, replica)
+		if call[0] != "Update" && call[0] != "Tx" { // functions cannot be compared
+			repeat(ctx, call)
+		}
 	}}
 	for _, again := range k.calls {
 		if again[0] == call[0] {

@@ -28,7 +28,7 @@ var (
 	lastTimeParam    = param{"last_time", stringParam, "Time of the last item of that batch. If the offset was accepted for an earlier item, the response is 409 with history_changed."}
 
 	// itemParams identify a write by the job or the items that have caused it.
-	itemParams = []param{itemParam, stepParam, sourceParam, firstOffsetParam, lastOffsetParam, lastTimeParam, claimParam, firstTimeParam, itemTimeParam, strictParam}
+	itemParams = []param{itemParam, stepParam, sourceParam, firstOffsetParam, lastOffsetParam, lastTimeParam, claimParam, firstTimeParam, itemTimeParam, strictParam, repeatedParam}
 )
 
 // acceptingItems adds itemParams to the writes among the routes, and returns the routes.

@@ -19,6 +19,7 @@ var (
 	firstTimeParam = param{"first_time", stringParam, "Time of the first item of a step's batch."}
 	itemTimeParam  = param{"item_time", stringParam, "Time of the item that a worker group has delivered. Its steps and its stable ID require it."}
 	strictParam    = param{"strict", boolParam, "The step fails with step_reused if an earlier attempt has written other keys with it. Otherwise the response has the first outcome and other_keys."}
+	repeatedParam  = param{"repeated", boolParam, "The same attempt has already made an equal write with the step. This only increments mosaik_collections_steps_repeated_total."}
 	updateParam    = param{"update", boolParam, "The step belongs to a compare-and-swap loop: a failed precondition is not its outcome, and the response has the value that the step has written."}
 )
 
@@ -84,8 +85,12 @@ func identifyStep(ctx context.Context, c *call) (context.Context, error) {
 	if err != nil {
 		return nil, err
 	}
+	step := queryParam(c.params, stepParam.name, "")
 	// A step ignores the fingerprint, but fingerprint.Tentative requires one.
-	ctx, c.stepKey, err = c.stepAttempt.BindStep(fingerprint.With(ctx, 0), queryParam(c.params, stepParam.name, ""))
+	ctx, c.stepKey, err = c.stepAttempt.BindStep(fingerprint.With(ctx, 0), step)
+	if err == nil && queryParam(c.params, repeatedParam.name, false) {
+		c.stepAttempt.CountRepetition(step)
+	}
 	return ctx, err
 }
 

@@ -27,6 +27,8 @@ type Attempt interface {
 	BindStep(ctx context.Context, name string) (_ context.Context, key string, err error)
 	// ChangedKeys reports whether a step has returned the outcome of a write with other keys.
 	ChangedKeys() bool
+	// CountRepetition updates the metric for a step that the attempt has used for several equal writes.
+	CountRepetition(step string)
 }
 
 // StepSource is the backend of the client of a queue or a log.

@@ -69,10 +69,6 @@ export type StepUses = {
      */
     possibleOutcomes?: number | undefined;
     /**
-     * a request of a step has failed, so the handler may start over
-     */
-    failed?: boolean | undefined;
-    /**
      * of the first reuse
      */
     error?: MosaikError | undefined;
@@ -94,6 +90,10 @@ export type StepUse = {
      * a write may have been applied
      */
     unknown?: boolean | undefined;
+    /**
+     * a repetition has been reported
+     */
+    repeated?: boolean | undefined;
 };
 export type PoolOptions = {
     /**
@@ -1302,9 +1302,9 @@ export class Snooze extends Error {
     delay: number;
 }
 /**
- * A step was used for two writes: an attempt has used it for different writes or again after a success, or a retry has used it
- * with another method. The attempt fails, even if the handler catches this. With strictSteps, other keys count as well, and such
- * a retry makes its job a dead letter.
+ * A step was used for two writes: an attempt has used it for different writes, or a retry has used it with another method.
+ * The attempt fails, even if the handler catches this. With strictSteps, an equal second write fails too, and a retry with
+ * another method or other keys makes its job a dead letter.
  */
 export class StepReusedError extends MosaikError {
 }

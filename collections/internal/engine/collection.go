@@ -135,9 +135,7 @@ func (c *Collection) PrepareWrite(ctx context.Context) error {
 	if c.Declared.Load() {
 		return nil
 	}
-	err := c.Backend.PrepareUndeclared(ctx)
-	recordStepFailure(ctx, err)
-	return err
+	return c.Backend.PrepareUndeclared(ctx)
 }
 
 // Apply declares the handle's types if the schema does not contain them, passes a command to the backend, and records the
@@ -179,12 +177,6 @@ func (c *Collection) EnsureDeclared(ctx context.Context) error {
 	if c.Declared.Load() {
 		return nil
 	}
-	err := c.declareTypes(ctx)
-	recordStepFailure(ctx, err)
-	return err
-}
-
-func (c *Collection) declareTypes(ctx context.Context) error {
 	if err := c.PrepareWrite(ctx); err != nil {
 		return err
 	}

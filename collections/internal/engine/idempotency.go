@@ -80,9 +80,6 @@ func WriteIDOf(ctx context.Context) (id *WriteID, err error) {
 	case WriteIDFunc:
 		id, err = v(ctx)
 	case *step:
-		if v.attempt != nil {
-			v.attempt.Steps.start(v.name)
-		}
 		id, err = v.writeID(ctx)
 	}
 	if id == nil || err != nil {

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -31,9 +29,8 @@ const (
 type sourceMonitor struct {
 	mu      sync.Mutex
 	sources map[sourceKey]*monitoredSource
-	// changedSteps is nil until countChangedStep needs it. namedSteps holds its series by source and step.
-	changedSteps *prometheus.CounterVec
-	namedSteps   map[[2]string]prometheus.Counter
+
+	changedSteps, repeatedSteps stepCounter
 }
 
 // monitoredSource is what a node knows about a source from its own writes.

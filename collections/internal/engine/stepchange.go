@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -14,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
-// This file reports the retries that steps cannot make safe, such as one that differs from the write that has the outcome.
-// stepuses.go covers the writes of one attempt.
+// This file reports the writes that steps cannot make safe, such as a retry that differs from the write that has the outcome.
+// stepuses.go decides which writes one attempt may make.
 
 // changedStepError is the ErrStepReused of such a retry.
 type changedStepError struct {
@@ -49,7 +50,8 @@ func (call *stepCall) checkChange(c *Collection, change replica.StepChange) erro
 	a := call.attempt
 	first := !call.changed.Swap(true)
 	if first {
-		monitorOf(c).countChangedStep(c, a.consumer(), call.name)
+		monitorOf(c).changedSteps.inc(c, a.consumer(), call.name,
+			"steps_changed_total", "Retries of a step that had another method or other keys than its first write.")
 	}
 	if change == replica.OtherMethod || a.Strict {
 		return sentinel.Invalid(&changedStepError{call.name, c.Name, change, a.Strict})
@@ -60,6 +62,20 @@ func (call *stepCall) checkChange(c *Collection, change replica.StepChange) erro
 			"if that is not intended, name steps by a stable id and use StrictSteps", "source", a.consumer(), "job", a.work(), "step", call.name)
 	}
 	return nil
+}
+
+// reportRepetition logs and counts a call that repeats a write of its own attempt to c. The handler may have intended two writes.
+func (call *stepCall) reportRepetition(c *Collection) {
+	a := call.attempt
+	a.CountRepetition(call.name)
+	c.NewLogger().Warn("an attempt has repeated a step with an equal write, which is applied only once; "+
+		"if that is not intended, give each write its own name and use StrictSteps", "source", a.consumer(), "job", a.work(), "step", call.name)
+}
+
+// CountRepetition implements clientopt.Attempt.
+func (a *Attempt) CountRepetition(step string) {
+	monitorOf(a.Source).repeatedSteps.inc(a.Source, a.consumer(), step,
+		"steps_repeated_total", "Steps that one attempt has used for several equal writes.")
 }
 
 // ChangedKeys implements clientopt.Attempt.
@@ -85,23 +101,29 @@ func (c *Collection) WarnAboutExport(s *exchange.Status) {
 	}
 }
 
-// maxChangedSteps limits the series of a node for changed steps, whose names may contain ids. Further steps are counted without a name.
-const maxChangedSteps = 100
+// maxNamedSteps limits the series of a stepCounter, because the names of steps may contain ids. Further steps are counted without a name.
+const maxNamedSteps = 100
 
-// countChangedStep counts a changed retry of a step to the target c.
-func (m *sourceMonitor) countChangedStep(c *Collection, source, step string) {
+// stepCounter is a metric of a node by source and step. The zero value is ready to use, and it is safe for concurrent use.
+type stepCounter struct {
+	mu     sync.Mutex
+	vec    *prometheus.CounterVec
+	series map[[2]string]bool
+}
+
+// inc counts a step. The first call registers the metric with the node of c, using name and help.
+func (m *stepCounter) inc(c *Collection, source, step, name, help string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.changedSteps == nil {
+	if m.vec == nil {
 		n := c.Local.Node
-		part := metric.New(n.Metrics, "collections", metric.Label(n.NetworkName, n.Network))
-		m.changedSteps = part.CounterVec("steps_changed_total", "Retries of a step that had another method or other keys than its first write.", "source", "step")
-		m.namedSteps = make(map[[2]string]prometheus.Counter)
+		m.vec = metric.New(n.Metrics, "collections", metric.Label(n.NetworkName, n.Network)).CounterVec(name, help, "source", "step")
+		m.series = make(map[[2]string]bool)
 	}
 	labels := [2]string{strings.ToValidUTF8(source, "?"), strings.ToValidUTF8(step, "?")}
-	if m.namedSteps[labels] == nil && len(m.namedSteps) >= maxChangedSteps {
+	if !m.series[labels] && len(m.series) >= maxNamedSteps {
 		labels[1] = ""
 	}
-	m.namedSteps[labels] = m.changedSteps.WithLabelValues(labels[:]...)
-	m.namedSteps[labels].Inc()
+	m.series[labels] = true
+	m.vec.WithLabelValues(labels[:]...).Inc()
 }

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -30,9 +29,6 @@ type StepUses struct {
 	declined map[sourceKey]declinedWrite
 	// mayHaveOutcome is set once a step has not been rejected as one for a batch that must be split.
 	mayHaveOutcome bool
-	// open holds the steps whose write has started, and that have no outcome yet. failed is set once a step is known to have failed.
-	open   map[string]bool
-	failed bool
 	// err is the error of a reuse.
 	err error
 }
@@ -58,16 +54,18 @@ type stepUse struct {
 	inFlight int
 	// decided is set once a call has received the outcome, and unknown once a command may have been applied.
 	decided, unknown bool
+	// repeated is set once a repetition has been reported.
+	repeated bool
 }
 
-// admits reports whether a call may use the step. An equal request is a repetition while a step is in flight and after one has
-// failed, because a handler may start over after an error. Equal requests of a batch are likely to come from a loop over its items.
+// idle reports whether the step has neither an outcome nor a command in flight.
+func (u *stepUse) idle() bool { return u.inFlight == 0 && !u.decided }
+
+// admits reports whether a call may use the step. Equal requests of a batch are likely to come from a loop over its items.
 func (u *stepUse) admits(call *stepCall, target id.ID) bool {
-	idle := u.inFlight == 0 && !u.decided
-	repeats := u.target == target && u.call.digest == call.digest
-	s := &call.attempt.Steps
-	mayRepeat := (len(s.open) > 0 || s.failed) && !call.opaque && !call.batch && !call.attempt.Strict
-	return u.call == call || (idle && !u.unknown) || (repeats && (idle || mayRepeat))
+	equal := u.target == target && u.call.digest == call.digest
+	mayRepeat := !call.opaque && !call.batch && !call.attempt.Strict
+	return u.call == call || (u.idle() && !u.unknown) || (equal && (u.idle() || mayRepeat))
 }
 
 // useStep must be called before a command with o is sent to c. It fails if another write has the same step. Otherwise the caller
@@ -77,24 +75,14 @@ func useStep(c *Collection, o *replica.Identity) (done func(res *exchange.Reply,
 		return func(_ *exchange.Reply, _ bool, err error) error { return err }, nil
 	}
 	call := o.Call.(*stepCall)
-	s, target := &call.attempt.Steps, c.Local.Access.Group
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	u := s.byName[call.name]
-	if u == nil {
-		if s.byName == nil {
-			s.byName = make(map[string]*stepUse)
-		}
-		u = &stepUse{call: call}
-		s.byName[call.name] = u
-	}
-	if !u.admits(call, target) {
-		err := call.reuseError()
-		s.err = cmp.Or(s.err, err)
+	s := &call.attempt.Steps
+	u, firstRepetition, err := s.reserve(call, c.Local.Access.Group)
+	if err != nil {
 		return nil, err
 	}
-	u.call, u.target = call, target
-	u.inFlight++
+	if firstRepetition {
+		call.reportRepetition(c)
+	}
 	return func(res *exchange.Reply, decided bool, err error) error {
 		if err == nil {
 			err = call.checkChange(c, res.StepChange)
@@ -102,9 +90,6 @@ func useStep(c *Collection, o *replica.Identity) (done func(res *exchange.Reply,
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		u.inFlight--
-		if decided {
-			delete(s.open, call.name)
-		}
 		u.decided = u.decided || decided
 		u.unknown = u.unknown || (err != nil && !errors.Is(err, groups.ErrNotApplied))
 		s.mayHaveOutcome = s.mayHaveOutcome || !(fault.NeedsSplit(err) || errors.Is(err, fault.ErrAlreadyFinished))
@@ -115,30 +100,29 @@ func useStep(c *Collection, o *replica.Identity) (done func(res *exchange.Reply,
 	}, nil
 }
 
-// start records the start of a write with a step. That write can fail before it reaches useStep.
-func (s *StepUses) start(step string) {
+// reserve counts a command of the call as in flight, or fails if another write has its step. firstRepetition is set for the first
+// call that repeats a write that has its outcome or is in flight.
+func (s *StepUses) reserve(call *stepCall, target id.ID) (u *stepUse, firstRepetition bool, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if u := s.byName[step]; u != nil && (u.decided || u.inFlight > 0) {
-		return
+	u = s.byName[call.name]
+	if u == nil {
+		if s.byName == nil {
+			s.byName = make(map[string]*stepUse)
+		}
+		u = &stepUse{call: call}
+		s.byName[call.name] = u
 	}
-	if s.open == nil {
-		s.open = make(map[string]bool)
+	if !u.admits(call, target) {
+		err := call.reuseError()
+		s.err = cmp.Or(s.err, err)
+		return nil, false, err
 	}
-	s.failed = s.failed || s.open[step]
-	s.open[step] = true
-}
-
-// recordStepFailure records err if it is not nil and ends the write of a step before that has started.
-func recordStepFailure(ctx context.Context, err error) {
-	s, ok := ctx.Value(WriteIDKey{}).(*step)
-	if err == nil || !ok || s.attempt == nil {
-		return
-	}
-	uses := &s.attempt.Steps
-	uses.mu.Lock()
-	defer uses.mu.Unlock()
-	uses.failed = true
+	firstRepetition = u.call != call && !u.idle() && !u.repeated
+	u.repeated = u.repeated || firstRepetition
+	u.call, u.target = call, target
+	u.inFlight++
+	return u, firstRepetition, nil
 }
 
 const reuseAdvice = "keep that name for the first write, and give each further write its own"

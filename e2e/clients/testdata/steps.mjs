@@ -102,7 +102,7 @@ const scenarios = {
     console.warn = (text) => warnings.push(text);
     await queue.setPolicy({ maxAttempts: 3, backoff: 1 });
     for (const [strictSteps, processes, want] of [
-      [false, undefined, "method 3,twice 3"],
+      [false, undefined, "method 3"],
       [true, undefined, "keys 2,method 2,twice 3"],
       [true, 1, "keys 2,method 2,twice 3"],
     ]) {
@@ -134,6 +134,24 @@ const scenarios = {
     for (const error of [RangeError, StepReusedError]) {
       await assert.rejects(net.log(log.name, { strictSteps: true }).cursor("c").run(write), error);
     }
+  },
+
+  /** A loop visits one element three times. */
+  async repeated() {
+    const [source, target, stop] = [net.queue("work"), net.map("sums"), new AbortController()];
+    const [warnings, results] = [[], []];
+    console.warn = (text) => warnings.push(text);
+    await source.push("order", { key: "seven" });
+    const mark = async (job) => {
+      try {
+        for (const seller of ["ann", "ann", "ann", "bob"]) results.push(await job.step(target, seller).add(seller));
+      } finally {
+        stop.abort();
+      }
+    };
+    await source.runPool(mark, { signal: stop.signal });
+    equal([results, await all(source.items()), warnings.length], [[1, 1, 1, 1], [], 1]);
+    assert.match(warnings[0], /has repeated the step "ann" of job seven/);
   },
 
   async hedged() {

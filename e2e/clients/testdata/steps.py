@@ -6,7 +6,6 @@ import contextlib
 import copy
 import io
 import logging
-import os
 import sys
 import threading
 import uuid
@@ -33,18 +32,14 @@ def bill(job: mosaik.Job) -> None:
     """The first attempt ignores the reuse of a step, and the second must get the same outcomes."""
     key = job.id()
     with concurrent.futures.ThreadPoolExecutor() as threads:
-        number = threads.submit(lambda: job.step(sums, "number").add("invoice")).result()
+        numbers = list(threads.map(lambda _: job.step(sums, "number").add("invoice"), range(2)))
     paid = job.step(sums, "pay").txn(expect={key: 7}, add={"paid": 1})
     opened = job.step(sums, "open").update(key, open_account)
     count = job.step(sums, "count").update("count", lambda n: (n or 0) + 1)
-    equal((number, paid.ok, opened, count), (job.value, False, 7, job.value))
+    equal((numbers, paid.ok, opened, count), ([job.value] * 2, False, 7, job.value))
     if job.attempt == 1:
-        job.step(sums, "unused")
         with contextlib.suppress(mosaik.StepReusedError):
             job.step(sums, "pay").add("paid")
-        with contextlib.suppress(mosaik.StepReusedError):
-            job.step(sums, "number").add("invoice")
-            os._exit(3)  # An equal write after a success must fail.
     else:
         assert "already used the step 'pay'" in job.last_error, job.last_error
         sums.put("billed", job.value)
@@ -173,7 +168,7 @@ def changed() -> None:
     logging.getLogger("mosaik").addHandler(logging.StreamHandler(warnings))
     queue.set_policy(mosaik.JobPolicy(max_attempts=3, backoff=0.001))
     for strict, processes, want in (
-        (False, None, {"method": 3, "twice": 3}),
+        (False, None, {"method": 3}),
         (True, None, {"keys": 2, "method": 2, "twice": 3}),
         (True, 1, {"keys": 2, "method": 2, "twice": 3}),
     ):
@@ -192,6 +187,21 @@ def changed() -> None:
     for error in (KeyError, mosaik.StepReusedError):
         with contextlib.suppress(error):
             net.log(log.name, strict_steps=True).cursor("c").run(write)
+
+
+def repeated() -> None:
+    """A loop visits one element three times."""
+    warnings = io.StringIO()
+    logging.getLogger("mosaik").addHandler(logging.StreamHandler(warnings))
+    source, target = net.queue("work"), net.map("sums")
+    source.push("order", "seven")
+    job = source.take(wait=30)
+    assert job is not None
+    with job:
+        equal([job.step(target, seller).add(seller) for seller in ("ann", "ann", "ann", "bob")], [1] * 4)
+    equal(list(source.items()), [])
+    equal(warnings.getvalue().count("has repeated the step"), 1)
+    assert "step 'ann' of job seven" in warnings.getvalue()
 
 
 def hedged() -> None:

@@ -46,9 +46,9 @@ export class LogFullError extends MosaikError {
 }
 
 /**
- * A step was used for two writes: an attempt has used it for different writes or again after a success, or a retry has used it
- * with another method. The attempt fails, even if the handler catches this. With strictSteps, other keys count as well, and such
- * a retry makes its job a dead letter.
+ * A step was used for two writes: an attempt has used it for different writes, or a retry has used it with another method.
+ * The attempt fails, even if the handler catches this. With strictSteps, an equal second write fails too, and a retry with
+ * another method or other keys makes its job a dead letter.
  */
 export class StepReusedError extends MosaikError {
   name = "StepReusedError";

@@ -26,7 +26,6 @@ import { checkReturned } from "./handlers.mjs";
  * @property {Map<string, StepUse>} [uses]
  * @property {boolean} [ended] the handler has returned
  * @property {number} [possibleOutcomes] while there are any, a batch must stay whole
- * @property {boolean} [failed] a request of a step has failed, so the handler may start over
  * @property {MosaikError} [error] of the first reuse
  *
  * @typedef {object} StepUse The latest write with a step.
@@ -34,6 +33,7 @@ import { checkReturned } from "./handlers.mjs";
  * @property {number} inFlight
  * @property {boolean} [decided] a write has received the outcome
  * @property {boolean} [unknown] a write may have been applied
+ * @property {boolean} [repeated] a repetition has been reported
  */
 
 /** Call a handler, and throw if it has reused a step. @param {StepUses} steps @param {() => unknown} handler */
@@ -54,7 +54,8 @@ export async function withSteps(steps, handler) {
  * Send a write, or throw if another write has its step. A collection cannot tell a second write with a step from the first
  * write of a retry, and would drop it.
  * @template {{value: any}} T
- * @param {StepUses} steps @param {ItemQuery} query @param {string} url @param {APIRequest} request @param {() => Promise<T>} send
+ * @param {StepUses} steps @param {ItemQuery} query @param {string} url @param {APIRequest} request
+ * @param {(request: APIRequest) => Promise<T>} send
  */
 export async function useStep(steps, query, url, request, send) {
   const { method, path, headers = {} } = request;
@@ -70,20 +71,21 @@ export async function useStep(steps, query, url, request, send) {
   /** @type {StepUse} */
   const use = steps.uses?.get(key) ?? { text, inFlight: 0 };
   const idle = !use.inFlight && !use.decided;
-  // A handler may start over after an error. Equal writes of a batch are likely to come from a loop over its items.
-  const succeeded = isStep && !steps.failed && [...(steps.uses?.values() ?? [])].every((u) => u.decided);
-  const mayRepeat = !(succeeded || update || batch || query.strict);
+  // Equal writes of a batch are likely to come from a loop over its items.
+  const mayRepeat = !(update || batch || query.strict);
   if (!((idle && !use.unknown) || (use.text === text && (idle || mayRepeat)))) {
     const error = reuseError(query.step, batch);
     steps.error ??= error;
     throw error;
   }
   (steps.uses ??= new Map()).set(key, use);
+  const firstRepetition = isStep && !idle && !use.repeated;
+  use.repeated ||= firstRepetition;
   use.text = text;
   use.inFlight++;
   steps.possibleOutcomes = (steps.possibleOutcomes ?? 0) + 1;
   try {
-    const response = await send();
+    const response = await send(firstRepetition ? reportRepetition(steps, query, request) : request);
     use.decided = true;
     checkKeys(steps, query, response.value);
     return response;
@@ -105,10 +107,21 @@ export async function useStep(steps, query, url, request, send) {
   }
 }
 
-/** Record the error of a request with a step, and throw it. @param {StepUses} steps @param {unknown} e @returns {never} */
-export function stepFailed(steps, e) {
-  steps.failed ||= !(isMissing(e) || isConflict(e) || e instanceof StepReusedError);
-  throw e;
+/** Describe the job, item or batch of a step. @param {StepUses} steps @param {ItemQuery} query */
+const describeWork = (steps, query) =>
+  query.first_offset ? `offsets ${query.first_offset} to ${query.last_offset}` : `job ${plainText(steps.job)}`;
+
+/**
+ * Warn about an equal write, and return a request that the server counts in its metric.
+ * @param {StepUses} steps @param {ItemQuery} query @param {APIRequest} request @returns {APIRequest}
+ */
+function reportRepetition(steps, query, request) {
+  const work = describeWork(steps, query);
+  console.warn(
+    `an attempt has repeated the step "${query.step}" of ${work} with an equal write, which is applied only once; ` +
+      "if that is not intended, give each write its own name and use strictSteps",
+  );
+  return { ...request, optional: { ...request.optional, repeated: "true" } };
 }
 
 /**
@@ -117,9 +130,7 @@ export function stepFailed(steps, e) {
  */
 function checkKeys(steps, query, body) {
   if (!body?.other_keys) return;
-  const work = query.first_offset
-    ? `offsets ${query.first_offset} to ${query.last_offset}`
-    : `job ${plainText(steps.job)}`;
+  const work = describeWork(steps, query);
   console.warn(
     `the retry of the step "${query.step}" of ${work} has other keys than its first write, and was not applied; ` +
       "if that is not intended, name steps by a stable id and use strictSteps",

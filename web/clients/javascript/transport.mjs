@@ -3,7 +3,7 @@
 import { Attempts, MustPinError } from "./attempts.mjs";
 import { hasCode, invalid, isTemporary, MosaikError } from "./errors.mjs";
 import { randomKey } from "./platform.mjs";
-import { stepFailed, useStep } from "./steps.mjs";
+import { useStep } from "./steps.mjs";
 import { Backoff, Shutdown, sleep, stopwatch } from "./timing.mjs";
 /** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Cluster } from "./cluster.mjs" */
@@ -184,15 +184,13 @@ export class ItemTransport extends Transport {
 
   /** @override @param {APIRequest} request */
   async send(request) {
-    const steps = this.#steps;
-    if (request.method === "GET")
-      return super.send(request).catch((e) => (steps ? stepFailed(steps, e) : Promise.reject(e)));
-    const send = () => super.send({ ...request, query: { ...request.query, ...this.#query }, delivery: "repeatable" });
-    if (steps)
-      return useStep(steps, this.#query, this.cluster.servers[0].url, request, send).catch((e) => stepFailed(steps, e));
+    if (request.method === "GET") return super.send(request);
+    const send = (/** @type {APIRequest} */ write) =>
+      super.send({ ...write, query: { ...write.query, ...this.#query }, delivery: "repeatable" });
+    if (this.#steps) return useStep(this.#steps, this.#query, this.cluster.servers[0].url, request, send);
     const release = this.#reserve?.(this.cluster.servers[0].url, request.path);
     try {
-      return await send();
+      return await send(request);
     } catch (e) {
       release?.();
       throw e;

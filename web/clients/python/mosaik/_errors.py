@@ -49,8 +49,8 @@ class LogFullError(Error):
 class StepReusedError(Error):
     """A step was used for two writes. The attempt fails, even if the handler catches this.
 
-    An attempt has used the step for different writes or again after a success, or a retry has used it with another
-    method. With strict_steps, other keys count as well, and such a retry makes its job a dead letter.
+    An attempt has used the step for different writes, or a retry has used it with another method. With strict_steps,
+    an equal second write fails too, and a retry with another method or other keys makes its job a dead letter.
     """
 
     __module__ = "mosaik"

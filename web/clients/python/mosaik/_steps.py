@@ -25,6 +25,7 @@ class _StepUse:
     in_flight: int = 0
     decided: bool = False  # a write has received the outcome
     unknown: bool = False  # a write may have been applied
+    repeated: bool = False  # a repetition has been reported
 
 
 class StepUses:
@@ -39,7 +40,6 @@ class StepUses:
         self._lock = threading.Lock()
         self._uses: dict[object, _StepUse] = {}
         self._owner: object = None  # the process in which the handler is running
-        self.failed = False  # a request of a step has failed, so the handler may start over
         self.possible_outcomes = 0  # while there are any, a batch must stay whole
         self.error: Error | None = None  # of the first reuse
 
@@ -71,8 +71,8 @@ class StepUses:
         return result
 
     @contextlib.contextmanager
-    def use(self, query: dict[str, str], url: str, request: Request) -> Iterator[None]:
-        """Enclose a write. Raise an Error if another write has its step."""
+    def use(self, query: dict[str, str], url: str, request: Request) -> Iterator[Request]:
+        """Enclose a write, and yield the request to send. Raise an Error if another write has its step."""
         name, is_step, update = str(query["step"]), "claim" in query, _is_update(request)
         batch = query.get("first_offset") != query.get("last_offset")
         key = name if is_step else (name, url, *request.path.split("/")[:2])  # exactly_once covers each collection
@@ -84,19 +84,20 @@ class StepUses:
                 raise Error("failed_precondition", message)
             use = self._uses.setdefault(key, _StepUse(digest))
             idle = not use.in_flight and not use.decided
-            # A handler may start over after an error. Equal writes of a batch are likely to come from a loop.
-            succeeded = is_step and not self.failed and all(u.decided for u in self._uses.values())
-            may_repeat = not (succeeded or update or batch or "strict" in query)
+            # Equal writes of a batch are likely to come from a loop over its items.
+            may_repeat = not (update or batch or "strict" in query)
             if not ((idle and not use.unknown) or (use.digest == digest and (idle or may_repeat))):
                 error = _reuse_error(name, batch)
                 self.error = self.error or error
                 raise error
+            first_repetition = is_step and not idle and not use.repeated
+            use.repeated |= first_repetition
             use.digest = digest
             use.in_flight += 1
             self.possible_outcomes += 1
         decided, unknown, rejected = False, True, False
         try:
-            yield
+            yield self._report_repetition(query, request) if first_repetition else request
             decided = True
         except Error as e:
             unknown = e.effect != "none"
@@ -114,15 +115,30 @@ class StepUses:
                 use.unknown |= unknown
                 self.possible_outcomes -= rejected
 
+    def _report_repetition(self, query: dict[str, str], request: Request) -> Request:
+        """Log a warning about an equal write, and return a request that the server counts in its metric."""
+        logger.warning(
+            "an attempt has repeated the step %r of %s with an equal write, which is applied only once; "
+            "if that is not intended, give each write its own name and use strict_steps",
+            query["step"],
+            self._work(query),
+        )
+        return dataclasses.replace(request, optional={**request.optional, "repeated": "true"})
+
+    def _work(self, query: dict[str, str]) -> str:
+        """Describe the job, item or batch of a step."""
+        if "first_offset" in query:
+            return f"offsets {query['first_offset']} to {query['last_offset']}"
+        return f"job {self._job}"
+
     def check_keys(self, query: dict[str, str], body: object) -> None:
         """Log a warning if the body of a response has the outcome of a write with other keys."""
         if isinstance(body, dict) and body.get("other_keys"):
-            offsets = f"offsets {query.get('first_offset')} to {query.get('last_offset')}"
             logger.warning(
                 "the retry of the step %r of %s has other keys than its first write, and was not applied; "
                 "if that is not intended, name steps by a stable id and use strict_steps",
                 query["step"],
-                offsets if "first_offset" in query else f"job {self._job}",
+                self._work(query),
             )
 
 
@@ -155,14 +171,9 @@ class StepTransport(ItemTransport):
         self._uses, self.is_step = uses, "claim" in query
 
     async def send(self, request: Request) -> Response:
-        try:
-            if request.method == "GET":
-                return await super().send(request)
-            with self._uses.use(self._query, self.cluster.servers[0].url, request):
-                response = await super().send(request)
-        except BaseException as e:
-            if not (isinstance(e, Error) and (is_missing(e) or e.status == 412 or isinstance(e, StepReusedError))):
-                self._uses.failed = True
-            raise
+        if request.method == "GET":
+            return await super().send(request)
+        with self._uses.use(self._query, self.cluster.servers[0].url, request) as write:
+            response = await super().send(write)
         self._uses.check_keys(self._query, response.value)
         return response
