@@ -23,6 +23,7 @@ func TestEqualStepIsRepetition(t *testing.T) {
 	eachClient(t, func(t *testing.T, c client) {
 		for server, want := range map[string]float64{"current": 1, "earlier": 0} {
 			t.Run(server, func(t *testing.T) {
+				t.Parallel()
 				reg := prometheus.NewRegistry()
 				net, one := testnet.Loopback(t, 0).Add(mosaik.WithMetrics(reg)), collections.ExpectMembers(1)
 				must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](net, "work", one))
