@@ -105,7 +105,8 @@ func (j *joiner) awaitsLowerRank() bool {
 
 // onEntered forgets the earlier histories when the member enters a history.
 func (j *joiner) onEntered() {
-	j.removed, j.cfg.Exists, j.cfg.Created = false, false, false
+	j.removed = false
+	j.cfg.Exists, j.cfg.Created = false, false
 	j.known = knownHistory{}
 }
 
