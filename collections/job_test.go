@@ -13,6 +13,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -146,6 +147,7 @@ func TestJobIsReadyAfterWorkerFails(t *testing.T) {
 // A graceful shutdown releases the node's jobs immediately, including jobs whose claim is in flight. This test
 // uses sockets, so that the default tier covers collections on the real transport.
 func TestShutdownReleasesJobs(t *testing.T) {
+	tier.Need(t, tier.CI, "it waits for seconds")
 	t.Parallel()
 	net := testnet.Loopback(t, 3)
 	net.DiscoverAll(t.Context())

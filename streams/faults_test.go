@@ -264,6 +264,7 @@ func TestProducerRestart(t *testing.T) {
 //
 // defects: 81
 func TestConsumerChurn(t *testing.T) {
+	tier.Need(t, tier.CI, "it waits for seconds")
 	t.Parallel()
 	const maxConsumers, hosts = 200, 6
 	net := loopback(t, "both", hosts+1)
@@ -360,6 +361,7 @@ func TestPartition(t *testing.T) {
 
 // A thousand streams between two nodes share one connection and use little memory.
 func TestThousandStreams(t *testing.T) {
+	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	const count = 1000
 	net := connected(t, "tcp", 2)
 	before := heap()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -19,6 +20,7 @@ import (
 // TestStatusCommands checks that status, peers, groups and streams show the nodes of a real network, and that those
 // nodes do not list the command's node.
 func TestStatusCommands(t *testing.T) {
+	tier.Need(t, tier.CI, "it waits for seconds")
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

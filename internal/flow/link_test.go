@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -143,6 +144,7 @@ func overLongLink(t *testing.T, senders int, version uint8, x transfer, each fun
 }
 
 func TestTransfersFillLongLink(t *testing.T) {
+	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	sent, limit := new(atomic.Int64), []streams.Option{streams.BufferBytes(1 << 20)}
 	const current, earlier = transport.VersionWindows, transport.VersionWindows - 1
 	for name, c := range map[string]struct {
@@ -189,6 +191,7 @@ func TestWindowShrinksForSlowConsumer(t *testing.T) {
 
 // A loop that reads ahead continues at another member without a gap or a repetition.
 func TestReadAheadSurvivesLossOfMember(t *testing.T) {
+	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	for name, x := range map[string]transfer{"scan": scan, "replay": replay} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -291,6 +294,7 @@ func TestScanFillsSlowestLink(t *testing.T) {
 
 // The link would hold 80 MB. The window reaches its limit, and the client buffers all of it while the loop pauses.
 func TestScanBeyondLargestWindow(t *testing.T) {
+	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	const n = 5000
 	var resumed time.Time

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // logWatch is a log writer that closes seen when a line first contains text.
@@ -29,6 +30,7 @@ func (w *logWatch) Write(p []byte) (int, error) {
 // The process reaches its open file limit while the store needs another file. The store waits, and continues once a
 // descriptor is free.
 func TestProcessOutOfDescriptors(t *testing.T) {
+	tier.Need(t, tier.CI, "it waits for seconds")
 	t.Parallel()
 	if !inSubprocess() {
 		runInSubprocess(t) // The limit applies to the whole process.

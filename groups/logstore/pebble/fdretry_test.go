@@ -16,6 +16,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
@@ -30,6 +31,7 @@ func needsDescriptor(op errorfs.Op) bool {
 
 // Each operation that needs a file descriptor fails twice. The store still opens and writes WALs, tables and images.
 func TestDescriptorShortageIsRetried(t *testing.T) {
+	tier.Need(t, tier.CI, "it waits for seconds")
 	t.Parallel()
 	for _, none := range []error{syscall.EMFILE, syscall.ENFILE} {
 		t.Run(none.Error(), func(t *testing.T) {

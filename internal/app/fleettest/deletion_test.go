@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -32,6 +33,7 @@ func (p *pod) storedHistory(name string) (history string) {
 
 // The only pods with the data are down while the collection is deleted and created again.
 func TestReturningPodDeletesAbandonedHistory(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs several nodes on disk")
 	simulate(t, func(f *fleet) {
 		pods, fresh := f.cluster(), f.add(2)
 		pods[0].create("carts")
@@ -97,6 +99,7 @@ func (f *fleet) mergeConflict(name string, a, b *pod) {
 // Merging the definitions of two clusters does not make a collection that both have created count as deleted. A later deletion
 // removes it from all pods.
 func TestMergedDefinitionsKeepBothCopies(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs several nodes on disk")
 	for _, c := range []struct{ youngerWins, recreated bool }{{true, false}, {true, true}, {false, false}, {false, true}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			simulate(t, func(f *fleet) {
@@ -122,6 +125,7 @@ func TestMergedDefinitionsKeepBothCopies(t *testing.T) {
 
 // A deletion in the other history of the definitions leaves the copy in the store, even if the name is then created again.
 func TestMergedDeletionKeepsOtherCopy(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs several nodes on disk")
 	for _, youngerDeletes := range []bool{true, false} {
 		t.Run(fmt.Sprint(youngerDeletes), func(t *testing.T) {
 			simulate(t, func(f *fleet) {
@@ -160,6 +164,7 @@ func TestMergedDeletionKeepsOtherCopy(t *testing.T) {
 
 // After a merge of the definitions, a pod that was down still deletes its copy of a collection that was deleted and created again.
 func TestDeletionAfterMergedDefinitions(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs several nodes on disk")
 	simulate(t, func(f *fleet) {
 		pods, _ := f.twoDefinitions(false, fillCarts, func(p *pod) { p.create("other") })
 		stop(pods[2])

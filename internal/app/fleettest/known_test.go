@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/backup"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -84,6 +85,7 @@ func TestRestoreEndsWait(t *testing.T) {
 // The definition of a run-time collection proves that it has a history, even to pods that have never seen its members. Deleting
 // it from their stores ends the wait, and so does deleting the collection.
 func TestDefinedCollectionIsNotBootstrappedAgain(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs several nodes on disk")
 	for _, deleted := range []string{"from the stores", "the collection"} {
 		t.Run(deleted, func(t *testing.T) {
 			simulate(t, func(f *fleet) {

@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 )
 
 func TestNewPodsWaitForSilentHosts(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs several nodes on disk")
 	for added, late := range map[int]time.Duration{2: 2 * time.Minute, 3: 15 * time.Second, 4: 15 * time.Second} {
 		t.Run(fmt.Sprint(added), func(t *testing.T) {
 			simulate(t, func(f *fleet) {

@@ -18,6 +18,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestWholeOrReported(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs several nodes on disk")
 	for _, part := range []struct {
 		name  string
 		seeds uint64
