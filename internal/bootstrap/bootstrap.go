@@ -51,7 +51,7 @@ type Evidence struct {
 	Alone      bool // the member ignores all obstacles
 	Restored   bool // an operator has restored the member, and so has declared the earlier members lost
 	Overridden bool // an operator has allowed a bootstrap although the group may exist
-	Created    bool // a quorum of another group has just committed the creation of this group, so no seed can have it
+	Created    bool // a quorum of another group has just committed the creation of this group
 	Connected  int  // the connected members that can vote in a bootstrap, including this member
 	Expected   int  // the members that a bootstrap expects
 	Quorum     int  // the votes that a bootstrap needs

@@ -218,7 +218,7 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 		opts = append(opts, collections.WithGroup(groupaccess.WithExistingHistory[groups.Option]()))
 	}
 	votes := slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == meta.Self && m.Voter })
-	if votes && r.Applied < r.Epoch { // the quorums of the map's voters intersect, so they bootstrap only one history
+	if votes && !r.Adopted && r.Applied < r.Epoch { // the quorums of the map's voters intersect, so they bootstrap only one history
 		opts = append(opts, collections.WithGroup(groupaccess.WithNewHistory[groups.Option]()))
 	}
 	staged := isStaged(w.records, w.key, r)
