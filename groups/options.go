@@ -50,8 +50,8 @@ type Consensus struct {
 
 	// RemoveDurableAfter is how long a member with a durable log must be unreachable before the leader removes it.
 	// Until then it can return as the same member, with the entries that it has acknowledged; see [WithStorage]. One
-	// of three voters is removed only once a spare on disk has caught up to replace it, or when another voter leaves.
-	// The default is 5 min, and the minimum is RemoveAfter.
+	// of three voters is removed only once a spare on disk has caught up to replace it, or when another voter gives
+	// up its vote. The default is 5 min, and the minimum is RemoveAfter.
 	RemoveDurableAfter time.Duration
 
 	// MaxVoters is the maximum number of voters. Additional members replicate the state as spares, and are promoted

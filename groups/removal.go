@@ -7,7 +7,7 @@ import (
 
 // RemoveMember removes a permanently lost member without waiting for RemoveAfter or RemoveDurableAfter. Until a lost
 // voter is removed, the group tolerates one failure fewer. One of three voters on disk is removed only by this call, for a
-// replacement, or when another voter leaves, because two voters tolerate no failure either.
+// replacement, or when another voter gives up its vote, because two voters tolerate no failure either.
 //
 // RemoveMember can be called on any member. It returns when
 // this member sees the removal committed, after about a second.

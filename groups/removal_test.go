@@ -107,13 +107,14 @@ func TestLostVoterAllowsVerifyAndLeave(t *testing.T) {
 				if gs[0].Verify(t.Context()) == nil {
 					t.Error("the comparison has skipped a member that is not lost yet")
 				}
-				time.Sleep(time.Minute)
+				time.Sleep(11 * time.Minute)
 				within(t, 10*time.Second, "verify", gs[0].Verify)
 				equal(t, "voters", gs[0].Status().Voters, 3)
 				leaver := (leaderOf(t, gs[:2]) + offset) % 2
 				within(t, 10*time.Second, "leave", gs[leaver].Leave)
 				net.Kill(leaver)
 				execute(t, gs[1-leaver], 1)
+				within(t, 10*time.Second, "the last leave", gs[1-leaver].Leave)
 			})
 		})
 	}

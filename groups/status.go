@@ -57,7 +57,7 @@ type Member struct {
 	LastSeen time.Time
 	// Lost is true if the member is on disk and has been unreachable from the local member for [Consensus.RemoveDurableAfter].
 	// One of three voters stays a member in that state until it returns, is replaced or is removed on request, or until
-	// another voter leaves.
+	// another voter gives up its vote.
 	Lost bool
 	// Stalled is the time since which the member has been connected but its disk has confirmed no writes. It is zero if
 	// the disk works.

@@ -16,7 +16,7 @@ var ErrStateDiverged = host.ErrStateDiverged
 // member hashes the output of its [Snapshotter] while the group continues to accept commands. Members also do this by
 // themselves; see [WithoutStateComparison].
 //
-// Verify returns nil only if every member was compared and all hashes are equal. If they differ, the error wraps
+// Verify returns nil only if every member that is not lost was compared and all hashes are equal. If they differ, the error wraps
 // [ErrStateDiverged], and names the members that differ from the majority and the last index at which all agreed.
 // A member with [Member.Lost] is skipped, and a warning in the log names it.
 //

@@ -132,17 +132,22 @@ func (hm *healthMonitor) irreplaceable(row *member.Row) bool {
 	return row.Voter && row.Durable && hm.table.Voters() <= 3
 }
 
-// blocksDeparture reports whether a disconnected voter is lost while another voter gives up its vote. The remaining voters would
-// have no quorum, so the lost voter is removed first. A departing leader transfers leadership, so the silence includes earlier terms.
+// blocksDeparture reports whether a voter is lost while another voter gives up its vote. The remaining voters would
+// have no quorum, so the lost voter is removed first.
 func (hm *healthMonitor) blocksDeparture(row *member.Row) bool {
-	seen := hm.r.joiner.unjoinedSince
-	if p := hm.peers[row.Peer]; p != nil {
-		seen = p.lastSeen
-	}
 	givesUpVote := func(other *member.Row) bool {
 		return other.Voter && other != row && (hm.r.departure.departing(other) || hm.preference(other) == member.Observer)
 	}
-	return hm.irreplaceable(row) && hm.now-seen >= hm.cfg.DurableRemoval && slices.ContainsFunc(hm.table.All(), givesUpVote)
+	lost := row.ID != hm.self && !hm.bondedWith(row.Peer) && hm.now >= hm.lostAt(row)
+	return lost && hm.irreplaceable(row) && slices.ContainsFunc(hm.table.All(), givesUpVote)
+}
+
+// lostAt returns the time at which a member has been disconnected from this member for DurableRemoval, whichever member led.
+func (hm *healthMonitor) lostAt(row *member.Row) time.Duration {
+	if p := hm.peers[row.Peer]; p != nil {
+		return p.lastSeen + hm.cfg.DurableRemoval
+	}
+	return max(hm.grownAt, hm.r.joiner.unjoinedSince) + hm.cfg.DurableRemoval
 }
 
 // removalTimeout returns the silence after which a member without a bond is treated as dead.

@@ -212,7 +212,9 @@ func (d *departure) tick() {
 	case leaveFinish:
 		d.finish()
 	case leaveRequest:
-		if d.isLeader() {
+		if d.isLeader() && d.isLeaving() && slices.ContainsFunc(d.table.All(), d.r.monitor.blocksDeparture) {
+			d.r.confChanger.schedulePlan() // the successor may not know for how long that voter has been lost
+		} else if d.isLeader() {
 			d.transferLeadership()
 		} else if to, ok := d.reachableLeader(); ok && d.isLeaving() {
 			d.send(to, &wire.Leave{HistoryID: d.historyID, Member: d.self})
@@ -303,7 +305,7 @@ func (d *departure) recordAbsent(row *member.Row) {
 	if d.absent == nil {
 		d.absent = make(map[id.PeerID]time.Duration)
 	}
-	d.absent[row.Peer] = d.now
+	d.absent[row.Peer] = min(d.now, d.r.monitor.lostAt(row)) // a third voter may have been lost long before its removal
 }
 
 // awaitsAbsent reports whether a member was recently removed for silence and has not reconnected.

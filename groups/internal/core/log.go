@@ -127,6 +127,9 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 	}
 	r.confChanger.onCommitted(e.GetIndex(), op)
 	r.comparer.onMemberChange(op.Kind)
+	if op.Kind == member.Add && op.Member.Durable {
+		r.grownAt = r.now
+	}
 	if op.Kind == member.Add && op.Member.ID == r.self {
 		r.checkSession()
 	}

@@ -52,6 +52,7 @@ type membership struct {
 	leaderChanged bool   // the leader or term changed; cleared by hellos.announceLeader
 
 	lastLeaderContact time.Duration // time of the last message from the leader
+	grownAt           time.Duration // time at which this member last learned of another durable member
 	resumed           bool          // the member has restarted and has not had a leader since
 
 	deadMembers map[uint64]string // members that will never act again, with the proof

@@ -118,7 +118,7 @@ func (ms *membership) restoreState(s *State) {
 	ms.ancestry = s.Ancestry
 	ms.mergeState = s.MergeState
 	ms.policy = s.Policy
-	ms.table = s.Table
+	ms.table, ms.grownAt = s.Table, ms.now
 	ms.conf = s.Conf
 	ms.userIndex = s.UserIndex
 	ms.time = s.Time
