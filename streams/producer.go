@@ -239,7 +239,8 @@ func (p *sharedProducer[T]) decode(item []byte) (commit func(buf []byte, parent 
 // buffer is released when ctx is done.
 //
 // A consumer that subscribes later receives a yielded item only from the [History] or under [KeepLatest]. Otherwise, a
-// consumer that was running before the producer started gets a [Gap] for the item.
+// consumer that was running before the producer started gets a [Gap] for the item. An item counts as yielded once it is in
+// the buffer, so cancel ctx when you stop reading.
 func (p *Producer[T]) Undelivered(ctx context.Context) iter.Seq[T] {
 	u := p.sink.Undelivered()
 	context.AfterFunc(ctx, u.Close)

@@ -16,6 +16,7 @@ import (
 func TestRollingUpgrade(t *testing.T) {
 	t.Run(string(oldRelease), func(t *testing.T) { testRollingUpgrade(t, oldRelease, false) })
 	t.Run(string(format6Release), func(t *testing.T) { testRollingUpgrade(t, format6Release, true) })
+	t.Run("v0.8", func(t *testing.T) { testRollingUpgrade(t, "v0.8", true) })
 	t.Run(string(latestRelease), func(t *testing.T) { testRollingUpgrade(t, latestRelease, true) })
 }
 
@@ -62,7 +63,7 @@ func testRollingUpgrade(t *testing.T, from release, managed bool) {
 		push(other, "plain", 10)
 		n.start(currentRelease)
 		c.awaitHealthy(workers...)
-		c.compareStates(from == latestRelease || i == len(order)-1)
+		c.compareStates((from != oldRelease && from != format6Release) || i == len(order)-1)
 		if slices.Contains(workers, n) {
 			ask[any](n, "work")
 		}

@@ -29,8 +29,8 @@ Run it as the user of the service, on a host with a running member. It changes n
 GROUP is the name of a group or collection, or a prefix of its id. The default is every group that
 has a member on this host.
 
-The exit code is 0 only if every member of these groups was compared and found equal. A member
-that has been unreachable for longer than its removal timeout is skipped and named. See
+The exit code is 0 only if every member of these groups was compared and found equal, except for
+members on disk that have been unreachable for their removal timeout. The output names those. See
 docs/divergence.md.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, out := cmd.Context(), cmd.OutOrStdout()
