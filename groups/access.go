@@ -52,7 +52,7 @@ func (g *handle) quorumSilence() (time.Duration, bool) { return g.host.QuorumSil
 // its quorum, which a follower cannot measure.
 func (g *handle) delay() groupaccess.Delay {
 	s := g.host.State()
-	d := groupaccess.Delay{Transferring: g.host.Transferring()}
+	d := groupaccess.Delay{Transferring: g.host.Transferring(), Sync: g.host.SyncDelay()}
 	voters := make([]time.Duration, 0, 8)
 	for _, m := range s.Members {
 		if !m.Voter {

@@ -111,6 +111,9 @@ type Status struct {
 	// running nodes to get the same program. A member that is online but not ready has the reason in Note. See
 	// docs/readiness.md.
 	Ready bool
+	// Lagging is true if the member is online but stays seconds behind the other voters, so that it is not ready. Its
+	// commands and queries still work, but are slow or stale. Note has the cause.
+	Lagging bool
 	// Reason explains why the member is offline. It is empty if Online is true.
 	Reason string
 	// Since is when this member last went online or offline.
@@ -232,6 +235,7 @@ func (g *handle) Status() Status {
 		Online:    s.Online,
 		Replaced:  s.Fenced,
 		Ready:     g.host.Ready(s),
+		Lagging:   s.Lag != core.NotLagging,
 		Reason:    g.host.OfflineReason(s),
 		Since:     g.host.Time(s.Since),
 		Committed: g.Committed(),

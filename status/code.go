@@ -85,6 +85,10 @@ const (
 	CodeMemberDiverged Code = "member-diverged"
 	// CodeStateMachineSlow means that a call of the state machine has been running for a long time.
 	CodeStateMachineSlow Code = "state-machine-slow"
+	// CodeMemberLagging means that this member is online but not ready, because it stays seconds behind its peers.
+	CodeMemberLagging Code = "member-lagging"
+	// CodeDiskSlow means that all recent writes of this node to its logs have taken at least 200 ms.
+	CodeDiskSlow Code = "disk-slow"
 	// CodeMembersOutdated means that some members do not know all commands of [Group.NextType].
 	CodeMembersOutdated Code = "members-outdated"
 	// CodeSettingsDiffer means that the member was started with settings other than the group's.

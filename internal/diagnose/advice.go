@@ -143,6 +143,12 @@ var advice = map[status.Code]Advice{
 	status.CodeMemberDiverged: {
 		Action: "Do not read from the members that the reason names. To repair them, see docs/divergence.md.",
 	},
+	status.CodeMemberLagging: {
+		Action: "Check the disk, the state machine or the link that the message names. Restart no other node until this one is ready.",
+	},
+	status.CodeDiskSlow: {
+		Action: "Check the load of the disk, and whether its volume has run out of I/O credits.",
+	},
 	status.CodeStateMachineSlow: {
 		Action: "Check the load of the host, and the state machine's Apply, Query, Snapshot and Restore. Apply must not " +
 			"block. Restart the program if it hangs.",
@@ -442,6 +448,8 @@ var notes = map[status.Code]Note{
 	status.CodeNotAllowed:           {"ticket", Warn, "{group} rejects the ticket of {who}"},
 	status.CodeMembersOutdated:      {"outdated", Info, "{group} is waiting for nodes to be upgraded"},
 	status.CodeStateMachineSlow:     {"machine-slow", Warn, "the state machine of {group} is slow on {who}"},
+	status.CodeMemberLagging:        {"member-lagging", Warn, "{who} is behind in {group}"},
+	status.CodeDiskSlow:             {"disk-slow", Warn, "the disk of {who} is slow"},
 	status.CodeSettingsDiffer:       {"settings", Info, "the settings of {who} differ from the settings of {group}"},
 	status.CodeElectionTimeoutShort: {"settings", Info, "the ElectionTimeout of {who} is too short for {group}"},
 	status.CodeUnjoinedGroups:       {"orphans", Info, "the store of {who} has groups that the node has not joined"},

@@ -66,10 +66,13 @@ func WithNewHistory[O ~func(P) error, P interface{ SetNew() }]() O {
 	}
 }
 
-// Delay describes how the network delays the calls that need a quorum.
+// Delay describes how the network and the disks delay the calls that need a quorum.
 type Delay struct {
 	// RoundTrip is the estimated network time of a small call, or zero if it is unknown.
 	RoundTrip time.Duration
+	// Sync is the estimated time that a command waits for disks. It is zero on fast disks, and at most 5 s. A command may take
+	// three times as long.
+	Sync time.Duration
 	// Transferring reports that calls may be waiting for a slow link, on which the group's data advances.
 	Transferring bool
 }

@@ -46,7 +46,11 @@ func (b *bootstrapper) reset() { *b = bootstrapper{component: b.component, lastR
 // startBallot starts a ballot unless one is in progress.
 func (b *bootstrapper) startBallot() {
 	timeout := b.responseTimeout(ballotTimeout)
-	if (b.campaign != nil && b.now-b.campaign.Started < timeout) || b.now < b.nextCampaign || (b.cfg.HasSeed && !b.r.seeder.ready()) {
+	var writes time.Duration // a ballot waits for three writes in turn, whose duration may have been unknown at its start
+	if b.nextCampaign != 0 {
+		writes = 3 * delayFactor * b.r.groupSync()
+	}
+	if (b.campaign != nil && b.now-b.campaign.Started < timeout) || b.now < b.nextCampaign+writes || (b.cfg.HasSeed && !b.r.seeder.ready()) {
 		return
 	}
 	b.lastRound = max(b.lastRound, b.ballot.Promised.Round) + 1
@@ -297,7 +301,7 @@ func (b *bootstrapper) releaseVote() bool {
 	if b.ballot.Voted == (wire.Ballot{}) {
 		return false
 	}
-	lost := max(b.vote.at, b.vote.lastSeen, b.r.joiner.unjoinedSince) + b.responseTimeout(seededVoteTimeout)
+	lost := max(b.vote.at, b.vote.lastSeen, b.r.joiner.unjoinedSince) + b.r.durableTimeout(seededVoteTimeout)
 	for i := range v.Founders {
 		f := &v.Founders[i]
 		p := b.peers[f.Peer]

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
@@ -19,9 +20,9 @@ import (
 // that contains a change records the previous change as committed, a member is at most one change behind its log, and
 // the quorums of configurations that differ by one change overlap.
 //
-// One liveness problem remains: a member that forgets the removal of a voter may wait forever for that voter. Such a
+// One liveness problem remains: a member that forgets a change of the voters may wait forever for a previous voter. Such a
 // change is therefore synced immediately (see commitChange), and other members report their commit index in their
-// hellos.
+// hellos. See also voterChange.
 
 // disk tracks the log writes that are not durable yet and the work that is waiting for them.
 type disk struct {
@@ -30,6 +31,10 @@ type disk struct {
 	lastSeq uint64       // sequence number of the last batch that needs confirmation, or zero
 	waiters []syncWaiter // oldest first
 	guard   formatGuard
+
+	timed     stall  // age of the write that is being timed; one write is timed at a time
+	timedSeq  uint64 // its sequence number
+	isStalled bool   // the stall has exceeded its limit
 }
 
 // syncWaiter is the work to do once all log batches up to seq are durable.
@@ -54,6 +59,10 @@ func (d *disk) submit(b logstore.Batch) (seq uint64, ok bool) {
 	}
 	if d.since == 0 {
 		d.restart(d.now)
+	}
+	if d.timed.since == 0 {
+		d.timed.restart(d.now)
+		d.timedSeq = seq
 	}
 	d.lastSeq = seq
 	return seq, true
@@ -133,16 +142,29 @@ func (d *disk) onSynced(seq uint64, respond func([]*raftpb.Message)) {
 func (d *disk) idle() bool { return d.since == 0 && len(d.waiters) == 0 }
 
 // stalled reports whether the local disk has confirmed no write for so long that the group must proceed without it.
-func (d *disk) stalled() bool { return d.exceeded(&d.cfg) && !d.cfg.Bugs.IgnoreStalledDisks }
+func (d *disk) stalled() bool { return d.isStalled && !d.cfg.Bugs.IgnoreStalledDisks }
+
+// timedAge returns the age of the write that is being timed, without the time for which the process was paused.
+func (d *disk) timedAge() time.Duration { return min(d.now-d.timed.since, d.timed.duration(&d.cfg)) }
+
+// latency estimates how long a write takes, including a write that is in flight. It is zero on a fast disk.
+func (d *disk) latency() time.Duration {
+	latency := max(d.cfg.Syncs.Latency(d.now), d.timedAge())
+	if latency < wire.MinDelay {
+		return 0
+	}
+	return min(latency, maxSyncLatency)
+}
 
 // tick counts the ticks for which the disk has confirmed no write.
 func (d *disk) tick() {
 	if d.since == 0 {
 		return
 	}
-	was := d.stalled()
 	d.ticks++
-	if d.stalled() != was {
+	d.timed.ticks++
+	if !d.isStalled && d.exceeded(&d.cfg, d.cfg.Syncs.Latency(d.now)) {
+		d.isStalled = true
 		d.statusChanged()
 	}
 }
@@ -161,9 +183,14 @@ func (r *Replica) Persisted(now time.Duration, seq uint64, err error) {
 	if d.stalled() {
 		r.statusChanged()
 	}
+	d.isStalled = false
 	d.restart(r.now)
 	if seq >= d.lastSeq {
 		d.stall = stall{}
+	}
+	if d.timed.since != 0 && seq >= d.timedSeq {
+		r.cfg.Syncs.observe(r.now, d.timedAge())
+		d.timed, d.timedSeq = d.stall, d.lastSeq
 	}
 	r.guard(func() { d.onSynced(seq, r.respond) })
 }

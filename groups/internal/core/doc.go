@@ -45,7 +45,8 @@
 //
 //	replica.go                              components, order of work, message dispatch
 //	env.go, membership.go, view.go          state that all components share
-//	latency.go                              timeouts that allow for the round-trip time
+//	latency.go, syncmeter.go                timeouts that allow for the link and the disk
+//	catchup.go, lag.go                      whether this member is current
 //	hello.go                                state that members announce to each other
 //	join.go, bootstrap.go, seed.go          joining or bootstrapping the first history
 //	obstacles.go, known.go, retained.go     reasons not to bootstrap; the log of a removed member
@@ -56,6 +57,7 @@
 //	election.go, leader.go                  leader election and leader state
 //	confirm.go, lease.go                    read rounds and leader leases
 //	confchange.go, health.go, leave.go      membership changes and failure detection
+//	settle.go                               when the status reports new voters
 //	policy.go, types.go, fence.go           replicated settings, command types, fencing
 //	snapshots.go                            snapshot protocol; the steps are in marker.go,
 //	                                        snapshot_send.go, fetch.go and compact.go

@@ -15,6 +15,7 @@ import (
 const (
 	turnsPerTimeout  = 10 // turns per election timeout; see scheduleCampaigns
 	lateTicksPerTick = 4  // see campaignSchedule.tick
+	maxBackoffTerms  = 5  // see awaitsVotes
 	reluctantFactor  = 3  // multiplies the delays of a member that prefers not to lead
 )
 
@@ -31,7 +32,8 @@ const (
 //
 // If a lacks an entry that c and d have, they reject it, and c campaigns in its turn. The turns continue for one
 // election timeout. After that, raft's randomized timeout applies: a voter campaigns after one to two election timeouts
-// without a leader. On a slow link, the turns and the timeout grow with the round-trip time.
+// without a leader. On a slow link, the turns and the timeout grow with the round-trip time. On slow disks, they pause
+// while the votes are being written; see awaitsVotes.
 type election struct {
 	component
 	// schedule holds this member's planned campaigns, or the zero value if there are none.
@@ -48,11 +50,39 @@ type election struct {
 	sinceHeartbeat heartbeatTimer
 	// yieldUntil is the time until which this member does not become a candidate. See yieldTo.
 	yieldUntil time.Duration
+	// vote describes the election in progress, or is the zero value if this term has had a leader.
+	vote voteWait
+}
+
+// voteWait keeps a member from starting another election while the votes of the current term may still arrive.
+type voteWait struct {
+	terms    int           // consecutive terms without a leader
+	since    time.Duration // start of the latest of them
+	rejected bool          // a voter has rejected this member in that term
+}
+
+// awaitsVotes reports whether the current election may still succeed. A vote counts only once it is durable, so the wait allows
+// for the slowest disk, unless the first election has turned out to be split. Each further election gets twice as much time, which
+// covers the members that announce no delays.
+func (e *election) awaitsVotes() bool {
+	v := &e.vote
+	if v.terms == 0 || e.cfg.Bugs.HastyElections || (v.terms == 1 && v.rejected) {
+		return false
+	}
+	backoff := e.cfg.ElectionTimeout / turnsPerTimeout * (1<<min(v.terms, maxBackoffTerms) - 2)
+	return e.now < v.since+backoff+delayFactor*e.r.groupSync()
+}
+
+// onVoteResponse records m if it rejects this member's request for a vote.
+func (e *election) onVoteResponse(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgVoteResp && m.GetReject() && m.GetTerm() == e.term {
+		e.vote.rejected = true
+	}
 }
 
 // tick checks the election timers and advances raft's clock.
 func (e *election) tick() {
-	if e.r.rounds.paused() {
+	if e.r.rounds.paused() || e.awaitsVotes() {
 		return
 	}
 	e.tickSilence()
@@ -69,14 +99,17 @@ func (e *election) tick() {
 // timeout returns leaderTimeout, or the time for which retransmissions can delay heartbeats if that is longer. It also
 // limits an election, a leadership transfer, and the leader's wait for responses from a quorum.
 func (e *election) timeout() time.Duration {
-	var latency time.Duration
+	var latency, write time.Duration
 	switch {
 	case !e.following():
 		latency = e.voterLatency()
+		if sync := e.r.quorumSync(); sync > 0 && e.rn.BasicStatus().LeadTransferee != 0 {
+			write = delayFactor * sync // the successor must store the whole log
+		}
 	case !e.cfg.FixedElectionTimeout:
 		latency = e.latency(e.leaderPeer())
 	}
-	return max(e.leaderTimeout(), 2*e.leaderHeartbeat()+responseRoundTrips*latency)
+	return max(e.leaderTimeout(), 2*e.leaderHeartbeat()+responseRoundTrips*latency) + write
 }
 
 // tickRaft advances raft's clock. Raft counts ticks up to this member's own election timeout, so ticks are skipped if

@@ -17,8 +17,7 @@ import (
 // filter drops those, as if the network had lost them.
 type raftFilter struct {
 	component
-	mismatch       logMismatch   // last mismatch with the leader's log
-	firstHeartbeat time.Duration // time of the heartbeat that made the leader known
+	mismatch logMismatch // last mismatch with the leader's log
 }
 
 // onRaft validates a raft message and passes it to raft.
@@ -55,9 +54,10 @@ func (f *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 		return
 	}
 	if t := msg.GetType(); (t == raftpb.MsgApp || t == raftpb.MsgHeartbeat) && msg.GetTerm() >= f.term {
-		f.observeCommit(msg)
+		f.r.catchUp.onLeaderMessage(from, msg)
 	}
 	f.r.confirmer.recordResponse(msg)
+	f.r.election.onVoteResponse(msg)
 	f.rn.Step(msg)
 }
 
@@ -76,7 +76,7 @@ func (f *raftFilter) acceptable(m *raftpb.Message) bool {
 			return false
 		}
 		if f.catchUpIndex == 0 && isDirect(m) {
-			return false // it has no commit index, so observeCommit would consider this member caught up
+			return false // see takesPartInReads
 		}
 		if f.hasIndex(m.GetCommit()) {
 			return true
@@ -113,31 +113,6 @@ func (f *raftFilter) hasIndex(index uint64) bool {
 		last, err = f.log.LastIndex()
 	}
 	return err == nil && index <= last
-}
-
-// observeCommit records the leader's commit index at first contact. The member is online once it has applied that
-// index. A heartbeat is not enough, because its commit index is capped at the follower's match index. However, the
-// response to a heartbeat makes the leader send any missing entries, so nothing was missing if a later heartbeat arrives
-// with no append in between. That heartbeat must have been sent after the response arrived, and must not have overtaken
-// an append.
-func (f *raftFilter) observeCommit(m *raftpb.Message) {
-	f.leaderCommit = max(f.leaderCommit, m.GetCommit())
-	known := m.GetFrom() == f.lead && m.GetTerm() == f.term
-	switch {
-	case known && f.catchUpIndex != 0:
-		return
-	case !known && m.GetType() == raftpb.MsgHeartbeat:
-		f.catchUpIndex, f.firstHeartbeat = 0, f.now
-		return
-	case m.GetType() == raftpb.MsgHeartbeat && max(m.GetCommit(), f.commitIndex) <= firstIndex:
-		return // the leader sends no entries to a member that waits for its first snapshot
-	case m.GetType() == raftpb.MsgHeartbeat && (!f.responseOverdue(f.leaderPeer(), f.firstHeartbeat, 0) || f.transferring(f.leaderPeer())):
-		return
-	}
-	f.catchUpIndex = max(m.GetCommit(), firstIndex)
-	if f.minApplied == 0 {
-		f.minApplied = f.catchUpIndex
-	}
 }
 
 // abortOnLostEntries stops a durable member if the leader's heartbeat shows that it acknowledged more entries than its

@@ -33,7 +33,7 @@ type healthMonitor struct {
 	component
 	blocked   stalledQuorum       // whether stalled disks prevent commits
 	lagging   map[uint64]progress // members that have not acknowledged the whole log; nil on a follower
-	yieldedAt time.Duration       // time of the last leadership transfer caused by a stalled local disk
+	yieldedAt time.Duration       // time of the last leadership transfer by tickLogs
 }
 
 // stall measures a period without progress while work is pending. The zero value means that no work is pending.
@@ -48,9 +48,14 @@ func (s *stall) restart(now time.Duration) { *s = stall{since: max(now, 1)} }
 func (s *stall) duration(cfg *Config) time.Duration { return time.Duration(s.ticks) * cfg.Tick }
 
 // exceeded reports whether the stall has reached stallLimit.
-func (s *stall) exceeded(cfg *Config) bool { return s.duration(cfg) >= stallLimit(cfg) }
+func (s *stall) exceeded(cfg *Config, usual time.Duration) bool {
+	return s.duration(cfg) >= stallLimit(cfg, usual)
+}
 
-func stallLimit(cfg *Config) time.Duration { return max(minStall, 3*cfg.ElectionTimeout/2) }
+// stallLimit returns the time without progress after which a disk is stalled, given the usual duration of its writes.
+func stallLimit(cfg *Config, usual time.Duration) time.Duration {
+	return max(minStall, 3*cfg.ElectionTimeout/2) + delayFactor*usual
+}
 
 // progress is the leader's view of a lagging member's log.
 type progress struct {
@@ -77,7 +82,7 @@ func (hm *healthMonitor) states(since time.Duration) []member.State {
 			ID: row.ID, Voter: row.Voter, Observer: preference == member.Observer, Willing: preference == member.Normal,
 			Leader: row.ID == hm.self, Leaving: hm.r.departure.departing(row), Durable: row.Durable, Volatile: hm.isVolatile(row),
 			CaughtUp: log.Match >= l.caughtUpIndex && l.caughtUpIndex > 0 && !hm.r.confChanger.onProbation(row.Peer),
-			Zone:     hm.zoneOf(row),
+			Zone:     hm.zoneOf(row), Lagging: hm.isLagging(row),
 		}
 		if log.RecentActive {
 			s.Match = log.Match
@@ -212,7 +217,7 @@ func (hm *healthMonitor) receiving(m uint64) bool {
 	return hm.responsive(m) && hm.transferring(hm.table.Get(m).Peer)
 }
 
-// tickLogs monitors the logs of the other members, and transfers leadership if the local disk is stalled.
+// tickLogs monitors the logs of the other members, and transfers leadership if this member holds up the group.
 func (hm *healthMonitor) tickLogs() {
 	last, err := hm.log.LastIndex()
 	if err != nil {
@@ -223,7 +228,7 @@ func (hm *healthMonitor) tickLogs() {
 			return
 		}
 		x, behind := hm.lagging[m]
-		was := x.exceeded(&hm.cfg)
+		was := hm.logStalled(m)
 		switch {
 		// a learner's snapshot fetch is not a stall
 		case p.Match >= last, p.IsLearner && p.State == tracker.StateSnapshot:
@@ -237,14 +242,33 @@ func (hm *healthMonitor) tickLogs() {
 			x.ticks++
 			hm.lagging[m] = x
 		}
-		if x.exceeded(&hm.cfg) != was {
+		if hm.logStalled(m) != was {
 			hm.statusChanged()
 		}
 	})
-	if hm.r.disk.stalled() && hm.now-hm.yieldedAt >= 2*hm.r.election.timeout() && member.HasQuorumWithoutLeader(hm.states(0)) {
+	if hm.transferHelps(last) && hm.now-hm.yieldedAt >= 2*hm.r.election.timeout() {
 		hm.yieldedAt = hm.now
 		hm.r.departure.transferLeadership()
 	}
+}
+
+// transferHelps reports whether this leader is stalled or far behind while the other voters can do better. They have shown that
+// if they have committed entries without it. last is the last index of the log.
+func (hm *healthMonitor) transferHelps(last uint64) bool {
+	switch {
+	case hm.r.disk.stalled():
+		return (hm.commitIndex > hm.delivered || hm.commitIndex == last) && member.HasQuorumWithoutLeader(hm.states(0))
+	case hm.r.lag.cause == NotLagging || hm.r.lag.lag() < stallLimit(&hm.cfg, 0) || hm.cfg.Bugs.IgnoreStalledDisks:
+		return false
+	default: // raft accepts only Config.MaxUncommitted bytes that the leader has not applied
+		successor, _ := member.Successor(hm.states(0))
+		return successor != 0 && !hm.isLagging(hm.table.Get(successor))
+	}
+}
+
+// isLagging reports whether another member has announced that it stays behind.
+func (hm *healthMonitor) isLagging(row *member.Row) bool {
+	return hm.bondedWith(row.Peer) && hm.peers[row.Peer].announces(wire.Lagging)
 }
 
 // forget drops the state of a removed member.
@@ -253,7 +277,8 @@ func (hm *healthMonitor) forget(m uint64) { delete(hm.lagging, m) }
 // logStalled reports whether a lagging member has acknowledged no entry for stallLimit.
 func (hm *healthMonitor) logStalled(m uint64) bool {
 	x := hm.lagging[m]
-	return x.exceeded(&hm.cfg) && !hm.cfg.Bugs.IgnoreStalledDisks
+	peerID, _ := hm.peerOf(m)
+	return x.exceeded(&hm.cfg, hm.peers[peerID].syncLatency()) && !hm.cfg.Bugs.IgnoreStalledDisks
 }
 
 // tickDisks announces when the local disk stalls or recovers, and checks whether a quorum of disks is working.
@@ -261,6 +286,7 @@ func (hm *healthMonitor) tickDisks() {
 	hm.r.disk.tick()
 	if hm.r.hellos.condition() != hm.r.hellos.announced {
 		hm.r.hellos.announce()
+		hm.statusChanged()
 	}
 	if hm.rn == nil {
 		return
@@ -285,7 +311,7 @@ func (hm *healthMonitor) tickDisks() {
 	case stalled == 0:
 		since = 0
 	case since == 0:
-		since = max(hm.now-stallLimit(&hm.cfg), 1)
+		since = max(hm.now-stallLimit(&hm.cfg, 0), 1)
 	}
 	hm.blocked = stalledQuorum{since, stalled}
 	hm.statusChanged()

@@ -139,7 +139,11 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 
 // condition returns the condition flags that this member announces.
 func (h *hellos) condition() wire.Condition {
-	c := wire.ConditionPresent | wire.TakesOlderSnapshots
+	c := wire.ConditionPresent | wire.TakesOlderSnapshots | wire.SettlesVoters
+	c |= wire.Delays{Sync: h.r.disk.latency(), Lag: h.r.lag.recent.value}.Condition()
+	if h.r.lag.cause != NotLagging {
+		c |= wire.Lagging
+	}
 	if h.cfg.Snapshots {
 		c |= wire.ComparesStates
 	}
@@ -219,7 +223,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 	case m.Condition&wire.Stalled == 0:
 		p.stalledSince = 0
 	case p.stalledSince == 0:
-		p.stalledSince = max(h.now-stallLimit(&h.cfg), 1)
+		p.stalledSince = max(h.now-stallLimit(&h.cfg, 0), 1)
 	}
 	if m.Types != "" {
 		p.types = m.Types
@@ -250,6 +254,9 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 		if h.table.WasRemoved(m.Member) {
 			h.r.confChanger.sendRemoved(from, m.Member)
 		}
+		if m.Leader == from {
+			h.leaderCommit = max(h.leaderCommit, m.Committed)
+		}
 		h.learnCommitted(m)
 		h.clock.ObservePeer(h.clocks.Monotonic, m.Time, 0)
 	case !h.hasEnded(m.HistoryID) && h.r.conflicts.isDeleted(m):
@@ -261,7 +268,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 }
 
 // After a crash, a member may hold a configuration change without knowing that it is committed; see disk.go. If that
-// change removed a voter, the old configuration may lack a quorum, and then there is no leader to send the commit
+// change concerns a voter, the old configuration may lack a quorum, and then there is no leader to send the commit
 // index. Other members may still know it, including learners. Each hello therefore carries the sender's commit index,
 // and a member without a leader adopts it.
 //

@@ -248,7 +248,7 @@ func (j *joiner) best() (best *wire.Hello) {
 // awaitsSuccessor reports whether this member waits for a bond to the leader of the successor. Any other history lacks
 // the member's session and its acknowledged commands.
 func (j *joiner) awaitsSuccessor() bool {
-	return !j.successor.IsZero() && j.now < j.unjoinedSince+j.changeTimeout(successorWait)
+	return !j.successor.IsZero() && j.now < j.unjoinedSince+j.r.changeTimeout(successorWait)
 }
 
 // sendJoin asks the leader of history g to add this member.

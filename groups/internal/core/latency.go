@@ -1,18 +1,24 @@
 package core
 
 import (
+	"slices"
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A wait for a peer lasts a fixed time, which allows for busy hosts and disks, plus a number of round trips.
+// A wait for a peer lasts a fixed time, which allows for busy hosts, plus a number of round trips and of writes.
 const (
 	// responseRoundTrips allows for one response. A lost packet is retransmitted after one round trip, and again after
 	// two more.
 	responseRoundTrips = 4
 	// ChangeRoundTrips allows for a request whose response follows an election or a commit.
 	ChangeRoundTrips = 8
+	// delayFactor allows for one announced delay, which is rounded down by up to a half and varies.
+	delayFactor = 3
+	// ChangeSyncs allows for the writes of an election and a commit.
+	ChangeSyncs = 2 * delayFactor
 )
 
 const (
@@ -59,9 +65,14 @@ func (e *env) responseTimeout(fixed time.Duration) time.Duration {
 	return fixed + responseRoundTrips*e.groupLatency()
 }
 
-// changeTimeout extends a fixed time by the round trips for a change of the leader or the members.
-func (e *env) changeTimeout(fixed time.Duration) time.Duration {
-	return fixed + ChangeRoundTrips*e.groupLatency()
+// durableTimeout is like responseTimeout, for a response that follows a write on both sides.
+func (r *Replica) durableTimeout(fixed time.Duration) time.Duration {
+	return r.responseTimeout(fixed) + 2*delayFactor*r.groupSync()
+}
+
+// changeTimeout extends a fixed time by the round trips and the writes for a change of the leader or the members.
+func (r *Replica) changeTimeout(fixed time.Duration) time.Duration {
+	return fixed + ChangeRoundTrips*r.groupLatency() + ChangeSyncs*r.quorumSync()
 }
 
 // responseOverdue reports whether a fixed time and the round trips for a peer's response have passed since start. It
@@ -69,4 +80,47 @@ func (e *env) changeTimeout(fixed time.Duration) time.Duration {
 func (e *env) responseOverdue(peerID id.PeerID, start, fixed time.Duration) bool {
 	late := e.now - start - fixed
 	return late >= 0 && late >= responseRoundTrips*e.latency(peerID)
+}
+
+// syncLatency returns the time that a peer, which may be nil, announces for a write. It is zero unless its disk works.
+func (p *peer) syncLatency() time.Duration {
+	if p == nil || !p.up || p.announces(wire.Stalled) {
+		return 0
+	}
+	return min(p.condition.Delays().Sync, maxSyncLatency)
+}
+
+// workingVoters yields the other voters that are connected and whose disks are not stalled.
+func (ms *membership) workingVoters(yield func(*peer) bool) {
+	for _, v := range ms.conf.GetVoters() {
+		peerID, _ := ms.peerOf(v)
+		if p := ms.peers[peerID]; p != nil && p.up && !ms.isOutsider(p) && !p.announces(wire.Stalled) && !yield(p) {
+			return
+		}
+	}
+}
+
+// groupSync returns the longest time for a write on this member or a peer.
+func (r *Replica) groupSync() time.Duration {
+	highest := r.disk.latency()
+	for _, p := range r.peers {
+		highest = max(highest, p.syncLatency())
+	}
+	return highest
+}
+
+// quorumSync returns the announced time in which a quorum of the voters makes a write durable. It is zero without such a quorum.
+func (r *Replica) quorumSync() time.Duration {
+	all := make([]time.Duration, 0, 8)
+	if r.isVoter() && !r.disk.stalled() {
+		all = append(all, r.hellos.announced.Delays().Sync)
+	}
+	for p := range r.workingVoters {
+		all = append(all, p.syncLatency())
+	}
+	slices.Sort(all)
+	if half := len(r.conf.GetVoters()) / 2; half < len(all) {
+		return all[half]
+	}
+	return 0
 }

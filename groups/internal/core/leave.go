@@ -166,7 +166,7 @@ func (d *departure) next(s *departureState) leaveStep {
 		return leaveWait
 	case d.confirmed && !d.keepMembership, !s.member:
 		return leaveFinish
-	case d.keepMembership && ((s.drained && s.transferDone && !s.awaitsSpare) || d.now-d.since >= d.changeTimeout(leaveTimeout)):
+	case d.keepMembership && ((s.drained && s.transferDone && !s.awaitsSpare) || d.now-d.since >= d.r.changeTimeout(leaveTimeout)):
 		return leaveFinish
 	case d.keepMembership && !s.drained:
 		return leaveWait
@@ -174,7 +174,7 @@ func (d *departure) next(s *departureState) leaveStep {
 		return leaveFinish
 	case !d.keepMembership && !d.mustConfirm && d.timedOut(s):
 		return leaveAbandon
-	case !s.drained && d.now-d.since < d.responseTimeout(drainTimeout):
+	case !s.drained && d.now-d.since < d.responseTimeout(drainTimeout)+delayFactor*d.r.quorumSync():
 		return leaveWait // calls that are not in the log when the member is removed are lost
 	case d.now-d.lastAttempt < leaveRetryInterval:
 		return leaveWait
@@ -193,7 +193,7 @@ func (d *departure) timedOut(s *departureState) bool {
 		}
 		d.out.HandingOver = true
 	}
-	return d.now-d.progressAt >= d.changeTimeout(limit) || d.now-d.since >= maxLeaveDuration || s.isolated
+	return d.now-d.progressAt >= d.r.changeTimeout(limit) || d.now-d.since >= maxLeaveDuration || s.isolated
 }
 
 // tick takes the next step of a departure.

@@ -38,6 +38,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 		case e.GetType() == raftpb.EntryConfChangeV2:
 			err = r.commitChange(e)
 		case len(e.Data) == 0:
+			r.voterChange.settle()
 			r.leader.onEmptyEntry(e.GetIndex())
 		case isControl(e.Data):
 			if out.Items != nil {
@@ -121,7 +122,11 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 		return err
 	}
 	row := r.table.Get(op.Member.ID)
-	losesVoter := row != nil && row.Voter && (op.Kind == member.Remove || op.Kind == member.Demote)
+	var previous member.Row
+	if row != nil {
+		previous = *row
+	}
+	voters := r.table.Voters()
 	if r.table.Apply(op) {
 		r.conf = r.rn.ApplyConfChange(raftChange(op))
 	}
@@ -133,8 +138,11 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 	if op.Kind == member.Add && op.Member.ID == r.self {
 		r.checkSession()
 	}
-	if losesVoter && (!r.resumed || r.lead != 0) { // otherwise the entry is being replayed
-		r.saveRecord(func() {}) // sync the commit index, so that a restart does not wait for the removed voter
+	r.voterChange.settle()
+	forgets := r.cfg.Bugs.ForgetPromotions && op.Kind == member.Promote
+	if r.table.Voters() != voters && (!r.resumed || r.lead != 0) && !forgets { // otherwise the entry is being replayed
+		r.saveRecord(func() {}) // sync the commit index, so that a restart does not wait for the previous voters
+		r.voterChange.onChange(e, previous)
 	}
 	if op.Kind == member.Remove && row != nil {
 		r.onMemberRemoved(row)

@@ -231,13 +231,16 @@ func (r *Replica) updateSoftState(rd *raft.Ready) {
 		r.stepDown()
 	}
 	campaigned := role == raft.StateCandidate && (r.role != role || r.term != term)
+	newTerm := term != r.term
 	r.role = role
 	r.term = term
 	r.lead = lead
 	if lead != 0 {
-		r.election.schedule = campaignSchedule{}
+		r.election.schedule, r.election.vote = campaignSchedule{}, voteWait{}
+	} else if newTerm {
+		r.election.vote = voteWait{terms: r.election.vote.terms + 1, since: r.now}
 	}
-	if campaigned {
+	if campaigned || (newTerm && !r.election.schedule.idle()) {
 		r.election.scheduleCampaigns(0, 2) // in case of a split vote
 	}
 	if role == raft.StateLeader && !wasLeader {

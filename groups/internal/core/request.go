@@ -271,7 +271,7 @@ func (rq *requestQueue) processTransfer(q *Request) (done bool, failure string) 
 		return true, ""
 	case !to.Voter:
 		return true, "the peer does not vote, so it cannot lead"
-	case rq.now-q.since >= rq.changeTimeout(transferTimeout):
+	case rq.now-q.since >= rq.r.changeTimeout(transferTimeout):
 		if reason := rq.r.reporter.offlineText(); rq.lead == 0 {
 			return true, reason
 		}

@@ -115,7 +115,7 @@ func describeEntry(e *raftpb.Entry) string {
 		}
 		return map[member.OpKind]string{member.Add: "(add)", member.Promote: "(promote)", member.Demote: "(demote)", member.Remove: "(remove)"}[op.Kind]
 	case len(e.Data) == 0:
-		return "(first of a term)"
+		return "(empty)"
 	case isControl(e.Data):
 		if e.Data[1] == controlMarker {
 			return map[byte]string{markerTake: "(marker)", markerRoot: "(root)"}[e.Data[2]]

@@ -218,9 +218,9 @@ func (k *timekeeper) process(q *Request) (a Response, done bool) {
 		return fail(FailedCanceled, "the request was canceled")
 	case k.fenced():
 		return fail(FailedFenced, "the group no longer accepts commands")
-	case k.now-q.since >= k.responseTimeout(advanceTimeout) && k.r.online():
+	case k.now-q.since >= k.r.durableTimeout(advanceTimeout) && k.r.online():
 		return fail(FailedOffline, "the leader has not advanced the time; compare the clocks of the voters")
-	case k.now-q.since >= k.responseTimeout(advanceTimeout):
+	case k.now-q.since >= k.r.durableTimeout(advanceTimeout):
 		return fail(FailedOffline, k.r.reporter.offlineText())
 	case !reachable || !k.r.online() || !k.clock.Running() || k.now-q.lastAttempt < advanceRetryInterval:
 		return Response{}, false

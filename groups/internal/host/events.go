@@ -236,6 +236,7 @@ func (l *loop) report(before, after *State) {
 		}
 	}
 	l.reportStalls(before, after)
+	l.reportLag(before, after)
 	l.reportPolicy(before, after)
 	l.reportConflicts(before, after)
 	l.warnVolatileVoters(before, after)

@@ -125,13 +125,13 @@ func (s *Service) latency(peer id.PeerID) time.Duration {
 	return core.Latency(rtt)
 }
 
-// changeTimeout extends a fixed time by the round trips for a change of the leader or the members.
+// changeTimeout extends a fixed time by the round trips and the writes for a change of the leader or the members.
 func (g *Group) changeTimeout(fixed time.Duration) time.Duration {
 	var highest time.Duration
 	for _, b := range g.State().Bonds {
 		highest = max(highest, g.svc.latency(b.Peer))
 	}
-	return fixed + core.ChangeRoundTrips*highest
+	return fixed + core.ChangeRoundTrips*highest + core.ChangeSyncs*g.State().QuorumSync
 }
 
 // The mesh reports events to a Group through the following methods.

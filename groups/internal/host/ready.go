@@ -12,7 +12,7 @@ import (
 // docs/readiness.md. An offline member is ready only if the group waits for the nodes that the restart has not reached.
 func (g *Group) Ready(s *State) bool {
 	if s.Online {
-		return g.olderHistory(s) == nil
+		return s.Lag == core.NotLagging && g.olderHistory(s) == nil
 	}
 	return s.Err == nil && (s.AwaitsRollout || g.awaitsUpgrade(s) || g.store.awaitsIDChange(s))
 }

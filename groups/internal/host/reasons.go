@@ -210,6 +210,7 @@ func (g *Group) notes(s *State) reason.List {
 	var notes reason.List
 	older := g.olderHistoryNote(s)
 	notes.Add(status.CodeOlderHistory, older)
+	notes.Add(status.CodeMemberLagging, g.lagNote(s))
 	for _, n := range s.Notes {
 		if older != "" && n.Code == status.CodeHistoryConflict { // the advice for separate installations does not apply
 			n.Text = "history conflict: this history does not merge with " + strings.Join(s.ConflictNames(), ", ")

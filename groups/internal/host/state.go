@@ -95,7 +95,7 @@ func (h *stateHolder) markStopped(now time.Duration, cause error, done func()) (
 			s.Since = now
 		}
 		s.Online, s.BootstrapBlocked = false, false
-		s.Role = core.RoleUnjoined
+		s.Role, s.Lag = core.RoleUnjoined, core.NotLagging
 		s.Leader = id.PeerID{}
 		s.Reason = cause.Error()
 		s.Bonds = nil
@@ -205,6 +205,7 @@ func (l *loop) publish(status *core.Status) {
 		s.Status = *status
 		s.AwaitsRollout = s.AwaitsRollout && slices.Contains(startupCodes, status.Code)
 		l.metrics.updateStatus(&before, status) // inside update, so that it cannot run after markStopped
+		l.metrics.lagging.Set(oneIf(s.Lag != core.NotLagging))
 		l.metrics.zoneHoldsQuorum.Set(oneIf(placement{s, l.Group}.zoneNote() != ""))
 		l.metrics.upgradeBlocked.Set(oneIf(l.types.note(s) != ""))
 	})
@@ -255,6 +256,9 @@ func (s *Service) Describe(n *status.Node) {
 	s.describeStores(n)
 	if note := s.unusedRestoreNote(); note != "" {
 		n.Notes, n.NoteCodes = append(n.Notes, note), append(n.NoteCodes, status.CodeRestoreUnused)
+	}
+	if s.syncs.Slow(s.now()) {
+		n.Notes, n.NoteCodes = append(n.Notes, describeSlowDisk(s.syncs.Latency(s.now()))), append(n.NoteCodes, status.CodeDiskSlow)
 	}
 	for _, g := range s.allGroups() {
 		n.Groups = append(n.Groups, g.describe())

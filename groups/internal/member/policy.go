@@ -20,6 +20,7 @@ type State struct {
 	Dead     bool   // will never return under this ID, or has exceeded the removal timeout
 
 	Zone       string // its failure domain; empty if it has none or has not announced it
+	Lagging    bool   // stays behind the other voters
 	Restarting bool   // is Closing, and has not been silent for longer than a restart takes
 }
 
@@ -173,23 +174,27 @@ func HasQuorumWithoutLeader(all []State) bool {
 }
 
 // Successor returns the best target for a leadership transfer and whether it is willing to lead. Among the healthy
-// voters that are not departing, it prefers willing members and then the longest log. The ID is zero if there is no
-// such voter.
+// voters that are not departing, it prefers members that are not lagging, then willing members, and then the longest log. A
+// lagging member counts as unwilling. The ID is zero if there is no such voter.
 func Successor(all []State) (id uint64, willing bool) {
 	var pick State
 	for _, m := range all {
 		if !m.Voter || m.Leader || m.Leaving || m.Closing || !m.Healthy || m.Match == 0 {
 			continue
 		}
-		if m.Willing != pick.Willing && pick.ID != 0 {
-			if m.Willing {
-				pick = m
-			}
-		} else if m.Match > pick.Match || (m.Match == pick.Match && m.ID < pick.ID) {
+		better := m.Match > pick.Match || (m.Match == pick.Match && m.ID < pick.ID)
+		switch {
+		case pick.ID == 0:
+		case m.Lagging != pick.Lagging:
+			better = !m.Lagging
+		case m.Willing != pick.Willing:
+			better = m.Willing
+		}
+		if better {
 			pick = m
 		}
 	}
-	return pick.ID, pick.Willing
+	return pick.ID, pick.Willing && !pick.Lagging
 }
 
 // countEligible counts the members that may vote and are not departing. It excludes learners that are away, because

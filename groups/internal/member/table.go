@@ -52,10 +52,18 @@ func (t *Table) Get(member uint64) *Row { return t.rows[member] }
 func (t *Table) Len() int { return len(t.rows) }
 
 // All returns all rows, sorted by peer ID and then by member ID.
-func (t *Table) All() []*Row {
+func (t *Table) All() []*Row { return t.AllWith(nil) }
+
+// AllWith is like All, but adds a row or replaces the row with the same ID, unless it is nil.
+func (t *Table) AllWith(row *Row) []*Row {
 	out := make([]*Row, 0, len(t.rows))
+	if row != nil {
+		out = append(out, row)
+	}
 	for _, r := range t.rows {
-		out = append(out, r)
+		if row == nil || r.ID != row.ID {
+			out = append(out, r)
+		}
 	}
 	slices.SortFunc(out, func(a, b *Row) int {
 		return cmp.Or(a.Peer.Compare(b.Peer), cmp.Compare(a.ID, b.ID))

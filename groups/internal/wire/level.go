@@ -29,6 +29,9 @@ const (
 	Provisional                               // the sender's history was bootstrapped without some seeds or expected members, which have not joined it yet
 	DefersCompaction                          // a snapshot for a new observer does not make the sender compact its log early
 	SkipsLog                                  // the sender never votes, and accepts a snapshot instead of a large log
+	SettlesVoters                             // as the leader, the sender follows a change to an odd number of voters with an empty entry
+	HasDelays                                 // bits 32 to 39 hold the sender's Delays
+	Lagging                                   // the sender stays behind the other voters
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.

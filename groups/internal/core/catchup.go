@@ -1,0 +1,60 @@
+package core
+
+import (
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// catchUp obtains the catch-up index, which is the leader's commit index at first contact. A follower is online once it has
+// reached that index.
+//
+// The first append of a term carries the index. A heartbeat does not, because its commit index is capped at the follower's match
+// index, and an append that follows an interruption may have waited in a buffer. In these cases, the follower asks for a read index.
+type catchUp struct {
+	component
+	indexTerm   uint64        // the term of the latest catch-up index
+	request     uint64        // ID of the request for a read index, or zero
+	requestedAt time.Duration // time at which that request was last sent
+}
+
+// onLeaderMessage handles an append or a heartbeat of the current or a later term.
+func (c *catchUp) onLeaderMessage(from id.PeerID, m *raftpb.Message) {
+	c.leaderCommit = max(c.leaderCommit, m.GetCommit())
+	if m.GetFrom() != c.lead || m.GetTerm() != c.term {
+		// Raft may have accepted this leader since the last Flush.
+		if s := c.rn.BasicStatus(); m.GetFrom() != s.Lead || m.GetTerm() != s.GetTerm() {
+			c.catchUpIndex, c.request = 0, 0
+		}
+	}
+	switch {
+	case c.catchUpIndex != 0:
+	case m.GetType() == raftpb.MsgApp && m.GetTerm() != c.indexTerm:
+		c.setIndex(m.GetTerm())
+	case c.request == 0 || c.now-c.requestedAt >= c.cfg.Heartbeat:
+		if c.request == 0 {
+			c.request = ^uint64(c.now) // the IDs of strong reads are in the lower half
+		}
+		c.requestedAt = c.now
+		c.send(from, &wire.Read{HistoryID: c.historyID, ID: c.request})
+	}
+}
+
+// onReadIndex handles the response to any read request of this member.
+func (c *catchUp) onReadIndex(m *wire.ReadIndex) {
+	c.leaderCommit = max(c.leaderCommit, m.Index)
+	if c.request != 0 && m.ID == c.request {
+		c.setIndex(c.term)
+	}
+}
+
+func (c *catchUp) setIndex(term uint64) {
+	c.catchUpIndex = max(c.leaderCommit, firstIndex)
+	c.indexTerm, c.request = term, 0
+	if c.minApplied == 0 {
+		c.minApplied = c.catchUpIndex
+	}
+}

@@ -1,0 +1,56 @@
+package core
+
+import (
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mosaik-go/mosaik/groups/internal/member"
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+)
+
+// voterChange keeps a change of the voters out of the status until any quorum of the new voters can elect a leader.
+//
+// A member uses a configuration only once it knows that the change is committed. Until then it needs a quorum of the previous
+// voters, which a quorum of an odd number of new voters may not include. The leader therefore follows such a change with an empty
+// entry. Every member stores that entry together with a commit index that covers the change. Once the entry is committed, each
+// quorum has a member that knows of the change, also after a crash of all members.
+type voterChange struct {
+	component
+	previous *member.Row // the changed member as it was before; nil if the change has settled
+	due      bool        // this leader has not appended the empty entry yet
+}
+
+// onChange handles a committed entry that has changed the vote of a member.
+func (v *voterChange) onChange(e *raftpb.Entry, previous member.Row) {
+	settles := v.isLeader() || v.peers[v.leaderPeer()].announces(wire.SettlesVoters)
+	stays := v.table.Get(v.self) != nil // a removed member receives no further entries
+	if settles && stays && e.GetTerm() == v.term && v.table.Voters()%2 == 1 && !v.cfg.Bugs.ForgetPromotions {
+		v.previous, v.due = &previous, v.isLeader()
+	}
+}
+
+// propose appends the empty entry if that is due.
+func (v *voterChange) propose() {
+	if v.due && v.isLeader() && !v.r.rounds.paused() {
+		v.due = !v.rn.Propose(nil)
+		v.r.drainRaft() // later proposals need the last index of the log
+	}
+}
+
+// settle ends the wait. It is called for each empty entry, each configuration change and each snapshot.
+func (v *voterChange) settle() {
+	if v.previous != nil {
+		v.previous, v.due = nil, false
+		v.statusChanged()
+	}
+}
+
+// reportedRows returns the members as the status shows them.
+func (v *voterChange) reportedRows() []*member.Row { return v.table.AllWith(v.previous) }
+
+// reportsVote reports whether the status shows this member as a voter.
+func (v *voterChange) reportsVote() bool {
+	if v.previous != nil && v.previous.ID == v.self {
+		return v.previous.Voter
+	}
+	return v.isVoter()
+}
