@@ -35,6 +35,9 @@ type joinRequest struct {
 	m    *wire.Join
 }
 
+// maxIncarnations limits the members of one node. Joins precede removals, so a node in a crash loop could otherwise prevent all other changes.
+const maxIncarnations = 2
+
 const maxJoinRequests = 1024 // limits the join requests that a leader queues
 
 const (
@@ -184,7 +187,7 @@ func (c *confChanger) onJoin(from id.PeerID, m *wire.Join) {
 		c.sendRemoved(from, m.Member)
 		return
 	}
-	if c.r.policies.compatible(from) {
+	if c.r.policies.compatible(from) && len(c.table.ByPeer(from)) < maxIncarnations {
 		c.queueJoin(from, m)
 	}
 }

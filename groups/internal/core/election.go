@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/mosaik-go/mosaik/groups/internal/member"
+	"github.com/mosaik-go/mosaik/id"
 )
 
 const (
@@ -227,6 +228,16 @@ func (e *election) yieldTo(m *raftpb.Message) {
 // withholds reports whether m is a granted pre-vote that must not reach raft, because this member yields.
 func (e *election) withholds(m *raftpb.Message) bool {
 	return e.now < e.yieldUntil && m.GetType() == raftpb.MsgPreVoteResp && !m.GetReject()
+}
+
+// distrusts reports whether m is the pre-vote request of a member that has only just connected, while slow disks make a failed
+// election expensive and the other voters can elect a leader themselves. A member in a crash loop could otherwise win every pre-vote.
+func (e *election) distrusts(from id.PeerID, m *raftpb.Message) bool {
+	if m.GetType() != raftpb.MsgPreVote {
+		return false
+	}
+	probation := 3 * delayFactor * e.r.groupSync() // for a pre-vote, a vote and a commit
+	return e.now-e.peers[from].upSince < probation && e.r.reachesQuorum(probation)
 }
 
 // scheduleCampaigns plans this member's campaigns for one election timeout, starting after delay turns and after the

@@ -44,6 +44,9 @@ func (f *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 	if msg.GetTerm() > f.term+maxTermJump || msg.GetTerm() == 0 || msg.GetTerm() > maxTerm {
 		return
 	}
+	if f.r.election.distrusts(from, msg) {
+		return
+	}
 	if sender == f.lead {
 		f.lastLeaderContact = f.now
 	}

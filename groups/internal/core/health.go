@@ -34,6 +34,7 @@ type healthMonitor struct {
 	blocked   stalledQuorum       // whether stalled disks prevent commits
 	lagging   map[uint64]progress // members that have not acknowledged the whole log; nil on a follower
 	yieldedAt time.Duration       // time of the last leadership transfer by tickLogs
+	better    stall               // time for which this follower has reached a working quorum while the leader has not
 }
 
 // stall measures a period without progress while work is pending. The zero value means that no work is pending.
@@ -266,6 +267,31 @@ func (hm *healthMonitor) transferHelps(last uint64) bool {
 	}
 }
 
+// tickTakeover asks for the leadership if stalled disks block the leader, while this member reaches enough other voters. Such a
+// leader would never step down, because stalled members respond to its heartbeats.
+func (hm *healthMonitor) tickTakeover() {
+	if !hm.following() || !hm.peers[hm.leaderPeer()].announces(wire.Blocked) || !hm.r.reachesQuorum(0) {
+		hm.better = stall{}
+		return
+	}
+	hm.better.ticks++
+	if hm.better.duration(&hm.cfg) >= hm.r.election.timeout() { // by now, the hellos of all stalled members have arrived
+		hm.better = stall{}
+		hm.send(hm.leaderPeer(), &wire.Transfer{HistoryID: hm.historyID, Member: hm.self})
+	}
+}
+
+// reachesQuorum reports whether this member and the voters that have been connected for the given time are a quorum with working disks.
+func (r *Replica) reachesQuorum(uptime time.Duration) bool {
+	voters := 1
+	for p := range r.workingVoters {
+		if r.now-p.upSince >= uptime {
+			voters++
+		}
+	}
+	return r.isVoter() && !r.disk.stalled() && voters > len(r.conf.Voters)/2
+}
+
 // isLagging reports whether another member has announced that it stays behind.
 func (hm *healthMonitor) isLagging(row *member.Row) bool {
 	return hm.bondedWith(row.Peer) && hm.peers[row.Peer].announces(wire.Lagging)
@@ -291,6 +317,7 @@ func (hm *healthMonitor) tickDisks() {
 	if hm.rn == nil {
 		return
 	}
+	hm.tickTakeover()
 	working, stalled := 0, 0
 	for _, m := range hm.conf.Voters {
 		row := hm.table.Get(m)

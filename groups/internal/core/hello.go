@@ -165,6 +165,9 @@ func (h *hellos) condition() wire.Condition {
 	if h.r.disk.stalled() {
 		c |= wire.Stalled
 	}
+	if h.isLeader() && h.r.monitor.blocked.since != 0 {
+		c |= wire.Blocked
+	}
 	if h.r.recoverer.stranded() {
 		c |= wire.Stranded
 	}

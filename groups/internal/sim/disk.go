@@ -18,7 +18,8 @@ type disk struct {
 	ops         []func(logstore.Log) // all writes so far, in order
 	synced      int                  // number of ops that are synced
 	open        *diskLog
-	maxSyncTime time.Duration        // maximum duration of a sync
+	maxSyncTime time.Duration        // maximum of the random part of a sync
+	minSyncTime time.Duration        // fixed part of a sync
 	hungUntil   time.Duration        // no sync completes before this time
 	snapshots   map[uint64]*snapshot // by name
 	lastName    uint64               // name of the latest snapshot
@@ -28,6 +29,9 @@ type disk struct {
 func (w *World) newDisk() *disk {
 	return &disk{w: w, snapshots: make(map[uint64]*snapshot), maxSyncTime: time.Duration(1+w.Rng.IntN(40)) * time.Millisecond}
 }
+
+// setSyncTime makes each sync take the given time, plus or minus a quarter.
+func (d *disk) setSyncTime(t time.Duration) { d.minSyncTime, d.maxSyncTime = t*3/4, t/2 }
 
 // diskLog is the log of one incarnation: the contents of the disk at startup and all later writes.
 type diskLog struct {
@@ -166,7 +170,7 @@ func (l *diskLog) sync() {
 			l.sync()
 		}
 	}
-	d.w.After(time.Millisecond+time.Duration(d.w.Rng.Int64N(int64(d.maxSyncTime))), complete)
+	d.w.After(time.Millisecond+d.minSyncTime+time.Duration(d.w.Rng.Int64N(int64(d.maxSyncTime))), complete)
 }
 
 // HangDisk makes a node's disk accept writes but confirm none for d.
@@ -203,6 +207,12 @@ func (n *Node) wipe() {
 	n.w.Disks[n.Index] = n.w.newDisk()
 }
 
+// wipe erases the disk of a node that looks dispensable.
+func (s *Scenario) wipe(n *Node) {
+	s.wipedInChange = s.wipedInChange || len(s.World.voterSets()) > 1
+	n.wipe()
+}
+
 // crashWithDisk crashes a durable node, which is safe regardless of the other members. If all nodes are durable, it
 // sometimes crashes all of them at once. Occasionally the disk is lost too, under the same condition as the crash of a
 // volatile node.
@@ -215,7 +225,7 @@ func (s *Scenario) crashWithDisk(x *Node) {
 		s.Stats.Blackouts++
 	case w.Rng.IntN(8) == 0 && s.mayCrash(x):
 		s.Stats.Wiped++
-		x.wipe()
+		s.wipe(x)
 	}
 	for _, n := range victims {
 		if !n.Alive {
@@ -231,6 +241,7 @@ func (s *Scenario) crashWithDisk(x *Node) {
 func (s *Scenario) shutDown(n *Node) {
 	w := s.World
 	s.Stats.Closes++
+	n.closing = true
 	w.tracef("%v closes", n)
 	n.do(func() { n.eng.Shutdown(n.clock()) })
 	var wait func()

@@ -18,10 +18,10 @@ func runWithDisks(t *testing.T, seed uint64, disks Disks, bugs Bugs) (*Scenario,
 	return s, s.Run()
 }
 
-// erasedOnSlowLinks reports whether a disk was erased in a run with slow links. A change of the voters is then in flight
-// for seconds, and can make that disk indispensable.
+// erasedOnSlowLinks reports whether a disk was erased during a change of the voters on slow links. Such a change is in
+// flight for seconds, and can make that disk indispensable.
 func (s *Scenario) erasedOnSlowLinks() bool {
-	return s.World.Distances != nil && s.Stats.Wiped+s.Stats.Leaves > 0
+	return s.World.Distances != nil && s.wipedInChange
 }
 
 // TestDurable is like TestSimulation, but all or some nodes keep their logs on disk. Crashes lose unsynced writes, all

@@ -142,7 +142,7 @@ func (s *Scenario) onOpDone(o *Op) {
 
 // restart restarts a crashed node, unless it has already been restarted.
 func (s *Scenario) restart(n *Node) {
-	if w := s.World; w.nodes[n.Index] == n && !n.Alive {
+	if w := s.World; w.nodes[n.Index] == n && !n.Alive && !s.frozen {
 		w.Start(n.Index, core.Normal, joinOnly)
 	}
 }
@@ -163,7 +163,7 @@ func (s *Scenario) stopAfterLeave(n *Node) {
 			return
 		}
 		if n.disk != nil {
-			n.wipe() // a node deletes the log of a group that it has left
+			s.wipe(n) // a node deletes the log of a group that it has left
 		}
 		w.Crash(n, false)
 		back := time.Duration(500+w.Rng.IntN(10000)) * time.Millisecond

@@ -27,6 +27,7 @@ type Node struct {
 	Alive       bool   // false after a crash
 	program     string // application version; see World.Program
 	disk        *disk  // nil if the log is in memory
+	log         logstore.Log
 	eng         *core.Replica
 	out         core.Output
 	bonds       map[int]*bond // by the index of the peer
@@ -62,6 +63,7 @@ type Node struct {
 	Status         *core.Status         // latest status; nil until the engine reports one
 	Left           bool                 // the engine has completed its departure or shutdown
 	leaving        bool                 // the scenario has asked the node to leave
+	closing        bool                 // the scenario has asked the node to shut down
 	Fatal          error                // the error that stopped the engine
 	snapshots      map[uint64]*snapshot // by marker
 	diskNames      map[uint64]uint64    // name of each snapshot on the disk, by marker
@@ -152,7 +154,7 @@ func (w *World) Start(index int, pref core.Preference, expect int) *Node {
 	if n.disk != nil {
 		cfg.Saved = n.loadSnapshots()
 	}
-	n.nonce = cfg.BootNonce
+	n.nonce, n.log = cfg.BootNonce, log
 	if n.eng, err = core.New(cfg, log); err != nil {
 		panic(fmt.Sprintf("%v at %v, seed %d: %v", n, w.now, w.seed, err))
 	}
@@ -359,6 +361,7 @@ func (n *Node) flush() {
 	}
 	if out.Status != nil {
 		n.Status = out.Status
+		n.w.recordStatus(n.Status)
 		n.w.tracef("%v role=%d term=%d online=%v leader=%d members=%d %s", n, n.Status.Role, n.Status.Term, n.Status.Online,
 			int(n.Status.Leader[0])-1, len(n.Status.Members), n.Status.Reason)
 	}

@@ -22,6 +22,7 @@ type Scenario struct {
 	Removals      bool // members ask to remove peers that they cannot reach
 	PolicyChanges bool // members change the group's policy
 	Purges        bool // members purge their logs and change their shares; markers are otherwise rare
+	Liveness      bool // only the faults of a quorum end; see liveness.go
 
 	World   *World // created by Run if nil
 	History []*Op  // all client operations, in start order
@@ -36,6 +37,8 @@ type Scenario struct {
 	idleUntil       time.Duration // clients are idle until this time
 	isolateAfterAck bool          // the leader is isolated after its next acknowledgment
 	stopped         bool          // faults and clients have stopped
+	frozen          bool          // crashed nodes stay down
+	wipedInChange   bool          // a disk was erased during a change of the voters
 }
 
 // Stats counts the events of a scenario.
@@ -161,6 +164,9 @@ func (s *Scenario) Run() error {
 	}
 	s.watch()
 	w.Until(s.Length, func() bool { return s.checker.err != nil })
+	if s.Liveness {
+		return s.checkLiveness()
+	}
 
 	// Once the faults stop, the group must recover.
 	s.stopped = true

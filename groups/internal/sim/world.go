@@ -105,6 +105,7 @@ type World struct {
 	driverHeartbeats int             // heartbeats handled without the engine
 	directReads      int             // reads confirmed without the engine
 	leaseReads       int             // reads served under a lease
+	reported         *core.Status    // the status with the latest voters
 	tracing          bool
 	trace            []string
 	hash             uint64 // see Digest

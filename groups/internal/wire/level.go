@@ -32,6 +32,7 @@ const (
 	SettlesVoters                             // as the leader, the sender follows a change to an odd number of voters with an empty entry
 	HasDelays                                 // bits 32 to 39 hold the sender's Delays
 	Lagging                                   // the sender stays behind the other voters
+	Blocked                                   // the sender leads, but too many of the voters that it reaches have stalled disks
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.

@@ -1,0 +1,101 @@
+package sim
+
+import (
+	"math"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/mosaik-go/mosaik/groups/internal/core"
+)
+
+// voterSet is a sorted set of voters.
+type voterSet []core.MemberID
+
+func votersOf(s *core.Status) (v voterSet) {
+	for _, m := range s.Members {
+		if m.Voter {
+			v = append(v, m.ID)
+		}
+	}
+	slices.Sort(v)
+	return v
+}
+
+// after returns the voters after a change. Repeating a change has no effect.
+func (v voterSet) after(e *raftpb.Entry) voterSet {
+	var change raftpb.ConfChangeV2
+	if err := proto.Unmarshal(e.Data, &change); err != nil {
+		panic(err)
+	}
+	member := core.MemberID(change.Changes[0].GetNodeId())
+	next := slices.DeleteFunc(slices.Clone(v), func(m core.MemberID) bool { return m == member })
+	if change.Changes[0].GetType() == raftpb.ConfChangeAddNode {
+		next = append(next, member)
+		slices.Sort(next)
+	}
+	return next
+}
+
+// hasQuorum reports whether the nodes include a majority of the voters.
+func (v voterSet) hasQuorum(nodes []*Node) bool {
+	count := 0
+	for _, n := range nodes {
+		if slices.Contains(v, n.Status.Member) {
+			count++
+		}
+	}
+	return count > len(v)/2
+}
+
+// recordStatus keeps the status that has reported the latest voters.
+func (w *World) recordStatus(s *core.Status) {
+	last := w.reported
+	if s.Online && (last == nil || (s.HistoryID == last.HistoryID && s.RaftIndex > last.RaftIndex) ||
+		len(s.Ancestry.Parents) > len(last.Ancestry.Parents)) {
+		w.reported = s
+	}
+}
+
+// voterSets returns the latest voters that a status has reported, followed by the result of each change that is in flight.
+func (w *World) voterSets() []voterSet {
+	sets := []voterSet{votersOf(w.reported)}
+	for _, n := range w.nodes {
+		if n.Status == nil || n.Status.HistoryID != w.reported.HistoryID {
+			continue
+		}
+		voters := sets[0]
+		for _, e := range n.changesFrom(w.reported.RaftIndex) {
+			voters = voters.after(e)
+			if !slices.Equal(voters, sets[0]) {
+				sets = append(sets, voters)
+			}
+		}
+	}
+	return sets
+}
+
+// changesFrom returns the configuration changes in the node's log after an index. It includes the last change up to that
+// index, which a status may not show yet, if the node has all entries up to there.
+func (n *Node) changesFrom(index uint64) (changes []*raftpb.Entry) {
+	first, _ := n.log.FirstIndex()
+	last, _ := n.log.LastIndex()
+	if last < max(first, index) {
+		return nil
+	}
+	entries, err := n.log.Entries(first, last+1, math.MaxUint64)
+	if err != nil {
+		panic(err)
+	}
+	for _, e := range entries {
+		if e.GetType() != raftpb.EntryConfChangeV2 {
+			continue
+		}
+		if e.GetIndex() <= index {
+			changes = nil
+		}
+		changes = append(changes, e)
+	}
+	return changes
+}
