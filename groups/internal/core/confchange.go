@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
@@ -28,6 +30,9 @@ type confChanger struct {
 
 	intent   member.Op     // change that is waiting for the members to respond; zero if none
 	probedAt time.Duration // time at which the members were probed
+
+	probeEntry   uint64        // raft index of the empty entry that probes their disks, or zero
+	probeEntryAt time.Duration // time at which it was appended
 }
 
 type joinRequest struct {
@@ -280,9 +285,12 @@ func (c *confChanger) confirmed(op member.Op) bool {
 	if op.Kind == member.Remove && !c.table.Get(op.Member.ID).Voter {
 		return true
 	}
+	if c.table.Durable() && (c.intent != op || c.now-c.probeEntryAt >= c.r.durableTimeout(2*maxSyncLatency)) {
+		c.probeDisks()
+	}
 	if c.intent == op {
-		if again, ok := member.Plan(c.r.monitor.states(c.probedAt), c.policy.MaxVoters); ok && again == op {
-			c.intent = member.Op{}
+		if again, ok := member.Plan(c.probedStates(), c.policy.MaxVoters); ok && again == op && c.delivered >= c.probeEntry {
+			c.intent, c.probeEntry = member.Op{}, 0
 			return true
 		}
 		if c.now-c.probedAt < planInterval+c.groupLatency() {
@@ -294,6 +302,31 @@ func (c *confChanger) confirmed(op member.Op) bool {
 		c.r.hellos.sendHello(peerID, true)
 	}
 	return false
+}
+
+// probeDisks appends an empty entry, because a member whose disk hangs still responds to a hello. If raft rejects the entry,
+// the next entry takes its place.
+func (c *confChanger) probeDisks() {
+	last, _ := c.log.LastIndex() // a failed log stops the engine with the next write
+	c.probeEntry, c.probeEntryAt = last+1, c.now
+	c.rn.Propose(nil)
+}
+
+// probedStates returns the states of the members, of which only those that have responded to the probes are healthy.
+func (c *confChanger) probedStates() []member.State {
+	states, progress := c.r.monitor.states(c.probedAt), c.rn.Status().Progress
+	for i := range states {
+		s := &states[i]
+		s.Healthy = s.Healthy && progress[s.ID].Match >= c.probeEntry
+	}
+	return states
+}
+
+// onAcknowledged plans again when a member has stored the entry that probes the disks.
+func (c *confChanger) onAcknowledged(m *raftpb.Message) {
+	if c.probeEntry != 0 && m.GetType() == raftpb.MsgAppResp && m.GetIndex() == c.probeEntry {
+		c.schedulePlan()
+	}
 }
 
 // notifyRemoved notifies removed peers that still consider themselves members. It covers only removals that are in the

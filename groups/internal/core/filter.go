@@ -61,6 +61,7 @@ func (f *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 	}
 	f.r.confirmer.recordResponse(msg)
 	f.r.election.onVoteResponse(msg)
+	f.r.confChanger.onAcknowledged(msg)
 	f.rn.Step(msg)
 }
 

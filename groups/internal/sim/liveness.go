@@ -60,7 +60,7 @@ func (s *Scenario) checkLiveness() error {
 	w.Net.Loss, w.Net.Duplicate = 0, 0
 	for _, n := range w.nodes {
 		if !slices.Contains(quorum, n) {
-			s.applyLastingFault(n, fault)
+			s.applyLastingFault(n, fault, quorum)
 		}
 	}
 	s.repair(quorum, fault == faultBlackout)
@@ -83,19 +83,16 @@ func (s *Scenario) checkLiveness() error {
 // in flight take effect. It returns nil if there is none.
 func (s *Scenario) drawQuorum() (quorum []*Node) {
 	w, sets := s.World, s.World.voterSets()
-	suffices := func(nodes []*Node) bool {
-		return !slices.ContainsFunc(sets, func(v voterSet) bool { return !v.hasQuorum(nodes) })
-	}
 	for _, i := range w.Rng.Perm(len(w.nodes)) {
 		if n := w.nodes[i]; (n.Alive || n.disk != nil) && !(n.Alive && (n.leaving || n.closing)) && n.Status != nil {
 			quorum = append(quorum, n)
 		}
 	}
-	if !suffices(quorum) {
+	if !isQuorumOfAll(quorum, sets) {
 		return nil
 	}
 	for i := len(quorum) - 1; i >= 0; i-- {
-		if fewer := slices.Delete(slices.Clone(quorum), i, i+1); suffices(fewer) {
+		if fewer := slices.Delete(slices.Clone(quorum), i, i+1); isQuorumOfAll(fewer, sets) {
 			quorum = fewer
 		}
 	}
@@ -103,7 +100,7 @@ func (s *Scenario) drawQuorum() (quorum []*Node) {
 }
 
 // applyLastingFault gives a node a fault that never ends.
-func (s *Scenario) applyLastingFault(n *Node, fault lastingFault) {
+func (s *Scenario) applyLastingFault(n *Node, fault lastingFault, quorum []*Node) {
 	const forever = 24 * time.Hour
 	w := s.World
 	switch {
@@ -114,7 +111,7 @@ func (s *Scenario) applyLastingFault(n *Node, fault lastingFault) {
 	case fault == faultHungApply:
 		n.ApplyDelay = forever
 	case fault == faultCrashLoop:
-		s.crashRepeatedly(n.Index, time.Duration(1000+w.Rng.IntN(8000))*time.Millisecond)
+		s.crashRepeatedly(n.Index, time.Duration(1000+w.Rng.IntN(8000))*time.Millisecond, quorum)
 	}
 	for i := range w.nodes {
 		both := fault == faultSomeLinks && w.Rng.IntN(2) == 0
@@ -127,11 +124,15 @@ func (s *Scenario) applyLastingFault(n *Node, fault lastingFault) {
 	}
 }
 
-func (s *Scenario) crashRepeatedly(index int, period time.Duration) {
+// crashRepeatedly crashes and restarts a node. The group may promote such a node while it is healthy, so the crashes pause while
+// the chosen nodes are no quorum by themselves.
+func (s *Scenario) crashRepeatedly(index int, period time.Duration, quorum []*Node) {
 	w := s.World
-	w.Crash(w.nodes[index], true)
-	w.After(period/3, func() { w.Start(index, core.Normal, joinOnly) })
-	w.After(period, func() { s.crashRepeatedly(index, period) })
+	if isQuorumOfAll(quorum, w.voterSets()) {
+		w.Crash(w.nodes[index], true)
+		w.After(period/3, func() { w.Start(index, core.Normal, joinOnly) })
+	}
+	w.After(period, func() { s.crashRepeatedly(index, period, quorum) })
 }
 
 // repair ends the faults of the nodes and of the links among them. It may leave some or all of their disks slow.

@@ -49,6 +49,10 @@ func (v voterSet) hasQuorum(nodes []*Node) bool {
 	return count > len(v)/2
 }
 
+func isQuorumOfAll(nodes []*Node, sets []voterSet) bool {
+	return !slices.ContainsFunc(sets, func(v voterSet) bool { return !v.hasQuorum(nodes) })
+}
+
 // recordStatus keeps the status that has reported the latest voters.
 func (w *World) recordStatus(s *core.Status) {
 	last := w.reported
