@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -19,8 +20,6 @@ const (
 	redialAfterTimeout = 500 * time.Millisecond
 	// redialAfterReset bounds the redial after a connection closed abruptly, which is weaker evidence of a crash.
 	redialAfterReset = 3 * time.Second
-	// redialRoundTrips is added to both. It covers the handshakes of TCP, TLS and the hello.
-	redialRoundTrips = 6
 	// maxRedials limits concurrent redials. Further redials wait.
 	maxRedials = 64
 
@@ -207,7 +206,7 @@ func (c *connMonitor) redial(p PeerID, a *redial, timeout time.Duration) {
 	}
 	if info, ok := c.d.Catalog().Get(p); ok {
 		rtt, _ := info.RTT()
-		timeout += redialRoundTrips * rtt
+		timeout += timeouts.Redial.For(rtt)
 	}
 	ctx, cancel := context.WithTimeout(a.ctx, timeout)
 	defer cancel()

@@ -28,6 +28,7 @@ var layers = []layer{
 	{0, "internal/wirefmt", "encoding of wire messages"},
 	{0, "internal/health", "compares the handlers of a function"},
 	{0, "internal/flow", "sizes receive windows"},
+	{0, "internal/timeouts", "the waits that grow on slow links and slow disks"},
 	{0, "internal/backoff", "exponential backoff"},
 	{0, "internal/testutil/leak", "a goroutine leak check for tests"},
 	{0, "internal/testutil/alloc", "an allocation check for tests"},

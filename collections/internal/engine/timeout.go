@@ -4,14 +4,13 @@ import (
 	"context"
 	"sync"
 	"time"
-)
 
-// timeoutRoundTrips is the number of round trips for which a timeout allows. They cover two commands and a retransmission of each.
-const timeoutRoundTrips = 4
+	"github.com/mosaik-go/mosaik/internal/timeouts"
+)
 
 // Timeout returns d, or a longer timeout if the quorum is too distant for d.
 func (c *Collection) Timeout(d time.Duration) time.Duration {
-	return max(d, timeoutRoundTrips*c.Backend.Delay().RoundTrip)
+	return max(d, timeouts.Commands.For(c.Backend.Delay().RoundTrip))
 }
 
 // WithProgressTimeout returns a context that is canceled after [Collection.Timeout] of d, with the cause

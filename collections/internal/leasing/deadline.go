@@ -2,7 +2,11 @@
 // ([Deadline]), when it is renewed ([Keep]), and the tokens with which other processes use it ([Credential]).
 package leasing
 
-import "time"
+import (
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/timeouts"
+)
 
 // The group measures a lease from the time it applies the grant or renewal. The holder measures it from the earlier
 // time at which it sent the request. The holder also subtracts a safety margin, because clocks drift and the group's
@@ -23,8 +27,6 @@ func Deadline(sentAt, ttl time.Duration) time.Duration {
 const (
 	// minInitialLease is the lower bound of the initial lease, which is otherwise a quarter of the lease time.
 	minInitialLease = time.Second
-	// initialRoundTrips is the lower bound in round trips. It covers the grant and the first renewal, with retransmissions.
-	initialRoundTrips = 8
 	// firstRenewalDelay is the maximum time between the grant and the first renewal.
 	firstRenewalDelay = 100 * time.Millisecond
 )
@@ -32,5 +34,5 @@ const (
 // Initial returns the duration of the initial lease of a lock. It never exceeds the lease time. roundTrip is the network
 // time of a command.
 func Initial(ttl, roundTrip time.Duration) time.Duration {
-	return min(ttl, max(ttl/4, minInitialLease, initialRoundTrips*roundTrip))
+	return min(ttl, max(ttl/4, minInitialLease, timeouts.InitialLease.For(roundTrip)))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/service"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
@@ -25,8 +26,6 @@ const (
 	// checkInterval is the interval at which a link with calls in progress checks for silence and stalls. The checks are
 	// counted instead of reading a clock, so that a pause of this process is not blamed on the member.
 	checkInterval = 200 * time.Millisecond
-	// silenceTimeout is how long a member may send nothing while calls are in progress, in addition to two round trips.
-	silenceTimeout = 800 * time.Millisecond
 )
 
 // Dialer opens the sessions of a node's clients. It is safe for concurrent use.
@@ -296,7 +295,7 @@ func (l *clientLink) check() {
 	if l.heard.Swap(false) {
 		l.silence = 0
 	}
-	l.setSilentLocked(l.silence >= silenceTimeout+2*rtt)
+	l.setSilentLocked(l.silence >= timeouts.SilentMember.For(rtt))
 	for _, s := range l.sessions {
 		s.checkProgressLocked(rtt)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/handshake"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
@@ -33,7 +34,7 @@ const (
 // handshakeTimeout returns how long either side waits for the first frame or for a session to be accepted.
 func handshakeTimeout(h transport.Host, peer id.PeerID) time.Duration {
 	rtt, _ := h.RTT(peer)
-	return 10*time.Second + 4*rtt
+	return timeouts.ClientHandshake.For(rtt)
 }
 
 // frameKind is the first byte of a frame. The numbers are part of the protocol.

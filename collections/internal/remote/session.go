@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/handshake"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
@@ -36,7 +37,7 @@ var (
 // Config configures a [Session].
 type Config struct {
 	Guard *Guard
-	// StallTimeout is how long Quorum calls may make no progress, in addition to four round trips to the quorum, before
+	// StallTimeout is how long Quorum calls may make no progress, in addition to timeouts.StalledMember, before
 	// the session is stalled. Time in which the session is transferring does not count; see [Session.Delay].
 	StallTimeout time.Duration
 	// Changed is called when the session's Health may have changed. It must not block or use the session.
@@ -220,7 +221,7 @@ func (s *Session) checkProgressLocked(rtt time.Duration) {
 	} else if s.quorumCalls > 0 && !s.transferringLocked() {
 		s.waited += checkInterval
 	}
-	if s.waited >= s.config.StallTimeout+4*(rtt+s.reported.RoundTrip) && !s.health.Load().Stalled {
+	if s.waited >= s.config.StallTimeout+timeouts.StalledMember.For(rtt+s.reported.RoundTrip) && !s.health.Load().Stalled {
 		s.updateLocked(func(h *Health) { h.Stalled = true })
 	}
 }

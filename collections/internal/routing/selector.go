@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
 const (
@@ -28,8 +29,6 @@ const (
 	// verdictDelay is how long the router waits before it reports that members deny access or do not serve clients while
 	// that may still change. A new ticket needs time to reach the members.
 	verdictDelay = time.Second
-	// openRoundTrips is the number of round trips to fetch a member's entry and open a session, with retransmissions.
-	openRoundTrips = 6
 )
 
 var redialBackoff = backoff.Exponential(50*time.Millisecond, time.Second)
@@ -214,7 +213,7 @@ func (r *selector) search(now time.Time) bool {
 			delete(r.candidates, peer)
 		}
 	}
-	r.openTime.Store(int64(openRoundTrips * maxRTT))
+	r.openTime.Store(int64(timeouts.OpenSession.For(maxRTT)))
 	if attempting && now.Sub(r.dialedAt) < dialStagger {
 		return true
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
 // hedge sends a call to first and, if there is no response in time, also to a second handler. It returns the first
@@ -47,7 +49,7 @@ func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (R
 			c.mu.Lock()
 			second, _ := c.chooseLocked(time.Now(), first)
 			if second != nil {
-				if wait := min(c.roundTripLocked(first), c.roundTripLocked(second))*3/2 - time.Since(started); wait > 0 {
+				if wait := timeouts.Hedge.For(min(c.roundTripLocked(first), c.roundTripLocked(second))) - time.Since(started); wait > 0 {
 					second, hedgeTimer = nil, time.After(wait)
 				}
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/handshake"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -197,12 +198,12 @@ func (m *Mesh) recordRejectionLocked(l *localGroup, peer id.PeerID, r Rejection)
 // expireHandshakesLocked rejects the handshakes that have timed out. While other handshakes on the link succeed, the peer
 // is only busy with them, and a repetition would add to its load.
 func (m *Mesh) expireHandshakesLocked(x *mux, now time.Time) {
-	if len(x.handshakes) == 0 || now.Sub(x.establishedAt) <= handshakeTimeout {
+	if len(x.handshakes) == 0 || now.Sub(x.establishedAt) <= timeouts.BondHandshake.Fixed {
 		return
 	}
 	rtt, _ := m.env.Host.RTT(x.Peer)
 	for b := range x.handshakes {
-		if now.Sub(b.since) > handshakeTimeout+2*rtt {
+		if now.Sub(b.since) > timeouts.BondHandshake.For(rtt) {
 			m.rejectLocked(b.group, x, link.CodeGroupTimeout, "the handshake timed out")
 		}
 	}

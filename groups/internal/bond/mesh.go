@@ -35,7 +35,6 @@ type Env struct {
 // Intervals and limits of a Mesh.
 const (
 	reconcileInterval = 250 * time.Millisecond
-	handshakeTimeout  = 5 * time.Second
 	sendBuffer        = 24 << 20 // bytes of one group that are queued for a slow peer before messages are dropped
 )
 

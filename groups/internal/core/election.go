@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
 const (
@@ -110,7 +111,7 @@ func (e *election) timeout() time.Duration {
 	case !e.cfg.FixedElectionTimeout:
 		latency = e.latency(e.leaderPeer())
 	}
-	return max(e.leaderTimeout(), 2*e.leaderHeartbeat()+responseRoundTrips*latency) + write
+	return max(e.leaderTimeout(), 2*e.leaderHeartbeat()+timeouts.Response.For(latency)) + write
 }
 
 // tickRaft advances raft's clock. Raft counts ticks up to this member's own election timeout, so ticks are skipped if
@@ -202,7 +203,7 @@ func (e *election) onLeaderLost() {
 // turnLength returns the duration of a turn. It is at least one tick, because turns within a tick would coincide. It
 // covers a pre-vote and the delivery of the vote requests.
 func (e *election) turnLength() time.Duration {
-	return max(e.cfg.ElectionTimeout/turnsPerTimeout, e.cfg.Tick, e.voterLatency()*3/2)
+	return max(e.cfg.ElectionTimeout/turnsPerTimeout, e.cfg.Tick, timeouts.ElectionTurn.For(e.voterLatency()))
 }
 
 // compareTurns orders voters by their turns. Those that want to lead come first.
@@ -221,7 +222,7 @@ func (e *election) compareTurns(a, b *member.Row) int {
 func (e *election) yieldTo(m *raftpb.Message) {
 	other, self := e.table.Get(m.GetFrom()), e.table.Get(e.self)
 	if other != nil && self != nil && e.candidateUpToDate(m) && (m.GetType() == raftpb.MsgVote || e.compareTurns(other, self) < 0) {
-		e.yieldUntil = e.now + e.latency(other.Peer)*3/2
+		e.yieldUntil = e.now + timeouts.ElectionTurn.For(e.latency(other.Peer))
 	}
 }
 
@@ -394,7 +395,7 @@ func (e *election) tickSilence() {
 		return
 	}
 	rtt := e.rtt(e.leaderPeer())
-	wait := max(minSilence, 2*e.leaderHeartbeat()) + 2*time.Duration(e.contact.lateness)*e.cfg.Tick + responseRoundTrips*rtt
+	wait := max(minSilence, 2*e.leaderHeartbeat()) + 2*time.Duration(e.contact.lateness)*e.cfg.Tick + timeouts.Response.For(rtt)
 	if rtt == 0 || e.silence() <= min(wait, e.timeout()) {
 		return
 	}

@@ -6,41 +6,18 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
-// A wait for a peer lasts a fixed time, which allows for busy hosts, plus a number of round trips and of writes.
-const (
-	// responseRoundTrips allows for one response. A lost packet is retransmitted after one round trip, and again after
-	// two more.
-	responseRoundTrips = 4
-	// ChangeRoundTrips allows for a request whose response follows an election or a commit.
-	ChangeRoundTrips = 8
-	// delayFactor allows for one announced delay, which is rounded down by up to a half and varies.
-	delayFactor = 3
-	// ChangeSyncs allows for the writes of an election and a commit.
-	ChangeSyncs = 2 * delayFactor
-)
+// delayFactor allows for one announced delay, which is a sync latency or a lag.
+const delayFactor = timeouts.SyncsPerWrite
 
-const (
-	minLatency = 20 * time.Millisecond // the fixed times cover shorter round trips
-	maxLatency = 3 * time.Second       // keeps a peer from extending a wait without limit
-)
-
-// Latency returns the time that a wait allows for each round trip, given the measured round-trip time. It is zero on a
-// fast link.
-func Latency(rtt time.Duration) time.Duration {
-	if rtt < minLatency {
-		return 0
-	}
-	return min(rtt, maxLatency)
-}
-
-// latency returns the Latency of the bond to a peer, or zero if there is no bond.
+// latency returns the timeouts.Latency of the bond to a peer, or zero if there is no bond.
 func (e *env) latency(peerID id.PeerID) time.Duration {
 	if !e.bondedWith(peerID) {
 		return 0
 	}
-	return Latency(e.rtt(peerID))
+	return timeouts.Latency(e.rtt(peerID))
 }
 
 // groupLatency returns the highest latency of all bonds.
@@ -62,24 +39,24 @@ func (ms *membership) voterLatency() (highest time.Duration) {
 
 // responseTimeout extends a fixed time by the round trips for a response from any peer.
 func (e *env) responseTimeout(fixed time.Duration) time.Duration {
-	return fixed + responseRoundTrips*e.groupLatency()
+	return fixed + timeouts.Response.For(e.groupLatency())
 }
 
 // durableTimeout is like responseTimeout, for a response that follows a write on both sides.
 func (r *Replica) durableTimeout(fixed time.Duration) time.Duration {
-	return r.responseTimeout(fixed) + 2*delayFactor*r.groupSync()
+	return fixed + timeouts.DurableResponse.ForDisk(r.groupLatency(), r.groupSync())
 }
 
 // changeTimeout extends a fixed time by the round trips and the writes for a change of the leader or the members.
 func (r *Replica) changeTimeout(fixed time.Duration) time.Duration {
-	return fixed + ChangeRoundTrips*r.groupLatency() + ChangeSyncs*r.quorumSync()
+	return fixed + timeouts.GroupChange.ForDisk(r.groupLatency(), r.quorumSync())
 }
 
 // responseOverdue reports whether a fixed time and the round trips for a peer's response have passed since start. It
 // calls Config.RTT only after the fixed time.
 func (e *env) responseOverdue(peerID id.PeerID, start, fixed time.Duration) bool {
 	late := e.now - start - fixed
-	return late >= 0 && late >= responseRoundTrips*e.latency(peerID)
+	return late >= 0 && late >= timeouts.Response.For(e.latency(peerID))
 }
 
 // syncLatency returns the time that a peer, which may be nil, announces for a write. It is zero unless its disk works.

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/capture"
-	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -226,7 +226,7 @@ func (x *captureSession) latency() (highest time.Duration) {
 // askLeaders sends a request to all leaders in parallel, each with its own groups. It then calls each with every result
 // and the position of its group in the request. Round trips are added to the timeout.
 func (x *captureSession) askLeaders(ctx context.Context, req *capture.Request, timeout time.Duration, each func(*leaderSession, int, capture.Result)) {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout+core.ChangeRoundTrips*x.latency(), errors.New("the leader does not respond"))
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout+timeouts.GroupChange.For(x.latency()), errors.New("the leader does not respond"))
 	defer cancel()
 	results := make([][]capture.Result, len(x.leaders))
 	var wg sync.WaitGroup
@@ -270,7 +270,7 @@ func (x *captureSession) hold(ctx context.Context, req *capture.Request) []captu
 	if req.Limit == 0 {
 		x.reset()
 	} else {
-		req.Limit += holdRoundTrips * x.latency()
+		req.Limit += timeouts.BackupHold.For(x.latency())
 	}
 	x.askLeaders(ctx, req, req.Limit+leaderTimeout, func(_ *leaderSession, i int, r capture.Result) { results[i] = r })
 	for i, group := range req.Groups {

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -21,9 +22,6 @@ const (
 	holdIdleTimeout = 2 * time.Minute  // between two requests to a leader
 	confirmTimeout  = 15 * time.Second // for applying the held commands and confirming the leader
 )
-
-// holdRoundTrips extends a hold. Its release arrives after one round trip, or after two if a packet is lost.
-const holdRoundTrips = 2
 
 var errLeaderChanged = errors.New("the leader has changed")
 
@@ -68,7 +66,7 @@ func (h *holdSession) handle(ctx context.Context, req *capture.Request, _ io.Wri
 			g.RecordBackup(req.Time)
 		case capture.OpHold:
 			wg.Go(func() {
-				end, err := requestHold(ctx, g, min(req.Limit, capture.MaxHold+holdRoundTrips*h.svc.latency(h.peer)))
+				end, err := requestHold(ctx, g, min(req.Limit, capture.MaxHold+timeouts.BackupHold.For(h.svc.latency(h.peer))))
 				ends[i], results[i] = end, resultOf(err)
 				results[i].History, results[i].Index = HistoryName(end.History), end.Index
 			})

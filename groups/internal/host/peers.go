@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -122,7 +123,7 @@ func (g *Group) Transferring() bool {
 // latency returns the time that a wait allows for each round trip to a peer.
 func (s *Service) latency(peer id.PeerID) time.Duration {
 	rtt, _ := s.node.Host.RTT(peer)
-	return core.Latency(rtt)
+	return timeouts.Latency(rtt)
 }
 
 // changeTimeout extends a fixed time by the round trips and the writes for a change of the leader or the members.
@@ -131,7 +132,7 @@ func (g *Group) changeTimeout(fixed time.Duration) time.Duration {
 	for _, b := range g.State().Bonds {
 		highest = max(highest, g.svc.latency(b.Peer))
 	}
-	return fixed + core.ChangeRoundTrips*highest + core.ChangeSyncs*g.State().QuorumSync
+	return fixed + timeouts.GroupChange.ForDisk(highest, g.State().QuorumSync)
 }
 
 // The mesh reports events to a Group through the following methods.

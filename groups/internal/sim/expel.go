@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
 // expelRetryInterval is the interval at which a removal request is repeated, as in the real driver.
@@ -133,7 +134,7 @@ func (c *removalChecker) check(n *Node) error {
 	}
 	grace := removalGrace
 	for i := range w.Distances {
-		grace = max(grace, removalGrace+core.ChangeRoundTrips*(2*w.delay(n.Index, i)+w.Net.Backlog))
+		grace = max(grace, removalGrace+timeouts.GroupChange.For(2*w.delay(n.Index, i)+w.Net.Backlog))
 	}
 	if n.disk != nil && n.disk.hungRecently(grace) {
 		return nil // the disk may have delayed the removal

@@ -9,15 +9,10 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
 const (
-	// perRequest is the number of round trips for a new connection, a stream, and a request that involves a quorum.
-	perRequest = 8
-	// minDistant is the round-trip time below which the fixed timeouts are sufficient.
-	minDistant = 20 * time.Millisecond
-	// maxAllowance limits the delay that a peer can cause by responding slowly.
-	maxAllowance = 20 * time.Second
 	// maxConnectTime limits the wait for the first connection, and connectInterval is the time between two checks of it.
 	maxConnectTime  = 15 * time.Second
 	connectInterval = 5 * time.Millisecond
@@ -42,11 +37,11 @@ func AllowanceAmong(net *mosaik.Network, match func(discovery.PeerInfo) bool) ti
 		if !connected {
 			rtt, _ = p.RTT()
 		}
-		if rtt >= max(longest, minDistant) && match(p) {
-			longest = rtt
+		if latency := timeouts.Latency(rtt); latency > longest && match(p) {
+			longest = latency
 		}
 	}
-	return min(perRequest*longest, maxAllowance)
+	return timeouts.Request.For(longest)
 }
 
 // WithTimeout returns a context that expires after timeout plus the current [Allowance].
@@ -59,7 +54,7 @@ func WithTimeout(ctx context.Context, net *mosaik.Network, timeout time.Duration
 // should check again when the time is up.
 func Remaining(net *mosaik.Network, start time.Time, wait time.Duration) time.Duration {
 	remaining := wait - time.Since(start)
-	if remaining < -maxAllowance {
+	if remaining < -timeouts.Request.Max {
 		return remaining
 	}
 	if remaining <= 0 && connecting(net, start) {
@@ -68,11 +63,10 @@ func Remaining(net *mosaik.Network, start time.Time, wait time.Duration) time.Du
 	host := node.Of(net).Host
 	var longest time.Duration
 	for _, peer := range host.Peers() {
-		if rtt, _ := host.RTT(peer); rtt >= minDistant {
-			longest = max(longest, rtt)
-		}
+		rtt, _ := host.RTT(peer)
+		longest = max(longest, timeouts.Latency(rtt))
 	}
-	return remaining + min(perRequest*longest, maxAllowance)
+	return remaining + timeouts.Request.For(longest)
 }
 
 // AwaitFirstPeer waits until the node knows a peer, its first attempts to reach one have ended, or ctx is done.

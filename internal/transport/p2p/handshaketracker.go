@@ -8,10 +8,9 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-)
 
-// tcpHandshakeWait bounds how long a QUIC dial waits for a TCP handshake, in addition to the handshake's round trips.
-const tcpHandshakeWait = time.Second
+	"github.com/mosaik-go/mosaik/internal/timeouts"
+)
 
 // errTCPConnected cancels a QUIC dial in favor of a TCP connection.
 var errTCPConnected = errors.New("a TCP handshake is in progress")
@@ -92,7 +91,7 @@ func (hs *handshakeTracker) wait(ctx context.Context, p peer.ID) (rtt time.Durat
 	}
 	select {
 	case <-w.idle:
-	case <-time.After(tcpHandshakeWait + upgradeRoundTrips*w.rtt):
+	case <-time.After(timeouts.TCPHandshake.For(w.rtt)):
 	case <-ctx.Done():
 	}
 	return w.rtt

@@ -11,6 +11,7 @@ import (
 	ma "github.com/multiformats/go-multiaddr"
 
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
 // distantQUIC is a transport whose dials take one round trip.
@@ -34,7 +35,7 @@ func TestQUICYieldsToTCP(t *testing.T) {
 		}{
 			"TCP works":      {rtt, 2*rtt + quicDelay, 0},
 			"TCP is blocked": {never, never, quicDelay + rtt},
-			"TCP hangs":      {rtt, never, quicDelay + tcpHandshakeWait + 4*rtt},
+			"TCP hangs":      {rtt, never, quicDelay + timeouts.TCPHandshake.Fixed + 4*rtt},
 		} {
 			synctest.Test(t, func(t *testing.T) {
 				const p = peer.ID("peer")

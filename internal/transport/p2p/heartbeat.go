@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/network"
 
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -37,10 +38,6 @@ const (
 
 	// timedPings is the number of recent pings whose pongs measure the round-trip time.
 	timedPings = 2
-
-	// retransmitRoundTrips is the number of round trips for which a connection is silent if a packet and its first
-	// retransmission are lost.
-	retransmitRoundTrips = 3
 )
 
 // control is one side of a control stream. A single goroutine uses it during the hello. Afterward, readLoop and
@@ -123,7 +120,7 @@ func (ctl *control) readLoop() {
 func (ctl *control) nextFrame() ([]byte, error) {
 	c := ctl.conn
 	extended := false
-	timeout := int64(max(c.host.heartbeatTimeout, c.host.pingInterval+(1+retransmitRoundTrips)*c.roundTrip()))
+	timeout := int64(max(c.host.heartbeatTimeout, c.host.pingInterval+timeouts.Response.For(c.roundTrip())))
 	for {
 		dead := c.lastActivity() + timeout
 		if extended {

@@ -17,18 +17,12 @@ import (
 	manet "github.com/multiformats/go-multiaddr/net"
 
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
 // The swarm dials QUIC shortly after TCP and keeps the first connection that is ready. The transports in this file fix
 // two problems that this causes on loopback and private addresses. On a loaded host or a long link, the TCP handshake
 // takes longer than its head start. And a QUIC dial to a closed port fails only after a timeout.
-
-const (
-	// upgradeRoundTrips is the number of round trips of the handshake after the peer has accepted a TCP connection.
-	upgradeRoundTrips = 2
-	// handshakeRoundTrips is the number of round trips that a TCP dial gets for the handshake and retransmissions.
-	handshakeRoundTrips = upgradeRoundTrips + retransmitRoundTrips
-)
 
 // portProbeDelay is how long a QUIC dial may take before portClosed starts to probe the port.
 const portProbeDelay = 10 * time.Millisecond
@@ -68,7 +62,7 @@ func (t *tcpTransport) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p p
 		select {
 		case u := <-connected:
 			rtt := time.Since(start)
-			timer.Reset(timeout + handshakeRoundTrips*rtt)
+			timer.Reset(timeout + timeouts.Dial.For(rtt))
 			t.handshakes.add(p, rtt)
 			defer t.handshakes.done(p)
 			u.Addr = to // The swarm identifies the dial by the masked address.
@@ -116,7 +110,7 @@ func (t *quicTransport) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (t
 		return c, err
 	}
 	rtt := t.handshakes.wait(ctx, p) // If TCP succeeds, the swarm cancels ctx.
-	return t.dialPrivate(ctx, deadline.Add(handshakeRoundTrips*rtt), to, p)
+	return t.dialPrivate(ctx, deadline.Add(timeouts.Dial.For(rtt)), to, p)
 }
 
 // dialPrivate makes one attempt to dial a loopback or private address.

@@ -85,7 +85,7 @@ func TestSlowHandshake(t *testing.T) {
 				quic = a
 			}
 		}
-		// On a loaded system, the handshake can exceed tcpHandshakeWait, so retry.
+		// On a loaded system, the handshake can exceed timeouts.TCPHandshake, so retry.
 		eventually(t, "a stream over "+want, func() bool {
 			from := openHost(t, network, "")
 			defer from.Close()

@@ -4,18 +4,14 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-)
-
-const (
-	allowedRoundTrips = 4 // enough for a response and the retransmission of a lost packet
-	maxAllowance      = 15 * time.Second
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
 // allowance returns the time to add to a wait for a peer. It is zero for this node and for a peer whose round-trip time
 // is unknown.
 func (s *Service) allowance(peer id.PeerID) time.Duration {
 	rtt, _ := s.host.RTT(peer)
-	return min(allowedRoundTrips*rtt, maxAllowance)
+	return timeouts.StreamResponse.For(rtt)
 }
 
 // networkAllowance returns the largest allowance of any peer. It is for waits for nodes that may not be connected yet.
