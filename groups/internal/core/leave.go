@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
 // Timeouts and intervals of a departure. On a slow link, round trips are added to the short timeouts.
@@ -166,7 +167,7 @@ func (d *departure) next(s *departureState) leaveStep {
 		return leaveWait
 	case d.confirmed && !d.keepMembership, !s.member:
 		return leaveFinish
-	case d.keepMembership && ((s.drained && s.transferDone && !s.awaitsSpare) || d.now-d.since >= d.r.changeTimeout(leaveTimeout)):
+	case d.keepMembership && ((s.drained && s.transferDone && !s.awaitsSpare) || d.now-d.since >= d.timeout(leaveTimeout)):
 		return leaveFinish
 	case d.keepMembership && !s.drained:
 		return leaveWait
@@ -174,13 +175,18 @@ func (d *departure) next(s *departureState) leaveStep {
 		return leaveFinish
 	case !d.keepMembership && !d.mustConfirm && d.timedOut(s):
 		return leaveAbandon
-	case !s.drained && d.now-d.since < d.responseTimeout(drainTimeout)+delayFactor*d.r.quorumSync():
+	case !s.drained && d.now-d.since < d.responseTimeout(drainTimeout):
 		return leaveWait // calls that are not in the log when the member is removed are lost
 	case d.now-d.lastAttempt < leaveRetryInterval:
 		return leaveWait
 	}
 	d.lastAttempt = d.now
 	return leaveRequest
+}
+
+// timeout extends a fixed time by the round trips for a departure. It does not allow for the disks, because Close has a time limit.
+func (d *departure) timeout(fixed time.Duration) time.Duration {
+	return fixed + timeouts.GroupChange.For(d.groupLatency())
 }
 
 // timedOut reports whether the member has waited long enough for confirmation.
@@ -193,7 +199,7 @@ func (d *departure) timedOut(s *departureState) bool {
 		}
 		d.out.HandingOver = true
 	}
-	return d.now-d.progressAt >= d.r.changeTimeout(limit) || d.now-d.since >= maxLeaveDuration || s.isolated
+	return d.now-d.progressAt >= d.timeout(limit) || d.now-d.since >= maxLeaveDuration || s.isolated
 }
 
 // tick takes the next step of a departure.

@@ -231,7 +231,7 @@ func (s *Service) Release(g *Group) error {
 	if !s.claimClose(context.Background(), m, true) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), g.changeTimeout(departTimeout))
+	ctx, cancel := context.WithTimeout(context.Background(), g.changeTimeout(departTimeout, 0))
 	defer cancel()
 	if err := s.closeGroup(ctx, m, g.leaver.closeMode()); errors.Is(err, ErrMachineBusy) || errors.Is(err, ErrLastCopy) {
 		return err
@@ -436,7 +436,7 @@ const (
 // Remove removes a peer that is disconnected or whose disk is stalled, and waits until this member has applied the
 // removal. On error, sent reports whether the request may have reached a leader and may still take effect.
 func (g *Group) Remove(ctx context.Context, done <-chan struct{}, peer id.PeerID) (sent bool, err error) {
-	timeout := time.NewTimer(g.changeTimeout(removeTimeout))
+	timeout := time.NewTimer(g.changeTimeout(removeTimeout, g.State().QuorumSync))
 	defer timeout.Stop()
 	failure := errors.New("there is no healthy quorum without the peer, or the leader is connected to it")
 	var history core.HistoryID

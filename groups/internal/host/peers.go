@@ -127,12 +127,12 @@ func (s *Service) latency(peer id.PeerID) time.Duration {
 }
 
 // changeTimeout extends a fixed time by the round trips and the writes for a change of the leader or the members.
-func (g *Group) changeTimeout(fixed time.Duration) time.Duration {
+func (g *Group) changeTimeout(fixed, sync time.Duration) time.Duration {
 	var highest time.Duration
 	for _, b := range g.State().Bonds {
 		highest = max(highest, g.svc.latency(b.Peer))
 	}
-	return fixed + timeouts.GroupChange.ForDisk(highest, g.State().QuorumSync)
+	return fixed + timeouts.GroupChange.ForDisk(highest, sync)
 }
 
 // The mesh reports events to a Group through the following methods.

@@ -154,6 +154,10 @@ func (c *checker) compareLogs(nodes []*Node) {
 		if at.epoch != n.epoch {
 			at = seenLog{epoch: n.epoch}
 		}
+		if len(n.Log) < at.entries {
+			c.fail("%v has lost applied entries", n)
+			return
+		}
 		if len(n.Log) == at.entries {
 			continue
 		}
