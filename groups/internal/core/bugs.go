@@ -21,7 +21,7 @@ type InjectedBugs struct {
 	MergeAll           bool // members do not detect history conflicts, as in v0.3
 	ForgetHistories    bool // an unjoined member forgets a history when its peers disconnect, as in v0.8
 	EraseWhenRemoved   bool // a removed member erases its log immediately, as in v0.8
-	ForgetPromotions   bool // the commit of a promotion is reported at once and is not synced, as in v0.9
+	ForgetPromotions   bool // new voters are reported at once, and the commit of a promotion is not synced, as in v0.9
 	HastyElections     bool // elections do not wait for the disks, as in v0.9
 
 	DirectWithFourVoters bool // one voter confirms a direct round although there are four

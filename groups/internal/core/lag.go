@@ -46,7 +46,9 @@ type commitSample struct {
 	at    time.Duration
 }
 
-func (lm *lagMonitor) idle() bool { return lm.excess == 0 && lm.recent.value == 0 }
+func (lm *lagMonitor) idle() bool {
+	return lm.excess == 0 && lm.recent.value == 0 && lm.applied >= lm.leaderCommit
+}
 
 // lag returns the current lag.
 func (lm *lagMonitor) lag() time.Duration {

@@ -16,7 +16,7 @@ import (
 type voterChange struct {
 	component
 	previous *member.Row // the changed member as it was before; nil if the change has settled
-	due      bool        // this leader has not appended the empty entry yet
+	entry    uint64      // on the leader, the raft index of the empty entry, or zero
 }
 
 // onChange handles a committed entry that has changed the vote of a member.
@@ -24,22 +24,28 @@ func (v *voterChange) onChange(e *raftpb.Entry, previous member.Row) {
 	settles := v.isLeader() || v.peers[v.leaderPeer()].announces(wire.SettlesVoters)
 	stays := v.table.Get(v.self) != nil // a removed member receives no further entries
 	if settles && stays && e.GetTerm() == v.term && v.table.Voters()%2 == 1 && !v.cfg.Bugs.ForgetPromotions {
-		v.previous, v.due = &previous, v.isLeader()
+		v.previous = &previous
 	}
 }
 
-// propose appends the empty entry if that is due.
-func (v *voterChange) propose() {
-	if v.due && v.isLeader() && !v.r.rounds.paused() {
-		v.due = !v.rn.Propose(nil)
-		v.r.drainRaft() // later proposals need the last index of the log
+// work appends the empty entry on the leader, and ends the leader's wait as soon as a quorum has stored it.
+func (v *voterChange) work() {
+	switch {
+	case v.previous == nil || !v.isLeader():
+	case v.entry == 0 && !v.r.rounds.paused():
+		appended := v.rn.Propose(nil) && v.r.syncRaft()
+		if appended && v.previous != nil {
+			v.entry, _ = v.log.LastIndex() // a failed log stops the engine
+		}
+	case v.entry != 0 && v.commitIndex >= v.entry:
+		v.settle()
 	}
 }
 
 // settle ends the wait. It is called for each empty entry, each configuration change and each snapshot.
 func (v *voterChange) settle() {
 	if v.previous != nil {
-		v.previous, v.due = nil, false
+		v.previous, v.entry = nil, 0
 		v.statusChanged()
 	}
 }

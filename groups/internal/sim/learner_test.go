@@ -21,6 +21,7 @@ func TestVoterLearnsCommitFromLearner(t *testing.T) {
 		s := emptyFixture(t, seed)
 		s.Net.Jitter = 5 * time.Millisecond
 		s.Tune = allVote
+		s.Bugs.Core.ForgetPromotions = true // otherwise the status reports the removal only once the voter cannot forget it
 		s.Disks[0] = s.newDisk()
 		s.Start(0, core.Normal, 1)
 		s.within(10*time.Second, "the bootstrap", func() bool { return s.nodes[0].Status != nil && s.nodes[0].Status.Online })

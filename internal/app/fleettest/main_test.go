@@ -52,6 +52,7 @@ type pod struct {
 	seeds  []string
 	flags  []string // the maps that it opens at the start
 	access []collections.Option
+	disk   *diskFaults // nil if the disk has no faults
 
 	net     *mosaik.Network // nil while it is stopped
 	store   logstore.Store
@@ -118,6 +119,9 @@ func (p *pod) id() mosaik.PeerID { return mosaik.PeerID(p.key().Public().(ed2551
 func (p *pod) start() {
 	t := p.f.T
 	p.store = must(pebble.Open(filepath.Join(p.volume, "store"), pebble.WithReserve(0)))(t)
+	if p.disk != nil {
+		p.store = &faultyStore{p.store.(fullStore), p.disk}
+	}
 	p.net = must(mosaik.New(t.Context(), "shop", mosaik.WithoutRegistry(), mosaik.WithStorage(p.store), mosaik.WithTags(metastore.NodeTag),
 		mosaik.WithLogger(slog.New(slog.DiscardHandler)), func(c *node.Config) error {
 			c.NewHost, c.Key = p.f.fabric.NewHost, p.key()
@@ -156,6 +160,9 @@ func stop(pods ...*pod) {
 	for _, p := range pods {
 		if p.net == nil {
 			continue
+		}
+		if p.disk != nil {
+			p.disk.heal()
 		}
 		p.cancel()
 		p.running.Wait()
