@@ -1,9 +1,11 @@
 package groups
 
 import (
+	"context"
 	"slices"
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
@@ -39,6 +41,14 @@ func (*options) Access(k Key, signature id.ID, opts []Option) (groupaccess.Acces
 // Delay implements groupaccess.DelayOf.
 func (*options) Delay(group any) groupaccess.Delay {
 	return group.(interface{ delay() groupaccess.Delay }).delay()
+}
+
+// AwaitChange implements groupaccess.AwaitChange.
+func (*options) AwaitChange(ctx context.Context, group any, online, lagging bool) error {
+	_, err := group.(interface{ When() *When }).When().wait(ctx, "the status changes", func(s *host.State) bool {
+		return s.Online != online || (s.Online && s.Lag != core.NotLagging) != lagging
+	})
+	return err
 }
 
 // QuorumSilence implements groupaccess.QuorumSilence.

@@ -4,6 +4,7 @@
 package groupaccess
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -91,6 +92,15 @@ func QuorumSilence[O ~func(P) error, P interface {
 }](group any) (_ time.Duration, known bool) {
 	var options P
 	return options.QuorumSilence(group)
+}
+
+// AwaitChange waits until the fields Online and Lagging in the status of a *groups.Group differ from the arguments. It returns
+// the same errors as the methods of groups.When. O and P are as for [Of].
+func AwaitChange[O ~func(P) error, P interface {
+	AwaitChange(ctx context.Context, group any, online, lagging bool) error
+}](ctx context.Context, group any, online, lagging bool) error {
+	var options P
+	return options.AwaitChange(ctx, group, online, lagging)
 }
 
 // Accepts reports whether two handles on one node may share a replica: they must have the same validators, and a secret

@@ -125,7 +125,7 @@ func (cl *Client) attempt(ctx context.Context, r *routing.Route, x exchange.Exch
 	if r.Local == nil {
 		return cl.attemptRemote(ctx, interrupt.Done(), r.Session, x, class, each)
 	}
-	if class == remote.Waiting || !cl.passive && class == remote.Quorum { // passive clients serve HTTP requests, and save the cost
+	if class != remote.Local && (mode != exchange.CallWriteOnce || !cl.passive) { // a passive client outlives its calls
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
 		defer cancel()

@@ -24,8 +24,7 @@ func (cl *Client) usesSlots(ctx context.Context) bool {
 	if !cl.passive {
 		return cl.activateDeduplication(ctx)
 	}
-	r := cl.router.View().Route
-	return cl.Deduplicates.Load() && (r == nil || r.Local == nil) // a local replica fails only with its client
+	return cl.Deduplicates.Load()
 }
 
 // activationRetryDelay is the time between two attempts to activate deduplication.

@@ -124,6 +124,9 @@ func newClientHost(owner *member) *clientHost {
 
 func (h *clientHost) readState() remote.State {
 	s := h.owner.group.Status()
+	if s.Online && s.Lagging {
+		s.Reason = remote.ReasonLagging
+	}
 	return remote.State{
 		Online: s.Online, Reason: s.Reason, HasData: s.Failed == nil && (s.Online || s.Committed > 0), Restore: restorePointOf(s.History, s.Lineage),
 	}
@@ -146,17 +149,18 @@ func (h *clientHost) setHealth(s remote.Health) {
 	h.owner.service.clients.Notify(h.owner.instance.Access.Group)
 }
 
-// run notifies the clients when the replica goes offline or online, until the handle is closed or the group stops.
+// run notifies the clients when the replica goes offline or online, and when it starts or stops lagging. It returns when the
+// handle is closed or the group stops.
 func (h *clientHost) run() {
 	defer h.owner.stopServing()
 	// The sleep detects a group that has stopped while it was online.
-	for when := h.owner.group.When(); h.Health().Err == nil && h.owner.Sleep(h.owner.Lifetime, time.Millisecond); {
-		wait, limit := when.Online, engine.PollInterval // the reason changes while the replica is offline
-		if h.Health().Online {
-			wait, limit = when.Offline, backoff.Coalesce(announceInterval)
+	for h.Health().Err == nil && h.owner.Sleep(h.owner.Lifetime, time.Millisecond) {
+		announced, limit := h.Health(), engine.PollInterval // the reason changes while the replica is offline
+		if announced.Online {
+			limit = backoff.Coalesce(announceInterval)
 		}
 		ctx, cancel := context.WithTimeout(h.owner.Lifetime, limit)
-		err := wait(ctx)
+		err := groupaccess.AwaitChange[groups.Option](ctx, h.owner.group, announced.Online, announced.Lagging())
 		cancel()
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			return

@@ -76,9 +76,13 @@ const (
 	numClasses
 )
 
+// ReasonLagging is the Reason of a member that is online but stays behind its peers. The text is part of the protocol. Clients of
+// earlier releases ignore the reason of an online member.
+const ReasonLagging = "lagging"
+
 // State is what a member reports about its replica.
 type State struct {
-	// Online reports whether the member can reach a quorum. If not, Reason describes why.
+	// Online reports whether the member can reach a quorum. If not, Reason describes why. See also ReasonLagging.
 	Online bool
 	Reason string
 	// HasData reports whether the replica has been online or holds stored data, so that stale reads are meaningful.
@@ -109,6 +113,9 @@ type RestorePoint struct {
 	// Version is the version of the last write in the backup.
 	Version uint64
 }
+
+// Lagging reports whether the member is online but stays behind its peers.
+func (s State) Lagging() bool { return s.Online && s.Reason == ReasonLagging }
 
 // forPeer returns the state without the fields that a peer cannot decode.
 func (s State) forPeer(v transport.Versions) State {

@@ -23,7 +23,7 @@ const (
 	connected
 	readable // serves only stale reads
 	readableLocally
-	stalled // claims to reach a quorum, but does not finish calls
+	stalled // claims to reach a quorum, but is lagging or does not finish calls
 	healthy
 	healthyLocally
 )
@@ -49,10 +49,10 @@ func (r *Route) fitness() fitness {
 		return readableLocally
 	case !h.Online:
 		return readable
+	case h.Stalled || h.Lagging():
+		return stalled
 	case local:
 		return healthyLocally
-	case h.Stalled:
-		return stalled
 	default:
 		return healthy
 	}

@@ -1,7 +1,7 @@
 // Package routing chooses the member to which the client of a collection sends its requests.
 //
-// A client uses one member at a time. When that member fails, the router opens sessions to the other members, and switches
-// only to a member that is in a better state. So a false positive does not interrupt calls that have nowhere else to go.
+// A client uses one member at a time. When that member fails or lags, the router opens sessions to the other members, and
+// switches only to a member that is in a better state. So a false positive does not interrupt calls that have nowhere else to go.
 package routing
 
 import (

@@ -26,6 +26,9 @@ const (
 	// each consecutive stall, up to maxStallDoublings times, so that slow calls can finish.
 	StallTimeout      = time.Second
 	maxStallDoublings = 3
+	// returnDelay is how long the local replica must have been current before the client leaves a healthy member for it. A slow
+	// replica catches up between bursts of writes.
+	returnDelay = 30 * time.Second
 	// verdictDelay is how long the router waits before it reports that members deny access or do not serve clients while
 	// that may still change. A new ticket needs time to reach the members.
 	verdictDelay = time.Second
@@ -69,6 +72,10 @@ type selector struct {
 	left       id.PeerID
 	stalls     int
 	everOnline bool
+
+	// localLagging is whether the local replica was lagging at the latest choice, and returnAt is when its returnDelay ends.
+	localLagging bool
+	returnAt     time.Time
 }
 
 // Run maintains the view until the lifetime of the client ends. It must be called once.
@@ -92,6 +99,9 @@ func (ro *Router) Run() {
 			stopWatching()
 			r.endSearch()
 			catalogChanged, stopWatching = nil, func() {}
+			if now.Before(r.returnAt) {
+				timer.Reset(r.returnAt.Sub(now))
+			}
 		} else {
 			if catalogChanged == nil {
 				catalogChanged, stopWatching = disc.Watch()
@@ -120,21 +130,33 @@ func (r *selector) stop() {
 	r.guard.Close()
 }
 
-// choose switches to the member in the best state.
-func (r *selector) choose(now time.Time) {
+// checkLocal looks for a local replica, and records when it stops lagging.
+func (r *selector) checkLocal(now time.Time) {
 	if r.local.fitness() == unusable {
 		r.local = nil
 		if h := r.LocalReplica(); h != nil {
 			r.local = &Route{Local: h}
 		}
 	}
+	lagging := r.local != nil && r.local.Health().Lagging()
+	if lagging || r.localLagging {
+		r.returnAt = now.Add(returnDelay)
+	}
+	r.localLagging = lagging
+}
+
+// choose switches to the member in the best state.
+func (r *selector) choose(now time.Time) {
+	r.checkLocal(now)
 	best, bestFitness := r.current, r.current.fitness()
 	consider := func(other *Route) {
 		if f := other.fitness(); f > bestFitness {
 			best, bestFitness = other, f
 		}
 	}
-	consider(r.local)
+	if bestFitness < healthy || !now.Before(r.returnAt) {
+		consider(r.local)
+	}
 	for _, c := range r.candidates {
 		if c.route != nil && c.route.fitness() == unusable {
 			c.route.Session.Close()
@@ -281,7 +303,7 @@ func (r *selector) startAttempt(peer id.PeerID) {
 	ctx, cancel := context.WithCancel(r.Lifetime)
 	c.cancel = cancel
 	stalls := r.stalls
-	if r.current.fitness() == stalled {
+	if r.current.fitness() == stalled && r.current.Health().Stalled {
 		stalls++
 	}
 	config := remote.Config{Guard: r.guard, StallTimeout: StallTimeout << stalls, Changed: r.Wake}
