@@ -38,7 +38,8 @@ type Network struct {
 //
 // A group is described as its leader sees it. Without a leader, the view of the most advanced member is used. The
 // details of each responding member come from its own report. Merge adds notes about members that are offline,
-// unreachable or unresponsive, about missing voters, about a second leader, and about multiple histories.
+// unreachable or unresponsive, about missing voters, about a second leader, and about multiple histories. A member that
+// reports a lost quorum while its group is online gets [CodeLeaderUnreachable].
 func Merge(nodes []Peer, responses []Node) Network {
 	out := Network{Nodes: slices.Clone(nodes), Groups: []Group{}, Streams: []Stream{}, Functions: []Function{}, Notes: []string{}}
 	byID := make(map[id.PeerID]*Node, len(responses))
@@ -146,7 +147,8 @@ func mergeViews(nodes []Peer, views []view) Group {
 		g.Notes, g.NoteCodes = slices.Delete(g.Notes, i, i+1), slices.Delete(g.NoteCodes, i, i+1)
 	}
 	for i, code := range g.NoteCodes {
-		if code == CodeStateDiverged || code == CodeRestoreDiscarded {
+		switch code {
+		case CodeStateDiverged, CodeRestoreDiscarded, CodeMemberLagging, CodeStateMachineSlow:
 			g.Notes[i] = first.node.Label() + ": " + g.Notes[i]
 		}
 	}
@@ -184,6 +186,9 @@ func mergeViews(nodes []Peer, views []view) Group {
 	}
 	for i := range g.Members {
 		m := &g.Members[i]
+		if g.Online {
+			m.dropRecoveryAdvice()
+		}
 		if code, note := m.note(g.Online, nodes); note != "" {
 			g.addNote(code, note)
 		}
@@ -219,6 +224,18 @@ func (m *Member) applyReport(v view, leader uint64) {
 	if leader > v.Applied {
 		m.Behind = leader - v.Applied
 	}
+}
+
+// dropRecoveryAdvice corrects the report of a member whose group is online. A member that is partitioned cannot know that the
+// others have a quorum, and a recovery would split the group.
+func (m *Member) dropRecoveryAdvice() {
+	if m.Code != CodeQuorumLost && m.Code != CodeHistoryUnreachable {
+		return
+	}
+	facts := slices.DeleteFunc(strings.Split(m.Reason, "; "), func(part string) bool {
+		return strings.HasPrefix(part, "the group continues") || strings.Contains(part, "call Recover") || strings.Contains(part, "store recover")
+	})
+	m.Code, m.Reason = CodeLeaderUnreachable, "it cannot reach the leader, and reports: "+strings.Join(facts, "; ")
 }
 
 // note returns a note about the member and its code, or an empty note if the member is healthy.

@@ -58,6 +58,18 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 25m, exp_samples: []}
 
+  - name: a member of a group with few commands stays seconds behind
+    interval: 1m
+    input_series:
+      - {series: 'mosaik_groups_entries_behind{job="shop", instance="host1", network="shop", group="stock", group_id="1"}', values: '20x15'}
+      - {series: 'mosaik_groups_lagging{job="shop", instance="host1", network="shop", group="stock", group_id="1"}', values: '1x15'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="MosaikMemberLags"}', value: 1}
+
   - name: a host is lost; the group removes its member after five minutes; an operator removes it from the targets after one hour
     interval: 1m
     input_series:

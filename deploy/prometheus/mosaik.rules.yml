@@ -126,15 +126,15 @@ groups:
 
       - alert: MosaikMemberLags
         expr: |
-          mosaik_groups_entries_behind > 1000
+          (mosaik_groups_entries_behind > 1000 or mosaik_groups_lagging == 1)
           unless mosaik_groups_stuck + mosaik_groups_machine_slow_seconds + mosaik_groups_disk_stalled_seconds > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: the member lags far behind"
           description: >-
-            The member applies commands more slowly than they arrive, because its CPU is busy or its state machine
-            blocks. Weak reads on this member are stale.
+            The member's disk, state machine or link is too slow, and `mosaik status {{ $labels.network }}` names the
+            cause. Weak reads on this member are stale.
             Manual: groups-operation.md, A slow state machine
 
       - alert: MosaikMachineSlow

@@ -448,7 +448,7 @@ var notes = map[status.Code]Note{
 	status.CodeNotAllowed:           {"ticket", Warn, "{group} rejects the ticket of {who}"},
 	status.CodeMembersOutdated:      {"outdated", Info, "{group} is waiting for nodes to be upgraded"},
 	status.CodeStateMachineSlow:     {"machine-slow", Warn, "the state machine of {group} is slow on {who}"},
-	status.CodeMemberLagging:        {"member-lagging", Warn, "{who} is behind in {group}"},
+	status.CodeMemberLagging:        {"member-behind", Warn, "{who} is behind in {group}"},
 	status.CodeDiskSlow:             {"disk-slow", Warn, "the disk of {who} is slow"},
 	status.CodeSettingsDiffer:       {"settings", Info, "the settings of {who} differ from the settings of {group}"},
 	status.CodeElectionTimeoutShort: {"settings", Info, "the ElectionTimeout of {who} is too short for {group}"},

@@ -1,7 +1,8 @@
 // Package diagnose maps the codes of package status to advice for operators. The web page, "mosaik status" and
 // "mosaik doctor" all take their advice from here.
 //
-// advice.go holds the table. legacy.go infers codes for nodes of releases that do not send any.
+// advice.go holds the table. legacy.go infers codes for nodes of releases that do not send any. lag.go combines the
+// notes of lagging members.
 package diagnose
 
 import (

@@ -53,8 +53,10 @@ func (v *view) groupFindings() (out []finding) {
 				continue
 			}
 			for j, note := range x.Notes {
-				key := aboutGroup(x.ID)
-				byGroup[key] = v.addNote(byGroup[key], diagnose.CodeAt(x.NoteCodes, j), note, resp.ID, groups[x.ID])
+				key, code := aboutGroup(x.ID), diagnose.CodeAt(x.NoteCodes, j)
+				if code != status.CodeMemberLagging { // see lagFindings
+					byGroup[key] = v.addNote(byGroup[key], code, note, resp.ID, groups[x.ID])
+				}
 			}
 		}
 	}
@@ -138,6 +140,7 @@ func (v *view) memberFindings(g *Group, m *status.Member) (out []finding) {
 		}
 		f := add("member-offline", diagnose.Warn, delay, m.Code, name+" is offline in "+group, m.Reason)
 		f.plural, f.resolved = "members are offline", name+" is online in "+group
+	case diagnose.MemberNote(&g.Group, m, status.CodeMemberLagging) != "": // Another finding names the cause.
 	case m.Answered && m.Online && g.Online && float64(m.Behind) > maxLagSeconds*g.Rate && m.Behind > 0:
 		reason := "the leader applies " + formatRate(g.Rate) + " commands per second"
 		if g.Rate > 0 {

@@ -23,8 +23,9 @@ const (
 
 // findings returns all faults of the current round.
 func (v *view) findings() []finding {
-	return slices.Concat(v.unresponsiveNodes(), v.nodeNotes(), v.partitions(), v.groupFindings(), v.queueFindings(), v.jobFindings(), v.logFindings(),
-		v.streamsWithoutProducer(), v.streamFindings(), v.functionFindings())
+	lags := v.lags()
+	return slices.Concat(v.unresponsiveNodes(), v.nodeNotes(lags), v.partitions(), v.groupFindings(), v.lagFindings(lags), v.queueFindings(),
+		v.jobFindings(), v.logFindings(), v.streamsWithoutProducer(), v.streamFindings(), v.functionFindings())
 }
 
 // unresponsiveNodes returns a finding for each node that does not respond, with its roles and the effect on its groups.
@@ -126,11 +127,13 @@ func isVoter(g *Group, p id.PeerID) bool {
 }
 
 // nodeNotes returns the findings for the notes of nodes. Nodes with the same note share a finding.
-func (v *view) nodeNotes() (out []finding) {
+func (v *view) nodeNotes(lags diagnose.Lags) (out []finding) {
 	for i := range v.responses {
 		resp := &v.responses[i]
 		for j, note := range resp.Notes {
-			out = v.addNote(out, diagnose.CodeAt(resp.NoteCodes, j), note, resp.ID, nil)
+			if !lags.Covers(resp.ID, note) {
+				out = v.addNote(out, diagnose.CodeAt(resp.NoteCodes, j), note, resp.ID, nil)
+			}
 		}
 	}
 	return out

@@ -204,6 +204,8 @@ func (chk *checker) checkNodes(own status.Node, responses []status.Node, remote 
 			out = append(out, Result{Problem, "node " + n.Label(), n.Problem, unresponsiveRemedy(n)})
 		}
 	}
+	groups := status.Merge(own.Peers, responses).Groups
+	lags := diagnose.FindLags(groups)
 	now := time.Now()
 	for _, n := range responses {
 		name := chk.net.Discovery().Describe(n.ID)
@@ -226,10 +228,12 @@ func (chk *checker) checkNodes(own status.Node, responses []status.Node, remote 
 			out = append(out, Result{OK, "node " + name, n.Reach, ""})
 		}
 		for i, note := range n.Notes {
-			out = append(out, Result{Warning, "node " + name, note, remedy(diagnose.CodeAt(n.NoteCodes, i))})
+			if !lags.Covers(n.ID, note) {
+				out = append(out, Result{Warning, "node " + name, note, remedy(diagnose.CodeAt(n.NoteCodes, i))})
+			}
 		}
 	}
-	out = append(out, chk.checkGroups(own, responses)...)
+	out = slices.Concat(out, slowMembers(groups, lags), chk.checkGroups(groups))
 	if len(responses) > 0 && !remote && chk.nodeConfig.Reach != transport.ReachHost {
 		return append(out, Result{Warning, "nodes", humanize.Count(len(responses), "node") + " on this host responded, and none on another host", ""})
 	}
@@ -259,9 +263,34 @@ func unresponsiveRemedy(n status.Peer) string {
 		"set reach internet and run one node that both hosts can dial."
 }
 
+// slowMembers warns about the members of online groups that are lagging, or whose disk or state machine hangs.
+func slowMembers(groups []status.Group, lags diagnose.Lags) (out []Result) {
+	for _, lag := range lags {
+		out = append(out, Result{Warning, "node " + lag.Member.Label(), lag.Summary(), remedy(status.CodeMemberLagging)})
+	}
+	stalled := make(map[string]bool) // by node, because its groups share the disk
+	for _, g := range groups {
+		if !g.Online {
+			continue
+		}
+		for i, note := range g.Notes {
+			if code := diagnose.CodeAt(g.NoteCodes, i); code == status.CodeStateMachineSlow {
+				out = append(out, Result{Warning, "group " + g.Label(), note, remedy(code)})
+			}
+		}
+		for _, m := range g.Members {
+			if m.Code == status.CodeDiskStalled && !stalled[m.Label()] {
+				stalled[m.Label()] = true
+				out = append(out, Result{Warning, "node " + m.Label(), m.Reason, remedy(m.Code)})
+			}
+		}
+	}
+	return out
+}
+
 // checkGroups reports the groups that are offline.
-func (chk *checker) checkGroups(own status.Node, responses []status.Node) (out []Result) {
-	for _, g := range status.Merge(own.Peers, responses).Groups {
+func (chk *checker) checkGroups(groups []status.Group) (out []Result) {
+	for _, g := range groups {
 		if g.Online || g.Replaced {
 			continue
 		}

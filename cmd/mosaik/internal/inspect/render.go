@@ -69,6 +69,7 @@ func Overview(n status.Network) string {
 	if len(n.Functions) > 0 {
 		out += "\n" + functionTable(n).String()
 	}
+	n = foldLags(n)
 	notes := append(nodeNotes(n), functionNotes(n)...)
 	for _, g := range n.Groups {
 		if g.Replaced {
@@ -81,6 +82,36 @@ func Overview(n status.Network) string {
 		}
 	}
 	return out + paragraph(wrap("", notes)) + paragraph(wrap("", actions(n)))
+}
+
+// foldLags returns a copy of n in which a lagging node has one note per cause, instead of one note in each group.
+func foldLags(n status.Network) status.Network {
+	lags := diagnose.FindLags(n.Groups)
+	n.Nodes, n.Groups = slices.Clone(n.Nodes), slices.Clone(n.Groups)
+	for i := range n.Groups {
+		g := &n.Groups[i]
+		g.Notes, g.NoteCodes = dropNotes(g.Notes, g.NoteCodes, func(_ string, code status.Code) bool { return code == status.CodeMemberLagging })
+	}
+	for i := range n.Nodes {
+		p := &n.Nodes[i]
+		p.Notes, p.NoteCodes = dropNotes(p.Notes, p.NoteCodes, func(note string, _ status.Code) bool { return lags.Covers(p.ID, note) })
+		for _, lag := range lags {
+			if lag.Member.ID == p.ID {
+				p.Notes, p.NoteCodes = append(p.Notes, lag.Summary()), append(p.NoteCodes, status.CodeMemberLagging)
+			}
+		}
+	}
+	return n
+}
+
+// dropNotes returns copies of notes and their codes, without the notes for which drop returns true.
+func dropNotes(notes []string, codes []status.Code, drop func(string, status.Code) bool) (keptNotes []string, keptCodes []status.Code) {
+	for i, note := range notes {
+		if code := diagnose.CodeAt(codes, i); !drop(note, code) {
+			keptNotes, keptCodes = append(keptNotes, note), append(keptCodes, code)
+		}
+	}
+	return keptNotes, keptCodes
 }
 
 // actions returns the advice for the problems of nodes and groups, without duplicates. Transient conditions are skipped.
