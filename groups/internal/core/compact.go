@@ -49,9 +49,10 @@ const pinFactor = 4
 // minVotersToCompact is the number of voters from which compaction does not endanger a later merge of histories.
 const minVotersToCompact = 3
 
-// enabled reports whether the log may be compacted. The merge of a frozen history needs the whole log.
+// enabled reports whether the log may be compacted. The merge of a frozen history needs the whole log. A seeded history that
+// has accepted no commands must lose a merge, which a compacted history would win.
 func (c *compactor) enabled() bool {
-	return c.rn != nil && c.cfg.Snapshots && c.mergeState.Phase == genesis.Active
+	return c.rn != nil && c.cfg.Snapshots && c.mergeState.Phase == genesis.Active && !c.awaitingMembers()
 }
 
 // tick compacts the log periodically.
