@@ -25,6 +25,8 @@ const (
 	CodeLogConflict Code = "log-conflict"
 	// CodeDiskStalled means that the disk of this member, or the disks of too many voters, do not complete writes.
 	CodeDiskStalled Code = "disk-stalled"
+	// CodeMemberBlocked means that the member has handled no event for 3 s, usually because a call of its store blocks.
+	CodeMemberBlocked Code = "member-blocked"
 	// CodeJoining means that the member is starting, or is waiting for the leader to add it.
 	CodeJoining Code = "joining"
 	// CodeCatchingUp means that the member is receiving the log or a snapshot.

@@ -57,7 +57,7 @@ type Store interface {
 	Open(group id.ID, notify func(seq uint64, err error)) (Log, error)
 
 	// Close waits until all submitted batches are safe or have failed, and closes the store. Its logs must not be used
-	// afterwards.
+	// afterwards. If the disk hangs, Close may return an error instead of waiting.
 	Close() error
 }
 
@@ -118,6 +118,9 @@ func Forget() Batch {
 // called concurrently. Entries are shared rather than copied, and must not be modified.
 //
 // Reads reflect every submitted batch, whether or not it is safe yet.
+//
+// The member makes no progress during a call, so the methods other than Close should not wait for the disk. A member that
+// is blocked for 3 s is offline until the call returns.
 type Log interface {
 	raft.Storage
 

@@ -44,3 +44,19 @@ func WaitFor(timeout time.Duration, c <-chan struct{}) bool {
 		return false
 	}
 }
+
+// Go calls do in a new goroutine, and returns a channel that is closed when do has returned. It lets a caller limit its wait
+// for a call that cannot be interrupted, such as a write to a hung disk.
+func Go(do func()) <-chan struct{} {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		do()
+	}()
+	return done
+}
+
+// WaitGrace waits to receive from c. It returns false if ctx is done and the grace period then expires first.
+func WaitGrace(ctx context.Context, grace time.Duration, c <-chan struct{}) bool {
+	return Wait(ctx, c) || WaitFor(grace, c)
+}

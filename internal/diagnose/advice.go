@@ -38,6 +38,10 @@ var advice = map[status.Code]Advice{
 		Action: "Check the disk of the affected host: its free space, its load and the kernel log. Replace the host if " +
 			"the disk does not recover.",
 	},
+	status.CodeMemberBlocked: {
+		Action: "Check the disk of the affected host and the kernel log. If the disk works, a goroutine dump of the " +
+			"process shows the blocked call.",
+	},
 	status.CodeJoining:       wait,
 	status.CodeCatchingUp:    wait,
 	status.CodeBootstrapping: wait,

@@ -86,8 +86,12 @@ func (g *Group) Do(ctx context.Context, c *Call) (reusable bool) {
 	} else {
 		if !chans.Wait(ctx, c.done) {
 			g.cancel(c)
-			// The loop responds immediately in any state of the group.
-			<-c.done
+			// The loop responds immediately in any state of the group, unless it is blocked.
+			for !chans.WaitFor(Tick, c.done) {
+				if g.watchdog.unresponsive() {
+					c.complete(0, core.FailedUnknown, nil)
+				}
+			}
 			if c.Failure != 0 && c.Cause == nil {
 				c.Cause = context.Cause(ctx)
 			}
@@ -147,7 +151,7 @@ func (g *Group) AwaitRead(ctx context.Context, r *Read) (reusable bool, err erro
 	r.DirectTimedOut = false
 	g.batcher.callers.Add(1)
 	defer g.batcher.callers.Add(-1)
-	g.read(r)
+	abort := g.read(r)
 	select {
 	case <-r.done:
 		if r.round != 0 {
@@ -162,8 +166,8 @@ func (g *Group) AwaitRead(ctx context.Context, r *Read) (reusable bool, err erro
 		return true, nil
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
-	case <-g.done:
-		return false, g.Err()
+	case <-abort:
+		return false, g.watchdog.abortError()
 	}
 }
 

@@ -15,6 +15,9 @@
 //   - The applier calls the state machine. It runs while the apply queue is not empty, so a slow state machine cannot
 //     delay leader election.
 //
+// The loop must not call the store or the application, or take a mutex that is held during such a call. The exception is
+// the engine's log, for which there is a [watchdog].
+//
 // An idle group has no goroutine, and a busy group borrows them from the node's worker pool. When the mailbox is empty
 // and no applier is running, the loop's goroutine becomes the applier. It becomes the loop again if the engine needs
 // the applied index immediately. Without this reuse, the driver executes a quarter more instructions per call.
@@ -27,6 +30,7 @@
 //	*Group                      on any goroutine; methods ending in Locked require Group.mu
 //	*directReads, *idleState    like *Group
 //	*roles, *supervisor         like *Group
+//	*watchdog                   like *Group
 //	*leaver, *groupStore        on any goroutine, unless the method states otherwise
 //	*tickGate                   on the loop and on the node's ticker
 //	*mailbox, *window           with Group.mu held
@@ -49,7 +53,7 @@
 //	workers.go, timer.go        the worker pool, and the timer for the engine's deadlines
 //	calls.go, direct.go         calls, strong reads and the applied index
 //	directory.go, peers.go      the catalog for the mesh, and events from the mesh
-//	ticker.go                   ticks
+//	ticker.go, watchdog.go      ticks, and the detection of a blocked loop
 //	quiesce.go, parking.go      idle groups
 //	contact.go                  the latest contact with a quorum
 //	balance.go                  leader balancing

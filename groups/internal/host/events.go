@@ -325,7 +325,7 @@ func (d *divergences) add(u *DivergenceRecord) {
 	dropStates(dropped)
 }
 
-// dropStates releases the states of the records. That runs application code.
+// dropStates releases the states of the records.
 func dropStates(all []*DivergenceRecord) {
 	for _, u := range all {
 		if u.State != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
+	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
 // HistoryName returns the short display name of a history, or an empty string for the zero ID.
@@ -144,12 +145,15 @@ func (g *Group) Request(ctx context.Context, done <-chan struct{}, q *core.Reque
 	}
 }
 
-// enqueueRequest passes a request to the loop. It returns an error if the group is leaving or has stopped.
+// enqueueRequest passes a request to the loop. It returns an error if the group is leaving, has stopped or stays blocked.
 func (g *Group) enqueueRequest(q *core.Request) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.leaving || g.mailbox.closed {
 		return g.closedErrorLocked()
+	}
+	if q.Kind != core.RequestCancel && chans.Ready(g.watchdog.abort) {
+		return errBlocked
 	}
 	g.mailbox.in.requests = append(g.mailbox.in.requests, q)
 	g.roles.startLoopLocked()

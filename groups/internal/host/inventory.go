@@ -64,18 +64,35 @@ func (inv *inventory) orphans() (out []inventoryEntry) {
 
 // inventories holds the inventories of a node's stores. There is rarely more than one.
 type inventories struct {
-	mu  sync.Mutex
+	reading sync.Mutex // held while a new store is read; lock it before mu
+
+	mu  sync.Mutex // guards all; not held during I/O, because the loops and the status need it
 	all []*inventory
 }
 
 // open returns the inventory of a store, or nil if the store cannot list its groups. first reports whether this is the
-// first use of the store. The caller must hold mu.
+// first use of the store. The caller must hold mu, which open releases while it reads the store.
 func (invs *inventories) open(store logstore.Store) (inv *inventory, first bool, err error) {
 	l, ok := store.(logstore.Lister)
 	if !ok || !store.Durable() || !reflect.TypeOf(store).Comparable() {
 		return nil, false, nil
 	}
 	inv = invs.find(store)
+	if inv != nil {
+		return inv, false, nil
+	}
+	invs.mu.Unlock()
+	defer invs.mu.Lock()
+	return invs.read(store, l)
+}
+
+// read adds the inventory of a store, unless a concurrent call has done so. Its results are those of open.
+func (invs *inventories) read(store logstore.Store, l logstore.Lister) (inv *inventory, first bool, err error) {
+	invs.reading.Lock()
+	defer invs.reading.Unlock()
+	invs.mu.Lock()
+	inv = invs.find(store)
+	invs.mu.Unlock()
 	if inv != nil {
 		return inv, false, nil
 	}
@@ -95,6 +112,8 @@ func (invs *inventories) open(store logstore.Store) (inv *inventory, first bool,
 			inv.withoutNote = append(inv.withoutNote, g)
 		}
 	}
+	invs.mu.Lock()
+	defer invs.mu.Unlock()
 	invs.all = append(invs.all, inv)
 	return inv, true, nil
 }

@@ -133,12 +133,25 @@ func (lv *leaver) checkDataLoss(how departure) error {
 	return nil
 }
 
-// cancel cancels a leave request. It returns nil if the group has acknowledged the request in the meantime.
+// cancel cancels a leave request. It returns nil if the group has acknowledged the request in the meantime. If the loop
+// has received the request and stays blocked, the request can neither finish nor be canceled, so the group fails.
 func (lv *leaver) cancel(cause error) error {
-	lv.g.post(func(b *batch) { b.departure = departCancel })
+	var abort <-chan struct{}
+	lv.g.post(func(b *batch) {
+		if b.departure == departRequest && lv.g.watchdog.ticks > 0 { // the loop is busy, and has not received the request
+			b.departure = 0
+			chans.Signal(lv.canceled)
+			return
+		}
+		b.departure, abort = departCancel, lv.g.watchdog.abort
+	})
 	select {
 	case <-lv.left:
 		return nil
+	case <-abort:
+		lv.g.fail(errBlocked)
+		<-lv.g.done
+		return lv.notLeftError(departRequest)
 	case <-lv.g.done:
 		return lv.notLeftError(departRequest)
 	case <-lv.canceled:
@@ -264,8 +277,8 @@ func (s *Service) Leave(ctx context.Context, g *Group) (gone bool, err error) {
 
 // closeGroup departs within ctx, stops the engine and the state machine, closes the bonds, updates the peer entry and
 // closes the log. With departRequest, the group keeps running if the departure is not acknowledged. The caller must
-// have claimed m or hold the only reference to it. If application code does not return in time, a background goroutine
-// finishes the cleanup later.
+// have claimed m or hold the only reference to it. If application code or the store does not return in time, a
+// background goroutine finishes the cleanup later.
 func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) error {
 	g := m.group
 	err := g.leaver.depart(ctx, how)
@@ -284,32 +297,53 @@ func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) 
 	if keep {
 		release = g.store.closeLog
 	}
-	if chans.Ready(exited) {
-		release()
-		s.removeMembership(m)
-		return err
+	busy := s.releaseLog(ctx, m, exited, release)
+	if busy != nil {
+		return errors.Join(err, fmt.Errorf("groups: close %s: %w", g.cfg.label(), busy))
 	}
-	s.releaseLater(m, exited, release)
-	return errors.Join(err, fmt.Errorf("groups: close %s: %w", g.cfg.label(), ErrMachineBusy))
+	return err
 }
 
-// releaseLater calls release in the background once the application code of a stopped group has returned. The log stays
-// open until then.
-func (s *Service) releaseLater(m *membership, exited <-chan struct{}, release func()) {
-	m.group.log.Warn("group closed, but a state machine call is still running; the log is released when it returns")
+// storeGrace is how long a closing group or service waits for its store after its deadline.
+const storeGrace = 2 * time.Second
+
+// releaseLog calls release once the goroutines of a stopped group have exited, and then removes the membership. If they
+// are still running, or if release takes longer than ctx and storeGrace, it returns an error that wraps ErrMachineBusy
+// and finishes in the background.
+func (s *Service) releaseLog(ctx context.Context, m *membership, exited <-chan struct{}, release func()) error {
+	g := m.group
+	released := chans.Go(func() {
+		<-exited
+		g.snapshots.Wait() // for the snapshots that terminate has released
+		release()
+	})
+	if chans.Ready(exited) && chans.WaitGrace(ctx, storeGrace, released) {
+		s.removeMembership(m)
+		return nil
+	}
+	defer s.removeLater(m, released)
+	if g.applyPending() {
+		g.log.Warn("group closed, but a state machine call is still running; the log is released when it returns")
+		return ErrMachineBusy
+	}
+	g.log.Warn("group closed, but its log is not released yet", "err", storeBusyError{})
+	return storeBusyError{}
+}
+
+// removeLater removes the membership of a stopped group in the background, once its log is released.
+func (s *Service) removeLater(m *membership, released <-chan struct{}) {
 	s.mu.Lock()
 	m.lingering = true
 	close(m.closed)
 	s.mu.Unlock()
 	s.markInactive(m.group)
 	go func() {
-		<-exited
-		release()
+		<-released
 		s.mu.Lock()
 		delete(s.groups, m.group.cfg.ID)
 		s.mu.Unlock()
 		s.metrics.unregister(m.group.metrics)
-		m.group.log.Info("state machine call returned after close; log released")
+		m.group.log.Info("the blocked call has returned after close; log released")
 	}()
 }
 
@@ -345,15 +379,14 @@ func (s *Service) withdrawFailed(g *Group) {
 }
 
 // Close departs from all groups within ctx; members with a durable log keep their membership. It waits for all
-// goroutines of the service, except those that are blocked in application code; see ErrMachineBusy.
+// goroutines of the service, except those that are blocked in application code or in a store; see ErrMachineBusy.
 func (s *Service) Close(ctx context.Context) error {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var errs []error
 	for _, m := range s.startClosing() {
 		wg.Go(func() {
-			<-m.ready
-			if m.err != nil {
+			if !chans.WaitGrace(ctx, storeGrace, m.ready) || m.err != nil { // a late Join closes its group itself
 				return
 			}
 			if !s.claimClose(context.Background(), m, false) {
@@ -369,11 +402,10 @@ func (s *Service) Close(ctx context.Context) error {
 		})
 	}
 	wg.Wait()
-	s.snapshots.Close()
+	served := chans.Go(s.snapshots.Close)
 	s.mesh.Close()
 	s.stopTicker()
-	s.wg.Wait()
-	s.closeWorkers()
+	s.awaitBackground(ctx, served)
 	return errors.Join(errs...)
 }
 
@@ -381,7 +413,9 @@ func (s *Service) Close(ctx context.Context) error {
 func (s *Service) Kill() {
 	all := s.startClosing()
 	s.stopTicker()
-	s.snapshots.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), departTimeout)
+	defer cancel()
+	served := chans.Go(s.snapshots.Close)
 	s.mesh.Kill()
 	var wg sync.WaitGroup
 	for _, m := range all {
@@ -395,29 +429,29 @@ func (s *Service) Kill() {
 				return // the call that closed the group has closed the log
 			}
 			m.group.leaver.membershipKept = m.group.cfg.Engine.Durable
-			switch {
-			case chans.Ready(exited):
-				m.group.store.closeLog()
-				s.removeMembership(m)
-			default:
-				s.releaseLater(m, exited, m.group.store.closeLog)
-			}
+			_ = s.releaseLog(ctx, m, exited, m.group.store.closeLog) // it logs the error
 		})
 	}
 	wg.Wait()
-	s.wg.Wait()
-	s.closeWorkers()
+	s.awaitBackground(ctx, served)
 }
 
-// closeWorkers closes the worker pool. It waits for the workers unless one of them is blocked in application code.
-func (s *Service) closeWorkers() {
-	s.mu.Lock()
-	lingering := false
-	for _, m := range s.groups {
-		lingering = lingering || m.lingering
+// awaitBackground waits for the background tasks and for the snapshot server, which closes served. Both use the store, so
+// it waits at most until storeGrace after ctx is done. It also closes the worker pool, and waits for the workers unless a
+// group is blocked.
+func (s *Service) awaitBackground(ctx context.Context, served <-chan struct{}) {
+	exited := chans.Go(func() {
+		<-served
+		s.wg.Wait()
+	})
+	grace, blocked := storeGrace, s.countGroups() > 0
+	if blocked {
+		grace = Tick // that group has used up the grace period
 	}
-	s.mu.Unlock()
-	s.workers.close(!lingering)
+	if !chans.WaitGrace(ctx, grace, exited) {
+		s.log.Warn("a background task is still using the store; closing without waiting for the disk")
+	}
+	s.workers.close(!blocked)
 }
 
 // startClosing rejects further joins and returns all memberships.

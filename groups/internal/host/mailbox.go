@@ -84,9 +84,13 @@ func (m *mailbox) admitQueued() bool {
 }
 
 // receive adds messages with a total size in bytes that arrived on a bond. It blocks while that bond exceeds
-// maxUnreadBytes, and returns false if the mailbox is closed.
+// maxUnreadBytes, and returns false if the mailbox is closed. If the loop is blocked, it drops the excess instead, because
+// other groups share the link.
 func (m *mailbox) receive(b *bond.Bond, msgs []wire.Message, size int) bool {
 	for m.unread[b] >= maxUnreadBytes && !m.closed {
+		if m.window.loopBlocked {
+			return false
+		}
 		m.readers++
 		m.room.Wait()
 		m.readers--
@@ -99,6 +103,12 @@ func (m *mailbox) receive(b *bond.Bond, msgs []wire.Message, size int) bool {
 		m.in.peers = append(m.in.peers, peerEvent{kind: peerMessage, bond: b, msg: x})
 	}
 	return true
+}
+
+// setLoopBlocked records whether the loop is blocked, and wakes the readers.
+func (m *mailbox) setLoopBlocked(blocked bool) {
+	m.window.loopBlocked = blocked
+	m.room.Broadcast()
 }
 
 // close rejects further events and unblocks the readers. Calls remain until closeAndDrain.

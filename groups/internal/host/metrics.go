@@ -71,7 +71,7 @@ type groupMetrics struct {
 	stateDiverged, zoneHoldsQuorum                   metric.Number
 	damagedFiles, damageFound, verifiedBytes         metric.Number
 	lastBackup                                       metric.Number // seconds since the Unix epoch
-	lagging                                          metric.Number
+	lagging, blocked                                 metric.Number
 	slow, disk                                       metric.Number // seconds
 
 	clock atomic.Pointer[groupClock] // nil once the group has stopped
@@ -144,7 +144,7 @@ func (m *groupMetrics) countOutcome(f core.Failure) {
 
 // markStopped resets the gauges of a stopped group. Any cause other than ErrClosed counts as a failure.
 func (m *groupMetrics) markStopped(cause error) {
-	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.zoneHoldsQuorum, &m.stuck, &m.ownTicketRejected, &m.upgradeBlocked, &m.conflicts, &m.damagedParts, &m.damagedFiles, &m.slow, &m.disk, &m.lagging} {
+	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.zoneHoldsQuorum, &m.stuck, &m.ownTicketRejected, &m.upgradeBlocked, &m.conflicts, &m.damagedParts, &m.damagedFiles, &m.slow, &m.disk, &m.lagging, &m.blocked} {
 		n.Set(0)
 	}
 	m.clock.Store(nil)
@@ -242,6 +242,7 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	s.MaxGauge("last_backup_timestamp_seconds", "Time of the last completed backup of the group that this member knows of, in seconds since the Unix epoch; 0 if there is none.", func(m *groupMetrics) *metric.Number { return &m.lastBackup })
 	s.MaxGauge("machine_slow_seconds", "Duration of the state machine call in progress; 0 unless it exceeds 5 s.", func(m *groupMetrics) *metric.Number { return &m.slow })
 	s.MaxGauge("disk_stalled_seconds", "Time for which pending writes to the group's log have gone unconfirmed; 0 unless it exceeds 3 s.", func(m *groupMetrics) *metric.Number { return &m.disk })
+	s.MaxGauge("blocked_seconds", "Time for which this member has been blocked, usually in a call of its store; 0 unless it exceeds 3 s.", func(m *groupMetrics) *metric.Number { return &m.blocked })
 	s.MaxGauge("lagging", "1 while this member is online but not ready, because it stays behind its peers.", func(m *groupMetrics) *metric.Number { return &m.lagging })
 	s.MaxGauge("own_ticket_refused", "1 while the group's validators reject this node's ticket.", func(m *groupMetrics) *metric.Number { return &m.ownTicketRejected })
 	s.MaxGauge("upgrade_unfinished", "1 while members with an older program prevent the group from accepting all commands of the newest program.", func(m *groupMetrics) *metric.Number { return &m.upgradeBlocked })

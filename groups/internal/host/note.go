@@ -100,9 +100,14 @@ func (gs *groupStore) currentNote() Note {
 // writeNoteAsync writes the note in the background, because the disk may be slow.
 func (gs *groupStore) writeNoteAsync(n Note) {
 	gs.note.Store(&n)
+	queued := gs.noteDirty.Swap(true)
+	if queued {
+		return
+	}
 	gs.g.svc.background(func() {
 		gs.noteMu.Lock()
 		defer gs.noteMu.Unlock()
+		gs.noteDirty.Store(false)
 		if err := WriteNote(gs.g.cfg.Storage, gs.storedAs, *gs.note.Load()); err != nil {
 			gs.g.log.Info("cannot write the group's note to the store", "err", err)
 		}

@@ -35,6 +35,7 @@ func (g *Group) cancelableRequest(ctx context.Context, done <-chan struct{}, q *
 		return core.FailedClosed, err
 	}
 	ctxDone := ctx.Done()
+	var poll <-chan time.Time // set once the request is canceled
 	for {
 		select {
 		case a := <-response:
@@ -49,8 +50,12 @@ func (g *Group) cancelableRequest(ctx context.Context, done <-chan struct{}, q *
 			return core.FailedUnknown, ErrClosed
 		case <-g.done:
 			return core.FailedUnknown, g.Err()
+		case <-poll:
+			if g.watchdog.unresponsive() {
+				return core.FailedUnknown, context.Cause(ctx)
+			}
 		case <-ctxDone:
-			ctxDone = nil
+			ctxDone, poll = nil, time.Tick(Tick)
 			if err := g.enqueueRequest(&core.Request{Kind: core.RequestCancel, Target: q}); err != nil {
 				return core.FailedUnknown, context.Cause(ctx)
 			}

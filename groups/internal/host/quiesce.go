@@ -94,7 +94,9 @@ func (g *Group) tickOrPark(turn int, mayPark bool, pulses *bond.PulseBatch) (don
 		}
 		return mayPark && g.idle.parkLocked(turn)
 	}
-	expired, failure, cause := g.expireQueuedLocked(g.svc.now())
+	now := g.svc.now()
+	g.watchdog.tickLocked(now)
+	expired, failure, cause := g.expireQueuedLocked(now)
 	g.mailbox.in.tick = true
 	g.roles.startLoopLocked()
 	g.mu.Unlock()

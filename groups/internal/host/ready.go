@@ -14,7 +14,7 @@ func (g *Group) Ready(s *State) bool {
 	if s.Online {
 		return s.Lag == core.NotLagging && g.olderHistory(s) == nil
 	}
-	return s.Err == nil && (s.AwaitsRollout || g.awaitsUpgrade(s) || g.store.awaitsIDChange(s))
+	return s.Err == nil && s.Blocked == 0 && (s.AwaitsRollout || g.awaitsUpgrade(s) || g.store.awaitsIDChange(s))
 }
 
 // startupCodes are the codes that a new group passes through on its way to being online.

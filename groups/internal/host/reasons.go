@@ -35,6 +35,9 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 	if s.Err != nil {
 		return reason.New(g.supervisor.failureCode(s.Err), s.Reason)
 	}
+	if s.Blocked != 0 {
+		return reason.New(s.Code, s.describeBlocked(g.svc.now()))
+	}
 	if s.Online || s.Fenced || s.BootstrapBlocked {
 		return reason.New(s.Code, s.Reason) // A blocked bootstrap already names the rejected peers.
 	}

@@ -55,15 +55,10 @@ const stopGrace = time.Second
 // awaitExit waits for all goroutines of the group to exit, at most until stopGrace after ctx is done. It returns a
 // channel that is closed when they have exited.
 func (r *roles) awaitExit(ctx context.Context) <-chan struct{} {
-	exited := make(chan struct{})
-	go func() {
+	exited := chans.Go(func() {
 		r.wg.Wait()
 		r.g.snapshots.Wait()
-		close(exited)
-	}()
-	if chans.Wait(ctx, exited) {
-		return exited
-	}
-	chans.WaitFor(stopGrace, exited)
+	})
+	chans.WaitGrace(ctx, stopGrace, exited)
 	return exited
 }

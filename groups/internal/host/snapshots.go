@@ -324,8 +324,6 @@ func (l *loop) discardSeed(s *core.Status) {
 		l.log.Warn("the group already exists: this member's initial state is not used")
 	}
 	if l.hasBackup {
-		if err := l.snapshots.DropBackup(); err != nil {
-			l.log.Warn("cannot delete an obsolete backup", "err", err)
-		}
+		l.snapshots.DropBackup()
 	}
 }

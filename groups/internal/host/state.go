@@ -44,6 +44,9 @@ type State struct {
 	AwaitsRollout bool           // the group is new, and waits for running nodes to open it; see ready.go
 	OlderHistory  *core.Conflict // nil unless a seed has held an older history; see seeds.go
 
+	Blocked  time.Duration // time since which the loop has been blocked, or zero; see watchdog
+	unmasked *core.Status  // the engine's status while Blocked is set
+
 	next chan struct{} // closed when a newer State replaces this State
 }
 
@@ -100,7 +103,7 @@ func (h *stateHolder) markStopped(now time.Duration, cause error, done func()) (
 		s.Reason = cause.Error()
 		s.Bonds = nil
 		s.Err = cause
-		s.Stuck, s.SnapshotFailure, s.SlowCalls, s.DiskStalled = nil, nil, nil, 0
+		s.Stuck, s.SnapshotFailure, s.SlowCalls, s.DiskStalled, s.Blocked = nil, nil, nil, 0, 0
 		done()
 	})
 	return before
@@ -202,9 +205,9 @@ func (l *loop) publish(status *core.Status) {
 		}) {
 			s.GrownAt = now
 		}
-		s.Status = *status
+		s.setStatus(status)
 		s.AwaitsRollout = s.AwaitsRollout && slices.Contains(startupCodes, status.Code)
-		l.metrics.updateStatus(&before, status) // inside update, so that it cannot run after markStopped
+		l.metrics.updateStatus(&before, &s.Status) // inside update, so that it cannot run after markStopped
 		l.metrics.lagging.Set(oneIf(s.Lag != core.NotLagging))
 		l.metrics.zoneHoldsQuorum.Set(oneIf(placement{s, l.Group}.zoneNote() != ""))
 		l.metrics.upgradeBlocked.Set(oneIf(l.types.note(s) != ""))

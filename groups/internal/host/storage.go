@@ -74,6 +74,7 @@ type groupStore struct {
 
 	note      atomic.Pointer[Note] // latest note, which may not be written yet; nil if it is unknown
 	noteMu    sync.Mutex           // held while the note is written
+	noteDirty atomic.Bool          // a goroutine is about to write note
 	idChanged atomic.Bool          // the group's ID has changed, and it has not been online since
 }
 

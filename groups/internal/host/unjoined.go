@@ -47,10 +47,16 @@ func (s *Service) starting() bool {
 }
 
 // UnjoinedGroups implements [node.Node.UnjoinedGroups].
-func (s *Service) UnjoinedGroups() (out []node.StoredGroup) {
+func (s *Service) UnjoinedGroups() []node.StoredGroup { return s.unjoinedGroups(false) }
+
+// unjoinedGroups reads the note of each group that it returns from the store, to omit deleted groups.
+func (s *Service) unjoinedGroups(onlyRestored bool) (out []node.StoredGroup) {
 	for _, inv := range s.stores.list() {
 		orphans, _ := s.stores.orphans(inv.store)
 		for _, g := range orphans {
+			if onlyRestored && !g.note.Restored {
+				continue
+			}
 			note, err := ReadNote(inv.store, g.id)
 			if deleted := err == nil && note != g.note && note == (Note{}); !deleted {
 				out = append(out, node.StoredGroup{ID: cmp.Or(g.note.ID, g.id), Name: g.note.Name, Restored: g.note.Restored})
@@ -65,7 +71,7 @@ func (s *Service) unusedRestoreNote() string {
 	if s.starting() {
 		return ""
 	}
-	unused := slices.DeleteFunc(s.UnjoinedGroups(), func(g node.StoredGroup) bool { return !g.Restored })
+	unused := s.unjoinedGroups(true)
 	if len(unused) == 0 {
 		return ""
 	}

@@ -20,6 +20,8 @@ type window struct {
 	first   int     // index of the first waiting call in queue
 	blocked bool    // no calls are admitted, because the member is stuck
 
+	loopBlocked bool // no calls are admitted, because the loop is blocked; see watchdog
+
 	detached     core.Load     // released calls that the engine's session still holds
 	lastProgress time.Duration // time at which calls were last committed or in transit
 }
@@ -37,7 +39,7 @@ func (w *window) admit(c *Call) bool {
 
 func (w *window) fits(c *Call) bool {
 	calls, bytes := w.calls+w.detached.Calls, w.bytes+w.detached.Bytes
-	return !w.blocked && calls < w.maxCalls && (bytes+len(c.Payload) <= w.maxBytes || calls == 0)
+	return !w.blocked && !w.loopBlocked && calls < w.maxCalls && (bytes+len(c.Payload) <= w.maxBytes || calls == 0)
 }
 
 func (w *window) add(c *Call) {

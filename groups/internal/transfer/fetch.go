@@ -47,6 +47,7 @@ type Prepared struct {
 	state    any    // result of Snapshotter.Prepare
 	manifest *snap.Manifest
 	raw      []byte     // encoded manifest
+	prefix   []byte     // see Snapshots.Prefix
 	set      *parts.Set // parts of the state; nil if the state machine does not support parts
 }
 
@@ -141,20 +142,30 @@ func (s *Snapshots) Install(p *Prepared, user core.Index) error {
 	return s.driver.Guard(func() { s.machine.Install(p.state, user) })
 }
 
-// adopt registers a fetched and stored snapshot, so that it can be served.
+// adopt registers a fetched and stored snapshot, and opens it in the background so that it can be served.
 func (s *Snapshots) adopt(marker uint64, p *Prepared) {
-	data, err := s.store.Open(p.name)
-	if err != nil {
-		s.log.Warn("cannot open the fetched snapshot", "err", err)
-		return
-	}
 	x := &snapshot{
-		marker: marker, name: p.name, cancel: func() {},
-		root: p.request.Root, manifest: p.manifest, raw: p.raw, data: data, parts: p.set.Clone(),
+		marker: marker, name: p.name, cancel: func() {}, stored: true, prefix: p.prefix,
+		root: p.request.Root, manifest: p.manifest, raw: p.raw, parts: p.set.Clone(),
+		readers: 1, // the call below
 	}
 	if !s.add(x) {
-		data.Close()
+		return
 	}
+	s.deferred.add(func() {
+		data, err := s.store.Open(x.name)
+		if err != nil {
+			s.log.Warn("cannot open the fetched snapshot", "err", err)
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if err == nil {
+			x.data = data
+		} else {
+			s.dropLocked(x)
+		}
+		s.releaseLocked(x)
+	})
 }
 
 // UnservedError reports that a fetch failed because no member served the snapshot. This member is not the cause, so the

@@ -31,7 +31,7 @@ func (f *FinalState) Capture() {
 	defer f.mu.Unlock()
 	if f.isReady { // already dropped
 		if view != nil {
-			f.snapshots.release(view)
+			f.snapshots.releaseLater(view)
 		}
 		return
 	}
@@ -46,7 +46,7 @@ func (f *FinalState) markReadyLocked() {
 	}
 }
 
-// Drop releases the state. Later calls of WriteTo fail with ErrStateGone.
+// Drop releases the state in the background. Later calls of WriteTo fail with ErrStateGone.
 func (f *FinalState) Drop() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -59,7 +59,7 @@ func (f *FinalState) Drop() {
 
 func (f *FinalState) releaseLocked() {
 	if f.err != nil && f.view != nil && f.readers == 0 {
-		f.snapshots.release(f.view)
+		f.snapshots.releaseLater(f.view)
 		f.view = nil
 	}
 }

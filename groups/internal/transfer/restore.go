@@ -52,12 +52,16 @@ func (f *fetch) pump(feed <-chan []byte, w io.Writer) error {
 		}
 		return f.checkComplete()
 	}
+	if err := f.deferred.throttle(f.ctx, maxDeferredCalls); err != nil {
+		return err
+	}
 	out, err := f.store.Create(f.name)
 	if err != nil {
 		return err
 	}
 	defer out.Abort()
 	for chunk := range feed {
+		f.prefix = extendPrefix(f.prefix, chunk)
 		if _, err := out.Write(chunk); err != nil {
 			return err
 		}

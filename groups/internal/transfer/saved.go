@@ -75,9 +75,7 @@ func load(store logstore.Images, index uint64) (*snapshot, *core.State, error) {
 // an earlier run, and the parts that were kept for a later fetch. Only the group's loop may call it.
 func (s *Snapshots) CaughtUp() {
 	for _, name := range s.corrupt {
-		if err := s.store.Drop(name); err != nil {
-			s.log.Warn("cannot delete a corrupt snapshot", "name", name, "err", err)
-		}
+		s.deleteLater(name)
 	}
 	s.corrupt = nil
 	if s.parts != nil && s.fetch == nil {

@@ -54,8 +54,8 @@ func DescribeBackup(stored logstore.Image) *core.Backup {
 	return b
 }
 
-// DropBackup deletes the backup from the store.
-func (s *Snapshots) DropBackup() error { return s.store.Drop(Backup) }
+// DropBackup deletes the backup from the store in the background.
+func (s *Snapshots) DropBackup() { s.deleteLater(Backup) }
 
 // Seed writes the initial snapshot of a new history. A [Seeded] event reports the result.
 func (s *Snapshots) Seed(m *core.Marker) {

@@ -17,7 +17,10 @@ type snapshot struct {
 	cancel      context.CancelFunc // cancels the write
 	alwaysStore bool               // store the snapshot even if it is large
 
-	// The following fields are set once the snapshot is written. Either data or view is set.
+	// The following fields are set once the snapshot is written. Either data or view is set, except while
+	// adopt opens the snapshot.
+	stored   bool   // the store has an image with this name
+	prefix   []byte // see Prefix
 	root     id.ID
 	manifest *snap.Manifest
 	raw      []byte // encoded manifest
@@ -28,25 +31,29 @@ type snapshot struct {
 	readers int          // guarded by Snapshots.mu
 	dropped bool         // guarded by Snapshots.mu; if set, the last reader closes the snapshot
 	damaged bool         // guarded by Snapshots.mu; set by Verify
-	prefix  []byte       // guarded by Snapshots.mu; set by Prefix
 	used    atomic.Int64 // time of the latest Used event
 }
 
 // written reports whether the snapshot can be served.
-func (s *snapshot) written() bool { return s.manifest != nil }
+func (s *snapshot) written() bool { return s.data != nil || s.view != nil }
 
-// free releases the resources of a snapshot. The caller must hold s.mu.
+// free releases the resources of a snapshot in the background. The caller must hold s.mu.
 func (s *Snapshots) free(x *snapshot) {
-	switch {
-	case x.data == nil:
-	case s.closed:
-		x.data.Close()
-	default: // closing a deleted file frees its blocks, which takes about a second per GB
-		s.work.Go(func() { x.data.Close() })
+	if x.data != nil {
+		s.deferred.add(func() { x.data.Close() }) // closing a deleted file frees its blocks, which takes about a second per GB
 	}
 	if x.view != nil {
-		s.release(x.view)
+		s.releaseLater(x.view)
 	}
+}
+
+// deleteLater deletes an image from the store in the background.
+func (s *Snapshots) deleteLater(name uint64) {
+	s.deferred.add(func() {
+		if err := s.store.Drop(name); err != nil {
+			s.log.Warn("cannot delete an obsolete snapshot or backup", "name", name, "err", err)
+		}
+	})
 }
 
 // add registers a snapshot. It returns false after Close.
@@ -68,20 +75,20 @@ func (s *Snapshots) MaxSize() (size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, x := range s.byMarker {
-		if x.written() {
+		if x.manifest != nil {
 			size = max(size, x.manifest.Size)
 		}
 	}
 	return size
 }
 
-// Drop deletes the snapshot at a marker.
+// Drop deletes the snapshot at a marker in the background.
 func (s *Snapshots) Drop(marker uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if x := s.byMarker[marker]; x != nil {
-		if x.data != nil {
-			s.store.Drop(x.name) // before its parts
+		if x.stored {
+			s.deleteLater(x.name) // before its parts
 		}
 		s.dropLocked(x)
 	}
@@ -91,7 +98,9 @@ func (s *Snapshots) dropLocked(x *snapshot) {
 	delete(s.byMarker, x.marker)
 	x.cancel()
 	x.dropped = true
-	x.parts.Release() // an idle stream may retain the snapshot for a long time, but does not need its parts
+	if x.parts != nil {
+		s.deferred.add(x.parts.Release) // an idle stream may retain the snapshot for a long time, but does not need its parts
+	}
 	if x.readers == 0 {
 		s.free(x)
 	}
@@ -180,18 +189,25 @@ func (r *reader) close() {
 const prefixSize = 8
 
 // Prefix returns the first bytes of the state in the stored snapshot with a marker. The result is empty if they are not
-// available. Only the first call for a snapshot reads from the store.
+// available. It does not read from the store.
 func (s *Snapshots) Prefix(marker uint64) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := s.byMarker[marker]
-	if x == nil || x.data == nil {
+	if x == nil || !x.stored {
 		return nil
 	}
-	if x.prefix == nil {
-		buf := make([]byte, prefixSize)
-		n, _ := x.data.ReadAt(buf, 0)
-		x.prefix = buf[:n]
-	}
 	return x.prefix
+}
+
+// readPrefix returns as much of the prefix of an image as is readable.
+func readPrefix(data logstore.Image) []byte {
+	buf := make([]byte, prefixSize)
+	n, _ := data.ReadAt(buf, 0)
+	return buf[:n]
+}
+
+// extendPrefix appends the next bytes of a state to its prefix, until the prefix is complete.
+func extendPrefix(prefix, next []byte) []byte {
+	return append(prefix, next[:min(len(next), prefixSize-len(prefix))]...)
 }

@@ -134,11 +134,13 @@ type Snapshots struct {
 	stop context.CancelFunc
 	work sync.WaitGroup // goroutines that write, hash or fetch snapshots
 
+	deferred deferredCalls
+
 	fetch    *fetch         // in progress or waiting for Install; owned by the group's loop
 	detached *detachedFetch // nil if there is none; owned by the group's loop
 	corrupt  []uint64       // names of the snapshots that OpenSaved skipped; owned by the group's loop
 
-	mu          sync.Mutex // guards all following fields
+	mu          sync.Mutex // guards all following fields; never held during a call of the store or of a view
 	byMarker    map[uint64]*snapshot
 	pinned      *snapshot  // see Pin
 	pinnedParts *parts.Set // parts of pinned
@@ -156,6 +158,7 @@ func New(d Driver, group id.ID, m Snapshotter, store logstore.Images, table *par
 	if saved != nil {
 		for _, x := range saved.all {
 			x.parts = s.partsIn(x.manifest)
+			x.stored, x.prefix = true, readPrefix(x.data)
 			s.add(x)
 		}
 		saved.all, s.corrupt = nil, saved.corrupt
@@ -171,7 +174,7 @@ func (s *Snapshots) Stop() {
 	}
 }
 
-// Close calls Stop and releases all snapshots. Snapshots in a durable store are not deleted.
+// Close calls Stop and releases all snapshots in the background. Snapshots in a durable store are not deleted.
 func (s *Snapshots) Close() {
 	s.Stop() // first, so that the files of the released parts are not removed
 	s.mu.Lock()
@@ -186,9 +189,10 @@ func (s *Snapshots) Close() {
 	}
 }
 
-// Wait waits for all writes and fetches to finish. No new operation may start during the call.
+// Wait waits for all writes, fetches and deletions to finish. No new operation may start during the call.
 func (s *Snapshots) Wait() {
 	s.work.Wait()
+	s.deferred.wait()
 	if s.parts != nil {
 		s.parts.Wait()
 	}

@@ -113,6 +113,7 @@ func TestSameIndexInAnotherHistory(t *testing.T) {
 			m.event(t, Written)
 		}
 		m.snapshots.Drop(1)
+		m.snapshots.Wait()
 		list, err := store.List()
 		if err != nil || len(list) != 1 {
 			t.Fatalf("the store has %v, %v", list, err)
@@ -159,6 +160,7 @@ func TestFinalState(t *testing.T) {
 			t.Errorf("%q, %v", got.String(), err)
 		}
 		final.Drop()
+		m.snapshots.Wait()
 		if _, err := final.WriteTo(&got); !errors.Is(err, ErrStateGone) || m.released.Load() != 1 {
 			t.Errorf("%v, %d views released", err, m.released.Load())
 		}
@@ -205,6 +207,7 @@ func TestSavedSnapshotSurvivesRestart(t *testing.T) {
 			t.Error("restored twice")
 		}
 		next.snapshots.CaughtUp()
+		next.snapshots.Wait()
 		if list, _ := store.List(); len(list) > 0 {
 			t.Errorf("the store still has %v", list)
 		}

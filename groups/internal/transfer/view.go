@@ -38,6 +38,9 @@ func (s *Snapshots) takeView(take func() (View, error)) (v View, err error) {
 // release releases a view.
 func (s *Snapshots) release(v View) { _ = s.driver.Guard(v.Release) }
 
+// releaseLater releases a view in the background.
+func (s *Snapshots) releaseLater(v View) { s.deferred.add(func() { s.release(v) }) }
+
 // WriteView writes a view to w, and fails once ctx is done. guard is [Driver.Guard].
 func WriteView(ctx context.Context, guard func(func()) error, v View, w io.Writer) (err error) {
 	if p := guard(func() { _, err = v.WriteTo(contextWriter{ctx, w}) }); p != nil {

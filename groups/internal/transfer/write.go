@@ -61,6 +61,9 @@ func (s *Snapshots) Take(m *core.Marker) {
 // write writes the snapshot of a view. If the snapshot is too large to store, write keeps the view and returns true.
 // The snapshot is committed only after all its parts are stored.
 func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view View) (kept bool, err error) {
+	if err := s.deferred.throttle(ctx, maxDeferredCalls); err != nil {
+		return false, err
+	}
 	w, err := s.store.Create(x.name)
 	if err != nil {
 		return false, err
@@ -102,26 +105,28 @@ func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view
 	defer s.mu.Unlock()
 	if x.dropped {
 		if data != nil {
-			data.Close()
-			s.store.Drop(x.name)
+			s.deferred.add(func() { data.Close() })
+			s.deleteLater(x.name)
 		}
 		return false, context.Canceled
 	}
 	x.root, x.manifest, x.raw, x.data, x.view = snap.RootOf(raw), manifest, raw, data, view
-	x.parts = set.Clone()
+	x.stored, x.prefix, x.parts = data != nil, out.prefix, set.Clone()
 	return view != nil, nil
 }
 
 // boundedWriter writes a snapshot until it exceeds a limit, and then discards all of it.
 type boundedWriter struct {
-	to    logstore.ImageWriter
-	limit int  // in bytes; zero means no limit
-	size  int  // bytes written so far
-	full  bool // whether size has exceeded limit
+	to     logstore.ImageWriter
+	limit  int    // in bytes; zero means no limit
+	size   int    // bytes written so far
+	full   bool   // whether size has exceeded limit
+	prefix []byte // see Snapshots.Prefix
 }
 
 func (w *boundedWriter) Write(p []byte) (int, error) {
 	w.size += len(p)
+	w.prefix = extendPrefix(w.prefix, p)
 	w.full = w.full || w.limit > 0 && w.size > w.limit
 	if w.full {
 		w.to.Abort()

@@ -49,17 +49,26 @@ func (s *store) watchFailure() {
 }
 
 // Close implements logstore.Store. If the store has failed, Close abandons the database instead of closing it, and
-// returns the cause of the failure.
+// returns the cause of the failure. If the disk hangs, Close fails after closeTimeout and finishes in the background.
 func (s *store) Close() error {
+	if !chans.WaitFor(closeTimeout, chans.Go(s.shutdown)) {
+		return fmt.Errorf("pebble: close %s: a write is stuck; the directory stays locked until the disk responds or the process exits: %w", s.dir, s.stopError())
+	}
+	return s.closeErr
+}
+
+// shutdown closes the store and sets closeErr, or waits for the call that does so.
+func (s *store) shutdown() {
 	s.mu.Lock()
 	if s.closing {
 		s.mu.Unlock()
 		<-s.closed
-		return s.closeErr
+		return
 	}
 	s.closing = true
 	s.mu.Unlock()
 
+	s.metrics.unregister()
 	s.cancel() // A write that is waiting for space now fails the store.
 	s.queue.stop()
 	select {
@@ -71,10 +80,8 @@ func (s *store) Close() error {
 	} else {
 		s.closeErr = s.abandon()
 	}
-	s.metrics.unregister()
 	s.logQueue.Flush()
 	close(s.closed)
-	return s.closeErr
 }
 
 func (s *store) closeDB() error {
@@ -101,14 +108,7 @@ func (s *store) closeDB() error {
 
 // abandon releases the directory lock without closing the database, once no write of this store is in progress.
 func (s *store) abandon() error {
-	idle := make(chan struct{})
-	go func() {
-		s.guard.waitIdle()
-		close(idle)
-	}()
-	if !chans.WaitFor(abandonTimeout, idle) {
-		return fmt.Errorf("pebble: close %s: a write is stuck; the directory stays locked until the process exits: %w", s.dir, s.stopError())
-	}
+	s.guard.waitIdle()
 	return errors.Join(s.stopError(), s.guard.unlock())
 }
 

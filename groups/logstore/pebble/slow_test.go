@@ -75,3 +75,24 @@ func TestSlowDiskIsReported(t *testing.T) {
 		closeAll(t, l, s)
 	})
 }
+
+// Close fails in time while a sync hangs, and finishes once the disk responds.
+func TestCloseWhileSyncHangs(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		g := &gate{open: make(chan struct{})}
+		s := open(t, "store", pebble.WithFS(errorfs.Wrap(vfs.NewMem(), g)))
+		l, _ := openLog(t, s, group)
+		g.shut.Store(true)
+		if _, _, err := l.Submit(logstore.Batch{Record: []byte("record")}); err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(11*time.Second, func() { close(g.open) })
+		if err := s.Close(); err == nil || !strings.Contains(err.Error(), "a write is stuck") {
+			t.Errorf("close during the hang: %v", err)
+		}
+		if err := s.Close(); err != nil {
+			t.Errorf("close after the hang: %v", err)
+		}
+	})
+}
