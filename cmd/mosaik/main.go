@@ -65,6 +65,7 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -75,6 +76,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/restorecmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/storecmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/tdxcmd"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/transport/p2p"
 )
 
@@ -93,28 +95,30 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), signals...)
 	err := rootCommand().ExecuteContext(ctx)
 	interrupted := errors.Is(err, context.Canceled) || ctx.Err() != nil && errors.Is(err, context.Cause(ctx))
-	stop()
+	defer stop()
 	exit, ok := errors.AsType[*cli.ExitError](err)
 	switch {
 	case ok:
 		if exit.Err != nil {
-			printError(exit.Err)
+			printError(ctx, exit.Err)
 		}
 		os.Exit(exit.Code)
 	case cli.IsClosedPipe(err):
 		os.Exit(exitBrokenPipe) // silently, like a process killed by SIGPIPE
 	case interrupted:
-		fmt.Fprintln(os.Stderr, "mosaik: interrupted")
+		printError(ctx, errors.New("interrupted"))
 		os.Exit(exitInterrupted)
 	case err != nil:
-		printError(err)
+		printError(ctx, err)
 		os.Exit(1)
 	}
 }
 
 // printError prints err to standard error. It strips the prefixes that package mosaik adds, to avoid repeating them.
-func printError(err error) {
-	fmt.Fprintln(os.Stderr, "mosaik:", strings.TrimPrefix(strings.TrimPrefix(err.Error(), "mosaik: "), "open: "))
+// Once ctx is done, it waits at most a second, so that a full pipe cannot keep a signal from ending the process.
+func printError(ctx context.Context, err error) {
+	text := strings.TrimPrefix(strings.TrimPrefix(err.Error(), "mosaik: "), "open: ")
+	chans.WaitGrace(ctx, time.Second, chans.Go(func() { fmt.Fprintln(os.Stderr, "mosaik:", text) }))
 }
 
 func rootCommand() *cobra.Command {

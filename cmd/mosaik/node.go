@@ -19,6 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/storecmd"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/logqueue"
 	"github.com/mosaik-go/mosaik/web"
 )
 
@@ -167,7 +168,8 @@ func configureHTTP(cmd *cobra.Command, f *serverFlags, cfg *daemon.Config) (err 
 	}
 	switch token, err := f.staticToken(); {
 	case err != nil && f.tokenFile == "": // The variable may be meant for another program, and must not stop the node.
-		cfg.Log.Error("the page and the API are disabled", "err", err)
+		log := slog.New(logqueue.New(cfg.Log.Handler(), nil).Handler()) // standard error may be a full pipe
+		log.Error("the page and the API are disabled", "err", err)
 		cfg.NoAPI = true
 	case err != nil:
 		return err

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/chans"
@@ -47,7 +48,10 @@ func (d *daemon) announce(ctx context.Context) {
 				}
 				text = string(line) + "\n"
 			}
-			fmt.Fprint(d.cfg.Out, text)
+			written := chans.Go(func() { fmt.Fprint(d.cfg.Out, text) })
+			if !chans.WaitGrace(ctx, time.Second, written) {
+				return // the output is a full pipe
+			}
 		}
 		if !chans.Wait(ctx, changed) {
 			return

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -21,7 +22,9 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/logqueue"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/web"
 )
@@ -97,16 +100,37 @@ const StoreName = "store"
 // epochFileName is the name of the file in the data directory that lists the stored run-time collections.
 const epochFileName = "collections.json"
 
+// shutdownTimeout limits the shutdown of a node with a data directory. It exceeds the limits for closing the network and the
+// store, and is below the 30 s after which Kubernetes kills a process.
+const shutdownTimeout = 25 * time.Second
+
 // Run runs the node until ctx is canceled, and then shuts it down gracefully. It returns an error earlier if the HTTP
 // server fails, or if a collection fails on this node. A restart may repair the collection.
-func Run(ctx context.Context, cfg Config) (err error) {
+// If the disk hangs, Run may return an error while goroutines are still blocked, and the process must then exit.
+func Run(ctx context.Context, cfg Config) error {
+	if cfg.Data == "" {
+		return run(ctx, cfg) // transferring the last copy of a collection has no time limit
+	}
+	var err error
+	stopped := chans.Go(func() { err = run(ctx, cfg) })
+	if !chans.WaitGrace(ctx, shutdownTimeout, stopped) {
+		return fmt.Errorf("the node did not stop within %v; check the disk of %s", shutdownTimeout, cfg.Data)
+	}
+	return err
+}
+
+func run(ctx context.Context, cfg Config) (err error) {
+	unqueued := cfg.Log // the network and the store have their own queues
+	logQueue := logqueue.New(unqueued.Handler(), nil)
+	defer logQueue.Flush()
+	cfg.Log = slog.New(logQueue.Handler())
 	d := &daemon{cfg: cfg, metrics: prometheus.NewRegistry()}
-	opts := append([]mosaik.Option{mosaik.WithMetrics(d.metrics), mosaik.WithLogger(cfg.Log)}, cfg.Options...)
+	opts := append([]mosaik.Option{mosaik.WithMetrics(d.metrics), mosaik.WithLogger(unqueued)}, cfg.Options...)
 	if cfg.Data != "" {
 		if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
 			return err
 		}
-		storeOpts := []pebble.Option{pebble.WithMetrics(d.metrics), pebble.WithLogger(cfg.Log), pebble.WaitForSpace(ctx)}
+		storeOpts := []pebble.Option{pebble.WithMetrics(d.metrics), pebble.WithLogger(unqueued), pebble.WaitForSpace(ctx)}
 		if cfg.Reserve != nil {
 			storeOpts = append(storeOpts, pebble.WithReserve(*cfg.Reserve))
 		}
