@@ -36,7 +36,7 @@ type Lock struct{ lockHandle }
 //
 // A lock's first renewal happens 100 ms after the grant. The initial lease is shorter, so that a caller that is partitioned
 // before it learns of the grant does not block the lock for long. It lasts a quarter of d, 1 s or eight round
-// trips to the quorum, whichever is longest, but at most d.
+// trips and disk syncs of the quorum, whichever is longest, but at most d.
 func LeaseTime(d time.Duration) Option {
 	return scopeLeaseTime.of(func(o *options) error {
 		if d < 100*time.Millisecond {
@@ -77,7 +77,7 @@ func (l *Lock) RaiseToken(seen uint64) { l.lock.RaiseToken(seen) }
 
 // Acquire waits until the lock is free and acquires it. Callers on all nodes are served in FIFO order. Callers that
 // crash while waiting delay the remaining callers by about a second in total. Acquire keeps waiting while the lock
-// is offline, for example during a loss of quorum.
+// is offline, for example during a loss of quorum. Afterwards, earlier callers have 15 s to reconnect.
 //
 // If ctx is done first, the error wraps [ErrNotApplied] or [ErrOutcomeUnknown]. In the second case, the lock may just
 // have been granted to the caller. It is then released in the background or, if the group is unreachable, becomes free

@@ -63,6 +63,7 @@ func (g *handle) quorumSilence() (time.Duration, bool) { return g.host.QuorumSil
 func (g *handle) delay() groupaccess.Delay {
 	s := g.host.State()
 	d := groupaccess.Delay{Transferring: g.host.Transferring(), Sync: g.host.SyncDelay()}
+	d.QuorumSync = min(d.Sync, 2*s.QuorumSync) // the announced latencies are rounded down by up to a half
 	voters := make([]time.Duration, 0, 8)
 	for _, m := range s.Members {
 		if !m.Voter {

@@ -82,6 +82,7 @@ var layers = []layer{
 	{30, "internal/testutil/isolate", "a private registry for tests"},
 	{30, "discovery", "membership on top of the transport"},
 	{30, "groups/logstore", "the log store interface, which the node takes as an option"},
+	{31, "internal/testutil/slowdisk", "a log store with slow syncs for tests"},
 	{31, "internal/restoring", "marks a store whose restore has not finished"},
 	{32, "groups/logstore/...", "log store implementations, which only programs import"},
 	{31, "internal/admission", "admission checks on peer entries"},

@@ -68,6 +68,7 @@ func Backend[B any](handle any) B { return handle.(interface{ adminBackend() any
 type Replica interface {
 	Configure(context.Context, Settings) error
 	GroupTime() time.Time
+	SyncLatency() time.Duration
 	AdvanceTime(context.Context) error
 	Leave(context.Context) error
 	ServeClients(bool)

@@ -74,6 +74,8 @@ type Delay struct {
 	// Sync is the estimated time that a command waits for disks. It is zero on fast disks, and at most 5 s. A command may take
 	// three times as long.
 	Sync time.Duration
+	// QuorumSync is the part of Sync that a command would also wait on any other member.
+	QuorumSync time.Duration
 	// Transferring reports that calls may be waiting for a slow link, on which the group's data advances.
 	Transferring bool
 }

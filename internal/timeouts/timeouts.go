@@ -58,14 +58,22 @@ var (
 	BackupHold      = Wait{RoundTrips: 2}                                      // its release, with one retransmission
 )
 
-// The waits of collections.
+// The waits of collections. A member reports the sum of the round-trip time and the sync latency to its clients, so a wait of a
+// client for a quorum must have as many syncs as round trips.
 var (
 	SilentMember    = Wait{Fixed: 800 * time.Millisecond, RoundTrips: 2}  // any byte, while calls are in progress
-	StalledMember   = Wait{RoundTrips: response}                          // any call that needs a quorum
+	StalledMember   = Wait{RoundTrips: response, Syncs: response}         // any call that needs a quorum
 	ClientHandshake = Wait{Fixed: 10 * time.Second, RoundTrips: response} // the first frame, or the acceptance of a session
 	OpenSession     = Wait{RoundTrips: 6}                                 // includes fetching the member's entry
-	Commands        = Wait{RoundTrips: 4}                                 // two commands and a retransmission of each
-	InitialLease    = Wait{RoundTrips: 2 * response}                      // the grant of a lock and its first renewal
+	Commands        = Wait{RoundTrips: 4, Syncs: 4}                       // two commands and a retransmission of each
+	InitialLease    = Wait{RoundTrips: 2 * response, Syncs: 2 * response} // the grant of a lock and its first renewal
+	WaiterTurn      = Wait{Syncs: 2 * SyncsPerWrite}                      // a waiter learns of a write, and responds with its own
+)
+
+// The waits of run-time collections, in addition to Request.
+var (
+	ReadDefinitions = Wait{Syncs: 2 * SyncsPerWrite}  // includes an election
+	ApplyDefinition = Wait{Syncs: 10 * SyncsPerWrite} // a bootstrap, and the commands that configure the collection
 )
 
 // The waits of streams, functions, the HTTP server and the command.

@@ -8,9 +8,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
-// Timeout returns d, or a longer timeout if the quorum is too distant for d.
+// Timeout returns d, or a longer timeout if the quorum is too distant or its disks are too slow for d.
 func (c *Collection) Timeout(d time.Duration) time.Duration {
-	return max(d, timeouts.Commands.For(c.Backend.Delay().RoundTrip))
+	delay := c.Backend.Delay()
+	return max(d, timeouts.Commands.ForDisk(delay.RoundTrip, delay.Sync))
 }
 
 // WithProgressTimeout returns a context that is canceled after [Collection.Timeout] of d, with the cause

@@ -5,6 +5,7 @@ package leasing
 import (
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
@@ -31,8 +32,7 @@ const (
 	firstRenewalDelay = 100 * time.Millisecond
 )
 
-// Initial returns the duration of the initial lease of a lock. It never exceeds the lease time. roundTrip is the network
-// time of a command.
-func Initial(ttl, roundTrip time.Duration) time.Duration {
-	return min(ttl, max(ttl/4, minInitialLease, timeouts.InitialLease.For(roundTrip)))
+// Initial returns the duration of the initial lease of a lock. It never exceeds the lease time.
+func Initial(ttl time.Duration, delay groupaccess.Delay) time.Duration {
+	return min(ttl, max(ttl/4, minInitialLease, timeouts.InitialLease.ForDisk(delay.RoundTrip, delay.Sync)))
 }

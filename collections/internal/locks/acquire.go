@@ -102,7 +102,7 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 	queued := false       // whether the wait queue may contain the call
 	responseLost := false // whether the key may have been granted to the call without its knowledge
 	for ttl := time.Duration(0); ; {
-		ttl = max(ttl, leasing.Initial(l.ttl, l.Backend.Delay().RoundTrip))
+		ttl = max(ttl, leasing.Initial(l.ttl, l.Backend.Delay()))
 		grant := replica.GrantOp(holder, ttl, l.Local.Token.Load(), wait)
 		grant.Key = key
 		cmd := l.Command(grant)
@@ -148,12 +148,16 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 
 // renewIfLate renews an initial lease whose grant took so long that the response to the first renewal might miss the
 // holder's deadline. It returns the request time and the duration of the lease that is then guaranteed.
+//
+// The renewal can succeed even after that deadline, because the request for the grant may have waited for a quorum.
 func (l *lock) renewIfLate(ctx context.Context, key replica.Text, token uint64, sentAt, ttl time.Duration) (_, _ time.Duration) {
 	now, _ := l.clock.Read()
-	if ttl == l.ttl || now-sentAt < ttl/4 || now >= leasing.Deadline(sentAt, ttl) {
+	left := leasing.Deadline(sentAt, ttl) - now
+	prompt := now-sentAt < ttl/4 && left >= l.Timeout(0)
+	if prompt || ttl == l.ttl && left > 0 {
 		return sentAt, ttl
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(ttl, l.ttl/2))
+	ctx, cancel := context.WithTimeout(ctx, min(l.Timeout(ttl), l.ttl/2))
 	defer cancel()
 	if err := l.renewToken(ctx, key, token, l.ttl); err != nil {
 		return sentAt, ttl

@@ -54,6 +54,9 @@ func (c *replicaView) Length() (n int) {
 	return n
 }
 
+// SyncLatency implements collectionadmin.Replica.
+func (c *replicaView) SyncLatency() time.Duration { return c.Delay().Sync }
+
 // The following methods implement engine.Backend.
 
 func (*replicaView) PrepareUndeclared(context.Context) error { return nil }

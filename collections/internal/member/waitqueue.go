@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
 // A waiting caller probes the callers ahead of it after probeDelay, by sending its command again. Each probed handle
@@ -59,7 +60,7 @@ func (c *replicaView) AwaitTurn(ctx context.Context, cmd *replica.Command) error
 			if ahead.Deadline != 0 {
 				left = time.Duration(ahead.Deadline - c.Now())
 			}
-			left += time.Duration(ahead.Handles-1) * probeStagger
+			left += time.Duration(ahead.Handles-1)*probeStagger + timeouts.WaiterTurn.ForDisk(0, c.Delay().Sync)
 			if ahead.RespondAt != 0 {
 				left = min(left, time.Duration(ahead.RespondAt-c.Now()))
 			}

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
@@ -55,8 +54,9 @@ func (e *Endpoint) Announce() {
 		return
 	}
 	state := e.currentState()
+	state.Delay.Transferring = false // no heartbeat may follow to end it
 	for s := range e.sessions {
-		s.sendDelay(groupaccess.Delay{RoundTrip: state.Delay.RoundTrip}) // no heartbeat may follow to end Transferring
+		s.sendDelay(state.Delay)
 		m := &control{state: state.forPeer(s.link.stream.PeerVersions())}
 		s.link.writer.Control(header{kind: frameState, session: s.id}.with(m))
 	}

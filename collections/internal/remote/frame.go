@@ -97,7 +97,8 @@ type State struct {
 }
 
 // delayReport is the body of a frameDelay. Transferring also covers the session's own frames, and is valid until the next
-// heartbeat.
+// heartbeat. RoundTrip includes QuorumSync, so that clients of earlier releases also wait for slow disks. It omits the rest of Sync,
+// because a client should leave a member whose own disk is slow.
 type delayReport groupaccess.Delay
 
 // Fields implements [wirefmt.Message].

@@ -186,7 +186,7 @@ func (l *serverLink) reportDelays() (transferring bool) {
 
 func (s *serverSession) sendDelay(d groupaccess.Delay) {
 	if supportsLanes(s.link.stream) {
-		d.RoundTrip = min(d.RoundTrip, maxRoundTrip)
+		d.RoundTrip = min(d.RoundTrip+d.QuorumSync, maxRoundTrip)
 		s.link.writer.TryAppend(header{kind: frameDelay, session: s.id}.with((*delayReport)(&d)))
 	}
 }

@@ -151,7 +151,7 @@ func (s *Session) Health() Health {
 }
 
 // Delay returns the delay between the client and the quorum. It omits the links between the members if the member runs a
-// release before transport.VersionFragments.
+// release before transport.VersionFragments. RoundTrip includes the sync latency of the quorum.
 func (s *Session) Delay() groupaccess.Delay {
 	l := s.link
 	rtt, _ := l.dialer.node.Host.RTT(l.peer)

@@ -59,6 +59,14 @@ const (
 // handle from the wait queue.
 func NewTurn(micros, handle uint64) uint64 { return micros<<handleBits | handle&(1<<handleBits-1) | 1 }
 
+// TurnAge returns how long the caller with a Turn has waited at the group's time now, which is in Unix nanoseconds.
+func TurnAge(turn uint64, now int64) time.Duration {
+	return time.Duration(now) - time.Duration(turn>>handleBits)*time.Microsecond
+}
+
+// WaitsForGrant reports whether the command requests a lock, and joins the wait queue if the lock is not available.
+func (c *Command) WaitsForGrant() bool { return c.Turn != 0 && c.StartsWith(Grant) && c.Do[0].waits() }
+
 // covers reports whether turn equals other, or is the wildcard for the handle of other.
 func covers(turn, other uint64) bool {
 	return turn == other || (turn>>handleBits == 0 && sameHandle(turn, other))

@@ -28,6 +28,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/service"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -236,7 +237,7 @@ func (s *Store) awaitNeed(ctx context.Context, ignored []id.PeerID) bool {
 func (s *Store) follow(ctx context.Context, records *recordMap, stored bool) error {
 	s.publish(view{records: records})
 	for lastUse := time.Now(); ; {
-		syncCtx, cancel := roundtrip.WithTimeout(ctx, s.net, syncTimeout)
+		syncCtx, cancel := roundtrip.WithTimeout(ctx, s.net, syncTimeout+diskAllowance(records, timeouts.ReadDefinitions))
 		err := records.Strong(syncCtx)
 		if err == nil {
 			err = s.followChanges(ctx, records)
@@ -360,6 +361,14 @@ func (s *Store) discovered() bool {
 	return v.current() || v.absent && s.remainingDiscovery() < 0
 }
 
+// diskAllowance returns the time that a wait allows for the disks of the map, which may be nil.
+func diskAllowance(records *recordMap, w timeouts.Wait) time.Duration {
+	if records == nil {
+		return 0
+	}
+	return w.ForDisk(0, collectionadmin.Backend[collectionadmin.Replica](records).SyncLatency())
+}
+
 // read returns the map for linearizable reads. The result is nil if the map does not exist.
 func (s *Store) read(ctx context.Context) (*recordMap, error) {
 	if err := s.awaitDiscovery(ctx); err != nil { // The timeout depends on the peers.
@@ -369,6 +378,7 @@ func (s *Store) read(ctx context.Context) (*recordMap, error) {
 	if !s.view.Load().synced {
 		allowance *= roundtrip.SetupRequests
 	}
+	allowance += diskAllowance(s.view.Load().records, timeouts.ReadDefinitions)
 	ctx, cancel := context.WithTimeout(ctx, max(s.remainingDiscovery(), 0)+readTimeout+allowance)
 	defer cancel()
 	v, err := s.settled(ctx)

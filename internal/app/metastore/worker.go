@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
 const (
@@ -66,7 +67,7 @@ func (w *worker) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		stepCtx, cancel := roundtrip.WithTimeout(ctx, w.keeper.store.net, stepTimeout)
+		stepCtx, cancel := roundtrip.WithTimeout(ctx, w.keeper.store.net, stepTimeout+diskAllowance(w.records, timeouts.ApplyDefinition))
 		settled, err := w.step(stepCtx, ctx)
 		cancel()
 		if err != nil && ctx.Err() == nil && err.Error() != logged {

@@ -1,0 +1,60 @@
+package member
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// After a loss of quorum, the nodes of a lock's waiters reconnect at different times. A request for a free lock probes the waiters
+// ahead of it, and would remove those that have not returned yet. The member therefore rejects such requests for a while, and the
+// callers retry as they did during the outage.
+const (
+	// reconnectGrace is how long the waiters have to return. It is the longest backoff between two dials of a link.
+	reconnectGrace = 15 * time.Second
+	// minOutage distinguishes an outage from the time that a new member needs to join.
+	minOutage = 2 * time.Second
+)
+
+var errWaitersReconnecting = fault.NotApplied(fmt.Errorf("%w: earlier callers of the lock may still be reconnecting", groups.ErrOffline))
+
+// mayOvertake reports whether a command could take the place of a lock's waiter that is disconnected because of an outage.
+func (c *member) mayOvertake(cmd *replica.Command) bool {
+	if !c.Kind.IsLock() || !cmd.WaitsForGrant() {
+		return false
+	}
+	var ahead replica.WaitStatus
+	var until int64
+	c.inspect(func(m *stateMachine) { ahead, until = m.data.WaitStatus(cmd), heldUntil(m, cmd.Do[0].Key) })
+	now := c.Now()
+	waited := replica.TurnAge(ahead.First, now)
+	if ahead.First == 0 || ahead.RespondAt != 0 || waited < minOutage {
+		return false
+	}
+	s := c.group.Status()
+	if s.Failed != nil || quorumConnectedFor(&s, waited) {
+		return false
+	}
+	if !s.Online {
+		return true // the group would send the command as soon as it is online
+	}
+	online := time.Since(s.Since)
+	present := max(replica.TurnAge(cmd.Turn, now), time.Since(c.instance.openedAt))
+	return until <= now && online < reconnectGrace && min(waited, present) > online+minOutage
+}
+
+// quorumConnectedFor reports whether a member's bonds to a quorum of the voters have lasted for d.
+func quorumConnectedFor(s *groups.Status, d time.Duration) bool {
+	connected := 0
+	for _, m := range s.Members {
+		lasted := func(b groups.Bond) bool { return b.Peer == m.Peer && time.Since(b.Since) >= d }
+		if m.Voter && (m.Peer == s.Self || slices.ContainsFunc(s.Bonds, lasted)) {
+			connected++
+		}
+	}
+	return connected > s.Voters/2
+}
