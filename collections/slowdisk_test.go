@@ -87,6 +87,20 @@ func TestSlowDisksKeepLocks(t *testing.T) {
 	})
 }
 
+func TestLeasesSurviveRenewalsOfHalfTheLeaseTime(t *testing.T) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
+		c := &diskCluster{net, []*slowdisk.Store{slowdisk.New(), slowdisk.New(), slowdisk.New()}, time.Second}
+		lock := mustAcquire(t, openOnDisks(t, c, "l", collections.NewLock)[0])
+		entry := mustOwn(t, openOnDisks(t, c, "m", collections.NewMap[string, int])[0], "k")
+		c.slowDown()
+		time.Sleep(10 * time.Second)
+		c.latency = 2450 * time.Millisecond // a write takes up to two syncs
+		c.slowDown()
+		keepLease(t, lock, time.Minute)
+		keepLease(t, entry, time.Second)
+	})
+}
+
 func TestSlowDisksKeepEphemeralEntries(t *testing.T) {
 	withDisks(t, func(t *testing.T, c *diskCluster) {
 		replica := openOnDisks(t, c, "m", collections.NewMap[string, int])[0]

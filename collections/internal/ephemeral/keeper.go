@@ -155,10 +155,10 @@ func (k *keeper) keepAlive(ctx context.Context) {
 			backoff.SleepOrWake(ctx, min(d, k.ttl/10), wake) // timers stop while the host is suspended
 			return ctx.Err() == nil
 		},
-		Renew: func(ctx context.Context) leasing.Result {
+		Renew: leasing.Overlapping(k.ttl, func(ctx context.Context) leasing.Result {
 			result, _ := k.renew(ctx)
 			return result
-		},
+		}),
 	})
 }
 

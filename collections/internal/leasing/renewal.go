@@ -50,6 +50,37 @@ func Keep(ctx context.Context, s Schedule, h Holder) {
 	}
 }
 
+// Overlapping returns a Holder.Renew that starts another attempt after each third of ttl while any attempt is in flight. Sequential
+// attempts lose the lease if each takes half of ttl, whereas these may take 60% of it. renew must be safe for concurrent use, and
+// must return within ttl, which limits the attempts in flight.
+func Overlapping(ttl time.Duration, renew func(context.Context) Result) func(context.Context) Result {
+	return func(ctx context.Context) (last Result) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		results := make(chan Result)
+		attempt := func() { results <- renew(ctx) }
+		ticker := time.NewTicker(ttl / 3)
+		defer ticker.Stop()
+		go attempt()
+		for inFlight := 1; inFlight > 0; {
+			select {
+			case <-ticker.C:
+				inFlight++
+				go attempt()
+			case result := <-results:
+				inFlight--
+				if last != Ended {
+					last = result
+				}
+				if last == Ended {
+					cancel()
+				}
+			}
+		}
+		return last
+	}
+}
+
 const (
 	// minInterval is the minimum time between two renewals for a lock or a job.
 	minInterval = 10 * time.Millisecond

@@ -28,6 +28,8 @@ type heldLease struct {
 	done  chan struct{}
 	// stopped is closed when keepAlive has returned.
 	stopped chan struct{}
+	// expiry stops the renewals at the deadline. keepAlive sets it.
+	expiry *time.Timer
 
 	// mu guards the following fields.
 	mu sync.Mutex
@@ -99,10 +101,12 @@ func (ls *heldLease) keepAlive(ctx context.Context) {
 	defer close(ls.stopped)
 	defer ls.finish()
 	l := ls.lock
+	ls.expiry = time.AfterFunc(ls.remaining(), ls.stop)
+	defer ls.expiry.Stop()
 	leasing.Keep(ctx, leasing.LockSchedule(l.ttl), leasing.Holder{
 		Remaining: func() (time.Duration, <-chan struct{}) { return ls.remaining(), nil },
 		Sleep:     func(ctx context.Context, d time.Duration, _ <-chan struct{}) bool { return l.Backend.Sleep(ctx, d) },
-		Renew:     ls.renew,
+		Renew:     leasing.Overlapping(l.ttl, ls.renew),
 	})
 }
 
@@ -132,8 +136,9 @@ func (ls *heldLease) renew(ctx context.Context) leasing.Result {
 	if left == 0 {
 		return leasing.Ended
 	}
-	ctx, cancel := context.WithTimeout(ctx, left)
+	ctx, cancel := context.WithTimeout(ctx, ls.lock.ttl) // an earlier attempt may still extend the deadline
 	defer cancel()
+	ls.extend(0) // the timer is late if the host was suspended
 	l := ls.lock
 	sentAt, _ := l.clock.Read()
 	switch err := l.renewToken(ctx, ls.key, ls.token, l.ttl); {
@@ -142,10 +147,17 @@ func (ls *heldLease) renew(ctx context.Context) leasing.Result {
 	case err != nil:
 		return leasing.Failed
 	}
+	ls.extend(leasing.Deadline(sentAt, l.ttl))
+	return leasing.Renewed
+}
+
+// extend raises the deadline to at least the given one, and restarts the timer.
+func (ls *heldLease) extend(deadline time.Duration) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.deadline = leasing.Deadline(sentAt, l.ttl)
-	return leasing.Renewed
+	ls.deadline = max(ls.deadline, deadline)
+	now, _ := ls.lock.clock.Read()
+	ls.expiry.Reset(ls.deadline - now)
 }
 
 // Release implements Lease.
