@@ -139,7 +139,23 @@ func (r *Replica) persist(m *raftpb.Message) {
 	if b.State != nil {
 		r.commitIndex = b.State.GetCommit()
 	}
-	r.respond(r.disk.holdResponses(seq, m.Responses))
+	r.respond(r.disk.holdResponses(seq, r.sendPreVotes(m.Responses)))
+}
+
+// sendPreVotes delivers the responses to the pre-votes of a first election, and returns the other responses. A pre-vote promises
+// nothing. If it waited for a slow disk, the pre-votes of several turns would succeed together, and the vote would split.
+func (r *Replica) sendPreVotes(responses []*raftpb.Message) (others []*raftpb.Message) {
+	if r.lead != 0 || r.election.vote.terms > 0 || r.disk.stalled() || r.cfg.Bugs.HastyElections {
+		return responses
+	}
+	for i, m := range responses {
+		if m.GetType() == raftpb.MsgPreVoteResp && !m.GetReject() {
+			r.respond(responses[i : i+1])
+		} else {
+			others = append(others, m)
+		}
+	}
+	return others
 }
 
 // respond delivers raft's storage responses, locally or to other members.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // diskFaults holds the faults of a pod's disk.
@@ -67,7 +68,7 @@ func (s *faultyStore) Open(group id.ID, notify func(uint64, error)) (logstore.Lo
 		for {
 			select {
 			case confirm := <-written:
-				time.Sleep(time.Duration(s.faults.sync.Load()))
+				backoff.Sleep(ctx, time.Duration(s.faults.sync.Load()))
 				waitWhile(&s.faults.hungSyncs)
 				confirm()
 			case <-ctx.Done():
