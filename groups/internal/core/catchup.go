@@ -21,13 +21,16 @@ type catchUp struct {
 	requestedAt time.Duration // time at which that request was last sent
 }
 
+// restart discards the catch-up index.
+func (c *catchUp) restart() { c.catchUpIndex, c.request = 0, 0 }
+
 // onLeaderMessage handles an append or a heartbeat of the current or a later term.
 func (c *catchUp) onLeaderMessage(from id.PeerID, m *raftpb.Message) {
 	c.leaderCommit = max(c.leaderCommit, m.GetCommit())
 	if m.GetFrom() != c.lead || m.GetTerm() != c.term {
 		// Raft may have accepted this leader since the last Flush.
 		if s := c.rn.BasicStatus(); m.GetFrom() != s.Lead || m.GetTerm() != s.GetTerm() {
-			c.catchUpIndex, c.request = 0, 0
+			c.restart()
 		}
 	}
 	switch {

@@ -285,8 +285,14 @@ func (c *confChanger) confirmed(op member.Op) bool {
 	if op.Kind == member.Remove && !c.table.Get(op.Member.ID).Voter {
 		return true
 	}
-	if c.table.Durable() && (c.intent != op || c.now-c.probeEntryAt >= c.r.durableTimeout(2*maxSyncLatency)) {
-		c.probeDisks()
+	switch {
+	case !c.table.Durable(), op.Kind != member.Promote && c.table.Voters()%2 == 0: // the quorum shrinks with the voters
+		c.probeEntry = 0
+	case c.intent != op || c.now-c.probeEntryAt >= c.r.durableTimeout(2*maxSyncLatency):
+		probed := c.probeDisks()
+		if !probed {
+			return false
+		}
 	}
 	if c.intent == op {
 		if again, ok := member.Plan(c.probedStates(), c.policy.MaxVoters); ok && again == op && c.delivered >= c.probeEntry {
@@ -304,12 +310,15 @@ func (c *confChanger) confirmed(op member.Op) bool {
 	return false
 }
 
-// probeDisks appends an empty entry, because a member whose disk hangs still responds to a hello. If raft rejects the entry,
-// the next entry takes its place.
-func (c *confChanger) probeDisks() {
-	last, _ := c.log.LastIndex() // a failed log stops the engine with the next write
-	c.probeEntry, c.probeEntryAt = last+1, c.now
-	c.rn.Propose(nil)
+// probeDisks appends an empty entry, because a member whose disk hangs still responds to a hello. It returns false if raft
+// rejects the entry.
+func (c *confChanger) probeDisks() bool {
+	last, err := c.log.LastIndex()
+	appended := err == nil && c.rn.Propose(nil)
+	if appended {
+		c.probeEntry, c.probeEntryAt = last+1, c.now
+	}
+	return appended
 }
 
 // probedStates returns the states of the members, of which only those that have responded to the probes are healthy.

@@ -72,7 +72,7 @@ func (e *election) awaitsVotes() bool {
 		return false
 	}
 	backoff := e.cfg.ElectionTimeout / turnsPerTimeout * (1<<min(v.terms, maxBackoffTerms) - 2)
-	return e.now < v.since+backoff+delayFactor*e.r.groupSync()
+	return e.now < v.since+backoff+delayFactor*e.r.voterSync()
 }
 
 // onVoteResponse records m if it rejects this member's request for a vote.
@@ -237,7 +237,7 @@ func (e *election) distrusts(from id.PeerID, m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgPreVote {
 		return false
 	}
-	probation := 3 * delayFactor * e.r.groupSync() // for a pre-vote, a vote and a commit
+	probation := 3 * delayFactor * e.r.voterSync() // for a pre-vote, a vote and a commit
 	return e.now-e.peers[from].upSince < probation && e.r.reachesQuorum(probation)
 }
 

@@ -80,7 +80,7 @@ func (f *raftFilter) acceptable(m *raftpb.Message) bool {
 			return false
 		}
 		if f.catchUpIndex == 0 && isDirect(m) {
-			return false // see takesPartInReads
+			return false // the leader should choose a voter whose driver can respond by itself
 		}
 		if f.hasIndex(m.GetCommit()) {
 			return true

@@ -27,14 +27,18 @@ const maxMissedHeartbeats = 3
 // sync under load.
 const minStall = 3 * time.Second
 
+// maxLeaderApplyLag is the lag at which a leader with a slow state machine transfers leadership. Until then, it delays only snapshots
+// and changes of the members.
+const maxLeaderApplyLag = 30 * time.Second
+
 // healthMonitor tracks stalled disks and, on the leader, the health of the members. The view that every member has is
 // in view.go.
 type healthMonitor struct {
 	component
 	blocked   stalledQuorum       // whether stalled disks prevent commits
-	lagging   map[uint64]progress // members that have not acknowledged the whole log; nil on a follower
+	behind    map[uint64]progress // members that have not acknowledged the whole log; nil on a follower
 	yieldedAt time.Duration       // time of the last leadership transfer by tickLogs
-	better    stall               // time for which this follower has reached a working quorum while the leader has not
+	better    time.Duration       // time for which this follower has reached a working quorum while the leader has not
 }
 
 // stall measures a period without progress while work is pending. The zero value means that no work is pending.
@@ -198,7 +202,7 @@ func (hm *healthMonitor) silence(row *member.Row) time.Duration {
 // away reports whether a member has been silent or stalled for so long that a spare may take its vote. The limit is
 // VolatileRemoval, even for a durable member, which keeps its membership for longer.
 func (hm *healthMonitor) away(row *member.Row) bool {
-	x := hm.lagging[row.ID]
+	x := hm.behind[row.ID]
 	return hm.silence(row) >= hm.cfg.VolatileRemoval || (hm.logStalled(row.ID) && x.duration(&hm.cfg) >= hm.cfg.VolatileRemoval)
 }
 
@@ -228,20 +232,20 @@ func (hm *healthMonitor) tickLogs() {
 		if m == hm.self {
 			return
 		}
-		x, behind := hm.lagging[m]
+		x, behind := hm.behind[m]
 		was := hm.logStalled(m)
 		switch {
 		// a learner's snapshot fetch is not a stall
 		case p.Match >= last, p.IsLearner && p.State == tracker.StateSnapshot:
 			x = progress{}
-			delete(hm.lagging, m)
+			delete(hm.behind, m)
 		case !behind || p.Match > x.match || hm.receiving(m):
 			x.match = p.Match
 			x.restart(hm.now)
-			hm.lagging[m] = x
+			hm.behind[m] = x
 		case hm.responsive(m) && hm.responseOverdue(hm.table.Get(m).Peer, x.since, 0):
 			x.ticks++
-			hm.lagging[m] = x
+			hm.behind[m] = x
 		}
 		if hm.logStalled(m) != was {
 			hm.statusChanged()
@@ -259,24 +263,29 @@ func (hm *healthMonitor) transferHelps(last uint64) bool {
 	switch {
 	case hm.r.disk.stalled():
 		return (hm.commitIndex > hm.delivered || hm.commitIndex == last) && member.HasQuorumWithoutLeader(hm.states(0))
-	case hm.r.lag.cause == NotLagging || hm.r.lag.lag() < stallLimit(&hm.cfg, 0) || hm.cfg.Bugs.IgnoreStalledDisks:
+	case hm.r.lag.cause == NotLagging || hm.cfg.Bugs.IgnoreStalledDisks:
 		return false
-	default: // raft accepts only Config.MaxUncommitted bytes that the leader has not applied
-		successor, _ := member.Successor(hm.states(0))
-		return successor != 0 && !hm.isLagging(hm.table.Get(successor))
 	}
+	successor, willing := member.Successor(hm.states(0))
+	limit := stallLimit(&hm.cfg, 0)
+	if hm.r.lag.cause == LagApply {
+		limit = maxLeaderApplyLag
+	}
+	// Raft rejects proposals while the leader has not applied Config.MaxUncommitted bytes, which stops the whole group.
+	due := hm.r.leader.rejected || (hm.r.lag.lag() >= limit && (willing || hm.cfg.Preference != Normal))
+	return due && successor != 0 && !hm.isLagging(hm.table.Get(successor))
 }
 
 // tickTakeover asks for the leadership if stalled disks block the leader, while this member reaches enough other voters. Such a
 // leader would never step down, because stalled members respond to its heartbeats.
 func (hm *healthMonitor) tickTakeover() {
 	if !hm.following() || !hm.peers[hm.leaderPeer()].announces(wire.Blocked) || !hm.r.reachesQuorum(0) {
-		hm.better = stall{}
+		hm.better = 0
 		return
 	}
-	hm.better.ticks++
-	if hm.better.duration(&hm.cfg) >= hm.r.election.timeout() { // by now, the hellos of all stalled members have arrived
-		hm.better = stall{}
+	hm.better += hm.cfg.Tick
+	if hm.better >= hm.r.election.timeout() { // by now, the hellos of all stalled members have arrived
+		hm.better = 0
 		hm.send(hm.leaderPeer(), &wire.Transfer{HistoryID: hm.historyID, Member: hm.self})
 	}
 }
@@ -298,11 +307,11 @@ func (hm *healthMonitor) isLagging(row *member.Row) bool {
 }
 
 // forget drops the state of a removed member.
-func (hm *healthMonitor) forget(m uint64) { delete(hm.lagging, m) }
+func (hm *healthMonitor) forget(m uint64) { delete(hm.behind, m) }
 
 // logStalled reports whether a lagging member has acknowledged no entry for stallLimit.
 func (hm *healthMonitor) logStalled(m uint64) bool {
-	x := hm.lagging[m]
+	x := hm.behind[m]
 	peerID, _ := hm.peerOf(m)
 	return x.exceeded(&hm.cfg, hm.peers[peerID].syncLatency()) && !hm.cfg.Bugs.IgnoreStalledDisks
 }
@@ -351,7 +360,7 @@ func (hm *healthMonitor) stalledSince(row *member.Row) time.Duration {
 	case row.ID == hm.self || p == nil || !p.up || p.hello == nil:
 		return 0
 	case p.condition == 0 && hm.logStalled(row.ID):
-		return hm.lagging[row.ID].since
+		return hm.behind[row.ID].since
 	default:
 		return p.stalledSince
 	}

@@ -184,16 +184,19 @@ func (h *hellos) condition() wire.Condition {
 }
 
 // tick resends unacknowledged hellos and polls the peers outside this history. After an election timeout without a
-// leader it polls all peers. It also announces that the wall clock was set.
+// leader it polls all peers, and while it is behind it polls the voters. It also announces that the wall clock was set.
 func (h *hellos) tick() {
 	if len(h.bondedIf(func(p *peer) bool { return h.clocks.SteppedSince(p.sentClocks, wallPrecision) })) > 0 {
 		h.announce()
 		return
 	}
 	lost := h.rn != nil && h.lead == 0 && h.now-h.r.leaderChangedAt >= h.cfg.ElectionTimeout
-	due := h.bondedIf(func(p *peer) bool { return lost || p.ackedVersion != h.version || h.isOutsider(p) })
+	polls := func(p *peer) bool {
+		return lost || h.isOutsider(p) || (h.r.lag.pollsPeers() && slices.Contains(h.conf.Voters, p.hello.Member))
+	}
+	due := h.bondedIf(func(p *peer) bool { return polls(p) || p.ackedVersion != h.version })
 	for _, peerID := range due {
-		h.sendHello(peerID, lost || h.isOutsider(h.peers[peerID]))
+		h.sendHello(peerID, polls(h.peers[peerID]))
 	}
 }
 

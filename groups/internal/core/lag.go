@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -50,6 +51,9 @@ func (lm *lagMonitor) idle() bool {
 	return lm.excess == 0 && lm.recent.value == 0 && lm.applied >= lm.leaderCommit
 }
 
+// pollsPeers reports whether this member needs recent hellos for smallestPeerLag.
+func (lm *lagMonitor) pollsPeers() bool { return lm.recent.value > 0 }
+
 // lag returns the current lag.
 func (lm *lagMonitor) lag() time.Duration {
 	for _, s := range lm.samples {
@@ -94,7 +98,7 @@ func (lm *lagMonitor) tick() {
 	}
 }
 
-// sample records the highest known commit index. If there is no room, it first merges the samples in pairs.
+// sample records the highest known commit index. If there is no room, it first drops every other sample, which understates the lag.
 func (lm *lagMonitor) sample() {
 	lm.samples = slices.DeleteFunc(lm.samples, func(s commitSample) bool { return s.index <= lm.applied })
 	index, n := max(lm.commitIndex, lm.leaderCommit), len(lm.samples)
@@ -103,7 +107,7 @@ func (lm *lagMonitor) sample() {
 	}
 	if n == maxLagSamples {
 		for i := range n / 2 {
-			lm.samples[i] = commitSample{lm.samples[2*i+1].index, lm.samples[2*i].at}
+			lm.samples[i] = lm.samples[2*i]
 		}
 		lm.samples = lm.samples[:n/2]
 	}
@@ -112,10 +116,13 @@ func (lm *lagMonitor) sample() {
 
 // lagging returns why this member is lagging. A member that is coming online is judged by its current lag alone.
 func (lm *lagMonitor) lagging() LagCause {
-	if !lm.wasOnline {
-		return lm.excessCause()
+	if lm.wasOnline {
+		return lm.cause
 	}
-	return lm.cause
+	if cause := lm.excessCause(); cause != NotLagging {
+		return cmp.Or(lm.cause, cause) // the backlog of a disk that has just recovered is not the state machine's fault
+	}
+	return NotLagging
 }
 
 // excessCause returns the cause of the current lag if the delays of the other voters do not explain it.
@@ -133,11 +140,12 @@ func (lm *lagMonitor) excessCause() LagCause {
 	}
 }
 
-// smallestPeerLag returns the smallest lag that another voter announces, or wire.MaxDelay if there is none.
+// smallestPeerLag returns the smallest lag that another voter announces, or wire.MaxDelay if there is none. A voter that is
+// silent or has no leader learns of no commits, so its lag means nothing.
 func (lm *lagMonitor) smallestPeerLag() time.Duration {
 	smallest := wire.MaxDelay
 	for p := range lm.workingVoters {
-		if p.announces(wire.HasDelays) {
+		if p.announces(wire.HasDelays) && !p.hello.Leader.IsZero() && lm.now-p.lastSeen < lm.responseTimeout(lagPeriod) {
 			smallest = min(smallest, p.condition.Delays().Lag)
 		}
 	}

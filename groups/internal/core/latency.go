@@ -71,7 +71,7 @@ func (p *peer) syncLatency() time.Duration {
 func (ms *membership) workingVoters(yield func(*peer) bool) {
 	for _, v := range ms.conf.GetVoters() {
 		peerID, _ := ms.peerOf(v)
-		if p := ms.peers[peerID]; p != nil && p.up && !ms.isOutsider(p) && !p.announces(wire.Stalled) && !yield(p) {
+		if p := ms.peers[peerID]; p != nil && p.up && !ms.isOutsider(p) && p.hello.Member == v && !p.announces(wire.Stalled) && !yield(p) {
 			return
 		}
 	}
@@ -81,6 +81,15 @@ func (ms *membership) workingVoters(yield func(*peer) bool) {
 func (r *Replica) groupSync() time.Duration {
 	highest := r.disk.latency()
 	for _, p := range r.peers {
+		highest = max(highest, p.syncLatency())
+	}
+	return highest
+}
+
+// voterSync is like groupSync, but ignores the peers that do not vote.
+func (r *Replica) voterSync() time.Duration {
+	highest := r.disk.latency()
+	for p := range r.workingVoters {
 		highest = max(highest, p.syncLatency())
 	}
 	return highest

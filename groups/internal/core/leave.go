@@ -17,12 +17,13 @@ import (
 
 // Timeouts and intervals of a departure. On a slow link, round trips are added to the short timeouts.
 const (
-	leaveRetryInterval = 300 * time.Millisecond // between two leave requests
-	drainTimeout       = 1 * time.Second        // for this member's calls in flight to finish
-	leaveTimeout       = 3 * time.Second        // without progress
-	successorTimeout   = 10 * time.Second       // without progress, while a successor is catching up
-	maxLeaveDuration   = 10 * time.Minute       // for the whole departure
-	absentTimeout      = 10 * time.Minute       // for a member that was removed for silence to return for the state
+	leaveRetryInterval = 300 * time.Millisecond  // between two leave requests
+	drainTimeout       = 1 * time.Second         // for this member's calls in flight to finish
+	leaveTimeout       = 3 * time.Second         // without progress
+	maxLeaveSyncs      = 1300 * time.Millisecond // added for slow disks; the driver waits only a little longer
+	successorTimeout   = 10 * time.Second        // without progress, while a successor is catching up
+	maxLeaveDuration   = 10 * time.Minute        // for the whole departure
+	absentTimeout      = 10 * time.Minute        // for a member that was removed for silence to return for the state
 )
 
 // departure removes this member from the group or shuts it down gracefully.
@@ -184,9 +185,9 @@ func (d *departure) next(s *departureState) leaveStep {
 	return leaveRequest
 }
 
-// timeout extends a fixed time by the round trips for a departure. It does not allow for the disks, because Close has a time limit.
+// timeout extends a fixed time by the round trips and the writes for a departure.
 func (d *departure) timeout(fixed time.Duration) time.Duration {
-	return fixed + timeouts.GroupChange.For(d.groupLatency())
+	return fixed + timeouts.GroupChange.For(d.groupLatency()) + min(timeouts.GroupChange.ForDisk(0, d.r.quorumSync()), maxLeaveSyncs)
 }
 
 // timedOut reports whether the member has waited long enough for confirmation.
@@ -344,7 +345,7 @@ func (d *departure) anyVoterStaying() bool {
 // leader makes that change if its release supports the Closing condition.
 func (d *departure) awaitsSpare() bool {
 	if !d.isShuttingDown() || !d.isVoter() {
-		return false
+		return d.isShuttingDown() && d.r.voterChange.reportsVote()
 	}
 	if !d.isLeader() {
 		leader, ok := d.reachableLeader()
@@ -373,12 +374,18 @@ func (d *departure) isSpare(row *member.Row) bool {
 // transferLeadership transfers leadership to the best other voter. If there is none, it triggers a membership plan,
 // which promotes a learner because it no longer counts this member. Raft aborts the transfer after an election timeout.
 func (d *departure) transferLeadership() {
-	best, _ := member.Successor(d.r.monitor.states(0))
+	states, current := d.r.monitor.states(0), d.rn.BasicStatus().LeadTransferee
+	best, _ := member.Successor(states)
+	if i := slices.IndexFunc(states, func(s member.State) bool { return s.ID == current }); i >= 0 {
+		if same, _ := member.Successor(states[i : i+1]); same != 0 && d.r.quorumSync() > 0 {
+			best = same // on slow disks, the longest log alternates, and two successors would split the vote
+		}
+	}
 	if best == 0 {
 		d.r.confChanger.schedulePlan()
 		return
 	}
-	if d.rn.BasicStatus().LeadTransferee == best {
+	if current == best {
 		d.repeatTimeoutNow(best)
 		return
 	}

@@ -61,6 +61,9 @@ func (q *quiescer) quiescence(busy bool) *Quiescence {
 	if q.r.timekeeper.provisional {
 		x.wakeAt = int(wallPollInterval / q.cfg.Tick) // NTP may confirm the wall clock without setting it
 	}
+	if q.r.hellos.announced.Delays().Sync != 0 {
+		x.wakeWithin(int(syncMemory / q.cfg.Tick)) // to announce that the measurement has expired
+	}
 	if at := q.r.comparer.wakeAt(); at != 0 {
 		x.wakeWithin(int((at-q.now)/q.cfg.Tick) + 1)
 	}

@@ -25,6 +25,7 @@ const (
 	RequestTime                              // advance the group time to the wall clocks; responds once the new time is committed
 	RequestHold                              // on the leader, append no calls for the duration Hold; responds immediately
 	RequestCompare                           // compare the states of the members; responds once Comparison is set
+	RequestCatchUp                           // the driver has been blocked, so a follower is offline until it has caught up again; has no response
 )
 
 // Request is an administrative request from a user. The driver must not modify it until it has the response.
@@ -101,6 +102,9 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 	switch {
 	case q.Kind == RequestCancel:
 		q.Target.canceled, r.requests.ready = true, true
+		return
+	case q.Kind == RequestCatchUp:
+		r.catchUp.restart()
 		return
 	case r.stopped || r.fatal != nil:
 		fail("the group is closed on this node")

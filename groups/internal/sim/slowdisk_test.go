@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"testing/cryptotest"
 	"time"
@@ -75,6 +76,9 @@ func TestEquallySlowMembersStayReady(t *testing.T) {
 		for _, n := range f.nodes {
 			n.ApplyDelay = time.Duration(seed%2) * time.Second
 		}
+		if seed%4 == 1 { // a connected member that handles no events is no standard for the others
+			f.other(f.leader()).Lag(time.Hour)
+		}
 		f.writeFor(f.leader(), time.Minute)
 	}
 }
@@ -93,7 +97,7 @@ func TestSlowMemberLags(t *testing.T) {
 			slow, fast = fast, slow
 			f.Filter = func(_, to *Node, m wire.Message) bool { return to != slow || wire.Urgent(m) }
 		}
-		f.writeFor(fast, 10*time.Second)
+		f.writeFor(fast, 50*time.Second)
 		if slow.Status.Lag != cause || fast.Status.Lag != core.NotLagging || f.leader() == slow {
 			t.Errorf("cause %d: the slow member reports %d, a fast one %d, and %v leads", cause, slow.Status.Lag, fast.Status.Lag, f.leader())
 		}
@@ -141,4 +145,35 @@ func TestVoterChangeProbesDisks(t *testing.T) {
 	f.Run(20 * time.Second)
 	o := f.write(f.leader())
 	f.within(time.Second, "a write", func() bool { return o.OK })
+}
+
+// A voter that shuts down passes its vote to a spare first, also on slow disks.
+func TestShutdownOnSlowDisks(t *testing.T) {
+	for _, sync := range []time.Duration{5 * time.Millisecond, 500 * time.Millisecond} {
+		f := durableTrio(t, 1, time.Millisecond)
+		f.Disks[3] = f.newDisk()
+		spare := f.Start(3, core.Normal, joinOnly)
+		f.Run(10 * time.Second)
+		for _, n := range f.nodes {
+			n.disk.setSyncTime(sync)
+		}
+		closing := f.other(f.leader(), spare)
+		closing.do(func() { closing.eng.Shutdown(closing.clock()) })
+		f.within(5*time.Second, "the shutdown", func() bool { return closing.Left })
+		if voters := votersOf(f.leader().Status); slices.Contains(voters, closing.Status.Member) || len(voters) != 3 {
+			t.Errorf("with syncs of %v, %x has left the voters %x", sync, closing.Status.Member, voters)
+		}
+	}
+}
+
+// A follower whose driver has been blocked is online only once the leader has told it what it has missed.
+func TestCatchUpAfterBlockedDriver(t *testing.T) {
+	f := durableTrio(t, 1, time.Millisecond)
+	f.Run(5 * time.Second)
+	n := f.other(f.leader())
+	n.do(func() { n.eng.HandleRequest(n.clock(), &core.Request{Kind: core.RequestCatchUp}) })
+	if n.Status.Online {
+		t.Error("the member is online")
+	}
+	f.within(time.Second, "the catch-up", func() bool { return n.Status.Online })
 }
