@@ -31,6 +31,7 @@ type confChanger struct {
 	intent   member.Op     // change that is waiting for the members to respond; zero if none
 	probedAt time.Duration // time at which the members were probed
 
+	probeVersion uint64        // version of the hello that the members must acknowledge
 	probeEntry   uint64        // raft index of the empty entry that probes their disks, or zero
 	probeEntryAt time.Duration // time at which it was appended
 }
@@ -303,12 +304,18 @@ func (c *confChanger) confirmed(op member.Op) bool {
 			return false
 		}
 	}
+	if c.intent != op {
+		c.probeVersion = c.r.hellos.nextVersion() // any other message may have been sent before the probe
+	}
 	c.intent, c.probedAt = op, c.now
 	for _, peerID := range c.bonded() {
 		c.r.hellos.sendHello(peerID, true)
 	}
 	return false
 }
+
+// Intent returns the change for which this leader is probing the members, or the zero value.
+func (r *Replica) Intent() member.Op { return r.confChanger.intent }
 
 // probeDisks appends an empty entry, because a member whose disk hangs still responds to a hello. It returns false if raft
 // rejects the entry.
@@ -326,7 +333,7 @@ func (c *confChanger) probedStates() []member.State {
 	states, progress := c.r.monitor.states(c.probedAt), c.rn.Status().Progress
 	for i := range states {
 		s := &states[i]
-		s.Healthy = s.Healthy && progress[s.ID].Match >= c.probeEntry
+		s.Healthy = s.Healthy && progress[s.ID].Match >= c.probeEntry && c.peers[c.table.Get(s.ID).Peer].ackedVersion >= c.probeVersion
 	}
 	return states
 }

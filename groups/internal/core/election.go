@@ -54,6 +54,8 @@ type election struct {
 	yieldUntil time.Duration
 	// vote describes the election in progress, or is the zero value if this term has had a leader.
 	vote voteWait
+	// briefTerms counts the consecutive leaders that were lost soon after their election.
+	briefTerms int
 }
 
 // voteWait keeps a member from starting another election while the votes of the current term may still arrive.
@@ -231,13 +233,25 @@ func (e *election) withholds(m *raftpb.Message) bool {
 	return e.now < e.yieldUntil && m.GetType() == raftpb.MsgPreVoteResp && !m.GetReject()
 }
 
-// distrusts reports whether m is the pre-vote request of a member that has only just connected, while slow disks make a failed
-// election expensive and the other voters can elect a leader themselves. A member in a crash loop could otherwise win every pre-vote.
+// onTermEnded records for how long this member has known the leader that it has just lost.
+func (e *election) onTermEnded(lasted time.Duration) {
+	e.briefTerms++
+	if lasted >= reluctantFactor*e.cfg.ElectionTimeout {
+		e.briefTerms = 0
+	}
+}
+
+// distrusts reports whether m is the pre-vote request of a member that has only just connected, while the other voters can elect
+// a leader themselves. A member in a crash loop could otherwise win every pre-vote. The rule applies only on slow disks, where a
+// failed election is expensive, and after several leaders have failed in a row.
 func (e *election) distrusts(from id.PeerID, m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgPreVote {
 		return false
 	}
 	probation := 3 * delayFactor * e.r.voterSync() // for a pre-vote, a vote and a commit
+	if e.briefTerms > 1 {
+		probation += (reluctantFactor + 2) * e.cfg.ElectionTimeout
+	}
 	return e.now-e.peers[from].upSince < probation && e.r.reachesQuorum(probation)
 }
 

@@ -28,7 +28,7 @@ const helloInterval = 500 * time.Millisecond
 // version is ignored.
 type hellos struct {
 	component
-	version   uint64         // version of this member's hello; never zero; incremented by announce
+	version   uint64         // version of this member's hello; never zero; incremented by nextVersion
 	announced wire.Condition // condition announced in that version
 	lastRetry time.Duration  // time of the last retry
 }
@@ -93,10 +93,16 @@ func (r *Replica) SetListedPeers(now time.Duration, peers []id.PeerID) {
 	maps.DeleteFunc(r.joiner.lastNonces, func(peerID id.PeerID, _ uint64) bool { return !slices.Contains(r.joiner.listed, peerID) })
 }
 
-// announce sends a new version of the hello to all peers, after a change that they must act on.
-func (h *hellos) announce() {
+// nextVersion starts a new version of the hello, and returns its number.
+func (h *hellos) nextVersion() uint64 {
 	h.version++
 	h.announced = h.condition()
+	return h.version
+}
+
+// announce sends a new version of the hello to all peers, after a change that they must act on.
+func (h *hellos) announce() {
+	h.nextVersion()
 	for _, peerID := range h.bonded() {
 		h.sendHello(peerID, false)
 	}

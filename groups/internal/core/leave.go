@@ -17,13 +17,13 @@ import (
 
 // Timeouts and intervals of a departure. On a slow link, round trips are added to the short timeouts.
 const (
-	leaveRetryInterval = 300 * time.Millisecond  // between two leave requests
-	drainTimeout       = 1 * time.Second         // for this member's calls in flight to finish
-	leaveTimeout       = 3 * time.Second         // without progress
-	maxLeaveSyncs      = 1300 * time.Millisecond // added for slow disks; the driver waits only a little longer
-	successorTimeout   = 10 * time.Second        // without progress, while a successor is catching up
-	maxLeaveDuration   = 10 * time.Minute        // for the whole departure
-	absentTimeout      = 10 * time.Minute        // for a member that was removed for silence to return for the state
+	leaveRetryInterval = 300 * time.Millisecond // between two leave requests
+	drainTimeout       = 1 * time.Second        // for this member's calls in flight to finish
+	leaveTimeout       = 3 * time.Second        // without progress
+	maxLeaveSyncs      = 800 * time.Millisecond // added for slow disks; the driver waits only a little longer
+	successorTimeout   = 10 * time.Second       // without progress, while a successor is catching up
+	maxLeaveDuration   = 10 * time.Minute       // for the whole departure
+	absentTimeout      = 10 * time.Minute       // for a member that was removed for silence to return for the state
 )
 
 // departure removes this member from the group or shuts it down gracefully.

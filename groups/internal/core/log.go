@@ -38,7 +38,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 		case e.GetType() == raftpb.EntryConfChangeV2:
 			err = r.commitChange(e)
 		case len(e.Data) == 0:
-			r.voterChange.settle()
+			r.voterChange.onEmptyEntry(e)
 			r.leader.onEmptyEntry(e.GetIndex())
 		case isControl(e.Data):
 			if out.Items != nil {
@@ -143,7 +143,7 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 	mayForget := op.Kind == member.Promote && (voters%2 == 1 || r.cfg.Bugs.ForgetPromotions)
 	if r.table.Voters() != voters && (!r.resumed || r.lead != 0) && !mayForget { // otherwise the entry is being replayed
 		r.saveRecord(func() {}) // sync the commit index, so that a restart does not wait for the previous voters
-		r.voterChange.onChange(e, previous)
+		r.voterChange.onChange(previous)
 	}
 	if op.Kind == member.Remove && row != nil {
 		r.onMemberRemoved(row)

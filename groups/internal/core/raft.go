@@ -236,6 +236,9 @@ func (r *Replica) updateSoftState(rd *raft.Ready) {
 		return
 	}
 	wasLeader := r.role == raft.StateLeader && term == r.term
+	if lead != r.lead && r.lead != 0 {
+		r.election.onTermEnded(r.now - r.leaderChangedAt)
+	}
 	if lead != r.lead {
 		r.leaderChangedAt = r.now
 	}

@@ -1,6 +1,8 @@
 package core
 
 import (
+	"time"
+
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/mosaik-go/mosaik/groups/internal/member"
@@ -15,15 +17,16 @@ import (
 // quorum has a member that knows of the change, also after a crash of all members.
 type voterChange struct {
 	component
-	previous *member.Row // the changed member as it was before; nil if the change has settled
-	entry    uint64      // on the leader, the raft index of the empty entry, or zero
+	previous *member.Row   // the changed member as it was before; nil if the change has settled
+	entry    uint64        // on the leader, the raft index of the empty entry, or zero
+	waited   time.Duration // time for which this follower has had all commits without that entry
 }
 
 // onChange handles a committed entry that has changed the vote of a member.
-func (v *voterChange) onChange(e *raftpb.Entry, previous member.Row) {
+func (v *voterChange) onChange(previous member.Row) {
 	settles := v.isLeader() || v.peers[v.leaderPeer()].announces(wire.SettlesVoters)
 	stays := v.table.Get(v.self) != nil // a removed member receives no further entries
-	if settles && stays && e.GetTerm() == v.term && v.table.Voters()%2 == 1 && !v.cfg.Bugs.ForgetPromotions {
+	if settles && stays && v.table.Voters()%2 == 1 && !v.cfg.Bugs.ForgetPromotions {
 		v.previous = &previous
 	}
 }
@@ -42,10 +45,34 @@ func (v *voterChange) work() {
 	}
 }
 
-// settle ends the wait. It is called for each empty entry, each configuration change and each snapshot.
+// onEmptyEntry handles a committed empty entry. The first entry of a term proves nothing, because its leader may not have known of
+// the commit of the change.
+func (v *voterChange) onEmptyEntry(e *raftpb.Entry) {
+	if v.previous == nil {
+		return
+	}
+	if before, err := v.log.Term(e.GetIndex() - 1); err != nil || before == e.GetTerm() {
+		v.settle()
+	}
+}
+
+// tick ends the wait of a follower whose leader appends no empty entry, as after a restart.
+func (v *voterChange) tick() {
+	if v.previous == nil || !v.following() || v.delivered < v.leaderCommit {
+		return
+	}
+	v.waited += v.cfg.Tick
+	if v.waited >= v.r.durableTimeout(2*stallLimit(&v.cfg, 0)) {
+		v.settle()
+	}
+}
+
+func (v *voterChange) idle() bool { return v.previous == nil }
+
+// settle ends the wait. A later configuration change and a snapshot also do that.
 func (v *voterChange) settle() {
 	if v.previous != nil {
-		v.previous, v.entry = nil, 0
+		*v = voterChange{component: v.component}
 		v.statusChanged()
 	}
 }

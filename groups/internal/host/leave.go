@@ -194,7 +194,7 @@ func (lv *leaver) closeMode() departure {
 
 // departTimeout limits how long the last Close of a group waits for the departure to be acknowledged. stopGrace and
 // round trips are added to it. The timeout does not apply while another member is receiving the state.
-const departTimeout = 4500 * time.Millisecond
+const departTimeout = 4 * time.Second
 
 // claimClose gives the caller the exclusive right to close the group. If another call holds that right, claimClose
 // waits for it. It returns false if the group is already closed, if ctx is done, or if onlyUnused is set and the group

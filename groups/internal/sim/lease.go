@@ -24,10 +24,12 @@ func (n *Node) Suspend(d time.Duration) {
 	n.Pause(d)
 }
 
-// otherLeaseHolder returns another leader of the same history that holds a valid lease, or nil.
+// otherLeaseHolder returns another leader of the same history that holds a valid lease, or nil. It ignores later terms: a
+// candidate with a slow disk can win a term that has already ended, and then commits nothing.
 func (n *Node) otherLeaseHolder() *Node {
 	for _, o := range n.w.nodes {
-		if o != n && o.Alive && !o.paused && o.leaseClock() < o.lease.Until && o.Status.HistoryID == n.Status.HistoryID {
+		if o != n && o.Alive && !o.paused && o.leaseClock() < o.lease.Until && o.Status.HistoryID == n.Status.HistoryID &&
+			o.Status.Term <= n.Status.Term {
 			return o
 		}
 	}

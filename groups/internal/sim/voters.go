@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/member"
 )
 
 // voterSet is a sorted set of voters.
@@ -29,10 +30,14 @@ func (v voterSet) after(e *raftpb.Entry) voterSet {
 	if err := proto.Unmarshal(e.Data, &change); err != nil {
 		panic(err)
 	}
-	member := core.MemberID(change.Changes[0].GetNodeId())
-	next := slices.DeleteFunc(slices.Clone(v), func(m core.MemberID) bool { return m == member })
-	if change.Changes[0].GetType() == raftpb.ConfChangeAddNode {
-		next = append(next, member)
+	return v.with(core.MemberID(change.Changes[0].GetNodeId()), change.Changes[0].GetType() == raftpb.ConfChangeAddNode)
+}
+
+// with returns the voters after a member has gained or lost its vote.
+func (v voterSet) with(changed core.MemberID, votes bool) voterSet {
+	next := slices.DeleteFunc(slices.Clone(v), func(m core.MemberID) bool { return m == changed })
+	if votes {
+		next = append(next, changed)
 		slices.Sort(next)
 	}
 	return next
@@ -75,6 +80,9 @@ func (w *World) voterSets() []voterSet {
 			if !slices.Equal(voters, sets[0]) {
 				sets = append(sets, voters)
 			}
+		}
+		if op := n.eng.Intent(); n.Alive && op.Member.ID != 0 { // the responses to the probes may be in flight
+			sets = append(sets, voters.with(core.MemberID(op.Member.ID), op.Kind == member.Promote))
 		}
 	}
 	return sets
