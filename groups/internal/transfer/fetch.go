@@ -162,7 +162,7 @@ func (s *Snapshots) adopt(marker uint64, p *Prepared) {
 		if err == nil {
 			x.data = data
 		} else {
-			s.dropLocked(x)
+			x.unopened = true // the log depends on the image and its parts, so it stays registered
 		}
 		s.releaseLocked(x)
 	})

@@ -7,7 +7,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
+	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
@@ -58,4 +60,36 @@ func TestReadResponseReusesBuffers(t *testing.T) {
 	if allocs > 5 {
 		t.Errorf("%v allocations for a chunk", allocs)
 	}
+}
+
+// unopenableImages is a snapshot store whose Open fails.
+type unopenableImages struct{ logstore.Images }
+
+func (unopenableImages) Open(uint64) (logstore.Image, error) {
+	return nil, errors.New("too many open files")
+}
+
+// A fetched snapshot that cannot be opened is not served, but stays registered until the engine drops it.
+func TestUnopenedSnapshotStaysRegistered(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		store := unopenableImages{durableImages{memory(t)}}
+		a, b := w.member("state", memory(t)), w.member("", store)
+		a.snapshots.Take(firstMarker(7))
+		b.sources = []*testMember{a}
+		root := a.event(t, Written).Root
+		b.snapshots.Fetch(core.Fetch{ID: 5, Index: 7, Root: root})
+		if ev := b.event(t, Fetched); ev.Err != nil {
+			t.Fatal(ev.Err)
+		}
+		b.snapshots.Prepared(&core.Install{Fetch: 5, Marker: 1})
+		b.snapshots.Wait()
+		if _, status := b.snapshots.open(root); status != snap.StatusNotFound || string(b.snapshots.Prefix(1)) != "state" {
+			t.Errorf("status %v, prefix %q", status, b.snapshots.Prefix(1))
+		}
+		b.snapshots.Drop(1)
+		b.snapshots.Wait()
+		if list, _ := store.List(); len(list) > 0 {
+			t.Errorf("the store still has %v", list)
+		}
+	})
 }

@@ -18,7 +18,7 @@ type snapshot struct {
 	alwaysStore bool               // store the snapshot even if it is large
 
 	// The following fields are set once the snapshot is written. Either data or view is set, except while
-	// adopt opens the snapshot.
+	// adopt opens the snapshot and if that fails.
 	stored   bool   // the store has an image with this name
 	prefix   []byte // see Prefix
 	root     id.ID
@@ -28,10 +28,11 @@ type snapshot struct {
 	view     View
 	parts    *parts.Set // nil if the state machine does not support parts
 
-	readers int          // guarded by Snapshots.mu
-	dropped bool         // guarded by Snapshots.mu; if set, the last reader closes the snapshot
-	damaged bool         // guarded by Snapshots.mu; set by Verify
-	used    atomic.Int64 // time of the latest Used event
+	readers  int          // guarded by Snapshots.mu
+	dropped  bool         // guarded by Snapshots.mu; if set, the last reader closes the snapshot
+	damaged  bool         // guarded by Snapshots.mu; set by Verify
+	unopened bool         // guarded by Snapshots.mu; set if adopt has failed to open the image
+	used     atomic.Int64 // time of the latest Used event
 }
 
 // written reports whether the snapshot can be served.
@@ -139,6 +140,9 @@ func (s *Snapshots) open(root id.ID) (*reader, snap.Status) {
 	defer s.mu.Unlock()
 	status := snap.StatusNotFound
 	for _, x := range s.byMarker {
+		if x.unopened {
+			continue
+		}
 		if !x.written() {
 			status = snap.StatusNotReady // the root of this snapshot is not known yet
 		} else if x.root == root {
