@@ -6,6 +6,7 @@ import (
 	"maps"
 	"runtime"
 	"slices"
+	"time"
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/chans"
@@ -49,12 +50,29 @@ func (s *store) watchFailure() {
 }
 
 // Close implements logstore.Store. If the store has failed, Close abandons the database instead of closing it, and
-// returns the cause of the failure. If the disk hangs, Close fails after closeTimeout and finishes in the background.
+// returns the cause of the failure. If no file operation completes for closeTimeout, Close fails and finishes in the
+// background.
 func (s *store) Close() error {
-	if !chans.WaitFor(closeTimeout, chans.Go(s.shutdown)) {
-		return fmt.Errorf("pebble: close %s: a write is stuck; the directory stays locked until the disk responds or the process exits: %w", s.dir, s.stopError())
+	completed, progressAt := s.guard.completed.Load(), time.Now()
+	closed := chans.Go(s.shutdown)
+	for !chans.WaitFor(closeTimeout/100, closed) {
+		if n := s.guard.completed.Load(); n != completed {
+			completed, progressAt = n, time.Now()
+		}
+		if time.Since(progressAt) >= closeTimeout {
+			return s.stuckError()
+		}
 	}
 	return s.closeErr
+}
+
+// stuckError returns the error of a Close that has timed out. It wraps the failure of the store, if there is one.
+func (s *store) stuckError() error {
+	err := fmt.Errorf("pebble: close %s: a write is stuck; the directory stays locked until the disk responds or the process exits", s.dir)
+	if p := s.failure.Load(); p != nil {
+		return fmt.Errorf("%w: %w", err, *p)
+	}
+	return err
 }
 
 // shutdown closes the store and sets closeErr, or waits for the call that does so.

@@ -1,6 +1,7 @@
 package pebble_test
 
 import (
+	"errors"
 	"log/slog"
 	"strings"
 	"sync/atomic"
@@ -88,7 +89,7 @@ func TestCloseWhileSyncHangs(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.AfterFunc(11*time.Second, func() { close(g.open) })
-		if err := s.Close(); err == nil || !strings.Contains(err.Error(), "a write is stuck") {
+		if err := s.Close(); err == nil || errors.Is(err, logstore.ErrClosed) || !strings.Contains(err.Error(), "a write is stuck") {
 			t.Errorf("close during the hang: %v", err)
 		}
 		if err := s.Close(); err != nil {
