@@ -254,8 +254,8 @@ func (n *Network) StatusOf(ctx context.Context, peer PeerID) (status.Node, error
 //
 // Close usually takes at most about ten seconds. It takes slightly longer if function handlers do not return, and can
 // take much longer while it transfers the last copy of a group's state. It is idempotent, and every call waits until
-// all goroutines of the node have exited. Close also waits for handlers, so a handler must call it in a new goroutine.
+// the node has stopped. Close also waits for handlers, so a handler must call it in a new goroutine.
 //
-// Close does not wait beyond that limit for a goroutine that is blocked in a state machine, a store or a log handler. If a
-// group cannot release its log for that reason, the error wraps groups.ErrMachineBusy.
+// When Close returns, the node's goroutines have exited, except those that are blocked in a state machine, a store or a log
+// handler. If a group cannot release its log for that reason, the error wraps groups.ErrMachineBusy.
 func (n *Network) Close() error { return n.node.Close() }

@@ -224,7 +224,8 @@ func TestCloseWhileStoreBlocks(t *testing.T) {
 func TestJoinBlockedInStore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		node, store := testnet.Simulated(t, 1).Node(0), gatedListStore{newGatedStore()}
+		net := testnet.Simulated(t, 1)
+		node, store := net.Node(0), gatedListStore{newGatedStore()}
 		within(t, time.Minute, "online", join(t, node, groups.RandomKey()).When().Online)
 		store.method.Store("Groups")
 		joined := make(chan error)
@@ -234,8 +235,93 @@ func TestJoinBlockedInStore(t *testing.T) {
 		}()
 		synctest.Wait()
 		equal(t, "groups", len(node.Status().Groups), 1)
-		equal(t, "close", node.Close(), nil)
+		err := node.Close()
 		store.resume()
+		wantError(t, err, groups.ErrMachineBusy)
+		net.Kill(0) // the test network must not report the error again
 		wantError(t, <-joined, groups.ErrClosed)
+	})
+}
+
+// Requests in flight fail when the member stays blocked, long before their deadline.
+func TestRequestsOnBlockedMember(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		store := newGatedStore()
+		defer store.resume()
+		net, gs := startGatedGroup(t, store)
+		store.method.Store("Submit")
+		go gs[0].Execute(t.Context(), 1)
+		net.WaitFor("the blocked call", func() bool { return store.blocked.Load() > 0 })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		errs := make(chan error, 2)
+		go func() { errs <- gs[2].Configure(ctx, groups.ExpectMembers(3)) }()
+		go func() { errs <- gs[2].LeadershipTransfer(ctx, net.Node(1).ID()) }()
+		synctest.Wait()
+		left := gs[2].Leave(ctx)
+		for range 2 {
+			wantError(t, <-errs, groups.ErrStuck, groups.ErrOutcomeUnknown)
+		}
+		wantError(t, left, groups.ErrStuck)
+		equal(t, "context", ctx.Err(), nil)
+	})
+}
+
+// Closing a group or a network does not wait for the deadline of a Leave that the store blocks.
+func TestCloseInterruptsBlockedLeave(t *testing.T) {
+	t.Parallel()
+	for _, method := range []string{"Submit", "Close"} {
+		for _, network := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				store := newGatedStore()
+				defer store.resume()
+				net, gs := startGatedGroup(t, store)
+				store.method.Store(method)
+				left := make(chan error, 1)
+				go func() { left <- gs[2].Leave(t.Context()) }()
+				net.WaitFor("the blocked call", func() bool { return store.blocked.Load() > 0 })
+				stop, limit := gs[2].Close, 7*time.Second
+				if network {
+					stop, limit = net.Node(2).Close, 11*time.Second
+				}
+				start := time.Now()
+				err := stop()
+				if took := time.Since(start); took > limit {
+					t.Errorf("blocked in %s: Close has returned %v after %v, want at most %v", method, err, took, limit)
+				}
+				wantError(t, <-left, groups.ErrMachineBusy)
+				store.resume()
+				net.Kill(2)
+			})
+		}
+	}
+}
+
+func TestJoinWaitsForSlowLogClose(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		node, key, store := testnet.Simulated(t, 1).Node(0), groups.RandomKey(), newGatedStore()
+		defer store.resume()
+		g := join(t, node, key, groups.WithStorage(store))
+		store.method.Store("Close")
+		wantError(t, g.Close(), groups.ErrMachineBusy)
+		_, err := groups.Join(node, key, newCounter, groups.WithStorage(store))
+		wantError(t, err, groups.ErrMachineBusy)
+		equal(t, "the error names the store", strings.Contains(err.Error(), "store"), true)
+		time.AfterFunc(7*time.Second, store.resume)
+		join(t, node, key, groups.WithStorage(store))
+	})
+}
+
+func TestLeaveWaitsForSlowLogClose(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		store := newGatedStore()
+		defer store.resume()
+		_, gs := startGatedGroup(t, store)
+		store.method.Store("Close")
+		time.AfterFunc(4*time.Second, store.resume)
+		within(t, time.Second, "leave", gs[2].Leave)
 	})
 }

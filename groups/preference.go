@@ -89,7 +89,7 @@ func (g *handle) SetPreference(p Preference) error {
 	if err := g.checkUsable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
-	if _, err := g.host.Request(ctx, g.done, &core.Request{Kind: core.RequestPreference, Preference: core.Preference(g.options.applyLeaderTag(p))}); err != nil {
+	if _, err := g.request(ctx, &core.Request{Kind: core.RequestPreference, Preference: core.Preference(g.options.applyLeaderTag(p))}); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	return nil

@@ -2,6 +2,7 @@ package groups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -20,7 +21,7 @@ func (g *handle) LeadershipTransfer(ctx context.Context, to PeerID) error {
 	if err := g.checkUsable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
-	if _, err := g.host.Request(ctx, g.done, &core.Request{Kind: core.RequestTransfer, Peer: to}); err != nil {
+	if _, err := g.request(ctx, &core.Request{Kind: core.RequestTransfer, Peer: to}); err != nil {
 		return fmt.Errorf("%s to %s: %w", op, g.host.Names().Describe(to), err)
 	}
 	return nil
@@ -99,7 +100,7 @@ func (g *handle) RecoveryPlan(ctx context.Context) (Plan, error) {
 	if err := g.checkUsable(ctx); err != nil {
 		return Plan{}, fmt.Errorf("%s: %w", op, err)
 	}
-	p, err := g.host.Request(ctx, g.done, &core.Request{Kind: core.RequestPlan})
+	p, err := g.request(ctx, &core.Request{Kind: core.RequestPlan})
 	if err != nil {
 		return Plan{}, fmt.Errorf("%s: %w", op, err)
 	}
@@ -132,10 +133,19 @@ func (g *handle) Recover(ctx context.Context, p Plan) error {
 	if p.plan == nil {
 		return fmt.Errorf("%s: the plan was not returned by RecoveryPlan", op)
 	}
-	if _, err := g.host.Request(ctx, g.done, &core.Request{Kind: core.RequestRecover, Plan: p.plan}); err != nil {
+	if _, err := g.request(ctx, &core.Request{Kind: core.RequestRecover, Plan: p.plan}); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	return nil
+}
+
+// request passes an administrative request to the engine. A blocked member may still act on it when it continues.
+func (g *handle) request(ctx context.Context, q *core.Request) (*core.Plan, error) {
+	plan, err := g.host.Request(ctx, g.done, q)
+	if _, inFlight := errors.AsType[*host.NoResponseError](err); inFlight && errors.Is(err, ErrStuck) {
+		return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+	}
+	return plan, err
 }
 
 func survivor(s core.Survivor) Survivor {

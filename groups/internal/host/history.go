@@ -119,7 +119,7 @@ func (l *loop) clearOutage() {
 func (g *Group) Divergences() []*DivergenceRecord { return g.divergences.list() }
 
 // Request passes a request to the engine and waits for the response. If it stops waiting for one of the reasons of
-// WaitState, it returns a *NoResponseError, and the engine may still act on the request.
+// WaitState or because the loop stays blocked, it returns a *NoResponseError, and the engine may still act on the request.
 func (g *Group) Request(ctx context.Context, done <-chan struct{}, q *core.Request) (*core.Plan, error) {
 	response := make(chan core.Response, 1)
 	q.Host = response
@@ -138,8 +138,8 @@ func (g *Group) Request(ctx context.Context, done <-chan struct{}, q *core.Reque
 		return a.Plan, nil
 	case <-done:
 		return nil, &NoResponseError{ErrClosed}
-	case <-g.done:
-		return nil, &NoResponseError{g.Err()}
+	case <-g.watchdog.aborted():
+		return nil, &NoResponseError{g.watchdog.abortError()}
 	case <-ctx.Done():
 		return nil, &NoResponseError{context.Cause(ctx)}
 	}

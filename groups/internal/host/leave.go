@@ -48,6 +48,10 @@ type leaver struct {
 	canceled       chan struct{} // buffered; signaled when a leave request is canceled
 	membershipKept bool          // the membership and the log are kept; written before the group is closed
 
+	// overdue is done once a Close has waited for another departure until its own deadline. It interrupts Leave.
+	overdue    context.Context
+	setOverdue context.CancelFunc
+
 	// lastHandover is the time at which the engine last reported that a departure is waiting for another member to
 	// receive the state. It is zero if that never happened.
 	lastHandover atomic.Int64
@@ -69,7 +73,7 @@ func (lv *leaver) handleOutput(out *core.Output) {
 
 // depart rejects new calls, finishes the calls in flight, transfers leadership and, depending on how, gives up the
 // membership. It returns when that is done or the group has stopped. It also returns when ctx is done, unless another
-// member is still receiving the state.
+// member is still receiving the state. A leave request is also canceled if the loop stays blocked.
 func (lv *leaver) depart(ctx context.Context, how departure) error {
 	lv.g.mu.Lock()
 	lv.g.leaving = true
@@ -77,6 +81,10 @@ func (lv *leaver) depart(ctx context.Context, how departure) error {
 	lv.g.mailbox.in.departure = how
 	lv.g.roles.startLoopLocked()
 	lv.g.mu.Unlock()
+	var abort <-chan struct{}
+	if how == departRequest {
+		abort = lv.g.watchdog.aborted()
+	}
 	done := ctx.Done()
 	for {
 		select {
@@ -87,6 +95,12 @@ func (lv *leaver) depart(ctx context.Context, how departure) error {
 				return lv.checkDataLoss(how)
 			}
 			return lv.notLeftError(how)
+		case <-abort:
+			if lv.g.Err() == nil {
+				return lv.cancel(errBlocked)
+			}
+			abort = nil
+			continue
 		case <-done:
 		}
 		switch {
@@ -145,16 +159,19 @@ func (lv *leaver) cancel(cause error) error {
 		}
 		b.departure, abort = departCancel, lv.g.watchdog.abort
 	})
-	select {
-	case <-lv.left:
-		return nil
-	case <-abort:
-		lv.g.fail(errBlocked)
-		<-lv.g.done
-		return lv.notLeftError(departRequest)
-	case <-lv.g.done:
-		return lv.notLeftError(departRequest)
-	case <-lv.canceled:
+	for canceled := false; !canceled; {
+		select {
+		case <-lv.left:
+			return nil
+		case <-lv.g.done:
+			return lv.notLeftError(departRequest)
+		case <-lv.canceled:
+			canceled = true
+		case <-time.After(Tick):
+			if chans.Ready(abort) || lv.overdue.Err() != nil && lv.g.watchdog.unresponsive() {
+				lv.g.fail(errBlocked)
+			}
+		}
 	}
 	lv.g.mu.Lock()
 	lv.g.leaving = false
@@ -197,27 +214,31 @@ func (lv *leaver) closeMode() departure {
 const departTimeout = 4 * time.Second
 
 // claimClose gives the caller the exclusive right to close the group. If another call holds that right, claimClose
-// waits for it. It returns false if the group is already closed, if ctx is done, or if onlyUnused is set and the group
-// has handles.
-func (s *Service) claimClose(ctx context.Context, m *membership, onlyUnused bool) bool {
+// waits for it. It returns false if the group is already closed or if ctx is done.
+func (s *Service) claimClose(ctx context.Context, m *membership) bool {
 	for {
 		s.mu.Lock()
 		closed := m.closed
 		switch {
-		case m.lingering || s.groups[m.group.cfg.ID] != m:
+		case m.lingering != nil || s.groups[m.group.cfg.ID] != m:
 			s.mu.Unlock()
 			return false
 		case !m.closing:
-			claimed := !onlyUnused || m.refs == 0
-			m.closing = claimed
+			m.closing = true
 			s.mu.Unlock()
-			return claimed
+			return true
 		}
 		s.mu.Unlock()
 		if !chans.Wait(ctx, closed) {
 			return false
 		}
 	}
+}
+
+// forceClaim is like claimClose, but interrupts a Leave in progress when ctx is done, instead of giving up.
+func (s *Service) forceClaim(ctx context.Context, m *membership) bool {
+	defer context.AfterFunc(ctx, m.group.leaver.setOverdue)()
+	return s.claimClose(context.Background(), m)
 }
 
 // abortClose undoes claimClose and leaves the group running.
@@ -240,12 +261,16 @@ func (s *Service) Release(g *Group) error {
 		return nil
 	}
 	m.refs--
+	inUse := m.refs > 0
 	s.mu.Unlock()
-	if !s.claimClose(context.Background(), m, true) {
+	if inUse {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), g.changeTimeout(departTimeout, 0))
 	defer cancel()
+	if !s.forceClaim(ctx, m) {
+		return nil
+	}
 	if err := s.closeGroup(ctx, m, g.leaver.closeMode()); errors.Is(err, ErrMachineBusy) || errors.Is(err, ErrLastCopy) {
 		return err
 	}
@@ -265,12 +290,15 @@ func (s *Service) Leave(ctx context.Context, g *Group) (gone bool, err error) {
 	if m == nil || m.group != g {
 		return true, g.leaver.closedError()
 	}
-	if !s.claimClose(ctx, m, false) {
+	if !s.claimClose(ctx, m) {
 		if ctx.Err() != nil {
 			return false, context.Cause(ctx)
 		}
 		return true, g.leaver.closedError()
 	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(g.leaver.overdue, func() { cancel(ErrClosed) })()
 	err = s.closeGroup(ctx, m, departRequest)
 	return !errors.Is(err, errStillMember), err
 }
@@ -286,6 +314,11 @@ func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) 
 		s.abortClose(m)
 		return err
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if errors.Is(err, errBlocked) {
+		cancel() // the loop will not exit soon
+	}
 	keep := how == departShutdown || errors.Is(err, errNotLeft)
 	g.leaver.membershipKept = keep && g.cfg.Engine.Durable
 	exited := g.stop(ctx) // before the bonds close, so that the peers learn that this member has stopped
@@ -297,6 +330,10 @@ func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) 
 	if keep {
 		release = g.store.closeLog
 	}
+	if how == departRequest && err == nil { // the deadline of Leave does not apply to the deletion of the log
+		ctx, cancel = context.WithTimeout(g.leaver.overdue, releaseTimeout)
+		defer cancel()
+	}
 	busy := s.releaseLog(ctx, m, exited, release)
 	if busy != nil {
 		return errors.Join(err, fmt.Errorf("groups: close %s: %w", g.cfg.label(), busy))
@@ -306,6 +343,9 @@ func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) 
 
 // storeGrace is how long a closing group or service waits for its store after its deadline.
 const storeGrace = 2 * time.Second
+
+// releaseTimeout is how long Leave and Join wait for a slow store to release the log of a stopped group.
+const releaseTimeout = 30 * time.Second
 
 // releaseLog calls release once the goroutines of a stopped group have exited, and then removes the membership. If they
 // are still running, or if release takes longer than ctx and storeGrace, it returns an error that wraps ErrMachineBusy
@@ -333,11 +373,12 @@ func (s *Service) releaseLog(ctx context.Context, m *membership, exited <-chan s
 // removeLater removes the membership of a stopped group in the background, once its log is released.
 func (s *Service) removeLater(m *membership, released <-chan struct{}) {
 	s.mu.Lock()
-	m.lingering = true
+	m.lingering = make(chan struct{})
 	close(m.closed)
 	s.mu.Unlock()
 	s.markInactive(m.group)
 	go func() {
+		defer close(m.lingering)
 		<-released
 		s.mu.Lock()
 		delete(s.groups, m.group.cfg.ID)
@@ -345,6 +386,21 @@ func (s *Service) removeLater(m *membership, released <-chan struct{}) {
 		s.metrics.unregister(m.group.metrics)
 		m.group.log.Info("the blocked call has returned after close; log released")
 	}()
+}
+
+// awaitRemoval waits for up to releaseTimeout until a lingering membership is removed. It does not wait for a state machine.
+func (s *Service) awaitRemoval(m *membership) error {
+	if m.group.applyPending() {
+		return ErrMachineBusy
+	}
+	select {
+	case <-m.lingering:
+		return nil
+	case <-s.ctx.Done():
+		return ErrClosed
+	case <-time.After(releaseTimeout):
+		return storeBusyError{}
+	}
 }
 
 // withdraw removes a group from the peer entry and closes its bonds.
@@ -382,22 +438,24 @@ func (s *Service) withdrawFailed(g *Group) {
 // goroutines of the service, except those that are blocked in application code or in a store; see ErrMachineBusy.
 func (s *Service) Close(ctx context.Context) error {
 	var wg sync.WaitGroup
-	var mu sync.Mutex
-	var errs []error
-	for _, m := range s.startClosing() {
+	all := s.startClosing()
+	errs := make([]error, len(all))
+	for i, m := range all {
 		wg.Go(func() {
-			if !chans.WaitGrace(ctx, storeGrace, m.ready) || m.err != nil { // a late Join closes its group itself
+			if !chans.WaitGrace(ctx, storeGrace, m.ready) { // a late Join closes its group itself
+				errs[i] = fmt.Errorf("groups: close: a Join is still in progress: %w", storeBusyError{})
 				return
 			}
-			if !s.claimClose(context.Background(), m, false) {
+			if m.err != nil {
+				return
+			}
+			if !s.forceClaim(ctx, m) {
 				return
 			}
 			err := s.closeGroup(ctx, m, m.group.leaver.closeMode())
 			// Ignore errNotLeft, because the application did not ask to leave.
 			if err != nil && (!errors.Is(err, errNotLeft) || errors.Is(err, ErrMachineBusy)) {
-				mu.Lock()
-				errs = append(errs, err)
-				mu.Unlock()
+				errs[i] = err
 			}
 		})
 	}
@@ -425,7 +483,7 @@ func (s *Service) Kill() {
 				return
 			}
 			exited := m.group.kill()
-			if !s.claimClose(context.Background(), m, false) {
+			if !s.forceClaim(ctx, m) {
 				return // the call that closed the group has closed the log
 			}
 			m.group.leaver.membershipKept = m.group.cfg.Engine.Durable

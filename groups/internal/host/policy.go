@@ -48,8 +48,8 @@ func (g *Group) cancelableRequest(ctx context.Context, done <-chan struct{}, q *
 			return a.Outcome, errors.New(a.Failure)
 		case <-done:
 			return core.FailedUnknown, ErrClosed
-		case <-g.done:
-			return core.FailedUnknown, g.Err()
+		case <-g.watchdog.aborted():
+			return core.FailedUnknown, g.watchdog.abortError()
 		case <-poll:
 			if g.watchdog.unresponsive() {
 				return core.FailedUnknown, context.Cause(ctx)

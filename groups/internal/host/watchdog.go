@@ -101,6 +101,13 @@ func (w *watchdog) abortLocked() {
 	}
 }
 
+// aborted returns the current abort channel.
+func (w *watchdog) aborted() <-chan struct{} {
+	w.g.mu.Lock()
+	defer w.g.mu.Unlock()
+	return w.abort
+}
+
 // abortError returns the reason why abort was closed.
 func (w *watchdog) abortError() error {
 	if err := w.g.State().Err; err != nil {
