@@ -232,10 +232,7 @@ func (m *Member) dropRecoveryAdvice() {
 	if m.Code != CodeQuorumLost && m.Code != CodeHistoryUnreachable {
 		return
 	}
-	facts := slices.DeleteFunc(strings.Split(m.Reason, "; "), func(part string) bool {
-		return strings.HasPrefix(part, "the group continues") || strings.Contains(part, "call Recover") || strings.Contains(part, "store recover")
-	})
-	m.Code, m.Reason = CodeLeaderUnreachable, "it cannot reach the leader, and reports: "+strings.Join(facts, "; ")
+	m.Code, m.Reason = CodeLeaderUnreachable, "it cannot reach the leader or a quorum of the voters"
 }
 
 // note returns a note about the member and its code, or an empty note if the member is healthy.
