@@ -2,6 +2,7 @@ package collections_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -113,7 +115,7 @@ func TestWatchLeavesLaggingMember(t *testing.T) {
 	}
 }
 
-// A write in flight at a local replica continues at another member, also for the passive client of an HTTP server.
+// A write in flight at a local replica continues at another member, which needs a key for the passive client of an HTTP server.
 func TestWriteInFlightLeavesHungDisk(t *testing.T) {
 	t.Parallel()
 	for name, opts := range map[string][]collections.Option{"default": nil, "passive": {passive}} {
@@ -124,12 +126,30 @@ func TestWriteInFlightLeavesHungDisk(t *testing.T) {
 				setDelay(time.Hour)
 				limited, cancel := context.WithTimeout(ctx, 5*time.Second)
 				defer cancel()
+				if name == "passive" {
+					limited = collections.WithIdempotencyKey(limited, "moves")
+				}
 				expect(t, "2 true")(brief(c.Add(limited, "n", 1)))
 				setDelay(0)
 				expect(t, "3 true")(brief(follower.Add(ctx, "n", 1)))
 			})
 		})
 	}
+}
+
+// An HTTP write without a key needs no deduplication record at a local replica, and therefore is not repeated elsewhere.
+func TestUnkeyedPassiveWriteUsesNoSlot(t *testing.T) {
+	t.Parallel()
+	withDelayedFollower(t, func(t *testing.T, net *testnet.Sim, _ *collections.Map[string, int], setDelay func(time.Duration)) {
+		c := connectCounters(t, net.Node(2), passive)
+		mustWrite[int](t)(c.Add(collections.WithIdempotencyKey(t.Context(), "activates"), "n", 1))
+		setDelay(time.Hour)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if _, err := c.Add(ctx, "n", 1); !errors.Is(err, groups.ErrOutcomeUnknown) {
+			t.Errorf("got %v, want an unknown outcome", err)
+		}
+	})
 }
 
 func TestLaggingMemberRemainsUsable(t *testing.T) {

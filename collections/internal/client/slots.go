@@ -20,11 +20,13 @@ import (
 // replica.BySlot.
 
 // usesSlots reports whether a write gets a slot. It first tries to activate deduplication, unless the client is passive.
+// A passive client uses no slots at a local replica, so that HTTP writes without a key do not count toward the limits of deduplication.
 func (cl *Client) usesSlots(ctx context.Context) bool {
 	if !cl.passive {
 		return cl.activateDeduplication(ctx)
 	}
-	return cl.Deduplicates.Load()
+	r := cl.router.View().Route
+	return cl.Deduplicates.Load() && (r == nil || r.Local == nil)
 }
 
 // activationRetryDelay is the time between two attempts to activate deduplication.
