@@ -3,10 +3,14 @@ package collections_test
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -63,5 +67,73 @@ func TestLockPassesWaiterThatDoesNotReconnect(t *testing.T) {
 		time.AfterFunc(30*time.Second, func() { net.Resume(1) })
 		_, err := locks[2].Acquire(ctx)
 		checkNoError(t, err)
+	})
+}
+
+// A waiter that is gone neither delays a call that starts after an outage, nor makes an earlier call miss its deadline.
+func TestLockOutageRespectsDeadline(t *testing.T) {
+	for _, early := range []bool{false, true} {
+		withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
+			locks := openOnThreeNodes(t, net, collections.NewLock)
+			mustAcquire(t, locks[0])
+			startGoroutine(t, func(ctx context.Context) { _, _ = locks[0].Acquire(ctx) })
+			time.Sleep(time.Second)
+			net.Kill(0)
+			net.Pause(1)
+			time.AfterFunc(time.Minute, func() { net.Resume(1) })
+			timeout := 74 * time.Second
+			if !early {
+				time.Sleep(time.Minute)
+				waitOnline(t, locks[2])
+				timeout = 2 * time.Second
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			_, err := locks[2].Acquire(ctx)
+			checkNoError(t, err)
+		})
+	}
+}
+
+// hangingStore is a store whose Submit blocks while hangs is set.
+type hangingStore struct {
+	logstore.Store
+	hangs atomic.Bool
+}
+
+func (s *hangingStore) Open(group id.ID, notify func(uint64, error)) (logstore.Log, error) {
+	l, err := s.Store.Open(group, notify)
+	return hangingLog{l, s}, err
+}
+
+type hangingLog struct {
+	logstore.Log
+	store *hangingStore
+}
+
+func (l hangingLog) Submit(b logstore.Batch) (uint64, bool, error) {
+	for l.store.hangs.Load() {
+		time.Sleep(100 * time.Millisecond)
+	}
+	return l.Log.Submit(b)
+}
+
+func TestLeaseEndsWhileRenewalIsBlocked(t *testing.T) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
+		open := func(i int, opts ...collections.Option) *collections.Lock {
+			return must(collections.NewLock(net.Node(i), "l", append(opts, collections.ExpectMembers(3), collections.LeaseTime(2*time.Second))...))
+		}
+		next, _ := open(0), open(1)
+		waitOnline(t, next)
+		store := &hangingStore{Store: logstore.Memory()}
+		holder := open(2, collections.WithStorage(store))
+		net.WaitFor("three voters", func() bool { return holder.Status().Online && holder.Status().Group.Voters == 3 })
+		done := mustAcquire(t, holder).Done() // a later call of Done would check the deadline itself
+		store.hangs.Store(true)
+		defer store.hangs.Store(false)
+		mustAcquire(t, next)
+		if !chans.Ready(done) {
+			t.Error("another node has the lock before Done is closed")
+		}
 	})
 }

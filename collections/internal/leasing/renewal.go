@@ -52,7 +52,8 @@ func Keep(ctx context.Context, s Schedule, h Holder) {
 
 // Overlapping returns a Holder.Renew that starts another attempt after each third of ttl while any attempt is in flight. Sequential
 // attempts lose the lease if each takes half of ttl, whereas these may take 60% of it. renew must be safe for concurrent use, and
-// must return within ttl, which limits the attempts in flight.
+// must return within ttl, which limits the attempts in flight. If an attempt fails while another is in flight, the next one starts
+// after a tenth of ttl. No further attempt starts once the context is done.
 func Overlapping(ttl time.Duration, renew func(context.Context) Result) func(context.Context) Result {
 	return func(ctx context.Context) (last Result) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -65,15 +66,21 @@ func Overlapping(ttl time.Duration, renew func(context.Context) Result) func(con
 		for inFlight := 1; inFlight > 0; {
 			select {
 			case <-ticker.C:
-				inFlight++
-				go attempt()
+				if ctx.Err() == nil {
+					ticker.Reset(ttl / 3)
+					inFlight++
+					go attempt()
+				}
 			case result := <-results:
 				inFlight--
 				if last != Ended {
 					last = result
 				}
-				if last == Ended {
+				switch last {
+				case Ended:
 					cancel()
+				case Failed:
+					ticker.Reset(ttl / 10)
 				}
 			}
 		}

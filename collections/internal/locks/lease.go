@@ -28,7 +28,7 @@ type heldLease struct {
 	done  chan struct{}
 	// stopped is closed when keepAlive has returned.
 	stopped chan struct{}
-	// expiry stops the renewals at the deadline. keepAlive sets it.
+	// expiry ends the lease at the deadline. keepAlive sets it.
 	expiry *time.Timer
 
 	// mu guards the following fields.
@@ -101,13 +101,21 @@ func (ls *heldLease) keepAlive(ctx context.Context) {
 	defer close(ls.stopped)
 	defer ls.finish()
 	l := ls.lock
-	ls.expiry = time.AfterFunc(ls.remaining(), ls.stop)
+	ls.expiry = time.AfterFunc(ls.remaining(), ls.end)
 	defer ls.expiry.Stop()
 	leasing.Keep(ctx, leasing.LockSchedule(l.ttl), leasing.Holder{
 		Remaining: func() (time.Duration, <-chan struct{}) { return ls.remaining(), nil },
 		Sleep:     func(ctx context.Context, d time.Duration, _ <-chan struct{}) bool { return l.Backend.Sleep(ctx, d) },
 		Renew:     leasing.Overlapping(l.ttl, ls.renew),
 	})
+}
+
+// end closes done and cancels the renewals. It does not wait for those in flight, which may be blocked.
+func (ls *heldLease) end() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.closeDoneLocked()
+	ls.stop()
 }
 
 // finish closes done. It also unregisters a lost lease, which needs no release.
@@ -138,11 +146,12 @@ func (ls *heldLease) renew(ctx context.Context) leasing.Result {
 	}
 	ctx, cancel := context.WithTimeout(ctx, ls.lock.ttl) // an earlier attempt may still extend the deadline
 	defer cancel()
-	ls.extend(0) // the timer is late if the host was suspended
+	ls.resetExpiry() // the timer is late if the host was suspended
 	l := ls.lock
 	sentAt, _ := l.clock.Read()
 	switch err := l.renewToken(ctx, ls.key, ls.token, l.ttl); {
 	case sentinel.IsExactly(err, groups.ErrClosed), errors.Is(err, fault.ErrLost):
+		ls.end()
 		return leasing.Ended
 	case err != nil:
 		return leasing.Failed
@@ -154,8 +163,15 @@ func (ls *heldLease) renew(ctx context.Context) leasing.Result {
 // extend raises the deadline to at least the given one, and restarts the timer.
 func (ls *heldLease) extend(deadline time.Duration) {
 	ls.mu.Lock()
-	defer ls.mu.Unlock()
 	ls.deadline = max(ls.deadline, deadline)
+	ls.mu.Unlock()
+	ls.resetExpiry()
+}
+
+// resetExpiry sets the timer to the deadline.
+func (ls *heldLease) resetExpiry() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
 	now, _ := ls.lock.clock.Read()
 	ls.expiry.Reset(ls.deadline - now)
 }
@@ -191,7 +207,7 @@ func (ls *heldLease) startRelease() *engine.Future {
 	ls.stop()
 	l := ls.lock
 	if !l.Background(func() {
-		<-ls.done // wait for keepAlive, so that no renewal follows the release
+		<-ls.stopped // wait for keepAlive, so that no renewal follows the release
 		ctx, cancel := l.WithProgressTimeout(l.Lifetime, max(l.ttl, engine.SettleTimeout))
 		defer cancel()
 		err := l.releaseToken(ctx, ls.key, ls.token)

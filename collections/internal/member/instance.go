@@ -30,8 +30,6 @@ type instance struct {
 	observer atomic.Bool
 	// neverVotes reports whether the first handle is a writer with Observer. A reader, in contrast, votes once a writer is opened.
 	neverVotes bool
-	// openedAt is when the first handle was opened.
-	openedAt time.Time
 
 	metrics instanceMetrics
 	usage   usage

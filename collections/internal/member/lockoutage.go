@@ -1,6 +1,7 @@
 package member
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -12,9 +13,10 @@ import (
 
 // After a loss of quorum, the nodes of a lock's waiters reconnect at different times. A request for a free lock probes the waiters
 // ahead of it, and would remove those that have not returned yet. The member therefore rejects such requests for a while, and the
-// callers retry as they did during the outage.
+// callers retry as they did during the outage. The waiters may never return, so a caller is delayed by at most half of the time that it
+// has waited for the quorum, and half of the time that was then left until its deadline.
 const (
-	// reconnectGrace is how long the waiters have to return. It is the longest backoff between two dials of a link.
+	// reconnectGrace limits how long the waiters have to return. It is the longest backoff between two dials of a link.
 	reconnectGrace = 15 * time.Second
 	// minOutage distinguishes an outage from the time that a new member needs to join.
 	minOutage = 2 * time.Second
@@ -23,7 +25,7 @@ const (
 var errWaitersReconnecting = fault.NotApplied(fmt.Errorf("%w: earlier callers of the lock may still be reconnecting", groups.ErrOffline))
 
 // mayOvertake reports whether a command could take the place of a lock's waiter that is disconnected because of an outage.
-func (c *member) mayOvertake(cmd *replica.Command) bool {
+func (c *member) mayOvertake(ctx context.Context, cmd *replica.Command) bool {
 	if !c.Kind.IsLock() || !cmd.WaitsForGrant() {
 		return false
 	}
@@ -43,8 +45,11 @@ func (c *member) mayOvertake(cmd *replica.Command) bool {
 		return true // the group would send the command as soon as it is online
 	}
 	online := time.Since(s.Since)
-	present := max(replica.TurnAge(cmd.Turn, now), time.Since(c.instance.openedAt))
-	return until <= now && online < reconnectGrace && min(waited, present) > online+minOutage
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= online {
+		return false
+	}
+	outage := min(waited, replica.TurnAge(cmd.Turn, now)) - online
+	return until <= now && outage > minOutage && online < min(reconnectGrace, outage/2)
 }
 
 // quorumConnectedFor reports whether a member's bonds to a quorum of the voters have lasted for d.

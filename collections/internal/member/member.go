@@ -46,7 +46,7 @@ type member struct {
 
 // Open joins the group of a collection and starts the handle's background work. It does not wait for other nodes.
 func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pair, priorityPair coding.Pair) (Opened, error) {
-	own := &instance{openedAt: time.Now(), secret: o.Secret, tickets: o.Tickets}
+	own := &instance{secret: o.Secret, tickets: o.Tickets}
 	coll, err := engine.New(net, k, o, pair, priorityPair, &own.Local)
 	if err != nil {
 		return nil, err

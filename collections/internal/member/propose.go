@@ -110,7 +110,7 @@ func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err er
 		return 0, nil
 	case clientBatch:
 		for i := range p.batch {
-			if c.mayOvertake(&p.batch[i]) {
+			if c.mayOvertake(ctx, &p.batch[i]) {
 				return 0, fault.NotApplied(fault.ErrBatchRejected)
 			}
 			if err := c.checkSupported(ctx, &p.batch[i]); err != nil {
@@ -119,7 +119,7 @@ func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err er
 		}
 		return c.reserveForBatch(p.batch)
 	default:
-		if c.mayOvertake(&p.command) {
+		if c.mayOvertake(ctx, &p.command) {
 			return 0, errWaitersReconnecting
 		}
 		if err := c.checkSupported(ctx, &p.command); err != nil {
