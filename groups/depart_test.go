@@ -243,3 +243,21 @@ func TestCloseUnderLoadOfObserver(t *testing.T) {
 		}
 	})
 }
+
+// Close waits for a Leave that is transferring the last copy of the state.
+func TestCloseDuringLeaveKeepsLastCopy(t *testing.T) {
+	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
+		key := groups.RandomKey()
+		gs := startSlowRestorers(t, net, key, 20*time.Second)
+		gs[1].Close()
+		gs[1] = joinSlowRestorer(t, net, 1, key, 20*time.Second)
+		time.Sleep(time.Second)
+		left := make(chan error, 1)
+		go func() { left <- gs[0].Leave(t.Context()) }()
+		time.Sleep(time.Second)
+		if err := errors.Join(gs[0].Close(), <-left); err != nil {
+			t.Error(err)
+		}
+		equal(t, "the sum", query(t, gs[1], groups.Strong).Value, 300)
+	})
+}

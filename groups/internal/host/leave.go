@@ -48,7 +48,7 @@ type leaver struct {
 	canceled       chan struct{} // buffered; signaled when a leave request is canceled
 	membershipKept bool          // the membership and the log are kept; written before the group is closed
 
-	// overdue is done once a Close has waited for another departure until its own deadline. It interrupts Leave.
+	// overdue is done once a Close has waited for a blocked departure until its own deadline. It interrupts Leave.
 	overdue    context.Context
 	setOverdue context.CancelFunc
 
@@ -152,7 +152,7 @@ func (lv *leaver) checkDataLoss(how departure) error {
 func (lv *leaver) cancel(cause error) error {
 	var abort <-chan struct{}
 	lv.g.post(func(b *batch) {
-		if b.departure == departRequest && lv.g.watchdog.ticks > 0 { // the loop is busy, and has not received the request
+		if b.departure == departRequest && lv.g.watchdog.stepping { // the loop is busy, and has not received the request
 			b.departure = 0
 			chans.Signal(lv.canceled)
 			return
@@ -235,10 +235,20 @@ func (s *Service) claimClose(ctx context.Context, m *membership) bool {
 	}
 }
 
-// forceClaim is like claimClose, but interrupts a Leave in progress when ctx is done, instead of giving up.
+// forceClaim is like claimClose, but does not give up. Once ctx is done, it interrupts a Leave that the store blocks. Any other
+// Leave ends by its own deadline, and may be transferring the last copy of the state.
 func (s *Service) forceClaim(ctx context.Context, m *membership) bool {
-	defer context.AfterFunc(ctx, m.group.leaver.setOverdue)()
-	return s.claimClose(context.Background(), m)
+	for {
+		poll, cancel := context.WithTimeout(context.Background(), Tick)
+		claimed, timedOut := s.claimClose(poll, m), poll.Err() != nil
+		cancel()
+		if claimed || !timedOut {
+			return claimed
+		}
+		if g := m.group; ctx.Err() != nil && (g.State().Blocked != 0 || g.Err() != nil) {
+			g.leaver.setOverdue()
+		}
+	}
 }
 
 // abortClose undoes claimClose and leaves the group running.
@@ -270,6 +280,10 @@ func (s *Service) Release(g *Group) error {
 	defer cancel()
 	if !s.forceClaim(ctx, m) {
 		return nil
+	}
+	if g.leaver.overdue.Err() == nil { // the wait for a Leave does not shorten this departure
+		ctx, cancel = context.WithTimeout(context.Background(), g.changeTimeout(departTimeout, 0))
+		defer cancel()
 	}
 	if err := s.closeGroup(ctx, m, g.leaver.closeMode()); errors.Is(err, ErrMachineBusy) || errors.Is(err, ErrLastCopy) {
 		return err
