@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
@@ -27,13 +25,7 @@ type confChanger struct {
 	leaving        map[uint64]bool             // members that asked to be removed
 	expelled       map[id.PeerID]time.Duration // peers that a user asked to remove, with the time of the last request
 	probation      map[id.PeerID]time.Duration // peers that were removed for silence, with the time of removal
-
-	intent   member.Op     // change that is waiting for the members to respond; zero if none
-	probedAt time.Duration // time at which the members were probed
-
-	probeVersion uint64        // version of the hello that the members must acknowledge
-	probeEntry   uint64        // raft index of the empty entry that probes their disks, or zero
-	probeEntryAt time.Duration // time at which it was appended
+	probe          probe                       // the zero value unless a change waits for the members to respond
 }
 
 type joinRequest struct {
@@ -257,6 +249,7 @@ func (c *confChanger) plan() {
 		return
 	}
 	c.notifyRemoved()
+	c.expireProbe()
 	states := c.r.monitor.states(0)
 	op, ok := member.Plan(states, c.policy.MaxVoters)
 	c.stable = !ok && member.Stable(states, c.policy.MaxVoters)
@@ -277,72 +270,6 @@ func (c *confChanger) plan() {
 		c.startProbation(row.Peer)
 	}
 	c.propose(op)
-}
-
-// confirmed probes the members and reports whether op is still the right change. A member counts as healthy only if it
-// has responded to the probe. Failures are detected late, and a change of voters that relies on dead members could make
-// the next failure a permanent quorum loss.
-func (c *confChanger) confirmed(op member.Op) bool {
-	if op.Kind == member.Remove && !c.table.Get(op.Member.ID).Voter {
-		return true
-	}
-	switch {
-	case !c.table.Durable(), op.Kind != member.Promote && c.table.Voters()%2 == 0: // the quorum shrinks with the voters
-		c.probeEntry = 0
-	case c.intent != op || c.now-c.probeEntryAt >= c.r.durableTimeout(2*maxSyncLatency):
-		probed := c.probeDisks()
-		if !probed {
-			return false
-		}
-	}
-	if c.intent == op {
-		if again, ok := member.Plan(c.probedStates(), c.policy.MaxVoters); ok && again == op && c.delivered >= c.probeEntry {
-			c.intent, c.probeEntry = member.Op{}, 0
-			return true
-		}
-		if c.now-c.probedAt < planInterval+c.groupLatency() {
-			return false
-		}
-	}
-	if c.intent != op {
-		c.probeVersion = c.r.hellos.nextVersion() // any other message may have been sent before the probe
-	}
-	c.intent, c.probedAt = op, c.now
-	for _, peerID := range c.bonded() {
-		c.r.hellos.sendHello(peerID, true)
-	}
-	return false
-}
-
-// Intent returns the change for which this leader is probing the members, or the zero value.
-func (r *Replica) Intent() member.Op { return r.confChanger.intent }
-
-// probeDisks appends an empty entry, because a member whose disk hangs still responds to a hello. It returns false if raft
-// rejects the entry.
-func (c *confChanger) probeDisks() bool {
-	last, err := c.log.LastIndex()
-	appended := err == nil && c.rn.Propose(nil)
-	if appended {
-		c.probeEntry, c.probeEntryAt = last+1, c.now
-	}
-	return appended
-}
-
-// probedStates returns the states of the members, of which only those that have responded to the probes are healthy.
-func (c *confChanger) probedStates() []member.State {
-	states, progress := c.r.monitor.states(c.probedAt), c.rn.Status().Progress
-	for i := range states {
-		s := &states[i]
-		s.Healthy = s.Healthy && progress[s.ID].Match >= c.probeEntry && c.peers[c.table.Get(s.ID).Peer].ackedVersion >= c.probeVersion
-	}
-	return states
-}
-
-// onAcknowledged plans again when a member has stored the entry that probes the disks.
-func (c *confChanger) onAcknowledged(m *raftpb.Message) {
-	if c.probeEntry != 0 && m.GetType() == raftpb.MsgAppResp && m.GetIndex() == c.probeEntry {
-		c.schedulePlan()
-	}
 }
 
 // notifyRemoved notifies removed peers that still consider themselves members. It covers only removals that are in the

@@ -57,7 +57,7 @@
 //	election.go, leader.go                  leader election and leader state
 //	confirm.go, lease.go                    read rounds and leader leases
 //	confchange.go, health.go, leave.go      membership changes and failure detection
-//	settle.go                               when the status reports new voters
+//	probe.go, settle.go                     the steps before and after a change of the voters
 //	policy.go, types.go, fence.go           replicated settings, command types, fencing
 //	snapshots.go                            snapshot protocol; the steps are in marker.go,
 //	                                        snapshot_send.go, fetch.go and compact.go

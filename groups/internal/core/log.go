@@ -141,7 +141,8 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 	r.voterChange.settle()
 	// A quorum of an even number of voters includes a quorum from before the last promotion.
 	mayForget := op.Kind == member.Promote && (voters%2 == 1 || r.cfg.Bugs.ForgetPromotions)
-	if r.table.Voters() != voters && (!r.resumed || r.lead != 0) && !mayForget { // otherwise the entry is being replayed
+	replayed := r.resumed && r.lead == 0
+	if r.table.Voters() != voters && !replayed && !mayForget {
 		r.saveRecord(func() {}) // sync the commit index, so that a restart does not wait for the previous voters
 		r.voterChange.onChange(previous)
 	}
