@@ -25,7 +25,9 @@ const (
 func (h *host) watchAddresses() {
 	tick := time.NewTicker(interfacePollInterval)
 	defer tick.Stop()
-	before, published, checkedAt := localIPs(), h.Addr().Addrs, time.Now()
+	before, checkedAt := localIPs(), time.Now()
+	// The first check always signals, because the addresses may have been read and changed before this goroutine started.
+	var published []string
 	for {
 		select {
 		case <-tick.C:
