@@ -12,6 +12,8 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -259,5 +261,67 @@ func TestCloseDuringLeaveKeepsLastCopy(t *testing.T) {
 			t.Error(err)
 		}
 		equal(t, "the sum", query(t, gs[1], groups.Strong).Value, 300)
+	})
+}
+
+// A Leave that times out does not use up the time in which a closing network transfers the last copy of the state.
+func TestNetworkCloseAfterLeaveTimeout(t *testing.T) {
+	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
+		key := groups.RandomKey()
+		gs := startSlowRestorers(t, net, key, 20*time.Second)
+		gs[1].Close()
+		gs[1] = joinSlowRestorer(t, net, 1, key, 20*time.Second)
+		time.Sleep(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+		defer cancel()
+		left := make(chan error, 1)
+		go func() { left <- gs[0].Leave(ctx) }()
+		time.Sleep(time.Second)
+		if err := net.Node(0).Close(); err != nil {
+			t.Error(err)
+		}
+		wantError(t, <-left, context.DeadlineExceeded)
+		equal(t, "the sum", query(t, gs[1], groups.Strong).Value, 300)
+	})
+}
+
+// slowClosingDisk takes 20 s to close a log that has been used.
+type slowClosingDisk struct{ *fakeDisk }
+
+type slowClosingLog struct {
+	logstore.Log
+	used *atomic.Bool
+}
+
+func (l slowClosingLog) Submit(b logstore.Batch) (uint64, bool, error) {
+	l.used.Store(true)
+	return l.Log.Submit(b)
+}
+
+func (d slowClosingDisk) Open(group id.ID, notify func(uint64, error)) (logstore.Log, error) {
+	l, err := d.fakeDisk.Open(group, notify)
+	return slowClosingLog{l, new(atomic.Bool)}, err
+}
+
+func (l slowClosingLog) Close() error {
+	if l.used.Load() {
+		time.Sleep(20 * time.Second)
+	}
+	return nil
+}
+
+// Close reports that a concurrent Leave is still using the store.
+func TestCloseDuringLogDeletion(t *testing.T) {
+	simulated(t, 0, func(t *testing.T, net *testnet.Sim) {
+		node := net.Add(mosaik.WithStorage(slowClosingDisk{newFakeDisk()}))
+		g := join(t, node, groups.RandomKey())
+		within(t, time.Minute, "online", g.When().Online)
+		execute(t, g, 1)
+		left := make(chan error, 1)
+		go func() { left <- g.Leave(t.Context()) }()
+		time.Sleep(time.Second)
+		wantError(t, g.Close(), groups.ErrMachineBusy)
+		wantError(t, <-left, groups.ErrMachineBusy)
+		time.Sleep(5 * time.Minute) // the deletion finishes in the background
 	})
 }

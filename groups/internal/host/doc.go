@@ -44,7 +44,8 @@
 // # Files
 //
 //	service.go                  the groups of a node: configuration and joining
-//	group.go, leave.go          the life cycle of a group; leaving, and removing other members
+//	group.go, close.go          the life cycle of a group
+//	leave.go, remove.go         leaving, and removing other members
 //	mailbox.go, window.go       the engine's input queue, and the limit on calls in flight
 //	loop.go, batching.go        the event loop
 //	roles.go                    the goroutines of the loop and of the applier

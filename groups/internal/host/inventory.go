@@ -86,7 +86,7 @@ func (invs *inventories) open(store logstore.Store) (inv *inventory, first bool,
 	return invs.read(store, l)
 }
 
-// read adds the inventory of a store, unless a concurrent call has done so. Its results are those of open.
+// read adds the inventory of a store, unless a concurrent call has done so. It returns the same results as open.
 func (invs *inventories) read(store logstore.Store, l logstore.Lister) (inv *inventory, first bool, err error) {
 	invs.reading.Lock()
 	defer invs.reading.Unlock()

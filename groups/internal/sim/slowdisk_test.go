@@ -147,6 +147,24 @@ func TestVoterChangeProbesDisks(t *testing.T) {
 	f.within(time.Second, "a write", func() bool { return o.OK })
 }
 
+// A change of voters does not rely on the responses to a probe that was abandoned long ago.
+func TestVoterChangeRepeatsOldProbe(t *testing.T) {
+	f := durableTrio(t, 1, time.Millisecond)
+	f.Run(5 * time.Second)
+	hung := f.other(f.leader())
+	leaver := f.other(f.leader(), hung)
+	f.HangDisk(hung.Index, time.Second)
+	leaver.do(func() { leaver.eng.RequestLeave(leaver.clock()) })
+	f.Run(300 * time.Millisecond)
+	leaver.do(func() { leaver.eng.CancelLeave(leaver.clock()) })
+	f.Run(time.Minute)
+	f.HangDisk(hung.Index, time.Hour)
+	leaver.do(func() { leaver.eng.RequestLeave(leaver.clock()) })
+	f.Run(20 * time.Second)
+	o := f.write(f.leader())
+	f.within(time.Second, "a write", func() bool { return o.OK })
+}
+
 // A voter that shuts down passes its vote to a spare first, also on slow disks.
 func TestShutdownOnSlowDisks(t *testing.T) {
 	for _, sync := range []time.Duration{5 * time.Millisecond, 500 * time.Millisecond} {
