@@ -65,6 +65,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/transport"
@@ -180,6 +181,13 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 		if err := setZone(&cfg, zone); err != nil {
 			return nil, fmt.Errorf("mosaik: open: environment variable %s: %w", ZoneEnv, err)
 		}
+	}
+	if !cfg.HasMemoryLimit {
+		limit, err := memory.LimitFromEnv(memory.Limit{})
+		if err != nil {
+			return nil, fmt.Errorf("mosaik: open: %w", err)
+		}
+		cfg.MemoryLimit = limit
 	}
 	if err := applyMDNSEnv(&cfg, os.Getenv(MDNSEnv)); err != nil {
 		return nil, fmt.Errorf("mosaik: open: environment variable %s: %w", MDNSEnv, err)

@@ -103,7 +103,7 @@ func (c cursorOps) ReleaseLease(ctx context.Context, token LeaseToken) error {
 //
 // Items are processed at least once. Use [Step] to write their output exactly once. A batch that has made a step is repeated with
 // the same items, and other items may come in other batches the next time. The handler's error decides what happens next:
-//   - After an outage of a collection or a group, such as groups.ErrOffline, [ErrOutcomeUnknown] or [ErrDiskFull], Run logs a
+//   - After an outage of a collection or a group, such as groups.ErrOffline, [ErrOutcomeUnknown], [ErrDiskFull] or [ErrMemoryFull], Run logs a
 //     warning and repeats the batch with backoff.
 //   - After [ErrBatchOverlap] or groups.ErrTooLarge, Run splits the batch in half and continues with the first half. It returns the
 //     error instead if a step may have an outcome for the batch.

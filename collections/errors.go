@@ -54,3 +54,6 @@ var ErrWritesLost = fault.ErrWritesLost
 // of too many voters are full. Such an error also matches [ErrNotApplied]. Reads, deletes, locks, cursors and the handling of
 // existing jobs continue, and all writes are accepted again as soon as there is space.
 var ErrDiskFull = groups.ErrDiskFull
+
+// ErrMemoryFull is like [ErrDiskFull] for members that hold as much data as their memory limits allow; see mosaik.WithMemoryLimit.
+var ErrMemoryFull = groups.ErrMemoryFull

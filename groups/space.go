@@ -1,6 +1,12 @@
 package groups
 
-import "fmt"
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mosaik-go/mosaik/groups/internal/host"
+)
 
 // ErrDiskFull indicates that a command that adds data was rejected, because the store of this member is below its reserve of
 // free space, or because too few voters have more than their reserves. The error names the members, and wraps
@@ -8,8 +14,12 @@ import "fmt"
 // accepted again as soon as there is space.
 var ErrDiskFull = fmt.Errorf("%w: the disk is full", ErrNotApplied)
 
-// CommandClassifier is an optional interface of a [Machine] that keeps some commands available on a full disk. Without it,
-// all commands then fail with [ErrDiskFull].
+// ErrMemoryFull is like [ErrDiskFull] for members that hold as much data as their memory limits allow; see
+// mosaik.WithMemoryLimit. During the first 3 s of such a shortage, commands wait instead of failing.
+var ErrMemoryFull = fmt.Errorf("%w: the memory is full", ErrNotApplied)
+
+// CommandClassifier is an optional interface of a [Machine] that keeps some commands available while the disk or the memory is
+// full. Without it, all commands then fail with [ErrDiskFull] or [ErrMemoryFull].
 type CommandClassifier[C any] interface {
 	// AddsData reports whether cmd can make the state grow. It should return false for commands that delete data, and for
 	// small commands that the application needs in order to do so. A call is rejected if any of its commands adds data.
@@ -25,4 +35,17 @@ func addsDataFunc[C any](machine any) func(C) bool {
 		return c.AddsData
 	}
 	return func(C) bool { return true }
+}
+
+// awaitSpace returns an error unless there is space for commands that add data.
+func (g *handle) awaitSpace(ctx context.Context, op string) error {
+	failure, cause := g.host.AwaitSpace(ctx)
+	switch failure {
+	case host.FailedDiskFull:
+		return &callError{op: op, outcome: ErrDiskFull, cause: cause}
+	case host.FailedMemoryFull:
+		return &callError{op: op, outcome: ErrMemoryFull, cause: errors.Join(cause, context.Cause(ctx))}
+	default:
+		return nil
+	}
 }

@@ -264,6 +264,8 @@ const (
 	CodeRestoreUnused Code = "restore-unused"
 	// CodeDiskFull means that the free space of a node's store is below its reserve. It appears in the notes of the node.
 	CodeDiskFull Code = "disk-full"
+	// CodeMemoryFull means that a node holds as much data as its memory limit allows. It appears in the notes of the node.
+	CodeMemoryFull Code = "memory-full"
 	// CodeDataDamaged means that entry files or snapshots of a member are damaged or missing. It appears in the notes of the
 	// group.
 	CodeDataDamaged Code = "data-damaged"

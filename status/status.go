@@ -57,6 +57,8 @@ type Node struct {
 	Stores []Store `json:"stores,omitempty"`
 	// Zone is the failure domain of the node, or empty if it has none.
 	Zone string `json:"zone,omitempty"`
+	// Memory is nil unless the node has a memory limit.
+	Memory *Memory `json:"memory,omitempty"`
 }
 
 // Peer is a node as another node sees it. The fields from Answered on are set only in a [Network].

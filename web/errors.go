@@ -56,6 +56,8 @@ type problem struct {
 	OtherKeys bool `json:"other_keys,omitempty"`
 	// DiskFull is set if the write was rejected because disks are full. It succeeds again once there is space.
 	DiskFull bool `json:"disk_full,omitempty"`
+	// MemoryFull is set if the write was rejected because members have reached their memory limits.
+	MemoryFull bool `json:"memory_full,omitempty"`
 
 	final bool // if the collection stores the idempotency key, every repetition of the request fails in the same way
 
@@ -172,7 +174,8 @@ func toProblem(err error) *problem {
 		return p.withStatus(http.StatusRequestEntityTooLarge) // Clients would retry after the default status, 429.
 	}
 	p.DiskFull = errors.Is(err, collections.ErrDiskFull)
-	if p.DiskFull || errors.Is(err, collections.ErrQuotaExceeded) || errors.Is(err, streams.ErrKeyLimit) {
+	p.MemoryFull = errors.Is(err, collections.ErrMemoryFull)
+	if p.DiskFull || p.MemoryFull || errors.Is(err, collections.ErrQuotaExceeded) || errors.Is(err, streams.ErrKeyLimit) {
 		p.Code = codeName(functions.ResourceExhausted)
 		return p.withStatus(http.StatusInsufficientStorage)
 	}

@@ -26,6 +26,7 @@ import (
 func nodeCommand() *cobra.Command {
 	network := netflags.Network{Identity: netflags.Identity{AllowMissingTicket: true}}
 	var access netflags.Access
+	var memory netflags.Memory
 	var server serverFlags
 	var advertise, tags []string
 	var name, level, quota, reserve, zone, leaderTag string
@@ -116,6 +117,11 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 			if err := checkDataDir(cfg.Data); err != nil {
 				return fmt.Errorf("--data: %w", err)
 			}
+			limited, err := memory.Apply()
+			if err != nil {
+				return err
+			}
+			opts, cfg.MemoryLimit = append(opts, limited), memory.Limit.Bytes
 			cfg.Network, cfg.Options, cfg.Out = args[0], opts, cmd.OutOrStdout()
 			cfg.Log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: minLevel}))
 			if err := configureHTTP(cmd, &server, &cfg); err != nil {
@@ -126,6 +132,7 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 	}
 	network.Add(cmd)
 	access.Add(cmd)
+	memory.Add(cmd)
 	flags := cmd.Flags()
 	for _, k := range collection.Kinds {
 		flags.Var(&collectionFlag{&cfg.Collections, k.Name}, k.Name, "`name` of a "+k.Name+" to replicate; may be repeated")

@@ -47,6 +47,7 @@ type webConfig struct {
 func webCommand() *cobra.Command {
 	var network netflags.Network
 	var access netflags.Access
+	var memory netflags.Memory
 	var collectionNames []string
 	cfg := webConfig{}
 	cmd := &cobra.Command{
@@ -77,6 +78,11 @@ The paths /ready and /metrics need no token.`,
 			if err != nil {
 				return err
 			}
+			limited, err := memory.Apply()
+			if err != nil {
+				return err
+			}
+			cfg.options = append(cfg.options, limited)
 			cfg.usesMarker = cfg.server.tokenKeys != "" && !cmd.Flags().Changed("require-revocations")
 			cfg.network, cfg.out, cfg.errOut = args[0], cmd.OutOrStdout(), cmd.ErrOrStderr()
 			return cfg.run(cmd.Context())
@@ -84,6 +90,7 @@ The paths /ready and /metrics need no token.`,
 	}
 	network.Add(cmd)
 	access.Add(cmd)
+	memory.Add(cmd)
 	cfg.server.add(cmd, "127.0.0.1:7070", "`address` to serve HTTP on")
 	cmd.Flags().StringArrayVar(&collectionNames, "collection", nil, "`KIND/NAME` of a collection to which --require-ticket and $"+netflags.CollectionSecretEnv+" apply in addition to the run-time collections, such as queue/jobs; may be repeated")
 	return cmd

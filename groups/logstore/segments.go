@@ -1,13 +1,15 @@
 package logstore
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// segments is a sequence of log entries with consecutive indices, stored in segments. Compaction frees whole segments,
+// segments is a sequence of log entries with consecutive indices, stored in segments. Compaction copies at most one segment,
 // and appending never moves existing segments. Slices that were returned to readers are never modified.
 type segments struct {
-	// first is the index of the first live entry. Earlier entries in the first segment are compacted.
+	// first is the index of the first entry.
 	first uint64
 	// next is the index after the last entry.
 	next  uint64
@@ -139,6 +141,15 @@ func (s *segments) compact(index uint64) {
 	if n > 0 {
 		s.parts = append(make([]segment, 0, len(s.parts)-n+4), s.parts[n:]...)
 	}
+	if len(s.parts) == 0 {
+		return
+	}
+	p := &s.parts[0]
+	for _, e := range p.entries[:s.first-p.first] {
+		p.bytes -= entrySize(e)
+		s.bytes -= entrySize(e)
+	}
+	p.entries, p.first = slices.Clone(p.entries[s.first-p.first:]), s.first
 }
 
 // sizeFrom returns the size in bytes of the entries from index on. The entry at index must exist.

@@ -33,7 +33,7 @@ var layers = []layer{
 	{0, "internal/testutil/leak", "a goroutine leak check for tests"},
 	{0, "internal/testutil/alloc", "an allocation check for tests"},
 	{0, "internal/testutil/parallel", "the parallelism of tests"},
-	{0, "internal/memory", "heap usage and the memory limit"},
+	{1, "internal/memory", "the memory limit and its budget; needs only input"},
 	{0, "internal/inplace", "applying the commands of collections with fewer allocations"},
 	{0, "internal/writeid", "the identity that a context gives to a write"},
 	{0, "internal/fingerprint", "the identity of an HTTP request with an idempotency key"},

@@ -102,6 +102,10 @@ var advice = map[status.Code]Advice{
 		Action: "Enlarge the disk or remove other files from it, or delete data: trim logs, lower their limits, or delete " +
 			"entries and collections. Writes resume without a restart.",
 	},
+	status.CodeMemoryFull: {
+		Action: "Delete entries, jobs or collections, or start workers for the queues that grow. Writes resume without a restart. " +
+			"To keep more data, restart the members one at a time with more memory and a higher --memory-limit.",
+	},
 	status.CodeDataDamaged: {
 		Action: "Check the disk and the kernel log of the host. If the note stays, back up the group, stop the node, and " +
 			`remove the group with "mosaik store delete". The other members then send the state.`,
@@ -419,6 +423,7 @@ var notes = map[status.Code]Note{
 	status.CodeValidatorWarning:    {"validator", Warn, "a ticket validator on {who} needs attention"},
 	status.CodeTicketFile:          {OtherKind, Info, "{who} cannot use a ticket file"},
 	status.CodeDiskFull:            {"disk-full", Error, "the disk of {who} is full"},
+	status.CodeMemoryFull:          {"memory-full", Error, "the memory of {who} is full"},
 	status.CodeClockSkew:           {"clock", Warn, "the clocks of nodes differ"},
 	status.CodeDuplicateKey:        {"duplicate", Error, "two nodes run with the same key, according to {who}"},
 	status.CodeSecretMismatch:      {"secret", Warn, "{who} and other nodes have different network secrets"},

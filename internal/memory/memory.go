@@ -1,4 +1,5 @@
-// Package memory compares the heap of the process with its memory limit.
+// Package memory keeps a process within its memory limit. A [Limit] sizes the buffers for data in transit, and a [Budget] sizes
+// the caches and decides when the memory is full. docs/decisions/0046-memory-limit.md gives the reasons.
 package memory
 
 import (

@@ -22,6 +22,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/agent"
 	"github.com/mosaik-go/mosaik/internal/flow"
 	"github.com/mosaik-go/mosaik/internal/logqueue"
+	"github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
@@ -65,6 +66,10 @@ type Config struct {
 	Tracing     trace.TracerProvider // nil disables tracing
 	Discovery   discovery.Config
 
+	// MemoryLimit is the limit of the process. HasMemoryLimit reports that an option has set it, possibly to zero.
+	MemoryLimit    memory.Limit
+	HasMemoryLimit bool
+
 	// AggregateMetrics merges the series of groups and collections.
 	AggregateMetrics bool
 
@@ -105,6 +110,9 @@ type Config struct {
 	ShutdownGrace time.Duration
 }
 
+// SetMemoryLimit sets the limit, which then takes precedence over the environment.
+func (c *Config) SetMemoryLimit(l memory.Limit) { c.MemoryLimit, c.HasMemoryLimit = l, true }
+
 // Node is a running node.
 type Node struct {
 	Config
@@ -112,6 +120,9 @@ type Node struct {
 	Disc   *discovery.Discovery // the public side of discovery
 	Agent  agent.Agent          // the side of discovery that the node and its services use
 	Tracer *tracing.Tracer      // nil if tracing is disabled
+
+	// Memory is nil without a memory limit.
+	Memory *memory.Budget
 
 	// Windows limits the growth of the receive windows of all services.
 	Windows flow.Budget
@@ -228,6 +239,11 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.metrics.opened(n.Disc.Catalog().Local().StartedAt())
+	if cfg.MemoryLimit.Bytes != 0 {
+		if _, err := Attach(n, "memory", startMemoryService); err != nil {
+			return nil, errors.Join(fmt.Errorf("mosaik: open: %w", err), n.Close())
+		}
+	}
 	if !cfg.Unlisted {
 		host.Handle(protocolStatus, n.serveStatus)
 		host.Handle(protocolBackup, n.serveBackup)

@@ -167,7 +167,7 @@ func (c *Collection) commitUpdates(key replica.Text, turn uint64, calls []*updat
 		c.updates.add(key, true, calls...)
 		return true
 	}
-	if len(calls) > 1 && (errors.Is(err, fault.ErrQuotaExceeded) || errors.Is(err, groups.ErrDiskFull)) {
+	if len(calls) > 1 && (errors.Is(err, fault.ErrQuotaExceeded) || fault.IsFull(err)) {
 		return c.commitUpdatesSingly(key, turn, calls)
 	}
 	if err != nil {

@@ -22,6 +22,7 @@ var wireErrors = []error{
 	groups.ErrDiskFull,
 	fault.ErrLogFull,
 	fault.ErrAlreadyFinished,
+	groups.ErrMemoryFull,
 }
 
 // MemberError is an error that a member has returned.

@@ -145,6 +145,11 @@ func IsTransient(err error) bool {
 		(errors.Is(err, groups.ErrOffline) || errors.Is(err, groups.ErrOverloaded) || errors.Is(err, groups.ErrOutcomeUnknown))
 }
 
+// IsFull reports whether a write was rejected because a disk or a memory is full.
+func IsFull(err error) bool {
+	return errors.Is(err, groups.ErrDiskFull) || errors.Is(err, groups.ErrMemoryFull)
+}
+
 // ErrCannotDeleteSource rejects a DeleteSource of a handle that cannot send it.
 var ErrCannotDeleteSource = errors.New("a source cannot be deleted by a reader or within a transaction")
 

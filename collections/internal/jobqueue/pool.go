@@ -260,7 +260,7 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 			err = fault.ErrNoRoom
 		}
 		switch {
-		case errors.Is(err, fault.ErrQueueFull), errors.Is(err, fault.ErrQuotaExceeded), errors.Is(err, groups.ErrDiskFull):
+		case errors.Is(err, fault.ErrQueueFull), errors.Is(err, fault.ErrQuotaExceeded), fault.IsFull(err):
 			if !s.blocked {
 				s.claimer.Logger.Warn("cannot enqueue a periodic job; retrying", "schedule", s.Name, "err", err)
 			}

@@ -101,15 +101,14 @@ func (h *hotKeys) repeatsLocked() bool {
 	return len(h.sampled) >= len(h.indexed)/64 && slices.Contains(h.sampled[last+1-minHotSamples:last], h.sampled[last])
 }
 
-// fill calls add for the rows of the next index, until add returns false or the index is full.
-func (h *hotKeys) fill(table *replica.Table, add func(replica.Row) bool) {
+// fill calls add for the rows of the next index, until add returns false or the index has reached limit bytes. It returns the size.
+func (h *hotKeys) fill(table *replica.Table, limit int64, add func(replica.Row) bool) (size int64) {
 	h.mu.Lock()
 	candidates := append(h.sampled, h.indexed...)
 	h.sampled, h.distinct = nil, nil
 	h.mu.Unlock()
 	var kept []string
 	seen := make(map[string]bool, len(candidates))
-	size := int64(0)
 	for _, key := range candidates {
 		if seen[key] {
 			continue
@@ -121,12 +120,13 @@ func (h *hotKeys) fill(table *replica.Table, add func(replica.Row) bool) {
 		}
 		// The second overhead is for the key in h.indexed.
 		size += int64(len(row.Key)+len(row.Value.Data)) + 2*indexEntryOverhead
-		if size > maxHotIndex || !add(row) {
+		if size > limit || !add(row) {
 			break
 		}
 		kept = append(kept, row.Key)
 	}
 	h.mu.Lock()
-	h.indexed, h.capacity = kept, int64(len(kept))*maxHotIndex/max(size, 1)
+	h.indexed, h.capacity = kept, int64(len(kept))*limit/max(size, 1)
 	h.mu.Unlock()
+	return min(size, limit)
 }

@@ -31,6 +31,8 @@ type index struct {
 	types *coding.Types
 	// hotOnly is set if the index has only the keys that are read often; see hotKeys.
 	hotOnly bool
+	// initialSize estimates the memory of a hot index when it was built, in bytes.
+	initialSize int64
 	// growth is the number of bytes by which writes have enlarged the values of a hot index.
 	growth int64
 	// complete is set once the index has been built.
@@ -117,7 +119,8 @@ func (m *stateMachine) FindRow(a *coding.Lookup) {
 	own := a.Types
 	a.Found, a.Expires = m.lookupRow(own, a.Query.(coding.EntryBuffer))
 	a.RowCount = m.data.Len()
-	a.Large, a.Fits = copiedIndexSize(m.data) > maxFullIndex, fullIndexSize(m.data, own) <= maxFullIndex
+	limit, _ := m.instance.caches.indexLimits()
+	a.Large, a.Fits = copiedIndexSize(m.data) > limit, fullIndexSize(m.data, own) <= limit
 }
 
 // lookupRow finds the row for the key in a coding.EntryBuffer and decodes its value into the coding.EntryBuffer.
@@ -198,7 +201,8 @@ func (c *replicaView) buildIndex(hotOnly bool) {
 	}
 	if hotOnly {
 		x.values, x.scratch = c.Types.Pair.NewIndexMap(0, true)
-		c.indexed.hot.fill(rows.Table(), add)
+		_, limit := c.instance.caches.indexLimits()
+		x.initialSize = c.indexed.hot.fill(rows.Table(), limit, add)
 	} else {
 		x.values, x.scratch = c.Types.Pair.NewIndexMap(rows.Len(), false)
 		rows.Table().Range("", "")(add)
@@ -216,5 +220,6 @@ func (c *replicaView) buildIndex(hotOnly bool) {
 		x.backlog = nil
 		x.complete.Store(true)
 		m.dropIndex(func(o *index) bool { return o != x && o.types == x.types })
+		m.instance.caches.indexes.Load().SetSize(m.indexBytes())
 	})
 }

@@ -34,6 +34,7 @@ type instance struct {
 	metrics instanceMetrics
 	usage   usage
 	memory  memoryWatch
+	caches  caches
 	// finished has the events of replica.Replica.Finished.
 	finished engine.KeyWatchers
 	parked   parkedMaintainers
@@ -81,7 +82,7 @@ func typesOrNil(p *[]*indexedTypes) []*indexedTypes {
 
 // addHandle registers a handle and returns the types that it must use: handles with the same Go types share one types
 // value and one index. addHandle fails if another handle on this node has incompatible types.
-func (i *instance) addHandle(handle *member, t *coding.Types) (*indexedTypes, error) {
+func (i *instance) addHandle(handle *member, t *coding.Types, budget *memory.Budget) (*indexedTypes, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	all := typesOrNil(i.handleTypes.Load())
@@ -101,6 +102,9 @@ func (i *instance) addHandle(handle *member, t *coding.Types) (*indexedTypes, er
 	if i.open == nil {
 		i.open, i.claimSem = make(map[*member]struct{}), make(chan struct{}, 1)
 	}
+	if len(i.open) == 0 {
+		i.openCaches(budget)
+	}
 	i.open[handle] = struct{}{}
 	use.handles++
 	if use.handles == 1 {
@@ -116,6 +120,9 @@ func (i *instance) removeHandle(handle *member, t *indexedTypes) (unused, last b
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	delete(i.open, handle)
+	if len(i.open) == 0 {
+		i.caches.close()
+	}
 	t.handles--
 	if t.handles == 0 {
 		rest := slices.DeleteFunc(slices.Clone(typesOrNil(i.handleTypes.Load())), func(v *indexedTypes) bool { return v == t })

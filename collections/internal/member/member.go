@@ -78,7 +78,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	c.inspect(func(m *stateMachine) {
 		c.instance, coll.Local = m.instance, &m.instance.Local // all handles share the instance of the first handle
 		t.AdoptSchema(m.data.Schema())
-		if c.indexed, err = c.instance.addHandle(c, t); err == nil {
+		if c.indexed, err = c.instance.addHandle(c, t, node.Of(net).Memory); err == nil {
 			c.Types = c.indexed.Types
 			c.Types.AdoptSchema(m.data.Schema())
 		}

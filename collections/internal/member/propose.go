@@ -53,7 +53,7 @@ func (c *member) propose(ctx context.Context, p *proposal) (res proposalResult, 
 	}
 	defer c.instance.usage.release(reserved)
 	res, err = c.sendProposal(ctx, p)
-	if !errors.Is(err, groups.ErrDiskFull) {
+	if !fault.IsFull(err) {
 		return res, err
 	}
 	dropped := p.dropResults()
@@ -63,7 +63,7 @@ func (c *member) propose(ctx context.Context, p *proposal) (res proposalResult, 
 	if dropped && err == nil {
 		c.warnDroppedResults()
 	}
-	if p.kind == clientBatch && errors.Is(err, groups.ErrDiskFull) { // the batch may also have deletes, and repetitions of applied writes
+	if p.kind == clientBatch && fault.IsFull(err) { // the batch may also have deletes, and repetitions of applied writes
 		err = fault.NotApplied(fault.ErrBatchRejected)
 	}
 	return res, err
@@ -158,7 +158,7 @@ func (c *member) sendWrite(ctx context.Context, cmd replica.Command) (*exchange.
 				continue
 			}
 		}
-		if errors.Is(err, groups.ErrDiskFull) {
+		if fault.IsFull(err) {
 			return c.RecordedOr(ctx, cmd.Identity, err)
 		}
 		if err == nil {

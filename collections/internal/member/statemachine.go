@@ -26,6 +26,9 @@ type stateMachine struct {
 	// parts holds the sealed items of a log. It is nil for other kinds.
 	parts *groups.Parts
 
+	// changesMu guards the recent changes of data among concurrent queries.
+	changesMu sync.RWMutex
+
 	// mu guards frozen, watches, calls of data.Freeze and writes to indexed among concurrent queries.
 	mu     sync.Mutex
 	frozen *replica.Frozen
@@ -84,7 +87,9 @@ func (m *stateMachine) ApplyInPlace(at inplace.Position, c *replica.Command, out
 func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **exchange.Reply) {
 	m.frozen = nil // lets the garbage collector free replaced rows
 	heldData := m.hasHeldData()
+	m.trimChanges() // first, so that watchers get all changes of a large command
 	res := m.data.Apply(at, c)
+	m.accountCaches()
 	if out != nil {
 		*out = &exchange.Reply{Result: res, Type: m.data.Schema().Type(res.Value.Type)}
 	}

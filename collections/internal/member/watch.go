@@ -74,6 +74,8 @@ func (c *replicaView) streamChanges(ctx context.Context, filter replica.KeyFilte
 		var ahead bool
 		var applied uint64
 		c.state.inspect(func(m *stateMachine) {
+			m.changesMu.RLock()
+			defer m.changesMu.RUnlock()
 			var ok bool
 			current = m
 			schema = *m.data.Schema()

@@ -140,3 +140,14 @@ func (c *changeLog) after(version uint64) ([]Change, bool) {
 	}
 	return out, true
 }
+
+// TrimChanges drops the oldest changes until the rest fit into a size in bytes. It must not run concurrently with readers of
+// the changes.
+func (r *Replica) TrimChanges(bytes int64) {
+	for int64(r.changes.size) > bytes {
+		r.changes.drop()
+	}
+}
+
+// ChangeBytes estimates the memory of the retained changes.
+func (r *Replica) ChangeBytes() int64 { return int64(r.changes.size) }

@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// compactInterval is how often a member checks whether its log can be compacted. A log above MaxLogBytes is checked at
+// compactInterval is how often a member checks whether its log can be compacted. A log above its limits is checked at
 // every tick.
 const compactInterval = time.Second
 
@@ -21,7 +21,30 @@ type compactor struct {
 	component
 	lastCheck     time.Duration // time of the last check
 	reportedIndex uint64        // last log index at the time of the last status update
+	memory        Memory
 }
+
+// Memory describes the memory of a node that has a limit.
+type Memory struct {
+	// Full reports that the node cannot hold more data. The member announces that to its peers.
+	Full bool
+	// LogShare is the size in bytes to which a log in memory is compacted. The log may exceed it while other members need its
+	// entries; see [compactor.applyShare]. Zero means no limit.
+	LogShare int64
+}
+
+// SetMemory implements Engine.
+func (r *Replica) SetMemory(now time.Duration, m Memory) {
+	r.advance(now)
+	changed := m.Full != r.compactor.memory.Full
+	r.compactor.memory, r.quiescer.busyAt = m, r.now
+	if changed {
+		r.statusChanged()
+	}
+}
+
+// MergeNeedsLog reports whether the log is complete, and is kept for a merge with another history.
+func (s *Status) MergeNeedsLog() bool { return s.Voters < minVotersToCompact && !s.LogCompacted }
 
 // logStats is the input for a compaction decision.
 //
@@ -57,7 +80,7 @@ func (c *compactor) enabled() bool {
 
 // tick compacts the log periodically.
 func (c *compactor) tick() {
-	if c.rn == nil || (c.now-c.lastCheck < compactInterval && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MaxLogBytes)) {
+	if c.rn == nil || (c.now-c.lastCheck < compactInterval && c.memory.LogShare == 0 && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MaxLogBytes)) {
 		return
 	}
 	c.lastCheck = c.now
@@ -87,6 +110,7 @@ func (c *compactor) tick() {
 	}
 	s.minMatch, s.released = s.applied, c.r.reclaimer.releasable(first, last)
 	s.pinned, s.snapshot = c.r.snapshots.pins()
+	c.applyShare(&s)
 	if c.isLeader() {
 		c.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
 			row := c.table.Get(m)
@@ -110,6 +134,20 @@ func (c *compactor) tick() {
 			c.abort(err)
 		}
 		c.r.reporter.positionChanged()
+	}
+}
+
+// applyShare releases the entries that exceed the share of a log in memory. For a healthy member that lags, the log may grow to
+// twice its share, and for one that fetches a snapshot to pinFactor times that.
+func (c *compactor) applyShare(s *logStats) {
+	if c.memory.LogShare == 0 {
+		return
+	}
+	limit := max(2*c.memory.LogShare, raftCommittedBytes)
+	s.released = max(s.released, excess(c.log, s.first, s.last, c.memory.LogShare))
+	s.excess = max(s.excess, excess(c.log, s.first, s.last, limit))
+	if s.bytes/pinFactor > limit {
+		s.pinned = 0
 	}
 }
 

@@ -179,6 +179,8 @@ func (h *hellos) condition() wire.Condition {
 	}
 	if h.r.reclaimer.disk.Full {
 		c |= wire.DiskFull
+	} else if h.r.compactor.memory.Full {
+		c |= wire.DiskFull | wire.MemoryFull // earlier releases then also stop adding data
 	}
 	if h.cfg.Durable && h.r.joiner.knowsHistory() {
 		c |= wire.KnowsHistory

@@ -221,6 +221,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 		}
 		a.mu.Unlock()
 
+		a.svc.node.Memory.Add(bytes + commands*entryMemory)
 		a.progress.advance(user)
 		a.metrics.countApplied(commands, user)
 		if local {

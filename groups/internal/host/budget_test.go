@@ -1,6 +1,10 @@
 package host
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/mosaik-go/mosaik/internal/memory"
+)
 
 func TestLogShares(t *testing.T) {
 	for _, c := range []struct {
@@ -14,18 +18,18 @@ func TestLogShares(t *testing.T) {
 		{"idle logs yield to a busy log", []int64{100}, []int64{60, 60}, 96, 16},
 		{"idle logs stay while there is room", nil, []int64{60, 60}, 96, 68},
 	} {
-		var sizes logSizes
+		var sizes memory.Sizes
 		for _, size := range c.busy {
-			sizes.add(size<<20, true)
+			sizes.Add(size<<20, true)
 		}
 		for _, size := range c.idle {
-			sizes.add(size<<20, false)
+			sizes.Add(size<<20, false)
 		}
-		if busy, idle := sizes.shares(logBudget); busy != c.wantBusy<<20 || idle != c.wantIdle<<20 {
+		if busy, idle := sizes.Shares(logBudget, minLogShare); busy != c.wantBusy<<20 || idle != c.wantIdle<<20 {
 			t.Errorf("%s: the shares are %d and %d MiB, want %d and %d", c.name, busy>>20, idle>>20, c.wantBusy, c.wantIdle)
 		}
 	}
-	if busy, idle := new(logSizes).shares(0); busy != minLogShare || idle != minLogShare {
+	if busy, idle := new(memory.Sizes).Shares(0, minLogShare); busy != minLogShare || idle != minLogShare {
 		t.Errorf("without a budget, the shares are %d and %d bytes", busy, idle)
 	}
 }

@@ -58,6 +58,7 @@ func (e *fakeEngine) enter() func() {
 	return e.mu.Unlock
 }
 
+func (e *fakeEngine) SetMemory(time.Duration, core.Memory)    { defer e.enter()() }
 func (e *fakeEngine) SetDisk(time.Duration, core.Disk)        { defer e.enter()() }
 func (e *fakeEngine) Purge(time.Duration)                     { defer e.enter()() }
 func (e *fakeEngine) Tick(time.Duration)                      { defer e.enter()(); e.ticks++ }

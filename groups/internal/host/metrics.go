@@ -100,6 +100,7 @@ var outcomes = [...]struct {
 	{FailedRejected, "rejected"},
 	{FailedStuck, "stuck"},
 	{FailedDiskFull, "disk_full"},
+	{FailedMemoryFull, "memory_full"},
 }
 
 func (m *groupMetrics) traffic() bond.Traffic {

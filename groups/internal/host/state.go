@@ -28,6 +28,7 @@ type State struct {
 	core.Status
 	LeaderSince time.Duration // time at which the current leader became known
 	GrownAt     time.Duration // time at which this member last learned of another durable member
+	FullSince   time.Duration // time at which QuorumFull was last set
 	Bonds       []BondInfo    // sorted by peer ID
 	Err         error         // why the group has stopped on this node; nil while it runs
 
@@ -204,6 +205,9 @@ func (l *loop) publish(status *core.Status) {
 			return m.Durable && !slices.ContainsFunc(before.Members, func(old core.Member) bool { return old.ID == m.ID })
 		}) {
 			s.GrownAt = now
+		}
+		if status.QuorumFull && !s.QuorumFull {
+			s.FullSince = now
 		}
 		s.setStatus(status)
 		s.AwaitsRollout = s.AwaitsRollout && slices.Contains(startupCodes, status.Code)

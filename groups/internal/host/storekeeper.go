@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -98,17 +99,17 @@ func (k *storeKeeper) run(ctx context.Context) {
 // visit updates the shares of the logs, and starts the purges that are due.
 func (k *storeKeeper) visit(now time.Duration, space logstore.Space) {
 	groups := k.groups()
-	var sizes logSizes
+	var sizes memory.Sizes
 	for _, g := range groups {
 		u, s := &g.store.upkeep, g.State()
 		if s.LogLast != u.lastIndex {
 			u.lastIndex, u.idleAt = s.LogLast, now+idleAfter
 		}
 		if g.store.sharesBudget(space) {
-			sizes.add(s.LogBytes, now < u.idleAt)
+			sizes.Add(s.LogBytes, now < u.idleAt)
 		}
 	}
-	busyShare, idleShare := sizes.shares(logBudgetFor(space))
+	busyShare, idleShare := sizes.Shares(logBudgetFor(space), minLogShare)
 	for _, g := range groups {
 		u, disk := &g.store.upkeep, core.Disk{Full: space.Full}
 		size, snapshotSize, busy := g.State().LogBytes, g.snapshots.MaxSize(), now < u.idleAt

@@ -190,12 +190,14 @@ func (s *Service) runTicker(ticks <-chan time.Time, done <-chan struct{}) {
 	t := &s.ticker
 	t.mesh, t.deadlines = s.mesh, make(map[*Group]int)
 	var clocks clockWatcher
+	var memory memoryWatcher
 	for turn, nextBalance := 0, 0; ; turn++ {
 		select {
 		case <-ticks:
 		case <-done:
 			return
 		}
+		memory.check(s.node.Memory, s.allGroups)
 		count := s.countGroups()
 		t.tick(s.now(), turn, count > manyGroups, s.workers.overloaded())
 		s.keepers.tick(s.now())

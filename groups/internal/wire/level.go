@@ -18,7 +18,7 @@ const (
 	TakesOlderSnapshots                       // the sender can install a snapshot from before its addition
 	HasWall                                   // the hello has the field Wall, and the sender understands AdvanceTime; added in level 3
 	Stranded                                  // the sender is a non-voter in memory that has lost all voters of its history
-	DiskFull                                  // the sender's store is below its reserve of free space
+	DiskFull                                  // the sender's store is below its reserve of free space, or see MemoryFull
 	HasZone                                   // the hello has the field Zone; added in level 4
 	ComparesStates                            // the sender can hash its state, and understands the messages in compare.go
 	DetectsRestores                           // the sender's release sets InMemory, and does not merge a restored history with an old one
@@ -33,6 +33,7 @@ const (
 	HasDelays                                 // bits 32 to 39 hold the sender's Delays
 	Lagging                                   // the sender stays behind the other voters
 	Blocked                                   // the sender leads, but too many of the voters that it reaches have stalled disks
+	MemoryFull                                // the sender has set DiskFull only because its memory is full
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.

@@ -1,6 +1,7 @@
 package pebble
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -56,6 +57,8 @@ type log struct {
 	tailFirst uint64
 	// tailBytes is the size of tail.
 	tailBytes int
+	// tailShare is the limit for tailBytes that LimitCache has set, or zero.
+	tailShare int
 	// pending holds the batches that are not yet known to be written, oldest first.
 	pending []pendingBatch
 	// writtenIndex is the index of the last entry that is known to be in the database.
@@ -438,11 +441,12 @@ func (l *log) invalidateFrom(index uint64) {
 
 // trimTail shrinks the tail to half of its limit once it exceeds the limit. It keeps entries that are not yet written.
 func (l *log) trimTail() {
-	if l.tailBytes <= l.store.maxTailBytes {
+	limit := cmp.Or(l.tailShare, l.store.maxTailBytes)
+	if l.tailBytes <= limit {
 		return
 	}
 	n := 0
-	for n < len(l.tail)-1 && l.tailBytes > l.store.maxTailBytes/2 && l.tailFirst+uint64(n) <= l.writtenIndex {
+	for n < len(l.tail)-1 && l.tailBytes > limit/2 && l.tailFirst+uint64(n) <= l.writtenIndex {
 		l.tailBytes -= entryHeaderSize + len(l.tail[n].Data)
 		n++
 	}

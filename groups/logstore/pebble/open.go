@@ -17,7 +17,7 @@ import (
 // lockTimeout is how long Open waits for the directory lock. Its holder may be a process that has just been killed.
 const lockTimeout = time.Second
 
-func (s *store) openDB(memTableSize int) error {
+func (s *store) openDB(memTableSize, cacheSize int) error {
 	if err := checkNoRestore(s.fs, s.dir); err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (s *store) openDB(memTableSize int) error {
 		}
 		return fmt.Errorf("%w: %v", logstore.ErrLocked, err)
 	}
-	s.cache = pebble.NewCache(blockCacheSize)
+	s.cache = pebble.NewCache(int64(cacheSize))
 	finished, err := s.runUnlessHung(func() error { return s.load(memTableSize) })
 	if !finished {
 		return s.abandon()

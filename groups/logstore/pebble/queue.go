@@ -68,8 +68,9 @@ func (j *job) computeSize() {
 }
 
 // queue holds the jobs of all groups in order, until the writer takes them. It applies backpressure: put blocks while
-// the queue holds more than maxQueueBytes.
+// the queue holds more than maxBytes.
 type queue struct {
+	maxBytes int
 	// mu guards jobs, bytes and stopped.
 	mu sync.Mutex
 	// changed is signaled when the queue becomes non-empty, has room again, or is stopped.
@@ -82,7 +83,8 @@ type queue struct {
 	writerDone chan struct{}
 }
 
-func (q *queue) init() {
+func (q *queue) init(maxBytes int) {
+	q.maxBytes = maxBytes
 	q.changed.L = &q.mu
 	q.writerDone = make(chan struct{})
 }
@@ -92,7 +94,7 @@ func (q *queue) put(j *job) bool {
 	j.computeSize()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for q.bytes > maxQueueBytes && !q.stopped {
+	for q.bytes > q.maxBytes && !q.stopped {
 		q.changed.Wait()
 	}
 	if q.stopped {
@@ -115,7 +117,7 @@ func (q *queue) dequeue(out []*job) []*job {
 		q.changed.Wait()
 	}
 	n, bytes := 0, 0
-	for n < len(q.jobs) && (n == 0 || bytes+q.jobs[n].size <= maxBatchBytes) {
+	for n < len(q.jobs) && (n == 0 || bytes+q.jobs[n].size <= min(maxBatchBytes, q.maxBytes/4)) {
 		bytes += q.jobs[n].size
 		n++
 	}
@@ -123,7 +125,7 @@ func (q *queue) dequeue(out []*job) []*job {
 	rest := copy(q.jobs, q.jobs[n:])
 	clear(q.jobs[rest:])
 	q.jobs = q.jobs[:rest]
-	if q.bytes > maxQueueBytes {
+	if q.bytes > q.maxBytes {
 		q.changed.Broadcast()
 	}
 	q.bytes -= bytes

@@ -177,7 +177,7 @@ export async function runBatches(claim, { from, pinned = [] }, nextBatch, handle
       } catch (e) {
         if (!(e instanceof MosaikError)) throw e;
         if (hasCode(e, "aborted")) await commit(0); // A step may notice before a renewal that the cursor is lost.
-        if (!isStageOutage(e) && !e._body.log_full && !e._body.disk_full) throw e;
+        if (!isStageOutage(e) && !e._body.log_full && !e._body.disk_full && !e._body.memory_full) throw e;
         await sleep(backoff.delay(e.message), signal);
         continue;
       }

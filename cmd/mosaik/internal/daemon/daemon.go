@@ -53,6 +53,8 @@ type Config struct {
 	Data string
 	// Reserve is the free space in bytes that the store keeps; see [pebble.WithReserve]. Nil selects the default.
 	Reserve *int64
+	// MemoryLimit is the limit in bytes for which the store sizes its buffers; see [pebble.WithMemoryLimit].
+	MemoryLimit int64
 	// HTTP describes the listener of the HTTP server. If its address is empty, no HTTP server runs.
 	HTTP httpserver.Config
 	// Web holds the options of the page and the API.
@@ -130,7 +132,7 @@ func run(ctx context.Context, cfg Config) (err error) {
 		if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
 			return err
 		}
-		storeOpts := []pebble.Option{pebble.WithMetrics(d.metrics), pebble.WithLogger(unqueued), pebble.WaitForSpace(ctx)}
+		storeOpts := []pebble.Option{pebble.WithMetrics(d.metrics), pebble.WithLogger(unqueued), pebble.WaitForSpace(ctx), pebble.WithMemoryLimit(cfg.MemoryLimit)}
 		if cfg.Reserve != nil {
 			storeOpts = append(storeOpts, pebble.WithReserve(*cfg.Reserve))
 		}

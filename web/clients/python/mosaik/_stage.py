@@ -232,7 +232,7 @@ class Stage:
             try:
                 handled = await self._handle(batch, interrupted)
             except Error as e:
-                if not (is_stage_outage(e) or e._body.get("log_full") or e._body.get("disk_full")):
+                if not (is_stage_outage(e) or any(map(e._body.get, ("log_full", "disk_full", "memory_full")))):
                     raise
                 await self._runtime.wait_flag(interrupted, backoff.delay(e))
             else:

@@ -1,0 +1,49 @@
+package netflags
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/memory"
+	"github.com/mosaik-go/mosaik/internal/node"
+)
+
+// Memory holds the flag for the memory limit of a server.
+type Memory struct {
+	text string
+	// Limit is set by Apply.
+	Limit memory.Limit
+}
+
+// Add registers the flag.
+func (m *Memory) Add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&m.text, "memory-limit", "", "`size` at which the process would be killed, such as 512MiB; caches shrink to stay within it, "+
+		"and then writes that add data are rejected; 0 disables it (default $"+memory.LimitEnv+", the cgroup's limit, or the physical memory)")
+}
+
+// Apply determines the limit, sets the soft limit of the Go runtime, and returns the option for the node.
+func (m *Memory) Apply() (mosaik.Option, error) {
+	limit, err := m.parse()
+	if err != nil {
+		return nil, err
+	}
+	m.Limit = limit
+	limit.SetSoftLimit()
+	return func(c *node.Config) error {
+		c.SetMemoryLimit(limit)
+		return nil
+	}, nil
+}
+
+func (m *Memory) parse() (memory.Limit, error) {
+	if m.text == "" {
+		return memory.LimitFromEnv(memory.Detect())
+	}
+	limit, err := memory.ParseLimit(m.text)
+	if err != nil {
+		return limit, fmt.Errorf("--memory-limit: %w", err)
+	}
+	return limit, nil
+}

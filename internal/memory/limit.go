@@ -1,0 +1,106 @@
+package memory
+
+import (
+	"fmt"
+	"math"
+	"os"
+	"runtime/debug"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/mosaik-go/mosaik/internal/input"
+)
+
+// LimitEnv is the environment variable that sets the limit.
+const LimitEnv = "MOSAIK_MEMORY_LIMIT"
+
+// minLimit is the smallest limit that can be configured, in bytes. A smaller number probably lacks its unit.
+const minLimit = 32 << 20
+
+// Limit is the size at which the process would be killed. The zero value means no limit.
+type Limit struct {
+	Bytes int64
+	// DetectedFrom is "cgroup" or "physical memory", or empty if the limit was configured.
+	DetectedFrom string
+	// TunedCollector is set if the limit was detected, and the user has set GOMEMLIMIT or GOGC. The data may then use all the
+	// memory that those settings allow.
+	TunedCollector bool
+	// Process replaces the real process in tests.
+	Process Process
+}
+
+// NewLimit returns a configured limit. It fails unless bytes is zero or at least 32 MiB.
+func NewLimit(bytes int64) (Limit, error) {
+	if bytes != 0 && bytes < minLimit {
+		return Limit{}, fmt.Errorf("%d bytes are less than the minimum of %dMiB; 0 means no limit", bytes, minLimit>>20)
+	}
+	return Limit{Bytes: bytes}, nil
+}
+
+// ParseLimit parses a size such as 512MiB.
+func ParseLimit(text string) (Limit, error) {
+	bytes, err := humanize.ParseBytes(input.Setting(text))
+	if err != nil || bytes > math.MaxInt64 || strings.Contains(text, ",") { // 1,5GiB would be read as 15GiB
+		return Limit{}, fmt.Errorf("%q is not a size such as 512MiB or 1.5GB", text)
+	}
+	return NewLimit(int64(bytes))
+}
+
+// LimitFromEnv returns the limit in LimitEnv, or fallback if that variable is empty.
+func LimitFromEnv(fallback Limit) (Limit, error) {
+	text := os.Getenv(LimitEnv)
+	if input.Setting(text) == "" {
+		return fallback, nil
+	}
+	l, err := ParseLimit(text)
+	if err != nil {
+		return l, fmt.Errorf("environment variable %s: %w", LimitEnv, err)
+	}
+	return l, nil
+}
+
+// Detect returns the limit of the cgroup, or else the physical memory.
+func Detect() Limit {
+	bytes, source := systemLimit()
+	if bytes < minLimit {
+		return Limit{}
+	}
+	return Limit{Bytes: int64(bytes), DetectedFrom: source, TunedCollector: os.Getenv("GOMEMLIMIT") != "" || os.Getenv("GOGC") != ""}
+}
+
+// SetSoftLimit sets the soft limit of the Go runtime, unless GOMEMLIMIT is set. It leaves room for the buffers that a store
+// allocates outside the heap. Only commands call it.
+func (l Limit) SetSoftLimit() {
+	if l.Bytes != 0 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(l.usable() - min(l.Bytes/16, 64<<20))
+	}
+}
+
+// Buffer returns the size in bytes of a buffer for data in transit, whose size without a limit is usual.
+func (l Limit) Buffer(usual int) int {
+	if l.Bytes == 0 {
+		return usual
+	}
+	return int(min(int64(usual), max(l.Bytes/32, 4<<20)))
+}
+
+// usable returns the size that the process plans to stay within. The rest of the limit absorbs bursts.
+func (l Limit) usable() int64 { return l.Bytes / 10 * 9 }
+
+// capacity returns the live heap in bytes above which the memory is full, and the live heap that caches should stay below.
+func (l Limit) capacity(s Sample) (data, caches int64) {
+	const livePercent = 85 // of a heap of fixed size; the garbage collector needs the rest
+	heap := l.usable() - s.Runtime - s.Foreign
+	softHeap := min(s.SoftLimit, l.Bytes) - s.Runtime
+	unpaced := heap / (100 + max(s.GCPercent, 0)) * 100 // without a soft limit, the heap grows by GCPercent
+	data = heap / 100 * livePercent
+	if s.SoftLimit > l.Bytes {
+		data = min(data, unpaced)
+	}
+	caches = min(data, softHeap/100*livePercent)
+	if l.TunedCollector {
+		data = max(data, softHeap)
+	}
+	return max(data, 0), max(caches, 0)
+}

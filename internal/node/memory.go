@@ -1,0 +1,105 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/memory"
+	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/status"
+)
+
+// memoryService runs the memory budget of a node that has a limit, and reports its state.
+type memoryService struct {
+	node  *Node
+	state atomic.Pointer[memory.State]
+	stop  context.CancelFunc
+	done  <-chan struct{}
+
+	capacity, full prometheus.Gauge
+	used           *prometheus.GaugeVec
+}
+
+// startMemoryService sets n.Memory.
+func startMemoryService(n *Node) (*memoryService, error) {
+	part := metric.New(n.Metrics, "memory", metric.Label(n.NetworkName, n.Network))
+	part.Gauge("limit_bytes", "Size at which the process would be killed.").Set(float64(n.MemoryLimit.Bytes))
+	s := &memoryService{
+		node:     n,
+		capacity: part.Gauge("capacity_bytes", "Size of the data and the caches above which writes that add data are rejected."),
+		full:     part.Gauge("full", "1 while writes that add data are rejected because the memory is full."),
+		used:     part.GaugeVec("used_bytes", "Memory of the process by use: data, overhead, or a kind of cache.", "use"),
+	}
+	if err := part.Err(); err != nil {
+		return nil, err
+	}
+	budget, first := memory.NewBudget(n.MemoryLimit)
+	n.Memory = budget
+	s.state.Store(&first)
+	s.report(first)
+	ctx, cancel := context.WithCancel(context.Background())
+	s.stop, s.done = cancel, chans.Go(func() { budget.Run(ctx, s.report) })
+	return s, nil
+}
+
+// report publishes a state in the status, the metrics and the log.
+func (s *memoryService) report(now memory.State) {
+	before := s.state.Swap(&now)
+	s.capacity.Set(float64(now.Capacity))
+	s.used.WithLabelValues("data").Set(float64(now.Data))
+	s.used.WithLabelValues("overhead").Set(float64(now.Overhead))
+	for _, kinds := range []map[memory.Kind]int64{before.Caches, now.Caches} {
+		for kind := range kinds {
+			s.used.WithLabelValues(string(kind)).Set(float64(now.Caches[kind]))
+		}
+	}
+	switch {
+	case now.Rejecting && !before.Rejecting:
+		s.full.Set(1)
+		s.node.Logger.Warn("the memory is full: " + s.node.DescribeFullMemory())
+	case !now.Rejecting && before.Rejecting:
+		s.full.Set(0)
+		s.node.Logger.Info("memory is available again; writes resume")
+	}
+}
+
+// DescribeFullMemory explains why a node whose memory is full rejects writes.
+func (n *Node) DescribeFullMemory() string {
+	return fmt.Sprintf("the process holds as much data as its memory limit of %d MiB (%s) allows; writes that add data are rejected until data is deleted",
+		n.MemoryLimit.Bytes>>20, n.memorySource())
+}
+
+func (n *Node) memorySource() string { return cmp.Or(n.MemoryLimit.DetectedFrom, "configured") }
+
+// Describe implements Service.
+func (s *memoryService) Describe(out *status.Node) {
+	now := s.state.Load()
+	out.Memory = &status.Memory{
+		LimitBytes: s.node.MemoryLimit.Bytes, Source: s.node.memorySource(), CapacityBytes: now.Capacity, DataBytes: now.Data,
+		OverheadBytes: now.Overhead, CacheBytes: make(map[string]int64), Full: now.Rejecting,
+	}
+	for kind, size := range now.Caches {
+		out.Memory.CacheBytes[string(kind)] = size
+	}
+	if now.Rejecting {
+		out.Notes = append(out.Notes, "the memory is full: "+s.node.DescribeFullMemory())
+		out.NoteCodes = append(out.NoteCodes, status.CodeMemoryFull)
+	}
+}
+
+// Close implements Service.
+func (s *memoryService) Close(context.Context) error {
+	s.Kill()
+	return nil
+}
+
+// Kill implements Service.
+func (s *memoryService) Kill() {
+	s.stop()
+	<-s.done
+}
