@@ -37,6 +37,7 @@ var (
 	_ func(string) mosaik.Option                = mosaik.WithFormerSecret
 	_ func(string) mosaik.Option                = mosaik.WithTicketFile
 	_ func(logstore.Store) mosaik.Option        = mosaik.WithStorage
+	_ func(int64) mosaik.Option                 = mosaik.WithMemoryLimit
 	_ func(*slog.Logger) mosaik.Option          = mosaik.WithLogger
 	_ func(prometheus.Registerer) mosaik.Option = mosaik.WithMetrics
 	_ func(trace.TracerProvider) mosaik.Option  = mosaik.WithTracing

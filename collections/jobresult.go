@@ -69,7 +69,7 @@ func (q *PriorityQueue[P, K, V]) JobStatus(ctx context.Context, key K) (JobStatu
 //
 // If the job becomes a dead letter, Wait returns its status and an error that wraps [ErrJobFailed]. If the queue does not know
 // the key, the error wraps [ErrJobUnknown]. That includes every completed job unless the [JobPolicy] has a ResultTTL, and
-// a job whose result was dropped because the disk was full; the LastError of its status then says so.
+// a job whose result was dropped because the disk or the memory was full; the LastError of its status then says so.
 func (q *PriorityQueue[P, K, V]) Wait(ctx context.Context, key K) (JobStatus, error) {
 	s, err := q.jobs.JobStatus(ctx, &key, true)
 	return publicJobStatus(s), err

@@ -99,6 +99,8 @@ type Peer struct {
 	Connections []Connection `json:"connections,omitempty"`
 	// Stores is the node's [Node.Stores].
 	Stores []Store `json:"stores,omitempty"`
+	// Memory is the node's [Node.Memory].
+	Memory *Memory `json:"memory,omitempty"`
 }
 
 // Connection is a connection between two nodes, as one of them sees it.

@@ -13,6 +13,8 @@
 //
 // The rows with an idempotency key show what the Python and JavaScript clients send. etcd has no such keys, so these rows
 // are compared with its plain puts.
+//
+// With -memory, the command instead writes 400 MB through one member, and compares the peak memory with etcd and NATS.
 package main
 
 import (
@@ -34,6 +36,7 @@ import (
 var (
 	rounds   = flag.Int("rounds", 3, "number of rounds")
 	duration = flag.Duration("time", 3*time.Second, "duration of each measurement")
+	memory   = flag.Bool("memory", false, "compare the memory instead of the rates")
 )
 
 // row is one measurement.
@@ -47,6 +50,12 @@ var rows = []row{{put, 1}, {put, 64}, {keyedPut, 1}, {keyedPut, 64}, {get, 1}, {
 func main() {
 	if len(os.Args) > 1 && os.Args[1] == etcdArgument {
 		etcdmain.Main(os.Args[1:])
+		return
+	}
+	if len(os.Args) > 1 && os.Args[1] == natsArgument {
+		if err := serveNATS(os.Args[2:]); err != nil {
+			log.Fatal(err)
+		}
 		return
 	}
 	harness.Main(run)
@@ -68,6 +77,9 @@ func run(ctx context.Context) error {
 	}
 
 	fmt.Printf("%s; load average %s at the start.\n", report.Host(), report.Load())
+	if *memory {
+		return compareMemory(ctx, command)
+	}
 	systems := []system{mosaikSystem(command), etcdSystem()}
 	rates := []map[row][]float64{{}, {}}
 	for _, i := range harness.Turns(*rounds, len(systems)) {

@@ -53,10 +53,11 @@ func startMembers(ctx context.Context, addresses []string, onStop func(func()), 
 	return err
 }
 
+const token = "the-token-of-this-benchmark"
+const authorization = "Authorization: Bearer " + token + "\r\n"
+
 // mosaikSystem runs "mosaik node" with a map of JSON values that is created at run time.
-func mosaikSystem(command string) system {
-	const token = "the-token-of-this-benchmark"
-	const authorization = "Authorization: Bearer " + token + "\r\n"
+func mosaikSystem(command string, flags ...string) system {
 	start := func(ctx context.Context, dir string, onStop func(func())) ([]string, error) {
 		addresses, err := freeAddresses()
 		if err != nil {
@@ -65,6 +66,7 @@ func mosaikSystem(command string) system {
 		create := encodeRequest("PUT", "/api/collections/map/bench", authorization, "")
 		return addresses, startMembers(ctx, addresses, onStop, create, func(i int) *exec.Cmd {
 			cmd := exec.Command(command, "node", "bench", "--members", fmt.Sprint(members), "--data", filepath.Join(dir, fmt.Sprint(i)), "--http", addresses[i])
+			cmd.Args = append(cmd.Args, flags...)
 			cmd.Env = append(os.Environ(), "MOSAIK_WEB_TOKEN="+token, "MOSAIK_REGISTRY="+filepath.Join(dir, "registry"))
 			return cmd
 		})
@@ -84,7 +86,7 @@ func mosaikSystem(command string) system {
 // etcdArgument is the first argument with which this program runs as an etcd server.
 const etcdArgument = "etcd"
 
-func etcdSystem() system {
+func etcdSystem(flags ...string) system {
 	encoded := base64.StdEncoding.EncodeToString([]byte(value))
 	request := func(op operation, key int) ([]byte, string) {
 		name := base64.StdEncoding.EncodeToString(fmt.Append(nil, key))
@@ -107,9 +109,11 @@ func etcdSystem() system {
 		probe, _ := request(put, 0)
 		return addresses, startMembers(ctx, addresses, onStop, probe, func(i int) *exec.Cmd {
 			client, peer := "http://"+addresses[i], "http://"+peers[i]
-			return exec.Command(self, etcdArgument, "--name", fmt.Sprint("m", i), "--data-dir", filepath.Join(dir, fmt.Sprint(i)), "--log-level", "error",
+			cmd := exec.Command(self, etcdArgument, "--name", fmt.Sprint("m", i), "--data-dir", filepath.Join(dir, fmt.Sprint(i)), "--log-level", "error",
 				"--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 				"--initial-cluster", strings.Join(cluster, ","))
+			cmd.Args = append(cmd.Args, flags...)
+			return cmd
 		})
 	}
 	return system{"etcd", start, request}

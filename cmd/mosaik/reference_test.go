@@ -111,6 +111,7 @@ var envVars = []struct{ name, usedBy, meaning string }{
 	{"MOSAIK_REACH", "every node", "The [reach](reach.md): `host` (default), `lan` or `internet`."},
 	{"MOSAIK_PEERS", "every node", "Comma-separated addresses of bootstrap peers."},
 	{"MOSAIK_DHT_ROUTERS", "every node", "Comma-separated addresses of DHT bootstrap routers, which replace the public routers."},
+	{"MOSAIK_MEMORY_LIMIT", "every node", "The [memory limit](memory.md), such as `512MiB`, or `0` for none."},
 	{"MOSAIK_ZONE", "every node", "The [zone](zones.md) of the node. By default, it has none."},
 	{"MOSAIK_MDNS", "every node", "`off` disables Multicast DNS. The default is `on`."},
 	{"MOSAIK_SECRET", "every node", "The network secret. If the variable is set but empty, the network is open and the node logs a warning."},

@@ -282,6 +282,29 @@ groups:
             limits of the logs.
             Manual: disk.md, A full disk
 
+      - alert: MosaikMemoryFull
+        expr: mosaik_memory_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the memory is full, and writes are rejected"
+          description: >-
+            Delete data, or start workers for the queues that grow. Writes resume without a restart.
+            Manual: memory.md, Full memory
+
+      - alert: MosaikMemoryAlmostFull
+        expr: |
+          mosaik_memory_used_bytes{use="data"} / ignoring (use) mosaik_memory_capacity_bytes > 0.85
+          unless mosaik_memory_full == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the data uses over 85% of the memory that it may use"
+          description: >-
+            Writes that add data are rejected at 100%. Delete data, or restart the members one at a time with a higher
+            memory limit.
+            Manual: memory.md, Full memory
+
       - alert: MosaikDataDamaged
         expr: mosaik_groups_files_damaged > 0
         for: 10m

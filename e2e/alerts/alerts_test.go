@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/e2e/internal/build"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/memorytest"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
@@ -53,7 +54,7 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, start := newTestEnv(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*testEnv) []fault{hostFaults, zoneFaults, stateMachineFaults, memberFaults, diskFaults, damageFaults, conflictFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
+	for _, prepare := range []func(*testEnv) []fault{hostFaults, zoneFaults, stateMachineFaults, memberFaults, diskFaults, memoryFaults, damageFaults, conflictFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
@@ -109,6 +110,16 @@ func hostFaults(w *testEnv) []fault {
 	return []fault{{
 		alerts: []string{"MosaikNodeDown hosts1", "MosaikNodeDown hosts2", "MosaikGroupOffline lost"},
 		inject: func() { s.kill(1); s.kill(2) },
+	}}
+}
+
+// memoryFaults fills the memory of one node, and most of the memory of another.
+func memoryFaults(w *testEnv) []fault {
+	var full, tight memorytest.Heap
+	w.service("memory", 1, full.Option).add(tight.Option)
+	return []fault{{
+		alerts: []string{"MosaikMemoryFull memory0", "MosaikMemoryAlmostFull memory1"},
+		inject: func() { full.SetMiB(200); tight.SetMiB(180) },
 	}}
 }
 

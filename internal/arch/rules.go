@@ -89,6 +89,7 @@ var layers = []layer{
 	{40, "internal/node", "the transport, discovery and the attached services"},
 	{41, "internal/service", "common parts of the services that attach to a node"},
 	{50, ".", "the public node, which does not know the services that use it"},
+	{51, "internal/testutil/memorytest", "memory limits for test nodes"},
 	{51, "internal/testutil/tickettest", "tickets for test nodes"},
 	{51, "internal/testutil/spantest", "records the spans of test nodes"},
 	{59, "groups/internal/clock", "group time, without I/O"},

@@ -85,7 +85,7 @@ func (c *member) warnDroppedResults() {
 	minute := uint32(time.Now().Unix() / 60)
 	previous := c.resultWarningMinute.Swap(minute)
 	if previous != minute {
-		c.NewLogger().Warn("the disk is full: jobs are completed without their results; free space, or pause the queue")
+		c.NewLogger().Warn("the memory or the disk is full: jobs are completed without their results; free space, or pause the queue")
 	}
 }
 

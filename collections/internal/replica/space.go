@@ -3,11 +3,13 @@ package replica
 import "slices"
 
 // DroppedResultReason explains a DroppedResult.
-const DroppedResultReason = "the job was completed, but its result was dropped because the disk was full"
+const DroppedResultReason = droppedResultText + " or the memory limit was reached"
 
-// DroppedResult replaces the result of a job while the disk is full. Replicas store it like any result, so it needs no Format
+const droppedResultText = "the job was completed, but its result was dropped because the disk was full"
+
+// DroppedResult replaces the result of a job while the disk or the memory is full. Replicas store it like any result, so it needs no Format
 // and must not change. It is JSON that all releases can show, and its leading space distinguishes it from canonical results.
-const DroppedResult = ` "` + DroppedResultReason + `"`
+const DroppedResult = ` "` + droppedResultText + `"`
 
 // maxExemptResult is the size in bytes up to which a result is kept on a full disk. DroppedResult is within it.
 const maxExemptResult = 128
@@ -29,7 +31,7 @@ func (c *Command) DropResults() bool {
 	return true
 }
 
-// AddsData reports whether a command must be rejected while the disk is full.
+// AddsData reports whether a command must be rejected while the disk or the memory is full.
 func (c *Command) AddsData() bool {
 	return slices.ContainsFunc(c.Do, func(op Op) bool { return op.Act.addsData() || hasLargeResult(op) })
 }

@@ -34,7 +34,7 @@ func advanceTime(ctx context.Context, m *recordMap, replica jsoncollection.Handl
 	return collectionadmin.AdvanceTime(ctx, replica)
 }
 
-// load writes the backup into the scratch store. It fails if the collection does not fit on a disk, or would get a wrong time.
+// load writes the backup into the scratch store. It fails if the collection does not fit on a node, or would get a wrong time.
 func (s *Store) load(ctx context.Context, r *Restore) error {
 	group, nodes := s.groupOf(r.Key), s.statusOf(ctx, s.storageNodes())
 	if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n status.Node) bool { return n.At.IsZero() || isNow(n.At) }) {
@@ -49,11 +49,32 @@ func (s *Store) load(ctx context.Context, r *Restore) error {
 	if err := r.Load(group); err != nil {
 		return err
 	}
-	size, err := spaceNeeded(r.Scratch, group)
+	snapshot, parts, err := storedSize(r.Scratch, group)
 	if err != nil {
 		return err
 	}
-	return s.awaitSpace(ctx, r, size, 0)
+	if err := s.checkMemory(r, nodes, snapshot); err != nil {
+		return err
+	}
+	return s.awaitSpace(ctx, r, 2*snapshot+parts, 0) // a store reserves space for the next snapshot
+}
+
+// checkMemory fails if a state of the given size in bytes exceeds the free memory of a node.
+func (s *Store) checkMemory(r *Restore, nodes []status.Node, size int64) error {
+	for _, n := range nodes {
+		if n.Memory == nil {
+			continue
+		}
+		free := n.Memory.CapacityBytes
+		if groupIn(&n, s.groupOf(r.Key)) == nil { // otherwise the restore replaces an unknown part of the data
+			free = max(free-n.Memory.DataBytes, 0)
+		}
+		if size > free {
+			return fmt.Errorf("the %v does not fit: it needs at least %.1f MiB, and the memory limit of %s leaves %.1f MiB; delete data, or raise the limit",
+				r.Key, float64(size)/(1<<20), s.net.Discovery().Describe(n.ID), float64(free)/(1<<20))
+		}
+	}
+	return nil
 }
 
 // awaitSpace fails unless each reachable storage node and the scratch store have the given bytes free above their reserves.
@@ -81,20 +102,18 @@ func (s *Store) awaitSpace(ctx context.Context, r *Restore, onNodes, inScratch i
 	}
 }
 
-// spaceNeeded returns the bytes that a replica of a stored group needs. The snapshot counts twice, because a store reserves space
-// for the next one.
-func spaceNeeded(store logstore.Store, group id.ID) (int64, error) {
+// storedSize returns the sizes in bytes of the snapshot and of the parts of a stored group.
+func storedSize(store logstore.Store, group id.ID) (snapshot, parts int64, err error) {
 	log, err := store.Open(group, func(uint64, error) {})
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	defer log.Close()
-	var parts int64
-	snapshot, err := totalSize(log.Images().List, log.Images().Open)
+	snapshot, err = totalSize(log.Images().List, log.Images().Open)
 	if images, ok := log.Images().(logstore.PartImages); ok && err == nil {
 		parts, err = totalSize(images.Parts().List, images.Parts().Open)
 	}
-	return 2*snapshot + parts, err
+	return snapshot, parts, err
 }
 
 func totalSize[K any](list func() ([]K, error), open func(K) (logstore.Image, error)) (size int64, err error) {

@@ -41,7 +41,7 @@ func Overview(n status.Network) string {
 		}
 		t.Row(truncateLabel(p.Label(), maxLabel), state, uptime(n, &p), humanize.Number(joined[p.ID]), humanize.Number(led[p.ID]), humanize.Number(ends[p.ID]))
 	}
-	out += "\n" + t.String()
+	out += "\n" + t.String() + memoryTable(n.Nodes)
 	if len(n.Groups) > 0 {
 		t := table.Table{}
 		t.Row("GROUP", "STATE", "LEADER", "ONLINE", "COMMANDS")
@@ -136,6 +136,25 @@ func actions(n status.Network) (out []string) {
 		}
 	}
 	return out
+}
+
+// memoryTable renders a paragraph with the nodes that have a memory limit, if there are any.
+func memoryTable(nodes []status.Peer) string {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(p status.Peer) bool { return p.Memory == nil })
+	if len(nodes) == 0 {
+		return ""
+	}
+	mebibytes := func(bytes int64) string { return humanize.Number(bytes >> 20) }
+	t := table.Table{}
+	t.Row("MEMORY IN MiB", "DATA", "CACHES", "CAPACITY", "LIMIT")
+	for _, p := range nodes {
+		m, caches := p.Memory, int64(0)
+		for _, size := range m.CacheBytes {
+			caches += size
+		}
+		t.Row(truncateLabel(p.Label(), maxLabel), mebibytes(m.DataBytes), mebibytes(caches), mebibytes(m.CapacityBytes), mebibytes(m.LimitBytes))
+	}
+	return "\n" + t.String()
 }
 
 // Peers renders a table of the nodes.

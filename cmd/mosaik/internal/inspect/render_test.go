@@ -119,3 +119,11 @@ func TestRenderAvoidedHandler(t *testing.T) {
 		t.Errorf("want the avoided handler, got\n%s", got)
 	}
 }
+
+func TestOverviewShowsMemory(t *testing.T) {
+	m := &status.Memory{LimitBytes: 2 << 30, CapacityBytes: 900 << 20, DataBytes: 7 << 20, CacheBytes: map[string]int64{"a": 1 << 20, "b": 2 << 20}}
+	text := Overview(status.Network{Nodes: []status.Peer{{Memory: m}, {}}})
+	if !strings.Contains(strings.Join(strings.Fields(text), " "), " 7 3 900 2,048") {
+		t.Error(text)
+	}
+}
