@@ -53,28 +53,35 @@ func (s *Store) load(ctx context.Context, r *Restore) error {
 	if err != nil {
 		return err
 	}
-	if err := s.checkMemory(r, nodes, snapshot); err != nil {
+	if err := s.awaitMemory(ctx, r, snapshot); err != nil {
 		return err
 	}
 	return s.awaitSpace(ctx, r, 2*snapshot+parts, 0) // a store reserves space for the next snapshot
 }
 
-// checkMemory fails if a state of the given size in bytes exceeds the free memory of a node.
-func (s *Store) checkMemory(r *Restore, nodes []status.Node, size int64) error {
-	for _, n := range nodes {
-		if n.Memory == nil {
-			continue
+// memoryTimeout exceeds the longest time between two garbage collections, until which a node counts deleted data.
+const memoryTimeout = 150 * time.Second
+
+// awaitMemory fails unless a state of the given size in bytes fits into the memory of each reachable storage node.
+func (s *Store) awaitMemory(ctx context.Context, r *Restore, size int64) error {
+	for start := time.Now(); ; {
+		nodes := s.statusOf(ctx, s.storageNodes())
+		i := slices.IndexFunc(nodes, func(n status.Node) bool { return n.Memory != nil && n.Memory.DataBytes+size > n.Memory.CapacityBytes })
+		if i < 0 {
+			return nil
 		}
-		free := n.Memory.CapacityBytes
-		if groupIn(&n, s.groupOf(r.Key)) == nil { // otherwise the restore replaces an unknown part of the data
-			free = max(free-n.Memory.DataBytes, 0)
+		m := nodes[i].Memory
+		err := fmt.Errorf("the %v does not fit: it needs at least %.1f MiB, and the memory limit of %s leaves %.1f MiB; delete data, or raise the limit",
+			r.Key, float64(size)/(1<<20), s.net.Discovery().Describe(nodes[i].ID), float64(max(m.CapacityBytes-m.DataBytes, 0))/(1<<20))
+		if size > m.CapacityBytes || time.Since(start) >= memoryTimeout {
+			return err
 		}
-		if size > free {
-			return fmt.Errorf("the %v does not fit: it needs at least %.1f MiB, and the memory limit of %s leaves %.1f MiB; delete data, or raise the limit",
-				r.Key, float64(size)/(1<<20), s.net.Discovery().Describe(n.ID), float64(free)/(1<<20))
+		r.Waiting(err.Error())
+		slept := backoff.Sleep(ctx, time.Second)
+		if !slept {
+			return errors.Join(err, context.Cause(ctx))
 		}
 	}
-	return nil
 }
 
 // awaitSpace fails unless each reachable storage node and the scratch store have the given bytes free above their reserves.

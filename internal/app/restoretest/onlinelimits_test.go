@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/testutil/memorytest"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -48,5 +49,17 @@ func TestOnlineRestoreTimesOut(t *testing.T) {
 		if took := time.Since(removed); (took - 20*time.Second).Abs() > 2*time.Second {
 			l.t.Errorf("the node discarded the log after %v, want 20s", took)
 		}
+	})
+}
+
+func TestOnlineRestoreWaitsForMemory(t *testing.T) {
+	onlineSimulate(t, 1, func(l *onlineLab) {
+		var heap memorytest.Heap
+		l.addNode(1, l.newStore(), heap.Option)
+		heap.SetMiB(200)
+		l.WaitFor("a full memory", func() bool { return l.Node(0).Status().Memory.Full })
+		l.start().wantError("the memory limit of")
+		time.AfterFunc(10*time.Second, func() { heap.SetMiB(100) })
+		l.check(l.start().wait())
 	})
 }
