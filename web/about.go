@@ -33,8 +33,12 @@ func getAbout(_ context.Context, c *call) (response, error) {
 
 // features returns the value of about.Features.
 func (s *server) features() []string {
-	if s.meta == nil {
-		return features
+	all := slices.Clone(features)
+	if s.meta != nil {
+		all = append(all, "runtime-collections")
 	}
-	return append(slices.Clip(features), "runtime-collections")
+	if s.offersSlots() {
+		all = append(all, "slots")
+	}
+	return all
 }

@@ -74,7 +74,9 @@ func (c *call) chooseDedup() error {
 	switch c.idempotencyKey = key; {
 	case len(key) > maxIdempotencyKeyLen:
 		return invalidf(idempotencyKeyHeader, "the Idempotency-Key has %d bytes, at most %d are allowed", len(key), maxIdempotencyKeyLen)
-	case where != "" && !strings.EqualFold(where, replicated):
+	case where == inSlot && parseSlotKey(key) == nil:
+		return invalidf(idempotencyKeyHeader, "the Idempotency-Key must have the form %sNAME.SEQUENCE.NONCE", slotKeyPrefix)
+	case where != "" && where != inSlot && !strings.EqualFold(where, replicated):
 		return invalidf(idempotencyHeader, "%s must be %s, not %.40q", idempotencyHeader, replicated, where)
 	case where != "" && key == "":
 		return invalidf(idempotencyKeyHeader, "%s requires an Idempotency-Key", idempotencyHeader)
@@ -172,6 +174,9 @@ func (c *call) serveOnce(ctx context.Context) (response, error) {
 		deduplicates.Store(true) // before the write, because its retry may be pinned
 	}
 	c.keyed = c.dedup != dedupNone && deduplicates.Load()
+	if c.recordsSlot() && c.keyed {
+		return c.serveInSlot(ctx)
+	}
 	if c.keyed {
 		digest := digestOf(c)
 		res, err := c.route.serve(collections.WithIdempotencyKey(fingerprint.With(ctx, binary.BigEndian.Uint64(digest[:])), c.idempotencyKey), c)

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"container/list"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -21,40 +22,46 @@ import (
 //
 // The tokens share its capacity. While the cache is full, only the tokens that use at least an equal share lose their
 // responses early and cannot add keys. The other tokens can fill the cache up to twice its capacity.
+//
+// If a key names a slot, its response replaces the previous response of that slot.
 type idempotencyCache struct {
 	server  *server
 	mu      sync.Mutex
 	byKey   map[cacheKey]*idempotentRequest
-	byToken map[string]*tokenUsage // by token id; clients without a scoped token share the empty id
-	size    int                    // total size of the stored responses, in bytes
+	bySlot  map[cacheKey]*idempotentRequest // the completed request with the highest sequence number
+	byToken map[string]*tokenUsage          // by token id; clients without a scoped token share the empty id
+	size    int                             // total size of the stored responses, in bytes
 }
 
 // tokenUsage is the part of an idempotencyCache that one token uses.
 type tokenUsage struct {
 	id        string
-	requests  int                  // in flight or completed
-	size      int                  // total size of the stored responses, in bytes
-	completed []*idempotentRequest // requests with a stored response, oldest first
+	requests  int       // in flight or completed
+	size      int       // total size of the stored responses, in bytes
+	completed list.List // each *idempotentRequest with a stored response, oldest first
 }
 
 // cacheKey is the hash of an Idempotency-Key and of the resource that it applies to. It does not include the token, because
 // a client may renew its token between two attempts.
 type cacheKey [sha256.Size]byte
 
-func cacheKeyOf(c *call) cacheKey {
-	return sha256.Sum256(fmt.Appendf(nil, "%s %q %s", c.route.resource, input.Text(c.pathParams["name"]), c.idempotencyKey))
+func cacheKeyOf(c *call, key string) cacheKey {
+	return sha256.Sum256(fmt.Appendf(nil, "%s %q %s", c.route.resource, input.Text(c.pathParams["name"]), key))
 }
 
 // idempotentRequest is an in-flight or completed request with an Idempotency-Key.
 type idempotentRequest struct {
 	key         cacheKey
+	slot        cacheKey          // zero unless the key names a slot
+	sequence    uint64            // within the slot
 	digest      [sha256.Size]byte // detects the reuse of a key for a different request
 	done        chan struct{}     // closed once response, err and abandoned are set
 	response    response
 	err         error
-	abandoned   bool        // the client disconnected and the request had no effect
-	usage       *tokenUsage // guarded by idempotencyCache.mu
-	completedAt time.Time   // guarded by idempotencyCache.mu
+	abandoned   bool          // the client disconnected and the request had no effect
+	usage       *tokenUsage   // guarded by idempotencyCache.mu
+	position    *list.Element // in usage.completed; guarded by idempotencyCache.mu
+	completedAt time.Time     // guarded by idempotencyCache.mu
 }
 
 const (
@@ -64,14 +71,17 @@ const (
 	maxIdempotencyBytes   = 64 << 20         // capacity in bytes of stored responses
 )
 
-// add adds a request for the token with an id. If the cache has the key, add returns the earlier request instead. full is
-// set if the token cannot add a key.
+// add adds a request for the token with an id. If the cache has the key, or a later request of the key's slot, add returns
+// that request instead. full is set if the token cannot add a key.
 func (ic *idempotencyCache) add(req *idempotentRequest, tokenID string) (prev *idempotentRequest, full bool) {
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
 	prev = ic.byKey[req.key]
 	if prev != nil {
 		return prev, false
+	}
+	if latest := ic.bySlot[req.slot]; latest != nil && latest.sequence > req.sequence {
+		return latest, false
 	}
 	usage := ic.byToken[tokenID]
 	if usage == nil {
@@ -83,6 +93,7 @@ func (ic *idempotencyCache) add(req *idempotentRequest, tokenID string) (prev *i
 	}
 	if ic.byKey == nil {
 		ic.byKey, ic.byToken = make(map[cacheKey]*idempotentRequest), make(map[string]*tokenUsage)
+		ic.bySlot = make(map[cacheKey]*idempotentRequest)
 	}
 	req.usage, ic.byKey[req.key], ic.byToken[tokenID] = usage, req, usage
 	usage.requests++
@@ -101,12 +112,18 @@ func (ic *idempotencyCache) isFullForLocked(usage *tokenUsage) bool {
 // running if the client disconnects, unless the route claims a job or a lock. do calls free once the request's slots are no
 // longer needed.
 func (ic *idempotencyCache) do(ctx context.Context, c *call, free func()) (response, error) {
-	req := &idempotentRequest{key: cacheKeyOf(c), digest: digestOf(c), done: make(chan struct{})}
+	req := &idempotentRequest{key: cacheKeyOf(c, c.idempotencyKey), digest: digestOf(c), done: make(chan struct{})}
+	if slot := parseSlotKey(c.idempotencyKey); slot != nil {
+		req.slot, req.sequence = cacheKeyOf(c, slot.Name), slot.Sequence
+	}
 	prev, full := ic.add(req, tokenIDOf(c.http))
 	switch {
 	case full:
 		free()
 		return response{}, errorf(functions.ResourceExhausted, "too many requests with an Idempotency-Key in the last %v", minIdempotencyTTL)
+	case prev != nil && prev.key != req.key:
+		free()
+		return response{}, slotReused()
 	case prev != nil && prev.digest != req.digest:
 		free()
 		return response{}, keyReused()
@@ -183,9 +200,17 @@ func (ic *idempotencyCache) store(req *idempotentRequest) {
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
 	req.completedAt = time.Now()
-	req.usage.completed = append(req.usage.completed, req)
+	req.position = req.usage.completed.PushBack(req)
 	req.usage.size += req.bytes()
 	ic.size += req.bytes()
+	previous := ic.bySlot[req.slot]
+	if req.slot == (cacheKey{}) || previous != nil && previous.sequence >= req.sequence {
+		return
+	}
+	if previous != nil {
+		ic.removeLocked(previous)
+	}
+	ic.bySlot[req.slot] = req
 }
 
 // bytes returns the size of the stored response or error.
@@ -199,7 +224,7 @@ func (req *idempotentRequest) bytes() int {
 
 // has reports whether the cache has a request with the key of a call.
 func (ic *idempotencyCache) has(c *call) bool {
-	key := cacheKeyOf(c)
+	key := cacheKeyOf(c, c.idempotencyKey)
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
 	return ic.byKey[key] != nil
@@ -231,17 +256,24 @@ func (ic *idempotencyCache) sweep() {
 
 // expireLocked removes the expired responses of one token.
 func (ic *idempotencyCache) expireLocked(usage *tokenUsage) {
-	for len(usage.completed) > 0 {
-		oldest := usage.completed[0]
+	for usage.completed.Len() > 0 {
+		oldest := usage.completed.Front().Value.(*idempotentRequest)
 		if age := time.Since(oldest.completedAt); age < minIdempotencyTTL || age < idempotencyTTL && !ic.isFullForLocked(usage) {
 			return
 		}
-		usage.completed[0] = nil
-		usage.completed = usage.completed[1:]
-		usage.size -= oldest.bytes()
-		ic.size -= oldest.bytes()
-		ic.forgetLocked(oldest)
+		ic.removeLocked(oldest)
 	}
+}
+
+// removeLocked removes a request that has a stored response.
+func (ic *idempotencyCache) removeLocked(req *idempotentRequest) {
+	req.usage.completed.Remove(req.position)
+	req.usage.size -= req.bytes()
+	ic.size -= req.bytes()
+	if ic.bySlot[req.slot] == req {
+		delete(ic.bySlot, req.slot)
+	}
+	ic.forgetLocked(req)
 }
 
 // digestOf hashes the parts of a request that must be identical in a retry. It does not depend on the server's prefix or

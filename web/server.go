@@ -55,6 +55,7 @@ type server struct {
 
 	lastReadyTargets atomic.Pointer[map[collectionKey]*kind] // see readyTargets
 	lastAllowance    atomic.Pointer[cachedAllowance]
+	lastSlotOffer    atomic.Pointer[slotOffer]
 	keyInPathWarning sync.Once
 }
 

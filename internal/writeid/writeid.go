@@ -3,7 +3,7 @@ package writeid
 
 import "context"
 
-// Key is the context key of the identity. Package collections defines its values.
+// Key is the context key of the identity. Package collections defines its values, except for [Slot].
 type Key struct{}
 
 // Stable is an identity from which the generated parts of a write, such as the key of a job, can be derived.

@@ -201,6 +201,12 @@ export type HTTPResponse = {
     read: () => Promise<Uint8Array | undefined>;
 };
 export type HTTPClient = (url: string, request: HTTPRequest) => Promise<HTTPResponse>;
+export type RetrySlot = {
+    scope: string;
+    name: string;
+    sequence: number;
+    age: () => number;
+};
 /**
  * How a request is kept from taking effect twice.
  *   "repeatable": a repetition is harmless. "replicated": the collection remembers the idempotency key, so any server
@@ -256,9 +262,9 @@ export type APIRequest = {
      */
     stream?: boolean | undefined;
     /**
-     * the replicated idempotency key; random by default
+     * the replicated idempotency key, which the caller releases; a new one by default
      */
-    key?: string | undefined;
+    key?: WriteKey | undefined;
     /**
      * abandons the request, which then throws the signal's reason
      */
@@ -1384,6 +1390,28 @@ export class Workers extends Consumer {
     setPolicy(policy: JobPolicy): Promise<void>;
     #private;
 }
+/** The idempotency key of one write. Several consecutive requests can share it. */
+declare class WriteKey {
+    constructor(mayUseSlot?: boolean);
+    text: string;
+    inSlot: boolean;
+    uncertain: boolean;
+    /**
+     * Choose the key unless it is already chosen. It names a slot of the scope unless that is empty.
+     * @param {string} scope
+     */
+    assign(scope: string): Promise<void>;
+    /**
+     * Make this an ordinary key. For a pinned write, only the form of the key selects the slot.
+     * @param {boolean} pinned
+     */
+    leaveSlot(pinned: boolean): void;
+    /** Keep later writes from using the slot. */
+    discardSlot(): void;
+    /** Let another write use the slot. The key must not be sent afterwards. */
+    release(): void;
+    #private;
+}
 /** Limits the requests and the other operations of a pool to its grace period. */
 declare class Shutdown {
     /** @type {Set<() => void>} called when the grace period starts */
@@ -1516,11 +1544,17 @@ declare class Cluster {
     current: number;
     respondedAt: number;
     legacy: boolean;
+    slots: boolean;
     probeAt: number;
     keepsPaths: boolean;
     reached: ReachedCollections;
     /** Return the factor for the wait and the heartbeat interval of a long poll, which keeps many polls cheap. */
     pollStretch(): number;
+    /**
+     * Return what the writes that can share a slot have in common, or "" if a write must not use a slot.
+     * @param {string} path @param {boolean} pinned
+     */
+    slotScope(path: string, pinned: boolean): string;
     /** Report whether a request could reach another server. */
     hasAlternatives(): boolean;
     /** @returns {Promise<HTTPClient>} */

@@ -53,9 +53,12 @@ func (cl *Client) isBatchable(ctx context.Context, x *exchange.Write) bool {
 		return false
 	}
 	isAppend := cmd.Do[0].Act == replica.Append && cmd.NeededFormat() == 0 // a missing format would fail the whole batch
-	isRowWrite := cl.Kind.Rows == replica.KindTable && !cl.Kind.IsLock() && cmd.Identity.Mode == replica.BySlot && cmd.NeededFormat() == 0
+	isRowWrite := cl.Kind.Rows == replica.KindTable && !cl.Kind.IsLock() && isOwnSlot(cmd.Identity) && cmd.NeededFormat() == 0
 	return (isAppend || isRowWrite) && v.Online() && v.Route.Local == nil && ctx.Err() == nil && !cl.Tracer.Traces(ctx)
 }
+
+// isOwnSlot reports whether the client has assigned an identity itself.
+func isOwnSlot(o *replica.Identity) bool { return o.Mode == replica.BySlot && !o.IsCallerSlot() }
 
 // sendIdentified is send for commands with identities.
 func (cl *Client) sendIdentified(ctx context.Context, x *exchange.Write) error {
@@ -96,7 +99,7 @@ func (cl *Client) sendIdentified(ctx context.Context, x *exchange.Write) error {
 // withdrawn returns a command without effect that replaces a command in a batch. It uses up the sequence number of a slot, but
 // not a key or a number of the caller.
 func withdrawn(o *replica.Identity) replica.Command {
-	if o.Mode != replica.BySlot {
+	if !isOwnSlot(o) {
 		return replica.Command{}
 	}
 	return replica.Command{Identity: o}

@@ -24,7 +24,11 @@ import (
 // until the collection has been unavailable for Consensus.Patience. The error wraps ErrNotApplied, or ErrOutcomeUnknown
 // for a write.
 func (cl *Client) Perform(ctx context.Context, x exchange.Exchange, mode exchange.CallMode) error {
-	return cl.stream(ctx, x, mode, nil)
+	err := cl.stream(ctx, x, mode, nil)
+	if r, ok := x.(*exchange.ReadRecorded); ok && err == nil && r.Result != nil && r.Identity.IsCallerSlot() {
+		return callerSlotError(&r.Result.Result)
+	}
+	return err
 }
 
 // ReadAhead performs an exchange that reads the following batches of a loop as chunks, and calls each for them until it returns

@@ -227,14 +227,13 @@ func (cl *Client) awaitView(ctx context.Context, what string, ok func(*routing.V
 	return v, err
 }
 
-// Skip implements Handle with a command whose checks contradict each other.
+// Skip implements Handle.
 func (cl *Client) Skip(ctx context.Context, value any) (engine.Outcome, error) {
-	const key = "\xff\xff\xff\xff" // unlikely to exist, so that the recorded result has no value
 	id, err := cl.WriteID(ctx)
 	if err != nil {
 		return engine.Outcome{}, err
 	}
-	cmd := replica.Command{If: []replica.Check{{Key: key, Value: new(replica.Text)}, {Key: key}}}
+	cmd := failingCommand(skipKey)
 	cmd.Identity = id.Identity(&cmd, 0)
 	if cmd.Identity != nil && cmd.Identity.Step != nil { // the command stands for a write of any shape
 		cmd.Identity.Digest = 0

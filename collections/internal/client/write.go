@@ -47,6 +47,9 @@ func (cl *Client) Submit(ctx context.Context, x *exchange.Write) error {
 		return err
 	}
 	first := &x.Commands[0]
+	if first.Identity.IsCallerSlot() {
+		return cl.submitInCallerSlot(ctx, x)
+	}
 	if first.Identity != nil {
 		return cl.sendIdentified(ctx, x)
 	}

@@ -50,7 +50,7 @@ type WriteID struct {
 // MaxIdentityName limits the name of a WriteID, in bytes.
 const MaxIdentityName = 1024
 
-// WriteIDKey is the context key of a *WriteID, a WriteIDFunc or a *step.
+// WriteIDKey is the context key of a *WriteID, a WriteIDFunc, a *step or a *writeid.Slot.
 type WriteIDKey = writeid.Key
 
 // WithWriteID returns a context whose write has an identity. after and sequence are zero for a key.
@@ -79,6 +79,8 @@ func WriteIDOf(ctx context.Context) (id *WriteID, err error) {
 		id, err = v, v.checkName()
 	case WriteIDFunc:
 		id, err = v(ctx)
+	case *writeid.Slot:
+		return &WriteID{Mode: replica.BySlot, Name: v.Name, Sequence: v.Sequence, fingerprint: &v.Digest}, nil
 	case *step:
 		id, err = v.writeID(ctx)
 	}
@@ -135,7 +137,7 @@ func (id *WriteID) Identity(request *replica.Command, part uint64) *replica.Iden
 		o.Name, o.After, o.Item = id.Name, id.after, id.Item
 	case id.Item != nil:
 		o.Name, o.Item = fmt.Sprintf("%s\x00%d", id.Name, part), id.Item
-	case id.Mode != replica.ByKey:
+	case id.Mode == replica.BySource:
 	case id.fingerprint != nil:
 		o.Digest = *id.fingerprint
 	default:

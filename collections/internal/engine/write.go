@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/writeid"
 )
 
 // Reject is like fault.NotApplied, and also aborts the handle's transaction.
@@ -143,13 +144,18 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, meth
 	}
 	for given := cmd.Do; ; {
 		res, version, err := c.Apply(ctx, cmd)
-		if err != nil || res.Problem != replica.CheckFailed || res.Replayed {
+		if err != nil || res.Problem != replica.CheckFailed || res.Replayed && !cmd.Identity.IsCallerSlot() {
 			return res, version, err
 		}
 		adjusted := slices.ContainsFunc(cmd.If, func(check replica.Check) bool {
 			return string(check.Key) == res.Key && c.adjustExpected(res, check.Value)
 		})
 		switch {
+		case cmd.Identity.IsCallerSlot(): // the slot has recorded the failure
+			if adjusted {
+				err = fault.NotApplied(writeid.ErrSlotSpent)
+			}
+			return res, version, err
 		case adjusted:
 			cmd.Do = slices.Clone(cmd.Do)
 			for i, op := range given {

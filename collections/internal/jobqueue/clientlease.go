@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/writeid"
 )
 
 // This file takes jobs for the bearer of a lease token, in one command. Nothing in the process
@@ -41,7 +42,7 @@ func (c *clientClaims) TakeLease(ctx context.Context, lease, wait time.Duration,
 		if err := c.client.Prepare(ctx); err != nil {
 			return false, err
 		}
-		if identity != nil && identity.Mode == replica.ByKey && c.client.IsSettled() {
+		if identity != nil && identity.Mode != replica.BySource && !writeid.IsReplayOnly(ctx) && c.client.IsSettled() {
 			poll.Claim = new(c.claimCommand(ctx, lease, identity))
 		}
 		mode := exchange.CallRead
@@ -65,7 +66,7 @@ func (c *clientClaims) TakeLease(ctx context.Context, lease, wait time.Duration,
 		r := &x.Results[0]
 		claim := replica.JobRef{Key: r.Key, Token: r.Token}
 		switch {
-		case !r.OK && r.Replayed: // a source has used the sequence number long ago
+		case !r.OK && (r.Replayed || identity.IsCallerSlot() && r.Problem == replica.None): // the sequence number is used up
 			return false, fault.NotApplied(fault.ErrLost)
 		case !r.OK:
 			continue

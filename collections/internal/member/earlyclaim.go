@@ -11,7 +11,7 @@ import (
 )
 
 // earlyClaim is the claim of a client that waits for a job. A push on the same proxy proposes it together with its own command,
-// so that the job is claimed without a second commit. The claim has an idempotency key, so its client can repeat it.
+// so that the job is claimed without a second commit. The claim has a key or a slot, so its client can repeat it.
 type earlyClaim struct {
 	command replica.Command
 	// interrupt ends the client's wait for an offer.
@@ -49,7 +49,10 @@ func (s *earlyClaims) withdraw(claim *earlyClaim) (included bool) {
 // revoke keeps later pushes from including the registered claim if it has an identity, which may be nil. It reports whether
 // a push is already proposing a claim with that identity.
 func (s *earlyClaims) revoke(identity *replica.Identity) (inFlight bool) {
-	matches := func(claim *earlyClaim) bool { return identity != nil && claim.command.Identity.ID == identity.ID }
+	matches := func(claim *earlyClaim) bool {
+		o := claim.command.Identity
+		return identity != nil && o.ID == identity.ID && o.Sequence == identity.Sequence
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next != nil && matches(s.next) {

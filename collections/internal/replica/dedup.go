@@ -231,7 +231,7 @@ func (t *dedupTable) lookup(o *Identity) (Result, bool) {
 		return Result{}, false
 	case forgotten && rec.sequence != o.Sequence:
 		return Result{Problem: Forgotten}, true
-	case o.Mode == ByKey && rec.digest != o.Digest:
+	case (o.Mode == ByKey || o.IsCallerSlot()) && rec.digest != o.Digest:
 		return Result{Problem: KeyReused}, true
 	case o.Mode != ByKey && rec.sequence != o.Sequence, o.Mode == BySource && rec.result.Problem == ResultDropped:
 		rec.result = Result{Problem: Duplicate}

@@ -49,7 +49,7 @@ type Identity struct {
 	// for the highest number is kept, and other repetitions fail with [Duplicate].
 	Sequence uint64
 	// Digest describes the request of a ByKey. A repetition with another digest fails with [KeyReused]. For a Step, it is
-	// the result of [Command.StepShape].
+	// the result of [Command.StepShape]. For a BySlot, see [Identity.IsCallerSlot].
 	Digest uint64
 
 	// Tentative marks one attempt of a request that its caller repeats until it succeeds, such as a transaction or a
@@ -75,6 +75,10 @@ type Identity struct {
 	// Call and Input belong to the sender, and are not encoded.
 	Call, Input any
 }
+
+// IsCallerSlot reports whether o, which may be nil, is the slot of a remote caller instead of a handle's own slot. Only such a
+// slot has a Digest. Replicas of v0.9 and earlier store that without comparing it, which changes their results but not their state.
+func (o *Identity) IsCallerSlot() bool { return o != nil && o.Mode == BySlot && o.Digest != 0 }
 
 // Fields implements [wirefmt.Message]. It covers what a lookup needs, which earlier releases can read unless Item, Batch or
 // Step is set.

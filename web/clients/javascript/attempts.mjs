@@ -9,8 +9,9 @@
 
 import { decoded, durationText, encoded, queryText } from "./encoding.mjs";
 import { isMissing, isTemporary, mayBeOutage, MosaikError } from "./errors.mjs";
+import { WriteKey } from "./keys.mjs";
 import { minRate, smallBody } from "./link.mjs";
-import { isUntrusted, neverSent, randomKey } from "./platform.mjs";
+import { isUntrusted, neverSent } from "./platform.mjs";
 import { Backoff, onAbort, sleep, stopwatch, watchdog } from "./timing.mjs";
 /** @import { Cluster, Server } from "./cluster.mjs" */
 /** @import { HTTPClient, HTTPResponse } from "./platform.mjs" */
@@ -23,6 +24,7 @@ const fastHedges = 8; // attempts that start at the hedge delay; later ones star
 const maxHedgeInterval = 2000;
 const maxInFlight = 10; // attempts of one request
 const maxRejections = 20; // by other servers, after which a write concludes that the server it is pinned to is gone
+const maxSlotRejections = 8; // after which a write concludes that no server accepts its slot
 const settleTime = 2500; // how long a failed write waits for its other attempts, which may still succeed
 const duplicateWait = 1000; // how long a duplicate waits for the other attempts, one of which may be the original
 const pinnedWindow = 50_000; // how long to retry after a lost response; a busy server keeps a key for only 60 s
@@ -48,7 +50,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {number} [wait] how long the server may take to respond
  * @property {boolean} [heartbeat] ask for heartbeats while the server waits; a pinned request always does
  * @property {boolean} [stream] return as soon as a successful response has its headers
- * @property {string} [key] the replicated idempotency key; random by default
+ * @property {WriteKey} [key] the replicated idempotency key, which the caller releases; a new one by default
  * @property {AbortSignal} [signal] abandons the request, which then throws the signal's reason
  * @property {(text: string) => void} [onProgress] gets what has arrived of a large, successful response
  * @property {number} [linger] how long after its start the request ignores the signal
@@ -86,7 +88,7 @@ export class Attempts {
   #pinned;
   #body;
   #size; // of the body
-  #key = "";
+  #key;
   #optional;
   #heartbeat;
   #isPoll;
@@ -101,6 +103,7 @@ export class Attempts {
   #count = 0;
   #hedges = 0;
   #rejections = 0;
+  #slotRejections = 0;
   #uncertain = false; // an attempt without a response may have been applied
   #final = false; // no further attempt can change the error
   #mustPin = false;
@@ -129,6 +132,7 @@ export class Attempts {
     this.#write = request.method !== "GET";
     this.#delivery = this.#write ? (request.delivery ?? "replicated") : "repeatable";
     this.#pinned = this.#delivery === "pinned";
+    this.#key = request.key && this.#delivery === "replicated" ? request.key : new WriteKey();
     this.#body = "body" in request ? encoded(request.body) : undefined;
     this.#size = this.#body?.length ?? 0;
     queryText(request.query ?? {}); // An invalid parameter must not count as a failed attempt.
@@ -147,8 +151,8 @@ export class Attempts {
   async run() {
     const { signal, linger = 0, key, affinity, shutdown, wait = 0 } = this.#request;
     this.#client = await this.#cluster.client();
-    if (this.#pinned) this.#key = await randomKey();
-    else if (this.#delivery === "replicated") this.#key = key ?? (await randomKey());
+    if (this.#pinned || this.#delivery === "replicated")
+      await this.#key.assign(this.#cluster.slotScope(this.#request.path, this.#pinned));
     const wake = () => this.#wake();
     const forget = onAbort(signal, wake);
     shutdown?.listeners.add(wake);
@@ -188,6 +192,7 @@ export class Attempts {
       if (affinity && signal?.aborted && this.#inFlight.length > 0)
         affinity.server = this.#cluster.servers.indexOf(this.#inFlight[0].server);
       for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
+      if (this.#key !== key) this.#key.release();
     }
   }
 
@@ -282,7 +287,9 @@ export class Attempts {
 
   /** Report whether another attempt could apply the write twice, as after this process was frozen or suspended. */
   #mayHaveLostKey() {
-    return this.#key !== "" && this.#mayBeApplied() && this.#keyAge() > this.#keyWindow() + (this.#request.wait ?? 0);
+    return (
+      this.#key.text !== "" && this.#mayBeApplied() && this.#keyAge() > this.#keyWindow() + (this.#request.wait ?? 0)
+    );
   }
 
   #headers() {
@@ -293,10 +300,11 @@ export class Attempts {
       headers["Content-Type"] = "application/json";
       if (!this.#cluster.legacy) headers["Mosaik-Values"] = "json";
     }
-    if (this.#key) headers["Idempotency-Key"] = this.#key;
+    const where = this.#key.inSlot ? "slot" : "replicated";
+    if (this.#key.text) headers["Idempotency-Key"] = this.#key.text;
     // If the server is not known yet, its rejection identifies it. An earlier release rejects "any" as another server.
     if (this.#pinned) headers["Mosaik-Server"] = this.#pin || "unknown";
-    else if (this.#key) Object.assign(headers, { "Mosaik-Server": "any", "Mosaik-Idempotency": "replicated" });
+    else if (this.#key.text) Object.assign(headers, { "Mosaik-Server": "any", "Mosaik-Idempotency": where });
     return headers;
   }
 
@@ -405,6 +413,7 @@ export class Attempts {
    * @param {boolean} [recorded] the error is the recorded outcome of the idempotency key
    */
   #failed({ server, pin, optional, token }, responder, error, recorded) {
+    if (this.#key.inSlot && error.field === "Mosaik-Idempotency") return this.#slotRejected(server, error, recorded);
     if (pin && error.status === 409 && error.effect === "unknown" && responder && responder !== pin) {
       return this.#misdirected(server, responder, error);
     }
@@ -433,6 +442,33 @@ export class Attempts {
     }
     this.#mustPin = error._body.pin === true;
     this.#finish(error);
+  }
+
+  /**
+   * Continue without the slot if that is safe.
+   * @param {Server} server @param {MosaikError} error @param {boolean} [spent] no attempt with the slot can take effect
+   */
+  #slotRejected(server, error, spent) {
+    const earlierRelease = error.status === 400;
+    if (earlierRelease) Object.assign(this.#cluster, { slots: false, probeAt: performance.now() + 60_000 });
+    this.#slotRejections++; // A load balancer may have hidden an attempt, so one rejection proves nothing.
+    const exhausted = this.#slotRejections >= maxSlotRejections;
+    if (!spent) this.#key.discardSlot();
+    if (!spent && (this.#key.uncertain || this.#mayBeApplied())) {
+      this.#responseLost();
+      const message = `${server.url} cannot tell whether the write was applied: ${error.message}`;
+      const failure = new MosaikError(0, { code: "unavailable", message });
+      if (!exhausted) return this.#retry(failure);
+      this.#key.uncertain = false; // The caller decides whether to repeat the write.
+      return this.#finish(failure);
+    }
+    if (spent || exhausted) {
+      // Their responses would not reflect the attempts without the slot.
+      for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
+      this.#key.leaveSlot(this.#pinned);
+    }
+    this.#index = this.#cluster.servers.indexOf(server);
+    this.#nextAt = performance.now();
   }
 
   /**
@@ -487,7 +523,7 @@ export class Attempts {
 
   #responseLost() {
     if (!this.#write || this.#uncertain) return;
-    this.#uncertain = true;
+    this.#uncertain = this.#key.uncertain = true;
     this.#retryUntil = performance.now() + this.#keyWindow();
   }
 

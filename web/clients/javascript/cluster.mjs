@@ -57,6 +57,7 @@ export class Cluster {
     this.current = 0; // index of the server that responded last; requests start there
     this.respondedAt = -Infinity; // time of that response
     this.legacy = false; // a server runs a release without replicated idempotency keys
+    this.slots = false; // the servers record slots in collections
     this.probeAt = 0; // when to ask a server for its features again
     this.keepsPaths = false; // a probe has shown that no proxy decodes paths
     this.reached = new ReachedCollections();
@@ -65,6 +66,15 @@ export class Cluster {
   /** Return the factor for the wait and the heartbeat interval of a long poll, which keeps many polls cheap. */
   pollStretch() {
     return Math.min(1 + Math.floor(this.polls.size / pollsPerStretch), maxStretch);
+  }
+
+  /**
+   * Return what the writes that can share a slot have in common, or "" if a write must not use a slot.
+   * @param {string} path @param {boolean} pinned
+   */
+  slotScope(path, pinned) {
+    if (this.legacy || !(pinned || this.slots)) return "";
+    return [this.servers[0].url, pinned, ...path.split("/", 2)].join(" ");
   }
 
   /** Report whether a request could reach another server. */

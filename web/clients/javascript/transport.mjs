@@ -2,7 +2,7 @@
 
 import { Attempts, MustPinError } from "./attempts.mjs";
 import { hasCode, invalid, isTemporary, MosaikError } from "./errors.mjs";
-import { randomKey } from "./platform.mjs";
+import { WriteKey } from "./keys.mjs";
 import { useStep } from "./steps.mjs";
 import { Backoff, Shutdown, sleep, stopwatch } from "./timing.mjs";
 /** @import { APIRequest, APIResponse } from "./attempts.mjs" */
@@ -68,7 +68,8 @@ export class Transport {
     const { cluster } = this;
     const { value } = await new Attempts(cluster, { method: "GET", path: "about", signal, shutdown }, deadline).run();
     cluster.legacy = !value.features?.includes("replicated-idempotency");
-    cluster.probeAt = cluster.legacy ? performance.now() + probeInterval : Infinity;
+    cluster.slots = Boolean(value.features?.includes("slots"));
+    cluster.probeAt = cluster.slots ? Infinity : performance.now() + probeInterval;
   }
 
   /**
@@ -110,8 +111,9 @@ export class Transport {
    * @returns {Promise<{grant: any, age: () => number}>}
    */
   async claim(path, query, until, release, signal, content) {
+    const isTake = path.endsWith("/take"); // Waiting for a lock takes several commands, which a slot cannot identify.
     // All polls have the same key, so a grant to an abandoned attempt is delivered by the next poll.
-    let key = await randomKey();
+    let key = new WriteKey(isTake);
     let age = stopwatch();
     const backoff = new Backoff();
     const affinity = {}; // Only the server of an abandoned poll knows about a claim that is not committed yet.
@@ -133,7 +135,10 @@ export class Transport {
       try {
         const wait = Math.min(Math.max(until - performance.now(), 0), found ? maxWait * this.cluster.pollStretch() : 0);
         const grant = await this.ask({ ...poll(wait), timeout: wait + this.timeout, extensible: true, signal });
-        if (grant || performance.now() >= until) return { grant, age };
+        if (grant || performance.now() >= until) {
+          key.release();
+          return { grant, age };
+        }
         found = true;
       } catch (e) {
         found ||= hasCode(e, "aborted");
@@ -147,7 +152,8 @@ export class Transport {
         }
         signal?.throwIfAborted();
         if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {
-          [key, age] = [await randomKey(), stopwatch()]; // The grant for the old key has expired.
+          key.release(); // The key is used up.
+          [key, age] = [new WriteKey(isTake), stopwatch()];
           continue;
         }
         if (performance.now() >= until || !(hasCode(e, "aborted") || isTemporary(e))) throw e;

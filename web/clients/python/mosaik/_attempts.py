@@ -15,7 +15,6 @@ import dataclasses
 import enum
 import json
 import math
-import os
 import random
 import ssl
 import time
@@ -27,6 +26,7 @@ from ._cluster import Cluster
 from ._encoding import duration_string
 from ._errors import Error, is_missing, is_temporary, logger, may_be_outage, response_error
 from ._http import Exchange, Server
+from ._keys import WriteKey
 from ._link import MIN_RATE, SMALL_BODY
 from ._runtime import POLL_INTERVAL, Flag, Stopwatch
 
@@ -36,6 +36,7 @@ _FAST_HEDGES = 8  # attempts that start at the hedge delay; later ones start at 
 _MAX_HEDGE_INTERVAL = 2.0  # seconds
 _MAX_IN_FLIGHT = 10  # attempts of one request
 _MAX_REJECTIONS = 20  # by other servers, after which a write concludes that the server it is pinned to is gone
+_MAX_SLOT_REJECTIONS = 8  # after which a write concludes that no server accepts its slot
 _SETTLE_TIME = 2.5  # seconds that a failed write waits for its other attempts, which may still succeed
 _DUPLICATE_WAIT = 1.0  # seconds that a duplicate waits for the other attempts, one of which may be the original
 _PINNED_WINDOW = 50.0  # seconds to retry after a lost response; a busy server keeps a key for only 60
@@ -73,7 +74,7 @@ class Request:
     hedge_after: float = 0  # the minimum hedge delay
     heartbeat: bool = False  # ask for heartbeats while the server waits; a pinned request always does
     stream: bool = False  # return as soon as a successful response has its headers
-    key: str = ""  # the replicated idempotency key; random by default
+    key: WriteKey | None = None  # the replicated idempotency key, which the caller releases; a new one by default
     stop: Flag | None = None  # abandons the request with StoppedError
     linger: float = 0  # how long after its start the request ignores stop
     affinity: Affinity | None = None
@@ -99,11 +100,6 @@ class StoppedError(Exception):
 
 class MustPinError(Exception):
     """The server cannot replicate the idempotency key, and no attempt was applied."""
-
-
-def random_key() -> str:
-    """Return a new idempotency key."""
-    return os.urandom(16).hex()
 
 
 class Backoff:
@@ -153,7 +149,9 @@ class Attempts:
         self._write = request.method != "GET"
         self._delivery = request.delivery if self._write else Delivery.REPEATABLE
         self._pinned = self._delivery is Delivery.PINNED
-        self._key = request.key if request.key and not self._pinned else random_key()
+        self._key = request.key if request.key and not self._pinned else WriteKey()
+        if self._delivery in (Delivery.REPLICATED, Delivery.PINNED):
+            self._key.assign(cluster.slot_scope(request.path, self._pinned))
         self._optional = {} if cluster.legacy else dict(request.optional)
         self._heartbeat = (request.heartbeat or self._pinned) and not cluster.legacy
         self._is_poll = bool(self._heartbeat and request.wait and not self._pinned)
@@ -170,7 +168,7 @@ class Attempts:
         self._stop_probes: Flag | None = None  # None until an upload is probed
         self._key_window = _PINNED_WINDOW if self._pinned else _REPLICATED_WINDOW
         self._key_age = Stopwatch()  # since the first attempt that may have been applied
-        self._count = self._hedges = self._rejections = 0
+        self._count = self._hedges = self._rejections = self._slot_rejections = 0
         self._untrusted: set[Server] = set()  # servers whose certificates are invalid
         self._uncertain = False  # an attempt without a response may have been applied
         self._error: Error | None = None  # of the latest attempt
@@ -189,6 +187,8 @@ class Attempts:
             raise
         finally:
             self._cluster.polls.discard(self)
+            if self._key is not self._request.key:
+                self._key.release()
 
     async def _run(self) -> Response:
         request, runtime = self._request, self._cluster.runtime
@@ -222,7 +222,8 @@ class Attempts:
                 ready = await runtime.wait_sockets({fd: a.exchange.want for fd, a in waiting.items()}, timeout)
                 # A complete response takes precedence over a heartbeat of another attempt.
                 for fd in ready:
-                    if response := self._advance(waiting[fd]):
+                    response = self._advance(waiting[fd]) if waiting[fd] in self._in_flight else None
+                    if response:
                         return response
                 self._keep_responsive([waiting[fd] for fd in ready])
         except BaseException as e:
@@ -332,9 +333,10 @@ class Attempts:
             if not self._cluster.legacy:
                 headers["Mosaik-Values"] = "json"
         if self._pinned:  # If the server is not known yet, its rejection identifies it.
-            headers.update({"Idempotency-Key": self._key, "Mosaik-Server": self._pin or "unknown"})
+            headers.update({"Idempotency-Key": self._key.text, "Mosaik-Server": self._pin or "unknown"})
         elif self._delivery is Delivery.REPLICATED:  # An earlier release rejects "any" as the name of another server.
-            headers.update({"Idempotency-Key": self._key, "Mosaik-Server": "any", "Mosaik-Idempotency": "replicated"})
+            where = "slot" if self._key.in_slot else "replicated"
+            headers.update({"Idempotency-Key": self._key.text, "Mosaik-Server": "any", "Mosaik-Idempotency": where})
         return headers
 
     def _allowed_silence(self, server: Server) -> float:
@@ -435,6 +437,9 @@ class Attempts:
     def _failed(self, attempt: _Attempt, error: Error) -> None:
         """Decide what follows an error response."""
         server, responder = attempt.exchange.server, attempt.exchange.headers.get("mosaik-server", "")
+        if self._key.in_slot and error.field == "Mosaik-Idempotency":
+            self._slot_rejected(server, error, spent="mosaik-idempotency" in attempt.exchange.headers)
+            return
         if attempt.pin and error.status == 409 and error.effect == "unknown" and responder not in ("", attempt.pin):
             error.effect = "none"  # Another server has rejected this attempt without applying it.
             self._misdirected(server, responder, error)
@@ -462,6 +467,29 @@ class Attempts:
             raise error  # This is the outcome of all attempts.
         self._must_pin = bool(error._body.get("pin"))
         self._finish(error)
+
+    def _slot_rejected(self, server: Server, error: Error, spent: bool) -> None:
+        """Continue without the slot if that is safe. spent reports that no attempt with the slot can take effect."""
+        cluster, key = self._cluster, self._key
+        if error.status == 400:  # A node runs an earlier release.
+            cluster.slots, cluster.probe_at = False, time.monotonic() + 60
+        self._slot_rejections += 1  # A load balancer may have hidden an attempt, so one rejection proves nothing.
+        exhausted = self._slot_rejections >= _MAX_SLOT_REJECTIONS
+        if not spent:
+            key.discard_slot()
+        if not spent and (key.uncertain or self._may_be_applied()):
+            self._response_lost()
+            error = Error("unavailable", f"{server.url} cannot tell whether the write was applied: {error}")
+            self._retry(error)
+            if exhausted:
+                key.uncertain = False  # The caller decides whether to repeat the write.
+                self._finish(error)
+            return
+        if spent or exhausted:
+            while self._in_flight:  # Their responses would not reflect the attempts without the slot.
+                self._in_flight.pop().exchange.close()
+            key.leave_slot(self._pinned)
+        self._index, self._next_at = cluster.servers.index(server), time.monotonic()
 
     def _misdirected(self, server: Server, responder: str, error: Error) -> None:
         """Handle the rejection of a write that names another server."""
@@ -510,7 +538,7 @@ class Attempts:
 
     def _response_lost(self) -> None:
         if self._write and not self._uncertain:
-            self._uncertain = True
+            self._uncertain = self._key.uncertain = True
             self._retry_until = time.monotonic() + self._key_window
 
     def _prefer(self, server: Server) -> None:

@@ -64,6 +64,7 @@ class Cluster:
         self.current = 0  # index of the server that responded last; requests start there
         self.responded_at = 0.0  # time of that response
         self.legacy = False  # a server runs a release without replicated idempotency keys
+        self.slots = False  # the servers record slots in collections
         self.probe_at = 0.0  # when to ask a server for its features again
         self.keeps_paths = False  # a probe has shown that no proxy decodes paths
         self.reached = ReachedCollections()
@@ -73,6 +74,12 @@ class Cluster:
     def poll_stretch(self) -> int:
         """Return the factor for the wait and the heartbeat interval of a long poll, which keeps many polls cheap."""
         return min(1 + len(self.polls) // _POLLS_PER_STRETCH, _MAX_STRETCH)
+
+    def slot_scope(self, path: str, pinned: bool) -> str:
+        """Return what the writes that can share a slot have in common, or "" if a write must not use a slot."""
+        if self.legacy or not (pinned or self.slots):
+            return ""
+        return " ".join([self.servers[0].url, str(pinned), *path.split("/")[:2]])
 
     def exchange(self, server: Server, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Exchange:
         """Prepare an exchange on an idle or a new connection. Raise OSError if no socket can be created."""

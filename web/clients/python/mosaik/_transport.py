@@ -9,10 +9,11 @@ import time
 from collections.abc import Awaitable
 from typing import Any, Callable
 
-from ._attempts import Affinity, Attempts, Backoff, Delivery, MustPinError, Request, Response, random_key
+from ._attempts import Affinity, Attempts, Backoff, Delivery, MustPinError, Request, Response
 from ._cluster import Cluster
 from ._encoding import parameters
 from ._errors import Error, is_temporary
+from ._keys import WriteKey
 from ._runtime import Flag, Stopwatch
 
 MAX_WAIT = 25.0  # seconds that a single request waits; proxies close idle requests after 30 or 60
@@ -70,7 +71,8 @@ class Transport:
             await Attempts(cluster, Request("GET", "about", stop=request.stop), deadline, self._expired).run()
         ).value
         cluster.legacy = "replicated-idempotency" not in about.get("features", ())
-        cluster.probe_at = time.monotonic() + _PROBE_INTERVAL if cluster.legacy else math.inf
+        cluster.slots = "slots" in about.get("features", ())
+        cluster.probe_at = math.inf if cluster.slots else time.monotonic() + _PROBE_INTERVAL
 
     async def _check_path(self, request: Request, deadline: float) -> None:
         """Raise an Error if a proxy would change which collection or function the path addresses."""
@@ -107,8 +109,9 @@ class Transport:
         If nothing is granted in time, return None for a job and raise "aborted" for a lock. If the wait is interrupted,
         a grant that was on its way is passed to release.
         """
+        is_take = path.endswith("/take")  # Waiting for a lock takes several commands, which a slot cannot identify.
         # All polls have the same key, so a grant to an abandoned attempt is delivered by the next poll.
-        key, age, backoff = random_key(), Stopwatch(), Backoff()
+        key, age, backoff = WriteKey(is_take), Stopwatch(), Backoff()
         # Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
         found = self.cluster.reached.has([path])
         affinity = Affinity()  # Only the server of an abandoned poll knows about a claim that is not committed yet.
@@ -141,8 +144,9 @@ class Transport:
                     found = True
                 except Error as e:
                     found = found or e.code == "aborted"
-                    if e.code == "aborted" and e._body.get("replicated"):  # The grant for this key has expired.
-                        key, age = random_key(), Stopwatch()
+                    if e.code == "aborted" and e._body.get("replicated"):  # The key is used up.
+                        key.release()
+                        key, age = WriteKey(is_take), Stopwatch()
                         continue
                     if time.monotonic() >= until or not (e.code == "aborted" or is_temporary(e)):
                         raise
@@ -157,6 +161,8 @@ class Transport:
                     if grant := (await Attempts(self.cluster, poll(0, 0, None), deadline, self._expired).run()).value:
                         await release(grant)
             raise
+        finally:
+            key.release()
 
 
 class ItemTransport(Transport):

@@ -16,11 +16,12 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import Any, Callable
 
-from .._attempts import Delivery, Request, random_key
+from .._attempts import Delivery, Request
 from .._downloads import JobDownload
 from .._encoding import encoded, parameters
 from .._errors import Error, logger
 from .._failures import worker_header
+from .._keys import WriteKey, random_key
 from .._runtime import Flag, Stopwatch, process_id, run_blocking
 from .._transport import MAX_WAIT
 from ._inbox import Inbox
@@ -169,7 +170,7 @@ class Claims:
 
     def _acknowledge(self, lease: Lease) -> bool:
         # A batch reports a repeated completion as lost. Only an idempotency key tells the two apart after an outage.
-        route, key = f"/jobs/{lease.grant['id']}/done", random_key()
+        route, key = f"/jobs/{lease.grant['id']}/done", WriteKey()
 
         def complete() -> bool:
             try:
@@ -180,7 +181,9 @@ class Claims:
                 return False
             return True
 
-        if not self._retry(complete, False):
+        completed = self._retry(complete, False)
+        key.release()
+        if not completed:
             return False
         with self._changed:
             lease.acknowledged, lease.action, withdrawn = True, "done", lease.withdrawn

@@ -14,12 +14,13 @@ from typing import Any, Callable
 
 from celery.exceptions import ImproperlyConfigured
 
-from .._attempts import Backoff, Request, Response, StoppedError, random_key
+from .._attempts import Backoff, Request, Response, StoppedError
 from .._blocking import connect
 from .._blocking_collections import Map
 from .._encoding import encoded
 from .._errors import Error, is_temporary, logger
 from .._events import resumable_events
+from .._keys import WriteKey
 from .._runtime import Flag, T, iterate_blocking, run_blocking
 from .._transport import Transport
 
@@ -99,8 +100,16 @@ class Store:
 
     def writer(self, kind: str, name: str, value: object, route: str = "", **query: Any) -> Callable[[], Any]:
         """Return a function that posts a value to a collection. All its calls have the same idempotency key."""
-        body, key = encoded(value), random_key()
-        return lambda: self.ask(Request("POST", self.path(kind, name) + route, query, body, key=key))
+        body, key = encoded(value), WriteKey()
+        results: list[Any] = []
+
+        def write() -> Any:
+            if not results:
+                results.append(self.ask(Request("POST", self.path(kind, name) + route, query, body, key=key)))
+                key.release()
+            return results[0]
+
+        return write
 
     def send(self, request: Request) -> Response:
         return run_blocking(self.transport.send(request))

@@ -12,9 +12,10 @@ import threading
 from collections.abc import Mapping
 from typing import Any, Callable
 
-from .._attempts import Request, random_key
+from .._attempts import Request
 from .._encoding import encoded
 from .._errors import logger
+from .._keys import random_key
 from .._runtime import POLL_INTERVAL, Flag
 from ._inbox import Inbox
 from ._store import MAX_VALUE_BYTES, Store, start_thread
