@@ -9,7 +9,7 @@ import (
 
 // MemoryLimitEnv is the environment variable that sets the memory limit, as a size such as 512MiB. It applies without
 // [WithMemoryLimit], unless it is empty.
-const MemoryLimitEnv = memory.LimitEnv
+const MemoryLimitEnv = "MOSAIK_MEMORY_LIMIT"
 
 // WithMemoryLimit sets the size in bytes at which the process would be killed, such as the limit of its container. The node
 // then shrinks its caches and buffers to stay within it. When that is not enough, writes that add data fail with

@@ -221,7 +221,9 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 		}
 		a.mu.Unlock()
 
-		a.svc.node.Memory.Add(bytes + commands*entryMemory)
+		if a.logCache != nil {
+			a.svc.node.Memory.Add(bytes + commands*entryMemory)
+		}
 		a.progress.advance(user)
 		a.metrics.countApplied(commands, user)
 		if local {
