@@ -192,6 +192,9 @@ func (m *Map[K, V]) Clear(ctx context.Context) (Outcome[int], error) {
 // optional, but a header requires a trailer. Import reads all of r before it writes: if a line is invalid or the input
 // is truncated, nothing is written and the error wraps [ErrNotApplied]. Expired elements are skipped. The elements are
 // written in batches, like [Map.PutAll]. Outcome.Value is the number of new elements.
+//
+// A large input is held in an encrypted file in [os.TempDir]. It is held in memory if that directory is not writable, or if
+// ctx makes the write idempotent.
 func (m *Map[K, V]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
 	return counted(m.core.ImportLines(ctx, r))
 }

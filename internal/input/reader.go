@@ -62,9 +62,14 @@ func CheckUTF8(text []byte) error {
 		}
 		at += size
 	}
+	return InvalidUTF8(at, text[at])
+}
+
+// InvalidUTF8 returns the error of [CheckUTF8] for the invalid byte b at an offset.
+func InvalidUTF8(offset int, b byte) error {
 	hint := ""
-	if r := windows1252(text[at]); r != utf8.RuneError {
+	if r := windows1252(b); r != utf8.RuneError {
 		hint = fmt.Sprintf("; in Windows-1252 or Latin-1 it is %c", r)
 	}
-	return fmt.Errorf("the text is not UTF-8: byte %d is 0x%02x%s", at+1, text[at], hint)
+	return fmt.Errorf("the text is not UTF-8: byte %d is 0x%02x%s", offset+1, b, hint)
 }

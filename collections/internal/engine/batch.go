@@ -103,9 +103,28 @@ func (c *Collection) writeBatches(ctx context.Context, ops []replica.Op, countCh
 			return Outcome{}, fault.NotApplied(groups.ErrTooLarge)
 		}
 	}
-	batches := splitBatches(c.Kind, ops, id)
+	return c.applyBatches(ctx, eachBatch(splitBatches(c.Kind, ops, id)), countChanged)
+}
+
+// eachBatch returns the argument of applyBatches for batches in memory.
+func eachBatch(batches []batch) iter.Seq2[batch, error] {
+	return func(yield func(batch, error) bool) {
+		for _, b := range batches {
+			if !yield(b, nil) {
+				return
+			}
+		}
+	}
+}
+
+// applyBatches executes batches until the first error, and returns the outcome that writeBatches describes.
+func (c *Collection) applyBatches(ctx context.Context, batches iter.Seq2[batch, error], countChanged bool) (_ Outcome, err error) {
 	version, sum, evicted, duplicate := c.Backend.Version(), 0, false, false
-	for _, b := range batches {
+	for b, readErr := range batches {
+		if readErr != nil {
+			err = readErr
+			break
+		}
 		var a *exchange.Reply
 		var v groups.Index
 		if len(b.ops) > 0 && (b.ops[0].Act == replica.Push || b.ops[0].Act == replica.Schedule) {

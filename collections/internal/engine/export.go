@@ -121,26 +121,28 @@ func (c *Collection) ImportLines(ctx context.Context, r io.Reader) (Outcome, err
 	if err := c.EnsureDeclared(ctx); err != nil {
 		return Outcome{}, err
 	}
-	ops, err := c.parseExport(r)
+	ops, start := &opSpool{digest: c.Types.Digest()}, c.Backend.Now()
+	defer ops.encoded.Close()
+	err := c.parseExport(r, time.Unix(0, start), ops)
 	if err != nil {
 		return Outcome{}, fmt.Errorf("collections: import into %s %q: %w: %w", c.Kind.Name, c.Name, groups.ErrNotApplied, sentinel.Nested(err, groups.ErrNotApplied))
 	}
-	return c.writeBatches(ctx, ops, false)
+	return c.writeSpooled(ctx, ops, start)
 }
 
-// parseExport reads an export and returns the operations that add its elements.
-func (c *Collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
+// parseExport reads an export and appends the operations that add its elements to ops. start is the group's time.
+func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) error {
 	own := c.Types.Pin()
 	conv := newJSONConverter(&replica.Schema{Key: own.Row.Key, Priority: own.Row.Priority, Types: []string{own.Row.Value}})
 	lines := bufio.NewScanner(input.Reader(r))
 	maxLine := maxExportLine(own.Row.Key, own.Row.Value)
 	lines.Buffer(nil, maxLine)
 	hasHeader, hasTrailer, elements := false, false, 0
-	n, start := 1, time.Unix(0, c.Backend.Now())
+	n := 1
 	for ; lines.Scan(); n++ {
 		line := bytes.TrimSpace(lines.Bytes())
 		if err := input.CheckUTF8(line); err != nil {
-			return nil, fmt.Errorf("line %d: %w", n, err)
+			return fmt.Errorf("line %d: %w", n, err)
 		}
 		var h exportHeader
 		var t exportTrailer
@@ -148,18 +150,18 @@ func (c *Collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
 		case len(line) == 0:
 			continue
 		case line[0] == '[' || string(line) == "{":
-			return nil, fmt.Errorf("line %d: expected one element per line, not an array or a multi-line object; use jq -c", n)
+			return fmt.Errorf("line %d: expected one element per line, not an array or a multi-line object; use jq -c", n)
 		case hasTrailer:
-			return nil, fmt.Errorf("line %d: unexpected data after the trailer", n)
+			return fmt.Errorf("line %d: unexpected data after the trailer", n)
 		case !hasHeader && elements == 0 && json.Unmarshal(line, &h) == nil && h.Collection != "":
 			if h.Collection != c.Kind.Name {
-				return nil, fmt.Errorf("the input is an export of a %s", h.Collection)
+				return fmt.Errorf("the input is an export of a %s", h.Collection)
 			}
 			hasHeader, conv.otherTypes = true, append(h.More, h.Values)
 			continue
 		case hasHeader && json.Unmarshal(line, &t) == nil && t.Elements != nil:
 			if *t.Elements != elements {
-				return nil, fmt.Errorf("the input has %d elements, but its trailer lists %d", elements, *t.Elements)
+				return fmt.Errorf("the input has %d elements, but its trailer lists %d", elements, *t.Elements)
 			}
 			hasTrailer = true
 			continue
@@ -168,10 +170,10 @@ func (c *Collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
 		dec := json.NewDecoder(bytes.NewReader(line))
 		dec.DisallowUnknownFields()
 		if err := dec.Decode(&e); err != nil {
-			return nil, fmt.Errorf("line %d: %w", n, err)
+			return fmt.Errorf("line %d: %w", n, err)
 		}
 		if dec.InputOffset() != int64(len(line)) {
-			return nil, fmt.Errorf("line %d: unexpected data after the element; put each element on a separate line", n)
+			return fmt.Errorf("line %d: unexpected data after the element; put each element on a separate line", n)
 		}
 		elements++
 		op, err := conv.op(c.Kind, &e)
@@ -179,38 +181,34 @@ func (c *Collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
 			err = e.restoreJob(&op, start)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", n, err)
+			return fmt.Errorf("line %d: %w", n, err)
 		}
 		switch {
 		case e.Expires == nil:
 		case op.Act != replica.Put:
-			return nil, fmt.Errorf(`line %d: "expires" is not allowed in a %s`, n, c.Kind.Name)
+			return fmt.Errorf(`line %d: "expires" is not allowed in a %s`, n, c.Kind.Name)
 		case !e.Expires.After(start) && time.Until(*e.Expires) > time.Minute:
-			return nil, fmt.Errorf("line %d: the element has expired on the group's clock, but not on this node's clock; "+
+			return fmt.Errorf("line %d: the element has expired on the group's clock, but not on this node's clock; "+
 				"correct the clock or the group's time first", n)
 		case !e.Expires.After(start):
 			continue
 		default:
 			op.TTL = int64(e.Expires.Sub(start))
 		}
-		ops = append(ops, op)
+		if err := ops.add(op); err != nil {
+			return err
+		}
 	}
 	switch err := lines.Err(); {
 	case errors.Is(err, bufio.ErrTooLong):
-		return nil, fmt.Errorf("line %d is longer than %d MiB", n, maxLine>>20)
+		return fmt.Errorf("line %d is longer than %d MiB", n, maxLine>>20)
 	case err != nil:
-		return nil, err
+		return err
 	}
 	if hasHeader && !hasTrailer {
-		return nil, errors.New("the input is truncated: the trailer is missing")
+		return errors.New("the input is truncated: the trailer is missing")
 	}
-	elapsed := c.Backend.Now() - start.UnixNano() // The input may have arrived slowly.
-	for i := range ops {
-		if ops[i].TTL > 0 {
-			ops[i].TTL = max(ops[i].TTL-max(elapsed, 0), 1)
-		}
-	}
-	return ops, nil
+	return nil
 }
 
 // maxExportLine returns a size in bytes that no line of an export with these types exceeds. The JSON for one encoded byte

@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/spool"
 )
 
 // Import writes the elements that it reads from c.In: an export or, if fields is not nil, CSV or JSON records. It returns
@@ -28,21 +29,22 @@ func (k *Kind) Import(ctx context.Context, c Config, fields *records.Options) (a
 	if fields == nil {
 		return k.importExport(ctx, c)
 	}
-	in := &importInput{kind: k, fields: *fields, read: sync.OnceValues(func() ([]byte, error) { return io.ReadAll(input.Reader(c.In)) })}
+	in := &importInput{kind: k, fields: *fields, text: input.Reader(c.In)}
+	defer in.close()
 	c.checkFirstWrite = func() (bool, error) {
-		_, _, err := in.lines(records.Types{Key: "postcard/1 string", Priority: "postcard/1 i64", Value: jsonvalue.Type})
-		return true, err
+		return true, in.convert(records.Types{Key: "postcard/1 string", Priority: "postcard/1 i64", Value: jsonvalue.Type})
 	}
 	err = k.withHandle(ctx, c, true, func(h handle) error {
 		s := h.status
-		lines, warnings, err := in.lines(records.Types{Key: s.Keys, Priority: s.Priorities, Value: s.Values[len(s.Values)-1]})
-		for _, w := range warnings {
+		err := in.convert(records.Types{Key: s.Keys, Priority: s.Priorities, Value: s.Values[len(s.Values)-1]})
+		for _, w := range in.warnings {
 			fmt.Fprintln(c.Log, "mosaik: warning:", w)
 		}
 		if err != nil {
 			return err
 		}
-		added, existing, err = importLines(ctx, h, bytes.NewReader(lines))
+		in.table.Close()
+		added, existing, err = importLines(ctx, h, in.lines.Reader())
 		return err
 	})
 	return added, existing, err
@@ -99,15 +101,24 @@ func importLines(ctx context.Context, h handle, r io.Reader) (added, existing in
 type importInput struct {
 	kind   *Kind
 	fields records.Options
-	read   func() ([]byte, error)
+	text   io.Reader
+	table  *records.Table // nil until the text has been read
+
+	// The latest conversion has produced lines and warnings for these types.
+	types    records.Types
+	lines    spool.Buffer
+	warnings []string
 }
 
-// lines returns the input as an export for a collection with the given types.
-func (in *importInput) lines(types records.Types) (lines []byte, warnings []string, err error) {
-	text, err := in.read()
-	if err != nil {
-		return nil, nil, err
+func (in *importInput) close() {
+	if in.table != nil {
+		in.table.Close()
 	}
+	in.lines.Close()
+}
+
+// convert converts the input to an export for a collection with the given types. It must not be called again after an error.
+func (in *importInput) convert(types records.Types) (err error) {
 	switch in.kind.Name {
 	case setKind.Name:
 		types.Value = ""
@@ -117,15 +128,19 @@ func (in *importInput) lines(types records.Types) (lines []byte, warnings []stri
 	if in.kind.Name != queueKind.Name {
 		types.Priority = ""
 	}
-	table, err := records.Parse(text, in.fields)
-	if err == nil {
-		lines, err = table.Convert(types)
-		warnings = table.Warnings
+	if in.table == nil {
+		in.table, err = records.Parse(in.text, in.fields)
+	}
+	if err == nil && types != in.types {
+		parseWarnings := slices.Clone(in.table.Warnings)
+		in.lines.Close()
+		err = in.table.Convert(&in.lines, types)
+		in.types, in.warnings, in.table.Warnings = types, in.table.Warnings, parseWarnings
 	}
 	if err != nil {
-		err = fmt.Errorf("nothing was imported: %w", err)
+		return fmt.Errorf("nothing was imported: %w", err)
 	}
-	return lines, warnings, err
+	return nil
 }
 
 // needsJSONValues implements Config.checkFirstWrite for an export that starts with head. It fails if the types that the

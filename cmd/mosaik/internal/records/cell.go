@@ -107,43 +107,50 @@ func (t *Table) notNumber(cell string) error {
 	}
 }
 
+// columnStats counts the kinds of cells in a CSV column.
+type columnStats struct {
+	name                           string
+	hasCode                        bool
+	cells, numbers, bools, amounts int
+	// ambiguous is the first row whose number has the other decimal separator, and text is the first row with text.
+	ambiguous, text *record
+}
+
+func (s *columnStats) add(r *record, decimalComma bool) {
+	cell := strings.TrimSpace(r.values[s.name].(string))
+	s.hasCode = s.hasCode || code.MatchString(cell)
+	if cell == "" || s.hasCode {
+		return
+	}
+	s.cells++
+	if _, ok := parseNumber(cell, decimalComma); ok {
+		s.numbers++
+	} else if _, ok := parseBool(cell); ok {
+		s.bools++
+	} else if _, ok := parseNumber(cell, !decimalComma); ok {
+		s.ambiguous = cmp.Or(s.ambiguous, r)
+	} else {
+		s.text = cmp.Or(s.text, r)
+		if amount.MatchString(cell) {
+			s.amounts++
+		}
+	}
+}
+
 // inferType returns the type of a CSV column for JSON values. The column holds numbers or booleans if all its cells that
 // are not empty do. A single cell that looks like a code, such as 007, makes it text. inferType fails if the column would
 // hold numbers with the other decimal separator.
-func (t *Table) inferType(column string) (cellType, error) {
-	var cells, numbers, bools, amounts int
-	var ambiguous, text *record
-	for i, r := range t.records {
-		cell := strings.TrimSpace(r.values[column].(string))
-		if cell == "" {
-			continue
-		}
-		if code.MatchString(cell) {
-			return textCell, nil
-		}
-		cells++
-		if _, ok := parseNumber(cell, t.options.DecimalComma); ok {
-			numbers++
-		} else if _, ok := parseBool(cell); ok {
-			bools++
-		} else if _, ok := parseNumber(cell, !t.options.DecimalComma); ok {
-			ambiguous = cmp.Or(ambiguous, &t.records[i])
-		} else {
-			text = cmp.Or(text, &t.records[i])
-			if amount.MatchString(cell) {
-				amounts++
-			}
-		}
-	}
+func (t *Table) inferType(s *columnStats) (cellType, error) {
 	switch {
-	case cells > 0 && numbers == cells:
+	case s.hasCode || s.cells == 0:
+	case s.numbers == s.cells:
 		return numberCell, nil
-	case cells > 0 && bools == cells:
+	case s.bools == s.cells:
 		return boolCell, nil
-	case ambiguous != nil && text == nil && bools == 0:
-		return "", t.fieldError(*ambiguous, column, fmt.Errorf("%w. To keep the column as text, use --text %q", t.notNumber(ambiguous.values[column].(string)), column))
-	case text != nil && (numbers+amounts)*2 >= cells:
-		t.Warnings = append(t.Warnings, fmt.Sprintf("the column %q is imported as text, because line %d has %.40q", column, text.line, text.values[column]))
+	case s.ambiguous != nil && s.text == nil && s.bools == 0:
+		return "", t.fieldError(*s.ambiguous, s.name, fmt.Errorf("%w. To keep the column as text, use --text %q", t.notNumber(s.ambiguous.values[s.name].(string)), s.name))
+	case s.text != nil && (s.numbers+s.amounts)*2 >= s.cells:
+		t.Warnings = append(t.Warnings, fmt.Sprintf("the column %q is imported as text, because line %d has %.40q", s.name, s.text.line, s.text.values[s.name]))
 	}
 	return textCell, nil
 }

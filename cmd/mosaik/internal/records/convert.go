@@ -1,7 +1,6 @@
 package records
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -14,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/spool"
 )
 
 // Types holds the type strings of a collection, as in collections.Status. A type is empty if the kind of collection has
@@ -104,40 +104,31 @@ type element struct {
 	Value    json.RawMessage `json:"value,omitempty"`
 }
 
-// Convert returns the records as the lines of an export, for a collection with the given types. An error names the line
-// and the field. Two records may have the same key only if they yield the same element.
-func (t *Table) Convert(types Types) ([]byte, error) {
-	if len(t.fields) == 0 && len(t.records) == 0 {
-		return nil, nil
+// Convert writes the records to the empty buffer out, as the lines of an export for a collection with the given types. An
+// error names the line and the field. Two records may have the same key only if they yield the same element.
+func (t *Table) Convert(out *spool.Buffer, types Types) error {
+	if len(t.fields) == 0 && t.count == 0 {
+		return nil
 	}
 	c, err := t.newConverter(types)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	type earlier struct {
-		line int
-		element
-	}
-	seen := make(map[string]earlier)
-	var out bytes.Buffer
-	lines := json.NewEncoder(&out)
-	for _, r := range t.records {
+	var keys keyIndex
+	defer keys.entries.Close()
+	lines := json.NewEncoder(out)
+	lines.SetEscapeHTML(false)
+	err = t.scan(func(r record) error {
 		e, key, err := c.element(r)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if first, ok := seen[key]; ok && c.key != nil {
-			if bytes.Equal(first.Value, e.Value) && bytes.Equal(first.Priority, e.Priority) {
-				continue
-			}
-			return nil, t.fieldError(r, c.key.field, fmt.Errorf("the key %.80s is already in line %d, with other data", e.Key, first.line))
+		if c.key != nil {
+			keys.add(key, e, r.line)
 		}
-		seen[key] = earlier{r.line, e}
-		if err := lines.Encode(e); err != nil {
-			return nil, err
-		}
-	}
-	return out.Bytes(), nil
+		return lines.Encode(e)
+	})
+	return cmp.Or(c.removeDuplicates(out, &keys), err) // a conflict precedes the record that has failed
 }
 
 func (t *Table) newConverter(types Types) (c *converter, err error) {
@@ -202,9 +193,8 @@ func (c *converter) planStruct(fields []string) error {
 		case len(found) == 1:
 			c.members[f] = found[0]
 		case !c.key.is(f) && !c.priority.is(f):
-			at := slices.IndexFunc(c.records, func(r record) bool { _, ok := r.values[f]; return ok })
-			if at >= 0 {
-				return c.fieldError(c.records[at], f, fmt.Errorf("the values have no such field, only %s; rename it or use --ignore %q", jsoncollection.ListNames(names), f))
+			if line, ok := c.firstLine[f]; ok {
+				return c.fieldError(record{line: line}, f, fmt.Errorf("the values have no such field, only %s; rename it or use --ignore %q", jsoncollection.ListNames(names), f))
 			}
 		}
 	}
@@ -222,15 +212,28 @@ func (c *converter) inferTypes(fields []string) (err error) {
 		}
 		c.inferred[field] = textCell
 	}
+	var columns []*columnStats
 	for _, f := range fields {
 		switch {
 		case c.inferred[f] != "":
 		case c.key.is(f) && c.key.schema.Type == textCell:
 			c.inferred[f] = textCell
 		default:
-			if c.inferred[f], err = c.inferType(f); err != nil {
-				return err
-			}
+			columns = append(columns, &columnStats{name: f})
+		}
+	}
+	err = c.scan(func(r record) error {
+		for _, s := range columns {
+			s.add(&r, c.options.DecimalComma)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, s := range columns {
+		if c.inferred[s.name], err = c.inferType(s); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -22,31 +22,49 @@ const maxTitleLines = 20
 // separatorLine matches the line with which Excel announces the delimiter.
 var separatorLine = regexp.MustCompile(`^"?(?i:sep)=([^"\r\n])"?[,;\t]*\r?\n`)
 
-func newReader(text string, delimiter rune) *csv.Reader {
-	r := csv.NewReader(strings.NewReader(text))
+func newReader(in io.Reader, delimiter rune) *csv.Reader {
+	r := csv.NewReader(in)
 	r.Comma, r.FieldsPerRecord = delimiter, -1
 	r.TrimLeadingSpace = !unicode.IsSpace(delimiter) // It would remove empty cells otherwise.
 	return r
 }
 
-// findHeader returns the index of the header among the lines, and the delimiter. The header is the first line with the
-// column that the options name or, failing that, the first line that is not empty. Of several delimiters, the one that
-// yields the most columns wins.
-func (t *Table) findHeader(lines []string) (at int, delimiter rune) {
-	first, delimiters := 0, ",;\t|"
-	if m := separatorLine.FindStringSubmatch(lines[0]); m != nil {
-		first, delimiters = 1, m[1]
-	}
+// findHeader sets the line of the header and the delimiter.
+func (t *Table) findHeader() error {
+	in, first, delimiters := t.source.open(), 1, ",;\t|"
 	isFiller := func(r rune) bool { return unicode.IsSpace(r) || r == '"' || strings.ContainsRune(delimiters, r) }
-	for first < len(lines)-1 && strings.TrimFunc(lines[first], isFiller) == "" {
-		first++
+	var candidates []string // the lines from first on
+	for n := 1; len(candidates) <= maxTitleLines; n++ {
+		line, err := in.ReadString('\n')
+		if ignoreEOF(err) != nil {
+			return err
+		}
+		if line == "" {
+			break
+		}
+		switch m := separatorLine.FindStringSubmatch(line); {
+		case n == 1 && m != nil:
+			first, delimiters = 2, m[1]
+		case len(candidates) == 1 && strings.TrimFunc(candidates[0], isFiller) == "":
+			first, candidates[0] = n, line
+		default:
+			candidates = append(candidates, line)
+		}
 	}
-	candidates := lines[first:min(len(lines), first+maxTitleLines+1)]
+	at, delimiter := t.chooseHeader(candidates, delimiters)
+	t.headerLine, t.delimiter = first+at, delimiter
+	return nil
+}
+
+// chooseHeader returns the index of the header among the lines, and the delimiter. The header is the first line with the
+// column that the options name or, failing that, the first line. Of several delimiters, the one that yields the most
+// columns wins.
+func (t *Table) chooseHeader(candidates []string, delimiters string) (at int, delimiter rune) {
 	for _, wanted := range []string{cmp.Or(t.options.Key, t.options.Value), ""} {
 		for i := range candidates {
 			columns := 0
 			for _, d := range delimiters {
-				cells, err := newReader(strings.Join(candidates[i:], ""), d).Read()
+				cells, err := newReader(strings.NewReader(strings.Join(candidates[i:], "")), d).Read()
 				if err == nil && strings.TrimSpace(candidates[i]) != "" && len(cells) > columns && (wanted == "" || matchingNames(cells, wanted) != nil) {
 					columns, delimiter = len(cells), d
 				}
@@ -55,22 +73,24 @@ func (t *Table) findHeader(lines []string) (at int, delimiter rune) {
 				if i > 0 {
 					t.Warnings = append(t.Warnings, "skipped "+humanize.Count(i, "line")+" above the header")
 				}
-				return first + i, delimiter
+				return i, delimiter
 			}
 			if wanted == "" {
 				break
 			}
 		}
 	}
-	return first, []rune(delimiters)[0]
+	return 0, []rune(delimiters)[0]
 }
 
-// parseCSV reads the header and the rows. It trims the cells that are not quoted, and skips empty rows and repeated
+// scanCSV reads the header and the rows. It trims the cells that are not quoted, and skips empty rows and repeated
 // headers.
-func (t *Table) parseCSV(text string) error {
-	lines := slices.Collect(strings.Lines(text))
-	skipped, delimiter := t.findHeader(lines)
-	r := newReader(strings.Join(lines[skipped:], ""), delimiter)
+func (t *Table) scanCSV(each func(record) error) error {
+	start, at := t.source.newCursor(), t.source.newCursor()
+	if _, err := start.seek(t.headerLine, 1); err != nil {
+		return err
+	}
+	r, skipped, rows := newReader(start.in, t.delimiter), t.headerLine-1, 0
 	var header []string
 	for {
 		cells, err := r.Read()
@@ -78,14 +98,16 @@ func (t *Table) parseCSV(text string) error {
 			return fmt.Errorf("line %d: a quoted cell of this row does not end properly: %w in line %d", skipped+e.StartLine, e.Err, skipped+e.Line)
 		} else if ok {
 			return fmt.Errorf(`line %d, column %d: %w; quote the cell and write each " in it as ""`, skipped+e.Line, e.Column, e.Err)
-		} else if err == io.EOF {
-			t.warnAboutTotal()
-			return nil
 		} else if err != nil {
-			return err
+			return ignoreEOF(err)
 		}
 		for i := range cells {
-			if line, column := r.FieldPos(i); !strings.HasPrefix(lines[skipped+line-1][column-1:], `"`) {
+			line, column := r.FieldPos(i)
+			first, err := at.seek(skipped+line, column)
+			if err != nil {
+				return err
+			}
+			if first != '"' {
 				cells[i] = strings.TrimSpace(cells[i])
 			}
 		}
@@ -96,7 +118,8 @@ func (t *Table) parseCSV(text string) error {
 		case strings.TrimSpace(strings.Join(cells, "")) == "":
 		case len(t.fields) > 1 && slices.EqualFunc(cells, header, func(cell, name string) bool { return headerName(cell) == name }):
 		default:
-			err = t.addRow(skipped+line, header, cells)
+			err = t.scanRow(skipped+line, rows, header, cells, each)
+			rows++
 		}
 		if err != nil {
 			return err
@@ -109,6 +132,7 @@ func headerName(cell string) string { return strings.Join(strings.Fields(input.T
 // setHeader returns the name of each column, which is empty if it has none.
 func (t *Table) setHeader(line int, cells []string) ([]string, error) {
 	columns := make(map[string]int)
+	t.fields = nil
 	for i, cell := range cells {
 		cells[i] = headerName(cell)
 		if cells[i] == "" {
@@ -122,14 +146,15 @@ func (t *Table) setHeader(line int, cells []string) ([]string, error) {
 	return cells, nil
 }
 
-func (t *Table) addRow(line int, header, cells []string) error {
+// scanRow passes a row to each. index is the number of earlier rows.
+func (t *Table) scanRow(line, index int, header, cells []string, each func(record) error) error {
 	r := record{line, make(map[string]any, len(t.fields))}
 	for i, cell := range cells {
 		switch {
 		case i < len(header) && header[i] != "":
 			r.values[header[i]] = cell
 		case cell == "":
-		case i == 0 && (cell == strconv.Itoa(len(t.records)) || cell == strconv.Itoa(len(t.records)+1)): // the row number of pandas or R
+		case i == 0 && (cell == strconv.Itoa(index) || cell == strconv.Itoa(index+1)): // the row number of pandas or R
 		default:
 			return fmt.Errorf("line %d, column %d: %.40q is in a column without a name; name the column, or quote a cell that contains the delimiter", line, i+1, cell)
 		}
@@ -137,16 +162,14 @@ func (t *Table) addRow(line int, header, cells []string) error {
 	if len(r.values) < len(t.fields) {
 		return t.fieldError(r, t.fields[len(r.values)], fmt.Errorf("the row ends after %d of %d columns", len(r.values), len(t.fields)))
 	}
-	t.records = append(t.records, r)
-	return nil
+	return each(r)
 }
 
 // warnAboutTotal adds a warning if the last row looks like the totals of a spreadsheet.
-func (t *Table) warnAboutTotal() {
-	if len(t.records) == 0 || len(t.fields) == 0 {
+func (t *Table) warnAboutTotal(last record) {
+	if t.count == 0 || len(t.fields) == 0 {
 		return
 	}
-	last := t.records[len(t.records)-1]
 	if label := last.values[t.fields[0]].(string); slices.Contains([]string{"total", "totals", "grandtotal", "sum"}, strings.TrimSuffix(fold(label), ":")) {
 		t.Warnings = append(t.Warnings, fmt.Sprintf("line %d starts with %q, but is imported like any other row", last.line, label))
 	}

@@ -3,17 +3,14 @@
 package records
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
 	"unicode"
-	"unicode/utf8"
 
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
@@ -33,15 +30,20 @@ type Options struct {
 	DecimalComma bool
 }
 
-// Table holds the records of a file.
+// Table describes the records of a file. It holds a copy of the file in a spool, and decodes one record at a time.
 type Table struct {
 	// Warnings describes decisions that the user may not expect. Parse and Convert append to it.
 	Warnings []string
 
-	options Options
-	csv     bool
-	fields  []string // the names of the fields, in the order of their first use
-	records []record
+	options   Options
+	csv       bool
+	fields    []string       // the names of the fields, in the order of their first use
+	firstLine map[string]int // the line of the first record with each field
+	count     int            // the number of records
+	source    source
+	// headerLine and delimiter describe a CSV file.
+	headerLine int
+	delimiter  rune
 }
 
 // record is one row or object.
@@ -55,83 +57,116 @@ type record struct {
 var commentedJSON = regexp.MustCompile(`^((#|//|/\*).*\s+)+[{\[]`)
 
 // Parse reads CSV with a header row, a sequence of JSON objects such as JSON Lines, or a JSON array of objects. The text
-// may have a byte-order mark, and may be UTF-16 if it has one.
-func Parse(text []byte, o Options) (*Table, error) {
-	text = bytes.TrimRight(input.StripBOM(text), "\x1a") // DOS programs end a file with Ctrl-Z.
-	if !bytes.Contains(text, []byte("\n")) {
-		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
-	}
-	if err := checkEncoding(text); err != nil {
+// may have a byte-order mark, and may be UTF-16 if it has one. The caller must close the table.
+func Parse(r io.Reader, o Options) (*Table, error) {
+	t := &Table{options: o, firstLine: make(map[string]int)}
+	if err := t.load(r); err != nil {
+		t.Close()
 		return nil, err
 	}
-	t := &Table{options: o}
-	switch start := bytes.TrimSpace(text); {
-	case len(start) == 0:
+	return t, nil
+}
+
+// Close releases the copy of the file.
+func (t *Table) Close() { t.source.spool.Close() }
+
+// load copies the file, checks its syntax and collects its fields.
+func (t *Table) load(in io.Reader) error {
+	if _, err := io.Copy(&t.source, input.Reader(in)); err != nil {
+		return err
+	}
+	if err := t.source.checkEncoding(); err != nil {
+		return err
+	}
+	if err := t.detectFormat(); err == io.EOF {
 		t.Warnings = append(t.Warnings, "the input is empty")
-		return t, nil
-	case bytes.HasPrefix(start, []byte("```")):
-		return nil, errors.New("the input starts with a Markdown code fence; remove the lines with ```")
-	case commentedJSON.Match(start):
-		return nil, errors.New("the input starts with a comment, which JSON does not allow; remove it")
-	case start[0] == '{' || start[0] == '[':
-		return t, t.parseJSON(text)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	var last record
+	err := t.scan(func(r record) error {
+		var added []string
+		for name := range r.values {
+			if t.firstLine[name] == 0 {
+				t.firstLine[name], added = r.line, append(added, name)
+			}
+		}
+		if !t.csv {
+			slices.Sort(added)
+			t.fields = append(t.fields, added...)
+		}
+		t.count, last = t.count+1, r
+		return nil
+	})
+	if t.csv {
+		t.warnAboutTotal(last)
+	}
+	return err
+}
+
+// detectFormat distinguishes CSV from JSON. It returns io.EOF if the file has only white space.
+func (t *Table) detectFormat() (err error) {
+	in, first := t.source.open(), ' '
+	for unicode.IsSpace(first) {
+		if first, _, err = in.ReadRune(); err != nil {
+			return err
+		}
+	}
+	_ = in.UnreadRune()    // It cannot fail after ReadRune.
+	start, _ := in.Peek(3) // The file may be shorter.
+	switch {
+	case string(start) == "```":
+		return errors.New("the input starts with a Markdown code fence; remove the lines with ```")
+	case commentedJSON.MatchReader(in):
+		return errors.New("the input starts with a comment, which JSON does not allow; remove it")
+	case first == '{' || first == '[':
+		return nil
 	default:
 		t.csv = true
-		return t, t.parseCSV(string(text))
+		return t.findHeader()
 	}
 }
 
-func checkEncoding(text []byte) error {
-	n := 0
-	for line := range bytes.Lines(text) {
-		n++
-		if bytes.IndexByte(line, 0) >= 0 {
-			return fmt.Errorf("line %d has a NUL byte, so the input is not text, or is UTF-16 without a byte-order mark; save it as CSV or JSON in UTF-8", n)
-		}
-		if err := input.CheckUTF8(line); err != nil {
-			return fmt.Errorf(`line %d: %w; save the file as UTF-8 ("CSV UTF-8" in Excel)`, n, err)
-		}
+// scan reads the file again, and calls each for its records until the first error.
+func (t *Table) scan(each func(record) error) error {
+	if t.csv {
+		return t.scanCSV(each)
 	}
-	return nil
+	return t.scanJSON(each)
 }
 
-// parseJSON reads a sequence of objects or arrays of objects.
-func (t *Table) parseJSON(text []byte) error {
-	d := json.NewDecoder(bytes.NewReader(text))
-	known := make(map[string]bool)
-	line, counted, inArray := 1, 0, false
+// scanJSON reads a sequence of objects or arrays of objects.
+func (t *Table) scanJSON(each func(record) error) error {
+	d, at, inArray := json.NewDecoder(t.source.open()), t.source.newCursor(), false
 	for {
-		start := len(text) - len(bytes.TrimLeft(text[d.InputOffset():], ", \t\r\n"))
-		line, counted = line+bytes.Count(text[counted:start], []byte("\n")), start
+		decoded := d.InputOffset()
+		next, err := at.skipWhile(func(b byte) bool { return at.offset < decoded || strings.IndexByte(", \t\r\n", b) >= 0 })
 		var raw json.RawMessage
-		var err error
 		switch {
-		case start == len(text) && inArray:
-			return fmt.Errorf("line %d: the input is truncated: the array does not end", line)
-		case start == len(text):
-			return nil
-		case text[start] == '[' && !inArray, text[start] == ']' && inArray:
+		case err == io.EOF && inArray:
+			return fmt.Errorf("line %d: the input is truncated: the array does not end", at.line)
+		case err != nil:
+			return ignoreEOF(err)
+		case next == '[' && !inArray, next == ']' && inArray:
 			_, err = d.Token()
 			inArray = !inArray
 		default:
 			err = d.Decode(&raw)
 		}
 		if err != nil {
-			return syntaxError(text, start, line, err)
+			return t.syntaxError(at, err)
 		}
 		if raw == nil {
 			continue
 		}
 		object, err := parseRecord(raw)
 		if err != nil {
-			return fmt.Errorf("line %d: %w", line, err)
+			return fmt.Errorf("line %d: %w", at.line, err)
 		}
-		for _, name := range slices.Sorted(maps.Keys(object)) {
-			if !known[name] {
-				known[name], t.fields = true, append(t.fields, name)
-			}
+		if err := each(record{at.line, object}); err != nil {
+			return err
 		}
-		t.records = append(t.records, record{line, object})
 	}
 }
 
@@ -167,18 +202,20 @@ func parseValue(raw jsonvalue.Raw) any {
 	return v
 }
 
-// syntaxError locates the error in the record that starts at an offset and a line of text.
-func syntaxError(text []byte, start, line int, err error) error {
+// syntaxError locates the error in the record at a cursor. The cursor cannot be used afterwards.
+func (t *Table) syntaxError(at *cursor, err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("line %d: the input is truncated: the record does not end", line)
+		return fmt.Errorf("line %d: the input is truncated: the record does not end", at.line)
 	}
-	at := start
 	// The offsets of a decoder are not exact after it has returned tokens, so decode the record again.
-	if e, ok := errors.AsType[*json.SyntaxError](json.NewDecoder(bytes.NewReader(text[start:])).Decode(new(json.RawMessage))); ok {
-		at, err = start+int(e.Offset)-1, e
+	again := json.NewDecoder(at.in).Decode(new(json.RawMessage))
+	if e, ok := errors.AsType[*json.SyntaxError](again); ok {
+		offset := at.offset + e.Offset - 1
+		at = t.source.newCursor()
+		_, readErr := at.skipWhile(func(byte) bool { return at.offset < offset })
+		err = errors.Join(e, readErr)
 	}
-	column := utf8.RuneCount(text[bytes.LastIndexByte(text[:at], '\n')+1:at]) + 1
-	return fmt.Errorf("line %d, column %d: invalid JSON: %w", line+bytes.Count(text[start:at], []byte("\n")), column, err)
+	return fmt.Errorf("line %d, column %d: invalid JSON: %w", at.line, at.column, err)
 }
 
 // fieldError returns an error that names the line and the field.

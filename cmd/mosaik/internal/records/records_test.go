@@ -2,6 +2,7 @@ package records
 
 import (
 	"encoding/json"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/spool"
 )
 
 func typeOf[T any]() string {
@@ -34,11 +36,17 @@ var (
 )
 
 func convert(text string, o Options, types Types) (string, error) {
-	t, err := Parse([]byte(text), o)
+	t, err := Parse(strings.NewReader(text), o)
 	if err != nil {
 		return "", err
 	}
-	lines, err := t.Convert(types)
+	defer t.Close()
+	var out spool.Buffer
+	defer out.Close()
+	if err := t.Convert(&out, types); err != nil {
+		return "", err
+	}
+	lines, err := io.ReadAll(out.Reader())
 	return strings.TrimSpace(string(lines)), err
 }
 
@@ -156,9 +164,9 @@ func TestWarnings(t *testing.T) {
 		"id,v\na,1\nb,2\nTotal:,3": `line 4 starts with "Total:"`,
 		"\n":                       "empty",
 	} {
-		table, err := Parse([]byte(text), byID)
+		table, err := Parse(strings.NewReader(text), byID)
 		if err == nil {
-			_, err = table.Convert(jsonMap)
+			err = table.Convert(new(spool.Buffer), jsonMap)
 		}
 		if got := strings.Join(table.Warnings, "; "); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
