@@ -22,7 +22,9 @@
 //
 // A request, a response and an item of a stream may each have up to [MaxBytes] when encoded. One node may have 16,384
 // calls in flight to another node, with 128 MiB of requests in total. A handler's node rejects new calls from a peer
-// while 64 MiB of responses to that peer are unsent, and closes the link if the peer reads nothing for 10 s.
+// while 64 MiB of responses to that peer are unsent, and closes the link if the peer reads nothing for 10 s. On a node with a
+// memory limit, the requests of all peers also share an eighth of that limit, and their unsent responses a sixteenth. Callers
+// retry these rejections until their deadline.
 //
 // If a function is served again with a different response type, the new handler rejects a caller as busy while a call
 // to the previous handler, such as a stream, is still running on the same link.

@@ -3,6 +3,7 @@
 package flow
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sync"
@@ -14,7 +15,7 @@ const (
 	// Base and Max are the smallest and the largest size of a window, in bytes.
 	Base = 1 << 20
 	Max  = 16 << 20
-	// NodeLimit limits the growth of all windows of a node, in bytes.
+	// NodeLimit is the default of Budget.Limit.
 	NodeLimit = 128 << 20
 
 	// minPeriod is the shortest time over which a rate is measured.
@@ -22,13 +23,18 @@ const (
 )
 
 // Budget counts the bytes by which the windows of a node have grown. The zero value is ready for use.
-type Budget struct{ used atomic.Int64 }
+type Budget struct {
+	// Limit limits the growth, in bytes. Zero means NodeLimit. It must not change once there are windows.
+	Limit int
+
+	used atomic.Int64
+}
 
 // reserve takes up to n bytes and returns their number. A negative n gives bytes back.
 func (b *Budget) reserve(n int) int {
 	for {
 		used := b.used.Load()
-		granted := min(int64(n), NodeLimit-used)
+		granted := min(int64(n), int64(cmp.Or(b.Limit, NodeLimit))-used)
 		if b.used.CompareAndSwap(used, used+granted) {
 			return int(granted)
 		}

@@ -5,15 +5,12 @@ import (
 	"context"
 )
 
-// sharedBacklog is the number of bytes that all lanes of a writer may hold in addition to WriterConfig.Buffer.
-const sharedBacklog = 32 << 20
-
 // Lane is a sequence of frames that stay in order, such as the messages of one group. Lanes and sources take turns, one
 // quantum at a time; see [Meter]. Frames that are appended to the writer itself overtake the lanes and are never
 // overtaken. While the link keeps up, a lane has no state and its frames take that path too.
 //
-// A lane is full if it holds WriterConfig.Buffer bytes, or if all lanes hold 32 MiB more than that. All methods are safe
-// for concurrent use.
+// A lane is full if it holds WriterConfig.Buffer bytes, or if all lanes hold WriterConfig.SharedBacklog more than that. All
+// methods are safe for concurrent use.
 type Lane struct {
 	w   *Writer
 	key uint64
@@ -47,7 +44,7 @@ func (l Lane) tryAppend(encode func(dst []byte) []byte, control bool) (room <-ch
 	if control {
 		limit = 2*limit + w.cfg.MaxFrame // the last frame may have exceeded Buffer
 	}
-	q, allFull := w.backlogs[l.key], w.backlogBytes >= limit+sharedBacklog
+	q, allFull := w.backlogs[l.key], w.backlogBytes >= limit+w.cfg.SharedBacklog
 	switch {
 	case w.err != nil || w.closing:
 		return nil, w.closedErrLocked()

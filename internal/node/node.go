@@ -184,6 +184,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{Config: cfg, metrics: m, statusLimiter: newStatusLimiter(), done: make(chan struct{})}
 	n.drain = drainState{work: make(map[*work]struct{}), done: make(chan struct{})}
+	n.Windows.Limit = 2 * cfg.MemoryLimit.Buffer(flow.NodeLimit/2)
 	host, err := cfg.NewHost(transport.Config{
 		Network:     cfg.Network,
 		NetworkName: cfg.NetworkName,
@@ -197,6 +198,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		Metrics:     cfg.Metrics,
 
 		FormerSecrets: cfg.FormerSecrets,
+		MemoryLimit:   cfg.MemoryLimit.Bytes,
 
 		Transient:          cfg.Transient,
 		WithoutRelaying:    cfg.WithoutRelaying,

@@ -28,11 +28,12 @@ const (
 
 // Frames describes the frames of a protocol.
 type Frames struct {
-	MaxSent     int                     // maximum size of a sent frame, in bytes
-	MaxReceived int                     // maximum size of a received frame, in bytes
-	Buffer      int                     // size of the send buffer, in bytes; zero means link.DefaultBuffer
-	Coalesce    bool                    // see link.WriterConfig
-	Ping        func(dst []byte) []byte // appends a ping
+	MaxSent       int                     // maximum size of a sent frame, in bytes
+	MaxReceived   int                     // maximum size of a received frame, in bytes
+	Buffer        int                     // size of the send buffer, in bytes; zero means link.DefaultBuffer
+	SharedBacklog int                     // see link.WriterConfig
+	Coalesce      bool                    // see link.WriterConfig
+	Ping          func(dst []byte) []byte // appends a ping
 }
 
 // Link is a stream of frames to a peer. Its methods are safe for concurrent use. Only the goroutine that reads the link
@@ -55,7 +56,7 @@ func New(s transport.Stream, f Frames) *Link {
 	l := &Link{
 		Peer:   s.Peer(),
 		Stream: s,
-		Writer: link.NewWriter(s, link.WriterConfig{MaxFrame: f.MaxSent, Buffer: f.Buffer, Coalesce: f.Coalesce, Split: split}),
+		Writer: link.NewWriter(s, link.WriterConfig{MaxFrame: f.MaxSent, Buffer: f.Buffer, SharedBacklog: f.SharedBacklog, Coalesce: f.Coalesce, Split: split}),
 		In:     link.NewReader(s, f.MaxReceived),
 		Since:  time.Now(),
 		ping:   f.Ping,

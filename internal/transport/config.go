@@ -45,6 +45,9 @@ type Config struct {
 	// WithoutPortMapping stops the host from requesting port mappings from a router.
 	WithoutPortMapping bool
 
+	// MemoryLimit is the memory limit of the process in bytes, or zero. It limits the growth of receive windows.
+	MemoryLimit int64
+
 	Versions Versions // for tests; zero means [SupportedVersions]
 
 	IncarnationStore IncarnationStore // persists the incarnation; if nil, the host relies on its peers to remember it

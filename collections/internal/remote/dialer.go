@@ -137,7 +137,7 @@ func (l *clientLink) run() {
 	n.Host.Protect(l.peer, tag)
 	defer n.Host.Unprotect(l.peer, tag)
 	l.stream = stream
-	l.writer = link.NewWriter(observedStream{stream, &l.writing}, link.WriterConfig{MaxFrame: MaxRequest, Coalesce: true, Split: supportsLanes(stream)})
+	l.writer = link.NewWriter(observedStream{stream, &l.writing}, writerConfig(l.dialer.node, stream, MaxRequest))
 	l.handshake = handshake.Context{Purpose: proofPurpose, Network: n.Network, Initiator: n.ID(), Acceptor: l.peer, NonceI: handshake.NewNonce()}
 	l.writer.Control(header{kind: frameHello}.with(&control{nonce: l.handshake.NonceI}))
 

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -25,6 +26,11 @@ func (ls *lanes) forChunk(chunk any) link.Lane {
 
 func newLanes(w *link.Writer, session uint64) lanes {
 	return lanes{w.Lane(4 * session), w.Lane(4*session + 1), w.Lane(4*session + 2), w.Lane(4*session + 3)}
+}
+
+// writerConfig returns the configuration for either side of a link.
+func writerConfig(n *node.Node, s transport.Stream, maxFrame int) link.WriterConfig {
+	return link.WriterConfig{MaxFrame: maxFrame, SharedBacklog: n.MemoryLimit.Buffer(link.DefaultSharedBacklog), Coalesce: true, Split: supportsLanes(s)}
 }
 
 // supportsLanes reports whether the peer supports fragments, frameDelay and frameWithdraw.

@@ -20,7 +20,8 @@ import (
 
 const (
 	// maxLinkCalls and maxLinkBytes limit the calls in progress on one link and the size of their requests. A node accepts
-	// nodeFactor times as much on all links together. Waiting calls are counted separately from other calls.
+	// nodeFactor times as much on all links together, unless its memory limit is low. Waiting calls are counted separately
+	// from other calls.
 	maxLinkCalls = 16 << 10
 	maxLinkBytes = 32 << 20
 	nodeFactor   = 4
@@ -35,10 +36,10 @@ const (
 // load is the work in progress of a link or a node.
 type load struct{ calls, bytes atomic.Int64 }
 
-// add adds to the load and reports whether it is within factor times the limits of a link.
-func (l *load) add(calls, bytes, factor int64) bool {
+// add adds to the load and reports whether it is within the given limits.
+func (l *load) add(calls, bytes, maxCalls, maxBytes int64) bool {
 	calls, bytes = l.calls.Add(calls), l.bytes.Add(bytes)
-	return calls <= factor*maxLinkCalls && bytes <= factor*maxLinkBytes
+	return calls <= maxCalls && bytes <= maxBytes
 }
 
 // server serves the links of one node.
@@ -46,13 +47,27 @@ type server struct {
 	node   *node.Node
 	lookup func(group id.ID) *Endpoint
 	// loads holds the load of Waiting calls at index 1, and of other calls at index 0.
-	loads [2]load
+	loads    [2]load
+	throttle *throttle // nil if the node has ample memory
+}
+
+// maxBytes returns the limit for the requests of all links, given the size of the next request. It is below the limit of one
+// link only for large requests while the memory is full.
+func (s *server) maxBytes(request int64) int64 {
+	if s.throttle != nil && request > link.MinQuantum && s.node.Memory.Full() {
+		return s.throttle.limit + MaxRequest
+	}
+	return int64(max(maxLinkBytes, nodeFactor*s.node.MemoryLimit.Buffer(maxLinkBytes)))
 }
 
 // Serve accepts links until the node is closed. lookup returns the endpoint of a collection, or nil if the node has no
 // replica of it.
 func Serve(n *node.Node, lookup func(group id.ID) *Endpoint) {
-	n.Host.Handle(protocolClients, (&server{node: n, lookup: lookup}).serveLink)
+	s := &server{node: n, lookup: lookup}
+	if limit := n.MemoryLimit.Buffer(nodeFactor * maxLinkBytes); limit < nodeFactor*maxLinkBytes {
+		s.throttle = newThrottle(limit)
+	}
+	n.Host.Handle(protocolClients, s.serveLink)
 }
 
 // serverLink is the member's side of a link.
@@ -100,6 +115,7 @@ type serverCall struct {
 	endpoint *Endpoint
 	lanes    *lanes
 	request  []byte
+	release  func() // see throttle.acquire
 	ctx      context.Context
 	cancel   context.CancelFunc
 	// credits holds a value for each unused credit of the client. It is nil unless the class is Waiting.
@@ -114,7 +130,7 @@ func (s *server) serveLink(stream transport.Stream) {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &serverLink{
 		server: s, stream: stream, ctx: ctx, work: make(chan *serverCall),
-		writer:   link.NewWriter(stream, link.WriterConfig{MaxFrame: MaxResponse, Coalesce: true, Split: supportsLanes(stream)}),
+		writer:   link.NewWriter(stream, writerConfig(s.node, stream, MaxResponse)),
 		sessions: make(map[uint64]*serverSession), calls: make(map[uint64]*serverCall), withdrawn: make(map[uint64]uint64),
 		handshake: handshake.Context{
 			Purpose: proofPurpose, Network: s.node.Network, Initiator: stream.Peer(), Acceptor: s.node.ID(), NonceA: handshake.NewNonce(),
@@ -221,7 +237,12 @@ func (l *serverLink) read() error {
 		}
 		switch h.kind {
 		case frameRequest:
-			err = l.start(h, body)
+			release := l.awaitRoom(h.class, frame)
+			var started bool
+			started, err = l.start(h, body, release)
+			if !started {
+				release()
+			}
 		case frameWithdraw, frameCancel, frameCredit:
 			l.steer(h)
 		default:
@@ -318,23 +339,24 @@ func (l *serverLink) addLoad(class Class, calls, bytes int64) bool {
 	if class == Waiting {
 		i = 1
 	}
-	linkOK, nodeOK := l.loads[i].add(calls, bytes, 1), l.server.loads[i].add(calls, bytes, nodeFactor)
+	linkOK := l.loads[i].add(calls, bytes, maxLinkCalls, maxLinkBytes)
+	nodeOK := l.server.loads[i].add(calls, bytes, nodeFactor*maxLinkCalls, l.server.maxBytes(bytes))
 	return linkOK && nodeOK
 }
 
-// start starts a call, or rejects it.
-func (l *serverLink) start(h header, request []byte) error {
+// start starts a call, or rejects it. A call that has started calls release when it finishes.
+func (l *serverLink) start(h header, request []byte, release func()) (started bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.calls[h.call] != nil {
-		return link.Violation("call %d is in progress", h.call)
+		return false, link.Violation("call %d is in progress", h.call)
 	}
 	if _, ok := l.withdrawn[h.call]; ok {
-		return nil
+		return false, nil
 	}
-	reject := func(reason string) error {
+	reject := func(reason string) (bool, error) {
 		l.writer.Control(header{kind: frameReject, call: h.call}.with(&control{reason: reason}))
-		return nil
+		return false, nil
 	}
 	s := l.sessions[h.session]
 	if s == nil || !s.accepted.Load() || s.endpoint.draining.Load() {
@@ -345,7 +367,7 @@ func (l *serverLink) start(h header, request []byte) error {
 		s.endpoint.metrics.Rejected.Inc()
 		return reject("the member has too many requests in progress")
 	}
-	c := &serverCall{header: h, endpoint: s.endpoint, lanes: &s.lanes, request: bytes.Clone(request)}
+	c := &serverCall{header: h, endpoint: s.endpoint, lanes: &s.lanes, request: bytes.Clone(request), release: release}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	switch h.class {
 	case Quorum:
@@ -360,7 +382,7 @@ func (l *serverLink) start(h header, request []byte) error {
 	default:
 		l.workers.Go(func() { l.runWorker(c) })
 	}
-	return nil
+	return true, nil
 }
 
 // steer applies a withdrawal, a cancellation or a credit to a call, unless it has finished.
@@ -432,6 +454,7 @@ func (l *serverLink) finish(c *serverCall, response wirefmt.Message) {
 	delete(l.calls, c.call)
 	l.mu.Unlock()
 	l.addLoad(c.class, -1, -int64(len(c.request)))
+	c.release()
 	if c.class == Quorum {
 		c.endpoint.quorumCalls.Add(-1)
 	}

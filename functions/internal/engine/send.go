@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
 )
 
@@ -39,7 +40,13 @@ func (o *firstFrame) encode(pending []byte) []byte {
 // unsentMessages tracks the unsent responses and items of a link.
 type unsentMessages struct {
 	bytes      atomic.Int64
+	account    *memory.Account
 	remainders sync.Map // *remainder by call number
+}
+
+func (u *unsentMessages) add(bytes int) {
+	u.bytes.Add(int64(bytes))
+	u.account.Add(bytes)
 }
 
 // drop stops sending the current message of a call, if there is one.
@@ -57,7 +64,7 @@ func (u *unsentMessages) drop(call uint64) {
 // may be sent. unsent may be nil.
 func sendMessage(ctx context.Context, l *peerlink.Link, f *wire.Frame, message []byte, unsent *unsentMessages) (*remainder, error) {
 	if unsent != nil {
-		unsent.bytes.Add(int64(len(message)))
+		unsent.add(len(message))
 	}
 	o := framePool.Get().(*firstFrame)
 	o.frame, o.quantum = *f, l.Quantum()
@@ -71,7 +78,7 @@ func sendMessage(ctx context.Context, l *peerlink.Link, f *wire.Frame, message [
 		rest = nil
 	}
 	if unsent != nil {
-		unsent.bytes.Add(int64(len(rest) - len(message)))
+		unsent.add(len(rest) - len(message))
 	}
 	if len(rest) == 0 {
 		return nil, err
@@ -109,7 +116,7 @@ func (r *remainder) Fill(out *link.Batch) (more bool) {
 		out.Frame((&wire.Frame{Kind: wire.KindPart, Call: r.call, Body: r.rest[:n]}).Append)
 	}
 	if r.unsent != nil {
-		r.unsent.bytes.Add(-int64(n))
+		r.unsent.add(-n)
 	}
 	r.rest = r.rest[n:]
 	if len(r.rest) > 0 {

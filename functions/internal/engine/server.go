@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
@@ -27,6 +28,7 @@ type server struct {
 	bindings     map[uint64]*binding // owned by the link's reader
 	bindingBytes int                 // total wire.BindingSize of bindings; owned by the link's reader
 	unsent       unsentMessages
+	requests     *memory.Account // counts requestBytes toward the node's limit
 
 	mu           sync.Mutex       // guards the following fields
 	calls        map[uint64]*Call // calls in flight by number; nil once the link is closed
@@ -47,6 +49,9 @@ type binding struct {
 // serve handles an incoming link from a caller's node until it is closed.
 func (s *Service) serve(stream transport.Stream) {
 	srv := &server{Link: peerlink.New(stream, frames), svc: s, bindings: make(map[uint64]*binding), calls: make(map[uint64]*Call)}
+	srv.requests, srv.unsent.account = s.requests.NewAccount(), s.responses.NewAccount()
+	defer srv.requests.Close()
+	defer srv.unsent.account.Close()
 	defer context.AfterFunc(s.rt.Context(), func() { srv.Abort(link.CodeShutdown) })()
 	s.mu.Lock()
 	s.served.Add(srv.Link)
@@ -151,10 +156,13 @@ func (srv *server) handleCall(f *wire.Frame, b *binding) error {
 	c.setTraceParent(f.Parent, srv.svc)
 	c.initContext(time.Duration(min(f.Timeout, math.MaxInt64/1000)) * time.Microsecond)
 	srv.mu.Lock()
-	duplicate, overLimit := srv.calls[f.Call] != nil, len(srv.calls) >= maxCalls || srv.requestBytes+c.size > maxRequestBytes || srv.full()
+	duplicate := srv.calls[f.Call] != nil
+	overLimit := len(srv.calls) >= maxCalls || srv.requestBytes+c.size > maxRequestBytes || srv.full() ||
+		c.size > smallMessage && srv.requests.Full()
 	if !duplicate && !overLimit {
 		srv.calls[f.Call] = c
 		srv.requestBytes += c.size
+		srv.requests.Add(c.size)
 	}
 	srv.mu.Unlock()
 	switch {
@@ -230,10 +238,13 @@ func (srv *server) forget(c *Call) {
 	if srv.calls[c.number] == c {
 		delete(srv.calls, c.number)
 		srv.requestBytes -= c.size
+		srv.requests.Add(-c.size)
 	}
 }
 
-func (srv *server) full() bool { return srv.unsent.bytes.Load() > maxUnsentBytes }
+func (srv *server) full() bool {
+	return srv.unsent.bytes.Load() > maxUnsentBytes || srv.unsent.account.Full()
+}
 
 func (srv *server) send(ctx context.Context, f wire.Frame, message []byte) (*remainder, error) {
 	return sendMessage(ctx, srv.Link, &f, message, &srv.unsent)

@@ -23,6 +23,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/admission"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
@@ -45,6 +46,8 @@ type Service struct {
 	self    id.PeerID
 	log     *slog.Logger
 	metrics *metrics
+	// requests and responses limit the calls in flight and the unsent responses of all callers together.
+	requests, responses *memory.Pool
 
 	rt      service.Runtime
 	closing atomic.Bool   // no more handlers or callers can be created; written with mu held
@@ -77,6 +80,7 @@ func Start(n *node.Node) (*Service, error) {
 	}
 	s := &Service{
 		node: n, host: n.Host, self: n.ID(), log: n.Logger, metrics: m,
+		requests: n.MemoryLimit.NewPool(4), responses: n.MemoryLimit.NewPool(2),
 		idle:     make(chan struct{}, 1),
 		handlers: make(map[id.ID]*Handler),
 		serving:  make(map[*Handler]struct{}),

@@ -19,6 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
@@ -30,13 +31,13 @@ type Env struct {
 	Directory Directory
 	Logger    *slog.Logger
 	Pulses    PulseCounters
+	Memory    memory.Limit // sizes the send buffers
 }
 
-// Intervals and limits of a Mesh.
-const (
-	reconcileInterval = 250 * time.Millisecond
-	sendBuffer        = 24 << 20 // bytes of one group that are queued for a slow peer before messages are dropped
-)
+const reconcileInterval = 250 * time.Millisecond
+
+// SendBuffer returns the bytes of one group that are queued for a slow peer before messages are dropped.
+func SendBuffer(limit memory.Limit) int { return limit.Buffer(24 << 20) }
 
 // Mesh manages all bonds of a node. It is safe for concurrent use.
 type Mesh struct {
@@ -113,7 +114,10 @@ func Start(env Env) *Mesh {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.links = peerlink.Open(&m.mu, peerlink.Config[*mux]{
-		Frames:        peerlink.Frames{MaxSent: maxFrame, MaxReceived: maxFrame, Buffer: sendBuffer, Ping: pingFrame{}.append},
+		Frames: peerlink.Frames{
+			MaxSent: maxFrame, MaxReceived: maxFrame, Ping: pingFrame{}.append,
+			Buffer: SendBuffer(env.Memory), SharedBacklog: env.Memory.Buffer(link.DefaultSharedBacklog),
+		},
 		Host:          env.Host,
 		Logger:        env.Logger,
 		Protocol:      Protocol,

@@ -25,6 +25,7 @@ type Settings struct {
 	MaxEntryBytes   int           // limit on the payloads in one log entry, and on one call
 	MaxPendingCalls int           // limit on the number of calls in a session
 	MaxPendingBytes int           // limit on their total size
+	MaxQueueBytes   int           // limit on the calls in the leader's queue; zero means 64 MiB
 	Patience        time.Duration // timeout for calls and reads that no leader accepts
 	Heartbeat       time.Duration
 	Typed           bool // whether payloads start with the type of their commands

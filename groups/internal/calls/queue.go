@@ -1,6 +1,8 @@
 package calls
 
 import (
+	"cmp"
+
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
@@ -54,6 +56,9 @@ func (r *Run) size() (n int) {
 	return n
 }
 
+// capacity returns the size in bytes at which the queue is full.
+func (q *Queue) capacity() int { return cmp.Or(q.MaxQueueBytes, maxQueueBytes) }
+
 // Reset empties the queue and sets the tail of the log. It returns the messages that arrived before the tail was known.
 func (q *Queue) Reset(tail Tail) []DeferredForward {
 	deferred := q.deferred
@@ -86,7 +91,7 @@ func (q *Queue) Accept(from id.PeerID, m *wire.Forward) {
 		have = m.First - 1
 	}
 	if m.First > have+1 {
-		if q.bytes <= maxQueueBytes/2 { // otherwise there may be no room yet; the sender keeps probing
+		if q.bytes <= q.capacity()/2 { // otherwise there may be no room yet; the sender keeps probing
 			q.Engine.Send(from, &wire.Expect{HistoryID: q.Engine.HistoryID(), Next: have + 1, Attempt: m.Attempt})
 		}
 		return
@@ -99,7 +104,7 @@ func (q *Queue) Accept(from id.PeerID, m *wire.Forward) {
 // Add queues a run, whose sequence numbers must continue the log and the queue. It returns false if the queue is full.
 func (q *Queue) Add(x QueuedRun) bool {
 	size := x.size()
-	if q.bytes+size > maxQueueBytes {
+	if q.bytes+size > q.capacity() {
 		return false
 	}
 	q.bytes += size

@@ -26,7 +26,7 @@ func newCallsEnv(e *env) *calls.Env {
 	c := &e.cfg
 	return &calls.Env{Engine: callsEnv{e}, Settings: calls.Settings{
 		Self: c.Self, MaxEntryBytes: c.MaxEntryBytes, MaxPendingCalls: c.MaxPendingCalls, MaxPendingBytes: c.MaxPendingBytes,
-		Patience: c.Patience, Heartbeat: c.Heartbeat, Typed: c.Type != "", Rewrite: c.Rewrite,
+		MaxQueueBytes: c.MaxQueueBytes, Patience: c.Patience, Heartbeat: c.Heartbeat, Typed: c.Type != "", Rewrite: c.Rewrite,
 		AcceptDuplicates: c.Bugs.AcceptDuplicates, AcceptGaps: c.Bugs.AcceptGaps, JoinSentReads: c.Bugs.JoinSentReads,
 	}}
 }

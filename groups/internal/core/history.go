@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -70,7 +71,7 @@ func (r *Replica) startRaft(conf *raftpb.ConfState) {
 		MaxCommittedSizePerReady:  raftCommittedBytes,
 		MaxUncommittedEntriesSize: r.cfg.MaxUncommitted,
 		MaxInflightMsgs:           raftInflight,
-		MaxInflightBytes:          raftInflightBytes,
+		MaxInflightBytes:          cmp.Or(r.cfg.MaxInflightBytes, raftInflightBytes),
 		CheckQuorum:               true,
 		PreVote:                   true,
 		StepDownOnRemoval:         true,

@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/memory"
 )
 
 // maxUnreadBytes limits the bytes of one peer's messages in a mailbox. Beyond it, the reader of that peer's link
@@ -28,6 +29,11 @@ type mailbox struct {
 	unread  map[*bond.Bond]int // bytes of the messages in the batch, per bond
 	readers int                // number of link readers that are waiting for room
 	room    sync.Cond          // signaled when there may be room
+
+	// account counts messages toward the node's limit for all groups, until the loop has processed them. queuedBytes of them are
+	// in the mailbox, and drainedBytes are in the loop's batch.
+	account                   *memory.Account
+	queuedBytes, drainedBytes int
 
 	looping bool // whether a loop is running or about to start
 	closed  bool // whether the mailbox rejects all events
@@ -53,6 +59,11 @@ func (m *mailbox) claim() bool {
 // drain swaps the pending events with the empty batch b and unblocks the readers. If there are no events, it returns
 // false and the caller stops being the loop.
 func (m *mailbox) drain(b *batch) bool {
+	m.account.Add(-m.drainedBytes)
+	m.drainedBytes, m.queuedBytes = m.queuedBytes, 0
+	if m.readers > 0 {
+		m.room.Broadcast()
+	}
 	if m.closed || m.in.empty() {
 		m.looping = false
 		return false
@@ -60,9 +71,6 @@ func (m *mailbox) drain(b *batch) bool {
 	m.in, *b = *b, m.in
 	if len(m.unread) > 0 {
 		clear(m.unread)
-	}
-	if m.readers > 0 {
-		m.room.Broadcast()
 	}
 	return true
 }
@@ -84,10 +92,10 @@ func (m *mailbox) admitQueued() bool {
 }
 
 // receive adds messages with a total size in bytes that arrived on a bond. It blocks while that bond exceeds
-// maxUnreadBytes, and returns false if the mailbox is closed. If the loop is blocked, it drops the excess instead, because
-// other groups share the link.
+// maxUnreadBytes or the account is full, and returns false if the mailbox is closed. If the loop is blocked, it drops the
+// excess instead, because other groups share the link.
 func (m *mailbox) receive(b *bond.Bond, msgs []wire.Message, size int) bool {
-	for m.unread[b] >= maxUnreadBytes && !m.closed {
+	for (m.unread[b] >= maxUnreadBytes || m.account.Full()) && !m.closed {
 		if m.window.loopBlocked {
 			return false
 		}
@@ -99,6 +107,8 @@ func (m *mailbox) receive(b *bond.Bond, msgs []wire.Message, size int) bool {
 		return false
 	}
 	m.unread[b] += size
+	m.queuedBytes += size
+	m.account.Add(size)
 	for _, x := range msgs {
 		m.in.peers = append(m.in.peers, peerEvent{kind: peerMessage, bond: b, msg: x})
 	}
@@ -114,6 +124,7 @@ func (m *mailbox) setLoopBlocked(blocked bool) {
 // close rejects further events and unblocks the readers. Calls remain until closeAndDrain.
 func (m *mailbox) close() {
 	m.closed = true
+	m.account.Close()
 	m.room.Broadcast()
 }
 

@@ -23,9 +23,12 @@ const maxMuxerFrame = 66 << 10
 const muxerPingInterval = 5 * time.Minute
 
 // muxer is the stream multiplexer for TCP: yamux on top of an [activityConn].
-type muxer struct{ yamux network.Multiplexer }
+type muxer struct {
+	yamux       network.Multiplexer
+	maxPriority uint8 // of the reservations with which windows grow
+}
 
-func newMuxer() network.Multiplexer {
+func newMuxer() muxer {
 	c := *yamux.DefaultTransport.Config()
 	c.MaxMessageSize = maxMuxerFrame
 	c.InitialStreamWindowSize = initialMuxerWindow
@@ -33,13 +36,24 @@ func newMuxer() network.Multiplexer {
 	c.MeasureRTTInterval = muxerPingInterval
 	c.ConnectionWriteTimeout = writeTimeout
 	t := yamux.Transport(yamuxlib.Config(c))
-	return muxer{&t}
+	return muxer{&t, network.ReservationPriorityAlways}
+}
+
+// within returns a muxer whose windows together grow by at most an eighth of a memory limit in bytes. Zero means no limit.
+//
+// The resource manager grants a reservation of priority p up to (p+1)/256 of its limits. Lowering those limits would also affect
+// QUIC, where the window of a stream could then outgrow the window of its connection, and one slow reader would block all streams.
+func (m muxer) within(memoryLimit int64) muxer {
+	if memoryLimit != 0 {
+		m.maxPriority = uint8(min(max(memoryLimit/8/(maxMemory/256), 1), 256) - 1)
+	}
+	return m
 }
 
 func (m muxer) NewConn(c net.Conn, isServer bool, scope network.PeerScope) (network.MuxedConn, error) {
 	e := &activityConn{Conn: c}
 	e.lastReadAt.Store(monoNow())
-	muxed, err := m.yamux.NewConn(e, isServer, initialWindowScope{scope})
+	muxed, err := m.yamux.NewConn(e, isServer, initialWindowScope{scope, m.maxPriority})
 	if err != nil {
 		return nil, err
 	}
@@ -50,21 +64,27 @@ func (m muxer) NewConn(c net.Conn, isServer bool, scope network.PeerScope) (netw
 // because the stream limits already bound that memory. If the initial window is denied, yamux closes the whole
 // connection for an inbound stream, and leaks one of its 256 pending-stream slots for an outbound stream. Window growth
 // is counted, and can be denied safely.
-type initialWindowScope struct{ network.PeerScope }
+type initialWindowScope struct {
+	network.PeerScope
+	maxPriority uint8
+}
 
 func (s initialWindowScope) BeginSpan() (network.ResourceScopeSpan, error) {
 	span, err := s.PeerScope.BeginSpan()
-	return initialWindowSpan{span}, err
+	return initialWindowSpan{span, s.maxPriority}, err
 }
 
-type initialWindowSpan struct{ network.ResourceScopeSpan }
+type initialWindowSpan struct {
+	network.ResourceScopeSpan
+	maxPriority uint8
+}
 
 // ReserveMemory grants reservations of the highest priority, which yamux uses only for the initial window.
 func (w initialWindowSpan) ReserveMemory(size int, priority uint8) error {
 	if priority == network.ReservationPriorityAlways {
 		return nil
 	}
-	return w.ResourceScopeSpan.ReserveMemory(size, priority)
+	return w.ResourceScopeSpan.ReserveMemory(size, min(priority, w.maxPriority))
 }
 
 type muxedConn struct {

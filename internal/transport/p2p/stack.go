@@ -97,7 +97,7 @@ func newStack(cfg transport.Config, gater connmgr.ConnectionGater) (*stack, erro
 	}
 	s.closers = append([]func() error{s.swarm.Close}, s.closers...)
 	handshakes := newHandshakeTracker()
-	if err := s.addTCP(key, limits, gater, handshakes); err != nil {
+	if err := s.addTCP(cfg, key, limits, gater, handshakes); err != nil {
 		return nil, fmt.Errorf("TCP: %w", err)
 	}
 	if err := s.addQUIC(cfg, key, limits, gater, handshakes); err != nil {
@@ -132,8 +132,8 @@ func (s *stack) listen(on []listenAddr) error {
 
 // addTCP adds TCP with TLS 1.3. It disables port reuse for two reasons. A second node on the same port must fail to
 // listen. And simultaneous dials must not merge into one connection on which both sides are TLS clients.
-func (s *stack) addTCP(key crypto.PrivKey, limits network.ResourceManager, gater connmgr.ConnectionGater, hs *handshakeTracker) error {
-	muxers := []tptu.StreamMuxer{{ID: yamux.ID, Muxer: newMuxer()}}
+func (s *stack) addTCP(cfg transport.Config, key crypto.PrivKey, limits network.ResourceManager, gater connmgr.ConnectionGater, hs *handshakeTracker) error {
+	muxers := []tptu.StreamMuxer{{ID: yamux.ID, Muxer: newMuxer().within(cfg.MemoryLimit)}}
 	security, err := newTLSTransport(key)
 	if err != nil {
 		return err

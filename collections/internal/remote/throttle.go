@@ -1,0 +1,56 @@
+package remote
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/chans"
+)
+
+// throttleTimeout is how long a throttle waits for a call to finish before it stops counting the calls in progress.
+const throttleTimeout = 500 * time.Millisecond
+
+// throttle applies backpressure to the large requests of all links of a node. A member holds several copies of a request while it
+// executes the call, so further requests should wait at the clients. It is safe for concurrent use.
+//
+// A link reads nothing while it waits. Calls that do not finish, for example because their collection has no quorum, must not block
+// the other collections, so only the limits of [load] apply to them after throttleTimeout.
+type throttle struct {
+	limit    int64         // bytes
+	turn     chan struct{} // capacity 1; a lock that the links acquire in FIFO order
+	finished chan struct{} // capacity 1; signaled when a call finishes
+	used     *atomic.Int64 // bytes of the calls that count; turn guards the pointer
+}
+
+func newThrottle(limit int) *throttle {
+	return &throttle{limit: int64(limit), turn: make(chan struct{}, 1), finished: make(chan struct{}, 1), used: new(atomic.Int64)}
+}
+
+// acquire waits until there is room for a request of size bytes. The caller must call release when the call has finished.
+func (t *throttle) acquire(size int) (release func()) {
+	t.turn <- struct{}{}
+	defer func() { <-t.turn }()
+	for t.used.Load() >= t.limit {
+		progressed := chans.WaitFor(throttleTimeout, t.finished)
+		if !progressed {
+			t.used = new(atomic.Int64)
+		}
+	}
+	used := t.used
+	used.Add(int64(size))
+	return func() {
+		used.Add(-int64(size))
+		chans.Signal(t.finished)
+	}
+}
+
+// awaitRoom passes the frame of a request through the node's throttle. Meanwhile, the client is told that the request is in transit.
+func (l *serverLink) awaitRoom(class Class, frame []byte) (release func()) {
+	if l.server.throttle == nil || class == Waiting || !isLarge(frame) {
+		return func() {}
+	}
+	l.setReceiving(frame, true)
+	defer l.setReceiving(frame, false)
+	l.scheduleHeartbeat()
+	return l.server.throttle.acquire(len(frame))
+}
