@@ -139,6 +139,34 @@ func (p *slotPool) release(commands []replica.Command, outcomeUnknown bool) {
 	}
 }
 
+// A client clears the slot of a result that has at least minClearedResult bytes, if results of that size in all its busy slots
+// would exceed maxSlotResults bytes. The additional command is cheap in comparison with such a result.
+const (
+	minClearedResult = 128 << 10
+	maxSlotResults   = 2 << 20
+)
+
+// shouldClear reports whether the result of a successful write should be removed from its slot.
+func (p *slotPool) shouldClear(x *exchange.Write) bool {
+	if len(x.Results) != 1 {
+		return false
+	}
+	size := len(x.Results[0].Value.Data)
+	return size >= minClearedResult && size*len(p.users) > maxSlotResults
+}
+
+// clearSlot replaces the record of a slot with that of an empty command, and then frees the slot. It does not wait. Each replica would
+// otherwise keep the result, such as the previous value of a key, until the slot is reused. If the command fails, the slot is left to expire.
+func (cl *Client) clearSlot(slot replica.Identity) {
+	slot.Sequence++
+	cl.Background(func() {
+		x := &exchange.Write{Commands: []replica.Command{{Identity: &slot}}}
+		if err := cl.Send(cl.Lifetime, x, exchange.CallWrite); err == nil {
+			cl.slots.release(x.Commands, false)
+		}
+	})
+}
+
 // fenceAbandoned makes sure that the commands with an unknown outcome are not applied later. It sends an empty command with
 // the slot and sequence number of each, and only the first of the two takes effect. It releases the jobs that such commands
 // have claimed.

@@ -71,6 +71,10 @@ func (cl *Client) Submit(ctx context.Context, x *exchange.Write) error {
 	for i := range x.Results {
 		x.Results[i].Replayed = false // the caller has made only one call
 	}
+	if err == nil && cl.slots.shouldClear(x) {
+		cl.clearSlot(*x.Commands[0].Identity)
+		return nil
+	}
 	cl.slots.release(x.Commands, errors.Is(err, groups.ErrOutcomeUnknown))
 	return err
 }

@@ -65,7 +65,7 @@ func (s *server) maxBytes(request int64) int64 {
 func Serve(n *node.Node, lookup func(group id.ID) *Endpoint) {
 	s := &server{node: n, lookup: lookup}
 	if limit := n.MemoryLimit.Buffer(nodeFactor * maxLinkBytes); limit < nodeFactor*maxLinkBytes {
-		s.throttle = newThrottle(limit)
+		s.throttle = newThrottle(limit / 2) // a call in progress holds several copies of its request
 	}
 	n.Host.Handle(protocolClients, s.serveLink)
 }
@@ -237,12 +237,7 @@ func (l *serverLink) read() error {
 		}
 		switch h.kind {
 		case frameRequest:
-			release := l.awaitRoom(h.class, frame)
-			var started bool
-			started, err = l.start(h, body, release)
-			if !started {
-				release()
-			}
+			err = l.admit(h, frame, body)
 		case frameWithdraw, frameCancel, frameCredit:
 			l.steer(h)
 		default:

@@ -44,13 +44,18 @@ func (t *throttle) acquire(size int) (release func()) {
 	}
 }
 
-// awaitRoom passes the frame of a request through the node's throttle. Meanwhile, the client is told that the request is in transit.
-func (l *serverLink) awaitRoom(class Class, frame []byte) (release func()) {
-	if l.server.throttle == nil || class == Waiting || !isLarge(frame) {
-		return func() {}
+// admit passes a request through the node's throttle and starts it. While it waits, heartbeats report the request as in transit.
+func (l *serverLink) admit(h header, frame, request []byte) error {
+	release := func() {}
+	if l.server.throttle != nil && h.class != Waiting && isLarge(frame) {
+		l.setReceiving(frame, true)
+		l.scheduleHeartbeat()
+		release = l.server.throttle.acquire(len(frame))
+		l.setReceiving(frame, false)
 	}
-	l.setReceiving(frame, true)
-	defer l.setReceiving(frame, false)
-	l.scheduleHeartbeat()
-	return l.server.throttle.acquire(len(frame))
+	started, err := l.start(h, request, release)
+	if !started {
+		release()
+	}
+	return err
 }
