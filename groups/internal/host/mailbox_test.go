@@ -8,6 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/bond"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/memory"
 )
 
 // newTestMailbox returns a mailbox with a window of maxCalls calls, and the mutex that guards it.
@@ -165,4 +166,36 @@ func TestBatchIsBounded(t *testing.T) {
 	if !b.empty() || len(b.heartbeats) != 0 || cap(b.peers) != 0 || cap(b.heartbeats) == 0 {
 		t.Errorf("after the reset: empty %v, room for %d messages and %d heartbeats", b.empty(), cap(b.peers), cap(b.heartbeats))
 	}
+}
+
+// When the mailboxes of a node are full together, a reader waits until its group has processed the earlier messages.
+func TestMailboxesShareALimit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		pool := memory.Limit{Bytes: 128 << 20}.NewPool(1)
+		other, _ := newTestMailbox(1)
+		m, mu := newTestMailbox(1)
+		other.account, m.account = pool.NewAccount(), pool.NewAccount()
+		other.receive(nil, []wire.Message{nil}, 5<<20)
+		go func() {
+			mu.Lock()
+			defer mu.Unlock()
+			m.receive(nil, []wire.Message{nil}, 1<<20)
+			m.receive(nil, []wire.Message{nil}, 1<<20)
+		}()
+		for i, want := range []int{1, 0, 1} {
+			synctest.Wait()
+			var b batch
+			mu.Lock()
+			m.drain(&b)
+			mu.Unlock()
+			if len(b.peers) != want {
+				t.Errorf("batch %d has %d messages, want %d", i, len(b.peers), want)
+			}
+		}
+		other.close()
+		if m.account.Full() {
+			t.Error("a closed mailbox still counts")
+		}
+	})
 }

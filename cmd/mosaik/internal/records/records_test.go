@@ -3,6 +3,7 @@ package records
 import (
 	"encoding/json"
 	"io"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -198,5 +199,27 @@ func TestManySmallValues(t *testing.T) {
 		}
 	}); n > 1000 {
 		t.Errorf("%v allocations", n)
+	}
+}
+
+// Duplicates are also found if the keys need several passes, and the first conflict is reported.
+func TestDuplicatesAmongManyKeys(t *testing.T) {
+	var keys keyIndex
+	defer keys.entries.Close()
+	for i := range keysPerPass + 40 {
+		var e element
+		if i >= keysPerPass+20 {
+			e.Value = []byte("1")
+		}
+		keys.add(strconv.Itoa(i%keysPerPass), e, i+1)
+	}
+	d, err := keys.findDuplicates()
+	if want := (conflict{keysPerPass + 20, keysPerPass + 21, 21}); err != nil || d.conflict == nil || *d.conflict != want {
+		t.Fatalf("got %v, %v; want %v", d.conflict, err, want)
+	}
+	for i := range keys.count {
+		if d.has(i) != (i >= keysPerPass) {
+			t.Fatalf("record %d: duplicate is %t", i, d.has(i))
+		}
 	}
 }
