@@ -52,9 +52,9 @@ type server struct {
 }
 
 // maxBytes returns the limit for the requests of all links, given the size of the next request. It is below the limit of one
-// link only for large requests while the memory is full.
+// link only for large requests while a full memory rejects writes.
 func (s *server) maxBytes(request int64) int64 {
-	if s.throttle != nil && request > link.MinQuantum && s.node.Memory.Full() {
+	if s.throttle != nil && request > link.MinQuantum && s.node.Memory.Full() && !s.throttle.inGrace() {
 		return s.throttle.limit + MaxRequest
 	}
 	return int64(max(maxLinkBytes, nodeFactor*s.node.MemoryLimit.Buffer(maxLinkBytes)))
@@ -65,7 +65,7 @@ func (s *server) maxBytes(request int64) int64 {
 func Serve(n *node.Node, lookup func(group id.ID) *Endpoint) {
 	s := &server{node: n, lookup: lookup}
 	if limit := n.MemoryLimit.Buffer(nodeFactor * maxLinkBytes); limit < nodeFactor*maxLinkBytes {
-		s.throttle = newThrottle(limit / 2) // a call in progress holds several copies of its request
+		s.throttle = newThrottle(limit/2, n.Memory) // a call in progress holds several copies of its request
 	}
 	n.Host.Handle(protocolClients, s.serveLink)
 }

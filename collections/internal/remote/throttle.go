@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/memory"
 )
 
 // throttleTimeout is how long a throttle waits for a call to finish before it stops counting the calls in progress.
@@ -16,14 +17,21 @@ const throttleTimeout = 500 * time.Millisecond
 // A link reads nothing while it waits. Calls that do not finish, for example because their collection has no quorum, must not block
 // the other collections, so only the limits of [load] apply to them after throttleTimeout.
 type throttle struct {
+	budget   *memory.Budget
 	limit    int64         // bytes
 	turn     chan struct{} // capacity 1; a lock that the links acquire in FIFO order
 	finished chan struct{} // capacity 1; signaled when a call finishes
 	used     *atomic.Int64 // bytes of the calls that count; turn guards the pointer
 }
 
-func newThrottle(limit int) *throttle {
-	return &throttle{limit: int64(limit), turn: make(chan struct{}, 1), finished: make(chan struct{}, 1), used: new(atomic.Int64)}
+func newThrottle(limit int, budget *memory.Budget) *throttle {
+	return &throttle{budget: budget, limit: int64(limit), turn: make(chan struct{}, 1), finished: make(chan struct{}, 1), used: new(atomic.Int64)}
+}
+
+// inGrace reports whether writes are waiting for a full memory to recover. They finish within memory.Grace, so they keep counting.
+func (t *throttle) inGrace() bool {
+	since := t.budget.FullSince()
+	return since != nil && time.Since(*since) < memory.Grace
 }
 
 // acquire waits until there is room for a request of size bytes. The caller must call release when the call has finished.
@@ -32,7 +40,7 @@ func (t *throttle) acquire(size int) (release func()) {
 	defer func() { <-t.turn }()
 	for t.used.Load() >= t.limit {
 		progressed := chans.WaitFor(throttleTimeout, t.finished)
-		if !progressed {
+		if !progressed && !t.inGrace() {
 			t.used = new(atomic.Int64)
 		}
 	}
