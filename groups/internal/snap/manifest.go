@@ -94,53 +94,64 @@ func (m *Manifest) ChunkSize(chunk int) int {
 	return int(min(int64(m.Chunk), m.Size-int64(chunk)*int64(m.Chunk)))
 }
 
-// Chunker splits a stream into chunks, hashes them, and forwards each chunk in a single write.
+// chunkerBufferSize is the size in bytes of a Chunker's buffer. It is smaller than a chunk, because all groups of a node may
+// write snapshots at once.
+const chunkerBufferSize = 64 << 10
+
+// Chunker forwards a stream, and hashes it in chunks.
 type Chunker struct {
-	to  io.Writer
-	m   Manifest
-	buf []byte // incomplete chunk
-	err error
+	to   io.Writer
+	m    Manifest
+	buf  []byte         // data of the current chunk that is not forwarded yet
+	hash *blake3.Hasher // of the forwarded data of the current chunk
+	err  error
 }
 
 // NewChunker returns a Chunker that writes chunks of the given size to w. engine becomes Manifest.Engine.
 func NewChunker(w io.Writer, chunk int, engine []byte) *Chunker {
-	return &Chunker{to: w, m: Manifest{Chunk: chunk, Engine: engine}}
+	return &Chunker{to: w, m: Manifest{Chunk: chunk, Engine: engine}, hash: blake3.New()}
 }
 
-// Write implements io.Writer. After a failed write of a chunk, all further calls fail.
+// Write implements io.Writer. After a failed write, all further calls fail.
 func (c *Chunker) Write(p []byte) (int, error) {
 	n := 0
 	for n < len(p) && c.err == nil {
-		if len(c.buf) == 0 && len(p)-n >= c.m.Chunk {
-			c.emit(p[n : n+c.m.Chunk])
-			n += c.m.Chunk
-			continue
-		}
-		if c.buf == nil {
-			c.buf = make([]byte, 0, min(c.m.Chunk, max(len(p), 4096)))
-		}
-		part := p[n:min(len(p), n+c.m.Chunk-len(c.buf))]
+		size := min(chunkerBufferSize, c.m.Chunk-c.offset())
+		part := p[n:min(len(p), n+size-len(c.buf))]
 		c.buf = append(c.buf, part...)
 		n += len(part)
-		if len(c.buf) == c.m.Chunk {
-			c.emit(c.buf)
-			c.buf = c.buf[:0]
+		if len(c.buf) == size {
+			c.flush()
 		}
 	}
 	return n, c.err
 }
 
-func (c *Chunker) emit(chunk []byte) {
-	c.m.Hashes = append(c.m.Hashes, HashOf(chunk))
-	c.m.Size += int64(len(chunk))
-	_, c.err = c.to.Write(chunk)
+// offset returns the number of forwarded bytes of the current chunk.
+func (c *Chunker) offset() int { return int(c.m.Size - int64(len(c.m.Hashes))*int64(c.m.Chunk)) }
+
+func (c *Chunker) flush() {
+	c.hash.Write(c.buf)
+	c.m.Size += int64(len(c.buf))
+	_, c.err = c.to.Write(c.buf)
+	c.buf = c.buf[:0]
+	if c.offset() == c.m.Chunk {
+		c.endChunk()
+	}
+}
+
+func (c *Chunker) endChunk() {
+	c.m.Hashes = append(c.m.Hashes, Hash(c.hash.Sum(nil)))
+	c.hash.Reset()
 }
 
 // Manifest flushes the last chunk and returns the manifest of all data that was written.
 func (c *Chunker) Manifest() (*Manifest, error) {
 	if len(c.buf) > 0 && c.err == nil {
-		c.emit(c.buf)
-		c.buf = c.buf[:0]
+		c.flush()
+	}
+	if c.offset() > 0 {
+		c.endChunk()
 	}
 	return &c.m, c.err
 }
