@@ -71,6 +71,7 @@ func rangeOf[C, R any](c *call[C, R]) Range {
 //
 // Both kinds wait while the state machine applies commands, up to 512 at a time, or takes a snapshot. This wait is
 // short unless the state machine is slow. If ctx is done first, the query fails with the context's error.
+// Queries also wait while the member replaces a state that does not fit twice into the node's memory limit.
 //
 // The state machine's Query method runs in the caller's goroutine, concurrently with other queries.
 func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency) (Result[R], error) {

@@ -40,6 +40,10 @@ type Snapshotter interface {
 	//
 	// If Restore returns an error or panics, it is retried on another new state machine, with a backoff of up to 30 s.
 	// The member is stuck until Restore succeeds; see [ErrStuck].
+	//
+	// If the node has a memory limit that cannot hold two states, a durable member interrupts Restore with a read error. It
+	// stores the snapshot, releases the old state machine, and restores the stored copy. An error then fails the group on this
+	// node, as it does at a restart.
 	Restore(r io.Reader) error
 }
 
@@ -90,6 +94,9 @@ func (plainView) Release() {}
 func (a *adapter[C, Q, R]) view(take func(Snapshotter) (View, error)) (transfer.View, error) {
 	a.mu.lock() // Snapshot may modify the state to mark it as copy-on-write
 	defer a.mu.unlock()
+	if a.released != nil {
+		return nil, errReleased
+	}
 	a.call.Set(host.CallSnapshot, core.Index(a.index))
 	defer a.call.Done()
 	view, err := take(a.machine.(Snapshotter))
@@ -123,4 +130,5 @@ func (a *adapter[C, Q, R]) Install(prepared any, index core.Index) {
 	a.parts.Load().Release()
 	a.install(p.machine, p.parts)
 	a.setApplied(Index(index))
+	a.endRelease()
 }

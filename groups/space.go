@@ -29,12 +29,10 @@ type CommandClassifier[C any] interface {
 	AddsData(cmd C) bool
 }
 
-// addsDataFunc returns the function that classifies the commands of a state machine.
-func addsDataFunc[C any](machine any) func(C) bool {
-	if c, ok := machine.(CommandClassifier[C]); ok {
-		return c.AddsData
-	}
-	return func(C) bool { return true }
+// addsData classifies a command. It asks the current state machine, so that a replaced state machine can be freed.
+func (a *adapter[C, Q, R]) addsData(cmd C) bool {
+	c := a.classifier.Load()
+	return c == nil || (*c).AddsData(cmd)
 }
 
 // awaitSpace returns an error unless there is space for commands that add data.

@@ -93,8 +93,8 @@ func (r *Replica) startRaft(conf *raftpb.ConfState) {
 	r.statusChanged()
 }
 
-// rejoin abandons a history that has removed this member, usually after a long silence. The member joins again under a
-// new ID, with an empty state machine.
+// rejoin abandons a history that has removed this member, usually after a long silence, or whose state it has released.
+// The member joins again under a new ID, with an empty state machine.
 func (r *Replica) rejoin() {
 	r.joiner.removed = true
 	retained := r.retainLog()
@@ -111,6 +111,7 @@ func (r *Replica) rejoin() {
 // Reads that are waiting for those entries are restarted.
 func (r *Replica) resetStateMachine() {
 	r.out.Reset, r.out.ResetAfter = true, len(r.out.Apply)
+	r.stateReleased = false
 	r.reads.RequeueConfirmed()
 }
 

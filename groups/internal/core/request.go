@@ -26,6 +26,7 @@ const (
 	RequestHold                              // on the leader, append no calls for the duration Hold; responds immediately
 	RequestCompare                           // compare the states of the members; responds once Comparison is set
 	RequestCatchUp                           // the driver has been blocked, so a follower is offline until it has caught up again; has no response
+	RequestRelease                           // release the state to make room for the fetch in progress; may be ignored, and has no response
 )
 
 // Request is an administrative request from a user. The driver must not modify it until it has the response.
@@ -105,6 +106,9 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 		return
 	case q.Kind == RequestCatchUp:
 		r.catchUp.restart()
+		return
+	case q.Kind == RequestRelease:
+		r.fetcher.releaseState()
 		return
 	case r.stopped || r.fatal != nil:
 		fail("the group is closed on this node")

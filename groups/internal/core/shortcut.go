@@ -25,6 +25,9 @@ func (s raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if r := s.r; lo == firstIndex+1 && r.isLeader() && r.rn.BasicStatus().Applied >= lo && r.sender.skipsLogAfter(firstIndex) {
 		return nil, raft.ErrCompacted
 	}
+	if r := s.r; r.cfg.ReplayBatchBytes != 0 && lo == r.delivered+1 && !r.online() {
+		maxSize = min(maxSize, r.cfg.ReplayBatchBytes)
+	}
 	return s.Storage.Entries(lo, hi, maxSize)
 }
 

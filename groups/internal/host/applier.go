@@ -156,6 +156,12 @@ func (a *applier) execute(task *applyTask) bool {
 			}
 			a.history = in
 		}
+		if task.run.ReleaseState {
+			if err := a.snapshots.ReleaseState(); err != nil {
+				a.supervisor.fail(err)
+				return false
+			}
+		}
 		if task.run.Install != nil && !a.install(task.run.Install, task.fetched) {
 			return false
 		}
@@ -221,9 +227,8 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 		}
 		a.mu.Unlock()
 
-		if a.logCache != nil {
-			a.svc.node.Memory.Add(bytes + commands*entryMemory)
-		}
+		a.svc.node.Memory.Add(bytes + commands*entryMemory)
+		a.snapshots.ReleasePreReset()
 		a.progress.advance(user)
 		a.metrics.countApplied(commands, user)
 		if local {
@@ -287,10 +292,12 @@ func (a *applier) locatePanic(failure error, items []core.Item) (before []core.I
 // group has failed.
 func (a *applier) install(in *core.Install, fetched *transfer.Prepared) bool {
 	var err error
-	if in.Saved != 0 {
+	if in.Saved != 0 || fetched.Staged() {
 		a.supervisor.restoreCall.Set(CallRestoreSaved, in.UserIndex)
+		defer a.supervisor.restoreCall.Done()
+	}
+	if in.Saved != 0 {
 		err = a.snapshots.Restore(in.UserIndex)
-		a.supervisor.restoreCall.Done()
 	} else if err = a.snapshots.Install(fetched, in.UserIndex); err == nil {
 		a.metrics.installed.Inc()
 	}

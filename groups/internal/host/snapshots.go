@@ -103,6 +103,8 @@ func (l *loop) handleSnapshotEvent(ev *transfer.Event) {
 		e.FetchProgress(now, ev.ID, ev.Done, ev.Total)
 	case transfer.Queued:
 		l.catchUp.Queued(now)
+	case transfer.NeedsMemory:
+		e.HandleRequest(now, &core.Request{Kind: core.RequestRelease})
 	case transfer.Seeded:
 		if ev.Now != nil {
 			e.LearnTime(clock.FromTime(ev.Now()))

@@ -25,6 +25,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
@@ -65,6 +66,7 @@ type Table struct {
 	store  logstore.Parts // nil if the parts stay in memory
 	driver Driver         // nil if the table was not started
 	log    *slog.Logger
+	buffer *memory.SharedBuffer // see LimitQueue
 
 	ctx       context.Context // canceled by Stop
 	cancel    context.CancelFunc
@@ -146,6 +148,9 @@ func (t *Table) Load(images logstore.Images) (err error) {
 	return err
 }
 
+// LimitQueue makes the parts that wait to be stored share a buffer with other tables. It must be called before any set has a part.
+func (t *Table) LimitQueue(buffer *memory.SharedBuffer) { t.buffer = buffer }
+
 // Start enables the background work. It must be called before any set has a part.
 func (t *Table) Start(d Driver, log *slog.Logger) { t.driver, t.log = d, log }
 
@@ -183,7 +188,7 @@ func (t *Table) TakeErasure() bool { return t.erasure.Swap(false) }
 func (t *Table) Throttle() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	_ = t.awaitLocked(context.Background(), func() bool { return t.queuedBytes <= maxQueuedBytes })
+	_ = t.awaitLocked(context.Background(), func() bool { return t.queuedBytes <= min(maxQueuedBytes, t.buffer.Share()) })
 }
 
 // awaitLocked waits until ready returns true. It releases mu while it waits.
@@ -296,6 +301,8 @@ func (t *Table) enqueueLocked(p *part) {
 // runWriter hashes and stores the queued parts until there are none. It waits while the disk has no space, and
 // stops the table if a write fails for another reason.
 func (t *Table) runWriter() {
+	t.buffer.AddUsers(1)
+	defer t.buffer.AddUsers(-1)
 	t.mu.Lock()
 	for len(t.queue) > 0 && !t.stopped {
 		p := t.queue[0]

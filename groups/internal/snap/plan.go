@@ -26,6 +26,7 @@ type Plan struct {
 	manifest *Manifest
 	raw      []byte
 
+	window    int            // see LimitWindow; zero selects Limits.Window
 	delivered int            // number of chunks returned by NextChunk
 	next      int            // first chunk that was never requested
 	retry     []int          // chunks to request again, in order
@@ -202,6 +203,13 @@ func requestsAhead(current int, took, rtt time.Duration) int {
 
 func (s *source) usable(now time.Duration) bool { return s.reachable && !s.banned && now >= s.retryAt }
 
+// LimitWindow reduces the window to a size in bytes, but not below one chunk. It has no effect until the manifest has arrived.
+func (p *Plan) LimitWindow(bytes int64) {
+	if p.manifest != nil {
+		p.window = int(min(max(bytes/int64(p.manifest.Chunk), 1), int64(p.limits.Window)))
+	}
+}
+
 // nextRequest selects and reserves the next request. It returns false if there is none.
 func (p *Plan) nextRequest() (Request, bool) {
 	if p.manifest == nil {
@@ -215,7 +223,7 @@ func (p *Plan) nextRequest() (Request, bool) {
 		p.retry = p.retry[1:]
 		return Request{Chunk: c}, true
 	}
-	if p.next < len(p.manifest.Hashes) && p.next < p.delivered+p.limits.Window {
+	if p.next < len(p.manifest.Hashes) && p.next < p.delivered+cmp.Or(p.window, p.limits.Window) {
 		p.next++
 		return Request{Chunk: p.next - 1}, true
 	}

@@ -34,6 +34,7 @@ type fetch struct {
 	event   Event      // the latest event
 
 	complete bool // all chunks were sent to feed
+	released bool // makeRoom has released the old state
 
 	partFetch    partFetch
 	partBytes    int64 // size of all parts
@@ -45,6 +46,7 @@ type Prepared struct {
 	request  core.Fetch
 	name     uint64 // name of the snapshot in the store
 	state    any    // result of Snapshotter.Prepare
+	staged   bool   // the snapshot is only in the store, and state is nil
 	manifest *snap.Manifest
 	raw      []byte     // encoded manifest
 	prefix   []byte     // see Snapshots.Prefix
@@ -108,6 +110,9 @@ func (f *fetch) abort() {
 	f.cancel()
 	f.work.Go(func() {
 		<-f.done
+		f.mu.Lock()
+		f.closeStagedLocked(f.name)
+		f.mu.Unlock()
 		if f.store.Lasting() {
 			f.store.Drop(f.name)
 		}
@@ -133,11 +138,16 @@ func (s *Snapshots) Prepared(in *core.Install) *Prepared {
 	return p
 }
 
+var errSnapshotMissing = errors.New("groups: the snapshot to install is missing")
+
 // Install replaces the state machine with a prepared state machine whose last command has the given user index. The
 // applier calls it.
 func (s *Snapshots) Install(p *Prepared, user core.Index) error {
 	if p == nil {
-		return errors.New("groups: the snapshot to install is missing")
+		return errSnapshotMissing
+	}
+	if p.staged {
+		return s.installStaged(p, user)
 	}
 	return s.driver.Guard(func() { s.machine.Install(p.state, user) })
 }
@@ -177,6 +187,8 @@ func (e *UnservedError) Unwrap() error { return e.error }
 
 // run fetches the snapshot and returns the engine's part of it.
 func (f *fetch) run() ([]byte, error) {
+	f.limits.chunks.AddUsers(1)
+	defer f.limits.chunks.AddUsers(-1)
 	now := f.driver.Now
 	plan := snap.NewPlan(now(), f.request.Root, snap.Limits{Describe: f.driver.Describe, RTT: f.driver.RTT})
 	plan.SetSources(f.driver.Sources())
@@ -207,6 +219,7 @@ func (f *fetch) run() ([]byte, error) {
 				feeding = true
 			}
 		}
+		plan.LimitWindow(f.limits.chunks.Share())
 		f.dispatch(plan)
 		if err := plan.Err(); err != nil {
 			return nil, &UnservedError{err}

@@ -72,8 +72,8 @@ func (unopenableImages) Open(uint64) (logstore.Image, error) {
 // A fetched snapshot that cannot be opened is not served, but stays registered until the engine drops it.
 func TestUnopenedSnapshotStaysRegistered(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		store := unopenableImages{durableImages{memory(t)}}
-		a, b := w.member("state", memory(t)), w.member("", store)
+		store := unopenableImages{durableImages{memoryImages(t)}}
+		a, b := w.member("state", memoryImages(t)), w.member("", store)
 		a.snapshots.Take(firstMarker(7))
 		b.sources = []*testMember{a}
 		root := a.event(t, Written).Root

@@ -80,6 +80,11 @@ func (f *fetch) fetchParts() error {
 		}
 	}
 	f.partBytes, f.missingBytes = snap.SizeOf(f.manifest.Parts), snap.SizeOf(missing)
+	if !f.store.Lasting() {
+		if err := f.makeRoom(f.missingBytes); err != nil {
+			return err
+		}
+	}
 	f.log.Debug("fetching parts", "parts", len(missing), "bytes", f.missingBytes)
 	f.partFetch = partFetch{Snapshots: f.Snapshots, root: f.request.Root, chunk: f.manifest.Chunk}
 	return f.partFetch.run(f.ctx, missing, func() {

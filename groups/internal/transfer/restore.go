@@ -31,7 +31,10 @@ func (f *fetch) restore() (feed chan []byte, restored chan error) {
 		f.driver.Restoring(f.chunksWritten) // until the state machine has read the last chunk
 		failed := <-read
 		f.driver.Restoring(0)
-		if failed != nil {
+		switch {
+		case f.staged && err == nil:
+			err = f.openStaged()
+		case !f.staged && failed != nil:
 			err = failed
 		}
 		restored <- err
@@ -42,9 +45,12 @@ func (f *fetch) restore() (feed chan []byte, restored chan error) {
 }
 
 // pump passes chunks to the state machine, and to the store if it is durable, until feed is closed.
-func (f *fetch) pump(feed <-chan []byte, w io.Writer) error {
+func (f *fetch) pump(feed <-chan []byte, w *io.PipeWriter) error {
 	if !f.store.Lasting() {
 		for chunk := range feed {
+			if err := f.makeRoom(0); err != nil {
+				return err
+			}
 			if err := f.writeChunk(w, chunk); err != nil {
 				return err
 			}
@@ -61,6 +67,10 @@ func (f *fetch) pump(feed <-chan []byte, w io.Writer) error {
 	}
 	defer out.Abort()
 	for chunk := range feed {
+		if !f.staged && !f.fits(0) {
+			f.staged = true
+			w.CloseWithError(errStaged)
+		}
 		f.prefix = extendPrefix(f.prefix, chunk)
 		if _, err := out.Write(chunk); err != nil {
 			return err
@@ -76,8 +86,12 @@ func (f *fetch) pump(feed <-chan []byte, w io.Writer) error {
 	return out.Commit(f.raw)
 }
 
-// writeChunk passes a chunk to the state machine.
+// writeChunk passes a chunk to the state machine, unless the snapshot is staged.
 func (f *fetch) writeChunk(w io.Writer, chunk []byte) error {
+	if f.staged {
+		return nil
+	}
+	f.limits.budget.Add(len(chunk))
 	f.chunksWritten++
 	f.driver.Restoring(f.chunksWritten)
 	defer f.driver.Restoring(0)

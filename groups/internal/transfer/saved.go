@@ -158,10 +158,17 @@ func (s *Snapshots) Restore(user core.Index) error {
 	} else if len(x.manifest.Parts) > 0 {
 		return ErrNotPartKeeper
 	}
+	return s.restoreImage(x.data, set, user)
+}
+
+// restoreImage reads a stored snapshot into a new state machine and installs it.
+func (s *Snapshots) restoreImage(data logstore.Image, set *parts.Set, user core.Index) error {
+	s.restoringBytes.Store(data.Size())
+	defer s.restoringBytes.Store(0)
 	var err error
 	p := s.driver.Guard(func() {
 		var prepared any
-		in := &checkedReader{src: content(x.data)}
+		in := &checkedReader{src: content(data)}
 		prepared, err = s.machine.Prepare(in, set)
 		err = cmp.Or(err, in.err)
 		if err == nil {

@@ -39,9 +39,9 @@ func (m *slowMember) Sources() ([]id.PeerID, id.PeerID) {
 }
 
 func (w *world) slowMember() *slowMember {
-	m, table := &slowMember{testMember: w.member("", memory(w.T))}, parts.NewTable()
+	m, table := &slowMember{testMember: w.member("", memoryImages(w.T))}, parts.NewTable()
 	m.events = make(chan Event, 10_000)
-	m.snapshots = New(m, group, m, memory(w.T), table, slog.New(slog.DiscardHandler), nil)
+	m.snapshots = New(m, group, m, memoryImages(w.T), table, slog.New(slog.DiscardHandler), nil)
 	m.set = table.NewSet(nil)
 	return m
 }
@@ -191,7 +191,7 @@ func TestFetchesWaitForFreeStream(t *testing.T) {
 	overSlowLinks(t, []int{125_000}, func(t *testing.T, f *slowFetch) {
 		const fetches = maxStreamsPerPeer + 1
 		for range fetches {
-			s := New(f.slowMember, group, f.slowMember, memory(t), parts.NewTable(), slog.New(slog.DiscardHandler), nil)
+			s := New(f.slowMember, group, f.slowMember, memoryImages(t), parts.NewTable(), slog.New(slog.DiscardHandler), nil)
 			defer s.Wait()
 			defer s.Close()
 			s.Fetch(f.request)

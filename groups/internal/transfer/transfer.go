@@ -115,6 +115,7 @@ const (
 	PartsFailed                       // a part could not be stored, so the group cannot continue
 	Hashed                            // Hash has finished; the event has ID, Root, Err, Size and Took
 	Queued                            // a fetch is waiting for other fetches, which advance
+	NeedsMemory                       // the fetch of an in-memory member is waiting for ReleaseState
 )
 
 // Snapshots manages the snapshots of one group on this node.
@@ -136,15 +137,19 @@ type Snapshots struct {
 
 	deferred deferredCalls
 
+	limits         memoryLimits
+	restoringBytes atomic.Int64 // size of the stored snapshot that the applier is restoring, or zero
+
 	fetch    *fetch         // in progress or waiting for Install; owned by the group's loop
 	detached *detachedFetch // nil if there is none; owned by the group's loop
 	corrupt  []uint64       // names of the snapshots that OpenSaved skipped; owned by the group's loop
 
-	mu          sync.Mutex // guards all following fields; never held during a call of the store or of a view
-	byMarker    map[uint64]*snapshot
-	pinned      *snapshot  // see Pin
-	pinnedParts *parts.Set // parts of pinned
-	closed      bool
+	mu           sync.Mutex // guards all following fields; never held during a call of the store or of a view
+	byMarker     map[uint64]*snapshot
+	pinned       *snapshot                 // see Pin
+	pinnedParts  *parts.Set                // parts of pinned
+	stagedImages map[uint64]logstore.Image // by name; see openStaged
+	closed       bool
 }
 
 // New returns the Snapshots of a group. It takes ownership of the snapshots in saved, which may be nil. m is nil if the
@@ -183,6 +188,9 @@ func (s *Snapshots) Close() {
 	if x := s.pinned; x != nil {
 		s.pinned = nil
 		s.releaseLocked(x)
+	}
+	for name := range s.stagedImages {
+		s.closeStagedLocked(name)
 	}
 	for _, x := range s.byMarker {
 		s.dropLocked(x)

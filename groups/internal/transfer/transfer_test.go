@@ -29,8 +29,8 @@ func TestFetch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
 				state := strings.Repeat("0123456789abcdef", size/16+1)[:size]
-				a, b := w.member(state, memory(t)), w.member(state, memory(t))
-				c, d := w.member("", durableImages{memory(t)}), w.member("", memory(t))
+				a, b := w.member(state, memoryImages(t)), w.member(state, memoryImages(t))
+				c, d := w.member("", durableImages{memoryImages(t)}), w.member("", memoryImages(t))
 				a.snapshots.Take(firstMarker(7))
 				b.snapshots.Take(firstMarker(7))
 				written := a.event(t, Written)
@@ -87,7 +87,7 @@ func TestFetchFails(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
-				a, b := w.member("state", memory(t)), w.member("", memory(t))
+				a, b := w.member("state", memoryImages(t)), w.member("", memoryImages(t))
 				a.snapshots.Take(firstMarker(7))
 				root := a.event(t, Written).Root
 				b.sources = []*testMember{a}
@@ -105,7 +105,7 @@ func TestFetchFails(t *testing.T) {
 // Dropping a snapshot of an earlier history does not delete the current history's snapshot at the same raft index.
 func TestSameIndexInAnotherHistory(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		store := durableImages{memory(t)}
+		store := durableImages{memoryImages(t)}
 		m := w.member("old", store)
 		for marker, state := range []string{"old", "new"} {
 			m.state = []byte(state)
@@ -131,7 +131,7 @@ func TestSameIndexInAnotherHistory(t *testing.T) {
 // A state machine that cannot take a snapshot is reported, and no view is leaked.
 func TestTakeFails(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		m := w.member("state", memory(t))
+		m := w.member("state", memoryImages(t))
 		m.fail = errors.New("broken")
 		m.snapshots.Take(firstMarker(7))
 		if ev := m.event(t, Written); !errors.Is(ev.Err, m.fail) || !ev.Root.IsZero() {
@@ -152,7 +152,7 @@ func TestTakeFails(t *testing.T) {
 // WriteTo waits for the final state of a history, which is readable until it is dropped.
 func TestFinalState(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		m := w.member("the end", memory(t))
+		m := w.member("the end", memoryImages(t))
 		final := m.snapshots.Final()
 		time.AfterFunc(time.Second, final.Capture)
 		var got strings.Builder
@@ -171,7 +171,7 @@ func TestFinalState(t *testing.T) {
 // is skipped.
 func TestSavedSnapshotSurvivesRestart(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		store := durableImages{memory(t)}
+		store := durableImages{memoryImages(t)}
 		m := w.member("as it was", store)
 		policy := wire.Policy{Expect: 1, MaxVoters: 1}
 		ancestry := wire.Ancestry{HistoryID: wire.HistoryID{1}, Founders: []wire.Member{{ID: 1}}, Policy: policy}
@@ -229,8 +229,8 @@ func TestAbandonedFetchIsDeleted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
-				store := durableImages{memory(t)}
-				a, b := w.member("state", memory(t)), w.member("", store)
+				store := durableImages{memoryImages(t)}
+				a, b := w.member("state", memoryImages(t)), w.member("", store)
 				a.snapshots.Take(firstMarker(7))
 				b.sources = []*testMember{a}
 				b.snapshots.Fetch(core.Fetch{ID: 5, Index: 7, Root: a.event(t, Written).Root})

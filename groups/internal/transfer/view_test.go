@@ -15,7 +15,7 @@ func (peekOnly) View() (View, error) { return nil, errCounted }
 // The view for a backup is not stored, so it must leave a snapshot due.
 func TestOnlyMarkersCountAsSnapshots(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		m := w.member("state", memory(t))
+		m := w.member("state", memoryImages(t))
 		m.snapshots.machine = peekOnly{m}
 		view, err := m.snapshots.View()
 		if err != nil {

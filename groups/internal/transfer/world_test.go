@@ -171,7 +171,7 @@ func (m *testMember) event(t *testing.T, want EventKind) Event {
 	}
 }
 
-func memory(t *testing.T) logstore.Images {
+func memoryImages(t *testing.T) logstore.Images {
 	t.Helper()
 	log, err := logstore.Memory().Open(group, nil)
 	if err != nil {

@@ -1,0 +1,74 @@
+package groups
+
+import (
+	"context"
+	"errors"
+
+	"github.com/mosaik-go/mosaik/groups/internal/host"
+)
+
+// errReleased is the result of taking a view between ReleaseState and Install.
+var errReleased = errors.New("groups: this member has released its state to make room for a snapshot")
+
+// ReleaseState implements transfer.Releaser. An empty state machine, which no query sees, replaces the current one.
+func (a *adapter[C, Q, R]) ReleaseState() {
+	a.ReleasePreReset()
+	if a.released != nil {
+		return
+	}
+	m, set := a.newMachine(), newPartSet(a.table)
+	useParts(m, set)
+	a.mu.lock()
+	defer a.mu.unlock()
+	index := a.index
+	a.parts.Load().Release()
+	a.released = make(chan struct{})
+	a.install(m, set)
+	a.index = index
+}
+
+// ReleasePreReset implements transfer.Releaser.
+func (a *adapter[C, Q, R]) ReleasePreReset() {
+	f := a.preReset.Load()
+	if f == nil || f.machine == nil {
+		return
+	}
+	a.mu.lock()
+	defer a.mu.unlock()
+	replaced := a.preReset.CompareAndSwap(f, &preResetState[C, Q, R]{index: f.index, published: f.published})
+	if replaced {
+		f.parts.Release()
+	}
+}
+
+// endRelease wakes the queries that wait for a released state. The caller must hold mu.
+func (a *adapter[C, Q, R]) endRelease() {
+	if a.released != nil {
+		close(a.released)
+		a.released = nil
+	}
+}
+
+// rlockState acquires the read lock once the state that a query needs is in memory. It fails like machineLock.rlock.
+func (a *adapter[C, Q, R]) rlockState(ctx context.Context, stopped <-chan struct{}, c Consistency) error {
+	for {
+		if err := a.mu.rlock(ctx, stopped); err != nil {
+			return err
+		}
+		replaced := a.released
+		if f := a.preReset.Load(); f != nil && f.machine == nil && c == Weak {
+			replaced = f.published
+		}
+		if replaced == nil {
+			return nil
+		}
+		a.mu.runlock()
+		select {
+		case <-replaced:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-stopped:
+			return host.ErrClosed
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package memory
+
+import (
+	"math"
+	"sync/atomic"
+)
+
+// Fits reports whether the live heap can grow by a number of bytes before the memory is full. Up to 1/256 of the limit always
+// fits. Fits runs a garbage collection before it returns false, so the caller must not poll it.
+func (b *Budget) Fits(bytes int64) bool {
+	if b == nil || bytes <= b.limit.Bytes/256 {
+		return true
+	}
+	fits := func() bool {
+		s := b.limit.Process.Sample()
+		capacity, _ := b.limit.capacity(s)
+		return s.Live+bytes <= capacity
+	}
+	if fits() {
+		return true
+	}
+	b.limit.Process.Collect()
+	return fits()
+}
+
+// SharedBuffer divides the size of one buffer equally among its current users. It is safe for concurrent use. A nil
+// SharedBuffer has no limit.
+type SharedBuffer struct {
+	bytes int64
+	users atomic.Int64
+}
+
+// NewSharedBuffer returns a buffer of the largest size that [Limit.Buffer] allows.
+func (l Limit) NewSharedBuffer() *SharedBuffer {
+	if l.Bytes == 0 {
+		return nil
+	}
+	return &SharedBuffer{bytes: int64(l.Buffer(math.MaxInt))}
+}
+
+// AddUsers changes the number of users by delta.
+func (s *SharedBuffer) AddUsers(delta int64) {
+	if s != nil {
+		s.users.Add(delta)
+	}
+}
+
+// Share returns the size in bytes that one user may fill.
+func (s *SharedBuffer) Share() int64 {
+	if s == nil {
+		return math.MaxInt64
+	}
+	return s.bytes / max(s.users.Load(), 1)
+}
