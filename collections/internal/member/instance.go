@@ -48,6 +48,8 @@ type instance struct {
 	earlierVersions atomic.Uint64
 	// snapshotFormat is the format of the latest snapshot that this node took or restored.
 	snapshotFormat atomic.Uint32
+	// peakBytes is the highest value of stateBytes since that snapshot.
+	peakBytes atomic.Int64
 	// guard is nil unless the local log has a guard that this process has added.
 	guard atomic.Pointer[formatGuard]
 	// formatLogged is set once this process has logged a change of format.

@@ -53,6 +53,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	}
 	t, logger := coll.Types, coll.NewLogger()
 	c := &member{replicaView: replicaView{Collection: coll, instance: own, pendingQuota: new(atomic.Pointer[int64])}}
+	c.closing, c.startClosing = context.WithCancel(context.Background())
 	c.Backend = c
 	c.state = c
 	c.Reader = reader
@@ -121,6 +122,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 
 // Close implements engine.Backend.
 func (c *member) Close() error {
+	c.startClosing()
 	c.RunClosers()
 	c.stopServing()
 	first := c.StopTasks()
@@ -140,10 +142,18 @@ func (c *member) Close() error {
 	return c.group.Close()
 }
 
+// closingReadTimeout limits a read of a closing handle. A member that has released its state may never get a snapshot.
+const closingReadTimeout = 2 * time.Second
+
 // The following methods implement engine.Backend.
 
 func (c *member) inspect(f func(*stateMachine)) {
-	_ = c.runQuery(context.Background(), queryFunc(f), groups.Weak)
+	err := c.runQuery(c.closing, queryFunc(f), groups.Weak)
+	if err != nil && c.closing.Err() != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), closingReadTimeout)
+		defer cancel()
+		_ = c.runQuery(ctx, queryFunc(f), groups.Weak)
+	}
 }
 
 func (c *member) Perform(ctx context.Context, x exchange.Exchange, _ exchange.CallMode) error {

@@ -27,6 +27,9 @@ type replicaView struct {
 	group   *groups.Group[replica.Command, coding.Query, *exchange.Reply]
 	// pendingQuota holds the value of the Quota option until it is stored in the collection, and nil afterwards.
 	pendingQuota *atomic.Pointer[int64]
+	// closing is done once the handle or its node starts to close.
+	closing      context.Context
+	startClosing context.CancelFunc
 }
 
 // inspector provides a state machine.

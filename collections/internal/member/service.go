@@ -83,6 +83,13 @@ func (s *nodeService) unregister(i *instance, group id.ID) {
 
 // Close implements node.Service. The node's clients release their locks and jobs first, because they may use its replicas.
 func (s *nodeService) Close(ctx context.Context) error {
+	s.groupsMu.Lock()
+	for _, i := range s.groups {
+		for _, c := range i.handles() {
+			c.startClosing()
+		}
+	}
+	s.groupsMu.Unlock()
 	var closing sync.WaitGroup
 	closing.Go(func() { _ = s.clients.ShutdownHooks.Close(ctx) })
 	err := s.ShutdownHooks.Close(ctx)

@@ -95,6 +95,9 @@ func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **e
 	}
 	before := m.instance.Format.Load()
 	m.publish()
+	if size := m.instance.stateBytes(); size > m.instance.peakBytes.Load() {
+		m.instance.peakBytes.Store(size)
+	}
 	if heldData && m.instance.Format.Load() > before {
 		m.logFormat()
 	}
@@ -138,7 +141,7 @@ const (
 func (m *stateMachine) MaxReplayBytes() func() int64 {
 	i := m.instance
 	return func() int64 {
-		return max(minSkippedLog, skippedLogFactor*(i.usage.size.Get()+rowOverhead*i.metrics.elements.Get()))
+		return max(minSkippedLog, skippedLogFactor*i.stateBytes())
 	}
 }
 

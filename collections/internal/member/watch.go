@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"errors"
+	"weak"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
@@ -63,10 +64,10 @@ func (c *replicaView) streamChanges(ctx context.Context, filter replica.KeyFilte
 	defer n.watchers.Add(-1)
 	watcher := &keyWatcher{filter: filter}
 	defer watcher.unsubscribe()
-	var last *stateMachine // state machine of the previous iteration
+	var last, none weak.Pointer[stateMachine] // last is from the previous iteration, and must not keep a replaced state in memory
 	for {
 		committed := c.group.When().Committed()
-		var current *stateMachine
+		current := none
 		var frozen *replica.Frozen
 		var changes []replica.Change
 		var schema replica.Schema
@@ -77,7 +78,7 @@ func (c *replicaView) streamChanges(ctx context.Context, filter replica.KeyFilte
 			m.changesMu.RLock()
 			defer m.changesMu.RUnlock()
 			var ok bool
-			current = m
+			current = weak.Make(m)
 			schema = *m.data.Schema()
 			history = m.data.History()
 			applied = m.data.Applied().Version
@@ -87,14 +88,14 @@ func (c *replicaView) streamChanges(ctx context.Context, filter replica.KeyFilte
 				changes, ok = watcher.subscribe(ctx, m).ChangesAfter(m.data, uint64(from))
 			}
 			ahead = ok && !m.data.Reaches(uint64(from))
-			fromStart := last == nil && from == 0
-			replaced := last != nil && last != m // the node has installed a snapshot
+			fromStart := last == none && from == 0
+			replaced := last != none && last != current // the node has installed a snapshot
 			if !ok || fromStart || replaced {
 				frozen = m.freeze()
 			}
 		})
 		switch {
-		case current == nil:
+		case current == none:
 			return
 		case frozen != nil:
 			if from != 0 {

@@ -1,0 +1,92 @@
+package collections_test
+
+import (
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+	"unsafe"
+	"weak"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/memorytest"
+	"github.com/mosaik-go/mosaik/internal/testutil/slowdisk"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+// Watchers and indexes do not keep a released state in memory, and the handle closes although the snapshot never arrives.
+func TestReleasedStateIsFreed(t *testing.T) {
+	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
+		ctx := t.Context()
+		var heap memorytest.Heap
+		net.Add(heap.Option)
+		net.DiscoverAll(ctx)
+		retention := collections.WithGroup(groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 10, Chunk: 50_000}))
+		writer := must(collections.NewMap[int, string](net.Node(0), "m", retention))
+		late := must(collections.NewMap[int, string](net.Node(1), "m", retention, collections.Observer()))
+		value := strings.Repeat("v", 50_000)
+		must(late.Put(ctx, 0, value))
+		must(late.Put(ctx, 1, "")) // a watcher keeps its latest change
+		go late.Watch(ctx, 0)(func(collections.Change[int, string]) bool { return true })
+		go late.WatchKey(ctx, 1, 0)(func(collections.Change[int, string]) bool { return true })
+		var row weak.Pointer[byte]
+		net.WaitFor("an index, which shares the memory of the row", func() bool {
+			a, _ := late.Get(0)
+			b, _ := late.Get(0)
+			row = weak.Make(unsafe.StringData(a))
+			return unsafe.StringData(a) == unsafe.StringData(b)
+		})
+
+		net.Isolate(1)
+		net.Reset(0, 1)
+		net.WaitFor("the end of the bond", func() bool { return len(writer.Status().Group.Bonds) == 0 })
+		for i := range 30 {
+			must(writer.Put(ctx, i, value))
+		}
+		net.WaitFor("a compaction", func() bool { return writer.Status().Group.LogCut })
+		heap.SetMiB(200)
+		net.SetLink(0, 1, testnet.Link{Bandwidth: 20_000})
+		net.Heal()
+		time.Sleep(20 * time.Second) // the fetch takes more than a minute
+		net.Isolate(1)
+		runtime.GC()
+		if row.Value() != nil {
+			t.Errorf("the old state is still in memory: %s", net.Node(1).Status().Groups[0].Reason)
+		}
+		closed := make(chan error, 1)
+		go func() { closed <- late.Close() }()
+		net.WaitFor("Close", func() bool { return len(closed) > 0 })
+	})
+}
+
+// A restart must not load deleted data, because other collections may use its memory by then.
+func TestSnapshotAfterLargeDeletion(t *testing.T) {
+	withSim(t, 0, func(t *testing.T, net *testnet.Sim) {
+		registry := prometheus.NewRegistry()
+		n := net.Add(new(memorytest.Heap).Option, mosaik.WithMetrics(registry))
+		m := must(collections.NewMap[int, []byte](n, "m", collections.WithStorage(slowdisk.New())))
+		written := func() (sum float64) {
+			time.Sleep(time.Minute)
+			for _, f := range must(registry.Gather()) {
+				if strings.HasSuffix(f.GetName(), "snapshots_written_total") {
+					for _, x := range f.GetMetric() {
+						sum += x.GetCounter().GetValue()
+					}
+				}
+			}
+			return sum
+		}
+		for i := range 9 {
+			must(m.Put(t.Context(), i, make([]byte, 500_000)))
+		}
+		before := written()
+		must(m.Clear(t.Context()))
+		if after := written(); after != before+1 {
+			t.Errorf("the number of snapshots went from %v to %v", before, after)
+		}
+	})
+}
