@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/monotime"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 )
 
@@ -231,6 +232,7 @@ func newTestGroup(t testing.TB, e *fakeEngine, m *sumMachine, cfg GroupConfig) *
 func openTestGroup(t testing.TB, e *fakeEngine, m StateMachine, cfg GroupConfig, saved *transfer.Saved) *Group {
 	t.Helper()
 	svc := &Service{
+		node:               new(node.Node),
 		log:                slog.New(slog.DiscardHandler),
 		metrics:            testMetrics(t, nil, "test"),
 		start:              time.Now().Add(-time.Second),
