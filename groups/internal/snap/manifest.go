@@ -153,5 +153,5 @@ func (c *Chunker) Manifest() (*Manifest, error) {
 	if c.offset() > 0 {
 		c.endChunk()
 	}
-	return &c.m, c.err
+	return new(c.m), c.err // a copy, which does not keep the buffers in memory
 }
