@@ -151,7 +151,8 @@ func (c *webConfig) run(ctx context.Context) error {
 		node.Of(network).Drain() // running calls need the listener
 		stopServing()
 	})()
-	return server.Serve(serveCtx, httpserver.Routes{API: api, Metrics: metrics, Ready: func(ctx context.Context) error { return web.Ready(ctx, api) }})
+	routes := httpserver.Routes{API: api, Metrics: metrics, Ready: func(ctx context.Context) error { return web.Ready(ctx, api) }}
+	return server.Serve(serveCtx, routes, node.Of(network).MaxHTTPConnections())
 }
 
 // webNodeName returns the node name, HOSTNAME/web.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/web"
 )
 
@@ -18,7 +19,7 @@ func (d *daemon) serveHTTP(ctx context.Context, server *httpserver.Server) error
 		d.cfg.Log.Info("serving the page and the API", "url", server.URL())
 	}
 	d.cfg.Log.Info("serving /ready, /metrics and /status", "address", server.Addr())
-	return server.Serve(ctx, routes)
+	return server.Serve(ctx, routes, node.Of(d.net).MaxHTTPConnections())
 }
 
 func (d *daemon) serveStatus(w http.ResponseWriter, _ *http.Request) {

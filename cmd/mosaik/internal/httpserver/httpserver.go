@@ -139,23 +139,25 @@ func (r Routes) handler() http.Handler {
 	})
 }
 
-// Serve serves requests until ctx is canceled, and then shuts down gracefully. It returns an error only if the server
-// fails.
-func (s *Server) Serve(ctx context.Context, routes Routes) error {
+// Serve serves requests until ctx is canceled, and then shuts down gracefully. It serves at most maxConnections at a time.
+// It returns an error only if the server fails.
+func (s *Server) Serve(ctx context.Context, routes Routes, maxConnections int) error {
 	requestCtx, cancelRequests := context.WithCancelCause(context.Background())
 	defer cancelRequests(node.ErrClosed)
+	listener := newLimitedListener(web.Listener(s.listener), maxConnections, s.log)
 	server := &http.Server{
-		Handler: routes.handler(), TLSConfig: s.tls, ReadHeaderTimeout: readHeaderTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
+		Handler: listener.limitKeepAlive(routes.handler()), ConnState: listener.track, TLSConfig: s.tls,
+		ReadHeaderTimeout: readHeaderTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 		BaseContext: func(net.Listener) context.Context { return requestCtx },
 	}
 	served := make(chan error, 1)
 	go func() {
 		if s.tls == nil {
-			served <- server.Serve(web.Listener(s.listener))
+			served <- server.Serve(listener)
 			return
 		}
 		server.ErrorLog = errorLog(s.log)
-		served <- server.ServeTLS(web.Listener(s.listener), "", "")
+		served <- server.ServeTLS(listener, "", "")
 	}()
 	select {
 	case err := <-served:
