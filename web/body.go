@@ -25,6 +25,9 @@ import (
 // bodyCopies is the memory that a request needs, as a multiple of the size of its body.
 const bodyCopies = 5
 
+// tinyBody is the size in bytes below which a body never waits for memory.
+const tinyBody = 4 << 10
+
 // requestBody is the body of a request, with the form that its Content-Type declares. At most one of plain and binary is set.
 // The zero value is the body of a request that has none.
 type requestBody struct {
@@ -34,7 +37,7 @@ type requestBody struct {
 }
 
 // read reads the body of r within the limits of s. A large body waits for memory, which the returned function releases.
-func (b *requestBody) read(s *server, w http.ResponseWriter, r *http.Request) (free func(), err error) {
+func (b *requestBody) read(s *server, w http.ResponseWriter, r *http.Request, use memoryUse) (free func(), err error) {
 	kind := r.Header.Get("Content-Type")
 	if header := kind; header != "" && header != jsonContentType[0] {
 		if kind, _, err = mime.ParseMediaType(header); err != nil && !errors.Is(err, mime.ErrInvalidMediaParameter) {
@@ -48,16 +51,36 @@ func (b *requestBody) read(s *server, w http.ResponseWriter, r *http.Request) (f
 		_, err = io.Copy(io.Discard, in) // A client that is still sending might not receive the response.
 		return nil, bodyError(err, &s.limits)
 	}
-	b.data, err = io.ReadAll(io.LimitReader(in, s.limits.smallBody))
+	unreserved, release := s.admitSmallBody(r.ContentLength)
+	b.data, err = io.ReadAll(io.LimitReader(in, unreserved))
+	if err == nil && int64(len(b.data)) < unreserved {
+		return release, nil
+	}
+	defer release()
 	if err != nil {
 		return nil, bodyError(err, &s.limits)
 	}
-	if int64(len(b.data)) < s.limits.smallBody {
-		return func() {}, nil
-	}
-	u := upload{budget: &s.memory, limits: &s.limits, request: r, control: http.NewResponseController(w), in: in}
+	u := upload{budget: &s.memory, use: use, limits: &s.limits, request: r, control: http.NewResponseController(w), in: in}
 	b.data, free, err = u.receive(b.data)
 	return free, err
+}
+
+// admitSmallBody returns the number of bytes of a body that may be held without a reservation until release is called. length
+// is negative if it is unknown.
+func (s *server) admitSmallBody(length int64) (unreserved int64, release func()) {
+	size := s.limits.smallBody
+	if length >= 0 {
+		size = min(size, length)
+	}
+	if size < tinyBody {
+		return s.limits.smallBody, func() {}
+	}
+	total := s.smallBodies.Add(size)
+	if total > s.limits.buffers {
+		s.smallBodies.Add(-size)
+		return tinyBody, func() {}
+	}
+	return s.limits.smallBody, func() { s.smallBodies.Add(-size) }
 }
 
 // bodyError converts an error from reading the request body.

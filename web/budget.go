@@ -14,9 +14,10 @@ import (
 type memoryUse int
 
 const (
-	forBodies      memoryUse = iota // large request bodies and their conversion
-	forResults                      // decoded lists, pages and large responses
-	forSubscribers                  // the backlogs that subscribers are reading
+	forBodies        memoryUse = iota // large request bodies and their conversion
+	forResults                        // decoded lists, pages and large responses
+	forSubscribers                    // the backlogs that subscribers are reading
+	forWaitingBodies                  // like forBodies, for function calls and long polls, which wait for other requests
 	memoryUses
 )
 

@@ -101,7 +101,8 @@ func (c *call) serveWithTypes(ctx, transferCtx context.Context) (response, error
 	if err := c.collection.loadTypes(ctx); err != nil {
 		return response{}, err
 	}
-	if c.readMemory == nil && (c.route.paged() || !c.route.writes() && c.route.kind != logKind && c.collection.largeValues.recent()) {
+	mayBeLarge := c.route.paged() || !c.route.writes() && c.route.kind != logKind && c.collection.largeValues.recent()
+	if mayBeLarge && c.readMemory == nil && c.class() != classLongPoll { // A long poll would block other reads while it waits.
 		memory, err := c.memory.reserve(ctx, forResults, readMemory)
 		if err != nil {
 			return response{}, err

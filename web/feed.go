@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	nodememory "github.com/mosaik-go/mosaik/internal/memory"
 )
 
 // feed is a bounded buffer of recent events, encoded once for all subscribers. Events have consecutive sequence
@@ -15,13 +16,16 @@ import (
 type feed struct {
 	waker     *waker
 	maxEvents int // maximum number of buffered events
-	maxBytes  int // maximum size of the buffered events; the newest event is always kept
+	maxBytes  int // maximum size of the buffered events; the newest event may exceed it
+	// budget shrinks the feed further if memory is scarce. It may be nil. A feed that has a budget must be closed.
+	budget *nodememory.Budget
 
 	mu          sync.Mutex
 	events      []event
 	bytes       int
-	first       uint64 // sequence number of events[0]
-	closed      bool   // no more events will be published
+	account     *nodememory.Cache // opened by the first event
+	first       uint64            // sequence number of events[0]
+	closed      bool              // no more events will be published
 	subscribers map[*subscriber]struct{}
 	queued      bool // the feed is in the waker's queue
 }
@@ -37,6 +41,9 @@ type event struct {
 	version collections.Version
 }
 
+// eventOverhead is the memory of a buffered event in addition to its body, in bytes.
+const eventOverhead = 96
+
 func newFeed(w *waker, maxEvents, maxBytes int) *feed {
 	return &feed{waker: w, maxEvents: maxEvents, maxBytes: maxBytes, subscribers: make(map[*subscriber]struct{})}
 }
@@ -47,11 +54,38 @@ func (f *feed) publish(e event) {
 	defer f.mu.Unlock()
 	f.events = append(f.events, e)
 	f.bytes += len(e.body)
-	for len(f.events) > f.maxEvents || f.bytes > f.maxBytes && len(f.events) > 1 {
-		f.dropLocked()
+	if f.account == nil && f.budget != nil && !f.closed {
+		f.account = f.budget.NewCache(nodememory.EventFeeds, f.shrink)
 	}
+	f.account.SetSize(f.sizeLocked()) // The growth marks the feed as busy, even if it is full.
+	f.trimLocked(1)
 	f.wakeLocked()
 }
+
+// shrink reduces the feed to its share of the memory. It can also drop the newest change of a collection, which subscribers
+// then read from a member. Otherwise, the feeds of many keys would hold a copy of their map.
+func (f *feed) shrink() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	keep := 1
+	if n := len(f.events); n > 0 && f.events[n-1].version != 0 {
+		keep = 0
+	}
+	f.trimLocked(keep)
+	f.events = append([]event(nil), f.events...) // Release the backing array.
+}
+
+// trimLocked drops the oldest events until the feed is within its limits, or only keep events remain.
+func (f *feed) trimLocked(keep int) {
+	share := f.account.Share()
+	for len(f.events) > keep && (len(f.events) > f.maxEvents || f.bytes > f.maxBytes || f.sizeLocked() > share) {
+		f.dropLocked()
+	}
+	f.account.SetSize(f.sizeLocked())
+}
+
+// sizeLocked estimates the memory of the buffered events, in bytes.
+func (f *feed) sizeLocked() int64 { return int64(f.bytes + eventOverhead*len(f.events)) }
 
 func (f *feed) dropLocked() {
 	f.bytes -= len(f.events[0].body)
@@ -67,6 +101,7 @@ func (f *feed) invalidate() {
 	for len(f.events) > 0 {
 		f.dropLocked()
 	}
+	f.account.SetSize(0)
 	f.first++
 	f.wakeLocked()
 }
@@ -76,19 +111,25 @@ func (f *feed) close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.closed = true
+	f.account.Close()
 	f.wakeLocked()
 }
 
 // read copies events to buf, starting at the sequence number from. If that event was dropped, read copies nothing and
-// returns the number of lost events. closed reports that no further events will follow.
-func (f *feed) read(from uint64, buf []event) (n int, lost uint64, closed bool) {
+// returns the number of lost events. It stops after maxBytes, because a blocked subscriber keeps the copied events alive.
+// closed reports that no further events will follow.
+func (f *feed) read(from uint64, buf []event, maxBytes int) (n int, lost uint64, closed bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if from < f.first {
 		return 0, f.first - from, f.closed
 	}
-	n = copy(buf, f.events[min(from-f.first, uint64(len(f.events))):])
-	return n, 0, f.closed && n == 0
+	unread := f.events[min(from-f.first, uint64(len(f.events))):]
+	for size := 0; n < min(len(buf), len(unread)) && size < maxBytes; n++ {
+		buf[n] = unread[n]
+		size += len(buf[n].body)
+	}
+	return n, 0, f.closed && n == len(unread)
 }
 
 // next returns the sequence number that the next event will get.

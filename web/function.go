@@ -16,10 +16,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
+const functionPath = "api/functions/{name}"
+
 func functionRoutes() []*route {
 	return []*route{
 		{method: "GET", path: "api/functions", summary: "List the functions that nodes serve", serve: listFunctions, response: names{}},
-		{method: "POST", path: "api/functions/{name}", summary: "Call a function with the request body as its argument", serve: callFunction, access: scope.Call, request: anyValue{}, response: anyValue{}, timeout: callTimeout,
+		{method: "POST", path: functionPath, summary: "Call a function with the request body as its argument", serve: callFunction, access: scope.Call, request: anyValue{}, response: anyValue{}, timeout: callTimeout,
 			params: []param{{"timeout", durationParam, "Timeout of the call. The default is 30s and the maximum is 5m. A streaming function has no timeout by default."}}},
 	}
 }

@@ -36,6 +36,7 @@ func (s *source) close() { s.cancel() }
 func (h *hub) open(name string, start func(*source) error) (*source, error) {
 	return h.acquire(name, func() (*source, error) {
 		s := &source{feed: newFeed(&h.waker, maxFeedEvents, maxFeedBytes)}
+		s.feed.budget = h.server.nodeMemory
 		s.ctx, s.cancel = context.WithCancel(h.server.baseCtx)
 		if err := start(s); err != nil {
 			s.close()

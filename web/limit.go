@@ -1,15 +1,23 @@
 package web
 
 import (
+	"math"
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // limits bounds the resources that clients can use.
 type limits struct {
-	requests      int // concurrent requests, excluding subscribers
-	subscribers   int
+	requests      int           // concurrent ordinary requests, and also concurrent function calls
+	subscribers   int           // concurrent subscribers, and also concurrent long polls
+	waiting       int           // subscribers and long polls together
+	minWaiting    int           // subscribers, and also long polls, that are admitted although the memory is nearly full
+	bodyWaits     int           // periods of half the uploadTimeout for which a body waits for memory
+	connections   int           // connections with a request in flight
+	buffers       int64         // total size of the small bodies, and also of the subscribers' output, in bytes
 	body          int64         // maximum size of a request body, in bytes
 	smallBody     int64         // size in bytes from which a body or a response counts against the memory budget
 	uploadTimeout time.Duration // time for the client to send a body, or uploadPart bytes of it
@@ -22,10 +30,40 @@ type limits struct {
 	streams int
 }
 
-// memoryBudget is the limit of a server's budget, in bytes.
-const memoryBudget = 128 << 20
+const (
+	// memoryBudget is the limit of a server's budget with ample memory, in bytes.
+	memoryBudget = 128 << 20
+	// memoryPerWaiter is the memory that a subscriber or a long poll needs, in bytes: 40 KiB, and room for the garbage collector.
+	memoryPerWaiter = 80 << 10
+	// waiterGrowth is the memory that an idle one can need in addition once it has output, in bytes.
+	waiterGrowth = 24 << 10
+)
 
 var defaultLimits = limits{
 	requests: 1000, subscribers: 20_000, body: 8 << 20, smallBody: 64 << 10, uploadTimeout: 30 * time.Second, writeTimeout: 15 * time.Second,
 	heartbeat: 25 * time.Second, perSecond: DefaultRateLimit, burst: 2 * DefaultRateLimit, streams: 500,
+	waiting: math.MaxInt, minWaiting: math.MaxInt, bodyWaits: 1, connections: math.MaxInt, buffers: math.MaxInt64,
+}
+
+// configureLimits fits the limits to the memory and the file descriptors of the node.
+func (s *server) configureLimits() {
+	n, l := node.Of(s.net), &s.limits
+	l.connections = n.MaxHTTPConnections() - monitoringConnections
+	bytes := n.MemoryLimit.Bytes
+	if bytes == 0 {
+		return
+	}
+	s.nodeMemory = n.Memory
+	s.memory.limit = 4 * n.MemoryLimit.Buffer(memoryBudget/4) // an eighth of a low limit
+	l.minWaiting, l.buffers = int(bytes>>20), bytes/64
+	l.bodyWaits = memoryBudget / s.memory.limit // A smaller budget takes longer for the same burst.
+	l.waiting = int(min(bytes/memoryPerWaiter, math.MaxInt32))
+}
+
+// of returns the maximum number of concurrent requests of a class.
+func (l *limits) of(class requestClass) int {
+	if class.waits() {
+		return l.subscribers
+	}
+	return l.requests
 }

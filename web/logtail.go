@@ -163,16 +163,16 @@ func (t *logTail) end(ctx context.Context) uint64 {
 	return end
 }
 
-// sendSmallAmount sends items as they arrive. It returns nil before an item that would exceed freeBacklog bytes in total.
+// sendSmallAmount sends items as they arrive. It returns nil before an item that would exceed maxUnsent bytes in total.
 func (t *logTail) sendSmallAmount(ctx context.Context) error {
 	sent := 0
 	for item, unavailable := range handleOf[*jsonLog](t.call).Tail(ctx, t.from) {
-		if unavailable == nil && sent+len(item.Value) > freeBacklog {
+		if unavailable == nil && sent+len(item.Value) > t.output.maxUnsent() {
 			return nil
 		}
 		size, err := t.send(item, unavailable)
 		sent += size
-		if err != nil || sent > 2*freeBacklog { // Items without a value also take room.
+		if err != nil || sent > 2*t.output.maxUnsent() { // Items without a value also take room.
 			return err
 		}
 	}
@@ -192,7 +192,7 @@ func (t *logTail) takeTurn(ctx context.Context) error {
 	if err := t.sendBacklog(ctx); err != nil {
 		return err
 	}
-	memory.resize(max(t.output.unsent()-2*freeBacklog, 0)) // Any tail may buffer that much.
+	memory.resize(max(t.output.unsent()-2*t.output.maxUnsent(), 0)) // Any tail may buffer that much.
 	if !t.output.awaitRoom(ctx) {
 		return context.Cause(ctx)
 	}

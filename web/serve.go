@@ -324,23 +324,34 @@ func (c *call) acquireSlots() (free func(), err error) {
 	if c.route.writes() && c.memory.usage(forResults) > c.memory.limit { // The response to a write cannot be dropped.
 		return nil, c.memory.errNoMemory()
 	}
+	class := c.class()
+	err = c.enter(class)
+	if err != nil {
+		return nil, err
+	}
 	select {
 	case c.requestSlots <- struct{}{}:
 	default:
+		c.leave(class)
 		if c.acceptCtx.Err() != nil { // Drain holds the slots.
 			return nil, context.Cause(c.acceptCtx)
 		}
-		return nil, errorf(functions.ResourceExhausted, "too many requests in flight: the limit is %d", c.limits.requests)
+		return nil, errorf(functions.ResourceExhausted, "too many requests in flight: the limit is %d", cap(c.requestSlots))
 	}
 	c.metrics.inFlight.Inc()
 	releaseSlot := func() {
 		c.metrics.inFlight.Dec()
 		<-c.requestSlots
+		c.leave(class)
 	}
 	if isSafeMethod(c.http.Method) {
 		return releaseSlot, nil
 	}
-	releaseBody, err := c.body.read(c.server, c.w, c.http)
+	use := forBodies
+	if class != classOrdinary {
+		use = forWaitingBodies
+	}
+	releaseBody, err := c.body.read(c.server, c.w, c.http, use)
 	if err != nil {
 		releaseSlot()
 		return nil, err

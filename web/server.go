@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	nodememory "github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/status"
@@ -29,9 +30,12 @@ type server struct {
 	rateLimiters rateLimiters
 	meta         *metastore.Store // nil without the option RuntimeCollections
 	tokens       tokenCache
-	requestSlots chan struct{} // semaphore for requests in flight, excluding subscribers
+	requestSlots chan struct{} // has an element for each request that Drain waits for
+	occupancy    occupancy
 	pageEncoders chan struct{} // semaphore for encoding pages
 	memory       budget
+	smallBodies  atomic.Int64       // bytes that count toward limits.buffers
+	nodeMemory   *nodememory.Budget // nil without a memory limit
 
 	startOnce sync.Once
 	startErr  error           // set by startOnce
@@ -64,7 +68,8 @@ func newServer(net *mosaik.Network) *server {
 		net: net, limits: defaultLimits, routes: routes(), id: rand.Text(),
 		options: options{prefix: "/", crossOrigin: http.NewCrossOriginProtection(), collections: make(map[collectionKey][]collections.Option)},
 	}
-	s.requestSlots, s.memory.limit = make(chan struct{}, s.limits.requests), memoryBudget
+	s.requestSlots = make(chan struct{}, s.limits.of(classOrdinary)+s.limits.of(classFunctionCall)+s.limits.of(classLongPoll))
+	s.memory.limit = memoryBudget
 	s.pageEncoders = make(chan struct{}, maxPageEncoders)
 	s.lifetimes = make(map[*http.Server]context.Context)
 	s.baseCtx, s.cancel = context.WithCancelCause(context.Background())

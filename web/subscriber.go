@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/chans"
 )
 
@@ -63,8 +62,9 @@ type subscription struct {
 
 const (
 	maxSubscriptions = 100 // per subscriber
-	// flushThreshold is the number of buffered bytes that triggers a flush.
+	// flushThreshold is the number of buffered bytes that triggers a flush; see also partSize.
 	flushThreshold = 32 << 10
+	minPartSize    = 4 << 10
 	readBatch      = 32 // events copied from a feed at a time
 )
 
@@ -76,17 +76,28 @@ func (s *subscriber) wake() { chans.Signal(s.wakeup) }
 
 // newSubscriber counts a call as a subscriber until end is called.
 func (c *call) newSubscriber(out http.ResponseWriter) (s *subscriber, end func(), err error) {
-	if n := c.subscribers.Add(1); n > int64(c.limits.subscribers) {
-		c.subscribers.Add(-1)
-		return nil, nil, errorf(functions.ResourceExhausted, "too many subscribers: the limit is %d", c.limits.subscribers)
+	err = c.enter(classSubscriber)
+	if err != nil {
+		return nil, nil, err
 	}
+	if c.nodeMemory != nil {
+		out = &stallGuard{ResponseWriter: out, budget: c.nodeMemory}
+	}
+	c.subscribers.Add(1)
 	c.metrics.subscribers.Inc()
 	ctx, cancel := c.requestContext(c.http.Context())
 	return &subscriber{call: c, ctx: ctx, cancel: cancel, out: out, wakeup: make(chan struct{}, 1)}, func() {
 		cancel()
 		c.metrics.subscribers.Dec()
 		c.subscribers.Add(-1)
+		c.leave(classSubscriber)
 	}, nil
+}
+
+// partSize returns the number of buffered bytes at which a subscriber flushes. It is below flushThreshold if many subscribers share
+// a low memory limit.
+func (s *server) partSize() int {
+	return int(min(max(s.limits.buffers/max(s.subscribers.Load(), 1), minPartSize), flushThreshold))
 }
 
 // begin starts the response. It returns false if the response has no body.
@@ -239,8 +250,8 @@ func (s *subscriber) run() error {
 func (s *subscriber) drain() (closed bool, err error) {
 	var events [readBatch]event
 	for _, sub := range s.subscriptions {
-		for {
-			n, lost, feedClosed := sub.feed.read(sub.next, events[:])
+		for end := sub.feed.next(); ; { // Later events wake the subscriber again.
+			n, lost, feedClosed := sub.feed.read(sub.next, events[:], s.partSize())
 			closed = closed || feedClosed
 			if lost > 0 {
 				if err := sub.catchUp(sub, lost, false); err != nil {
@@ -254,7 +265,8 @@ func (s *subscriber) drain() (closed bool, err error) {
 					return closed, err
 				}
 			}
-			if n < len(events) {
+			clear(events[:n])
+			if sub.next >= end {
 				break
 			}
 		}
@@ -286,16 +298,16 @@ func (sub *subscription) write(e event) error {
 	s.bufferID()
 	s.buffer("data: ")
 	s.buffer(sub.prefix)
-	body := e.body
-	for ; len(body) > flushThreshold; body = body[flushThreshold:] { // Subscribers share a large event instead of copying it.
-		s.buffer(body[:flushThreshold])
+	body, part := e.body, s.partSize()
+	for ; len(body) > part; body = body[part:] { // Subscribers share a large event instead of copying it.
+		s.buffer(body[:part])
 		if err := s.flush(); err != nil {
 			return err
 		}
 	}
 	s.buffer(body)
 	s.buffer("\n\n")
-	if len(*s.pending) < flushThreshold {
+	if len(*s.pending) < part {
 		return nil
 	}
 	return s.flush()

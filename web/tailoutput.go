@@ -48,9 +48,12 @@ func (o *tailOutput) unsent() int {
 	return o.writing + len(*o.client.pending)
 }
 
-// awaitRoom waits until less than freeBacklog bytes are unsent. It returns false if ctx is done first.
+// maxUnsent returns the number of bytes that the tail may buffer without a reservation.
+func (o *tailOutput) maxUnsent() int { return 2 * o.client.partSize() }
+
+// awaitRoom waits until less than maxUnsent bytes are unsent. It returns false if ctx is done first.
 func (o *tailOutput) awaitRoom(ctx context.Context) bool {
-	for o.unsent() >= freeBacklog {
+	for o.unsent() >= o.maxUnsent() {
 		if !chans.Wait(ctx, o.sent) {
 			return false
 		}

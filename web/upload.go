@@ -24,6 +24,7 @@ const (
 // delays a reservation, so partial uploads cannot deadlock.
 type upload struct {
 	budget  *budget
+	use     memoryUse
 	limits  *limits
 	request *http.Request
 	control *http.ResponseController
@@ -45,13 +46,13 @@ func (u *upload) receive(start []byte) (body []byte, free func(), err error) {
 		if err != nil {
 			return nil, nil, err
 		}
-		memory := u.budget.request(forBodies, bodyCopies*u.size())
+		memory := u.budget.request(u.use, bodyCopies*u.size())
 		err = u.await(memory)
 		if err == nil {
 			err = u.readReserved()
 		}
 		if err == nil && u.complete {
-			memory.resize(bodyCopies * u.received)
+			memory.resize(min(bodyCopies*u.received, u.budget.limit/2)) // The request may need the other half for a list.
 			return bytes.Join(u.chunks, nil), memory.release, nil
 		}
 		memory.release()
@@ -79,10 +80,14 @@ func (u *upload) await(memory *reservation) error {
 	if memory.isGranted() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(u.request.Context(), u.limits.uploadTimeout/2)
+	timeout := u.limits.uploadTimeout / 2
+	if u.request.ProtoMajor < 2 { // With HTTP/2, an expired deadline would reset the stream.
+		timeout *= time.Duration(u.limits.bodyWaits)
+	}
+	ctx, cancel := context.WithTimeout(u.request.Context(), timeout)
 	defer cancel()
 	if u.request.ProtoMajor < 2 {
-		u.restartDeadlines() // The wait does not count against the client.
+		_, _ = u.control.SetReadDeadline(time.Time{}), u.control.SetWriteDeadline(time.Time{}) // The wait does not count against the client.
 		defer u.restartDeadlines()
 		return memory.wait(ctx)
 	}

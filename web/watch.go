@@ -21,6 +21,8 @@ type collectionWatch struct {
 	filter     selection // the keys that the member sends
 	// published is the version of the latest change that the watch has received.
 	published atomic.Uint64
+	// replaced estimates the bytes that the received changes have overwritten or removed.
+	replaced atomic.Int64
 
 	mu            sync.Mutex
 	keys          map[selection]*keyFeed // feeds for subscribers of a key or a prefix
@@ -107,7 +109,7 @@ func (s *subscriber) subscribeCollection(ctx context.Context, k *kind, parts []s
 	w := source.impl.(*collectionWatch)
 	sub := &subscription{source: source, feed: source.feed, position: at, collection: o, selection: keys}
 	sub.catchUp = func(sub *subscription, _ uint64, fresh bool) error {
-		return catchUpWithinBudget(sub, func(write func(event) error) error {
+		return catchUpWithinBudget(sub, &w.replaced, func(write func(event) error) error {
 			if keys.key != "" {
 				return w.catchUpKey(sub, write, keys.key)
 			}
@@ -177,6 +179,7 @@ func (w *collectionWatch) run(from collections.Version) {
 		if c.kind != progressKind {
 			w.published.Store(uint64(c.version))
 		}
+		w.replaced.Add(c.replacedBytes())
 		previous := from
 		from = c.resume
 		if c.kind == collections.Reset {
@@ -282,6 +285,7 @@ func (w *collectionWatch) acquireKey(key selection) *keyFeed {
 	f := w.keys[key]
 	if f == nil {
 		f = &keyFeed{feed: newFeed(w.source.feed.waker, maxKeyEvents, maxFeedBytes)}
+		f.budget = w.source.feed.budget
 		if key.prefix != "" {
 			f.maxEvents = maxFeedEvents
 			w.prefixLengths[len(key.prefix)]++
@@ -300,6 +304,7 @@ func (w *collectionWatch) releaseKey(key selection) {
 	if f.users > 0 {
 		return
 	}
+	f.close()
 	delete(w.keys, key)
 	if n := len(key.prefix); w.prefixLengths[n] > 1 {
 		w.prefixLengths[n]--

@@ -61,6 +61,7 @@ func Handler(net *mosaik.Network, opts ...Option) http.Handler {
 		return disabled(net, err)
 	}
 	s.metrics = newMetrics(node.Of(net))
+	s.configureLimits()
 	s.configureAccess()
 	if s.start() == nil {
 		s.liveWatcher()
