@@ -1,8 +1,10 @@
 package collections_test
 
 import (
+	"fmt"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 	"unsafe"
@@ -29,10 +31,13 @@ func TestReleasedStateIsFreed(t *testing.T) {
 		writer := must(collections.NewMap[int, string](net.Node(0), "m", retention))
 		late := must(collections.NewMap[int, string](net.Node(1), "m", retention, collections.Observer()))
 		value := strings.Repeat("v", 50_000)
-		must(late.Put(ctx, 0, value))
+		for key := -3; key <= 0; key++ {
+			must(late.Put(ctx, key, value))
+		}
 		must(late.Put(ctx, 1, "")) // a watcher keeps its latest change
 		go late.Watch(ctx, 0)(func(collections.Change[int, string]) bool { return true })
 		go late.WatchKey(ctx, 1, 0)(func(collections.Change[int, string]) bool { return true })
+		go late.Watch(ctx, 0)(func(collections.Change[int, string]) bool { <-ctx.Done(); return false })
 		var row weak.Pointer[byte]
 		net.WaitFor("an index, which shares the memory of the row", func() bool {
 			a, _ := late.Get(0)
@@ -60,6 +65,43 @@ func TestReleasedStateIsFreed(t *testing.T) {
 		closed := make(chan error, 1)
 		go func() { closed <- late.Close() }()
 		net.WaitFor("Close", func() bool { return len(closed) > 0 })
+	})
+}
+
+// A watch whose first elements are interrupted by a snapshot continues with a Reset, and is ready only after the new elements.
+func TestSnapshotInterruptsSlowWatch(t *testing.T) {
+	withSim(t, 0, func(t *testing.T, net *testnet.Sim) {
+		ctx := t.Context()
+		heaps, maps := limitedMaps[string](t, net, 3)
+		fill := func(prefix string) {
+			must(maps[0].Clear(ctx))
+			for i := range 20 {
+				must(maps[0].Put(ctx, fmt.Sprint(prefix, i), strings.Repeat("v", 400_000)))
+			}
+		}
+		fill("old")
+		net.WaitFor("the old elements", func() bool { return maps[2].Len() == 20 })
+		replace := sync.OnceFunc(func() {
+			heaps[0].SetMiB(194)
+			heaps[1].SetMiB(194)
+			net.Isolate(2)
+			time.Sleep(5 * time.Second)
+			fill("new")
+			net.WaitFor("a compaction", func() bool { return maps[0].Status().Group.LogBytes < 4<<20 })
+			net.Heal()
+			net.WaitFor("the snapshot", func() bool { _, ok := maps[2].Get("new19"); return ok })
+		})
+		var seen string
+		for c := range maps[2].Watch(collections.WithReady(ctx), 0) {
+			replace()
+			if c.Kind == collections.Ready {
+				break
+			}
+			seen += (c.Key + "|")[:1]
+		}
+		if strings.TrimLeft(seen, "o") != "|"+strings.Repeat("n", 20) {
+			t.Errorf("the watch has delivered %s", seen)
+		}
 	})
 }
 

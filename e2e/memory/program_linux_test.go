@@ -33,7 +33,7 @@ func runProgram(dir string) error {
 	}
 	go func() {
 		for range m.Watch(ctx, 0) {
-			time.Sleep(time.Millisecond)
+			time.Sleep(50 * time.Millisecond)
 		}
 	}()
 	for i := 0; ; i++ {

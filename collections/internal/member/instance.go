@@ -35,6 +35,7 @@ type instance struct {
 	usage   usage
 	memory  memoryWatch
 	caches  caches
+	scans   rowScans
 	// finished has the events of replica.Replica.Finished.
 	finished engine.KeyWatchers
 	parked   parkedMaintainers

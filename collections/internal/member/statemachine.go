@@ -112,6 +112,7 @@ func (m *stateMachine) Continue(history string, from []groups.Ancestor) {
 	m.frozen = nil
 	m.data.SetHistory(replica.NewHistory(history, forks))
 	m.instance.parked.follow(m)
+	m.instance.scans.interruptOthers(m)
 	if x := m.instance.watches.Load(); x != nil {
 		x.wakeAll() // the history has changed, or m replaces the watched state machine
 	}

@@ -68,7 +68,7 @@ func (c *replicaView) streamChanges(ctx context.Context, filter replica.KeyFilte
 	for {
 		committed := c.group.When().Committed()
 		current := none
-		var frozen *replica.Frozen
+		var scan *rowScan
 		var changes []replica.Change
 		var schema replica.Schema
 		var history *replica.History
@@ -91,20 +91,26 @@ func (c *replicaView) streamChanges(ctx context.Context, filter replica.KeyFilte
 			fromStart := last == none && from == 0
 			replaced := last != none && last != current // the node has installed a snapshot
 			if !ok || fromStart || replaced {
-				frozen = m.freeze()
+				scan = m.scan(filter)
 			}
 		})
 		switch {
 		case current == none:
 			return
-		case frozen != nil:
+		case scan != nil:
 			if from != 0 {
 				n.resets.Inc()
 			}
-			if !c.yieldSnapshot(frozen, filter, from, yield) {
+			end := groups.Index(history.Position(applied))
+			more := c.yieldSnapshot(scan, applied, from, end, func(x *replica.Change, resume groups.Index) bool { return yield(&schema, x, resume) })
+			if !more {
 				return
 			}
-			from = groups.Index(history.Position(applied))
+			if scan.interrupted {
+				from = exchange.ResumeWithReset
+				continue
+			}
+			from = end
 		default:
 			if from == 0 && len(changes) > 0 {
 				from = exchange.ResumeWithReset // resuming from zero would deliver the elements without a Reset
@@ -147,21 +153,21 @@ func awaitChange(ctx context.Context, committed groups.Watch, ahead bool) bool {
 	return err == nil || (ahead && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded))
 }
 
-// yieldSnapshot yields the current elements, preceded by a Reset if the loop has seen earlier changes.
-func (c *replicaView) yieldSnapshot(f *replica.Frozen, filter replica.KeyFilter, from groups.Index, yield func(*replica.Schema, *replica.Change, groups.Index) bool) bool {
-	version := f.Applied().Version
+// yieldSnapshot yields the current elements, preceded by a Reset if the loop has seen earlier changes. end is the position
+// of their version.
+func (c *replicaView) yieldSnapshot(scan *rowScan, version uint64, from, end groups.Index, yield func(*replica.Change, groups.Index) bool) bool {
 	// one element is held back, because the last has a different Resume
 	next, now := replica.Change{Kind: exchange.ChangeReset, Version: version}, c.Now()
-	for x := range f.MatchingRows(filter) {
+	for x := range scan.rows {
 		if x.Expires != 0 && x.Expires <= now {
 			continue
 		}
-		if (next.Kind != exchange.ChangeReset || from != 0) && !yield(f.Schema(), &next, exchange.ResumeWithReset) {
+		if (next.Kind != exchange.ChangeReset || from != 0) && !yield(&next, exchange.ResumeWithReset) {
 			return false
 		}
 		next, next.Version = x, version
 	}
-	return (next.Kind == exchange.ChangeReset && from == 0) || yield(f.Schema(), &next, groups.Index(f.History().Position(version)))
+	return scan.interrupted || (next.Kind == exchange.ChangeReset && from == 0) || yield(&next, end)
 }
 
 func serveWatch(ctx context.Context, m *member, x *exchange.Watch, flush func() error) (err error) {

@@ -1,11 +1,13 @@
 package transfer
 
 import (
+	"context"
 	"errors"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/memory"
 )
@@ -137,7 +139,21 @@ func (s *Snapshots) installStaged(p *Prepared, user core.Index) error {
 	if err := s.ReleaseState(); err != nil {
 		return err
 	}
+	s.awaitFreed(data.Size())
 	return s.restoreImage(data, p.set, user)
+}
+
+// freeTimeout is how long a member waits for the iterations and backups that still use its released state.
+const freeTimeout = 20 * time.Second
+
+// awaitFreed waits until most of a snapshot of the given size fits into the memory. The whole snapshot may not fit even without
+// the old state, because the other members accept data until their memory is full.
+func (s *Snapshots) awaitFreed(size int64) {
+	ctx, cancel := context.WithTimeout(s.ctx, freeTimeout)
+	defer cancel()
+	for ctx.Err() == nil && !s.limits.budget.Fits(size/4*3) {
+		backoff.Sleep(ctx, time.Second)
+	}
 }
 
 // Staged reports whether Install restores the state from the store. p may be nil.

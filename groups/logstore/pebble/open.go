@@ -12,6 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
 // lockTimeout is how long Open waits for the directory lock. Its holder may be a process that has just been killed.
@@ -147,6 +148,7 @@ func (s *store) load(memTableSize int) (err error) {
 		EventListener:               &listener,
 		FormatMajorVersion:          dbFormat,
 		MemTableSize:                uint64(memTableSize),
+		MaxOpenFiles:                min(1000, platform.FileLimit()/8), // half of the descriptors that HTTP clients leave
 		MemTableStopWritesThreshold: 4,
 		L0StopWritesThreshold:       stopWritesLevels,
 		FlushDelayDeleteRange:       reclaimDelay,
