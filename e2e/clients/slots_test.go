@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -51,9 +52,18 @@ func TestSlotAtEarlierRelease(t *testing.T) {
 			io.WriteString(w, `{"code":"invalid_argument","message":"must be replicated","effect":"none","field":"Mosaik-Idempotency"}`)
 		})
 		b := &balancer{servers: map[string]http.Handler{"a": current, "b": earlier}, attempts: make(map[string]int)}
-		keys := []string{"b", "b! a", "a! b a", "a! b"}
+		resumed := make(chan struct{})
+		b.servers["paused"] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			chans.Wait(t.Context(), resumed)
+			earlier(w, r)
+		})
+		b.servers["resume"] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			close(resumed)
+			earlier(w, r)
+		})
+		keys := []string{"b", "b! a", "a! b a", "a! b", "paused b resume b", "a? b a"}
 		script := proctest.Start(t, c.command(t, serve(t, b), "retry", keys...))
-		for i, want := range []string{"1", "1", "1", "unknown"} {
+		for i, want := range []string{"1", "1", "1", "unknown", "1", "1"} {
 			outcome := script.Next()
 			check(t, counts.Strong(t.Context()))
 			if value, _ := counts.Get(keys[i]); outcome != want || value != 1 {

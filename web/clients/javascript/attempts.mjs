@@ -455,6 +455,8 @@ export class Attempts {
     const exhausted = this.#slotRejections >= maxSlotRejections;
     if (!spent) this.#key.discardSlot();
     if (!spent && (this.#key.uncertain || this.#mayBeApplied())) {
+      // The attempts in flight may also be rejected, which proves that none was applied.
+      if (!this.#key.uncertain && !this.#uncertain) return;
       this.#responseLost();
       const message = `${server.url} cannot tell whether the write was applied: ${error.message}`;
       const failure = new MosaikError(0, { code: "unavailable", message });

@@ -478,6 +478,8 @@ class Attempts:
         if not spent:
             key.discard_slot()
         if not spent and (key.uncertain or self._may_be_applied()):
+            if not (key.uncertain or self._uncertain):
+                return  # The attempts in flight may also be rejected, which proves that none was applied.
             self._response_lost()
             error = Error("unavailable", f"{server.url} cannot tell whether the write was applied: {error}")
             self._retry(error)
