@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/writeid"
 )
 
@@ -22,8 +23,6 @@ const (
 	// inSlot is the value of idempotencyHeader with which a collection records the slot instead of the key. Servers of
 	// earlier releases reject it.
 	inSlot = "slot"
-	// protocolWithoutSlots is the discovery.PeerEntry.Protocol of those releases.
-	protocolWithoutSlots = "mosaik/1"
 )
 
 // parseSlotKey returns the slot that an idempotency key names, or nil if it names none.
@@ -100,10 +99,7 @@ func (s *server) offersSlots() bool {
 	if last := s.lastSlotOffer.Load(); last != nil && last.catalog == catalog {
 		return last.offered
 	}
-	offered := true
-	for p := range catalog.Peers() {
-		offered = offered && p.Protocol() != protocolWithoutSlots
-	}
+	offered := !node.Of(s.net).Agent.HasPeerWithoutRevision()
 	s.lastSlotOffer.Store(&slotOffer{catalog, offered})
 	return offered
 }

@@ -83,7 +83,7 @@ func earlierEntry(t *testing.T, network id.ID) discovery.PeerEntry {
 	sized := func(b []byte) []byte { return append(binary.AppendUvarint(nil, uint64(len(b))), b...) }
 	encoded := valueOf[[]byte](t)(signed.MarshalBinary())
 	size, n := binary.Uvarint(encoded)
-	body := bytes.Replace(encoded[n:][:size], sized([]byte(entry.Protocol())), sized([]byte("mosaik/1")), 1)
+	body := bytes.Replace(encoded[n:][:size], sized([]byte("mosaik/1.1")), sized([]byte("mosaik/1")), 1)
 	signature := ed25519.Sign(key, slices.Concat([]byte("mosaik/discovery/entry/1\x00"), network[:], body))
 	if err := signed.UnmarshalBinary(append(sized(body), signature...)); err != nil {
 		t.Fatal(err)
@@ -99,6 +99,9 @@ func TestEarlierReleaseSuspendsSlots(t *testing.T) {
 		c.onceInSlot(1, 200, `"first":1`, "POST logs/c/batch", "[1]")
 
 		d := c.Node(0).Discovery()
+		if got := d.Catalog().Local().Protocol(); got != "mosaik/1" {
+			c.t.Errorf("the protocol is %q, want the same as in earlier releases", got)
+		}
 		d.Insert(earlierEntry(c.t, d.Catalog().NetworkID()))
 		c.want(0, 200, `"prefixes"]`, "GET about", "")
 		c.want(0, 200, `"value":1,`, add, "1", slotted(1)...)

@@ -114,6 +114,9 @@ type Agent interface {
 	// and on Close.
 	UseAddressBook(b AddressBook)
 
+	// HasPeerWithoutRevision reports whether the catalog has a peer that runs v0.9 or earlier, whose protocol name has no revision.
+	HasPeerWithoutRevision() bool
+
 	// HasDuplicate reports whether another node uses this node's identity.
 	HasDuplicate() bool
 
