@@ -27,6 +27,7 @@ const (
 // Only the holder of memory forBodies may wait for a second reservation, and only forResults, so waiting cannot deadlock.
 type budget struct {
 	limit int // bytes
+	slack int // bytes; see hardLimit
 	// readAhead counts the bytes that uploads have read without a reservation. They do not count toward limit, because
 	// they would block the reservations that free them, and may take half as much again.
 	readAhead atomic.Int64
@@ -91,6 +92,9 @@ func (b *budget) usage(use memoryUse) int {
 	defer b.mu.Unlock()
 	return b.used[use]
 }
+
+// hardLimit replaces limit for the decisions that reject a request instead of delaying it.
+func (b *budget) hardLimit() int { return b.limit + b.slack }
 
 // errNoMemory returns the error for a request that the budget has no room for.
 func (b *budget) errNoMemory() *problem {

@@ -58,6 +58,9 @@ func (s *server) configureLimits() {
 	l.minWaiting, l.buffers = int(bytes>>20), bytes/64
 	l.bodyWaits = memoryBudget / s.memory.limit // A smaller budget takes longer for the same burst.
 	l.waiting = int(min(bytes/memoryPerWaiter, math.MaxInt32))
+	if n.MemoryLimit.DetectedFrom != "" { // The user has not chosen this limit, so the smaller budget only delays requests.
+		s.memory.slack = memoryBudget - s.memory.limit
+	}
 }
 
 // of returns the maximum number of concurrent requests of a class.

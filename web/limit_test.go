@@ -11,18 +11,21 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/platform"
 	"github.com/mosaik-go/mosaik/internal/testutil/memorytest"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
 // withLimitedNode runs a test on one node that has a memory limit, and a map and a queue named "c".
-func withLimitedNode(t *testing.T, test func(*cluster, *server, *memorytest.Heap)) {
+func withLimitedNode(t *testing.T, test func(*cluster, *server, *memorytest.Heap), opts ...mosaik.Option) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		heap := new(memorytest.Heap)
-		c := &cluster{Sim: testnet.Simulated(t, 1, testnet.Nodes(heap.Option)), t: t}
+		c := &cluster{Sim: testnet.Simulated(t, 1, testnet.Nodes(append([]mosaik.Option{heap.Option}, opts...)...)), t: t}
 		c.handlers[0] = Handler(c.Node(0))
 		for _, k := range []*kind{mapKind, queueKind} {
 			valueOf[any](t)(k.Replica(c.Node(0), "c", collections.Voter(), collections.ExpectMembers(1)))
@@ -94,6 +97,26 @@ func TestSubscribersLeaveMemory(t *testing.T) {
 		c.want(0, 204, "", "POST queues/c/take?wait=1s", "")
 		c.want(0, 200, "", "PUT maps/c?key=k", quoted(1))
 	})
+}
+
+func TestNoDescriptorReserveWithoutLimit(t *testing.T) {
+	withLimitedNode(t, func(c *cluster, s *server, _ *memorytest.Heap) {
+		if files := platform.FileLimit(); s.limits.connections < files-monitoringConnections {
+			c.t.Errorf("%d descriptors allow only %d connections", files, s.limits.connections)
+		}
+	}, mosaik.WithMemoryLimit(0))
+}
+
+func TestDetectedLimitAllowsUnreadResponses(t *testing.T) {
+	detected := func(c *node.Config) error {
+		c.MemoryLimit.DetectedFrom = "cgroup"
+		return nil
+	}
+	withLimitedNode(t, func(c *cluster, s *server, _ *memorytest.Heap) {
+		unread := s.memory.charge(forResults, 40<<20)
+		c.want(0, 200, "", "PUT maps/c?key=k", quoted(1))
+		unread.release()
+	}, detected)
 }
 
 // Small bodies wait for the budget once their sum is large, and a small budget lets them wait longer.

@@ -45,7 +45,7 @@ func (s *server) holdResponse(size int, required bool) (free func(), err error) 
 	switch {
 	case int64(size) < s.limits.smallBody:
 		return func() {}, nil
-	case !required && s.memory.usage(forResults) > s.memory.limit/2:
+	case !required && s.memory.usage(forResults) > s.memory.hardLimit()/2:
 		return nil, s.memory.errNoMemory()
 	}
 	return s.memory.charge(forResults, size).release, nil

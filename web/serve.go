@@ -321,7 +321,7 @@ func (c *call) writeValue(w http.ResponseWriter, res response) int {
 // acquireSlots takes a request slot, or fails immediately if none is free, and reads the request body. The returned
 // function releases the slot and the memory of the body.
 func (c *call) acquireSlots() (free func(), err error) {
-	if c.route.writes() && c.memory.usage(forResults) > c.memory.limit { // The response to a write cannot be dropped.
+	if c.route.writes() && c.memory.usage(forResults) > c.memory.hardLimit() { // The response to a write cannot be dropped.
 		return nil, c.memory.errNoMemory()
 	}
 	class := c.class()

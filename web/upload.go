@@ -92,7 +92,7 @@ func (u *upload) await(memory *reservation) error {
 		return memory.wait(ctx)
 	}
 	waiting := func() bool { return !memory.isGranted() && ctx.Err() == nil }
-	err := u.readWhile(func() bool { return waiting() && u.addReadAhead(uploadChunk, u.budget.limit/2) })
+	err := u.readWhile(func() bool { return waiting() && u.addReadAhead(uploadChunk, u.budget.hardLimit()/2) })
 	if err != nil {
 		return err
 	}

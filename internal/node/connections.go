@@ -1,6 +1,10 @@
 package node
 
-import "github.com/mosaik-go/mosaik/internal/platform"
+import (
+	"math"
+
+	"github.com/mosaik-go/mosaik/internal/platform"
+)
 
 const (
 	// maxReservedFiles limits the file descriptors that are reserved for the store and for peers.
@@ -10,8 +14,11 @@ const (
 )
 
 // MaxHTTPConnections returns the number of HTTP connections that the limits of the process allow. It reserves a quarter of the
-// file descriptors, up to maxReservedFiles.
+// file descriptors, up to maxReservedFiles. It returns math.MaxInt32 unless there is a memory limit or ReserveFiles is set.
 func (c *Config) MaxHTTPConnections() int {
+	if c.MemoryLimit.Bytes == 0 && !c.ReserveFiles {
+		return math.MaxInt32
+	}
 	files := platform.FileLimit()
 	connections := files - min(files/4, maxReservedFiles)
 	if c.MemoryLimit.Bytes == 0 {

@@ -69,6 +69,8 @@ type Config struct {
 	// MemoryLimit is the limit of the process. HasMemoryLimit reports that an option has set it, possibly to zero.
 	MemoryLimit    memory.Limit
 	HasMemoryLimit bool
+	// ReserveFiles limits the HTTP connections even without a memory limit. The commands set it.
+	ReserveFiles bool
 
 	// AggregateMetrics merges the series of groups and collections.
 	AggregateMetrics bool

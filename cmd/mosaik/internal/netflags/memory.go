@@ -33,6 +33,7 @@ func (m *Memory) Apply() (mosaik.Option, error) {
 	limit.SetSoftLimit()
 	return func(c *node.Config) error {
 		c.SetMemoryLimit(limit)
+		c.ReserveFiles = true
 		return nil
 	}, nil
 }
