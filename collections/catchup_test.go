@@ -62,6 +62,9 @@ func TestReleasedStateIsFreed(t *testing.T) {
 		if row.Value() != nil {
 			t.Errorf("the old state is still in memory: %s", net.Node(1).Status().Groups[0].Reason)
 		}
+		if late.Status().Online {
+			t.Error("the map is online")
+		}
 		closed := make(chan error, 1)
 		go func() { closed <- late.Close() }()
 		net.WaitFor("Close", func() bool { return len(closed) > 0 })
@@ -85,9 +88,14 @@ func TestSnapshotInterruptsSlowWatch(t *testing.T) {
 			heaps[0].SetMiB(194)
 			heaps[1].SetMiB(194)
 			net.Isolate(2)
+			net.Reset(0, 2)
+			net.Reset(1, 2)
 			time.Sleep(5 * time.Second)
 			fill("new")
-			net.WaitFor("a compaction", func() bool { return maps[0].Status().Group.LogBytes < 4<<20 })
+			time.Sleep(3 * time.Second) // the status shows the size of the log once per second
+			for _, m := range maps[:2] {
+				net.WaitFor("a compaction", func() bool { return m.Status().Group.LogBytes < 5<<20 })
+			}
 			net.Heal()
 			net.WaitFor("the snapshot", func() bool { _, ok := maps[2].Get("new19"); return ok })
 		})
@@ -103,6 +111,31 @@ func TestSnapshotInterruptsSlowWatch(t *testing.T) {
 			t.Errorf("the watch has delivered %s", seen)
 		}
 	})
+}
+
+// A slow watch does not keep deleted data in a full memory.
+func TestFullMemoryInterruptsSlowWatch(t *testing.T) {
+	for heap, complete := range map[int64]bool{100: true, 200: false} {
+		withSim(t, 0, func(t *testing.T, net *testnet.Sim) {
+			heaps, maps := limitedMaps[string](t, net, 1)
+			for i := range 10 {
+				must(maps[0].Put(t.Context(), fmt.Sprint(i), strings.Repeat("v", 200_000)))
+			}
+			heaps[0].SetMiB(heap)
+			seen := 0
+			for c := range maps[0].Watch(t.Context(), 0) {
+				if c.Key == "" {
+					break
+				}
+				seen++
+				must(maps[0].Clear(t.Context()))
+				time.Sleep(3 * time.Second)
+			}
+			if complete != (seen == 10) {
+				t.Errorf("with a heap of %d MiB, the watch has delivered %d elements", heap, seen)
+			}
+		})
+	}
 }
 
 // A restart must not load deleted data, because other collections may use its memory by then.

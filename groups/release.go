@@ -2,13 +2,10 @@ package groups
 
 import (
 	"context"
-	"errors"
 
 	"github.com/mosaik-go/mosaik/groups/internal/host"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 )
-
-// errReleased is the result of taking a view between ReleaseState and Install.
-var errReleased = errors.New("groups: this member has released its state to make room for a snapshot")
 
 // ReleaseState implements transfer.Releaser. An empty state machine, which no query sees, replaces the current one.
 func (a *adapter[C, Q, R]) ReleaseState() {
@@ -63,6 +60,9 @@ func (a *adapter[C, Q, R]) rlockState(ctx context.Context, stopped <-chan struct
 			return nil
 		}
 		a.mu.runlock()
+		if ctx.Value(groupaccess.SkipReleased{}) != nil {
+			return groupaccess.ErrReleased
+		}
 		select {
 		case <-replaced:
 		case <-ctx.Done():

@@ -43,7 +43,7 @@ func (c *largeCounter) Restore(r io.Reader) error {
 // A member releases its old state only if the new state does not fit beside it. Reads then wait for the new state.
 func TestCatchUpUnderMemoryLimit(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct{ ample, stored, removed, newLeader bool }{
+	for name, c := range map[string]struct{ ample, stored, removed, newLeader, leaderLost bool }{
 		"ample memory":             {ample: true},
 		"ample memory and a store": {ample: true, stored: true},
 		"in memory":                {},
@@ -51,6 +51,7 @@ func TestCatchUpUnderMemoryLimit(t *testing.T) {
 		"removed":                  {removed: true},
 		"removed and stored":       {removed: true, stored: true},
 		"a new leader has the log": {newLeader: true},
+		"the leader is lost":       {leaderLost: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -130,13 +131,16 @@ func TestCatchUpUnderMemoryLimit(t *testing.T) {
 				}()
 				if c.newLeader {
 					lead(1)
-				} else {
-					resume()
 				}
+				if c.leaderLost {
+					net.Isolate(0)
+				}
+				time.Sleep(10 * time.Second) // a new leader sends its entries
+				resume()
 				net.WaitFor("the read", func() bool { return len(read) > 0 })
 				equal(t, "the read has seen data", <-read > 0, true)
 				equal(t, "the new state", query(t, late, groups.Strong).Value, 31)
-				equal(t, "the member has rejoined", len(resets()) > 0, c.removed || c.newLeader)
+				equal(t, "the member has rejoined", len(resets()) > 0, c.removed)
 			})
 		})
 	}

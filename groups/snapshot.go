@@ -95,7 +95,7 @@ func (a *adapter[C, Q, R]) view(take func(Snapshotter) (View, error)) (transfer.
 	a.mu.lock() // Snapshot may modify the state to mark it as copy-on-write
 	defer a.mu.unlock()
 	if a.released != nil {
-		return nil, errReleased
+		return nil, groupaccess.ErrReleased
 	}
 	a.call.Set(host.CallSnapshot, core.Index(a.index))
 	defer a.call.Done()

@@ -12,7 +12,7 @@ type Memory struct {
 	DataBytes int64 `json:"data_bytes"`
 	// CacheBytes has the size of each kind of cache, such as "raft_logs". The caches shrink as the data grows.
 	CacheBytes map[string]int64 `json:"cache_bytes,omitempty"`
-	// OverheadBytes is the memory outside the heap, such as stacks and the buffers of a store.
+	// OverheadBytes is the memory outside the heap, such as stacks and the buffers of a store, and the gaps in the heap.
 	OverheadBytes int64 `json:"overhead_bytes"`
 	// Full is set while the node rejects writes that add data.
 	Full bool `json:"full,omitempty"`

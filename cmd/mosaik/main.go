@@ -73,6 +73,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/credentials"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/localcmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/lockcmd"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/restorecmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/storecmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/tdxcmd"
@@ -87,6 +88,7 @@ const (
 )
 
 func main() {
+	netflags.SetDefaultSoftLimit()
 	p2p.DiscardLibraryLogs()
 	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP

@@ -104,7 +104,8 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeMemoryFull: {
 		Action: "Delete entries, jobs or collections, or start workers for the queues that grow. Writes resume without a restart. " +
-			"To keep more data, restart the members one at a time with more memory and a higher --memory-limit.",
+			"To keep more data, restart the members one at a time with more memory and a higher --memory-limit. " +
+			"If the data is well below the capacity, a restart alone frees the gaps that deleted values have left.",
 	},
 	status.CodeDataDamaged: {
 		Action: "Check the disk and the kernel log of the host. If the note stays, back up the group, stop the node, and " +

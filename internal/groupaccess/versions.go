@@ -15,6 +15,7 @@ type VersionChecker interface {
 
 	// SnapshotDue returns a function that reports whether the state has become unreadable for earlier releases since the
 	// latest snapshot. The group then stores a snapshot, on which a downgraded node fails instead of misreading the log.
+	// Under a memory limit, a snapshot is also due after large deletions.
 	// The result may be nil, and must remain valid like the result of PeerVersionCheck.
 	SnapshotDue() func() bool
 

@@ -30,7 +30,7 @@ const Grace = 3 * time.Second
 type State struct {
 	Capacity int64          // the live heap above which the memory is full
 	Data     int64          // the live heap without the caches
-	Overhead int64          // the memory outside the heap
+	Overhead int64          // the gaps in the heap, and the memory outside it
 	Caches   map[Kind]int64 // must not be modified
 	// Rejecting is set once the memory has been full for Grace.
 	Rejecting bool
@@ -83,8 +83,11 @@ func (b *Budget) Run(ctx context.Context, report func(State)) {
 		}
 		report(b.update())
 		pause := updateInterval
-		if b.Full() {
+		if since := b.FullSince(); since != nil {
 			pause = min(pause, time.Until(b.nextCollect))
+			if rest := Grace - time.Since(*since); rest > 0 {
+				pause = min(pause, rest)
+			}
 		}
 		timer.Reset(pause)
 	}
@@ -121,11 +124,11 @@ func (b *Budget) update() State {
 	s := b.measure()
 	capacity, cacheCapacity := b.limit.capacity(s)
 	now := time.Now()
-	switch {
-	case s.Live > capacity && !b.Full():
+	switch headroom := b.limit.headroom(s); {
+	case headroom < 0 && !b.Full():
 		b.fullSince.Store(&now)
 		b.nextCollect = now.Add(minCollectPause)
-	case s.Live < capacity-capacity/64:
+	case headroom > capacity/64:
 		b.fullSince.Store(nil)
 	}
 
@@ -142,12 +145,16 @@ func (b *Budget) update() State {
 		b.cycle, b.unmeasured = s.Cycle, 0
 		b.data = max(s.Live-usual.total()-last.total(), 0)
 	}
-	b.shares.Store(divide(cacheCapacity-b.data, b.limit.Bytes/64, &usual, &last))
+	free := cacheCapacity - b.data
+	if b.Full() {
+		free = min(free, b.limit.headroom(s)+s.Live-b.data)
+	}
+	b.shares.Store(divide(free, b.limit.Bytes/64, &usual, &last))
 	for _, c := range caches {
 		c.enforce()
 	}
 	return State{
-		Capacity: capacity, Data: b.data, Overhead: s.Runtime + s.Foreign, Caches: byKind,
+		Capacity: capacity, Data: b.data, Overhead: s.Runtime + s.Foreign + s.Unused, Caches: byKind,
 		Rejecting: b.Full() && now.Sub(*b.FullSince()) >= Grace,
 	}
 }

@@ -92,3 +92,11 @@ func TestProcessMeasuresLiveHeap(t *testing.T) {
 		t.Errorf("with the data: %+v, without it: %+v", with, without)
 	}
 }
+
+func TestGapsCountBeyondSoftLimit(t *testing.T) {
+	for unused, want := range map[int64]int64{0: 2650, 3400: 600, 4100: -100} {
+		if got := (Limit{Bytes: 10_000}).headroom(Sample{Live: 5000, Unused: unused, SoftLimit: 8400}); got != want {
+			t.Errorf("with gaps of %d bytes, the headroom is %d, want %d", unused, got, want)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"os"
@@ -29,6 +30,9 @@ type Limit struct {
 	// Process replaces the real process in tests.
 	Process Process
 }
+
+// Source returns the origin of the limit.
+func (l Limit) Source() string { return cmp.Or(l.DetectedFrom, "configured") }
 
 // NewLimit returns a configured limit. It fails unless bytes is zero or at least 32 MiB.
 func NewLimit(bytes int64) (Limit, error) {
@@ -72,7 +76,11 @@ func Detect() Limit {
 // SetSoftLimit sets the soft limit of the Go runtime, unless GOMEMLIMIT is set. It leaves room for the buffers that a store
 // allocates outside the heap. Only commands call it.
 func (l Limit) SetSoftLimit() {
-	if l.Bytes != 0 && os.Getenv("GOMEMLIMIT") == "" {
+	switch {
+	case os.Getenv("GOMEMLIMIT") != "":
+	case l.Bytes == 0:
+		debug.SetMemoryLimit(math.MaxInt64)
+	default:
 		debug.SetMemoryLimit(l.usable() - min(l.Bytes/16, 64<<20))
 	}
 }
@@ -103,4 +111,16 @@ func (l Limit) capacity(s Sample) (data, caches int64) {
 		data = max(data, softHeap)
 	}
 	return max(data, 0), max(caches, 0)
+}
+
+// headroom returns the bytes by which the live heap can grow before the memory is full. It is negative if the memory is full.
+//
+// Gaps in the heap are normal up to the soft limit. They count only beyond it, where the garbage collector has failed to reuse them.
+func (l Limit) headroom(s Sample) int64 {
+	capacity, _ := l.capacity(s)
+	ceiling := l.usable() - s.Foreign
+	if s.SoftLimit <= l.Bytes {
+		ceiling = max(ceiling, s.SoftLimit+l.Bytes/32)
+	}
+	return min(capacity, ceiling-s.Runtime-s.Unused) - s.Live
 }

@@ -11,6 +11,7 @@ import (
 type Sample struct {
 	Cycle     int64 // number of completed garbage collections
 	Live      int64 // live heap at the latest of them
+	Unused    int64 // gaps in the heap, which only objects of the same size can use
 	Runtime   int64 // stacks and metadata of the Go runtime
 	Foreign   int64 // anonymous memory that the runtime does not manage; zero on systems other than Linux
 	SoftLimit int64 // GOMEMLIMIT
@@ -30,7 +31,7 @@ func (currentProcess) Collect() { runtime.GC() }
 
 func (currentProcess) Sample() Sample {
 	var s Sample
-	var total, released, free, objects, unused int64
+	var total, released, free, objects int64
 	readMetrics(map[string]*int64{
 		"/gc/cycles/total:gc-cycles":          &s.Cycle,
 		"/gc/heap/live:bytes":                 &s.Live,
@@ -40,9 +41,9 @@ func (currentProcess) Sample() Sample {
 		"/memory/classes/heap/released:bytes": &released,
 		"/memory/classes/heap/free:bytes":     &free,
 		"/memory/classes/heap/objects:bytes":  &objects,
-		"/memory/classes/heap/unused:bytes":   &unused,
+		"/memory/classes/heap/unused:bytes":   &s.Unused,
 	})
-	s.Runtime = total - released - free - objects - unused
+	s.Runtime = total - released - free - objects - s.Unused
 	s.Foreign = max(residentAnonymous()-(total-released), 0)
 	return s
 }

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -11,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -71,24 +71,21 @@ func (s *memoryService) report(now memory.State) {
 // DescribeFullMemory explains why a node whose memory is full rejects writes.
 func (n *Node) DescribeFullMemory() string {
 	return fmt.Sprintf("the process holds as much data as its memory limit of %d MiB (%s) allows; writes that add data are rejected until data is deleted",
-		n.MemoryLimit.Bytes>>20, n.memorySource())
+		n.MemoryLimit.Bytes>>20, n.MemoryLimit.Source())
 }
-
-func (n *Node) memorySource() string { return cmp.Or(n.MemoryLimit.DetectedFrom, "configured") }
 
 // Describe implements Service.
 func (s *memoryService) Describe(out *status.Node) {
 	now := s.state.Load()
 	out.Memory = &status.Memory{
-		LimitBytes: s.node.MemoryLimit.Bytes, Source: s.node.memorySource(), CapacityBytes: now.Capacity, DataBytes: now.Data,
+		LimitBytes: s.node.MemoryLimit.Bytes, Source: s.node.MemoryLimit.Source(), CapacityBytes: now.Capacity, DataBytes: now.Data,
 		OverheadBytes: now.Overhead, CacheBytes: make(map[string]int64), Full: now.Rejecting,
 	}
 	for kind, size := range now.Caches {
 		out.Memory.CacheBytes[string(kind)] = size
 	}
 	if now.Rejecting {
-		out.Notes = append(out.Notes, "the memory is full: "+s.node.DescribeFullMemory())
-		out.NoteCodes = append(out.NoteCodes, status.CodeMemoryFull)
+		reason.AddNote(out, status.CodeMemoryFull, "the memory is full: "+s.node.DescribeFullMemory())
 	}
 }
 

@@ -4,12 +4,19 @@ import (
 	"context"
 	"iter"
 	"sync"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// scanPageBytes is the size of the rows that a scan reads ahead.
-const scanPageBytes = 32 << 10
+const (
+	// scanPageBytes is the size of the rows that a scan reads ahead.
+	scanPageBytes = 32 << 10
+	// While the memory is full, a scan is interrupted if it may keep more than maxObsoleteBytes of replaced rows in memory. It
+	// checks that every scanCheckInterval.
+	maxObsoleteBytes  = 1 << 20
+	scanCheckInterval = 500 * time.Millisecond
+)
 
 // rowScans holds the scans of a collection that must end when their state machine is replaced. A slow watcher would otherwise
 // keep the old state in memory beside the new one. It is safe for concurrent use.
@@ -35,10 +42,12 @@ func (m *stateMachine) scan(filter replica.KeyFilter) *rowScan {
 	ctx, cancel := context.WithCancel(context.Background())
 	s, pages := &rowScan{cancel: cancel}, make(chan []replica.Change)
 	scans.add(s, m)
+	start := m.obsolete.Load()
+	tooCostly := func() bool { return m.instance.Node.Memory.Full() && m.obsolete.Load()-start > maxObsoleteBytes }
 	go func() { // only this goroutine refers to the state
 		defer close(pages)
 		defer scans.remove(s)
-		s.interrupted = !sendPages(ctx, rows, pages)
+		s.interrupted = !sendPages(ctx, rows, pages, tooCostly)
 	}()
 	s.rows = func(yield func(replica.Change) bool) {
 		defer func() {
@@ -57,17 +66,25 @@ func (m *stateMachine) scan(filter replica.KeyFilter) *rowScan {
 	return s
 }
 
-// sendPages sends all rows. It returns false if ctx is done first.
-func sendPages(ctx context.Context, rows iter.Seq[replica.Change], pages chan<- []replica.Change) bool {
+// sendPages sends all rows. It returns false if ctx is done or tooCostly returns true first.
+func sendPages(ctx context.Context, rows iter.Seq[replica.Change], pages chan<- []replica.Change, tooCostly func() bool) bool {
+	checks := time.NewTicker(scanCheckInterval)
+	defer checks.Stop()
 	var page []replica.Change
 	size := 0
 	flush := func() bool {
-		select {
-		case pages <- page:
-			page, size = make([]replica.Change, 0, len(page)), 0
-			return true
-		case <-ctx.Done():
-			return false
+		for {
+			select {
+			case <-checks.C:
+				if tooCostly() {
+					return false
+				}
+			case pages <- page:
+				page, size = make([]replica.Change, 0, len(page)), 0
+				return true
+			case <-ctx.Done():
+				return false
+			}
 		}
 	}
 	for row := range rows {
@@ -95,7 +112,7 @@ func (ss *rowScans) remove(s *rowScan) {
 	delete(ss.all, s)
 }
 
-// interruptOthers ends the scans of all state machines except current.
+// interruptOthers stops the scans of all state machines except current.
 func (ss *rowScans) interruptOthers(current *stateMachine) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()

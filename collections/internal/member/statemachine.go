@@ -26,6 +26,9 @@ type stateMachine struct {
 	// parts holds the sealed items of a log. It is nil for other kinds.
 	parts *groups.Parts
 
+	// obsolete counts the bytes that commands have replaced or removed, under a memory limit.
+	obsolete atomic.Int64
+
 	// changesMu guards the recent changes of data among concurrent queries.
 	changesMu sync.RWMutex
 
@@ -88,7 +91,11 @@ func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **e
 	m.frozen = nil // lets the garbage collector free replaced rows
 	heldData := m.hasHeldData()
 	m.trimChanges() // first, so that watchers get all changes of a large command
+	size, replaced := m.data.Size(), m.data.ReplacedBytes()
 	res := m.data.Apply(at, c)
+	if m.instance.Node.Memory != nil {
+		m.obsolete.Add(max(size-m.data.Size(), m.data.ReplacedBytes()-replaced))
+	}
 	m.accountCaches()
 	if out != nil {
 		*out = &exchange.Reply{Result: res, Type: m.data.Schema().Type(res.Value.Type)}

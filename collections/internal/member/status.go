@@ -2,16 +2,25 @@ package member
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 )
 
 // Status implements Handle.
 func (c *replicaView) Status() exchange.Status {
+	if c.released() { // readiness checks must not wait for a snapshot
+		s := c.summary()
+		s.Len, s.Online, s.Reason = int(c.instance.metrics.elements.Get()), false, cmp.Or(s.Reason, "the local replica is being replaced")
+		return s
+	}
 	s := c.replicaStatus()
 	if err := c.CheckSchema(); err != nil {
 		s.Reason = err.Error()
@@ -19,15 +28,32 @@ func (c *replicaView) Status() exchange.Status {
 	return s
 }
 
-// replicaStatus returns the status without checking the handle's types.
-func (c *replicaView) replicaStatus() exchange.Status {
-	s := exchange.Status{Name: c.Name, Kind: c.Kind.Name, Reader: c.Reader, Len: c.Length(), Group: c.group.Status()}
+// released reports whether the member has released its state to make room for a snapshot.
+func (c *replicaView) released() bool {
+	if c.instance.Node.Memory == nil {
+		return false
+	}
+	ctx := context.WithValue(context.Background(), groupaccess.SkipReleased{}, true)
+	return errors.Is(c.runQuery(ctx, queryFunc(func(*stateMachine) {}), groups.Weak), groupaccess.ErrReleased)
+}
+
+// summary returns the fields of the status that need no query.
+func (c *replicaView) summary() exchange.Status {
+	s := exchange.Status{Name: c.Name, Kind: c.Kind.Name, Reader: c.Reader, Group: c.group.Status()}
 	s.Online = s.Group.Online
 	s.Reason = s.Group.Reason
 	s.Version = s.Group.Committed
 	s.Size, s.Quota = c.instance.usage.size.Get(), c.effectiveQuota()
 	s.Deduplicates = c.instance.HasFormat(replica.FormatDeduplicated)
 	s.Sources = int(c.instance.sources.Get())
+	return s
+}
+
+// replicaStatus returns the status without checking the handle's types.
+func (c *replicaView) replicaStatus() exchange.Status {
+	length := c.Length()
+	s := c.summary()
+	s.Len = length
 	var schema replica.Schema
 	var overfull bool
 	c.state.inspect(func(m *stateMachine) {

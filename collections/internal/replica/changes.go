@@ -52,6 +52,8 @@ type changeLog struct {
 	spare  *block // a dropped block that is empty and can be reused, or nil
 	len    int    // number of changes in all blocks
 	size   int    // memory of all blocks, in bytes
+	// replaced is the total size of the old values of all changes, in bytes.
+	replaced int64
 	// disabled is set if nothing reads the changes.
 	disabled bool
 }
@@ -71,6 +73,7 @@ func (c *changeLog) add(x *Change) *Change {
 	b.size += size
 	c.size += size
 	c.len++
+	c.replaced += int64(len(x.Old.Data))
 	kept := &b.list[len(b.list)-1]
 	for c.size > maxChangeBytes || c.len > maxChanges {
 		c.drop()
@@ -151,3 +154,6 @@ func (r *Replica) TrimChanges(bytes int64) {
 
 // ChangeBytes estimates the memory of the retained changes.
 func (r *Replica) ChangeBytes() int64 { return int64(r.changes.size) }
+
+// ReplacedBytes returns the total size of the values that changes of single rows have replaced or removed.
+func (r *Replica) ReplacedBytes() int64 { return r.changes.replaced }

@@ -22,6 +22,7 @@ type compactor struct {
 	lastCheck     time.Duration // time of the last check
 	reportedIndex uint64        // last log index at the time of the last status update
 	memory        Memory
+	bytesWhenFull int64 // size of the log when the memory became full
 }
 
 // Memory describes the memory of a node that has a limit.
@@ -39,6 +40,7 @@ func (r *Replica) SetMemory(now time.Duration, m Memory) {
 	changed := m.Full != r.compactor.memory.Full
 	r.compactor.memory, r.quiescer.busyAt = m, r.now
 	if changed {
+		r.compactor.bytesWhenFull = r.log.Size()
 		r.statusChanged()
 	}
 }
@@ -60,6 +62,7 @@ type logStats struct {
 	applied     uint64 // last index that both the state machine and raft consider applied
 	minMatch    uint64 // a reachable member still needs the entries after this index
 	released    uint64 // the store needs the entries up to this index compacted, and no healthy member needs them
+	forced      uint64 // the entries up to this index are compacted even if a member needs them
 	pinned      uint64 // oldest marker whose snapshot is being fetched, or position of such a learner, or zero
 	snapshot    uint64 // index of the newest durable snapshot, if persistent is set
 	persistent  bool
@@ -102,6 +105,9 @@ func (c *compactor) tick() {
 	if !c.enabled() {
 		return
 	}
+	if c.memory.Full && !c.r.markers.wanted {
+		c.r.snapshots.dropUnused()
+	}
 	s := logStats{
 		first: first, last: last, bytes: c.log.Size(), excess: excess(c.log, first, last, c.cfg.MaxLogBytes),
 		applied:    min(c.applied, c.rn.BasicStatus().Applied),
@@ -119,7 +125,7 @@ func (c *compactor) tick() {
 			}
 			if x := c.peers[row.Peer]; x != nil && (x.up || c.now-x.lastSeen < 5*time.Second) && x.hello != nil &&
 				x.hello.Nonce == row.Nonce {
-				s.minMatch = min(s.minMatch, p.Match)
+				s.minMatch, s.forced = min(s.minMatch, p.Match), max(s.forced, x.unusableIndex(&p))
 				if p.State == tracker.StateReplicate && !c.r.monitor.logStalled(m) {
 					s.released = min(s.released, p.Match)
 					if p.IsLearner && p.Match+1 >= first && c.r.monitor.receiving(m) {
@@ -138,15 +144,16 @@ func (c *compactor) tick() {
 }
 
 // applyShare releases the entries that exceed the share of a log in memory. For a healthy member that lags, the log may grow to
-// twice its share, and for one that fetches a snapshot to pinFactor times that.
+// twice its share. For one that fetches a snapshot, it may fill the memory, which stops the writers until that member has caught up.
+// The pin is dropped if the log keeps growing nevertheless.
 func (c *compactor) applyShare(s *logStats) {
 	if c.memory.LogShare == 0 {
 		return
 	}
 	limit := max(2*c.memory.LogShare, raftCommittedBytes)
 	s.released = max(s.released, excess(c.log, s.first, s.last, c.memory.LogShare))
-	s.excess = max(s.excess, excess(c.log, s.first, s.last, limit))
-	if s.bytes/pinFactor > limit {
+	s.forced = excess(c.log, s.first, s.last, limit)
+	if c.memory.Full && s.bytes > c.bytesWhenFull+2*raftCommittedBytes {
 		s.pinned = 0
 	}
 }
@@ -171,8 +178,8 @@ func (c *Config) compactionIndex(s logStats) uint64 {
 	if limit := uint64(c.MaxLogEntries); count > limit {
 		upTo = max(upTo, s.last-limit)
 	}
-	upTo = min(max(upTo, s.excess, s.released), maxIndex)
-	if upTo < s.first || (upTo+1-s.first < count/8 && s.bytes <= c.MaxLogBytes && s.released < s.first) {
+	upTo = min(max(upTo, s.excess, s.released, s.forced), maxIndex)
+	if upTo < s.first || (upTo+1-s.first < count/8 && s.bytes <= c.MaxLogBytes && max(s.released, s.forced) < s.first) {
 		return 0 // too few entries to be worth it
 	}
 	return upTo

@@ -60,7 +60,7 @@
 //	probe.go, settle.go                     the steps before and after a change of the voters
 //	policy.go, types.go, fence.go           replicated settings, command types, fencing
 //	snapshots.go                            snapshot protocol; the steps are in marker.go,
-//	                                        snapshot_send.go, fetch.go and compact.go
+//	                                        snapshot_send.go, fetch.go, release.go and compact.go
 //	compare.go                              comparing states, with compare_hash.go and compare_judge.go
 //	reclaim.go                              the store's budget for logs, and purges
 //	merge.go, merge_tracker.go              merging two histories

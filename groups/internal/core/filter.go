@@ -72,7 +72,7 @@ func (f *raftFilter) acceptable(m *raftpb.Message) bool {
 		if f.checkMismatch(m) {
 			return false
 		}
-		return f.entriesOK(m)
+		return f.entriesOK(m) && !f.r.fetcher.ignoresAppend(m)
 	case raftpb.MsgSnap:
 		return len(m.Entries) == 0 && f.r.fetcher.onSnapshot(m)
 	case raftpb.MsgHeartbeat:

@@ -159,6 +159,9 @@ func (h *hellos) condition() wire.Condition {
 	if h.r.fetcher.skipsLog() {
 		c |= wire.SkipsLog
 	}
+	if h.r.stateReleased {
+		c |= wire.StateReleased
+	}
 	if h.cfg.Zone != "" {
 		c |= wire.HasZone
 	}

@@ -322,6 +322,18 @@ func (s *snapshots) tick() {
 	}
 }
 
+// unusedTimeout is how long a member whose memory is full keeps a snapshot in memory that no member is fetching.
+const unusedTimeout = 1500 * time.Millisecond
+
+// dropUnused drops such snapshots, which keep all values that have been replaced since they were taken.
+func (s *snapshots) dropUnused() {
+	for i, sn := range slices.Backward(s.all) {
+		if !s.persistent && sn.offerable() && len(sn.incomplete) == 0 && s.now-sn.lastUsed >= unusedTimeout {
+			s.drop(i)
+		}
+	}
+}
+
 func (s *snapshots) idle() bool {
 	return !slices.ContainsFunc(s.all, func(sn *snapshot) bool { return !sn.written || s.active(sn) })
 }

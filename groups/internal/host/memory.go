@@ -25,7 +25,7 @@ type logMemory struct {
 // wake makes the loop run, also if the group is quiescent.
 func (g *Group) wake() { g.post(func(b *batch) { b.wake = true }) }
 
-// checkMemory runs before each flush on a node with a memory limit. It keeps the log within its share, and tells the engine
+// checkMemory runs before each flush on a node with a memory limit. It keeps the log within its share, and reports to the engine
 // whether the memory is full.
 func (l *loop) checkMemory(now time.Duration) {
 	m := core.Memory{Full: l.svc.node.Memory.Full()}
@@ -65,7 +65,7 @@ func (l *loop) memoryLogShare() int64 {
 	return target
 }
 
-// memoryWatcher wakes the groups of a node when its memory becomes full or recovers, so that they tell their peers.
+// memoryWatcher wakes the groups of a node when its memory becomes full or recovers, so that they announce it to their peers.
 type memoryWatcher struct{ wasFull bool }
 
 func (w *memoryWatcher) check(budget *memory.Budget, groups func() []*Group) {

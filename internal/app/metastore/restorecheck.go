@@ -71,8 +71,8 @@ func (s *Store) awaitMemory(ctx context.Context, r *Restore, size int64) error {
 			return nil
 		}
 		m := nodes[i].Memory
-		err := fmt.Errorf("the %v does not fit: it needs at least %.1f MiB, and the memory limit of %s leaves %.1f MiB; delete data, or raise the limit",
-			r.Key, float64(size)/(1<<20), s.net.Discovery().Describe(nodes[i].ID), float64(max(m.CapacityBytes-m.DataBytes, 0))/(1<<20))
+		err := fmt.Errorf("the %v does not fit: it needs at least %.1f MiB, which the memory limit of %s does not leave; delete data, or raise the limit",
+			r.Key, float64(size)/(1<<20), s.net.Discovery().Describe(nodes[i].ID))
 		if size > m.CapacityBytes || time.Since(start) >= memoryTimeout {
 			return err
 		}

@@ -38,6 +38,14 @@ func (m *Memory) Apply() (mosaik.Option, error) {
 	}, nil
 }
 
+// SetDefaultSoftLimit sets the soft limit of the Go runtime for a command without the flag. A command that opens a node or a store
+// reports an invalid limit itself.
+func SetDefaultSoftLimit() {
+	if limit, err := new(Memory).parse(); err == nil {
+		limit.SetSoftLimit()
+	}
+}
+
 func (m *Memory) parse() (memory.Limit, error) {
 	if m.text == "" {
 		return memory.LimitFromEnv(memory.Detect())

@@ -1,0 +1,48 @@
+package core
+
+import (
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+)
+
+// An in-memory member that has no room for two states releases its state during a fetch. It keeps its log and its vote, which
+// the quorum may need, but it cannot apply entries. If a new leader still has the entries that the member lacks, the member
+// ignores them, and that leader compacts them so that raft sends a snapshot. As a last resort, for example under a leader of
+// v0.9, the member accepts the entries and rejoins; see [Replica.commit].
+
+// releasedTimeout is how long a member without a state ignores entries, in addition to an election timeout.
+const releasedTimeout = 15 * time.Second
+
+// releaseState makes the driver free the state, once all committed entries are delivered.
+func (f *fetcher) releaseState() {
+	if f.id != 0 && f.state == nil && f.delivered >= f.commitIndex {
+		f.r.stateReleased = true
+		f.r.deliver(Apply{ReleaseState: true, RaftIndex: f.r.offset + f.delivered, Term: f.term})
+	}
+}
+
+// ignoresAppend reports whether this member has no state for the entries that raft would accept.
+func (f *fetcher) ignoresAppend(m *raftpb.Message) bool {
+	if !f.r.stateReleased || m.GetTerm() < f.term {
+		return false
+	}
+	if term, err := f.log.Term(m.GetIndex()); err != nil || term != m.GetLogTerm() {
+		return false
+	}
+	if f.ignoredTerm != m.GetTerm() {
+		f.ignoredTerm, f.ignoredSince = m.GetTerm(), f.now
+	}
+	return f.now-f.ignoredSince < releasedTimeout+f.cfg.ElectionTimeout
+}
+
+// unusableIndex returns the index up to which the leader must compact its log so that the peer gets a snapshot, or zero.
+func (p *peer) unusableIndex(progress *tracker.Progress) uint64 {
+	if !p.announces(wire.StateReleased) || progress.State != tracker.StateProbe {
+		return 0
+	}
+	return progress.Next
+}
