@@ -289,7 +289,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the memory is full, and writes are rejected"
           description: >-
-            Delete data, or start workers for the queues that grow. Writes resume without a restart.
+            Delete data, or start workers for the queues that grow. If writes do not resume, restart one member at a time.
             Manual: memory.md, Full memory
 
       - alert: MosaikMemoryAlmostFull

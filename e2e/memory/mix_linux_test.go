@@ -128,7 +128,9 @@ func open(ctx context.Context, server int, method, path, body string) (*http.Res
 
 // call returns the status and the body of a response. The status is zero after an error.
 func (c *cluster) call(server int, method, path, body string) (int, string) {
-	r, err := open(c.Context(), server, method, path, body)
+	ctx, cancel := context.WithTimeout(c.Context(), time.Minute)
+	defer cancel()
+	r, err := open(ctx, server, method, path, body)
 	if err != nil {
 		return 0, err.Error()
 	}
@@ -137,7 +139,7 @@ func (c *cluster) call(server int, method, path, body string) (int, string) {
 	return r.StatusCode, string(text)
 }
 
-// produce writes new keys until the test ends.
+// produce writes new keys until the test finishes.
 func (c *cluster) produce(producer int) {
 	for i := 0; c.Context().Err() == nil; i++ {
 		key := fmt.Sprint("http-", producer, "-", i)
@@ -152,7 +154,7 @@ func (c *cluster) produce(producer int) {
 	}
 }
 
-// watchSlowly follows the map at 100 KB/s until the test ends.
+// watchSlowly follows the map at 100 KB/s until the test finishes.
 func (c *cluster) watchSlowly(server int) {
 	for ; c.Context().Err() == nil; time.Sleep(time.Second) {
 		r, err := open(c.Context(), server, "GET", "/api/follow?of=maps/data", "")
@@ -249,6 +251,10 @@ func TestMemoryMix(t *testing.T) {
 		c.start(victim)
 		c.awaitReady()
 		c.verify(victim%2, false)
+		c.await("equal replicas", func() bool {
+			out, _ := proctest.Run(t, exec.Command("mosaik", "compare", network, "data"))
+			return strings.Contains(out, "equal on 3 members")
+		})
 	}
 	for _, p := range c.processes {
 		p.Kill()

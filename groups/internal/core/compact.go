@@ -106,7 +106,7 @@ func (c *compactor) tick() {
 		return
 	}
 	if c.memory.Full && !c.r.markers.wanted {
-		c.r.snapshots.dropUnused()
+		c.r.snapshots.dropUnused(c.isLeader() && c.r.sender.stalled())
 	}
 	s := logStats{
 		first: first, last: last, bytes: c.log.Size(), excess: excess(c.log, first, last, c.cfg.MaxLogBytes),
@@ -135,6 +135,9 @@ func (c *compactor) tick() {
 			}
 		})
 	}
+	if c.memory.Full && c.memory.LogShare != 0 && s.bytes > c.bytesWhenFull+2*raftCommittedBytes {
+		s.pinned = 0 // the writers have not stopped
+	}
 	if upTo := c.cfg.compactionIndex(s); upTo != 0 {
 		if err := c.log.Compact(upTo); err != nil {
 			c.abort(err)
@@ -145,7 +148,6 @@ func (c *compactor) tick() {
 
 // applyShare releases the entries that exceed the share of a log in memory. For a healthy member that lags, the log may grow to
 // twice its share. For one that fetches a snapshot, it may fill the memory, which stops the writers until that member has caught up.
-// The pin is dropped if the log keeps growing nevertheless.
 func (c *compactor) applyShare(s *logStats) {
 	if c.memory.LogShare == 0 {
 		return
@@ -153,9 +155,6 @@ func (c *compactor) applyShare(s *logStats) {
 	limit := max(2*c.memory.LogShare, raftCommittedBytes)
 	s.released = max(s.released, excess(c.log, s.first, s.last, c.memory.LogShare))
 	s.forced = excess(c.log, s.first, s.last, limit)
-	if c.memory.Full && s.bytes > c.bytesWhenFull+2*raftCommittedBytes {
-		s.pinned = 0
-	}
 }
 
 // compactionIndex returns the index up to which the log should be compacted, or zero to leave it alone.

@@ -17,9 +17,16 @@ import (
 // releasedTimeout is how long a member without a state ignores entries, in addition to an election timeout.
 const releasedTimeout = 15 * time.Second
 
-// releaseState makes the driver free the state, once all committed entries are delivered.
+// releaseState makes the driver free the state, once all committed entries are delivered. If the log has grown during the fetch,
+// a new leader is sending the entries, so the member keeps its state and abandons the fetch.
 func (f *fetcher) releaseState() {
-	if f.id != 0 && f.state == nil && f.delivered >= f.commitIndex {
+	running := f.id != 0 && f.r.syncRaft() // entries that just arrived may not be in the log yet
+	last, _ := f.log.LastIndex()
+	switch {
+	case !running || f.id == 0 || f.state != nil:
+	case last != f.lastAtStart && !f.r.stateReleased:
+		f.stop()
+	case f.delivered >= f.commitIndex:
 		f.r.stateReleased = true
 		f.r.deliver(Apply{ReleaseState: true, RaftIndex: f.r.offset + f.delivered, Term: f.term})
 	}

@@ -205,3 +205,13 @@ func (s *snapshotSender) recordProgress(m *wire.Fetching) bool {
 }
 
 func (s *snapshotSender) idle() bool { return len(s.sent) == 0 }
+
+// stalled reports whether there are snapshots in flight, and none has made progress for half of snapshotProgressTimeout.
+func (s *snapshotSender) stalled() bool {
+	for _, x := range s.sent {
+		if s.now-x.progressAt < snapshotProgressTimeout/2 {
+			return false
+		}
+	}
+	return len(s.sent) > 0
+}

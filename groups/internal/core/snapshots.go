@@ -325,10 +325,12 @@ func (s *snapshots) tick() {
 // unusedTimeout is how long a member whose memory is full keeps a snapshot in memory that no member is fetching.
 const unusedTimeout = 1500 * time.Millisecond
 
-// dropUnused drops such snapshots, which keep all values that have been replaced since they were taken.
-func (s *snapshots) dropUnused() {
+// dropUnused drops such snapshots, which keep all values that have been replaced since they were taken. If stalled is set, it
+// also drops those that members are fetching.
+func (s *snapshots) dropUnused(stalled bool) {
 	for i, sn := range slices.Backward(s.all) {
-		if !s.persistent && sn.offerable() && len(sn.incomplete) == 0 && s.now-sn.lastUsed >= unusedTimeout {
+		unused := len(sn.incomplete) == 0 && s.now-sn.lastUsed >= unusedTimeout
+		if !s.persistent && sn.offerable() && (unused || stalled) {
 			s.drop(i)
 		}
 	}

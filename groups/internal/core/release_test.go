@@ -1,0 +1,48 @@
+package core
+
+import (
+	"testing"
+	"time"
+)
+
+// A member whose log has grown during a fetch keeps its state.
+func TestObsoleteFetchKeepsState(t *testing.T) {
+	t.Parallel()
+	for _, grown := range []bool{false, true} {
+		c := newCluster()
+		n := c.start("a", func(*Config) {})
+		c.stepUntil(t, "the group", func() bool { return c.converged(1) })
+		last, _ := n.eng.log.LastIndex()
+		if grown {
+			n.submit("x", 1, false)
+			c.settle()
+		}
+		f := &n.eng.fetcher
+		f.id, f.lastAtStart = 1, last
+		f.releaseState()
+		if n.eng.stateReleased == grown || (f.id == 0) != grown {
+			t.Errorf("grown = %v: released = %v, and the fetch has the ID %d", grown, n.eng.stateReleased, f.id)
+		}
+	}
+}
+
+func TestFullMemoryDropsSnapshots(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		unused, silent   time.Duration
+		persistent, kept bool
+	}{
+		"in use":  {unused: time.Second, silent: 14 * time.Second, kept: true},
+		"unused":  {unused: 2 * time.Second},
+		"stalled": {silent: 15 * time.Second},
+		"on disk": {unused: time.Minute, silent: time.Minute, persistent: true, kept: true},
+	} {
+		e := newEnv()
+		s := &snapshots{env: e, persistent: c.persistent, all: []*snapshot{{written: true, isAgreed: true, lastUsed: e.now - c.unused}}}
+		sender := snapshotSender{component{env: e}, map[uint64]*sentSnapshot{1: {progressAt: e.now - c.silent}}}
+		s.dropUnused(sender.stalled())
+		if (len(s.all) == 1) != c.kept {
+			t.Errorf("%s: %d snapshots remain", name, len(s.all))
+		}
+	}
+}
