@@ -155,7 +155,7 @@ func (p *slotPool) shouldClear(x *exchange.Write) bool {
 	return size >= minClearedResult && size*len(p.users) > maxSlotResults
 }
 
-// clearSlot replaces the record of a slot with that of an empty command, and then frees the slot. It does not wait. Each replica would
+// clearSlot overwrites the record of a slot by sending an empty command, and then frees the slot. It does not wait. Each replica would
 // otherwise keep the result, such as the previous value of a key, until the slot is reused. If the command fails, the slot is left to expire.
 func (cl *Client) clearSlot(slot replica.Identity) {
 	slot.Sequence++

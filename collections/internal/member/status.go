@@ -18,7 +18,8 @@ import (
 func (c *replicaView) Status() exchange.Status {
 	if c.released() { // readiness checks must not wait for a snapshot
 		s := c.summary()
-		s.Len, s.Online, s.Reason = int(c.instance.metrics.elements.Get()), false, cmp.Or(s.Reason, "the local replica is being replaced")
+		s.Len = int(c.instance.metrics.elements.Get())
+		s.Online, s.Reason = false, cmp.Or(s.Reason, "the local replica is being replaced")
 		return s
 	}
 	s := c.replicaStatus()

@@ -39,7 +39,7 @@ func TestFullMemoryDropsSnapshots(t *testing.T) {
 	} {
 		e := newEnv()
 		s := &snapshots{env: e, persistent: c.persistent, all: []*snapshot{{written: true, isAgreed: true, lastUsed: e.now - c.unused}}}
-		sender := snapshotSender{component{env: e}, map[uint64]*sentSnapshot{1: {progressAt: e.now - c.silent}}}
+		sender := snapshotSender{component{membership: &membership{env: e}}, map[uint64]*sentSnapshot{1: {progressAt: e.now - c.silent}}}
 		s.dropUnused(sender.stalled())
 		if (len(s.all) == 1) != c.kept {
 			t.Errorf("%s: %d snapshots remain", name, len(s.all))
