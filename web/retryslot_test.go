@@ -102,6 +102,7 @@ func TestEarlierReleaseSuspendsSlots(t *testing.T) {
 		if got := d.Catalog().Local().Protocol(); got != "mosaik/1" {
 			c.t.Errorf("the protocol is %q, want the same as in earlier releases", got)
 		}
+		//lint:ignore SA1019 only Insert adds the entry of a release that does not run here
 		d.Insert(earlierEntry(c.t, d.Catalog().NetworkID()))
 		c.want(0, 200, `"prefixes"]`, "GET about", "")
 		c.want(0, 200, `"value":1,`, add, "1", slotted(1)...)
