@@ -93,7 +93,7 @@ func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **e
 	m.trimChanges() // first, so that watchers get all changes of a large command
 	size, replaced := m.data.Size(), m.data.ReplacedBytes()
 	res := m.data.Apply(at, c)
-	if m.instance.Node.Memory != nil {
+	if m.instance.caches.changes.Load() != nil {
 		m.obsolete.Add(max(size-m.data.Size(), m.data.ReplacedBytes()-replaced))
 	}
 	m.accountCaches()

@@ -159,7 +159,7 @@ func (h *hellos) condition() wire.Condition {
 	if h.r.fetcher.skipsLog() {
 		c |= wire.SkipsLog
 	}
-	if h.r.stateReleased {
+	if h.r.fetcher.released {
 		c |= wire.StateReleased
 	}
 	if h.cfg.Zone != "" {

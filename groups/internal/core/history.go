@@ -111,7 +111,7 @@ func (r *Replica) rejoin() {
 // Reads that are waiting for those entries are restarted.
 func (r *Replica) resetStateMachine() {
 	r.out.Reset, r.out.ResetAfter = true, len(r.out.Apply)
-	r.stateReleased = false
+	r.fetcher.released = false
 	r.reads.RequeueConfirmed()
 }
 

@@ -36,7 +36,6 @@ const successorWait = 3 * time.Second
 type joiner struct {
 	component
 	initialPolicy Policy               // the configured policy, or the policy of the last history
-	removed       bool                 // this member was removed from a history
 	unjoinedSince time.Duration        // time at which the member started or left its last history
 	listed        []id.PeerID          // peers that the catalog lists as members of the group
 	lastNonces    map[id.PeerID]uint64 // last known boot nonces of listed peers that disconnected
@@ -45,18 +44,20 @@ type joiner struct {
 	lastRequest   joinTarget           // target of the latest join request
 	known         knownHistory         // see known.go
 	retained      *retainedLog         // see retained.go; nil if there is none
-	erasing       bool                 // the erasure of the retained log is not durable yet
 
 	obstacles   []Obstacle    // as passed to SetObstacles
 	lastBlocked time.Duration // last time a peer that may lead to members blocked the bootstrap
 	lastNotDue  time.Duration // last time at which the bootstrap was not due
-	overdue     bool          // the bootstrap delay has expired
-	blocked     bool          // the bootstrap is overdue because of obstacles
-	disputed    bool          // connected members have had different backups since this member started
 
 	// delayedTo is when the bootstrap delay would have started in order to end with the first round of discovery. The
 	// timeout of calls and reads counts from then, so that slow discovery does not make them fail.
 	delayedTo time.Duration
+
+	removed  bool // this member was removed from a history
+	erasing  bool // the erasure of the retained log is not durable yet
+	overdue  bool // the bootstrap delay has expired
+	blocked  bool // the bootstrap is overdue because of obstacles
+	disputed bool // connected members have had different backups since this member started
 }
 
 // joinTarget identifies a join request.

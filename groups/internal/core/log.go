@@ -20,7 +20,7 @@ import (
 // order: which calls are duplicates, which user indices the commands get, and who is a member. The driver only applies
 // commands.
 func (r *Replica) commit(m *raftpb.Message) {
-	if r.stateReleased { // there is no state to apply the entries to
+	if r.fetcher.released { // there is no state to apply the entries to
 		r.rejoin()
 		return
 	}

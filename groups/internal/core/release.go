@@ -24,17 +24,17 @@ func (f *fetcher) releaseState() {
 	last, _ := f.log.LastIndex()
 	switch {
 	case !running || f.id == 0 || f.state != nil:
-	case last != f.lastAtStart && !f.r.stateReleased:
+	case last != f.lastAtStart && !f.released:
 		f.stop()
 	case f.delivered >= f.commitIndex:
-		f.r.stateReleased = true
+		f.released = true
 		f.r.deliver(Apply{ReleaseState: true, RaftIndex: f.r.offset + f.delivered, Term: f.term})
 	}
 }
 
 // ignoresAppend reports whether this member has no state for the entries that raft would accept.
 func (f *fetcher) ignoresAppend(m *raftpb.Message) bool {
-	if !f.r.stateReleased || m.GetTerm() < f.term {
+	if !f.released || m.GetTerm() < f.term {
 		return false
 	}
 	if term, err := f.log.Term(m.GetIndex()); err != nil || term != m.GetLogTerm() {

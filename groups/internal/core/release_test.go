@@ -20,8 +20,8 @@ func TestObsoleteFetchKeepsState(t *testing.T) {
 		f := &n.eng.fetcher
 		f.id, f.lastAtStart = 1, last
 		f.releaseState()
-		if n.eng.stateReleased == grown || (f.id == 0) != grown {
-			t.Errorf("grown = %v: released = %v, and the fetch has the ID %d", grown, n.eng.stateReleased, f.id)
+		if n.eng.fetcher.released == grown || (f.id == 0) != grown {
+			t.Errorf("grown = %v: released = %v, and the fetch has the ID %d", grown, n.eng.fetcher.released, f.id)
 		}
 	}
 }
