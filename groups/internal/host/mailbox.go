@@ -26,7 +26,7 @@ type mailbox struct {
 	in     batch  // events since the last drain
 	window window // calls in flight and queued calls
 
-	unread  map[*bond.Bond]int // bytes of the messages in the batch, per bond
+	unread  map[*bond.Bond]int // bytes of the messages in the batch, per bond; allocated lazily
 	readers int                // number of link readers that are waiting for room
 	room    sync.Cond          // signaled when there may be room
 
@@ -42,7 +42,6 @@ type mailbox struct {
 // init prepares the mailbox for use.
 func (m *mailbox) init(mu sync.Locker, maxCalls, maxBytes int) {
 	m.room.L = mu
-	m.unread = make(map[*bond.Bond]int)
 	m.window = window{maxCalls: maxCalls, maxBytes: maxBytes}
 }
 
@@ -105,6 +104,9 @@ func (m *mailbox) receive(b *bond.Bond, msgs []wire.Message, size int) bool {
 	}
 	if m.closed {
 		return false
+	}
+	if m.unread == nil {
+		m.unread = make(map[*bond.Bond]int)
 	}
 	m.unread[b] += size
 	m.queuedBytes += size

@@ -69,9 +69,9 @@ func (l *loop) quiesceLocked() {
 		return
 	}
 
-	// An idle group does not need the slices that were kept for reuse.
+	// An idle group does not need the buffers that were kept for reuse.
 	l.mailbox.in, l.batch, l.out, l.newTasks = batch{}, batch{}, nil, nil
-	l.applyQueue.spare = nil
+	l.applyQueue.spare, l.mailbox.unread = nil, nil
 	if len(l.applyQueue.tasks) == 0 {
 		l.applyQueue.tasks = nil
 	}
