@@ -5,6 +5,7 @@ import importlib
 import os
 import sys
 from _thread import allocate_lock, start_new_thread  # These names keep the functions that gevent replaces.
+from os import waitpid
 from time import sleep
 
 faulthandler.dump_traceback_later(40, exit=True)
@@ -32,5 +33,5 @@ texts = mosaik.connect(ca_file=sys.argv[1]).map("texts")
 if not (child := os.fork()):
     os._exit(0)
 written.acquire()  # This blocks gevent's event loop, which a lock of gevent would need to wake the writer.
-os.waitpid(child, 0)
+waitpid(child, 0)  # gevent's version hangs if the child has exited before fork returns.
 assert texts.get("gevent") == "written"
