@@ -247,3 +247,25 @@ func TestRestartedContactIsNotLogged(t *testing.T) {
 		}
 	})
 }
+
+// slowClose is a stream whose Close takes a second.
+type slowClose struct{ transport.Stream }
+
+func (s slowClose) Close() error {
+	time.Sleep(time.Second)
+	return s.Stream.Close()
+}
+
+// A contact that is still closing the previous sync of a node does not reject the next one.
+func TestConsecutiveSyncs(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		a, b := w.start(nodeOptions{}), w.start(nodeOptions{})
+		b.host.Handle(protocolSync, func(s transport.Stream) { b.syncs.serve(slowClose{s}) })
+		for range 2 {
+			err := a.SyncWith(t.Context(), b.host.Addr())
+			if err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}

@@ -144,6 +144,7 @@ func (x *exchange) readRows(buckets int) (differing []uint32, rows []wire.Row, e
 }
 
 // serve runs the responder's side of the exchange.
+// The caller sends the final Done frame.
 func (x *exchange) serve(ctx context.Context) error {
 	x.stream.SetReadDeadline(time.Now().Add(firstFrameTimeout))
 	f, err := x.read()
@@ -155,10 +156,7 @@ func (x *exchange) serve(ctx context.Context) error {
 	case *wire.Open:
 		return x.respond(ctx, f)
 	case wire.Updates:
-		if err := x.apply(f); err != nil {
-			return err
-		}
-		return x.write(ctx, wire.Done{})
+		return x.apply(f)
 	default:
 		return violation("unexpected first frame %T", f)
 	}
@@ -202,7 +200,7 @@ func (x *exchange) respond(ctx context.Context, open *wire.Open) error {
 		return err
 	}
 	x.d.store.flush()
-	return x.write(ctx, wire.Done{})
+	return nil
 }
 
 // resolvePrefixes maps prefixes to peer IDs, dropping duplicates and unknown prefixes.

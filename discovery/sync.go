@@ -82,8 +82,8 @@ func (sy *syncer) acquireOutbound(ctx context.Context, p PeerID) (done func(), e
 }
 
 // acquireInbound waits for a slot to serve the peer. It fails if the peer is already being served or the wait times
-// out.
-func (sy *syncer) acquireInbound(ctx context.Context, p PeerID) (done func(), ok bool) {
+// out. The caller must call forget, which allows the peer's next sync, and release its slot in sy.serving.
+func (sy *syncer) acquireInbound(ctx context.Context, p PeerID) (forget func(), ok bool) {
 	sy.mu.Lock()
 	if sy.inbound[p] {
 		sy.mu.Unlock()
@@ -91,14 +91,14 @@ func (sy *syncer) acquireInbound(ctx context.Context, p PeerID) (done func(), ok
 	}
 	sy.inbound[p] = true
 	sy.mu.Unlock()
-	forget := func() {
+	forget = func() {
 		sy.mu.Lock()
 		defer sy.mu.Unlock()
 		delete(sy.inbound, p)
 	}
 	select {
 	case sy.serving <- struct{}{}:
-		return func() { <-sy.serving; forget() }, true
+		return forget, true
 	case <-time.After(syncQueueTimeout):
 	case <-ctx.Done():
 	}
@@ -289,16 +289,21 @@ func (sy *syncer) serve(s transport.Stream) {
 		s.Abort(link.CodeOverloaded)
 		return
 	}
-	done, ok := sy.acquireInbound(sy.d.loopCtx, s.Peer())
+	forget, ok := sy.acquireInbound(sy.d.loopCtx, s.Peer())
 	if !ok {
 		sy.d.store.countRejection("overloaded")
 		s.Abort(link.CodeOverloaded)
 		return
 	}
-	defer done()
+	defer func() { <-sy.serving }()
 	ctx, watchdog := link.WithWatchdog(sy.d.loopCtx, syncTimeout)
 	defer watchdog.Stop()
 	defer abortWhenDone(ctx, s)()
 	x := sy.d.newExchange(s, watchdog.Watch(s))
-	sy.closeExchange(ctx, x, x.serve(ctx))
+	err := x.serve(ctx)
+	forget() // The peer may start its next sync as soon as it has the final frame.
+	if err == nil {
+		err = x.write(ctx, wire.Done{})
+	}
+	sy.closeExchange(ctx, x, err)
 }
