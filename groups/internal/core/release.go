@@ -24,7 +24,8 @@ func (f *fetcher) releaseState() {
 	last, _ := f.log.LastIndex()
 	switch {
 	case !running || f.id == 0 || f.state != nil:
-	case last != f.lastAtStart && !f.released:
+	case last != f.lastAtOffer && !f.released:
+		f.report(true)
 		f.stop()
 	case f.delivered >= f.commitIndex:
 		f.released = true

@@ -18,7 +18,7 @@ func TestObsoleteFetchKeepsState(t *testing.T) {
 			c.settle()
 		}
 		f := &n.eng.fetcher
-		f.id, f.lastAtStart = 1, last
+		f.id, f.lastAtOffer = 1, last
 		f.releaseState()
 		if n.eng.fetcher.released == grown || (f.id == 0) != grown {
 			t.Errorf("grown = %v: released = %v, and the fetch has the ID %d", grown, n.eng.fetcher.released, f.id)

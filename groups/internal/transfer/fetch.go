@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
@@ -33,8 +34,9 @@ type fetch struct {
 	eventMu sync.Mutex // guards event, and request.ID outside the group's loop
 	event   Event      // the latest event
 
-	complete bool // all chunks were sent to feed
-	released bool // makeRoom has released the old state
+	complete  bool        // all chunks were sent to feed
+	released  bool        // makeRoom has released the old state
+	needsRoom atomic.Bool // makeRoom is waiting, so the memory cannot hold a detached fetch
 
 	partFetch    partFetch
 	partBytes    int64 // size of all parts
@@ -59,7 +61,7 @@ type Prepared struct {
 func (s *Snapshots) Fetch(request core.Fetch) bool {
 	switch f := s.fetch; {
 	case f == nil:
-	case request.ID == 0 && !s.store.Lasting() && f.latestEvent().Kind == Progress:
+	case request.ID == 0 && !s.store.Lasting() && f.latestEvent().Kind == Progress && !f.needsRoom.Load():
 		s.detached = f.detach()
 	default:
 		f.abort()

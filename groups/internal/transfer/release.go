@@ -59,6 +59,8 @@ func (f *fetch) makeRoom(further int64) error {
 	if f.released || f.fits(further) {
 		return nil
 	}
+	f.needsRoom.Store(true)
+	defer f.needsRoom.Store(false)
 	select {
 	case <-f.limits.released: // left by an earlier fetch
 	default:
