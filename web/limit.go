@@ -15,6 +15,7 @@ type limits struct {
 	subscribers   int           // concurrent subscribers, and also concurrent long polls
 	waiting       int           // subscribers and long polls together
 	minWaiting    int           // subscribers, and also long polls, that are admitted although the memory is nearly full
+	growth        int64         // memory that is set aside for the output of each subscriber and long poll, in bytes
 	bodyWaits     int           // periods of half the uploadTimeout for which a body waits for memory
 	connections   int           // connections with a request in flight
 	buffers       int64         // total size of the small bodies, and also of the subscribers' output, in bytes
@@ -57,10 +58,12 @@ func (s *server) configureLimits() {
 	s.memory.limit = 4 * n.MemoryLimit.Buffer(memoryBudget/4) // an eighth of a low limit
 	l.minWaiting, l.buffers = int(bytes>>20), bytes/64
 	l.bodyWaits = memoryBudget / s.memory.limit // A smaller budget takes longer for the same burst.
-	l.waiting = int(min(bytes/memoryPerWaiter, math.MaxInt32))
-	if n.MemoryLimit.DetectedFrom != "" { // The user has not chosen this limit, so the smaller budget only delays requests.
+	if n.MemoryLimit.DetectedFrom != "" {
+		// The user has not chosen this limit, so the smaller budget only delays requests, and only measured memory rejects clients.
 		s.memory.slack = memoryBudget - s.memory.limit
+		return
 	}
+	l.waiting, l.growth = int(min(bytes/memoryPerWaiter, math.MaxInt32)), waiterGrowth
 }
 
 // of returns the maximum number of concurrent requests of a class.

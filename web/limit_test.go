@@ -107,7 +107,7 @@ func TestNoDescriptorReserveWithoutLimit(t *testing.T) {
 	}, mosaik.WithMemoryLimit(0))
 }
 
-func TestDetectedLimitAllowsUnreadResponses(t *testing.T) {
+func TestDetectedLimitAllowsUnreadResponsesAndSubscribers(t *testing.T) {
 	detected := func(c *node.Config) error {
 		c.MemoryLimit.DetectedFrom = "cgroup"
 		return nil
@@ -116,6 +116,8 @@ func TestDetectedLimitAllowsUnreadResponses(t *testing.T) {
 		unread := s.memory.charge(forResults, 40<<20)
 		c.want(0, 200, "", "PUT maps/c?key=k", quoted(1))
 		unread.release()
+		s.occupancy.requests[classSubscriber] = 10_000
+		c.want(0, 200, "", "HEAD follow?of=maps/c", "")
 	}, detected)
 }
 

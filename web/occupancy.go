@@ -49,8 +49,8 @@ type occupancy struct {
 // monitoringConnections is the number of connections that API requests leave to readiness checks and metrics.
 const monitoringConnections = 16
 
-// lessReserve returns the part of a shared limit that one kind of client may use.
-func lessReserve(limit int) int { return limit - min(limit/8, 1000) }
+// lessReserve returns the part of the connections that one kind of client may use.
+func lessReserve(limit int) int { return limit - min(limit/8, max(limit/64, 16), 1000) }
 
 // enter counts the call until leave is called. If the server has no room, it fails immediately and disables keep-alive where that
 // frees a connection for other clients.
@@ -108,10 +108,10 @@ func (c *call) hasMemoryLocked(class requestClass) bool {
 	n, limit := &c.occupancy.requests, c.limits.waiting
 	waiting := n[classLongPoll] + n[classSubscriber]
 	// Some are always admitted, because workers free memory.
-	if n[class] >= c.limits.minWaiting && node.Of(c.net).MemoryNearlyFull(int64(waiting)*waiterGrowth) {
+	if n[class] >= c.limits.minWaiting && node.Of(c.net).MemoryNearlyFull(int64(waiting)*c.limits.growth) {
 		return false
 	}
-	return n[class] < lessReserve(limit) && waiting < limit
+	return n[class] < limit-limit/8 && waiting < limit
 }
 
 // hasConnectionLocked reports whether the call may occupy its connection.

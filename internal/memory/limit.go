@@ -64,12 +64,13 @@ func LimitFromEnv(fallback Limit) (Limit, error) {
 	return l, nil
 }
 
-// Detect returns the limit of the cgroup, or else the physical memory.
+// Detect returns the limit of the cgroup, or else the physical memory, plus the swap that the process may use.
 func Detect() Limit {
 	bytes, source := systemLimit()
 	if bytes < minLimit {
 		return Limit{}
 	}
+	bytes += swapLimit(os.DirFS("/"), bytes)
 	return Limit{Bytes: int64(bytes), DetectedFrom: source, TunedCollector: os.Getenv("GOMEMLIMIT") != "" || os.Getenv("GOGC") != ""}
 }
 

@@ -13,14 +13,14 @@ const (
 	memoryPerConnection = 32 << 10
 )
 
-// MaxHTTPConnections returns the number of HTTP connections that the limits of the process allow. It reserves a quarter of the
+// MaxHTTPConnections returns the number of HTTP connections that the limits of the process allow. It reserves an eighth of the
 // file descriptors, up to maxReservedFiles. It returns math.MaxInt32 unless there is a memory limit or ReserveFiles is set.
 func (c *Config) MaxHTTPConnections() int {
 	if c.MemoryLimit.Bytes == 0 && !c.ReserveFiles {
 		return math.MaxInt32
 	}
 	files := platform.FileLimit()
-	connections := files - min(files/4, maxReservedFiles)
+	connections := files - min(files/8, maxReservedFiles)
 	if c.MemoryLimit.Bytes == 0 {
 		return connections
 	}

@@ -148,7 +148,7 @@ func (s *store) load(memTableSize int) (err error) {
 		EventListener:               &listener,
 		FormatMajorVersion:          dbFormat,
 		MemTableSize:                uint64(memTableSize),
-		MaxOpenFiles:                min(1000, platform.FileLimit()/8), // half of the descriptors that HTTP clients leave
+		MaxOpenFiles:                min(1000, platform.FileLimit()/16), // half of the descriptors that HTTP clients leave
 		MemTableStopWritesThreshold: 4,
 		L0StopWritesThreshold:       stopWritesLevels,
 		FlushDelayDeleteRange:       reclaimDelay,
