@@ -11,33 +11,33 @@ require (
 	github.com/decred/dcrd/dcrec/secp256k1/v4 v4.4.1 // ES256K in tickets/jwt; libp2p uses it too
 	github.com/dustin/go-humanize v1.1.0 // sizes such as 512MiB in flags and in the environment
 	github.com/fxamacker/cbor/v2 v2.10.0 // codec.CBOR: deterministic encoding, and limits against hostile input
-	github.com/golang-jwt/jwt/v5 v5.3.1 // tokens in tickets/jwt: small, no dependencies, and each algorithm can be used without its global table
+	github.com/golang-jwt/jwt/v5 v5.4.0 // tokens in tickets/jwt: small, no dependencies, and each algorithm can be used without its global table
 	github.com/google/nftables v0.3.0 // tests: NAT routers in internal/testutil/netlab, without depending on the nft program
 	github.com/insomniacslk/dhcp v0.0.0-20260901064844-234b97448fae // DHCP client, only in the init process of TDX images (cmd/mosaik/internal/guest/init): maintained, pure Go; no library package imports it
-	github.com/libp2p/go-libp2p v0.52.0 // connections, only in internal/transport/p2p: TCP and QUIC behind one interface, with per-peer resource limits
+	github.com/libp2p/go-libp2p v0.55.0 // connections, only in internal/transport/p2p: TCP and QUIC behind one interface, with per-peer resource limits
 	github.com/libp2p/go-yamux/v5 v5.1.0 // configures the multiplexer that libp2p uses on TCP
 	github.com/multiformats/go-multiaddr v0.16.1 // libp2p's address type
-	github.com/netresearch/go-cron v0.15.1 // collections.Cron: the maintained fork of robfig/cron, with no dependencies
+	github.com/netresearch/go-cron v0.19.0 // collections.Cron: the maintained fork of robfig/cron, with no dependencies
 	github.com/prometheus/client_golang v1.25.0 // metrics, registered with the program's registerer
-	github.com/quic-go/quic-go v0.64.1 // key types for libp2p's QUIC transport
+	github.com/quic-go/quic-go v0.67.0 // key types for libp2p's QUIC transport
 	github.com/rogpeppe/go-internal v1.16.0 // indirect
 	github.com/spf13/cobra v1.10.2 // the command: completion and help
-	github.com/spf13/pflag v1.0.9 // cobra's flag package, for errors that name the invalid value
+	github.com/spf13/pflag v1.1.0 // cobra's flag package, for errors that name the invalid value
 	github.com/tidwall/btree v1.8.2 // ordered rows of collections: constant-time copies for snapshots and iteration
 	github.com/ulikunitz/xz v0.5.18 // LZMA in firmware, only in tickets/tdx/image: pure Go, no dependencies
-	github.com/zeebo/blake3 v0.2.4 // ids, fingerprints and hashes: fast on large input, no allocations
+	github.com/zeebo/blake3 v0.3.0 // ids, fingerprints and hashes: fast on large input, no allocations
 	go.etcd.io/raft/v3 v3.7.0 // consensus, only in the engine, its messages, its simulator and the log stores: no I/O, with pre-vote, learners and ReadIndex
 	go.opentelemetry.io/otel v1.48.0 // tracing: attributes, status codes and baggage
 	go.opentelemetry.io/otel/sdk v1.48.0 // tests and examples: records spans
 	go.opentelemetry.io/otel/trace v1.48.0 // tracing: the span API; programs choose the exporter
 	go.uber.org/goleak v1.3.0 // tests: no goroutine outlives Close
 	go.yaml.in/yaml/v3 v3.0.6 // tests: strict parsing of the Kubernetes manifest in the manual
-	golang.org/x/crypto v0.59.0 // Argon2id for the network secret
-	golang.org/x/net v0.62.0 // Multicast DNS messages, only in internal/rendezvous/mdns: a parser with bounded allocations on hostile input
+	golang.org/x/crypto v0.62.0 // Argon2id for the network secret
+	golang.org/x/net v0.65.0 // Multicast DNS messages, only in internal/rendezvous/mdns: a parser with bounded allocations on hostile input
 	golang.org/x/sync v0.25.0 // errgroup: concurrent syncs in the durable log store
-	golang.org/x/sys v0.50.0 // the host's addresses without netlink; socket options; tests: network namespaces
-	golang.org/x/term v0.48.0 // terminal detection
-	golang.org/x/text v0.44.0 // Unicode normalization and byte-order marks in names and files
+	golang.org/x/sys v0.51.0 // the host's addresses without netlink; socket options; tests: network namespaces
+	golang.org/x/term v0.49.0 // terminal detection
+	golang.org/x/text v0.45.0 // Unicode normalization and byte-order marks in names and files
 	golang.org/x/time v0.16.0 // rate limits
 	google.golang.org/protobuf v1.36.12 // raft's messages, and protobuf messages in codec
 	pgregory.net/rapid v1.3.0 // tests: property-based tests with shrinking
