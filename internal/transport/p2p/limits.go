@@ -64,3 +64,14 @@ func newLimits() (network.ResourceManager, error) {
 		rcmgr.WithConnRateLimiters(new(rate.Limiter)),
 	)
 }
+
+// within returns a muxer whose windows together grow by at most an eighth of a memory limit in bytes. Zero means no limit.
+//
+// The resource manager grants a reservation of priority p up to (p+1)/256 of its limits. Lowering those limits would also affect
+// QUIC, where the window of a stream could then outgrow the window of its connection, and one slow reader would block all streams.
+func (m muxer) within(memoryLimit int64) muxer {
+	if memoryLimit != 0 {
+		m.maxPriority = uint8(min(max(memoryLimit/8/(maxMemory/256), 1), 256) - 1)
+	}
+	return m
+}

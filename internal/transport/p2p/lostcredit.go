@@ -3,6 +3,13 @@ package p2p
 import (
 	"encoding/binary"
 	"math"
+	"reflect"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"sync"
+
+	"github.com/libp2p/go-yamux/v5"
 )
 
 // When yamux doubles the receive window of a stream, its window update announces only the growth, and omits the half window that
@@ -11,6 +18,28 @@ import (
 //
 // The update for a doubling equals the previous window. Any other update is at most half a window plus one frame, because a read
 // takes one frame at a time. A larger update means that yamux has been fixed, and ends the repairs.
+
+// The only release of yamux for which the repair is known to be safe. A program can select any other, where a wrong repair would
+// overrun the window and close the connection.
+const (
+	muxerModule  = "github.com/libp2p/go-yamux/v5"
+	muxerVersion = "v5.1.0"
+)
+
+// muxerLosesCredit reports whether the program is known to contain that release.
+var muxerLosesCredit = sync.OnceValue(func() bool {
+	if build, ok := debug.ReadBuildInfo(); ok {
+		for _, m := range build.Deps {
+			if m.Path == muxerModule {
+				return m.Version == muxerVersion && m.Replace == nil
+			}
+		}
+	}
+	// A test binary lists no modules, but the paths of the module cache contain the version.
+	pc := reflect.ValueOf(yamux.Client).Pointer()
+	file, _ := runtime.FuncForPC(pc).FileLine(pc)
+	return strings.Contains(file, muxerModule+"@"+muxerVersion+"/")
+})
 
 // The layout of a window update.
 const (
@@ -40,7 +69,7 @@ func (r *creditRepair) repair(frame []byte) {
 	stream, update := binary.BigEndian.Uint32(frame[muxerStreamOffset:]), binary.BigEndian.Uint32(frame[muxerLengthOffset:])
 	window := max(r.windows[stream], initialMuxerWindow)
 	switch {
-	case stream <= r.forgotten[stream%2]:
+	case !muxerLosesCredit(), stream <= r.forgotten[stream%2]:
 	case update > window:
 		r.windows, r.forgotten = nil, [2]uint32{math.MaxUint32, math.MaxUint32}
 	case update == window:
