@@ -17,7 +17,7 @@ require (
 	github.com/libp2p/go-libp2p v0.55.0 // connections, only in internal/transport/p2p: TCP and QUIC behind one interface, with per-peer resource limits
 	github.com/libp2p/go-yamux/v5 v5.1.0 // configures the multiplexer that libp2p uses on TCP
 	github.com/multiformats/go-multiaddr v0.16.1 // libp2p's address type
-	github.com/netresearch/go-cron v0.19.0 // collections.Cron: the maintained fork of robfig/cron, with no dependencies
+	github.com/netresearch/go-cron v0.15.1 // collections.Cron: the maintained fork of robfig/cron, with no dependencies; v0.18 rejects expressions that may be stored, such as the hours 24-6
 	github.com/prometheus/client_golang v1.25.0 // metrics, registered with the program's registerer
 	github.com/quic-go/quic-go v0.67.0 // key types for libp2p's QUIC transport
 	github.com/rogpeppe/go-internal v1.16.0 // indirect
