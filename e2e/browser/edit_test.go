@@ -3,6 +3,7 @@ package browser
 import (
 	"fmt"
 	"math"
+	"strings"
 	"testing"
 
 	"github.com/mosaik-go/mosaik"
@@ -80,6 +81,74 @@ func TestEditPreservesValue(t *testing.T) {
 	for _, pageErr := range page.takeErrors() {
 		t.Log(pageErr) // The browser logs every error response.
 	}
+}
+
+// edit changes the value of a key as fill does, and waits until the editor has closed.
+func (t *tab) edit(key, change string) {
+	t.t.Helper()
+	t.click("Edit " + key)
+	t.fill(change)
+	t.wait("the saved value of "+key, "!document.querySelector('.edit')")
+}
+
+// Saving what was shown changes nothing, and an edit changes only the edited characters.
+func TestEditKeepsType(t *testing.T) {
+	c := openConsole(t)
+	m := must(collections.NewMap[string, any](c.net, "m"))
+	texts := []string{"1.10", "12e4", "false", "", `"1"`, `{"a": 1}`, "1\r\n2", "[main]\nx=1", "\ufeff 1\n"}
+	for i, text := range texts {
+		must(m.Put(t.Context(), fmt.Sprint(i), text))
+	}
+	page := c.signIn("collections/map/m", "write:*")
+	for i, text := range texts {
+		key := fmt.Sprint(i)
+		for _, digit := range []string{"1", "7"} {
+			page.edit(key, fmt.Sprintf(`"1", %q`, digit))
+			if got, _ := m.Get(key); got != strings.Replace(text, "1", digit, 1) {
+				t.Errorf("replacing 1 with %s in %q: got %#v", digit, text, got)
+			}
+		}
+	}
+	page.click("Edit 2")
+	page.wait("the editor", "document.querySelector('.edit')")
+	page.photograph("editor")
+	page.expectClean()
+	page.eval("document.querySelector('.edit input').click()", nil)
+	page.click("Save")
+	page.wait("the saved value", "!document.querySelector('.edit')")
+	if got, _ := m.Get("2"); got != false {
+		t.Errorf("saving as JSON: got %#v, want false", got)
+	}
+
+	blobs := must(collections.NewMap[string, []byte](c.net, "blobs"))
+	must(blobs.Put(t.Context(), "k", []byte{0, 0, 255}))
+	page.eval("location.hash = '#/collections/map/blobs'", nil)
+	page.edit("k", `"AAD/", "AQD/"`)
+	if got, _ := blobs.Get("k"); string(got) != "\x01\x00\xff" {
+		t.Errorf("editing bytes: got %q", got)
+	}
+}
+
+func TestAddRejectsExistingKey(t *testing.T) {
+	c := openConsole(t)
+	m, set := must(collections.NewMap[string, string](c.net, "m")), must(collections.NewSet[string](c.net, "s"))
+	must(m.Put(t.Context(), "k", "old"))
+	must(set.Add(t.Context(), "k"))
+	page := c.signIn("collections/map/m", "write:*")
+	page.enter(".add [name=key]", "k")
+	page.enter(".add [name=value]", "new")
+	page.shows("The key “k” already exists")
+	if got, _ := m.Get("k"); got != "old" {
+		t.Errorf("got %q, want the old value", got)
+	}
+	page.enter(".add [name=key]", "other") // The form has kept the value.
+	page.shows(`other\s+new`)
+
+	page = c.signIn("collections/set/s", "write:*")
+	page.enter(".add [name=key]", "k")
+	page.shows("The element “k” already exists")
+	page.enter(".add [name=key]", "other")
+	page.wait("the new element", "document.querySelectorAll('tbody tr').length === 2")
 }
 
 // The second page of a list uses the list's positions.

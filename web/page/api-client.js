@@ -22,8 +22,7 @@ export function text(value) {
 }
 
 /**
- * parse parses JSON and keeps the source text of integers that JavaScript would round. Otherwise, editing one field of
- * a value would corrupt the others.
+ * parse parses JSON and keeps the source text of integers that JavaScript would round.
  * @param {string} json
  */
 export function parse(json) {
@@ -60,7 +59,7 @@ export class Pager {
 }
 
 /**
- * @typedef {{value?: any, etag?: string | null, missing?: boolean, trimmed?: {oldest: number}, changed?: boolean,
+ * @typedef {{value?: any, json?: string, etag?: string | null, missing?: boolean, trimmed?: {oldest: number}, changed?: boolean,
  *     misdirected?: boolean, lost?: boolean}} Response
  */
 
@@ -168,9 +167,10 @@ export class ApiClient {
 			});
 			const server = response.headers.get("Mosaik-Server");
 			this.server = server ?? this.server;
-			const result = response.status === 204 ? undefined : parse(await response.text());
+			const json = (await response.text()).trim();
+			const result = response.status === 204 ? undefined : parse(json);
 			if (response.ok) {
-				return { value: result, etag: response.headers.get("ETag") };
+				return { value: result, json, etag: response.headers.get("ETag") };
 			}
 			// The collection exists, but the element does not.
 			if (reading && response.status === 404 && result?.field) {
@@ -231,17 +231,17 @@ export class ApiClient {
 	 * @param {string} method
 	 * @param {string} rest
 	 * @param {string} [value]
-	 * @param {string} [etag]
+	 * @param {Record<string, string>} [headers]
 	 * @returns {Promise<Response | undefined>}
 	 */
-	async sendOnce(method, rest, value, etag) {
-		const what = JSON.stringify([method, rest, value, etag]);
+	async sendOnce(method, rest, value, headers) {
+		const what = JSON.stringify([method, rest, value, headers]);
 		if (this.attempt?.what !== what) {
 			this.attempt = { what, key: Array.from(crypto.getRandomValues(new Uint32Array(4))).join("-"), server: this.server };
 		}
 		const attempt = this.attempt;
 		const send = () => this.send(method, rest, {
-			value, headers: { "Idempotency-Key": attempt.key, ...(attempt.server && { "Mosaik-Server": attempt.server }), ...(etag && { "If-Match": etag }) },
+			value, headers: { "Idempotency-Key": attempt.key, ...(attempt.server && { "Mosaik-Server": attempt.server }), ...headers },
 		});
 		this.notice = this.report = undefined;
 		let response = await send();

@@ -6,6 +6,23 @@ import { ApiClient, Pager, parse, query, retryDelay, text } from "./api-client.j
 const pageSize = 100;
 const maxChanges = 20;
 
+/**
+ * encode returns the JSON of the editor's text.
+ * @param {string} draft
+ * @param {boolean} isJSON false if the text is the content of a string
+ */
+function encode(draft, isJSON) {
+	return isJSON ? draft : JSON.stringify(draft);
+}
+
+/**
+ * ifMatch returns the precondition header for an ETag, if there is one.
+ * @param {string} [etag]
+ */
+function ifMatch(etag) {
+	return etag ? { "If-Match": etag } : {};
+}
+
 export class CollectionClient extends ApiClient {
 	constructor(kind, name, refresh) {
 		super(kind, name, refresh);
@@ -132,22 +149,26 @@ export class CollectionClient extends ApiClient {
 			this.scheduleRead(0);
 			return;
 		}
-		this.selected = { id: row.id, action, etag: this.kind === "vec" || action === "edit" ? now.etag : undefined, draft: text(now.value) };
+		// A text area converts carriage returns, so a string that has any is edited as JSON.
+		const isJSON = typeof now.value !== "string" || now.value.includes("\r");
+		const draft = isJSON ? now.json : now.value;
+		this.selected = { id: row.id, action, etag: this.kind === "vec" || action === "edit" ? now.etag : undefined, draft, isJSON, original: encode(draft, isJSON) };
 		this.refresh();
 	}
 
-	// write reports whether the write succeeded.
-	async write(method, rest, value, etag) {
-		const response = await this.sendOnce(method, rest, value, etag);
-		if (response?.changed && this.kind === "vec") {
-			this.moved();
-			this.scheduleRead(0);
-			return false;
-		}
+	/**
+	 * write reports whether the write succeeded.
+	 * @param {string} method
+	 * @param {string} rest
+	 * @param {{value?: string, headers?: Record<string, string>, onConflict?: () => unknown}} options onConflict is
+	 *     required if the headers have a precondition, and is called if it fails
+	 */
+	async write(method, rest, { value, headers, onConflict }) {
+		const response = await this.sendOnce(method, rest, value, headers);
 		if (response?.changed) {
-			this.selected.etag = undefined;
-			this.notice = "The value was changed elsewhere since you started editing. Save again to overwrite it.";
+			await onConflict();
 			this.refresh();
+			this.scheduleRead(0);
 			return false;
 		}
 		if (response) {
@@ -157,18 +178,56 @@ export class CollectionClient extends ApiClient {
 		return Boolean(response);
 	}
 
+	// add never replaces a value.
 	add(key, value) {
-		if (this.keyed) {
-			return this.write("PUT", this.at({ key }), value);
+		if (this.kind === "vec") {
+			return this.write("POST", "", { value });
 		}
-		return this.write(this.single ? "PUT" : "POST", "", value);
+		if (this.kind === "set") {
+			return this.addElement(key);
+		}
+		const onConflict = () => {
+			this.notice = this.single ? "A value was set elsewhere, and has not been replaced." : `The key “${key}” already exists. Use Edit to change its value.`;
+		};
+		return this.write("PUT", this.at({ key }), { value, headers: { "If-None-Match": "*" }, onConflict });
 	}
 
-	put(row, value) {
-		return this.write("PUT", this.at(row), value, this.selected.etag);
+	// addElement does not add an element of a set again, which would remove its expiry.
+	async addElement(key) {
+		const now = await this.send("GET", this.at({ key }), { errorField: "notice" });
+		if (now?.missing) {
+			return this.write("PUT", this.at({ key }), {});
+		}
+		if (now) {
+			this.notice = `The element “${key}” already exists.`;
+			this.refresh();
+		}
+		return false;
+	}
+
+	// put saves the editor's text. An unchanged value is not written, because JSON cannot represent every value exactly.
+	async put(row, draft) {
+		const selected = this.selected;
+		const value = encode(draft, selected.isJSON);
+		if (value === selected.original && !this.attempt?.uncertain) {
+			this.notice = undefined;
+			this.deselect();
+			return true;
+		}
+		const onConflict = () => (this.kind === "vec" ? this.moved() : this.offerOverwrite(row, selected));
+		return this.write("PUT", this.at(row), { value, headers: { "Content-Type": "application/json", ...ifMatch(selected.etag) }, onConflict });
+	}
+
+	// offerOverwrite lets the next save replace the current value. That write is conditional too, which keeps the expiry.
+	async offerOverwrite(row, selected) {
+		const now = await this.send("GET", this.at(row), { errorField: "notice" });
+		if (now) {
+			Object.assign(selected, { etag: now.etag, original: undefined });
+			this.notice = "The value was changed elsewhere since you started editing. Save again to overwrite it.";
+		}
 	}
 
 	remove(row) {
-		return this.write("DELETE", this.at(row), undefined, this.selected.etag);
+		return this.write("DELETE", this.at(row), { headers: ifMatch(this.selected.etag), onConflict: () => this.moved() });
 	}
 }

@@ -177,6 +177,8 @@ function editor(s, row) {
 	return h("form", { class: "edit", onsubmit: submit },
 		h("textarea", { name: "value", "aria-label": `Value of ${text(row.key)}`, title: "Enter saves, Shift+Enter inserts a new line", rows: Math.min(12, s.selected.draft.split("\n").length + Math.floor(s.selected.draft.length / 60)),
 			value: s.selected.draft, oninput: (e) => { s.selected.draft = e.target.value; }, onkeydown: key }),
+		h("label", { title: "Save the text as JSON instead of as a string" },
+			h("input", { type: "checkbox", checked: s.selected.isJSON, onchange: (e) => { s.selected.isJSON = e.target.checked; } }), "JSON"),
 		h("button", null, "Save"));
 }
 

@@ -73,7 +73,7 @@ export function addForm(labels, add) {
 		const form = event.target;
 		add(form.elements.key?.value, form.elements.value?.value).then((ok) => ok && form.reset());
 	};
-	return h("form", { class: "add", onsubmit: submit },
+	return h("form", { key: "add", class: "add", onsubmit: submit },
 		labels.key && h("input", { name: "key", placeholder: labels.key, "aria-label": labels.key, required: true, autocomplete: "off" }),
 		labels.value && h("input", { name: "value", placeholder: labels.value, "aria-label": `${labels.value}, JSON or a string`, required: true, autocomplete: "off" }),
 		h("button", null, labels.action));
