@@ -247,7 +247,7 @@ func (s *server) signIn(w http.ResponseWriter, r *http.Request) bool {
 	if text == "" {
 		return false
 	}
-	token, err := s.checkToken(r.Context(), text)
+	token, err := s.checkLogin(r, text)
 	if err != nil {
 		return false
 	}

@@ -65,21 +65,3 @@ func (f *file) serve(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cache-Control", "no-cache") // Always revalidate, because the binary may have been upgraded.
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(f.data))
 }
-
-// loginPage asks browsers without a valid cookie for the token.
-var loginPage = strings.TrimSpace(`
-<!doctype html>
-<html lang="en">
-<meta charset="utf-8">
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<title>mosaik</title>
-<link rel="stylesheet" href="page/style.css">
-<main class="login">
-<h1>mosaik</h1>
-<form>
-<label for="token">Enter the access token. “mosaik web” may have printed it at startup; otherwise ask the operator.</label>
-<input id="token" name="token" type="password" autocomplete="current-password" required autofocus>
-<button>Open</button>
-</form>
-</main>
-`) + "\n"

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"net/url"
 	"path"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
 // response is the result of a route handler.
@@ -69,16 +69,16 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
+	if err == nil {
+		err = requireAccessToAll(scopesOf(r), scope.Read) // The page cannot show anything without the status.
+	}
 	switch p := (*problem)(nil); {
 	case err == nil && isSafeMethod(r.Method):
 		files[""].serve(w, r)
 	case err == nil:
 		writeError(w, methodNotAllowed(r.Method, []string{http.MethodGet}))
-	case errors.As(err, &p) && p.httpStatus() == http.StatusUnauthorized && s.options.usesTokens():
-		setChallenges(w.Header(), p)
-		w.Header().Set("Content-Type", contentTypes[".html"])
-		w.WriteHeader(http.StatusUnauthorized)
-		_, _ = io.WriteString(w, loginPage)
+	case errors.As(err, &p) && s.options.usesTokens() && (p.httpStatus() == http.StatusUnauthorized || p.bearerError != ""):
+		s.serveLogin(w, r, p)
 	default:
 		setChallenges(w.Header(), toProblem(err))
 		http.Error(w, err.Error(), toProblem(err).httpStatus())

@@ -1,0 +1,63 @@
+package web
+
+import (
+	"errors"
+	"fmt"
+	"html"
+	"net/http"
+
+	"github.com/mosaik-go/mosaik/functions"
+)
+
+// loginPage asks a browser for the token. Its argument is HTML.
+const loginPage = `<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<title>mosaik</title>
+<link rel="stylesheet" href="page/style.css">
+<main class="login">
+<h1>mosaik</h1>
+%s
+<form>
+<label for="token">Enter the access token. “mosaik web” may have printed it at startup; otherwise ask the operator.</label>
+<input id="token" name="token" type="password" autocomplete="current-password" required autofocus>
+<button>Open</button>
+</form>
+</main>
+`
+
+// maxCookieSize is the largest name and value of a cookie, in bytes, that browsers store.
+const maxCookieSize = 4096
+
+// checkLogin validates a token that a user has entered. The result is nil for the static token.
+func (s *server) checkLogin(r *http.Request, text string) (*scopedToken, error) {
+	token, err := s.checkToken(r.Context(), text)
+	switch limit := maxCookieSize - len(s.scopedCookieName()); {
+	case err != nil && s.options.validator == nil:
+		return nil, invalidToken(errors.New("it differs from the token of this server"))
+	case err == nil && token != nil && len(text) > limit:
+		return nil, errorf(functions.Unauthenticated, "the token has %d bytes, but a browser can store only %d; issue a token with fewer scopes or claims", len(text), limit)
+	default:
+		return token, err
+	}
+}
+
+// serveLogin responds with the login page to a request that was rejected with p. The page explains why the token in the
+// URL or, if there is none, the token in the cookie is not accepted.
+func (s *server) serveLogin(w http.ResponseWriter, r *http.Request, p *problem) {
+	var failure error
+	if text := s.tokenInQuery(r); text != "" {
+		_, failure = s.checkLogin(r, text)
+	} else if p.bearerError != "" {
+		failure = p
+	}
+	content := `<script type="module" src="page/login.js"></script>`
+	if failure != nil {
+		content = `<p class="refused" role="alert">The login failed: ` + html.EscapeString(failure.Error()) + `.</p>`
+	}
+	setChallenges(w.Header(), p)
+	w.Header().Set("Content-Type", contentTypes[".html"])
+	w.WriteHeader(p.httpStatus())
+	_, _ = fmt.Fprintf(w, loginPage, content) // An error means that the client has disconnected.
+}
