@@ -2,7 +2,7 @@
 // "mosaik doctor" all take their advice from here.
 //
 // advice.go holds the table. legacy.go infers codes for nodes of releases that do not send any. lag.go combines the
-// notes of lagging members.
+// notes of lagging members, and cause.go the reports of groups that have a common cause.
 package diagnose
 
 import (

@@ -38,7 +38,7 @@ export async function follow(onState, onLost) {
 }
 
 // The fields that contain messages. Names and other user data are left unchanged.
-const messages = new Set(["text", "why", "reason", "problem", "notes"]);
+const messages = new Set(["text", "why", "details", "reason", "problem", "notes"]);
 
 // parseState parses a response and converts the UTC times in its messages to the browser's time zone.
 function parseState(text) {

@@ -109,6 +109,7 @@ function problem(model, p, whole) {
 		h("div", null,
 			h("h3", null, p.about.length > 0 ? link(p.about[0], model.sentence(p.text)) : model.sentence(p.text)),
 			p.why && h("p", { class: "why" }, `${model.sentence(p.why)}${/[.!?]$/.test(p.why) ? "" : "."}`),
+			p.details && h("details", { key: "details" }, h("summary", null, "Details"), p.details.map((line) => h("p", null, line))),
 			whole && p.about.length > 1 && resourceLinks(model, p.about)),
 		h("p", { class: "todo" }, h("b", null, "What to do"), h("span", null, p.todo)),
 		h("time", { datetime: p.since, title: `since ${time(p.since)}` }, span(model.at - Date.parse(p.since))));

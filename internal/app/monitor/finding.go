@@ -23,6 +23,8 @@ type finding struct {
 	discriminator  string        // distinguishes findings of one kind; if empty, the first element of About does
 	delay          time.Duration // how long the finding must persist to become a problem
 	resolveDelay   time.Duration // how long the finding must be absent for the problem to be resolved
+
+	incident *diagnose.Incident // the incident that explains the finding; nil if none
 }
 
 func (f *finding) key() string {
@@ -67,7 +69,7 @@ func (an *Analyzer) track(v *view, every time.Duration, all []finding) []Problem
 			started = append(started, f)
 		}
 	}
-	for _, f := range fold(started) {
+	for _, f := range fold(v.foldIncidents(started)) {
 		an.logEvent(now, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: f.Why, Todo: f.Todo})
 	}
 	var open, resolved []finding
@@ -79,6 +81,9 @@ func (an *Analyzer) track(v *view, every time.Duration, all []finding) []Problem
 			continue
 		}
 		delete(an.tracked, x.key())
+		if x.incident != nil && v.incidents.Involve(x.node) {
+			continue // The finding of the whole group has replaced the finding of this member.
+		}
 		node := v.nodes[x.node]
 		// Losing a node does not resolve its problems.
 		if x.reported && x.resolved != "" && (x.node.IsZero() || node != nil && node.Answered) {
@@ -90,7 +95,7 @@ func (an *Analyzer) track(v *view, every time.Duration, all []finding) []Problem
 		an.logEvent(now, Event{Kind: f.Kind, Level: diagnose.Info, About: f.About, Text: f.Text})
 	}
 	out := []Problem{}
-	for _, f := range fold(open) {
+	for _, f := range fold(v.foldIncidents(open)) {
 		out = append(out, f.Problem)
 	}
 	slices.SortStableFunc(out, func(a, b Problem) int {
@@ -116,7 +121,9 @@ func (p *Problem) rank() int {
 func fold(all []finding) (out []finding) {
 	byKind := make(map[string][]finding)
 	for _, f := range all {
-		byKind[f.Kind] = append(byKind[f.Kind], f)
+		if f.plural != "" {
+			byKind[f.Kind] = append(byKind[f.Kind], f)
+		}
 	}
 	for _, f := range all {
 		same := byKind[f.Kind]

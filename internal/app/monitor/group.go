@@ -82,6 +82,7 @@ func (v *view) offline(g *Group) finding {
 	f.plural = "groups are offline"
 	f.Text = f.subject + " is offline"
 	v.setCause(&f, g.Code, g.Reason)
+	f.incident = v.incidents.Explaining(&g.Group, g.Code)
 	f.resolved, f.resolvedPlural = f.subject+" is online again", "groups are online again"
 	f.discriminator = f.About[0] + g.History
 	switch {
@@ -109,6 +110,7 @@ func (v *view) fewVoters(g *Group) finding {
 		reason = fmt.Sprintf("the group tolerates %s instead of %d", humanize.Count(n, "failure"), (g.VotersExpected-1)/2)
 	}
 	v.setCause(&f, status.CodeVotersMissing, reason+"; it needs "+humanize.Count(g.VotersExpected-g.Voters, "more member"))
+	f.incident = v.incidents.Explaining(&g.Group, f.Code)
 	return f
 }
 
@@ -125,6 +127,7 @@ func (v *view) memberFindings(g *Group, m *status.Member) (out []finding) {
 		f.Text, f.delay, f.resolveDelay = text, delay, shortGrace
 		f.subject, f.node, f.discriminator = name+" in "+group, m.ID, f.About[0]+f.About[1]
 		v.setCause(&f, code, reason)
+		f.incident = v.incidents.Explaining(&g.Group, code)
 		out = append(out, f)
 		return &out[len(out)-1]
 	}

@@ -131,7 +131,7 @@ func (v *view) nodeNotes(lags diagnose.Lags) (out []finding) {
 	for i := range v.responses {
 		resp := &v.responses[i]
 		for j, note := range resp.Notes {
-			if !lags.Covers(resp.ID, note) {
+			if !lags.Covers(resp.ID, note) && !v.incidents.Covers(resp.ID, note) {
 				out = v.addNote(out, diagnose.CodeAt(resp.NoteCodes, j), note, resp.ID, nil)
 			}
 		}
@@ -191,6 +191,7 @@ func (v *view) addNote(out []finding, code status.Code, note string, from id.Pee
 	if g != nil {
 		f.About = []string{aboutGroup(g.ID)}
 		f.discriminator += f.About[0]
+		f.incident = v.incidents.Explaining(&g.Group, code)
 		r.Title = strings.ReplaceAll(r.Title, "{group}", v.groupName(g))
 	}
 	f.About = append(f.About, aboutNode(from))

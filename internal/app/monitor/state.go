@@ -68,6 +68,8 @@ type Problem struct {
 	Code  status.Code `json:"code,omitempty"` // the cause; empty for problems that are derived from rates
 	Todo  string      `json:"todo"`           // the advice for an operator
 	Since time.Time   `json:"since"`
+	// the full reasons of the first affected groups and members, if Text and Why summarize them
+	Details []string `json:"details,omitempty"`
 }
 
 // Event is an entry of the event log.

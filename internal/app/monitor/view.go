@@ -21,6 +21,7 @@ type view struct {
 	responses    []status.Node
 	histories    map[id.PeerID]nodeHistory
 	backlogs     map[id.ID]backlog
+	incidents    diagnose.Incidents
 	nameCount    map[string]int  // the number of nodes and groups with each name
 	unresponsive map[string]bool // by label: the node does not respond
 	settled      map[string]bool // by label: the node is past its grace period after starting
@@ -39,12 +40,15 @@ func newView(s *State, responses []status.Node) *view {
 		}
 	}
 	ids := make(map[id.ID]bool)
-	for _, g := range s.Groups {
+	groups := make([]status.Group, len(s.Groups))
+	for i, g := range s.Groups {
+		groups[i] = g.Group
 		if !ids[g.ID] {
 			ids[g.ID] = true
 			v.nameCount["group "+g.Name]++
 		}
 	}
+	v.incidents = diagnose.FindIncidents(groups)
 	return v
 }
 

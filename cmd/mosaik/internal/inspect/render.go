@@ -69,8 +69,9 @@ func Overview(n status.Network) string {
 	if len(n.Functions) > 0 {
 		out += "\n" + functionTable(n).String()
 	}
-	n = foldLags(n)
-	notes := append(nodeNotes(n), functionNotes(n)...)
+	incidents := diagnose.FindIncidents(n.Groups)
+	n = withoutIncidents(foldLags(n), incidents)
+	notes := slices.Concat(incidentNotes(n, incidents), nodeNotes(n), functionNotes(n))
 	for _, g := range n.Groups {
 		if g.Replaced {
 			continue // A replaced group is not a fault.
@@ -117,6 +118,11 @@ func dropNotes(notes []string, codes []status.Code, drop func(string, status.Cod
 // actions returns the advice for the problems of nodes and groups, without duplicates. Transient conditions are skipped.
 func actions(n status.Network) (out []string) {
 	var codes []status.Code
+	for _, in := range diagnose.FindIncidents(n.Groups) {
+		if in.Code != status.CodeQuorumLost { // The advice to restart nodes precedes the advice to recover without them.
+			codes = append(codes, in.Code)
+		}
+	}
 	for _, p := range n.Nodes {
 		codes = append(append(codes, p.ProblemCode), p.NoteCodes...)
 	}
@@ -358,7 +364,7 @@ func nodeNotes(n status.Network) (out []string) {
 
 // groupNotes returns the reason why a group is offline, followed by its notes and the warnings about a log's consumers.
 func groupNotes(g *status.Group) (notes []string) {
-	if !g.Online {
+	if !g.Online && g.Reason != "" {
 		notes = append(notes, state(g)+": "+g.Reason)
 	}
 	notes = append(notes, g.Notes...)
