@@ -45,6 +45,44 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 24m, exp_samples: []}
 
+  - name: all nodes of one network are down for ten minutes, while another network keeps a node and a third restarts
+    interval: 1m
+    input_series:
+      - {series: 'up{job="shop", instance="host1"}', values: '1x4 0x9 1x5'}
+      - {series: 'mosaik_node_info{job="shop", instance="host1", network="shop"}', values: '1x4 stale _x9 1x5'}
+      - {series: 'up{job="shop", instance="host2"}', values: '1x4 0x9 1x5'}
+      - {series: 'mosaik_node_info{job="shop", instance="host2", network="shop"}', values: '1x4 stale _x9 1x5'}
+      - {series: 'up{job="mail", instance="host3"}', values: '1x4 0x9 1x5'}
+      - {series: 'mosaik_node_info{job="mail", instance="host3", network="mail"}', values: '1x4 stale _x9 1x5'}
+      - {series: 'up{job="mail", instance="host4"}', values: '1x20'}
+      - {series: 'mosaik_node_info{job="mail", instance="host4", network="mail"}', values: '1x20'}
+      - {series: 'up{job="wiki", instance="host5"}', values: '1x4 0 1x14'}
+      - {series: 'mosaik_node_info{job="wiki", instance="host5", network="wiki"}', values: '1x4 stale 1x14'}
+    promql_expr_test:
+      - expr: 'group by (alertname, network) (count_over_time(ALERTS{alertstate="firing", severity="critical"}[1h]))'
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="MosaikAllNodesDown", network="shop"}', value: 1}]
+      - {expr: 'count(ALERTS{alertstate="firing", alertname="MosaikAllNodesDown"})', eval_time: 14m, exp_samples: [{labels: '{}', value: 1}]}
+      - {expr: 'ALERTS', eval_time: 16m, exp_samples: []}
+
+  - name: HTTP servers fail or deny requests, while another has missing keys, timeouts, rare denials and a brief outage
+    interval: 1m
+    input_series:
+      - {series: 'mosaik_http_requests_total{job="shop", instance="host1", network="shop", status="200"}', values: '0+90x20'}
+      - {series: 'mosaik_http_requests_total{job="shop", instance="host1", network="shop", status="503"}', values: '0+10x20'}
+      - {series: 'mosaik_http_requests_total{job="shop", instance="host2", network="shop", status="401"}', values: '0+10x20'}
+      - {series: 'mosaik_http_requests_total{job="shop", instance="host3", network="shop", status="200"}', values: '0+50x20'}
+      - {series: 'mosaik_http_requests_total{job="shop", instance="host3", network="shop", status="404"}', values: '0+50x20'}
+      - {series: 'mosaik_http_requests_total{job="shop", instance="host3", network="shop", status="504"}', values: '0+50x20'}
+      - {series: 'mosaik_http_requests_total{job="shop", instance="host3", network="shop", status="403"}', values: '0+1x20'}
+      - {series: 'mosaik_http_requests_total{job="shop", instance="host3", network="shop", status="503"}', values: '0x2 500x17'}
+    promql_expr_test:
+      - expr: 'group by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="MosaikHTTPRequestsFail", instance="host1"}', value: 1}
+          - {labels: '{alertname="MosaikHTTPRequestsDenied", instance="host2"}', value: 1}
+
   - name: a member joins a large group, and takes ten minutes to fetch the state and catch up
     interval: 15s
     input_series:
@@ -118,6 +156,7 @@ tests:
         eval_time: 2h
         exp_samples:
           - {labels: 'ALERTS{alertname="MosaikNodeDown", alertstate="firing", severity="warning", job="shop", instance="host1", network="shop"}', value: 1}
+          - {labels: 'ALERTS{alertname="MosaikAllNodesDown", alertstate="firing", severity="critical", network="shop"}', value: 1}
 
   - name: the quorum is lost
     interval: 15s

@@ -203,6 +203,20 @@ groups:
           group by (job, instance, network) (mosaik_node_info)
           or on (job, instance) (instance:mosaik_node:seen and on (job, instance) up)
 
+      # MosaikGroupOffline cannot fire when no node is left to report its groups.
+      - alert: MosaikAllNodesDown
+        expr: |
+          group by (network) (instance:mosaik_node:seen)
+          unless on (network) (instance:mosaik_node:seen and on (job, instance) up == 1)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.network }}: no node of the network responds"
+          description: >-
+            All processes are down, or Prometheus cannot scrape them, for example because a certificate has expired.
+            The list of targets in Prometheus shows the error. Restart the nodes, or repair the scrapes.
+            Manual: monitoring.md, Alerts
+
       - alert: MosaikNodeDown
         expr: instance:mosaik_node:seen and on (job, instance) up == 0
         for: 5m
@@ -380,6 +394,33 @@ groups:
             No node serves the function, all handlers are busy, or they reject the callers. `mosaik status
             {{ $labels.network }}` shows which. Start more nodes that serve the function.
             Manual: functions.md, Load balancing
+
+      # The status 504 does not count, because clients choose their timeouts.
+      - alert: MosaikHTTPRequestsFail
+        expr: |
+          sum by (job, instance, network) (rate(mosaik_http_requests_total{status=~"5..", status!="504"}[5m]))
+          / sum by (job, instance, network) (rate(mosaik_http_requests_total[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: over 5% of HTTP requests get a server error"
+          description: >-
+            The route and status labels of mosaik_http_requests_total identify the requests. For 503 and 507,
+            `mosaik status {{ $labels.network }}` shows the cause. 500 is usually the error of a function.
+            Manual: http-api.md, Errors
+
+      - alert: MosaikHTTPRequestsDenied
+        expr: |
+          sum by (job, instance, network) (rate(mosaik_http_requests_total{status=~"401|403"}[5m]))
+          / sum by (job, instance, network) (rate(mosaik_http_requests_total[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: over 5% of HTTP requests are denied access"
+          description: >-
+            401: a token is missing, has expired or was revoked, or the server lacks the issuer's key. 403: a token lacks
+            a scope, or the origin is not allowed. The clients' errors name the cause.
+            Manual: http-access.md, Scoped tokens
 
       - alert: MosaikCollectionNearQuota
         expr: max by (network, collection, collection_id) (mosaik_collections_size_bytes / (mosaik_collections_quota_bytes > 0)) > 0.8

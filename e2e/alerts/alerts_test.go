@@ -54,7 +54,7 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, start := newTestEnv(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*testEnv) []fault{hostFaults, zoneFaults, stateMachineFaults, memberFaults, diskFaults, memoryFaults, damageFaults, conflictFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
+	for _, prepare := range []func(*testEnv) []fault{hostFaults, httpFaults, zoneFaults, stateMachineFaults, memberFaults, diskFaults, memoryFaults, damageFaults, conflictFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
@@ -103,13 +103,17 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	}
 }
 
-// hostFaults powers off two of three hosts.
+// hostFaults powers off two of three hosts, and the only host of another network.
 func hostFaults(w *testEnv) []fault {
 	s := w.service("hosts", 3)
 	s.group("lost", make([]replica, 3))
+	single := w.service("single", 1)
 	return []fault{{
 		alerts: []string{"MosaikNodeDown hosts1", "MosaikNodeDown hosts2", "MosaikGroupOffline lost"},
 		inject: func() { s.kill(1); s.kill(2) },
+	}, {
+		alerts: []string{"MosaikNodeDown single0", "MosaikAllNodesDown"},
+		inject: func() { single.kill(0) },
 	}}
 }
 
