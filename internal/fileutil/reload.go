@@ -22,6 +22,9 @@ const (
 	ReloadInterval = 100 * time.Millisecond
 )
 
+// ErrTruncated is the error of [Reloader.Load] during [Reloader.EmptyGrace].
+var ErrTruncated = errors.New("it is empty or truncated")
+
 // Reloader caches the parsed content of a file or directory and reloads it when it changes. It has no goroutine: its
 // methods read the files when the cache is older than [ReloadInterval]. It is safe for concurrent use. The exported
 // fields must not change after the first call.
@@ -37,6 +40,9 @@ type Reloader[T any] struct {
 	// EmptyGrace is how long the previous content remains in use after the file has become empty, because a writer may
 	// have truncated it. Zero means that an empty file takes effect immediately.
 	EmptyGrace time.Duration
+	// PrefixGrace is for formats in which a partly written file is valid. EmptyGrace then applies whenever the file has been
+	// overwritten in place with a prefix of its previous content.
+	PrefixGrace bool
 
 	// Quiet disables the warning in the default logger, for callers that report errors themselves.
 	Quiet bool
@@ -46,11 +52,12 @@ type Reloader[T any] struct {
 	lastRead   []File     // result of the last read; nil if it failed
 	lastValid  []File     // the files from which content was parsed
 	content    T
-	err        error     // error of the last read or parse
-	changed    bool      // lastRead differs from the read before it
-	revision   uint64    // number of changes that a second read has confirmed
-	warned     bool      // err has been logged
-	emptySince time.Time // when the file became empty; zero if it is not empty
+	err        error       // error of the last read or parse
+	changed    bool        // lastRead differs from the read before it
+	revision   uint64      // number of changes that a second read has confirmed
+	warned     bool        // err has been logged
+	emptySince time.Time   // when the file was truncated; zero if it is not truncated
+	identity   fs.FileInfo // the file at the last complete read; set only with PrefixGrace
 }
 
 // File is the name and content of a file.
@@ -128,12 +135,15 @@ func (r *Reloader[T]) readLocked(now time.Time) {
 	first := r.readAt.IsZero()
 	r.readAt = now
 	files, err := r.readFiles()
-	if r.truncatedLocked(err == nil && !first && len(files) == 1 && files[0].Text == "", now) {
-		err = fmt.Errorf("%s: it is empty, which takes effect after %v", r.Path, r.EmptyGrace)
+	if r.truncatedLocked(err == nil && !first && len(files) == 1 && r.looksTruncatedLocked(files[0].Text), now) {
+		err = fmt.Errorf("%s: %w, which takes effect after %v", r.Path, ErrTruncated, r.EmptyGrace)
 	}
 	if err != nil {
 		r.lastRead, r.err = nil, err
 		return
+	}
+	if r.PrefixGrace {
+		r.identity, _ = os.Stat(r.Path) // nil after an error
 	}
 	if r.lastRead != nil && slices.Equal(files, r.lastRead) {
 		if r.changed {
@@ -148,9 +158,21 @@ func (r *Reloader[T]) readLocked(now time.Time) {
 	}
 }
 
-// truncatedLocked records whether the file is empty, and reports whether it has been empty for less than EmptyGrace.
-func (r *Reloader[T]) truncatedLocked(empty bool, now time.Time) bool {
-	if !empty || r.EmptyGrace == 0 {
+// looksTruncatedLocked reports whether text may be the start of a version that is still being written.
+func (r *Reloader[T]) looksTruncatedLocked(text string) bool {
+	if !r.PrefixGrace {
+		return text == ""
+	}
+	if len(r.lastValid) != 1 || text == r.lastValid[0].Text || !strings.HasPrefix(r.lastValid[0].Text, text) {
+		return false
+	}
+	info, err := os.Stat(r.Path)
+	return err != nil || r.identity == nil || os.SameFile(info, r.identity)
+}
+
+// truncatedLocked records whether the file is truncated, and reports whether that has lasted for less than EmptyGrace.
+func (r *Reloader[T]) truncatedLocked(truncated bool, now time.Time) bool {
+	if !truncated || r.EmptyGrace == 0 {
 		r.emptySince = time.Time{}
 		return false
 	}

@@ -33,6 +33,9 @@ type List struct {
 // colorCode matches the terminal color codes that grep and similar tools write.
 var colorCode = regexp.MustCompile("\x1b\\[[0-9;]*[mK]")
 
+// errorPage matches the start of what a failed download leaves in a file.
+var errorPage = regexp.MustCompile(`(?i)^<(!doctype|html|\?xml)`)
+
 // Parse decodes a file.
 func Parse(text []byte) (List, error) {
 	all := colorCode.ReplaceAllString(input.Text(string(text)), "")
@@ -40,6 +43,9 @@ func Parse(text []byte) (List, error) {
 	ok = ok && !strings.ContainsFunc(object[:min(len(object), 1)], alphanumeric) // a GUID can be in braces
 	if ok || strings.HasPrefix(all, "[") {
 		return List{}, errors.New("this is JSON, want one id on a line")
+	}
+	if errorPage.MatchString(all) {
+		return List{}, errors.New("this is HTML or XML, want one id on a line")
 	}
 	list := List{IDs: make(map[string]bool)}
 	for line := range strings.Lines(all) {

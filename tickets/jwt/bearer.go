@@ -3,6 +3,8 @@ package jwt
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"sync"
 	"time"
 
 	jose "github.com/golang-jwt/jwt/v5"
@@ -25,7 +27,10 @@ func (s *Signer) IssueBearer(life time.Duration, opts ...Option) (string, error)
 }
 
 // BearerValidator validates bearer tokens, such as the access tokens of package web. It is safe for concurrent use.
-type BearerValidator struct{ v *validator }
+type BearerValidator struct {
+	v               *validator
+	audienceWarning *sync.Once
+}
 
 // NewBearerValidator returns a validator of bearer tokens. It takes the options of [NewValidator], except for
 // [BindByAudience] and [BindByClaim], and applies the same conditions except for the binding to a peer. Every node can
@@ -39,15 +44,22 @@ func NewBearerValidator(opts ...Option) (*BearerValidator, error) {
 		return nil, errors.New("jwt: new validator: a bearer token is not bound to a peer; remove BindByAudience and BindByClaim")
 	}
 	v.bearer = true
-	return &BearerValidator{v}, nil
+	return &BearerValidator{v, new(sync.Once)}, nil
 }
 
 // Validate checks a token in its compact form, and returns its claims and the time until which it is valid. That time
-// is zero if the token never expires.
+// is zero if the token never expires. A validator without an [Audience] logs a warning with [slog.Default] the first time
+// that it accepts a token that names one.
 func (b *BearerValidator) Validate(ctx context.Context, token string) (Token, time.Time, error) {
 	t, err := b.v.accept(ctx, []byte(token), id.PeerID{}, time.Now())
 	if err != nil {
 		return Token{}, time.Time{}, err
+	}
+	if len(b.v.audiences) == 0 && len(t.Audience) > 0 {
+		b.audienceWarning.Do(func() {
+			slog.Warn("accepted a token that may be meant for another service, because this server has no audience; "+
+				"set --token-audience or jwt.Audience", "aud", quoteList(t.Audience))
+		})
 	}
 	return t, b.v.expires(&t).At, nil
 }
@@ -55,6 +67,9 @@ func (b *BearerValidator) Validate(ctx context.Context, token string) (Token, ti
 // Revision returns a number that changes when the keys or the revocations change. A caller that caches the results of
 // Validate must then discard them.
 func (b *BearerValidator) Revision() uint64 { return b.v.Revision() }
+
+// Warnings returns the current problems of the key file and the revocation files, each as one line.
+func (b *BearerValidator) Warnings() []string { return b.v.fileWarnings() }
 
 // checkUnbound returns an error if the token is a ticket.
 func checkUnbound(t *Token) error {

@@ -12,16 +12,16 @@ import (
 	"github.com/mosaik-go/mosaik/internal/fileutil"
 )
 
-// emptyGrace is how long a key file may be empty before its keys are removed. With "curl URL >keys.json", the shell
-// truncates the file before the new keys arrive.
+// emptyGrace is how long a key file or a revocation file may be empty before that takes effect. With
+// "curl URL >keys.json", the shell truncates the file before the new keys arrive.
 const emptyGrace = 10 * time.Second
 
 // structuredExtensions are the extensions of files that are expected to contain PEM or JWK, never a passphrase.
 var structuredExtensions = []string{".pub", ".pem", ".json", ".jwk", ".jwks"}
 
-// KeyFile reads the verification keys from a file: a JWK set (RFC 7517), a SPIFFE bundle, several PEM blocks, or one
-// key in any format that [ParseKey] accepts. An RSA JWK without alg verifies all RSA algorithms. [NewValidator] fails
-// if the file has no usable key.
+// KeyFile reads the verification keys from a file: any sequence of PEM blocks, JWKs, JWK sets (RFC 7517) and SPIFFE
+// bundles, or one key in any format that [ParseKey] accepts. An RSA JWK without alg verifies all RSA algorithms. Skipped
+// signing keys and text outside comments cause a warning. [NewValidator] fails if the file has no usable key.
 //
 // Changes to the file apply within a second: peers whose key was removed are disconnected, and peers whose key was
 // added are accepted. All keys are removed if the file contains a set without usable keys, contains only comments, or
@@ -51,8 +51,8 @@ func KeyFile(path string) Option {
 // keyFileParser parses the successive versions of one key file.
 type keyFileParser struct {
 	path      string
-	hadKeys   bool // an earlier version had keys
-	hadPublic bool // an earlier version had public keys
+	hadPublic bool       // an earlier version had public keys
+	previous  parsedKeys // the last version that had keys
 }
 
 // parse returns the keys in a new version of the file. Only the first version must contain keys. A file that had public
@@ -60,7 +60,8 @@ type keyFileParser struct {
 // tickets with that text.
 func (p *keyFileParser) parse(text []byte) (parsedKeys, error) {
 	all, err := parseKeys(text)
-	if _, none := errors.AsType[noKeysError](err); none && p.hadKeys {
+	hadKeys := len(p.previous.keys) > 0
+	if _, none := errors.AsType[noKeysError](err); none && hadKeys {
 		slog.Warn("the key file of a ticket validator has lost all of its keys", "file", p.path, "reason", err)
 		return parsedKeys{unusable: fmt.Errorf("the key file %s has no keys: %w", p.path, err)}, nil
 	}
@@ -69,11 +70,18 @@ func (p *keyFileParser) parse(text []byte) (parsedKeys, error) {
 	}
 	_, secret := secretBytes[all.keys[0].k.alg]
 	switch {
+	case hadKeys && all.damage != nil && p.previous.damage == nil: // The file may be partly written.
+		return parsedKeys{}, all.damage
+	case p.previous.bare && errors.Is(all.unusable, errStrayText): // The skipped text may be the key in use.
+		return parsedKeys{}, all.unusable
 	case p.hadPublic && secret && all.bare:
 		return parsedKeys{}, errors.New("its public keys were replaced by text that could be a secret; write secrets as JWK")
 	case all.prose && slices.Contains(structuredExtensions, strings.ToLower(filepath.Ext(p.path))):
 		return parsedKeys{}, errors.New("the content is neither PEM nor JWK; start a comment with #, and write a secret as JWK or in hexadecimal")
 	}
-	p.hadKeys, p.hadPublic = true, p.hadPublic || !secret
+	if all.unusable != nil {
+		slog.Warn("a part of a key file is skipped", "file", p.path, "reason", all.unusable)
+	}
+	p.previous, p.hadPublic = all, p.hadPublic || !secret
 	return all, nil
 }

@@ -1,14 +1,11 @@
 package jwt
 
 import (
-	"bytes"
-	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"unicode"
@@ -52,7 +49,8 @@ func ParseKey(data []byte) (Key, error) {
 // parsedKeys is the result of parsing a key file.
 type parsedKeys struct {
 	keys     []Key // parseKeys returns at least one key
-	unusable error // why a signing key in a set was skipped, or why there are no keys
+	unusable error // why a signing key or other text was skipped, or why there are no keys
+	damage   error // why a PEM block or a JSON object was skipped
 	bare     bool  // the key was neither PEM nor JWK
 	prose    bool  // the key is a secret that consists of words: a passphrase or a note
 }
@@ -70,15 +68,11 @@ func parseKeys(data []byte) (parsedKeys, error) {
 	if k, err := fromBytes(data); err == nil && !isPrintableASCII(data) && whole != "" {
 		return parsedKeys{keys: []Key{k}, bare: true, prose: isProse(k, text)}, nil
 	}
-	object := extractJSON(text)
 	switch {
 	case text == "":
 		return parsedKeys{}, noKeysError{errors.New("it is empty")}
-	case object != "":
-		return fromJSON([]byte(object))
-	case strings.Contains(text, "-----BEGIN"):
-		keys, err := fromPEM(text)
-		return parsedKeys{keys: keys}, err
+	case isSequence(text):
+		return fromSequence(text)
 	case strings.HasPrefix(text, "ssh-"), strings.HasPrefix(text, "ecdsa-sha2-"):
 		return parsedKeys{}, errOpenSSH
 	}
@@ -124,18 +118,6 @@ func isProse(k Key, text string) bool {
 	}
 	_, encoded := decodeBase64(stripSeparators.Replace(text))
 	return !encoded || slices.ContainsFunc(fields[:len(fields)-1], func(f string) bool { return len(f) < minWrap })
-}
-
-// extractJSON returns the JSON in text, or "" if there is none. A JWK may be surrounded by comments or Markdown fences.
-func extractJSON(text string) string {
-	start, end := strings.IndexByte(text, '{'), strings.LastIndexByte(text, '}')
-	switch {
-	case strings.HasPrefix(text, "{"), strings.HasPrefix(text, "["):
-		return text
-	case start >= 0 && start < end && strings.Contains(text[start:end], `"kty"`):
-		return text[start : end+1]
-	}
-	return ""
 }
 
 // isPrintableASCII reports whether data is ASCII text, as opposed to random bytes.
@@ -189,38 +171,6 @@ func fromBytes(b []byte) (Key, error) {
 	return Key{}, fmt.Errorf("it has %s; a secret has 32, 48 or 64", humanize.Count(len(b), "byte"))
 }
 
-// fromPEM decodes all PEM blocks in text. Lines may be indented, as in YAML, or joined with a literal \n, as in
-// environment variables.
-func fromPEM(text string) (keys []Key, err error) {
-	lines := strings.Split(strings.ReplaceAll(text, `\n`, "\n"), "\n")
-	for i := range lines {
-		lines[i] = strings.TrimSpace(lines[i])
-	}
-	rest := []byte(strings.Join(lines, "\n"))
-	for {
-		var block *pem.Block
-		block, rest = pem.Decode(rest)
-		if block == nil {
-			break
-		}
-		if block.Type == "EC PARAMETERS" { // OpenSSL writes this block before a key.
-			continue
-		}
-		k, err := fromBlock(block)
-		if err != nil {
-			return nil, err
-		}
-		keys = append(keys, k)
-		if len(keys) > maxKeys {
-			return nil, errTooManyKeys
-		}
-	}
-	if len(keys) == 0 {
-		return nil, errors.New("the PEM block is malformed or incomplete")
-	}
-	return keys, nil
-}
-
 var errTooManyKeys = fmt.Errorf("more than %d keys", maxKeys)
 
 var errOpenSSH = errors.New("this is an OpenSSH key, want PEM or JWK; generate a key with `openssl genpkey -algorithm ed25519`")
@@ -247,33 +197,6 @@ type keySet struct {
 	Keys json.RawMessage `json:"keys"` // a list, or null, which Go programs write for an empty list
 }
 
-// fromJSON decodes a sequence of JWKs or JWK sets, such as concatenated public key files.
-func fromJSON(text []byte) (all parsedKeys, err error) {
-	var empty error
-	for dec := json.NewDecoder(bytes.NewReader(text)); ; {
-		var value json.RawMessage
-		if err := dec.Decode(&value); err == io.EOF {
-			break
-		} else if err != nil {
-			return parsedKeys{}, fmt.Errorf("the JSON is not a JWK: %w", err)
-		}
-		some, err := fromJSONValue(value)
-		if _, ok := errors.AsType[noKeysError](err); ok {
-			empty = err
-		} else if err != nil {
-			return parsedKeys{}, err
-		}
-		all.keys, all.unusable = append(all.keys, some.keys...), cmp.Or(all.unusable, some.unusable)
-		if len(all.keys) > maxKeys {
-			return parsedKeys{}, errTooManyKeys
-		}
-	}
-	if len(all.keys) == 0 {
-		return parsedKeys{}, cmp.Or(empty, errors.New("the JSON is not a JWK"))
-	}
-	return all, nil
-}
-
 // fromJSONValue decodes one JWK or JWK set. It skips the unusable keys of a set (RFC 7517, section 5).
 func fromJSONValue(text []byte) (parsedKeys, error) {
 	var set keySet
@@ -282,7 +205,10 @@ func fromJSONValue(text []byte) (parsedKeys, error) {
 	}
 	if set.Keys == nil {
 		k, err := set.key()
-		return parsedKeys{keys: []Key{k}}, err
+		if err != nil {
+			return parsedKeys{}, err
+		}
+		return parsedKeys{keys: []Key{k}}, nil
 	}
 	var members []json.RawMessage
 	if err := json.Unmarshal(set.Keys, &members); err != nil {
@@ -311,7 +237,7 @@ func fromJSONValue(text []byte) (parsedKeys, error) {
 		}
 	}
 	if len(all.keys) == 0 && last != nil {
-		return parsedKeys{}, noKeysError{fmt.Errorf("the set has no usable key; last error: %w", last)}
+		return all, noKeysError{fmt.Errorf("the set has no usable key; last error: %w", last)}
 	}
 	if len(all.keys) == 0 {
 		return parsedKeys{}, noKeysError{errors.New("the set has no keys")}

@@ -28,7 +28,8 @@ type revocationSource struct {
 // Anything after a # is ignored, as is anything that follows the id after a space, comma or semicolon. The file may be
 // empty; its maximum size is 1 MiB. Tokens without an id are rejected, unless [BindByAudience] or [BindByClaim] is set.
 //
-// Changes to the file apply within a second, and revoked peers are disconnected.
+// Changes to the file apply within a second, and revoked peers are disconnected. The exception is a file that has only lost
+// its end or all of its content, as during a download: that takes effect after 10 s, unless the file was renamed into place.
 //
 // [NewValidator] fails if the file cannot be read, so that a restart cannot readmit revoked tokens. If the file becomes
 // unreadable later, the last version remains in effect, a warning is logged with [slog.Default], and the node's status
@@ -39,7 +40,7 @@ type revocationSource struct {
 func RevokedFile(path string) Option {
 	return func(s *settings) {
 		s.requireRole(roleValidator, "RevokedFile")
-		f := &fileutil.Reloader[revocation.List]{Path: path, Parse: fileutil.ParseSingle(revocation.Parse)}
+		f := &fileutil.Reloader[revocation.List]{Path: path, EmptyGrace: emptyGrace, PrefixGrace: true, Parse: fileutil.ParseSingle(revocation.Parse)}
 		if _, err := f.Load(time.Now()); err != nil {
 			s.fail("RevokedFile", err)
 		}
@@ -51,6 +52,7 @@ func RevokedFile(path string) Option {
 			version: func(now time.Time) any { return f.Revision(now) },
 			warning: func(now time.Time) string {
 				switch list, err := f.Load(now); {
+				case errors.Is(err, fileutil.ErrTruncated): // This state ends without an operator.
 				case err != nil:
 					return fmt.Sprintf("a ticket validator cannot read its revocation file, so new revocations do not apply: %v", err)
 				case len(list.Ignored) > 0:

@@ -37,7 +37,8 @@ var (
 //   - one of the keys verifies its signature,
 //   - it is bound to the peer (see [Token.BoundTo], [BindByAudience] and [BindByClaim]),
 //   - it has an expiry (exp), unless [AllowNonExpiring] is set, and has not expired,
-//   - it is already valid (nbf), and was issued (iat) at most 30 s in the future, and
+//   - it was issued (iat) at most 30 s in the future,
+//   - it is already valid (nbf), with the same allowance if nbf is not after iat, and
 //   - it meets the conditions of all other options.
 //
 // The error for a rejected token names the claim, its value and the expected value.
@@ -259,8 +260,12 @@ func quoteList(values []string) string {
 // checkTimes checks nbf, exp and iat.
 func (v *validator) checkTimes(t *Token, now time.Time) error {
 	until := func(at time.Time) string { return humanize.Duration(at.Sub(now).Abs()) }
-	if start := t.NotBefore; now.Add(v.leeway).Before(start) {
-		return &tickets.NotYetError{At: start.Add(-v.leeway),
+	ahead, early := max(v.leeway, maxClockSkew), v.leeway
+	if !t.NotBefore.After(t.IssuedAt) { // The issuer meant the token to be valid immediately.
+		early = ahead
+	}
+	if start := t.NotBefore; now.Add(early).Before(start) {
+		return &tickets.NotYetError{At: start.Add(-early),
 			Err: fmt.Errorf("nbf is %s, in %s: the token is not valid yet", formatTime(start), until(start))}
 	}
 	if t.Expires.IsZero() && !v.allowNonExpiring {
@@ -269,7 +274,7 @@ func (v *validator) checkTimes(t *Token, now time.Time) error {
 	if end := t.Expires; !end.IsZero() && !now.Before(end.Add(v.leeway)) {
 		return fmt.Errorf("exp is %s, %s ago: the token has expired", formatTime(end), until(end))
 	}
-	if at, ahead := t.IssuedAt, max(v.leeway, maxClockSkew); at.After(now.Add(ahead)) {
+	if at := t.IssuedAt; at.After(now.Add(ahead)) {
 		return &tickets.NotYetError{At: at.Add(-ahead),
 			Err: fmt.Errorf("iat is %s, in %s: the issuer's clock or the local clock is wrong", formatTime(at), until(at))}
 	}

@@ -16,6 +16,12 @@ func (v *validator) Warnings() (out []string) {
 	if slices.Contains(v.binding, "aud") && len(v.subject)+len(v.claims)+len(v.checks) == 0 {
 		warn("%s has BindByAudience without Subject, Claim or Check, so it accepts every client of the identity provider", v.label())
 	}
+	return append(out, v.fileWarnings()...)
+}
+
+// fileWarnings returns the problems of the key file and the revocation files.
+func (v *validator) fileWarnings() (out []string) {
+	warn := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
 	now := time.Now()
 	if v.file != nil {
 		switch all, err := v.file.Load(now); {
@@ -23,6 +29,8 @@ func (v *validator) Warnings() (out []string) {
 			warn("a ticket validator cannot read its key file, so the previous keys remain valid: %v", err)
 		case len(all.keys) == 0:
 			warn("a ticket validator has no keys in its key file, so it rejects all tokens that the removed keys signed: %v", all.unusable)
+		case all.unusable != nil:
+			warn("%s skips a part of the file: %v", v.label(), all.unusable)
 		case all.prose:
 			warn("%s uses text with spaces as an HMAC secret, so anyone who knows the text can issue tickets: "+
 				"start a comment with #, and write a secret as JWK or in hexadecimal", v.label())
