@@ -168,6 +168,8 @@ const (
 	CodeValidatorWarning Code = "validator-warning"
 	// CodeTicketFile means that a ticket file cannot be read or holds no valid ticket.
 	CodeTicketFile Code = "ticket-file"
+	// CodeTokenFile means that an HTTP server cannot use all or part of a file with tokens, token keys or revocations.
+	CodeTokenFile Code = "token-file"
 )
 
 // These codes explain why a node has not reported its status. See [Peer.ProblemCode].

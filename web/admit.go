@@ -82,12 +82,13 @@ func (s *server) admit(r *http.Request, relPath string) (_ *http.Request, releas
 		if !s.rateLimiters.rejected.get(r, create).Allow() {
 			err = errorf(functions.ResourceExhausted, "rate limit exceeded: more than %d rejected requests per second from this address", addressRateLimit)
 		}
-	case token != nil:
+	case token.scoped != nil:
 		var ctx context.Context
-		ctx, release = s.tokens.bind(r.Context(), token)
+		ctx, release = s.tokens.bind(r.Context(), token.scoped)
 		r = r.WithContext(ctx)
-		r, err = s.takeToken(r, relPath, token.limiter, "with this token")
-	case s.options.tokenHash != nil:
+		r, err = s.takeToken(r, relPath, token.scoped.limiter, "with this token")
+	case token.static != nil:
+		r, release = token.static.bind(r)
 		r, err = s.takeToken(r, relPath, s.rateLimiters.static, "with this token")
 	default:
 		r, err = s.takeToken(r, relPath, s.rateLimiters.accepted.get(r, s.limits.newLimiter), "from this address")

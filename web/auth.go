@@ -2,9 +2,7 @@ package web
 
 import (
 	"context"
-	"crypto/sha256"
 	"crypto/subtle"
-	"encoding/hex"
 	"errors"
 	"net/http"
 	"net/netip"
@@ -38,11 +36,16 @@ func setSecurityHeaders(h http.Header) {
 	}
 }
 
-// authenticate returns an error if the client may not use the API. The token is nil unless the client has a scoped
-// token.
-func (s *server) authenticate(r *http.Request, relPath string) (*scopedToken, error) {
+// clientToken is the token that a client has presented. At most one field is set.
+type clientToken struct {
+	scoped *scopedToken
+	static *staticToken
+}
+
+// authenticate returns the client's token, if it needs one, or an error if the client may not use the API.
+func (s *server) authenticate(r *http.Request, relPath string) (clientToken, error) {
 	if err := s.checkOrigin(r); err != nil {
-		return nil, err
+		return clientToken{}, err
 	}
 	switch o := &s.options; {
 	case o.authorize != nil:
@@ -52,18 +55,18 @@ func (s *server) authenticate(r *http.Request, relPath string) (*scopedToken, er
 				p.Code = codeName(functions.PermissionDenied)
 			}
 			p.Effect = effectNone
-			return nil, p
+			return clientToken{}, p
 		}
-		return nil, nil
+		return clientToken{}, nil
 	case o.usesTokens():
 		return s.findToken(r, relPath)
 	default:
-		return nil, checkLocal(r)
+		return clientToken{}, checkLocal(r)
 	}
 }
 
 // usesTokens reports whether a static token or scoped tokens are configured.
-func (o *options) usesTokens() bool { return o.tokenHash != nil || o.validator != nil }
+func (o *options) usesTokens() bool { return o.static.configured() || o.validator != nil }
 
 func isSafeMethod(method string) bool { return method == http.MethodGet || method == http.MethodHead }
 
@@ -154,8 +157,8 @@ func hostOf(host string) string {
 var tokenParam = param{"token", stringParam, "The access token, for an EventSource, which cannot send the Authorization header."}
 
 // findToken checks the token of a request, which is in its Authorization header, in the query of an event stream, or in
-// a login cookie. The result is nil for the static token.
-func (s *server) findToken(r *http.Request, relPath string) (*scopedToken, error) {
+// a login cookie.
+func (s *server) findToken(r *http.Request, relPath string) (clientToken, error) {
 	header := r.Header.Get("Authorization")
 	if scheme, token, ok := strings.Cut(header, " "); ok && strings.EqualFold(scheme, "Bearer") {
 		return s.checkToken(r.Context(), strings.TrimSpace(token))
@@ -165,21 +168,20 @@ func (s *server) findToken(r *http.Request, relPath string) (*scopedToken, error
 			return s.checkToken(r.Context(), token)
 		}
 	}
-	if s.options.tokenHash != nil {
-		name, value := s.cookie()
-		for _, c := range r.CookiesNamed(name) {
-			if subtle.ConstantTimeCompare([]byte(c.Value), []byte(value)) == 1 {
-				return nil, nil
+	for _, t := range s.options.static.current() {
+		for _, c := range r.CookiesNamed(t.cookieName) {
+			if subtle.ConstantTimeCompare([]byte(c.Value), []byte(t.cookieValue)) == 1 {
+				return clientToken{static: t}, nil
 			}
 		}
 	}
 	if c, err := r.Cookie(s.scopedCookieName()); err == nil && s.options.validator != nil {
-		return s.tokens.get(r.Context(), c.Value)
+		return s.checkToken(r.Context(), c.Value)
 	}
 	if header != "" {
-		return nil, errInvalidToken()
+		return clientToken{}, errInvalidToken()
 	}
-	return nil, errorf(functions.Unauthenticated, `token required: send the header "Authorization: Bearer TOKEN", or open the page with ?token=TOKEN`)
+	return clientToken{}, errorf(functions.Unauthenticated, `token required: send the header "Authorization: Bearer TOKEN", or open the page with ?token=TOKEN`)
 }
 
 func errInvalidToken() error {
@@ -204,16 +206,16 @@ func setChallenges(h http.Header, p *problem) {
 	}
 }
 
-// checkToken validates the text of a token. The result is nil for the static token.
-func (s *server) checkToken(ctx context.Context, text string) (*scopedToken, error) {
-	switch {
-	case s.options.tokenHash != nil && s.isToken(text):
-		return nil, nil
-	case s.options.validator != nil:
-		return s.tokens.get(ctx, text)
-	default:
-		return nil, errInvalidToken()
+// checkToken validates the text of a token.
+func (s *server) checkToken(ctx context.Context, text string) (clientToken, error) {
+	if t := findStaticToken(s.options.static.current(), text); t != nil {
+		return clientToken{static: t}, nil
 	}
+	if s.options.validator == nil {
+		return clientToken{}, errInvalidToken()
+	}
+	t, err := s.tokens.get(ctx, text)
+	return clientToken{scoped: t}, err
 }
 
 // tokenInQuery returns the value of tokenParam.
@@ -226,15 +228,7 @@ func (s *server) tokenInQuery(r *http.Request) string {
 }
 
 func (s *server) isToken(token string) bool {
-	sum := sha256.Sum256([]byte(token))
-	return subtle.ConstantTimeCompare(sum[:], s.options.tokenHash) == 1
-}
-
-// cookie returns the name and value of the login cookie. Both derive from a hash of the token and do not reveal it. The
-// name depends on the token because browsers share cookies between all ports of a host.
-func (s *server) cookie() (name, value string) {
-	sum := sha256.Sum256(append([]byte("mosaik web cookie "), s.options.tokenHash...))
-	return "mosaik-web-" + hex.EncodeToString(sum[:4]), hex.EncodeToString(sum[4:])
+	return findStaticToken(s.options.static.current(), token) != nil
 }
 
 // scopedCookieName returns the name of the login cookie that holds a scoped token.
@@ -251,12 +245,13 @@ func (s *server) signIn(w http.ResponseWriter, r *http.Request) bool {
 	if err != nil {
 		return false
 	}
-	name, value := s.cookie()
-	if token != nil {
-		if s.options.tokenHash != nil {
-			http.SetCookie(w, &http.Cookie{Name: name, MaxAge: -1}) // It would take precedence.
+	name, value := s.scopedCookieName(), text
+	if token.static != nil {
+		name, value = token.static.cookieName, token.static.cookieValue
+	} else {
+		for _, t := range s.options.static.current() {
+			http.SetCookie(w, &http.Cookie{Name: t.cookieName, MaxAge: -1}) // It would take precedence.
 		}
-		name, value = s.scopedCookieName(), text
 	}
 	// Path is unset so that the browser uses the path it sees, which a proxy may have rewritten.
 	http.SetCookie(w, &http.Cookie{

@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/chans"
 	nodememory "github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -96,6 +97,9 @@ func (s *server) start() error {
 			if s.meta != nil {
 				s.spawn(s.dropDeleted)
 			}
+			if s.options.static.file != nil {
+				s.spawn(s.watchTokenFile)
+			}
 			if s.options.validator != nil {
 				s.spawn(func() { s.tokens.run(s.baseCtx) })
 			}
@@ -150,8 +154,17 @@ func (s *server) sweepLoop() {
 // spawn runs f in a goroutine that Kill waits for. If the server is closed, spawn returns false and does not run f.
 func (s *server) spawn(f func()) bool { return s.tasks.TryGo(f) }
 
-// Describe implements node.Service. The server adds nothing to the node's status.
-func (s *server) Describe(*status.Node) {}
+// Describe implements node.Service. It reports the credential files that are unusable.
+func (s *server) Describe(out *status.Node) {
+	if warning := s.options.static.warning(); warning != "" {
+		reason.AddNote(out, status.CodeTokenFile, warning)
+	}
+	if s.options.validator != nil {
+		for _, warning := range s.options.validator.Warnings() {
+			reason.AddNote(out, status.CodeTokenFile, warning)
+		}
+	}
+}
 
 // Close implements node.Service. Pending requests fail and subscribers are disconnected.
 func (s *server) Close(context.Context) error {

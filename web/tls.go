@@ -21,17 +21,19 @@ type certificate struct {
 	certFile, keyFile fileutil.Reloader[string]
 	log               *slog.Logger
 
-	mu      sync.Mutex // guards the following fields
-	current *tls.Certificate
-	tried   [2]string // the contents of the files at the last attempt to combine them
-	err     error     // the result of that attempt
-	logged  string    // the last error that was logged
+	mu        sync.Mutex // guards the following fields
+	current   *tls.Certificate
+	candidate *tls.Certificate // the last pair that the files formed
+	tried     [2]string        // the contents of the files at the last attempt to combine them
+	err       error            // the result of that attempt
+	logged    string           // the last error that was logged
 }
 
 // TLSConfig returns the TLS configuration for an [http.Server], with a certificate chain and its private key from PEM
 // files, which may be the same file. New connections use a changed certificate within a second. While the files do not
 // form a valid pair, for example because only one of them has been replaced, the previous certificate remains in use and
-// the reason is logged once. A nil logger means [slog.Default].
+// the reason is logged once. A valid certificate also remains in use while its replacement is expired or not valid yet. A
+// nil logger means [slog.Default].
 func TLSConfig(certFile, keyFile string, log *slog.Logger) (*tls.Config, error) {
 	c := &certificate{
 		certFile: fileutil.Reloader[string]{Path: certFile, Parse: fileutil.ParseSingle(cleanPEM), Quiet: true},
@@ -69,30 +71,47 @@ func (c *certificate) reload(now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if c.tried == [2]string{chain, key} {
-		return c.err
+	if c.tried != [2]string{chain, key} {
+		c.tried = [2]string{chain, key}
+		c.candidate, c.err = parsePair(chain, key)
 	}
-	c.tried = [2]string{chain, key}
-	pair, err := tls.X509KeyPair([]byte(chain), []byte(key))
-	c.err = nil
-	if err != nil {
-		c.err = fmt.Errorf("%s and %s: %s", c.certFile.Path, c.keyFile.Path, strings.TrimPrefix(err.Error(), "tls: "))
-		return c.err
+	if c.err != nil {
+		return fmt.Errorf("%s and %s: %s", c.certFile.Path, c.keyFile.Path, strings.TrimPrefix(c.err.Error(), "tls: "))
 	}
-	if leaf, err := x509.ParseCertificate(pair.Certificate[0]); err == nil && now.After(leaf.NotAfter) {
+	if c.candidate == c.current {
+		return nil
+	}
+	switch leaf := c.candidate.Leaf; {
+	case !validAt(leaf, now) && c.current != nil && validAt(c.current.Leaf, now):
+		return fmt.Errorf("%s: the certificate is valid only from %s to %s", c.certFile.Path, leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
+	case now.After(leaf.NotAfter):
 		c.log.Warn("the TLS certificate has expired", "file", c.certFile.Path, "expired", leaf.NotAfter)
-	} else if err == nil && c.current != nil {
+	case c.current != nil:
 		c.log.Info("reloaded the TLS certificate", "file", c.certFile.Path, "expires", leaf.NotAfter)
 	}
-	c.current = &pair
+	c.current = c.candidate
 	return nil
+}
+
+// parsePair returns a certificate whose Leaf is set, regardless of GODEBUG.
+func parsePair(chain, key string) (*tls.Certificate, error) {
+	pair, err := tls.X509KeyPair([]byte(chain), []byte(key))
+	if err == nil {
+		pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0])
+	}
+	return &pair, err
+}
+
+func validAt(c *x509.Certificate, now time.Time) bool {
+	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
 }
 
 // cleanPEM returns the PEM blocks of a file in canonical form. It rejects a file with an incomplete block, because
 // crypto/tls would silently serve a chain without its last certificate.
 func cleanPEM(file []byte) (string, error) {
 	var lines strings.Builder
-	for line := range strings.FieldsFuncSeq(input.Setting(string(file)), func(r rune) bool { return r == '\n' || r == '\r' }) {
+	text := strings.ReplaceAll(input.Setting(string(file)), "----------BEGIN", "-----\n-----BEGIN") // Concatenated files may lack a line break.
+	for line := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == '\n' || r == '\r' }) {
 		lines.WriteString(input.Text(line) + "\n")
 	}
 	var out strings.Builder

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net/http"
@@ -22,8 +21,8 @@ import (
 type Option func(*options) error
 
 type options struct {
-	prefix         string               // starts and ends with a slash
-	tokenHash      []byte               // SHA-256 of the token; nil if no token is required
+	prefix         string // starts and ends with a slash
+	static         staticTokens
 	validator      *jwt.BearerValidator // nil if scoped tokens are not accepted
 	rateLimit      *int                 // nil for the default
 	readOnly       bool
@@ -101,8 +100,7 @@ func Token(token string) Option {
 		if len(token) < MinTokenLength {
 			return fmt.Errorf("web: Token: the token has %d characters, want at least %d", len(token), MinTokenLength)
 		}
-		sum := sha256.Sum256([]byte(token))
-		o.tokenHash = sum[:]
+		o.static = staticTokens{fixed: []*staticToken{newStaticToken(token)}}
 		return nil
 	}
 }

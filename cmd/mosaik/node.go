@@ -20,7 +20,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/logqueue"
-	"github.com/mosaik-go/mosaik/web"
 )
 
 func nodeCommand() *cobra.Command {
@@ -181,7 +180,7 @@ func configureHTTP(cmd *cobra.Command, f *serverFlags, cfg *daemon.Config) (err 
 	case err != nil:
 		return err
 	case token != "":
-		cfg.Web = append(cfg.Web, web.Token(token))
+		cfg.Web = append(cfg.Web, f.staticTokenOption(token))
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func (f *serverFlags) add(cmd *cobra.Command, address, usage string) {
 	flags.StringVar(&f.Address, "http", address, usage)
 	flags.StringVar(&f.CertFile, "tls-cert", "", "PEM `file` with the certificate chain for HTTPS; it is reloaded when it changes")
 	flags.StringVar(&f.KeyFile, "tls-key", "", "PEM `file` with the private key of the certificate; it is reloaded when it changes")
-	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a static token that grants full access and has at least 16 characters (default $"+webTokenEnv+")")
+	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a static token that grants full access and has at least 16 characters, or with several, one per line; it is reloaded when it changes (default $"+webTokenEnv+")")
 	flags.StringVar(&f.tokenKeys, "token-keys", "", "`file` with the public keys that verify scoped tokens, from \"mosaik token keygen\"; it is reloaded when it changes")
 	flags.StringVar(&f.tokenAudience, "token-audience", "", "accept only scoped tokens that were issued for the audience with this `name`")
 	flags.StringVar(&f.revokedTokens, "revoked-tokens", "", "`file` with the ids of revoked tokens, one per line, in addition to the ids from \"mosaik token revoke\"; it is reloaded when it changes")
@@ -90,7 +90,7 @@ func (f *serverFlags) options() ([]web.Option, error) {
 	return append(opts, web.ScopedTokens(validator)), nil
 }
 
-// staticToken returns the token from --token-file or the environment, or "" if there is none.
+// staticToken returns the first token from --token-file or the environment, or "" if there is none.
 func (f *serverFlags) staticToken() (string, error) {
 	token, from := input.Setting(os.Getenv(webTokenEnv)), "$"+webTokenEnv
 	if f.tokenFile != "" {
@@ -99,6 +99,9 @@ func (f *serverFlags) staticToken() (string, error) {
 			return "", fmt.Errorf("--token-file: %w", err)
 		}
 		token, from = input.Setting(string(text)), "--token-file"
+		if tokens, err := input.Tokens(string(text), web.MinTokenLength); err == nil {
+			token = tokens[0]
+		}
 		if token == "" {
 			return "", errors.New("--token-file: the file is empty")
 		}
@@ -107,4 +110,13 @@ func (f *serverFlags) staticToken() (string, error) {
 		return "", fmt.Errorf("%s: the token has %d characters, want at least %d", from, len(token), web.MinTokenLength)
 	}
 	return token, nil
+}
+
+// staticTokenOption returns the option for a result of staticToken. Only a regular file is reloaded, because a pipe can be
+// read only once.
+func (f *serverFlags) staticTokenOption(token string) web.Option {
+	if info, err := os.Stat(f.tokenFile); err == nil && info.Mode().IsRegular() {
+		return web.TokenFile(f.tokenFile)
+	}
+	return web.Token(token)
 }

@@ -117,7 +117,7 @@ func (c *webConfig) run(ctx context.Context) error {
 	}
 	page := server.URL()
 	if token != "" {
-		opts = append(opts, web.Token(token))
+		opts = append(opts, c.server.staticTokenOption(token))
 		page += "?token=" + url.QueryEscape(token)
 	}
 	metrics := prometheus.NewRegistry()

@@ -292,6 +292,9 @@ var advice = map[status.Code]Advice{
 	status.CodeValidatorWarning: {
 		Action: "Correct the option or the file that the reason names. See docs/tickets.md.",
 	},
+	status.CodeTokenFile: {
+		Action: "Correct the file that the reason names. The server reloads it. See docs/http-access.md.",
+	},
 	status.CodeTicketFile: {
 		Action: "Write a valid ticket for this node to the file, and make the file readable for the program.",
 	},
@@ -423,6 +426,7 @@ var advice = map[status.Code]Advice{
 var notes = map[status.Code]Note{
 	status.CodeValidatorWarning:    {"validator", Warn, "a ticket validator on {who} needs attention"},
 	status.CodeTicketFile:          {OtherKind, Info, "{who} cannot use a ticket file"},
+	status.CodeTokenFile:           {"validator", Warn, "a file for the HTTP tokens of {who} needs attention"},
 	status.CodeDiskFull:            {"disk-full", Error, "the disk of {who} is full"},
 	status.CodeMemoryFull:          {"memory-full", Error, "the memory of {who} is full"},
 	status.CodeClockSkew:           {"clock", Warn, "the clocks of nodes differ"},
