@@ -219,9 +219,11 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 		return nil, err
 	}
 	if len(cfg.TicketFiles) > 0 {
-		if _, err := node.Attach(n, "ticket files", startTicketFiles); err != nil {
+		files, err := node.Attach(n, "ticket files", startTicketFiles)
+		if err != nil {
 			return nil, err
 		}
+		n.ReportCredentials(files.credentials)
 	}
 	return &Network{node: n}, nil
 }

@@ -1,6 +1,8 @@
 package mosaik
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,18 +21,15 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-const (
-	ticketFileInterval = time.Second // between reads of the ticket files
-	renewalFraction    = 5           // a ticket should be renewed in the last fifth of its lifetime
-)
+const ticketFileInterval = time.Second // between reads of the ticket files
 
 // WithTicketFile adds the JSON Web Token in a file to the node's tickets; see package tickets/jwt. The node rereads the
 // file every second. When the token changes, the node presents both tokens until the older token expires or the file
 // changes again, so that peers without the latest keys can still accept the node.
 //
 // If the file is missing or has no currently valid token for this node, the node keeps its tickets and reports the
-// problem in its log and in Status().Notes. It also reports there when only a fifth of the ticket's lifetime remains.
-// The option can be repeated for several files.
+// problem in its log and in Status().Notes. It also reports there when only a fifth of the ticket's lifetime remains,
+// counted from its issue time. The option can be repeated for several files.
 func WithTicketFile(path string) Option {
 	return func(c *node.Config) error {
 		if input.Setting(path) == "" {
@@ -44,24 +43,26 @@ func WithTicketFile(path string) Option {
 // ticketFiles is the service that keeps the node's tickets in sync with their files.
 type ticketFiles struct {
 	node  *node.Node
-	files []*ticketFile // owned by the watch goroutine, except for the notes
+	files []*ticketFile // owned by the watch goroutine, except for the fields that mu guards
 	stop  context.CancelFunc
 	done  chan struct{}
 
-	mu sync.Mutex // guards the note of each file
+	mu sync.Mutex // guards the note and the credential of each file
 }
 
 type ticketFile struct {
-	source  fileutil.Reloader[tickets.Ticket]
-	latest  heldTicket // the ticket that was last loaded from the file
-	former  heldTicket // the ticket before latest
-	renewAt time.Time  // when the status starts asking for a new ticket; zero means never
-	note    string     // the current problem; empty if there is none
+	source     fileutil.Reloader[tickets.Ticket]
+	latest     heldTicket      // the ticket that was last loaded from the file
+	former     heldTicket      // the ticket before latest
+	renewAt    time.Time       // when the status starts asking for a new ticket; zero means never
+	note       reason.Reason   // the current problem; zero if there is none
+	credential node.Credential // describes latest
 }
 
 // heldTicket is a ticket that the node presents. The zero value means no ticket.
 type heldTicket struct {
 	id      id.ID
+	data    []byte
 	expires time.Time // zero means never
 }
 
@@ -95,16 +96,17 @@ func (f *ticketFiles) watch(ctx context.Context) {
 // refreshAll reloads all files and logs each new problem.
 func (f *ticketFiles) refreshAll() {
 	for _, file := range f.files {
-		note := ""
+		var note reason.Reason
 		if err := f.refresh(file); err != nil {
-			note = fmt.Sprintf("ticket file %s: %v", file.source.Path, err)
+			note = reason.Newf(reason.CodeOf(err, status.CodeTicketFile), "ticket file %s: %v", file.source.Path, err)
 		}
 		f.mu.Lock()
-		changed := note != "" && note != file.note
+		changed := !note.IsZero() && note != file.note
 		file.note = note
+		file.credential = node.Credential{Kind: "ticket", Name: file.source.Path, Expires: file.latest.expires, Due: expired(file.renewAt, time.Now())}
 		f.mu.Unlock()
 		if changed {
-			f.node.Logger.Warn("no new ticket for this node", "file", file.source.Path, "reason", note)
+			f.node.Logger.Warn("no new ticket for this node", "file", file.source.Path, "reason", note.Text)
 		}
 	}
 }
@@ -131,7 +133,7 @@ func (f *ticketFiles) refresh(file *ticketFile) error {
 	case expired(file.latest.expires, now):
 		return fmt.Errorf("the ticket expired at %s: write a new ticket to the file", expiry)
 	case expired(file.renewAt, now):
-		return fmt.Errorf("the ticket expires at %s: write a new ticket to the file", expiry)
+		return reason.NewError(status.CodeCredentialExpiry, "the ticket expires at "+expiry+": write a new ticket to the file")
 	}
 	return nil
 }
@@ -150,6 +152,8 @@ func (f *ticketFiles) replace(file *ticketFile, t tickets.Ticket) error {
 		switch {
 		case expired(token.Expires, now):
 			return fmt.Errorf("the token in it expired at %s", token.Expires.Format(time.RFC3339))
+		case bytes.HasPrefix(file.latest.data, t.Data):
+			return errors.New("the token in it is truncated")
 		case now.Before(token.NotBefore):
 			return fmt.Errorf("the token in it is not valid before %s", token.NotBefore.Format(time.RFC3339))
 		}
@@ -158,11 +162,24 @@ func (f *ticketFiles) replace(file *ticketFile, t tickets.Ticket) error {
 		return err
 	}
 	before := file.latest
-	file.latest, file.renewAt = heldTicket{t.ID(), token.Expires}, time.Time{}
+	file.latest, file.renewAt = heldTicket{t.ID(), t.Data, token.Expires}, time.Time{}
 	if !token.Expires.IsZero() {
-		file.renewAt = token.Expires.Add(-time.Until(token.Expires) / renewalFraction)
+		file.renewAt = token.Expires.Add(-max(0, node.RenewalPeriod(file.issued(token), token.Expires)))
+	}
+	if before.data != nil && bytes.HasPrefix(t.Data, before.data) { // It was partly written, so it must not displace the former ticket.
+		before, file.former = file.former, before
 	}
 	return f.setFormer(file, before)
+}
+
+// issued returns the start of a token's lifetime. For a token that does not state it, the file's modification time gives a
+// result that survives a restart.
+func (file *ticketFile) issued(token jwt.Token) time.Time {
+	written := time.Now()
+	if info, err := os.Stat(file.source.Path); err == nil && info.ModTime().Before(written) {
+		written = info.ModTime()
+	}
+	return cmp.Or(token.IssuedAt, token.NotBefore, written)
 }
 
 // setFormer replaces the former ticket of a file. It removes the previous former ticket from the node unless a file
@@ -182,13 +199,25 @@ func (t heldTicket) valid(now time.Time) bool { return !t.id.IsZero() && !expire
 // expired reports whether at has been reached. The zero time is never reached.
 func expired(at, now time.Time) bool { return !at.IsZero() && !now.Before(at) }
 
+// credentials returns the latest ticket of each file, if it expires.
+func (f *ticketFiles) credentials() (all []node.Credential) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, file := range f.files {
+		if !file.credential.Expires.IsZero() {
+			all = append(all, file.credential)
+		}
+	}
+	return all
+}
+
 // Describe implements node.Service.
 func (f *ticketFiles) Describe(s *status.Node) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, file := range f.files {
-		if file.note != "" {
-			reason.AddNote(s, status.CodeTicketFile, file.note)
+		if !file.note.IsZero() {
+			reason.AddNote(s, file.note.Code, file.note.Text)
 		}
 	}
 }

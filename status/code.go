@@ -170,6 +170,8 @@ const (
 	CodeTicketFile Code = "ticket-file"
 	// CodeTokenFile means that an HTTP server cannot use all or part of a file with tokens, token keys or revocations.
 	CodeTokenFile Code = "token-file"
+	// CodeCredentialExpiry means that a ticket or a TLS certificate of the node expires soon, or that a certificate has expired.
+	CodeCredentialExpiry Code = "credential-expiry"
 )
 
 // These codes explain why a node has not reported its status. See [Peer.ProblemCode].

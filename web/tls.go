@@ -12,8 +12,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // certificate is a TLS certificate that follows the changes of its two files. It is safe for concurrent use.
@@ -46,6 +48,34 @@ func TLSConfig(certFile, keyFile string, log *slog.Logger) (*tls.Config, error) 
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		return c.get(time.Now()), nil
 	}}, nil
+}
+
+// maxRenewalPeriod limits how long before its expiry a certificate is due for renewal.
+const maxRenewalPeriod = 30 * 24 * time.Hour
+
+// MonitorCertificate exports the expiry of a certificate in the node's metrics until the node closes. In the last fifth of the
+// certificate's lifetime, but at most 30 days before its expiry, the node's status also gets a note. config must be a result
+// of [TLSConfig] or nil, and name identifies the certificate to the operator, for example by its file.
+func MonitorCertificate(net *mosaik.Network, config *tls.Config, name string) {
+	if config == nil || config.GetCertificate == nil {
+		return
+	}
+	node.Of(net).ReportCredentials(func() []node.Credential {
+		pair, err := config.GetCertificate(new(tls.ClientHelloInfo))
+		if err != nil || pair == nil || pair.Leaf == nil {
+			return nil
+		}
+		c := node.Credential{Kind: "certificate", Name: name, Expires: pair.Leaf.NotAfter}
+		left, verb := time.Until(c.Expires), "expires"
+		if left < 0 {
+			verb = "expired"
+		}
+		c.Due = left <= min(node.RenewalPeriod(pair.Leaf.NotBefore, c.Expires), maxRenewalPeriod)
+		if c.Due {
+			c.Note = fmt.Sprintf("the TLS certificate %s %s at %s", name, verb, c.Expires.Format(time.RFC3339))
+		}
+		return []node.Credential{c}
+	})
 }
 
 // get returns the latest valid certificate.

@@ -136,6 +136,7 @@ func (c *webConfig) run(ctx context.Context) error {
 			opts = append(opts, web.RequireRevocations())
 		}
 	}
+	web.MonitorCertificate(network, server.TLS(), c.server.CertFile)
 	api := web.Handler(network, append(opts, c.collections...)...)
 	fmt.Fprintln(c.out, page)
 	var wg sync.WaitGroup

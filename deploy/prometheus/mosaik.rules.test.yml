@@ -23,6 +23,18 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS[2h])', eval_time: 1h, exp_samples: []}
 
+  - name: a ticket of one hour is renewed two minutes after it is due, and a certificate is not renewed
+    interval: 1m
+    input_series:
+      - {series: 'mosaik_credential_expiry_timestamp_seconds{instance="host1", kind="ticket", due="false"}', values: '3600x47 stale _ 6600x20'}
+      - {series: 'mosaik_credential_expiry_timestamp_seconds{instance="host1", kind="ticket", due="true"}', values: '_x48 3600x1 stale'}
+      - {series: 'mosaik_credential_expiry_timestamp_seconds{instance="host1", kind="certificate", due="true"}', values: '86400x70'}
+    promql_expr_test:
+      - expr: 'count by (alertname, kind) (count_over_time(ALERTS{alertstate="firing", kind!=""}[2h]))'
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="MosaikCredentialExpires", kind="certificate"}', value: 1}
+
   - name: three hosts are restarted one after the other, and each is down for two minutes
     interval: 15s
     input_series:

@@ -158,6 +158,17 @@ groups:
             The ticket has expired or was revoked. Give the node a new ticket. No restart is needed.
             Manual: tickets.md, When a ticket is rejected
 
+      # The node sets the label "due" from the lifetime of each credential, so one rule fits hours and years.
+      - alert: MosaikCredentialExpires
+        expr: mosaik_credential_expiry_timestamp_seconds{due="true"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.kind }} {{ $labels.name }} on {{ $labels.instance }}: a ticket or certificate expires soon or has expired"
+          description: >-
+            Its expiry is {{ $value | humanizeTimestamp }}. Write a new {{ $labels.kind }} to the file. No restart is needed.
+            Manual: monitoring.md, Expiring credentials
+
       - alert: MosaikUpgradeUnfinished
         expr: max by (network, group, group_id) (mosaik_groups_upgrade_unfinished) == 1
         for: 1d

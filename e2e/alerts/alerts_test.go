@@ -25,6 +25,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
+	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
 // fault is an injectable failure and the alerts that it causes. Each alert is followed by the object that it concerns.
@@ -54,7 +55,7 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, start := newTestEnv(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*testEnv) []fault{hostFaults, httpFaults, zoneFaults, stateMachineFaults, memberFaults, diskFaults, memoryFaults, damageFaults, conflictFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
+	for _, prepare := range []func(*testEnv) []fault{hostFaults, httpFaults, zoneFaults, stateMachineFaults, memberFaults, credentialFaults, diskFaults, memoryFaults, damageFaults, conflictFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
@@ -228,6 +229,24 @@ func memberFaults(w *testEnv) []fault {
 			issuer.Give(w, -time.Minute, s.Node(2))
 		},
 	}}
+}
+
+// credentialFaults gives a node a ticket that is near the end of its lifetime.
+func credentialFaults(w *testEnv) []fault {
+	check := func(err error) {
+		if err != nil {
+			w.Fatal(err)
+		}
+	}
+	path := filepath.Join(w.TempDir(), "node.jwt")
+	node := w.service("credentials", 1, mosaik.WithTicketFile(path)).Node(0)
+	key, err := jwt.GenerateKey("EdDSA")
+	check(err)
+	signer, err := jwt.NewIssuer(key)
+	check(err)
+	ticket, err := signer.Issue(node.ID(), 30*time.Hour, jwt.IssuedAt(time.Now().Add(-29*time.Hour)))
+	check(err)
+	return []fault{{[]string{"MosaikCredentialExpires credentials0"}, func() { check(os.WriteFile(path, ticket.Data, 0o600)) }}}
 }
 
 // diskFaults fails one of five disks and stalls another. It fills one disk and nearly fills another, and slows down the

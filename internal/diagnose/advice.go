@@ -292,6 +292,9 @@ var advice = map[status.Code]Advice{
 	status.CodeValidatorWarning: {
 		Action: "Correct the option or the file that the reason names. See docs/tickets.md.",
 	},
+	status.CodeCredentialExpiry: {
+		Action: "Write a new ticket or certificate to its file. No restart is needed. If you have done so, the node's log says why it is not used.",
+	},
 	status.CodeTokenFile: {
 		Action: "Correct the file that the reason names. The server reloads it. See docs/http-access.md.",
 	},
@@ -427,6 +430,7 @@ var notes = map[status.Code]Note{
 	status.CodeValidatorWarning:    {"validator", Warn, "a ticket validator on {who} needs attention"},
 	status.CodeTicketFile:          {OtherKind, Info, "{who} cannot use a ticket file"},
 	status.CodeTokenFile:           {"validator", Warn, "a file for the HTTP tokens of {who} needs attention"},
+	status.CodeCredentialExpiry:    {"credential", Warn, "a ticket or certificate of {who} must be renewed"},
 	status.CodeDiskFull:            {"disk-full", Error, "the disk of {who} is full"},
 	status.CodeMemoryFull:          {"memory-full", Error, "the memory of {who} is full"},
 	status.CodeClockSkew:           {"clock", Warn, "the clocks of nodes differ"},

@@ -170,3 +170,37 @@ func TestKeyFilePastTheLimit(t *testing.T) {
 		}
 	}
 }
+
+// A file with keys in several formats yields all of them, and a partly appended key does not remove any.
+func TestMixedKeyFile(t *testing.T) {
+	t.Parallel()
+	pem := strings.TrimSpace(opensslFile(t, "ed.pub.pem"))
+	jwk := string(jwkOf(newKeyFor(t, "ES256").k.public).canonical())
+	bare := strings.Split(pem, "\n")[1]
+	for _, parts := range [][]string{{pem, jwk}, {jwk, pem}, {pem, pem, pem}, {jwk, pem, jwk}, {bare, jwk}} {
+		for _, separator := range []string{"", "\n", "\n\ufeff# the new key\n"} {
+			for how, text := range savedVariants(strings.Join(parts, separator)) {
+				if all, err := parseKeys([]byte(text)); err != nil || all.unusable != nil || len(all.keys) != len(parts) {
+					t.Errorf("%s: %q has %d keys: %v, %v", how, text, len(all.keys), err, all.unusable)
+				}
+			}
+		}
+	}
+	for _, skipped := range []string{pem[:3], pem[:50], jwk[:20], strings.Repeat("ab", 32), utf16Of(jwk), `{"keys":[{"kty":"AKP"}]}`} {
+		v := newValidator(t, KeyFile(keyFileWith(t, "keys", pem+"\n"+skipped)), Audience("orders"))
+		if got := v.Warnings(); len(got) != 1 || !strings.Contains(got[0], "skips a part") {
+			t.Errorf("%q: the warnings are %q", skipped, got)
+		}
+	}
+	for _, last := range []string{pem, jwk} {
+		for size := 1; size < len(last); size++ {
+			var parser keyFileParser
+			if _, err := parser.parse([]byte(pem + "\n" + last)); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := parser.parse([]byte(pem + "\n" + last[:size])); err == nil {
+				t.Errorf("a version that ends with %q was accepted", last[:size])
+			}
+		}
+	}
+}

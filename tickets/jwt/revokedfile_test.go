@@ -128,3 +128,22 @@ func TestRevokedList(t *testing.T) {
 		t.Error("a nil list was accepted")
 	}
 }
+
+// A token stays revoked while its list is rewritten in place, but not if the list stays short.
+func TestRevokedFileRewritten(t *testing.T) {
+	t.Parallel()
+	k := newKeyFor(t, "EdDSA")
+	path, token := keyFileWith(t, "revoked", "one\ntwo\n"), issue(t, k, time.Hour, TokenID("two")).Data
+	v, now := newValidator(t, Keys(k), RevokedFile(path)), noon
+	for _, text := range []string{"<html>502</html>", "", "one\n", "one\ntw"} {
+		overwrite(t, path, text)
+		now = now.Add(time.Second)
+		if err := os.Chtimes(path, now, now); err != nil {
+			t.Fatal(err)
+		}
+		checkRejected(t, v, token, holder, now, "the token is revoked")
+	}
+	if _, err := v.validate(t.Context(), token, holder, now.Add(emptyGrace)); err != nil {
+		t.Error(err)
+	}
+}

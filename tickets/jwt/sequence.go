@@ -112,7 +112,7 @@ func nextPEM(text string) (keys parsedKeys, rest string, err error) {
 // no secret, because a published fingerprint looks like one.
 func fromStrayText(text string) (parsedKeys, error) {
 	text = strings.ReplaceAll(text, `\n`, "\n")
-	if last := text[strings.LastIndexByte(text, '\n')+1:]; last != "" && strings.HasPrefix(pemBegin, last) && last != "---" { // "---" is YAML.
+	if last := text[strings.LastIndexByte(text, '\n')+1:]; last != "" && strings.HasPrefix(pemBegin, last) {
 		return parsedKeys{}, errIncompletePEM
 	}
 	text = withoutComments(text)

@@ -80,6 +80,8 @@ func TestClaims(t *testing.T) {
 		"exp is a string":         {claims{"exp": "tomorrow"}, nil, `exp is "tomorrow", want seconds since 1970`, 0},
 		"exp overflows":           {claims{"exp": json.Number("1e400")}, nil, "want seconds since 1970", 0},
 
+		"nbf at iat":        {claims{"nbf": at(30 * time.Second), "iat": at(30 * time.Second)}, nil, "", time.Hour},
+		"nbf after iat":     {claims{"nbf": at(3 * time.Second), "iat": at(2 * time.Second)}, nil, "not valid yet", 0},
 		"nbf now":           {claims{"nbf": at(0)}, nil, "", time.Hour},
 		"nbf in 1ms":        {claims{"nbf": at(time.Millisecond)}, nil, "the token is not valid yet", 0},
 		"nbf within leeway": {claims{"nbf": at(time.Second)}, []Option{Leeway(time.Second)}, "", time.Hour + time.Second},

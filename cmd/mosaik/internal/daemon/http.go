@@ -13,6 +13,7 @@ import (
 
 // serveHTTP serves the monitoring paths and the API until ctx is canceled or the server fails.
 func (d *daemon) serveHTTP(ctx context.Context, server *httpserver.Server) error {
+	web.MonitorCertificate(d.net, server.TLS(), d.cfg.HTTP.CertFile)
 	routes := httpserver.Routes{API: http.NotFoundHandler(), Metrics: d.metrics, Status: http.HandlerFunc(d.serveStatus), Ready: d.checkReady}
 	if !d.cfg.NoAPI {
 		routes.API = web.Handler(d.net, append([]web.Option{web.AllCollections(d.cfg.Access...), web.RuntimeCollections(d.cfg.Access...), web.Backups()}, d.cfg.Web...)...)

@@ -78,6 +78,9 @@ func Listen(ctx context.Context, c Config, log *slog.Logger) (*Server, error) {
 // Close closes the listener. It has no effect after Serve has returned.
 func (s *Server) Close() { _ = s.listener.Close() }
 
+// TLS returns the TLS configuration, or nil for plain HTTP.
+func (s *Server) TLS() *tls.Config { return s.tls }
+
 // Addr returns the address of the listener.
 func (s *Server) Addr() string { return s.listener.Addr().String() }
 

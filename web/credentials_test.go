@@ -1,0 +1,109 @@
+package web
+
+import (
+	"crypto/tls"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
+	"github.com/mosaik-go/mosaik/status"
+	"github.com/mosaik-go/mosaik/tickets"
+	"github.com/mosaik-go/mosaik/tickets/jwt"
+)
+
+// saveCredential writes a file and advances the virtual clock until the file has been reloaded.
+func saveCredential(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(2 * time.Second)
+}
+
+func TestTokenFileRotation(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		path, old, next := filepath.Join(t.TempDir(), "token"), strings.Repeat("a", 32), strings.Repeat("b", 32)
+		saveCredential(t, path, old)
+		net := vtime.Net(t, 0).Add()
+		handler := Handler(net, TokenFile(path))
+		accepts := func(target, token string) bool {
+			r, w := httptest.NewRequestWithContext(t.Context(), http.MethodGet, target, nil), httptest.NewRecorder()
+			r.Header.Set("Authorization", "Bearer "+token)
+			handler.ServeHTTP(w, r)
+			return w.Code == http.StatusOK
+		}
+		ended := make(chan bool, 1)
+		go func() { ended <- accepts("/api/follow?of=status", old) }()
+		for _, step := range []struct {
+			text              string
+			old, next, warned bool
+		}{
+			{"", true, false, true}, {next[:10], true, false, true}, {"error: permission denied", true, false, true},
+			{"\ufeff" + old + "\r\n\r\n# since March\r\n" + next, true, true, false}, {next, false, true, false},
+		} {
+			saveCredential(t, path, step.text)
+			got := [4]bool{accepts("/", old), len(ended) == 0, accepts("/", next), slices.Contains(net.Status().NoteCodes, status.CodeTokenFile)}
+			if want := [4]bool{step.old, step.old, step.next, step.warned}; got != want {
+				t.Errorf("%q: old token, its stream, new token and warning are %v, want %v", step.text, got, want)
+			}
+		}
+	})
+}
+
+// The metric and the status report credentials that are due, also if they are already old when the node loads them.
+func TestCredentialExpiry(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		ticketFile, certFile := filepath.Join(t.TempDir(), "node.jwt"), filepath.Join(t.TempDir(), "tls.pem")
+		expiredCert, expiredKey := selfSigned(t, 1)
+		time.Sleep(2 * time.Hour)
+		registry := prometheus.NewRegistry()
+		net := vtime.Net(t, 0).Add(mosaik.WithTicketFile(ticketFile), mosaik.WithMetrics(registry))
+		check := func(labels, note string) {
+			t.Helper()
+			w := httptest.NewRecorder()
+			promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+			if !strings.Contains(w.Body.String(), "mosaik_credential_expiry_timestamp_seconds{"+labels) {
+				t.Errorf("no series has the labels %s", labels)
+			}
+			s := net.Status()
+			if slices.Contains(s.NoteCodes, status.CodeCredentialExpiry) != (note != "") || !strings.Contains(strings.Join(s.Notes, "\n"), note) {
+				t.Errorf("the notes are %q, want %q", s.Notes, note)
+			}
+		}
+		signer := newIssuer(t).signer
+		issue := func(age time.Duration) string {
+			return string(noError[tickets.Ticket](t)(signer.Issue(net.ID(), time.Hour, jwt.IssuedAt(time.Now().Add(-age)))).Data)
+		}
+		old, fresh := issue(50*time.Minute), issue(0)
+		saveCredential(t, ticketFile, old)
+		check(`due="true",kind="ticket"`, "the ticket expires at")
+		saveCredential(t, ticketFile, fresh[:len(fresh)-6])
+		saveCredential(t, ticketFile, fresh)
+		check(`due="false",kind="ticket"`, "")
+		if !slices.ContainsFunc(net.Discovery().Me().Tickets(), func(t tickets.Ticket) bool { return string(t.Data) == old }) {
+			t.Error("a partly written ticket has displaced the previous ticket")
+		}
+
+		saveCredential(t, certFile, expiredCert+expiredKey)
+		MonitorCertificate(net, noError[*tls.Config](t)(TLSConfig(certFile, certFile, slog.New(slog.DiscardHandler))), "shop")
+		check(`due="true",kind="certificate"`, "shop expired at")
+		cert, key := selfSigned(t, 2)
+		for _, text := range []string{strings.TrimSpace(cert) + key, expiredCert + expiredKey} { // The second must not replace the first.
+			saveCredential(t, certFile, text)
+			check(`due="true",kind="certificate"`, "shop expires at")
+		}
+	})
+}
