@@ -103,7 +103,7 @@ func (f *ticketFiles) refreshAll() {
 		f.mu.Lock()
 		changed := !note.IsZero() && note != file.note
 		file.note = note
-		file.credential = node.Credential{Kind: "ticket", Name: file.source.Path, Expires: file.latest.expires, Due: expired(file.renewAt, time.Now())}
+		file.credential = file.describe(note.Code)
 		f.mu.Unlock()
 		if changed {
 			f.node.Logger.Warn("no new ticket for this node", "file", file.source.Path, "reason", note.Text)
@@ -170,6 +170,17 @@ func (f *ticketFiles) replace(file *ticketFile, t tickets.Ticket) error {
 		before, file.former = file.former, before
 	}
 	return f.setFormer(file, before)
+}
+
+// describe returns the credential for the latest ticket. reported is the code of the file's note, which does not mention the
+// expiry while the file is unusable.
+func (file *ticketFile) describe(reported status.Code) node.Credential {
+	now := time.Now()
+	c := node.Credential{Kind: "ticket", Name: file.source.Path, Expires: file.latest.expires, Due: expired(file.renewAt, now)}
+	if c.Due && file.latest.valid(now) && reported == status.CodeTicketFile {
+		c.Note = fmt.Sprintf("the last valid ticket from %s expires at %s", c.Name, c.Expires.Format(time.RFC3339))
+	}
+	return c
 }
 
 // issued returns the start of a token's lifetime. For a token that does not state it, the file's modification time gives a

@@ -90,6 +90,8 @@ func TestCredentialExpiry(t *testing.T) {
 		old, fresh := issue(50*time.Minute), issue(0)
 		saveCredential(t, ticketFile, old)
 		check(`due="true",kind="ticket"`, "the ticket expires at")
+		saveCredential(t, ticketFile, "")
+		check(`due="true",kind="ticket"`, "the last valid ticket")
 		saveCredential(t, ticketFile, fresh[:len(fresh)-6])
 		saveCredential(t, ticketFile, fresh)
 		check(`due="false",kind="ticket"`, "")
