@@ -211,7 +211,7 @@ export type RetrySlot = {
  * How a request is kept from taking effect twice.
  *   "repeatable": a repetition is harmless. "replicated": the collection remembers the idempotency key, so any server
  *   can handle an attempt. "pinned": one server process remembers the key; each attempt names it, and all others reject
- *   it. "once": there is only one attempt.
+ *   it. "once": another server is tried only if no attempt can have been applied.
  */
 export type Delivery = "repeatable" | "replicated" | "pinned" | "once";
 export type APIRequest = {
@@ -1587,6 +1587,8 @@ declare class Token {
     accepted: boolean;
     /** Record that a server has rejected a value, and return whether the token can change. @param {string} value */
     reject(value: string): boolean;
+    /** Make the next request read the token if half of the time from the last read to its expiry has passed. */
+    renewEarly(): void;
     /** Start to read the token if it is unknown or was rejected. Only a failure of the first read is thrown. */
     refresh(): Promise<void> | undefined;
     #private;

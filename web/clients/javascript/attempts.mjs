@@ -34,7 +34,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @typedef {"repeatable" | "replicated" | "pinned" | "once"} Delivery How a request is kept from taking effect twice.
  *   "repeatable": a repetition is harmless. "replicated": the collection remembers the idempotency key, so any server
  *   can handle an attempt. "pinned": one server process remembers the key; each attempt names it, and all others reject
- *   it. "once": there is only one attempt.
+ *   it. "once": another server is tried only if no attempt can have been applied.
  *
  * @typedef {object} APIRequest
  * @property {string} method
@@ -428,12 +428,15 @@ export class Attempts {
       error._body.renewable = this.#cluster.token.accepted; // The next token may not have been issued yet.
       if (error.effect === "none" && !this.#reauthenticated) {
         [this.#reauthenticated, this.#error, this.#nextAt] = [true, error, performance.now()];
+        if (this.#request.stream && this.#request.affinity) this.#index = this.#cluster.servers.indexOf(server);
         return;
       }
     }
     // The server that a request is pinned to would only replay its error, but a proxy's error does not come from it.
     const repeatable = !this.#pinned || !error._body.code || (error.effect === "none" && error.status !== 504);
-    if (isTemporary(error) && error.effect !== "applied" && repeatable) return this.#retry(error);
+    // After a 401, the server continues the request, and keeps the result for an attempt with a valid token.
+    if (isTemporary(error) && error.effect !== "applied" && (repeatable || error.status === 401))
+      return this.#retry(error);
     this.#prefer(server);
     error._body.replicated = recorded;
     if (recorded || error.effect === "applied" || !this.#write) {
@@ -501,7 +504,7 @@ export class Attempts {
   #retry(error) {
     if (this.#final && this.#error) return;
     this.#error = error;
-    this.#final ||= this.#delivery === "once";
+    this.#final ||= this.#delivery === "once" && (this.#mayBeApplied() || this.#count >= this.#cluster.servers.length);
     if (this.#canRepin()) {
       this.#index = (this.#index + 1) % this.#cluster.servers.length;
       this.#pin = this.#cluster.servers[this.#index].id;

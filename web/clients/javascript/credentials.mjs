@@ -12,6 +12,7 @@ export class Token {
   /** @type {(() => Promise<string>) | undefined} */
   #source;
   #stale = false;
+  #readAt = 0;
   /** @type {Promise<void> | undefined} */
   #reading;
 
@@ -32,12 +33,17 @@ export class Token {
     return this.#source !== undefined;
   }
 
+  /** Make the next request read the token if half of the time from the last read to its expiry has passed. */
+  renewEarly() {
+    if (Date.now() >= (this.#readAt + tokenExpiry(this.value)) / 2) this.reject(this.value);
+  }
+
   /** Start to read the token if it is unknown or was rejected. Only a failure of the first read is thrown. */
   refresh() {
     if (!this.#source || !this.#stale) return undefined;
     return (this.#reading ??= this.#source()
       .then(
-        (value) => void ([this.value, this.#stale] = [value, false]),
+        (value) => void ([this.value, this.#stale, this.#readAt] = [value, false, Date.now()]),
         (e) => {
           if (!this.value) throw e;
           this.#stale = false;
@@ -45,6 +51,15 @@ export class Token {
         },
       )
       .finally(() => (this.#reading = undefined)));
+  }
+}
+
+/** Return when a JSON Web Token expires, like Date.now, or Infinity for any other token. @param {string} token */
+function tokenExpiry(token) {
+  try {
+    return 1000 * JSON.parse(atob(token.split(".")[1].replaceAll("-", "+").replaceAll("_", "/"))).exp || Infinity;
+  } catch {
+    return Infinity;
   }
 }
 

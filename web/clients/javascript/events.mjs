@@ -4,10 +4,11 @@ import { maxResponseLength, maxSilence, noResponse } from "./attempts.mjs";
 import { decoded, quoted } from "./encoding.mjs";
 import { isTemporary, MosaikError, warnUnknownOptions } from "./errors.mjs";
 import { Backoff, onAbort, sleep, watchdog } from "./timing.mjs";
-/** @import { APIResponse } from "./attempts.mjs" */
+/** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
 const legacySilence = 75_000; // earlier releases send a heartbeat every 25 s
+const maxReconnects = 20; // to reach a certain server through a load balancer
 const acceptEvents = { Accept: "text/event-stream" };
 
 /**
@@ -64,8 +65,30 @@ async function* readEvents({ http, attempt: { controller } }, silence, signal) {
 }
 
 /**
+ * Send a request to the server process of a previous response, or to another one if that is unavailable.
+ * @param {Transport} transport @param {APIRequest} request @param {APIResponse} previous
+ */
+async function reconnect(transport, request, { attempt: { server }, http }) {
+  const { servers, link } = transport.cluster;
+  request = { ...request, affinity: { server: servers.indexOf(server) }, hedgeAfter: maxSilence };
+  let response = await transport.send(request);
+  const until = performance.now() + maxSilence + link.allowance();
+  for (let i = 0; i < maxReconnects; i++) {
+    const misdirected =
+      response.attempt.server === server && response.http.header("mosaik-server") !== http.header("mosaik-server");
+    if (!misdirected || performance.now() >= until) break;
+    response.attempt.controller.abort();
+    response = await transport.send(request);
+  }
+  return response;
+}
+
+/**
  * Yield the data of a stream's events, and resume at the next server whenever the connection is lost. A connection to a
  * server that has confirmed its quorum starts with an event of the kind "connected".
+ *
+ * Only the previous server has the items that a subscriber of a stream misses. So the subscriber returns to a server
+ * that has ended the response, which a server does when the token expires.
  * @param {Transport} transport @param {string} path @param {Record<string, any>} query @param {AbortSignal} [signal]
  * @returns {AsyncGenerator<any, void, void>}
  */
@@ -73,19 +96,17 @@ export async function* resumableEvents(transport, path, query, signal) {
   const { cluster } = transport;
   /** @type {Record<string, string>} */
   const headers = { ...acceptEvents };
+  const request = { method: "GET", path, query, headers, wait: 1000, heartbeat: true, stream: true, signal };
+  const hasStreams = [query.of ?? []].flat().some((of) => of.startsWith("streams/"));
+  /** @type {APIResponse | undefined} */
+  let ended;
   for (let backoff = new Backoff(1); !signal?.aborted;) {
+    const previous = ended;
+    ended = undefined;
+    /** @type {APIResponse} */
     let response;
     try {
-      response = await transport.send({
-        method: "GET",
-        path,
-        query,
-        headers,
-        wait: 1000,
-        heartbeat: true,
-        stream: true,
-        signal,
-      });
+      response = await (previous ? reconnect(transport, request, previous) : transport.send(request));
     } catch (e) {
       if (signal?.aborted) return;
       if (!isTemporary(e)) throw e;
@@ -103,6 +124,7 @@ export async function* resumableEvents(transport, path, query, signal) {
         if (id) headers["Last-Event-ID"] = id;
         if (data) yield decoded(data); // A heartbeat may have only an ID.
       }
+      if (hasStreams && (!previous || performance.now() > connected + 1000)) ended = response;
     } catch (e) {
       reason = noResponse(server, e).message;
     } finally {
@@ -145,6 +167,7 @@ export async function* subscribe(transport, of, { changes = false, signal, ...un
  * @returns {AsyncGenerator<any, void, void>}
  */
 export async function* streamCall(transport, name, argument, signal) {
+  transport.cluster.token.renewEarly(); // The call cannot resume after its token has expired.
   const response = await transport.send({
     method: "POST",
     path: "functions/" + quoted(name),

@@ -49,7 +49,7 @@ class Delivery(enum.Enum):
     REPEATABLE = enum.auto()  # A repetition is harmless.
     REPLICATED = enum.auto()  # The collection remembers the idempotency key, so any server can handle an attempt.
     PINNED = enum.auto()  # One server process remembers the key. Each attempt names it, and all others reject it.
-    ONCE = enum.auto()  # There is only one attempt.
+    ONCE = enum.auto()  # Another server is tried only if no attempt can have been applied.
 
 
 @dataclasses.dataclass
@@ -174,6 +174,7 @@ class Attempts:
         self._error: Error | None = None  # of the latest attempt
         self._final = False  # no further attempt can change the error
         self._must_pin = self._reauthenticated = False
+        self._rejected_token = ""  # since the latest attempt has started
         self._duplicate: Response | None = None  # the result, unless an attempt in flight has applied the write
 
     async def run(self) -> Response:
@@ -211,7 +212,8 @@ class Attempts:
                     if self._may_have_lost_key():
                         self._final = True
                     else:
-                        await self._cluster.token.refresh(runtime.suspends)
+                        await self._cluster.token.refresh(runtime.suspends, self._rejected_token)
+                        self._rejected_token = ""
                         self._start()
                     continue
                 until = min(self._deadline, max(self._silence_limit(), upload_until))
@@ -451,14 +453,18 @@ class Attempts:
         if error.effect == "unknown":
             self._response_lost()
         if error.status == 401 and self._cluster.token.reject(attempt.token):
+            self._rejected_token = attempt.token
             if self._cluster.token.accepted:  # The next token may not have been issued yet.
                 error._body["renewable"] = True
             if error.effect == "none" and not self._reauthenticated:
                 self._reauthenticated, self._error, self._next_at = True, error, time.monotonic()
+                if self._request.stream and self._request.affinity:
+                    self._index = self._cluster.servers.index(server)
                 return
         # The server that a request is pinned to would only replay its error, but a proxy's error does not come from it.
         repeatable = not self._pinned or "code" not in error._body or (error.effect == "none" and error.status != 504)
-        if is_temporary(error) and error.effect != "applied" and repeatable:
+        # After a 401, the server continues the request, and keeps the result for an attempt with a valid token.
+        if is_temporary(error) and error.effect != "applied" and (repeatable or error.status == 401):
             self._retry(error)
             return
         self._prefer(server)
@@ -521,7 +527,8 @@ class Attempts:
         if not error.status and self._error and self._error.status == 503:
             error = self._error  # The response names the cause of the outage, unlike a server that is down.
         self._error = error
-        self._final = self._final or self._delivery is Delivery.ONCE
+        if self._delivery is Delivery.ONCE and (self._may_be_applied() or self._count >= len(self._cluster.servers)):
+            self._final = True
         if self._pinned and not self._may_be_applied():
             self._index = (self._index + 1) % len(self._cluster.servers)
             self._pin = self._cluster.servers[self._index].id

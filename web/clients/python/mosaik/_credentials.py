@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import base64
 import codecs
+import json
+import math
 import os
 import pathlib
 import re
 import ssl
+import time
 from collections.abc import Awaitable, Iterable
 from typing import Callable, Union
 
@@ -31,6 +35,7 @@ class Token:
         self.accepted = False  # a request has succeeded, so a rejection most likely means that the token has expired
         self._source = token if callable(token) else None
         self._stale = self._source is not None
+        self._read_at = time.time()
         if not callable(token):
             given = "" if file else token or next(filter(None, in_urls), "")
             path = "" if given else os.fspath(file) or os.environ.get("MOSAIK_WEB_TOKEN_FILE", "")
@@ -45,9 +50,17 @@ class Token:
             self._stale = True
         return self._source is not None
 
-    async def refresh(self, may_await: bool) -> None:
-        """Read the token if it is unknown or was rejected. Only a failure of the first read is raised."""
-        if not (self._source and self._stale):
+    def renew_early(self) -> None:
+        """Make the next request read the token if half of the time from the last read to its expiry has passed."""
+        if time.time() >= (self._read_at + _expiry(self.value)) / 2:
+            self.reject(self.value)
+
+    async def refresh(self, may_await: bool, rejected: str) -> None:
+        """Read the token if it is unknown or was rejected. Only a failure of the first read is raised.
+
+        rejected is the value with which the caller has just failed, if any.
+        """
+        if not (self._source and (self._stale or self.value == rejected)):
             return
         self._stale = not self.value  # Once there is a token, concurrent requests do not read it as well.
         try:
@@ -57,10 +70,19 @@ class Token:
             if not isinstance(value, str):
                 raise TypeError(f"the token function must return a str, not {type(value).__name__}")
             self.value, self._stale = _checked_token(value, "the result of the token function"), False
+            self._read_at = time.time()
         except Exception as e:
             if not self.value:
                 raise
             logger.warning("cannot renew the token: %s", e)
+
+
+def _expiry(token: str) -> float:
+    """Return the Unix time at which a JSON Web Token expires, or infinity for any other token."""
+    try:
+        return float(json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))["exp"])
+    except (LookupError, TypeError, ValueError):
+        return math.inf
 
 
 def _read_token(path: str) -> str:

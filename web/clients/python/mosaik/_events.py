@@ -10,13 +10,15 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from typing import Any
 
-from ._attempts import MAX_SILENCE, Backoff, Delivery, Request, Response, StoppedError
+from ._attempts import MAX_SILENCE, Affinity, Backoff, Delivery, Request, Response, StoppedError
 from ._encoding import encoded, parameters, quoted
 from ._errors import Error, is_temporary, response_error
+from ._http import Exchange
 from ._runtime import POLL_INTERVAL, Flag, Runtime, T, process_id
 from ._transport import Transport
 
 _LEGACY_SILENCE = 75.0  # seconds; earlier releases send a heartbeat every 25
+_MAX_RECONNECTS = 20  # to reach a certain server through a load balancer
 _ACCEPT_EVENTS = {"Accept": "text/event-stream"}
 
 
@@ -97,18 +99,41 @@ async def closing(items: AsyncGenerator[T, None]) -> AsyncIterator[AsyncGenerato
         await items.aclose()
 
 
+async def _reconnect(transport: Transport, request: Request, previous: Exchange) -> Response:
+    """Send a request to the server process of a previous response, or to another one if that is unavailable."""
+    cluster, process = transport.cluster, previous.headers.get("mosaik-server")
+    affinity = Affinity(cluster.servers.index(previous.server))
+    request = dataclasses.replace(request, affinity=affinity, hedge_after=MAX_SILENCE)
+    response = await transport.send(request)
+    until = time.monotonic() + MAX_SILENCE + cluster.link.allowance()
+    for _ in range(_MAX_RECONNECTS):
+        exchange = response.exchange
+        misdirected = exchange.server is previous.server and exchange.headers.get("mosaik-server") != process
+        if not misdirected or time.monotonic() >= until:
+            break
+        exchange.close()
+        response = await transport.send(request)
+    return response
+
+
 async def resumable_events(
     transport: Transport, path: str, query: dict[str, Any], stop: Flag | None = None
 ) -> AsyncGenerator[dict[str, Any], None]:
     """Yield the data of a stream's events, and resume at the next server whenever the connection is lost.
 
     A connection to a server that has confirmed its quorum starts with an event of the kind "connected".
+
+    Only the previous server has the items that a subscriber of a stream misses. So the subscriber returns to a server
+    that has ended the response, which a server does when the token expires.
     """
     cluster, headers, backoff = transport.cluster, dict(_ACCEPT_EVENTS), Backoff(immediate=1)
+    has_streams = any(of.startswith("streams/") for of in query.get("of", ()))
+    ended: Exchange | None = None
     while True:
+        previous, ended = ended, None
         request = Request("GET", path, query, headers=headers, wait=1, heartbeat=True, stream=True, stop=stop)
         try:
-            response = await transport.send(request)
+            response = await (_reconnect(transport, request, previous) if previous else transport.send(request))
         except Error as e:
             if not is_temporary(e):
                 raise
@@ -127,6 +152,8 @@ async def resumable_events(
                 if "data" in fields:  # A heartbeat may have only an ID.
                     yield json.loads(fields["data"])
             reason = f"{server.url} closed the connection"
+            if has_streams and (not previous or time.monotonic() > connected + 1):
+                ended = response.exchange
         except OSError as e:
             reason = f"no response from {server.url}: {e}"
         finally:
@@ -157,6 +184,7 @@ async def subscribe(transport: Transport, of: Sequence[str], changes: bool) -> A
 
 async def stream_call(transport: Transport, function: str, argument: Any) -> AsyncGenerator[Any, None]:
     """Call a streaming function once, and yield its items."""
+    transport.cluster.token.renew_early()  # The call cannot resume after its token has expired.
     request = Request(
         "POST",
         "functions/" + quoted(function),
