@@ -115,11 +115,16 @@ func (a *clientAdmin) RunJobBatch(ctx context.Context, b clientopt.JobBatch) (ou
 type adminHandle = collectionadmin.Handle
 
 // GroupID implements collectionadmin.GroupID.
-func (*options) GroupID(kindName, name string, opts []Option) (id.ID, error) {
+func (o *options) GroupID(kindName, name string, opts []Option) (id.ID, error) {
+	access, err := o.GroupAccess(kindName, name, opts)
+	return access.Group, err
+}
+
+// GroupAccess implements groupaccess.OfCollection.
+func (*options) GroupAccess(kindName, name string, opts []Option) (groupaccess.Access, error) {
 	o, err := parseOptions(name, opts)
 	if err != nil {
-		return id.ID{}, err
+		return groupaccess.Access{}, err
 	}
-	access, err := groupaccess.Of(o.Key, engine.Kind{Name: kindName}.Signature(), o.Groups)
-	return access.Group, err
+	return groupaccess.Of(o.Key, engine.Kind{Name: kindName}.Signature(), o.Groups)
 }

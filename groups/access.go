@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/link"
 )
 
 // SetMergeGuard implements groupaccess.WithMergeGuard.
@@ -41,6 +42,21 @@ func (*options) Access(k Key, signature id.ID, opts []Option) (groupaccess.Acces
 // Delay implements groupaccess.DelayOf.
 func (*options) Delay(group any) groupaccess.Delay {
 	return group.(interface{ delay() groupaccess.Delay }).delay()
+}
+
+// Denials implements groupaccess.Denials.
+func (*options) Denials(group any) map[PeerID]string {
+	return group.(interface{ denials() map[PeerID]string }).denials()
+}
+
+func (g *handle) denials() map[PeerID]string {
+	reasons := make(map[PeerID]string)
+	for _, r := range g.host.Rejections() {
+		if r.Remote && r.Code == link.CodeGroupNotAllowed {
+			reasons[r.Peer] = r.String()
+		}
+	}
+	return reasons
 }
 
 // AwaitChange implements groupaccess.AwaitChange.

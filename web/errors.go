@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/streams"
@@ -201,7 +202,7 @@ func codeOf(err error) functions.Code {
 		return functions.Aborted
 	case isAny(collections.ErrQueueFull, groups.ErrOverloaded):
 		return functions.ResourceExhausted
-	case isAny(streams.ErrOffline, streams.ErrClosed, node.ErrClosed, groups.ErrClosed, functions.ErrClosed):
+	case isAny(streams.ErrOffline, streams.ErrClosed, node.ErrClosed, groups.ErrClosed, functions.ErrClosed, metastore.ErrTicketRejected):
 		return functions.Unavailable
 	case isAny(context.DeadlineExceeded):
 		return functions.DeadlineExceeded

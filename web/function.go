@@ -114,6 +114,8 @@ func (c *call) callStreaming(name, argument string) (response, error) {
 	}
 	ctx, cancel := c.streamContext()
 	defer cancel()
+	ctx, release := c.whileAdmitted(ctx)
+	defer release()
 	out := &itemWriter{call: c, events: acceptsEvents(c.http)}
 	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Time{}) // The first item may take arbitrarily long.
 	stop := out.startHeartbeats(cancel)

@@ -25,7 +25,7 @@ const (
 // balancer. It returns nil if a linearizable read of some collection succeeds within 1.5 s, plus eight round trips if peers
 // are distant, or if the node has never seen a collection. So one collection that has lost its quorum does not take all
 // servers out of service. With [RuntimeCollections], Ready also fails while the handler knows that definitions exist but
-// has not read them.
+// has not read them, and while the node's ticket is rejected.
 func Ready(ctx context.Context, handler http.Handler) error {
 	s, ok := handler.(*server)
 	if !ok {
@@ -36,6 +36,9 @@ func Ready(ctx context.Context, handler http.Handler) error {
 	}
 	if node.Of(s.net).Draining() {
 		return errShuttingDown
+	}
+	if err := context.Cause(s.admitted()); err != nil {
+		return err
 	}
 	if s.options.requireRevocations && !s.meta.Settled() {
 		return errRevocationsUnknown

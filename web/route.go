@@ -114,6 +114,9 @@ func (c *call) repeatable() bool {
 	return c.route.repeatable || c.params.hasAny(sequenceParam, itemParam, firstOffsetParam, claimParam)
 }
 
+// waits reports whether the call is a long poll or an event stream.
+func (c *call) waits() bool { return c.route.claims || c.route.stream != nil || c.params.wait() != 0 }
+
 // isStep reports whether the write is a step of a handler.
 func (c *call) isStep() bool { return c.params.hasAny(claimParam) }
 

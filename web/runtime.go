@@ -25,7 +25,8 @@ import (
 // the tokens that were revoked in this way or with "mosaik token revoke".
 //
 // access holds the collection secret and the ticket validators of those nodes, if they have any. With other options,
-// the handler does not see their collections and revocations.
+// the handler does not see their collections and revocations. While the validators reject the ticket of the handler's
+// node, the handler serves only the dashboard and the status, and responds to other requests with 503.
 func RuntimeCollections(access ...collections.Option) Option {
 	return func(o *options) error {
 		o.runtime, o.runtimeAccess = true, access

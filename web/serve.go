@@ -222,7 +222,10 @@ func (s *server) serveAPI(w http.ResponseWriter, r *http.Request, relPath string
 func (c *call) serve(query url.Values) (status int) {
 	w := c.w
 	c.warnKeyInPath(query)
-	err := c.checkScope()
+	err := c.checkTicket()
+	if err == nil {
+		err = c.checkScope()
+	}
 	if err == nil {
 		c.params, err = c.route.parseQuery(query)
 	}
@@ -231,6 +234,11 @@ func (c *call) serve(query url.Values) (status int) {
 	}
 	if err == nil {
 		err = c.checkWriteHeaders()
+	}
+	if err == nil && c.waits() {
+		ctx, stop := c.whileAdmitted(c.http.Context())
+		defer stop()
+		c.http = c.http.WithContext(ctx)
 	}
 	if err == nil && c.route.stream != nil {
 		if err = c.route.stream(w, c); err == nil {
@@ -396,8 +404,12 @@ func (c *call) run(ctx context.Context) (response, error) {
 
 // requestContext returns a child of ctx that is also canceled when the call must end; see [call.lifetime].
 func (c *call) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return withLifetime(ctx, c.lifetime())
+}
+
+// withLifetime returns a child of ctx that is also canceled with lifetime, and then has the same cause.
+func withLifetime(ctx, lifetime context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	lifetime := c.lifetime()
 	stop := context.AfterFunc(lifetime, func() { cancel(context.Cause(lifetime)) })
 	return ctx, func() {
 		stop()

@@ -117,7 +117,7 @@ var errShuttingDown = fmt.Errorf("%w: the server is shutting down", node.ErrClos
 // lifetime returns a context that is canceled when the node closes. For a long poll or an event stream, it is also
 // canceled when the server drains or the request's http.Server shuts down, which would otherwise wait for the request.
 func (c *call) lifetime() context.Context {
-	if !c.route.claims && c.route.stream == nil && c.params.wait() == 0 {
+	if !c.waits() {
 		return c.baseCtx
 	}
 	httpServer, ok := c.http.Context().Value(http.ServerContextKey).(*http.Server)

@@ -69,6 +69,8 @@ type Replica interface {
 	Configure(context.Context, Settings) error
 	GroupTime() time.Time
 	SyncLatency() time.Duration
+	// Denials returns the peers that reject this node's ticket, with their reasons.
+	Denials() map[id.PeerID]string
 	AdvanceTime(context.Context) error
 	Leave(context.Context) error
 	ServeClients(bool)

@@ -31,6 +31,22 @@ func Of[K any, O ~func(P) error, P interface {
 	return options.Access(key, signature, opts)
 }
 
+// OfCollection returns the access of a collection's group. O is collections.Option, and P is the type that it modifies.
+func OfCollection[O ~func(P) error, P interface {
+	GroupAccess(kind, name string, opts []O) (Access, error)
+}](kind, name string, opts []O) (Access, error) {
+	var options P
+	return options.GroupAccess(kind, name, opts)
+}
+
+// Denials returns the peers of a *groups.Group that reject this node's ticket, with their reasons. O and P are as for [Of].
+func Denials[O ~func(P) error, P interface {
+	Denials(group any) map[id.PeerID]string
+}](group any) map[id.PeerID]string {
+	var options P
+	return options.Denials(group)
+}
+
 // WithMergeGuard returns an option that postpones merges of histories while mayMerge returns false on the leader of either
 // history. mayMerge must not block. O and P are as for [Of].
 func WithMergeGuard[O ~func(P) error, P interface{ SetMergeGuard(func() bool) }](mayMerge func() bool) O {

@@ -81,6 +81,11 @@ func (c *replicaView) Now() int64 { return c.group.Time().UnixNano() }
 
 func (c *replicaView) Delay() groupaccess.Delay { return groupaccess.DelayOf[groups.Option](c.group) }
 
+// Denials implements collectionadmin.Replica.
+func (c *replicaView) Denials() map[groups.PeerID]string {
+	return groupaccess.Denials[groups.Option](c.group)
+}
+
 func (c *replicaView) Sleep(ctx context.Context, d time.Duration) bool {
 	timer, cancel := context.WithTimeout(ctx, d)
 	defer cancel()

@@ -26,6 +26,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/internal/timeouts"
@@ -77,6 +78,7 @@ type Store struct {
 	demand  chan struct{} // signals that a call needs the map; capacity 1
 	waiting atomic.Int64  // the number of calls that wait for the map
 	view    atomic.Pointer[view]
+	ticket  atomic.Pointer[ticketPeriod] // see Store.Admitted
 	// bootstrapping is set while this node takes part in the bootstrap of the map, which does not affect its readiness.
 	bootstrapping atomic.Bool
 
@@ -104,7 +106,7 @@ func (v *view) current() bool { return v.synced && v.records.Version() >= v.vers
 // Open returns the store of a node for the given access options. If the node already has that store, Open returns it and
 // ignores the other options.
 func Open(net *mosaik.Network, opts Options) (*Store, error) {
-	group, err := collectionadmin.GroupID("map", MapName, opts.Access)
+	access, err := groupaccess.OfCollection("map", MapName, opts.Access)
 	if err != nil {
 		return nil, err
 	}
@@ -112,11 +114,13 @@ func Open(net *mosaik.Network, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	group := access.Group
 	stored := slices.Contains(all, group)
 	return node.Attach(node.Of(net), "metastore "+group.String(), func(n *node.Node) (*Store, error) {
 		ctx, cancel := context.WithCancel(context.Background())
 		s := &Store{net: net, opts: opts, log: n.Logger, group: group, started: time.Now(), cancel: cancel, demand: make(chan struct{}, 1)}
 		s.view.Store(&view{absent: !stored, changed: make(chan struct{})})
+		s.ticket.Store(newTicketPeriod())
 		s.quorumSeen.Store(opts.Members <= 1)
 		s.historySeen.Store(len(all) > 0)
 		if stored {
@@ -127,6 +131,9 @@ func Open(net *mosaik.Network, opts Options) (*Store, error) {
 		}
 		s.tasks.Go(func() { s.run(ctx, stored) })
 		s.tasks.Go(func() { s.watchForQuorum(ctx) })
+		if len(access.Validators) > 0 {
+			s.tasks.Go(func() { s.watchTicket(ctx, access.Validators) })
+		}
 		return s, nil
 	})
 }

@@ -2,6 +2,7 @@ package metastore
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -20,6 +21,9 @@ import (
 func (k *Keeper) NodeReady(flagged []jsoncollection.Handle) error {
 	if node.Of(k.store.net).Draining() {
 		return errors.New("the node is shutting down")
+	}
+	if err := context.Cause(k.store.Admitted()); err != nil {
+		return err
 	}
 	for _, h := range flagged {
 		if err := groupReady(h); err != nil {
