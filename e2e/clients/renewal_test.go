@@ -47,7 +47,7 @@ func TestTimelyRenewal(t *testing.T) {
 		notes := must[*streams.Producer[int]](t)(streams.Produce[int](net, streams.Named("notes")))
 		var runs atomic.Int64
 		must[*functions.Handler](t)(functions.Serve(net, "renew", func(ctx context.Context, _ int) (int64, error) {
-			run, err := runs.Add(1), errors.Join(save("token", second), save("revoked", claims.ID+"\n"))
+			run, err := runs.Add(1), errors.Join(notes.When().Subscribed(ctx), save("token", second), save("revoked", claims.ID+"\n"))
 			for _, request := range repeated {
 				chans.Wait(ctx, request)
 			}
