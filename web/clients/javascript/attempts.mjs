@@ -554,7 +554,9 @@ export class Attempts {
 
 /** Return the error for a request that got no response. @param {Server} server @param {any} cause */
 export function noResponse(server, cause) {
-  const advice = isUntrusted(cause) ? "; pass the CA's certificate as caFile" : "";
+  const expired = (cause?.cause ?? cause)?.code === "CERT_HAS_EXPIRED";
+  const remedy = expired ? "; renew the server's certificate" : "; pass the CA's certificate as caFile";
+  const advice = isUntrusted(cause) ? remedy : "";
   const message = `no response from ${server.url}: ${cause?.cause?.message || cause?.message || cause?.code}${advice}`;
   return new MosaikError(0, { code: "unavailable", message }, cause);
 }

@@ -34,6 +34,7 @@ HEARTBEAT = 0.4  # seconds between the heartbeats that the client requests
 MAX_SILENCE = 2.0  # seconds without a heartbeat after which a connection that cannot be hedged is given up
 _FAST_HEDGES = 8  # attempts that start at the hedge delay; later ones start at doubling intervals
 _MAX_HEDGE_INTERVAL = 2.0  # seconds
+_CERT_HAS_EXPIRED = 10  # a verification error of OpenSSL
 _MAX_IN_FLIGHT = 10  # attempts of one request
 _MAX_REJECTIONS = 20  # by other servers, after which a write concludes that the server it is pinned to is gone
 _MAX_SLOT_REJECTIONS = 8  # after which a write concludes that no server accepts its slot
@@ -570,7 +571,10 @@ class Attempts:
 
 
 def _no_response(server: Server, cause: OSError) -> Error:
-    advice = "; pass the CA's certificate as ca_file" if isinstance(cause, ssl.SSLCertVerificationError) else ""
+    advice = ""
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        expired = cause.verify_code == _CERT_HAS_EXPIRED
+        advice = "; renew the server's certificate" if expired else "; pass the CA's certificate as ca_file"
     error = Error("unavailable", f"no response from {server.url}: {cause}{advice}")
     error.__cause__ = cause
     return error
