@@ -142,6 +142,7 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(restorecmd.Command())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
+	groupByTask(root)
 	cli.ConfigureUsage(root)
 	addVersionFlag(root)
 	return root

@@ -26,10 +26,10 @@ func printUsage(cmd *cobra.Command) error {
 	var b strings.Builder
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(&b, "Usage:\n  %s COMMAND\n\nCommands:\n", cmd.CommandPath())
-		for _, c := range cmd.Commands() {
-			if c.IsAvailableCommand() {
-				fmt.Fprintf(&b, "  %-*s  %s\n", c.NamePadding(), c.Name(), c.Short)
-			}
+		listCommands(&b, cmd, "")
+		for _, group := range cmd.Groups() {
+			fmt.Fprintf(&b, "%s:\n", group.Title) // Scripts read the list up to the first empty line.
+			listCommands(&b, cmd, group.ID)
 		}
 	} else {
 		fmt.Fprintf(&b, "Usage:\n  %s\n", cmd.UseLine())
@@ -42,6 +42,15 @@ func printUsage(cmd *cobra.Command) error {
 	}
 	_, err := io.WriteString(cmd.OutOrStderr(), b.String())
 	return err
+}
+
+// listCommands lists the subcommands of cmd that are in a group.
+func listCommands(b *strings.Builder, cmd *cobra.Command, groupID string) {
+	for _, c := range cmd.Commands() {
+		if c.IsAvailableCommand() && c.GroupID == groupID {
+			fmt.Fprintf(b, "  %-*s  %s\n", c.NamePadding(), c.Name(), c.Short)
+		}
+	}
 }
 
 // flagTypeNames maps a pflag type to its description in error messages.
