@@ -30,14 +30,14 @@ const loginPage = `<!doctype html>
 // maxCookieSize is the largest name and value of a cookie, in bytes, that browsers store.
 const maxCookieSize = 4096
 
-// checkLogin validates a token that a user has entered. The result is nil for the static token.
-func (s *server) checkLogin(r *http.Request, text string) (*scopedToken, error) {
+// checkLogin validates a token that a user has entered.
+func (s *server) checkLogin(r *http.Request, text string) (clientToken, error) {
 	token, err := s.checkToken(r.Context(), text)
 	switch limit := maxCookieSize - len(s.scopedCookieName()); {
 	case err != nil && s.options.validator == nil:
-		return nil, invalidToken(errors.New("it differs from the token of this server"))
-	case err == nil && token != nil && len(text) > limit:
-		return nil, errorf(functions.Unauthenticated, "the token has %d bytes, but a browser can store only %d; issue a token with fewer scopes or claims", len(text), limit)
+		return clientToken{}, invalidToken(errors.New("it differs from the token of this server"))
+	case err == nil && token.scoped != nil && len(text) > limit:
+		return clientToken{}, errorf(functions.Unauthenticated, "the token has %d bytes, but a browser can store only %d; issue a token with fewer scopes or claims", len(text), limit)
 	default:
 		return token, err
 	}
