@@ -67,7 +67,7 @@ func codeRows(t *testing.T) (rows []string) {
 			name := node.Names[0].Name
 			comment := strings.Join(strings.Fields(cmp.Or(node.Doc, declaration.Doc).Text()), " ")
 			meaning := strings.Replace(strings.TrimPrefix(comment, name+" means that "), name, "This", 1)
-			meaning = strings.ToUpper(meaning[:1]) + meaning[1:]
+			meaning = strings.ToUpper(meaning[:1]) + strings.NewReplacer(", and that ", ", and ", ", or that ", ", or ", ", but that ", ", but ").Replace(meaning[1:])
 			rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", codes[name], markdown(meaning), markdown(For(codes[name]).Text("NETWORK"))))
 		}
 	}
