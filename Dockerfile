@@ -1,4 +1,4 @@
-# An image with the mosaik command, for running "mosaik node". See docs/howto/deploy.md.
+# An image with the mosaik command, for running "mosaik node". See docs/operate/deploy.md.
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./

@@ -123,13 +123,13 @@ func campaign(ctx context.Context, r *registry, addr string, lead func(ctx conte
 func TestManualShowsEtcdRecipes(t *testing.T) {
 	t.Parallel()
 	source := string(must(os.ReadFile("etcd_test.go")))
-	recipes := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(must(os.ReadFile("../docs/etcd.md"))), -1)
+	recipes := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(must(os.ReadFile("../docs/start/etcd.md"))), -1)
 	if len(recipes) != 2 {
 		t.Fatalf("found %d recipes", len(recipes))
 	}
 	for _, recipe := range recipes {
 		if !strings.Contains(source, recipe[1]) {
-			t.Errorf("docs/etcd.md has untested code:\n%s", recipe[1])
+			t.Errorf("docs/start/etcd.md has untested code:\n%s", recipe[1])
 		}
 	}
 }

@@ -36,7 +36,7 @@ func TestRecipeLedgerWithRecreatedLog(t *testing.T) {
 	})
 }
 
-// TestRecipeRewindAndRebuild follows the instructions of docs/steps.md.
+// TestRecipeRewindAndRebuild follows the instructions of docs/guide/exactly-once.md.
 func TestRecipeRewindAndRebuild(t *testing.T) {
 	withStepWorld(t, func(w *stepWorld) {
 		ctx := w.Context()

@@ -60,7 +60,7 @@ func checkView[V comparable](t *testing.T, name string, m *collections.Map[strin
 	}
 }
 
-// The following tests cover the rows of the table in docs/types.md: what programs with the old and the new type each
+// The following tests cover the rows of the table in docs/guide/types.md: what programs with the old and the new type each
 // see.
 
 func TestAddedField(t *testing.T) {

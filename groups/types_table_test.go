@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The tests in this file check the table of type changes in docs/types.md. Each change is tested with an old and a new
+// The tests in this file check the table of type changes in docs/guide/types.md. Each change is tested with an old and a new
 // program in one group, with the new program on the old program's log, and with the new program on the old program's
 // snapshot.
 

@@ -62,14 +62,14 @@ func collect(ctx context.Context, outputs *collections.MapClient[string, int], b
 
 // The manual shows the recipes as they are tested here.
 func TestManualShowsRecipes(t *testing.T) {
-	manual := string(must(os.ReadFile("../docs/job-recipes.md")))
+	manual := string(must(os.ReadFile("../docs/guide/job-recipes.md")))
 	recipes := regexp.MustCompile(`(?ms)^// (signUp|throttle|savePart|collect) .*?^}`).FindAllString(string(must(os.ReadFile("recipes_test.go"))), -1)
 	if len(recipes) != 4 {
 		t.Fatalf("found %d recipes", len(recipes))
 	}
 	for _, recipe := range recipes {
 		if !strings.Contains(manual, recipe) {
-			t.Errorf("docs/job-recipes.md lacks\n%s", recipe)
+			t.Errorf("docs/guide/job-recipes.md lacks\n%s", recipe)
 		}
 	}
 }

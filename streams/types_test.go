@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The tests in this file verify the table "Change a type" in docs/types.md. An old and a new program run on separate
+// The tests in this file verify the table "Change a type" in docs/guide/types.md. An old and a new program run on separate
 // nodes and produce for each other.
 
 type oldQuote struct {

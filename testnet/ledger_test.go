@@ -1,6 +1,6 @@
 package testnet_test
 
-// This file shows how to test a state machine during a partition. docs/testing.md refers to it.
+// This file shows how to test a state machine during a partition. docs/guide/testing.md refers to it.
 
 import (
 	"context"

@@ -23,7 +23,7 @@ func (c *skewedCounter) Apply(ctx groups.ApplyContext, n int64) int64 {
 	return c.snapshotCounter.Apply(ctx, n+c.skew)
 }
 
-// The command finds a diverged member, and the steps of docs/divergence.md repair it.
+// The command finds a diverged member, and the steps of docs/operate/divergence.md repair it.
 func TestCompareAndRepair(t *testing.T) {
 	tier.Need(t, tier.CI, "it restarts a durable node in real time")
 	t.Parallel()

@@ -188,14 +188,18 @@ func TestKubernetesManifest(t *testing.T) {
 	}
 }
 
-// TestDeployPageCommandsParse checks that mosaik accepts the flags of every command line on the deployment page.
+// TestDeployPageCommandsParse checks that mosaik accepts the flags of every command line on the deployment pages.
 func TestDeployPageCommandsParse(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/howto/deploy.md")
-	if err != nil {
-		t.Fatal(err)
+	var page []byte
+	for _, name := range []string{"deploy.md", "network.md", "upgrading.md"} {
+		text, err := os.ReadFile("../../docs/operate/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		page = append(page, text...)
 	}
-	lines := regexp.MustCompile("(?m)(?:^ *|\\$ |`|/)mosaik ([a-z][^`\n&]*)").FindAllStringSubmatch(string(page), -1)
+	lines := regexp.MustCompile("(?m)(?:^ *|\\$ |`|/)mosaik ([a-z][^`\n&|]*)").FindAllStringSubmatch(string(page), -1)
 	if len(lines) < 8 {
 		t.Fatalf("found only %d command lines", len(lines))
 	}

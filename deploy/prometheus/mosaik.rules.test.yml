@@ -187,7 +187,7 @@ tests:
               description: >-
                 `mosaik groups shop` shows the reason and the missing voters. Restart them. Recover without them only if
                 they are permanently lost.
-                Manual: groups-operation.md, Quorum loss
+                Manual: operate/troubleshooting.md, A group has no quorum
       - {alertname: MosaikGroupAtRisk, eval_time: 20m}
 
   - name: a process exits every minute and is restarted
@@ -207,7 +207,7 @@ tests:
               description: >-
                 The node has restarted more than three times in 15 minutes. The last lines of its log show why it exits.
                 Common causes are a faulty disk and a command that panics.
-                Manual: groups-operation.md, A group fails on one node
+                Manual: operate/troubleshooting.md, A group fails on one node
 
   - name: two installations meet
     interval: 15s
@@ -224,7 +224,7 @@ tests:
               description: >-
                 Two installations use the same network and group, and each has its own data. Give each its own network
                 name, or merge them if they belong together. After a restore, stop the old hosts instead.
-                Manual: groups-operation.md, Two installations meet
+                Manual: operate/split-brain.md, Two installations meet
 
   - name: queues without workers, a plain priority queue, and a large backlog that shrinks
     interval: 1m

@@ -2,7 +2,7 @@
 #
 # critical: commands are not accepted, or reads may be wrong. warning: investigate during working hours.
 # A summary starts with the affected object. A description gives the remedy and names a page under docs/.
-# docs/monitoring.md lists the same alerts.
+# docs/reference/monitoring.md lists the same alerts.
 groups:
   - name: mosaik-groups
     rules:
@@ -15,7 +15,7 @@ groups:
           description: >-
             `mosaik groups {{ $labels.network }}` shows the reason and the missing voters. Restart them. Recover without
             them only if they are permanently lost.
-            Manual: groups-operation.md, Quorum loss
+            Manual: operate/troubleshooting.md, A group has no quorum
 
       - alert: MosaikGroupAtRisk
         expr: |
@@ -29,7 +29,7 @@ groups:
           description: >-
             A voter is missing, and no other member has replaced it. `mosaik groups {{ $labels.network }}` names the
             voter. Restart it, or replace its host.
-            Manual: howto/operate.md, Replace a host
+            Manual: operate/members.md, Replace a host
 
       # The delay outlasts a restart, during which the vote of a zone's only member moves to another zone.
       - alert: MosaikZoneHoldsQuorum
@@ -41,7 +41,7 @@ groups:
           description: >-
             `mosaik groups {{ $labels.network }}` shows the zone of each member. Restore the failed zone, add a member
             in a third zone, or set the zone of the members that have none.
-            Manual: zones.md, When the quorum depends on one zone
+            Manual: operate/members.md, When the quorum depends on one zone
 
       - alert: MosaikMemberOffline
         expr: |
@@ -55,7 +55,7 @@ groups:
           description: >-
             `mosaik groups {{ $labels.network }}` shows the reason. The member cannot reach the leader, or the other
             members reject its key or its types.
-            Manual: groups-operation.md, Bootstrap
+            Manual: operate/troubleshooting.md, A group does not start
 
       - alert: MosaikGroupFailed
         expr: mosaik_groups_failed == 1 unless on (job, instance) mosaik_logstore_failed == 1
@@ -65,7 +65,7 @@ groups:
           description: >-
             The log has the cause. If a command panicked, it will panic on the other members too, so change `Apply` to
             return a result for it. Then restart the process.
-            Manual: groups-operation.md, A group fails on one node
+            Manual: operate/troubleshooting.md, A group fails on one node
 
       - alert: MosaikStateDiverged
         # Nodes up to v0.7 export only the counter.
@@ -78,7 +78,7 @@ groups:
           description: >-
             Either the state machine is not deterministic, and reads may be wrong, or it encodes equal states
             differently. Run "mosaik compare" for the report before you restart any member.
-            Manual: divergence.md, Read the report
+            Manual: operate/divergence.md, Read the report
 
       - alert: MosaikHistoryConflict
         expr: mosaik_groups_history_conflicts > 0
@@ -89,7 +89,7 @@ groups:
           description: >-
             Two installations use the same network and group, and each has its own data. Give each its own network name,
             or merge them if they belong together. After a restore, stop the old hosts instead.
-            Manual: groups-operation.md, Two installations meet
+            Manual: operate/split-brain.md, Two installations meet
 
       - alert: MosaikBackupOld
         expr: time() - (max by (network, group, group_id) (mosaik_groups_last_backup_timestamp_seconds) > 0) > 26 * 3600
@@ -100,7 +100,7 @@ groups:
           description: >-
             Check the job that makes the backups. `mosaik backup {{ $labels.network }} DIR` makes one now, or reports why
             it cannot. A group that was never backed up does not cause this alert.
-            Manual: monitoring.md, Alerts
+            Manual: operate/monitoring.md, Alerts
 
       - alert: MosaikTimeDiffers
         expr: abs(mosaik_groups_time_ahead_seconds) > 60
@@ -111,7 +111,7 @@ groups:
           description: >-
             Check the host's clock. If it is right, the group's time is wrong, and so are the times of new log items and
             of periodic jobs. `mosaik groups {{ $labels.network }}` shows the direction and the repair.
-            Manual: groups-time.md, When the time and a clock differ
+            Manual: operate/clocks.md, When the time and a clock differ
 
       - alert: MosaikMemberStuck
         expr: mosaik_groups_stuck == 1 unless mosaik_groups_disk_stalled_seconds > 0
@@ -122,7 +122,7 @@ groups:
           description: >-
             `mosaik groups {{ $labels.network }}` shows the error, which comes from `Restore` on this member or from
             `Snapshot` on the other members.
-            Manual: groups-operation.md, A member cannot get the state
+            Manual: operate/troubleshooting.md, A member cannot get the state
 
       - alert: MosaikMemberLags
         expr: |
@@ -135,7 +135,7 @@ groups:
           description: >-
             The member's disk, state machine or link is too slow, and `mosaik status {{ $labels.network }}` names the
             cause. Weak reads on this member are stale.
-            Manual: groups-operation.md, A slow state machine
+            Manual: operate/troubleshooting.md, A member is slow
 
       - alert: MosaikMachineSlow
         expr: mosaik_groups_machine_slow_seconds > 0
@@ -146,7 +146,7 @@ groups:
           description: >-
             `mosaik groups {{ $labels.network }}` names the call. A state machine must not wait for other systems.
             Restart the process if the call does not return.
-            Manual: groups-operation.md, A slow state machine
+            Manual: operate/troubleshooting.md, A member is slow
 
       - alert: MosaikTicketRefused
         expr: mosaik_groups_own_ticket_refused == 1
@@ -156,7 +156,7 @@ groups:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: the node's ticket is rejected"
           description: >-
             The ticket has expired or was revoked. Give the node a new ticket. No restart is needed.
-            Manual: tickets.md, When a ticket is rejected
+            Manual: operate/tickets.md, When a ticket is rejected
 
       # The node sets the label "due" from the lifetime of each credential, so one rule fits hours and years.
       - alert: MosaikCredentialExpires
@@ -167,7 +167,7 @@ groups:
           summary: "{{ $labels.kind }} {{ $labels.name }} on {{ $labels.instance }}: a ticket or certificate expires soon or has expired"
           description: >-
             Its expiry is {{ $value | humanizeTimestamp }}. Write a new {{ $labels.kind }} to the file. No restart is needed.
-            Manual: monitoring.md, Expiring credentials
+            Manual: operate/monitoring.md, Expiring credentials
 
       - alert: MosaikUpgradeUnfinished
         expr: max by (network, group, group_id) (mosaik_groups_upgrade_unfinished) == 1
@@ -178,7 +178,7 @@ groups:
           description: >-
             Commands with new fields fail until the member is upgraded or removed. `mosaik groups {{ $labels.network }}`
             names the member.
-            Manual: types.md, New fields in commands
+            Manual: guide/types.md, New fields in commands
 
       - alert: MosaikCommandsFail
         expr: |
@@ -193,7 +193,7 @@ groups:
             The outcome label of mosaik_groups_calls_total shows why. offline: the leader changes often, so check the
             network and the load. overloaded: commands arrive faster than the group can commit them. stuck: one member
             cannot make progress.
-            Manual: groups-operation.md, Settings
+            Manual: reference/groups.md, Settings
 
       - alert: MosaikCommandsSlow
         expr: |
@@ -204,7 +204,7 @@ groups:
           summary: "{{ $labels.group }}: p99 command latency exceeds 1s"
           description: >-
             Check the disks of the voters, the round-trip times between them, and the time spent in the state machine.
-            Manual: groups-operation.md, A slow state machine
+            Manual: operate/troubleshooting.md, A member is slow
 
   - name: mosaik-nodes
     rules:
@@ -226,7 +226,7 @@ groups:
           description: >-
             All processes are down, or Prometheus cannot scrape them, for example because a certificate has expired.
             The list of targets in Prometheus shows the error. Restart the nodes, or repair the scrapes.
-            Manual: monitoring.md, Alerts
+            Manual: operate/monitoring.md, Alerts
 
       - alert: MosaikNodeDown
         expr: instance:mosaik_node:seen and on (job, instance) up == 0
@@ -238,7 +238,7 @@ groups:
             The process, its host or the network path is down. Restart the process. If the host is lost, start the
             service on a new host at the same address. If the node was decommissioned, remove it from the Prometheus
             targets.
-            Manual: howto/operate.md, Replace a host
+            Manual: operate/members.md, Replace a host
 
       - alert: MosaikNodeRestarts
         expr: changes(mosaik_node_start_time_seconds[15m]) > 3
@@ -248,7 +248,7 @@ groups:
           description: >-
             The node has restarted more than three times in 15 minutes. The last lines of its log show why it exits.
             Common causes are a faulty disk and a command that panics.
-            Manual: groups-operation.md, A group fails on one node
+            Manual: operate/troubleshooting.md, A group fails on one node
 
       - alert: MosaikAddressUnreached
         expr: |
@@ -261,7 +261,7 @@ groups:
           description: >-
             The address is wrong, a firewall blocks it, or the node at that address has another network name or secret.
             Run `mosaik doctor {{ $labels.network }}` on this host, with the environment of the service.
-            Manual: network.md, When nodes do not find each other
+            Manual: operate/troubleshooting.md, Nodes do not find each other
 
       - alert: MosaikLogDropped
         expr: rate(mosaik_log_lines_dropped_total[5m]) > 0
@@ -271,7 +271,7 @@ groups:
           summary: "{{ $labels.instance }}: log lines are dropped"
           description: >-
             The log handler blocks or is too slow. Check the disk or the collector behind it, or lower the log volume.
-            Manual: monitoring.md, Logs
+            Manual: operate/monitoring.md, Logs
 
   - name: mosaik-store
     rules:
@@ -282,7 +282,7 @@ groups:
           summary: "{{ $labels.dir }} on {{ $labels.instance }}: the store and its groups failed"
           description: >-
             The log has the error. Repair or replace the disk, and restart the process.
-            Manual: durability.md, The disk fails
+            Manual: operate/storage.md, The disk fails
 
       - alert: MosaikDiskFull
         expr: mosaik_logstore_full == 1
@@ -292,7 +292,7 @@ groups:
           summary: "{{ $labels.dir }} on {{ $labels.instance }}: the disk is full, and writes are rejected"
           description: >-
             Enlarge the disk, remove other files from it, or delete data. Writes resume without a restart.
-            Manual: disk.md, A full disk
+            Manual: operate/storage.md, A full disk
 
       - alert: MosaikDiskAlmostFull
         expr: |
@@ -305,7 +305,7 @@ groups:
           description: >-
             Writes that add data are rejected once the free space is below the reserve. Enlarge the disk, or lower the
             limits of the logs.
-            Manual: disk.md, A full disk
+            Manual: operate/storage.md, A full disk
 
       - alert: MosaikMemoryFull
         expr: mosaik_memory_full == 1
@@ -315,7 +315,7 @@ groups:
           summary: "{{ $labels.instance }}: the memory is full, and writes are rejected"
           description: >-
             Delete data, or start workers for the queues that grow. If writes do not resume, restart one member at a time.
-            Manual: memory.md, Full memory
+            Manual: operate/memory.md, Full memory
 
       - alert: MosaikMemoryAlmostFull
         expr: |
@@ -328,7 +328,7 @@ groups:
           description: >-
             Writes that add data are rejected at 100%. Delete data, or restart the members one at a time with a higher
             memory limit.
-            Manual: memory.md, Full memory
+            Manual: operate/memory.md, Full memory
 
       - alert: MosaikDataDamaged
         expr: mosaik_groups_files_damaged > 0
@@ -339,7 +339,7 @@ groups:
           description: >-
             `mosaik groups {{ $labels.network }}` shows which kind of file is damaged. A part needs a reachable member
             with an intact copy, or a backup.
-            Manual: disk.md, Damage
+            Manual: operate/storage.md, Damage
 
       - alert: MosaikDamageFound
         expr: mosaik_groups_damage_found_total > 0
@@ -349,7 +349,7 @@ groups:
           description: >-
             The node repairs the files if it can, but its disk may be failing. Check the kernel log. The alert ends when
             the node restarts.
-            Manual: disk.md, Damage
+            Manual: operate/storage.md, Damage
 
       - alert: MosaikDiskStalled
         expr: max by (job, instance, network) (mosaik_groups_disk_stalled_seconds) > 0
@@ -359,7 +359,7 @@ groups:
           summary: "{{ $labels.instance }}: disk writes do not complete"
           description: >-
             Other members take over the groups that this node led. Replace the host if the disk does not recover.
-            Manual: durability.md, The disk fails
+            Manual: operate/storage.md, The disk fails
 
       - alert: MosaikDiskSlow
         expr: |
@@ -371,7 +371,7 @@ groups:
           description: >-
             Commands wait for the disks of a quorum. Find out what else uses this disk, or move the store to a faster
             disk.
-            Manual: durability.md, What it costs
+            Manual: operate/storage.md, Slow disks
 
   - name: mosaik-calls
     rules:
@@ -388,7 +388,7 @@ groups:
           description: >-
             Errors that the caller causes, such as "not found", are not counted. The code label of
             mosaik_functions_handler_errors_total identifies the errors. Panics have the code "internal" and are logged.
-            Manual: functions.md, Guarantees
+            Manual: guide/functions.md, Guarantees
 
       - alert: MosaikFunctionUnanswered
         expr: |
@@ -404,7 +404,7 @@ groups:
           description: >-
             No node serves the function, all handlers are busy, or they reject the callers. `mosaik status
             {{ $labels.network }}` shows which. Start more nodes that serve the function.
-            Manual: functions.md, Load balancing
+            Manual: guide/functions.md, Load balancing
 
       # The status 504 does not count, because clients choose their timeouts.
       - alert: MosaikHTTPRequestsFail
@@ -418,7 +418,7 @@ groups:
           description: >-
             The route and status labels of mosaik_http_requests_total identify the requests. For 503 and 507,
             `mosaik status {{ $labels.network }}` shows the cause. 500 is usually the error of a function.
-            Manual: http-api.md, Errors
+            Manual: reference/http-api.md, Errors
 
       - alert: MosaikHTTPRequestsDenied
         expr: |
@@ -431,7 +431,7 @@ groups:
           description: >-
             401: a token is missing, has expired or was revoked, or the server lacks the issuer's key. 403: a token lacks
             a scope, or the origin is not allowed. The clients' errors name the cause.
-            Manual: http-access.md, Scoped tokens
+            Manual: operate/http-access.md, Scoped tokens
 
       - alert: MosaikCollectionNearQuota
         expr: max by (network, collection, collection_id) (mosaik_collections_size_bytes / (mosaik_collections_quota_bytes > 0)) > 0.8
@@ -442,7 +442,7 @@ groups:
           description: >-
             Writes that would exceed the quota are rejected. Delete elements, or raise the quota if every node has
             enough memory.
-            Manual: collections.md, Limit the size
+            Manual: guide/collections.md, Limit the size
 
       - alert: MosaikJobsSetAside
         expr: max by (network, collection, collection_id) (mosaik_collections_jobs{state="failed"}) > 0
@@ -453,7 +453,7 @@ groups:
           description: >-
             `mosaik queue jobs {{ $labels.network }} NAME` lists the jobs, and the workers' logs show why they fail.
             Retry them with `mosaik queue retry-failed`, or remove them with `mosaik queue purge-failed`.
-            Manual: jobs.md, Dead letters
+            Manual: guide/jobs.md, Dead letters
 
       # A plain priority queue may keep its entries indefinitely, so the queue must be managed, or have had claimed or
       # failed jobs within a day. A large backlog is no fault while it shrinks.
@@ -472,7 +472,7 @@ groups:
           description: >-
             Start workers, or raise their concurrency. `mosaik queue jobs {{ $labels.network }} NAME` shows whether jobs
             fail or hang.
-            Manual: jobs.md, Monitor a queue
+            Manual: guide/jobs.md, Monitor a queue
 
       - alert: MosaikLogConsumerBehind
         expr: max by (network, collection, collection_id, kind, consumer) (mosaik_collections_log_retention_used_ratio) >= 0.75
@@ -483,7 +483,7 @@ groups:
           description: >-
             The consumer {{ $labels.consumer }} ({{ $labels.kind }}) is about to lose items, or to fill a log that keeps
             unread items. Start it or speed it up, raise the retention, or delete the consumer if it is no longer used.
-            Manual: log.md, Monitor the lag
+            Manual: guide/log.md, Monitor the lag
 
       # A cursor's count returns to zero when it moves on. A worker group's count stays, so only its growth matters.
       - alert: MosaikLogItemsLost
@@ -498,7 +498,7 @@ groups:
           description: >-
             The consumer {{ $labels.consumer }} ({{ $labels.kind }}) has lost items. Repair its results from another source,
             and let it continue with the oldest item.
-            Manual: log.md, Retention
+            Manual: guide/log.md, Retention
 
       - alert: MosaikLogDeadLetters
         expr: max by (network, collection, collection_id, consumer) (mosaik_collections_log_failed_items) > 0
@@ -509,7 +509,7 @@ groups:
           description: >-
             The logs of the workers of {{ $labels.consumer }} show why the items fail. Retry the items before retention
             removes them, or purge them.
-            Manual: log.md, Workers
+            Manual: guide/log.md, Workers
 
       - alert: MosaikStreamDrops
         expr: |
@@ -522,4 +522,4 @@ groups:
           description: >-
             Consumers are slower than the producer. `mosaik streams {{ $labels.network }}` names them. Make them faster,
             or let the producer apply backpressure.
-            Manual: streams.md, When a consumer lags
+            Manual: guide/streams.md, When a consumer lags

@@ -70,7 +70,7 @@ var manualRef = regexp.MustCompile(` Manual: (\S+\.md), (.+)$`)
 // The table of alerts in the manual matches the rules, and each alert names an existing section.
 func TestManualListsAlerts(t *testing.T) {
 	t.Parallel()
-	page := read(t, docs+"monitoring.md")
+	page := read(t, docs+"reference/monitoring.md")
 	var want strings.Builder
 	for _, a := range readRules(t).alerts() {
 		_, means, ok := strings.Cut(a.Annotations["summary"], ": ")
@@ -83,14 +83,11 @@ func TestManualListsAlerts(t *testing.T) {
 		if !regexp.MustCompile(`(?m)^##+ ` + regexp.QuoteMeta(heading) + `$`).MatchString(read(t, docs+file)) {
 			t.Errorf("%s: %s has no heading %q", a.Alert, file, heading)
 		}
-		anchor := "#" + strings.ReplaceAll(strings.ToLower(heading), " ", "-")
-		if file != "monitoring.md" {
-			anchor = file + anchor
-		}
+		anchor := strings.TrimPrefix("../"+file, "../reference/") + "#" + strings.ReplaceAll(strings.ToLower(heading), " ", "-")
 		fmt.Fprintf(&want, "| [`%s`](%s) | %s, %s | %s |\n", a.Alert, anchor, a.Labels["severity"], cmp.Or(a.For, "0m"), means)
 	}
 	if !strings.Contains(page, want.String()) {
-		t.Errorf("docs/monitoring.md does not have these rows:\n%s", want.String())
+		t.Errorf("docs/reference/monitoring.md does not have these rows:\n%s", want.String())
 	}
 }
 

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	howto         = "../../docs/howto/"
+	clientPages   = "../../docs/clients/"
 	defaultServer = "http://127.0.0.1:7070" // the default of "mosaik web"
 )
 
@@ -32,7 +32,7 @@ type message struct {
 	At   time.Time
 }
 
-// The programs from the how-to pages join a chat with a Go program, and each receives the messages of all others.
+// The programs from the manual join a chat with a Go program, and each receives the messages of all others.
 func TestChat(t *testing.T) {
 	chat, err := mosaik.New(t.Context(), t.Name(), mosaik.WithName("ann"))
 	if err != nil {
@@ -54,8 +54,8 @@ func TestChat(t *testing.T) {
 	dir := t.TempDir()
 	for _, p := range []struct{ name, page, language, file, program, module string }{
 		{"python", "python.md", "python", "chat.py", "python3", "mosaik.py"},
-		{"node", "browser.md", "js", "chat.mjs", "node", "mosaik.mjs"},
-		{"curl", "shell.md", "sh", "chat.sh", "sh", ""},
+		{"node", "javascript.md", "js", "chat.mjs", "node", "mosaik.mjs"},
+		{"curl", "store.md", "sh", "chat.sh", "sh", ""},
 	} {
 		tier.Tool(t, p.program)
 		if p.module != "" {
@@ -67,7 +67,7 @@ func TestChat(t *testing.T) {
 		}
 		programs[p.name] = run(t, dir, address, p.program, p.file)
 	}
-	page := strings.ReplaceAll(codeBlock(t, "browser.md", "html"), defaultServer, address)
+	page := strings.ReplaceAll(codeBlock(t, "javascript.md", "html"), defaultServer, address)
 	pages.Config.Handler.(*http.ServeMux).HandleFunc("/chat.html", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, page) })
 	sent := []string{"hello from Go"}
 	for name := range programs {
@@ -103,18 +103,20 @@ func contains(messages *collections.Vec[message], text string) bool {
 	return false
 }
 
-// codeBlock returns the first code block in the given language from a how-to page.
+// codeBlock returns the first code block of a page that is in the given language and uses the chat's messages.
 func codeBlock(t testing.TB, page, language string) string {
 	t.Helper()
-	text, err := os.ReadFile(howto + page)
+	text, err := os.ReadFile(clientPages + page)
 	if err != nil {
 		t.Fatal(err)
 	}
-	found := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindSubmatch(text)
-	if found == nil {
-		t.Fatalf("%s has no program in %s", page, language)
+	for _, found := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
+		if strings.Contains(found[1], "messages") {
+			return found[1]
+		}
 	}
-	return string(found[1])
+	t.Fatalf("%s has no chat program in %s", page, language)
+	return ""
 }
 
 func download(t testing.TB, url, file string) {

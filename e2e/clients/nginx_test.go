@@ -35,10 +35,10 @@ const (
 	reporting = "location /mosaik/ { proxy_pass " + manualAddress + "/; proxy_set_header X-Original-URI $request_uri; }"
 )
 
-// manualLocation returns the location that docs/proxy.md recommends, for a single server.
+// manualLocation returns the location that docs/operate/proxy.md recommends, for a single server.
 func manualLocation(t *testing.T) string {
 	t.Helper()
-	manual, err := os.ReadFile("../../docs/proxy.md")
+	manual, err := os.ReadFile("../../docs/operate/proxy.md")
 	check(t, err)
 	found := regexp.MustCompile("(?s)```nginx\n.*?(location .*?)}\n```").FindSubmatch(manual)
 	if found == nil {

@@ -30,7 +30,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// manualCommands defines shell functions for the commands of tickets.md, http-access.md and howto/python-team.md.
+// manualCommands defines shell functions for the commands of the manual's tickets.md, http-access.md and python-team.md.
 const manualCommands = `
 tickets() {
 	for n in 0 1 2 go; do

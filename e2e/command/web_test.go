@@ -16,8 +16,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// TestWebManual runs the commands in docs/http-api.md and compares their output with the page. An ellipsis matches any
-// text within a line.
+// TestWebManual runs the commands in docs/reference/http-api.md and compares their output with the page. An ellipsis
+// matches any text within a line.
 func TestWebManual(t *testing.T) {
 	t.Parallel()
 	tier.Tool(t, "curl")
@@ -37,7 +37,7 @@ func TestWebManual(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := proctest.Start(t, exec.Command("mosaik", "web", "--http", "127.0.0.1:0", t.Name())).Next()
-	manual, err := os.ReadFile("../../docs/http-api.md")
+	manual, err := os.ReadFile("../../docs/reference/http-api.md")
 	if err != nil {
 		t.Fatal(err)
 	}

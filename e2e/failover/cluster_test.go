@@ -119,7 +119,7 @@ func (c *cluster) startNode(i int) {
 	c.nodes[i] = c.startOn(i, name, cmd)
 }
 
-// startProxy starts nginx with the timeouts of docs/proxy.md and its default retries, and returns its URL.
+// startProxy starts nginx with the timeouts of docs/operate/proxy.md and its default retries, and returns its URL.
 func (c *cluster) startProxy() string {
 	dir, servers := c.t.TempDir(), ""
 	for _, address := range c.addresses() {

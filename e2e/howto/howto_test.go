@@ -20,8 +20,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// pagesDir is the directory of the pages under test.
-const pagesDir = "../../docs/howto"
+// pagesDir is the directory of the manual.
+const pagesDir = "../../docs"
 
 // stepTimeout limits how long a command is retried. It allows for a loaded host.
 const stepTimeout = time.Minute
@@ -32,7 +32,7 @@ func TestPages(t *testing.T) {
 	if !netlab.Private() {
 		tier.Unavailable(t, "network namespaces are not available")
 	}
-	pages, err := filepath.Glob(filepath.Join(pagesDir, "*.md"))
+	pages, err := filepath.Glob(filepath.Join(pagesDir, "*", "*.md"))
 	if err != nil || len(pages) == 0 {
 		t.Fatal("no pages", err)
 	}
@@ -120,7 +120,7 @@ var programBlock = regexp.MustCompile("(?s)```go\n// main.go\n(.*?)```")
 func pagePrograms(t *testing.T) map[string]string {
 	t.Helper()
 	replace := make(map[string]string)
-	for page, name := range map[string]string{"service.md": "theater", "servers-and-workers.md": "shop"} {
+	for page, name := range map[string]string{"start/service.md": "theater", "guide/clients.md": "shop"} {
 		found := programBlock.FindSubmatch(must(os.ReadFile(filepath.Join(pagesDir, page))))
 		if found == nil {
 			t.Fatalf("%s has no program", page)
@@ -138,7 +138,7 @@ var (
 // changedPricebook applies the edits in change.md to the pricebook example, and returns the result as a build overlay.
 func changedPricebook(t *testing.T) map[string]string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(pagesDir, "change.md"))
+	page, err := os.ReadFile(filepath.Join(pagesDir, "guide/change.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,13 +21,15 @@ const counterArguments = `newCounter, []int64{3, -1, 300}, []struct{}{{}}`
 // machineChecks holds the arguments of machinetest.Check for each state machine in a file.
 var machineChecks = map[string][]string{
 	"README.md": {counterArguments},
-	"docs/groups.md": {
+	"docs/guide/groups.md": {
 		counterArguments,
-		`func() *archive { return new(archive) }, [][]byte{{1}, make([]byte, 4<<20), {2}}, []struct{}{{}}`,
 		`newSessions, []login{{"ann", 3e9}, {"bob", 1e9}, {"ann", 1e9}, {"bob", 1e9}}, []string{"ann", "bob"}`,
 	},
-	"docs/howto/change.md":  {`newBook, []quote{{"BTC", 1, "a"}, {"OIL", 2, "b"}, {"OIL", -3, "a"}}, []string{"BTC", "OIL"}`},
-	"docs/howto/service.md": {`newTheater, []sale{{"A1", "ann"}, {"A2", "bob"}, {"A1", "eve"}}, []string{"A1", "A2", "A3"}`},
+	"docs/reference/groups.md": {
+		`func() *archive { return new(archive) }, [][]byte{{1}, make([]byte, 4<<20), {2}}, []struct{}{{}}`,
+	},
+	"docs/guide/change.md":  {`newBook, []quote{{"BTC", 1, "a"}, {"OIL", 2, "b"}, {"OIL", -3, "a"}}, []string{"BTC", "OIL"}`},
+	"docs/start/service.md": {`newTheater, []sale{{"A1", "ann"}, {"A2", "bob"}, {"A1", "eve"}}, []string{"A1", "A2", "A3"}`},
 	"examples/bank/books.go": {`newBooks, []transfer{
 		{"a", 1, 0, 1, 600}, {"b", 1, 0, 2, 600}, {"a", 1, 1, 2, 5}, {"b", 2, -1, 99, 5}}, []struct{}{{}}`},
 	"examples/counter/main.go":  {counterArguments},
@@ -46,8 +48,8 @@ const (
 import ("github.com/mosaik-go/mosaik/groups"; "github.com/mosaik-go/mosaik/id")
 `
 
-	// groupsPageRest holds the declarations that docs/groups.md omits.
-	groupsPageRest = `import ("bufio"; "encoding/binary"; "io"; "time")
+	// groupsReferenceRest holds the declarations that docs/reference/groups.md omits.
+	groupsReferenceRest = `import ("encoding/binary"; "io")
 type archive struct { parts *groups.Parts; next uint64; tail []byte }
 func (*archive) Signature() id.ID { return id.Of("archive") }
 func (a *archive) Query(struct{}) *groups.Parts { return a.parts }
@@ -59,6 +61,10 @@ func (a *archive) Restore(r io.Reader) error {
 	a.next, a.tail = binary.BigEndian.Uint64(data), data[8:]
 	return err
 }
+`
+
+	// groupsGuideRest holds the declarations that docs/guide/groups.md omits.
+	groupsGuideRest = `import ("bufio"; "encoding/binary"; "io"; "time")
 type login struct { User string; For time.Duration }
 type sessions struct { until map[string]time.Time }
 func newSessions() *sessions { return &sessions{map[string]time.Time{}} }
@@ -118,11 +124,13 @@ func machineSources(t *testing.T, file string) []string {
 	switch file {
 	case "README.md":
 		return []string{excerptHeader + excerpts(text)}
-	case "docs/groups.md":
-		return []string{excerptHeader + groupsPageRest + excerpts(text)}
-	case "docs/howto/change.md":
+	case "docs/guide/groups.md":
+		return []string{excerptHeader + groupsGuideRest + excerpts(text)}
+	case "docs/reference/groups.md":
+		return []string{excerptHeader + groupsReferenceRest + excerpts(text)}
+	case "docs/guide/change.md":
 		return []string{changedPricebook(t)["examples/pricebook/book.go"]}
-	case "docs/howto/service.md":
+	case "docs/start/service.md":
 		return programBlock.FindStringSubmatch(text)[1:]
 	case "examples/election/main.go":
 		return []string{text, readSource("examples/election/supervisor.go")}

@@ -107,7 +107,7 @@ func testUnits(t *testing.T, bin string) {
 			t.Errorf("%s is %q for the node, and %q for the backup", key, node[key], backup[key])
 		}
 	}
-	file := regexp.MustCompile("(?s)```ini\n(.*?)\n```").FindSubmatch(must(os.ReadFile(filepath.Join(pagesDir, "deploy.md"))))[1]
+	file := regexp.MustCompile("(?s)```ini\n(.*?)\n```").FindSubmatch(must(os.ReadFile(filepath.Join(pagesDir, "operate/deploy.md"))))[1]
 	oneHost := strings.NewReplacer("…", strings.Repeat("0123abcd", 8), "--members 3", "--members 1", "host1,host2,host3", net.Addr(0))
 	env := strings.Split(oneHost.Replace(string(file)), "\n")
 	proctest.Start(t, host.command(node.script(t), env), inside)

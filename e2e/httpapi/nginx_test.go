@@ -21,11 +21,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// startNginx runs the configuration of docs/proxy.md in front of three servers, and returns the URL of the API.
+// startNginx runs the configuration of docs/operate/proxy.md in front of three servers, and returns the URL of the API.
 func startNginx(t *testing.T, servers []*httptest.Server) string {
 	t.Helper()
 	program := tier.Tool(t, "nginx")
-	manual, err := os.ReadFile("../../docs/proxy.md")
+	manual, err := os.ReadFile("../../docs/operate/proxy.md")
 	check(t, err)
 	found := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindSubmatch(manual)
 	if found == nil {

@@ -155,7 +155,7 @@ func publishGit(u *user) string {
 func TestInstall(t *testing.T) {
 	cache := t.TempDir() // One path for all cases lets them share the build cache.
 	proxy := publishZip(t)
-	goGet := block(t, "docs/install.md", "go get")
+	goGet := block(t, "docs/start/install.md", "go get")
 
 	const slow = "it compiles all dependencies in a new module cache"
 	t.Run("module zip", func(t *testing.T) {
@@ -167,7 +167,7 @@ func TestInstall(t *testing.T) {
 		tier.Need(t, tier.Long, slow)
 		tier.Tool(t, "git")
 		u := newUser(t, cache)
-		u.runFirstProgram(strings.Replace(block(t, "docs/install.md", "insteadOf"), "/srv/git/mosaik", publishGit(u), 1) + goGet)
+		u.runFirstProgram(strings.Replace(block(t, "docs/start/install.md", "insteadOf"), "/srv/git/mosaik", publishGit(u), 1) + goGet)
 	})
 
 	// A program does not get the dependencies of the store, the tests and the linter unless it uses them.

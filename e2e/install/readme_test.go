@@ -97,7 +97,7 @@ func TestInstallFromClone(t *testing.T) {
 			u.dir = t.TempDir()
 			u.env = append(u.env, "clone="+build.Root())
 			write(t, filepath.Join(u.dir, "shop.go"), "package shop\nimport _ \""+release.Path+"/collections\"\n")
-			proctest.MustRun(t, u.shell("go mod init shop\n"+block(t, "docs/install.md", text)+"go build ."))
+			proctest.MustRun(t, u.shell("go mod init shop\n"+block(t, "docs/start/install.md", text)+"go build ."))
 		})
 	}
 }

@@ -109,7 +109,32 @@ func TestREADMEShowsExample(t *testing.T) {
 	}
 }
 
-// TestREADMEQuotesPerformancePage checks each row of the README's table of ratios against docs/performance.md.
+// TestGuideShowsLeaderElectionRecipe checks that the guide has the function that package groups tests.
+func TestGuideShowsLeaderElectionRecipe(t *testing.T) {
+	t.Parallel()
+	const page, test = "docs/guide/groups.md", "groups/leaderrecipe_test.go"
+	recipe := regexp.MustCompile(`(?ms)^// whileLeader .*?^}`).FindString(readFile(t, test))
+	if recipe == "" || !strings.Contains(readFile(t, page), recipe) {
+		t.Errorf("%s does not show the recipe in %s", page, test)
+	}
+}
+
+// TestExamplesAreListed checks that the index of the examples links to each of them.
+func TestExamplesAreListed(t *testing.T) {
+	t.Parallel()
+	entries, err := os.ReadDir(filepath.Join(root, "examples"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	index := readFile(t, "examples/README.md")
+	for _, e := range entries {
+		if e.IsDir() && !strings.Contains(index, "]("+e.Name()+"/main.go)") {
+			t.Errorf("examples/README.md does not list %s", e.Name())
+		}
+	}
+}
+
+// TestREADMEQuotesPerformancePage checks each row of the README's table of ratios against docs/reference/performance.md.
 func TestREADMEQuotesPerformancePage(t *testing.T) {
 	t.Parallel()
 	rows := regexp.MustCompile(`(?m)^\| (\d+), (in memory|on disk) \| (\S+) \| (\S+) (\| .*)$`).FindAllStringSubmatch(readFile(t, "README.md"), -1)
@@ -118,12 +143,12 @@ func TestREADMEQuotesPerformancePage(t *testing.T) {
 	}
 	for _, m := range rows {
 		callers, storage, rate, hashicorp, others := m[1], m[2], m[3], m[4], m[5]
-		_, table, _ := strings.Cut(readFile(t, "docs/performance.md"), "| commands "+storage+",")
+		_, table, _ := strings.Cut(readFile(t, "docs/reference/performance.md"), "| commands "+storage+",")
 		_, row, _ := strings.Cut(table, " "+callers+" | ")
 		row, _, _ = strings.Cut(row, "\n")
 		row = regexp.MustCompile(`([^|]*\|){2}$`).ReplaceAllString(row, "") // the README omits the floor and the CPU time
 		if !strings.HasPrefix(row, rate+" (") || !strings.Contains(row, ") | "+hashicorp+" |") || !strings.HasSuffix(row, others) {
-			t.Errorf("the README has %q, but docs/performance.md has %q", m[0], row)
+			t.Errorf("the README has %q, but docs/reference/performance.md has %q", m[0], row)
 		}
 	}
 }
@@ -158,7 +183,7 @@ var (
 	nonAnchorChar = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 )
 
-// TestPagesAreReachable checks that every page can be reached by links from the README.
+// TestPagesAreReachable checks that every page, except for forwarding pages, can be reached by links from the README.
 func TestPagesAreReachable(t *testing.T) {
 	t.Parallel()
 	reached := make(map[string]bool)
@@ -175,7 +200,7 @@ func TestPagesAreReachable(t *testing.T) {
 		}
 	}
 	walk(t, ".md", func(path, _ string) {
-		if !reached[path] {
+		if _, forwards := releasedPages[strings.TrimPrefix(path, root+"/docs/")]; !reached[path] && !forwards {
 			t.Errorf("%s is not reachable from the README", path)
 		}
 	})

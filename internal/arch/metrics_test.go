@@ -9,7 +9,7 @@ import (
 // TestMetricsAreDocumented checks that the monitoring page lists exactly the metrics that the code defines.
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
-	const page = "docs/monitoring.md"
+	const page = "docs/reference/monitoring.md"
 	for _, c := range []struct {
 		prefix   string
 		sources  []string

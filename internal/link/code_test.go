@@ -42,16 +42,16 @@ func TestCodeNames(t *testing.T) {
 	}
 }
 
-// The table in docs/monitoring.md lists every code.
+// The table in docs/reference/network.md lists every code.
 func TestCodesAreDocumented(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/monitoring.md")
+	text, err := os.ReadFile("../../docs/reference/network.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for code, name := range link.CodeNames() {
 		if row := "| " + strconv.Itoa(int(code)) + " | " + name + " |"; !strings.Contains(string(text), row) {
-			t.Errorf("docs/monitoring.md has no row %q", row)
+			t.Errorf("docs/reference/network.md has no row %q", row)
 		}
 	}
 }

@@ -21,7 +21,7 @@ func TestDuration(t *testing.T) {
 	}
 }
 
-// documented lists each wait with the beginnings of its rows in docs/timeouts.md.
+// documented lists each wait with the beginnings of its rows in docs/internals/timeouts.md.
 var documented = []struct {
 	Wait
 	rows []string
@@ -54,7 +54,7 @@ func TestManualStatesAllWaits(t *testing.T) {
 	if n := len(regexp.MustCompile(`= Wait\{`).FindAll(readFile(t, "timeouts.go"), -1)); n != len(documented) {
 		t.Errorf("%d waits are declared, but %d are documented", n, len(documented))
 	}
-	page := readFile(t, "../../docs/timeouts.md")
+	page := readFile(t, "../../docs/internals/timeouts.md")
 	for _, w := range documented {
 		for _, start := range w.rows {
 			row := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(start) + `.*`).Find(page)
