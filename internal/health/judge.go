@@ -1,6 +1,6 @@
 package health
 
-// IsFault reports whether a gRPC error code points to the handler rather than to the request.
+// IsFault reports whether a gRPC error code points to the handler rather than to the request. See [Compare] for the other codes.
 func IsFault(code uint64) bool {
 	const unknown, deadlineExceeded, resourceExhausted, unimplemented, internal, unavailable, dataLoss = 2, 4, 8, 12, 13, 14, 15
 	switch code {
@@ -23,14 +23,15 @@ func Judge[T any](handlers []T, inspect func(T) (h *Record, available bool)) (ma
 	}
 	for _, handler := range handlers {
 		h, available := inspect(handler)
-		if h.faults == 0 && !h.Failing() {
+		if h.faults == 0 && !h.Failing() && !h.compared.outlier {
 			continue
 		}
 		peers, f, n := working, faults, outcomes
 		if available && h.streak() < minStreak {
 			peers, f, n = peers-1, f-h.faultCount(), n-h.outcomes
 		}
-		failing := peers > 0 && h.failsMoreThan(float64(f)/float64(max(n, 1)))
+		h.faulty = peers > 0 && h.failsMoreThan(float64(f)/float64(max(n, 1)))
+		failing := h.faulty || peers > 0 && h.compared.outlier
 		if failing && !h.Failing() {
 			marked++
 		}

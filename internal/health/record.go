@@ -24,8 +24,11 @@ const (
 // Record is what a node has observed of one handler. The zero value is ready to use. Only Failing is safe for concurrent
 // use.
 type Record struct {
-	failing atomic.Bool // set by Judge
+	failing atomic.Bool // set by Judge if the handler is faulty or an outlier
 
+	compared comparison
+
+	faulty   bool   // the handler has too many faults; set by Judge
 	faults   uint64 // one bit per outcome, set for a fault; the lowest bit is the latest
 	outcomes int    // number of valid bits in faults
 
@@ -40,14 +43,11 @@ type Record struct {
 
 // AddOutcome records a success or a fault. The faults of a failing handler are forgotten when it has recovered.
 func (h *Record) AddOutcome(fault bool) {
-	h.faults <<= 1
+	h.faults = shiftIn(h.faults, fault)
 	h.outcomes = min(h.outcomes+1, outcomeWindow)
-	if fault {
-		h.faults |= 1
-	}
-	if h.failing.Load() && bits.TrailingZeros64(h.faults) >= minStreak {
+	if h.faulty && bits.TrailingZeros64(h.faults) >= minStreak {
 		h.faults, h.outcomes = 0, minStreak
-		h.failing.Store(false)
+		h.faulty = false
 	}
 }
 
@@ -94,10 +94,16 @@ func (h *Record) SlowerThan(o *Record) bool {
 func (h *Record) Failing() bool { return h.failing.Load() }
 
 // Recovering reports whether the handler is failing, but its latest probe has succeeded.
-func (h *Record) Recovering() bool { return h.Failing() && h.streak() == 0 }
+func (h *Record) Recovering() bool {
+	return h.Failing() && h.streak() == 0 && (!h.compared.outlier || h.compared.errors == 0)
+}
 
 // Reason explains why a failing handler is avoided.
 func (h *Record) Reason() string {
+	if c := &h.compared; !h.faulty {
+		own, peers := c.counts(c.pairs)
+		return fmt.Sprintf("avoided because it failed %d of %d compared calls, and its peers failed %d", own, c.pairs, peers)
+	}
 	return fmt.Sprintf("avoided because %d of its last %d calls failed", h.faultCount(), h.outcomes)
 }
 

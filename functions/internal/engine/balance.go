@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -30,6 +31,11 @@ func (c *Caller) chooseLocked(now time.Time, except *candidate) (*candidate, tim
 		if cand != except && !now.Before(cand.retryAt) && c.overridesLocked(cand, best, now) {
 			best = cand
 		}
+	}
+	diverted := except == nil && best.health.Divert()
+	if diverted {
+		peer, _ := choose(usable, now, c.cfg.Nearest, rand.IntN, best)
+		best = cmp.Or(peer, best)
 	}
 	probe := false
 	for _, cand := range c.candidates {

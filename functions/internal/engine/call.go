@@ -72,7 +72,7 @@ func (c *Caller) call(ctx context.Context, request []byte) (Response, error) {
 		if c.cfg.Hedge > 0 {
 			a, err = c.hedge(ctx, cand, request)
 		} else {
-			a, err = c.callCandidate(ctx, cand, request)
+			a, err = c.callCandidate(ctx, cand, true, request)
 		}
 		if err == nil || !c.shouldRetry(ctx, err) {
 			return a, combineErrors(unknown, err)
@@ -181,8 +181,8 @@ func (c *Caller) rejectedByAllLocked(now time.Time) error {
 }
 
 // callCandidate sends the call to one handler and waits for the response. The candidate's inFlight must already include
-// the call, as it does after pick or pickPeer.
-func (c *Caller) callCandidate(ctx context.Context, cand *candidate, request []byte) (Response, error) {
+// the call, as it does after pick or pickPeer. balanced is false after pickPeer.
+func (c *Caller) callCandidate(ctx context.Context, cand *candidate, balanced bool, request []byte) (Response, error) {
 	start := time.Now()
 	cand.health.inFlight.Add(1)
 	p := c.svc.getPending()
@@ -197,7 +197,7 @@ func (c *Caller) callCandidate(ctx context.Context, cand *candidate, request []b
 		}
 	}
 	cand.health.inFlight.Add(-1)
-	c.observe(ctx, cand, time.Since(start), &r, err)
+	c.observe(ctx, cand, balanced, time.Since(start), &r, err)
 	if err = c.finishAttempt(cand, &r, err); err != nil {
 		c.traceAttemptFailed(ctx, cand, err)
 		return Response{}, err
@@ -221,7 +221,7 @@ func (c *Caller) callPeer(ctx context.Context, peer id.PeerID, request []byte) (
 		if cand == nil {
 			return Response{}, fmt.Errorf("%w: the node has stopped serving the function", ErrNotBegun)
 		}
-		a, err := c.callCandidate(ctx, cand, request)
+		a, err := c.callCandidate(ctx, cand, false, request)
 		if !errors.Is(err, errTryOther) {
 			return a, err
 		}

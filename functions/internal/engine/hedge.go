@@ -9,11 +9,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
+// errHedgeLost cancels the slower attempt of a hedged call. That is not a failure of its handler.
+var errHedgeLost = fmt.Errorf("%w: another handler has responded first", context.Canceled)
+
 // hedge sends a call to first and, if there is no response in time, also to a second handler. It returns the first
 // response and cancels the other attempt.
 func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (Response, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(errHedgeLost)
 	type outcome struct {
 		Response
 		err error
@@ -21,7 +24,7 @@ func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (R
 	outcomes := make(chan outcome, 2)
 	start := func(cand *candidate) {
 		if !c.svc.rt.Tasks.TryGo(func() { // exits when ctx is done, at the latest
-			a, err := c.callCandidate(ctx, cand, request)
+			a, err := c.callCandidate(ctx, cand, true, request)
 			outcomes <- outcome{a, err}
 		}) {
 			outcomes <- outcome{err: fmt.Errorf("%w: %w", ErrNotBegun, ErrClosed)}

@@ -12,8 +12,9 @@ import (
 // untimed replaces the duration of a stream, which says nothing about the speed of its handler.
 const untimed time.Duration = -1
 
-// observe records the outcome of an attempt in the health of its handler. r is valid if err is nil.
-func (c *Caller) observe(ctx context.Context, cand *candidate, took time.Duration, r *result, err error) {
+// observe records the outcome of an attempt in the health of its handler. r is valid if err is nil. balanced is false if
+// the program has chosen the handler.
+func (c *Caller) observe(ctx context.Context, cand *candidate, balanced bool, took time.Duration, r *result, err error) {
 	var code uint64
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
@@ -33,40 +34,53 @@ func (c *Caller) observe(ctx context.Context, cand *candidate, took time.Duratio
 	c.board.mu.Lock()
 	defer c.board.mu.Unlock()
 	h := cand.health
+	var peers []*candidate
+	if balanced {
+		peers = c.candidates
+	}
+	// An overloaded handler completes other calls. Excluding it would reduce the capacity further.
+	overloaded := code != 0 && time.Since(h.saturatedAt) < took+2*h.Typical()
+	tooEarly := code != 0 && ctx.Err() != nil && took != untimed && took < c.responseTimeLocked() // no handler is that fast
 	switch {
 	case code == 0:
 		h.AddOutcome(false)
+		health.Compare(&h.Record, false, peers, (*candidate).record)
 		if r.load >= 100 {
 			h.saturatedAt = time.Now()
 		}
 		if took != untimed {
 			h.AddResponseTime(took)
 		}
-	case code == codeCanceled: // for example by a hedged call; the response would have taken at least this long
+	case tooEarly, code == codeDeadlineExceeded && overloaded:
+	case code == codeCanceled && ctx.Err() != nil: // the response would have taken at least this long
 		if took > max(h.Fastest(), c.responseTimeLocked()) {
 			h.AddResponseTime(took)
 		}
-	case ctx.Err() != nil && took != untimed && took < c.responseTimeLocked(): // no handler is that fast
-	case code == codeDeadlineExceeded && time.Since(h.saturatedAt) < took+2*h.Typical():
-		// The handler is overloaded but completes other calls. Excluding it would reduce the capacity further.
+		if !overloaded && !errors.Is(context.Cause(ctx), errHedgeLost) {
+			health.Compare(&h.Record, true, peers, (*candidate).record)
+			h.lastError = code
+		}
 	case health.IsFault(code):
 		h.AddOutcome(true)
-		h.lastFault = code
-	default: // the handler works, but a quick rejection of a request does not show that it is fast
+		h.lastError = code
+	default: // a quick rejection of a request does not show that the handler is fast
 		h.AddOutcome(false)
+		health.Compare(&h.Record, true, peers, (*candidate).record)
+		h.lastError = code
 	}
-	marked := health.Judge(c.candidates, func(cand *candidate) (*health.Record, bool) {
-		return &cand.health.Record, cand.rejection == nil
-	})
+	marked := health.Judge(c.candidates, (*candidate).record)
 	if marked > 0 {
 		c.board.avoided.Add(marked)
 	}
 }
 
+// record returns the health of the handler, and whether the handler accepts calls.
+func (c *candidate) record() (*health.Record, bool) { return &c.health.Record, c.rejection == nil }
+
 // observeFirstItem records that a stream has started. An endless stream gives no other sign that its handler works and
 // has capacity.
 func (c *Caller) observeFirstItem(ctx context.Context, cand *candidate) {
-	c.observe(ctx, cand, untimed, &result{}, nil)
+	c.observe(ctx, cand, true, untimed, &result{}, nil)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cand.full {

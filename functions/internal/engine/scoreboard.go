@@ -19,7 +19,7 @@ import (
 type handlerHealth struct {
 	health.Record
 	inFlight    atomic.Int64 // attempts of all callers on this node
-	lastFault   uint64       // error code of the latest fault
+	lastError   uint64       // code of the latest error
 	saturatedAt time.Time    // time of the latest success after which the handler had no free slot
 }
 
@@ -33,7 +33,7 @@ func (h *handlerHealth) slowerThan(o *handlerHealth) bool {
 
 // failure returns the reason why a failing handler is avoided.
 func (h *handlerHealth) failure() error {
-	return reason.NewError(status.CodeHandlerFailing, h.Reason()+" ("+wire.CodeName(h.lastFault)+")")
+	return reason.NewError(status.CodeHandlerFailing, h.Reason()+" ("+wire.CodeName(h.lastError)+")")
 }
 
 // scoreboard holds the health of the handlers of one function. All callers on a node share it, and it outlives them, so

@@ -62,7 +62,7 @@ func (c *Caller) streamFrom(ctx context.Context, cand *candidate, request []byte
 		cand.health.inFlight.Add(-1)
 		r.stream = true
 		if !started || r.failure != nil && ctx.Err() == nil {
-			c.observe(ctx, cand, untimed, &r, err)
+			c.observe(ctx, cand, true, untimed, &r, err)
 		}
 		if err = c.finishAttempt(cand, &r, err); err != nil {
 			c.traceAttemptFailed(ctx, cand, err)

@@ -103,21 +103,28 @@ func (d *dispatcher) finish(c *call, r Report, took time.Duration) {
 	}
 	w.running--
 	w.seenAt = now
+	record := func(w *worker) (*health.Record, bool) { return &w.Record, w.activeWithin(absentAfter, now) }
 	switch {
 	case r.Kind == Succeeded:
 		w.AddOutcome(false)
 		w.AddResponseTime(took)
+		health.Compare(&w.Record, false, d.workers, record)
+	case r.Kind == Failed && health.IsFault(uint64(r.Code)):
+		w.AddOutcome(true)
 	case r.Kind == Failed:
-		w.AddOutcome(health.IsFault(uint64(r.Code)))
+		w.AddOutcome(false)
+		health.Compare(&w.Record, true, d.workers, record)
 	case r.Kind != Running: // the worker is shutting down
 	case c.ctx.Err() == nil: // the lease has expired
 		w.AddOutcome(true)
-	default: // the caller has given up, which counts only if another worker would have responded long before
+	default: // the caller has given up, which is a fault only if another worker would have responded long before
 		if best := d.bestLocked(now); best != nil && best.Measured() && took > 2*best.Typical() {
 			w.AddOutcome(true)
+		} else {
+			health.Compare(&w.Record, true, d.workers, record)
 		}
 	}
-	health.Judge(d.workers, func(w *worker) (*health.Record, bool) { return &w.Record, w.activeWithin(absentAfter, now) })
+	health.Judge(d.workers, record)
 	d.dispatchLocked()
 }
 
@@ -159,11 +166,20 @@ func (d *dispatcher) dispatchLocked() {
 func (d *dispatcher) matchLocked(c *call, urgent bool) bool {
 	now := time.Now()
 	best := d.bestLocked(now)
+	avoids := func(w *worker) bool {
+		return w.name != "" && best != nil && (w.Failing() || !urgent && d.tooSlowLocked(w, best))
+	}
 	for _, p := range d.polls {
 		w := p.worker
-		avoided := w.name != "" && best != nil && (w.Failing() || !urgent && d.tooSlowLocked(w, best))
+		avoided := avoids(w)
 		if avoided && !d.needsProbeLocked(w, now) {
 			continue
+		}
+		diverted := !avoided && w.Divert()
+		if diverted {
+			if i := slices.IndexFunc(d.polls, func(o *poll) bool { return o.worker != w && !avoids(o.worker) }); i >= 0 {
+				p, w = d.polls[i], d.polls[i].worker
+			}
 		}
 		d.calls++
 		w.Choose(now, d.calls, avoided)

@@ -1,0 +1,108 @@
+package functions_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+// A handler that rejects all calls, or hangs until they are canceled, is avoided until it recovers.
+func TestRejectingHandlerIsAvoided(t *testing.T) {
+	t.Parallel()
+	rejects := func(code functions.Code) func(context.Context) error {
+		return func(context.Context) error { return functions.Errorf(code, "no") }
+	}
+	hangs := func(ctx context.Context) error { return busyFor(ctx, time.Hour) }
+	for name, tc := range map[string]struct {
+		bad  func(context.Context) error
+		opts []functions.Option
+	}{
+		"not found":     {rejects(functions.NotFound), nil},
+		"canceled":      {rejects(functions.Canceled), nil},
+		"nearest":       {rejects(functions.Unauthenticated), []functions.Option{functions.Nearest()}},
+		"hangs":         {hangs, nil},
+		"nearest hangs": {hangs, []functions.Option{functions.Nearest()}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
+				recovery := time.Now().Add(25 * time.Second)
+				started := serveInstances(t, net, 3, func(ctx context.Context, node int) error {
+					if node == 0 && time.Now().Before(recovery) {
+						return tc.bad(ctx)
+					}
+					return busyFor(ctx, 50*time.Millisecond)
+				})
+				c := caller[int, int](t, net.Node(0), "f", tc.opts...)
+				offer := func(n int) (failed int) {
+					return n - offerCalls(n, 30*time.Millisecond, func() error {
+						ctx, cancel := context.WithCancel(t.Context())
+						defer time.AfterFunc(90*time.Millisecond, cancel).Stop()
+						_, err := c.Call(ctx, 0)
+						return err
+					})
+				}
+				first := offer(300)
+				if later, avoided := offer(400), c.Status().Avoided; first > 90 || later >= 12 || len(avoided) != 1 {
+					t.Errorf("%d of 300 and then %d of 400 calls failed; avoided: %v", first, later, avoided)
+				}
+				started[0].Store(0)
+				offer(400)
+				if n, avoided := started[0].Load(), c.Status().Avoided; n < 20 || len(avoided) > 0 {
+					t.Errorf("the recovered handler received %d calls; avoided: %v", n, avoided)
+				}
+			})
+		})
+	}
+}
+
+func TestBadRequestsExcludeNoHandler(t *testing.T) {
+	t.Parallel()
+	for name, opts := range map[string][]functions.Option{"balanced": nil, "nearest": {functions.Nearest()}} {
+		t.Run(name, func(t *testing.T) {
+			simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
+				for _, node := range net.Nodes() {
+					serve(t, node, "f", func(ctx context.Context, bad bool) (int, error) {
+						if bad {
+							return 0, functions.Errorf(functions.InvalidArgument, "no")
+						}
+						return 0, busyFor(ctx, 50*time.Millisecond)
+					})
+				}
+				c := caller[bool, int](t, net.Node(0), "f", opts...)
+				available(t, c, 3)
+				for i, n := range []int{200, 5, 50, 200, 100} {
+					for range n {
+						go c.Call(t.Context(), i%2 == 1)
+						time.Sleep(time.Millisecond)
+						if avoided := c.Status().Avoided; len(avoided) > 0 {
+							t.Fatalf("avoided in phase %d: %v", i, avoided)
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
+// Only one shard has the key that All asks for.
+func TestRejectionsOfAllExcludeNoHandler(t *testing.T) {
+	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
+		serveInstances(t, net, 2, func(_ context.Context, node int) error {
+			if node == 0 {
+				return functions.Errorf(functions.NotFound, "another shard has the key")
+			}
+			return nil
+		})
+		c := caller[int, int](t, net.Node(2), "f")
+		for range 50 {
+			for range c.All(t.Context(), 0) {
+			}
+		}
+		if avoided := c.Status().Avoided; len(avoided) > 0 {
+			t.Errorf("avoided: %v", avoided)
+		}
+	})
+}
