@@ -108,6 +108,7 @@ func (q *Queue[T]) Run(ctx context.Context, pool Pool, handle func(context.Conte
 }
 
 // Remove removes the job with a key, and reports whether it existed. If the job is running, its handler is canceled.
+// Remove does not undo a [collections.Step] that the job has made.
 func (q *Queue[T]) Remove(ctx context.Context, key string) (bool, error) {
 	out, err := q.client.Remove(ctx, key)
 	return out.OK, err

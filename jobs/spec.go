@@ -41,6 +41,7 @@ type enqueueOptions struct {
 }
 
 // Key sets the key of the job. The job replaces an existing job with this key, and cancels its handler if it is running.
+// It repeats each [collections.Step] of the replaced job; [UniqueFor] avoids that unless the job is a dead letter.
 func Key(key string) EnqueueOption { return func(o *enqueueOptions) { o.key = key } }
 
 // Unique sets the key of the job, and skips the job if one with this key is ready, delayed or running. It still replaces a

@@ -29,6 +29,7 @@ type instanceMetrics struct {
 
 	blockedSchedules atomic.Int64 // stored schedules whose due tick this node cannot enqueue
 	scheduleSkips    metric.Number
+	discardedJobs    metric.Number // see replica.Discarded
 }
 
 // scrapeTimeout limits how long a scrape waits for the state machine of a queue, which may be busy.
@@ -64,6 +65,7 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	droppedResults := s.Desc("job_results_dropped_total", "Results that a queue has removed before their expiry because of its size limit.")
 	blocked := s.Desc("schedules_blocked", "Number of stored schedules whose due tick this node cannot enqueue.")
 	skips := s.Desc("schedule_skips_total", "Number of times this node has skipped the missed ticks of a stored schedule.")
+	discarded := s.Desc("attempted_jobs_discarded_total", "Attempted jobs that writes through this node have replaced or removed in a queue whose handlers use steps.")
 	held := s.Desc("lock_held", "Number of leases of the lock that this node holds: at most 1, or one per key of a keyed lock.")
 	waiting := s.Desc("lock_waiting", "Number of calls on this node that are waiting for the lock.")
 	collectLog := logMetrics(s)
@@ -105,6 +107,7 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 			out <- prometheus.MustNewConstMetric(droppedLetters, prometheus.CounterValue, float64(stats.Dropped), key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(droppedResults, prometheus.CounterValue, float64(stats.ResultsDropped), key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(blocked, prometheus.GaugeValue, float64(all[0].metrics.blockedSchedules.Load()), key.Name, key.ID)
+			show(discarded, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.metrics.discardedJobs })
 			show(skips, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.metrics.scheduleSkips })
 			for state, n := range []int{replica.JobReady: stats.Ready, replica.JobDelayed: stats.Delayed, replica.JobTaken: stats.Taken, replica.JobFailed: stats.Failed} {
 				out <- prometheus.MustNewConstMetric(jobs, prometheus.GaugeValue, float64(n), key.Name, key.ID, exchange.JobStateName(replica.JobState(state)))

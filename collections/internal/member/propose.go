@@ -96,6 +96,9 @@ func (c *member) sendProposal(ctx context.Context, p *proposal) (res proposalRes
 		res.Value, res.Index, err = c.sendWrite(ctx, p.command)
 	case clientBatch, controlBatch:
 		res.Batch, err = c.group.ExecuteMany(ctx, p.batch...)
+		for _, reply := range res.Values {
+			c.reportDiscarded(reply)
+		}
 	default:
 		res.Result, err = c.group.Execute(ctx, p.command)
 	}
@@ -170,10 +173,7 @@ func (c *member) sendWrite(ctx context.Context, cmd replica.Command) (*exchange.
 		if res.Value.Replayed {
 			res.Index = groups.Index(res.Value.FirstVersion)
 		}
-		if w := res.Value; w.DeadLetters > 0 {
-			c.NewLogger().Warn("a new job has replaced a dead letter, and will repeat the steps that the dead letter may have made; "+
-				"check its targets, and retry dead letters instead of replacing them", "replaced", w.DeadLetters, "last_job", c.KeyText(w.DeadLetter))
-		}
+		c.reportDiscarded(res.Value)
 		switch w := res.Value; w.Problem {
 		case replica.UnknownTypes:
 			if c.Kind.IsLock() && cmd.Type != c.Types.Digest() { // a detached lease cannot exist without its type
@@ -189,6 +189,24 @@ func (c *member) sendWrite(ctx context.Context, cmd replica.Command) (*exchange.
 		if err := c.Backend.Declare(ctx); err != nil { // the group switched to a history that lacks the types
 			return nil, 0, err
 		}
+	}
+}
+
+// reportDiscarded logs and counts the attempted jobs that a command has replaced or removed. reply may be nil.
+func (c *member) reportDiscarded(reply *exchange.Reply) {
+	if reply == nil || reply.Replayed {
+		return
+	}
+	d := reply.Discarded
+	if d.Replaced > 0 {
+		c.instance.metrics.discardedJobs.Add(int(d.Replaced))
+		c.NewLogger().Warn("a new job has replaced a dead letter or another attempted job, and will repeat the steps that this job may have made; "+
+			"check its targets, enqueue unique jobs, and retry dead letters instead of replacing them", "replaced", d.Replaced, "last_job", c.KeyText(d.LastKey))
+	}
+	if d.Removed > 0 {
+		c.instance.metrics.discardedJobs.Add(int(d.Removed))
+		c.NewLogger().Warn("an attempted job was removed, and may have made only some of its steps; check its targets",
+			"removed", d.Removed, "last_job", c.KeyText(d.LastKey))
 	}
 }
 

@@ -253,10 +253,8 @@ type Result struct {
 	StepChange   StepChange
 	FirstVersion uint64
 
-	// DeadLetters counts the dead letters that the command has replaced in a queue whose handlers use steps, and DeadLetter is the
-	// key of the last one. They are not encoded.
-	DeadLetters int
-	DeadLetter  string
+	// Discarded is not encoded, and replicas may disagree on it; see jobNumbers.released.
+	Discarded Discarded
 }
 
 // Evicted reports that a full queue evicted a row in the operation that pushed it.

@@ -20,6 +20,9 @@ type jobNumbers struct {
 	gaps btree.Set[uint64]
 	// highest is the highest number that a job has had.
 	highest uint64
+	// released holds the unfinished numbers of the jobs that a worker has released, because that can erase the attempt from the
+	// job's state. It serves only for warnings, and is in neither copies nor snapshots.
+	released btree.Set[uint64]
 }
 
 // NumbersJobs reports whether the queue identifies its jobs for steps.
@@ -67,6 +70,7 @@ func (s *jobNumbers) finish(p *queueItem) {
 	n, below := s.of(p), uint64(0)
 	s.moved.remove(p.key)
 	s.unfinished.Delete(n)
+	s.released.Delete(n)
 	s.unfinished.Descend(n, func(m uint64) bool {
 		below = m
 		return false
@@ -97,7 +101,7 @@ func (s *jobNumbers) finished(choice uint64) (ranges []Range) {
 }
 
 func (s *jobNumbers) copy() *jobNumbers {
-	return &jobNumbers{s.moved.copy(), *s.unfinished.Copy(), *s.gaps.Copy(), s.highest}
+	return &jobNumbers{moved: s.moved.copy(), unfinished: *s.unfinished.Copy(), gaps: *s.gaps.Copy(), highest: s.highest}
 }
 
 // numberFields reads or writes the numbers of a queue whose rows are known.

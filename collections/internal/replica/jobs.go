@@ -243,6 +243,9 @@ func (q *Queue) applyClaimOp(r *Replica, op *operation, res *Result) {
 	case Fail:
 		q.fail(r, op, &j)
 	case Release:
+		if q.numbers != nil {
+			q.numbers.released.Insert(q.numbers.of(&p))
+		}
 		if op.untried() && j.Attempts > 0 {
 			j.Attempts--
 			if q.managed != nil && j.nextState() == JobFailed { // the limit was lowered after earlier attempts

@@ -220,7 +220,7 @@ func (q *Queue) applyManagedOp(r *Replica, op *operation, typ uint16, res *Resul
 			case q.failed.Len() == 0 || at > op.instant():
 				return
 			case op.act == PurgeFailed:
-				q.remove(r, key, ChangeDeleted, res)
+				q.cancel(r, key, res)
 			default:
 				q.retry(r, key, res)
 				res.Count++

@@ -162,6 +162,7 @@ func (q *Queue) apply(r *Replica, op *operation, typ uint16, res *Result) {
 			next = q.ready().highest()
 		}
 		if row, ok := unpackRow(next); ok && r.canRemove(row.Value, op, typ, res) {
+			q.noteRemoval(row.Key, res)
 			q.remove(r, row.Key, ChangeDeleted, res)
 			res.Key, res.Priority = row.Key, row.Priority
 		}
@@ -233,11 +234,12 @@ func (q *Queue) push(r *Replica, op *operation, v Value, res *Result) (grew bool
 	}
 	q.put(&p)
 	if q.numbers != nil {
+		if had && q.mayHaveSteps(&old) {
+			res.Discarded.Replaced++
+			res.Discarded.LastKey = p.key
+		}
 		if had {
 			q.numbers.finish(&old)
-		}
-		if had && old.state() == JobFailed {
-			res.DeadLetters, res.DeadLetter = res.DeadLetters+1, p.key
 		}
 		q.numbers.add(&p, r.sequence())
 	}
@@ -256,6 +258,7 @@ func (q *Queue) evict(r *Replica, pushed string, res *Result) {
 		var ignored Result
 		victim := rows.evictionCandidate().key()
 		res.SetEvicted(res.Evicted() || victim == pushed)
+		q.noteRemoval(victim, res)
 		q.remove(r, victim, ChangeEvicted, &ignored)
 	}
 	switch capacity := r.schema.Capacity; {
@@ -295,6 +298,7 @@ func (q *Queue) modify(r *Replica, op *operation, typ uint16, res *Result) {
 func (q *Queue) cancel(r *Replica, key string, res *Result) {
 	if p, ok := q.item(key); ok {
 		q.supersede(r, &p)
+		q.noteRemoval(key, res)
 		q.remove(r, key, ChangeDeleted, res)
 	}
 }
@@ -328,10 +332,13 @@ func (q *Queue) clear(r *Replica, res *Result) {
 		return true
 	})
 	res.Count += q.Len()
-	q.queueRows = newQueueRows()
 	if q.numbers != nil {
+		for key := range q.jobs.Scan {
+			q.noteRemoval(key, res)
+		}
 		q.numbers.clear()
 	}
+	q.queueRows = newQueueRows()
 	r.emit(Change{Kind: ChangeCleared})
 }
 
