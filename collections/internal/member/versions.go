@@ -74,9 +74,10 @@ func (m *stateMachine) noteSnapshot() {
 func (c *member) checkMemberVersions(ctx context.Context, version uint8) error {
 	var unreachable error
 	metEarlier := c.instance.earlierVersions.Load()&(1<<version-1) != 0
+	// Clients need deduplication most when a member has just failed, so an earlier connection suffices as evidence.
+	trustEarlier := version >= transport.VersionDeduplication && !metEarlier
 	for _, m := range c.group.Members() {
-		// Clients need deduplication most when a member has just failed, so an earlier connection suffices as evidence.
-		if version >= transport.VersionDeduplication && !m.LastSeen.IsZero() && !metEarlier {
+		if trustEarlier && !m.LastSeen.IsZero() {
 			continue
 		}
 		if m.Lost { // PeerVersionCheck rejects it if it returns with an earlier release
@@ -86,6 +87,7 @@ func (c *member) checkMemberVersions(ctx context.Context, version uint8) error {
 		peerVersion, err := c.instance.Node.VersionOf(ctx, m.Peer)
 		cancel()
 		switch name := c.instance.Describe(m.Peer); {
+		case err != nil && trustEarlier && c.instance.Node.Agent.LastVersion(m.Peer) >= version: // as before a restart of this node
 		case err != nil:
 			unreachable = fmt.Errorf("member %s %w", name, fault.ErrMemberUnreachable)
 		case peerVersion < version:

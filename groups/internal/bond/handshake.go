@@ -67,6 +67,9 @@ func (m *Mesh) onHello(x *mux, f helloFrame) {
 
 // sendProofLocked responds to the hello of a peer whose tickets are accepted.
 func (m *Mesh) sendProofLocked(l *localGroup, x *mux, f helloFrame) {
+	if m.env.ObserveVersion != nil {
+		m.env.ObserveVersion(x.Peer, x.Stream.PeerVersions().Max)
+	}
 	if !m.checkVersionLocked(l, x) { // before the proof, so that the peer never considers the bond established
 		return
 	}

@@ -32,6 +32,8 @@ type Env struct {
 	Logger    *slog.Logger
 	Pulses    PulseCounters
 	Memory    memory.Limit // sizes the send buffers
+	// ObserveVersion receives the latest protocol version of the peer in each handshake. It may be nil, and must not block.
+	ObserveVersion func(id.PeerID, uint8)
 }
 
 const reconcileInterval = 250 * time.Millisecond
