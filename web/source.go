@@ -144,7 +144,7 @@ func serveIdentified(ctx context.Context, c *call) (response, error) {
 		v.Duplicate = isDuplicate()
 		res.value = v
 	}
-	return res, err
+	return res, withFormatPending(c.stepAttempt, err)
 }
 
 // stableItemKey returns text that is the same in all requests for one item and step, or "" if the call names no item.

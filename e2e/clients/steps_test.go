@@ -55,6 +55,25 @@ func TestEqualStepIsRepetition(t *testing.T) {
 	})
 }
 
+// A step that waits for its format snoozes the job, also in a child process.
+func TestPendingFormatUsesNoAttempt(t *testing.T) {
+	eachClient(t, func(t *testing.T, c client) {
+		net := testnet.Loopback(t, 1).Node(0)
+		must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](net, "work", collections.ExpectMembers(1)))
+		h := web.Handler(net)
+		url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if !r.URL.Query().Has("step") {
+				h.ServeHTTP(w, r)
+				return
+			}
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusBadRequest) // After the actual status, 503, the client would retry until its timeout.
+			io.WriteString(w, `{"code":"failed_precondition","message":"a member cannot be reached","effect":"none","format_pending":true}`)
+		}))
+		proctest.Start(t, c.command(t, url, "steps", "pending")).Finish()
+	})
+}
+
 // The first attempt applies a write, but the response to a hedged attempt arrives earlier.
 func TestHedgedFirstWriteIsNoDuplicate(t *testing.T) {
 	eachClient(t, func(t *testing.T, c client) {

@@ -154,6 +154,17 @@ const scenarios = {
     assert.match(warnings[0], /has repeated the step "ann" of job seven/);
   },
 
+  async pending() {
+    const source = net.queue("work");
+    await source.setPolicy({ maxAttempts: 1 });
+    const settled = async () => (await all(source.items())).every((job) => ["delayed", "failed"].includes(job.state));
+    for (const processes of [undefined, 1]) {
+      await source.push("order", { key: "seven" });
+      await runUntil(source, processes, settled);
+      assert.notEqual((await all(source.items()))[0].state, "failed");
+    }
+  },
+
   async hedged() {
     for (const want of [undefined, true]) equal((await log.append(1, { source: "s", sequence: 1 })).duplicate, want);
   },

@@ -204,6 +204,22 @@ def repeated() -> None:
     assert "step 'ann' of job seven" in warnings.getvalue()
 
 
+class Settled:
+    """Stops a pool when its job is delayed or has failed."""
+
+    def is_set(self) -> bool:
+        return all(job["state"] in ("delayed", "failed") for job in net.queue("work").items())
+
+
+def pending() -> None:
+    source = net.queue("work")
+    source.set_policy(mosaik.JobPolicy(max_attempts=1))
+    for processes in (None, 1):
+        source.push("order", "seven")
+        source.run_pool(change, stop=Settled(), processes=processes)
+        equal([job["state"] == "failed" for job in source.items()], [False])
+
+
 def hedged() -> None:
     equal([log.append(1, source="s", sequence=1).duplicate for _ in range(2)], [False, True])
 

@@ -92,7 +92,8 @@ function runChild(process, require, load) {
       if ([e?.name, e?.cause?.name].includes("AlreadyFinishedError")) kinds.push("PermanentError");
       if (e?.name === "StepReusedError" && e._body?.permanent) kinds.push("PermanentError");
       const kind = kinds.find((name) => name === "PermanentError" || name === "Snooze");
-      return { kind, delay: Number(e?.delay ?? 0), text, stack: require("util").inspect(e) };
+      const formatPending = [e, e?.cause].some((x) => x?._body?.format_pending === true);
+      return { kind, delay: Number(e?.delay ?? 0), formatPending, text, stack: require("util").inspect(e) };
     } catch {
       return { text, stack: text };
     }

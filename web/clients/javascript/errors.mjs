@@ -112,6 +112,7 @@ export function logFailure(subject, error) {
 export function examinable(error) {
   try {
     isPermanent(error);
+    isFormatPending(error);
     return error;
   } catch {
     return withoutStack(new Error(errorMessage(error) || "the handler threw a value that cannot be examined"));
@@ -162,6 +163,9 @@ export const isPermanent = (e) =>
   e instanceof PermanentError ||
   (e instanceof StepReusedError && e._body.permanent === true) ||
   [e, e?.cause].some((x) => x instanceof AlreadyFinishedError);
+
+/** Report whether a handler's exception comes from a step that waits for an unreachable member. @param {any} e */
+export const isFormatPending = (e) => [e, e?.cause].some((x) => x?._body?.format_pending === true);
 
 /** @param {unknown} e @param {...string} codes */
 export const hasCode = (e, ...codes) => e instanceof MosaikError && codes.includes(e.code);

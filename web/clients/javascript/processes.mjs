@@ -133,8 +133,8 @@ class HandlerProcess {
     try {
       this.#send({ call, value: await job[method](...args) });
     } catch (e) {
-      const { name, message, code, effect, field, status } = /** @type {MosaikError} */ (e);
-      this.#send({ call, error: { name, message, code, effect, field, status } });
+      const { name, message, code, effect, field, status, _body } = /** @type {MosaikError} */ (e);
+      this.#send({ call, error: { name, message, code, effect, field, status, _body } });
     }
   }
 }
@@ -160,8 +160,11 @@ function inheritedFlags(flags) {
   return flags.filter((flag, i) => !hasValue.test(flag) && !own.test(flag) && !hasValue.test(flags[i - 1] ?? ""));
 }
 
-/** @param {{kind?: string, delay?: number, text: string, stack?: string}} failure text is from failureText */
-function restoreError({ kind, delay = 0, text, stack = text }) {
+/**
+ * @param {{kind?: string, delay?: number, formatPending?: boolean, text: string, stack?: string}} failure
+ *   text is from failureText
+ */
+function restoreError({ kind, delay = 0, formatPending, text, stack = text }) {
   if (kind === "Snooze") return new Snooze(delay);
   const [summary] = text.split("\n", 1);
   const error = kind ? new PermanentError(summary) : new Error(summary);
@@ -169,6 +172,7 @@ function restoreError({ kind, delay = 0, text, stack = text }) {
     stack: { value: stack },
     toString: { value: () => summary },
     _failureText: { value: text },
+    _body: { value: { format_pending: formatPending } },
   });
 }
 

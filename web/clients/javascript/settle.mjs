@@ -4,6 +4,7 @@ import { decoded, encoded, plainText } from "./encoding.mjs";
 import {
   errorMessage,
   hasCode,
+  isFormatPending,
   isPermanent,
   logFailure,
   MosaikError,
@@ -16,6 +17,8 @@ import { jobBody } from "./jobspec.mjs";
 import { randomKey } from "./platform.mjs";
 /** @import { JobSpec } from "./jobspec.mjs" */
 /** @import { Claim } from "./leases.mjs" */
+
+const formatSnooze = 5000; // milliseconds by which a job is postponed if its step waits for a format
 
 /** A negative delay is due now. @param {number} delay */
 export const delayParameter = (delay) => (delay < 0 ? 0 : delay);
@@ -90,6 +93,7 @@ async function sendFailure(claim, text, permanent) {
 export async function failJob(claim, error) {
   const query = error instanceof Snooze ? { delay: delayParameter(error.delay) } : {};
   const permanent = isPermanent(error);
+  if (!permanent && isFormatPending(error)) return failJob(claim, new Snooze(formatSnooze));
   try {
     if (error instanceof Snooze) await claim.ask("snooze", { query });
     else await sendFailure(claim, failureText(error), permanent);

@@ -13,13 +13,15 @@ from typing import Any, Protocol, TypeVar
 from ._attempts import Delivery, Request
 from ._downloads import JobDownload
 from ._encoding import encoded, parameters
-from ._errors import Error, PermanentError, Snooze, error_message, is_permanent, log_failure, logger
+from ._errors import Error, PermanentError, Snooze, error_message, is_format_pending, is_permanent, log_failure, logger
 from ._failures import failure_traceback, worker_header
 from ._job_spec import JobSpec, job_body
 from ._leases import Claim
 from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
 from ._steps import StepUses, strict_query
 from ._transport import Transport
+
+_FORMAT_SNOOZE = 5.0  # seconds by which a job is postponed if its step waits for a format
 
 
 class AsyncTarget(Protocol):
@@ -141,6 +143,8 @@ class AsyncJob:
             elif error is not None and is_permanent(error):
                 log_failure("job %s failed permanently: %s", error, self.key, error)
                 await self.fail(error, permanent=True)
+            elif is_format_pending(error):
+                await self.snooze(_FORMAT_SNOOZE)
             elif isinstance(error, Exception):
                 await self.fail(error)
             elif self._claim.transport.cluster.legacy:

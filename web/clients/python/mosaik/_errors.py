@@ -133,6 +133,11 @@ def is_permanent(error: object) -> bool:
     return isinstance(error, (PermanentError, AlreadyFinishedError)) or isinstance(cause, AlreadyFinishedError)
 
 
+def is_format_pending(error: object) -> bool:
+    """Report whether a handler's exception comes from a step that waits for an unreachable member."""
+    return any(isinstance(e, Error) and "format_pending" in e._body for e in (error, getattr(error, "__cause__", None)))
+
+
 def may_be_outage(error: Error) -> bool:
     """Report whether a 404 may be caused by an outage: no visible node has the collection, or a proxy has no server.
 
