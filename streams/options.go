@@ -317,8 +317,9 @@ func StallTimeout(d time.Duration) Option {
 // History makes a producer retain its last n items. A new consumer receives these items first, and a reconnecting
 // consumer receives the ones that it missed, so a short interruption causes no gap. The default is 0.
 //
-// The history must also cover the items that were queued or in flight, so the windows of the consumers do not grow on a
-// long link, which can limit the throughput; see [BufferBytes].
+// The history must also cover the items that were queued or in flight. Under [Block], five times the producer's
+// [BufferSize] is enough for these. The windows of the consumers therefore do not grow on a long link, which can limit
+// the throughput; see [BufferBytes].
 func History(n int) Option {
 	return newOption("History", producing, func(s *settings) error {
 		if n < 0 || n > wire.MaxWindow/2 {

@@ -20,6 +20,7 @@ type channelSet struct {
 	wakeLoop  func() // wakes the loop, which calls refresh
 	online    atomic.Bool
 	dirty     atomic.Bool // online must be evaluated again
+	refreshMu sync.Mutex  // serializes the evaluations of the condition; acquired before mu
 
 	mu       sync.Mutex    // guards all following fields
 	channels []*Channel    // copied on write
@@ -51,6 +52,8 @@ func (s *channelSet) add(c *Channel) {
 
 // addAndRefresh is like add, but updates the online state before the channel becomes visible. It runs in the loop.
 func (s *channelSet) addAndRefresh(c *Channel) {
+	s.refreshMu.Lock()
+	defer s.refreshMu.Unlock()
 	now := s.evaluate(peersOf(append(slices.Clip(s.Channels()), c)))
 	s.mu.Lock()
 	if s.closed == nil {
@@ -83,8 +86,10 @@ func (s *channelSet) broadcast() {
 	}
 }
 
-// refresh evaluates the online condition if something has changed. It runs in the loop.
+// refresh evaluates the online condition if something has changed.
 func (s *channelSet) refresh() {
+	s.refreshMu.Lock()
+	defer s.refreshMu.Unlock()
 	if !s.dirty.Swap(false) {
 		return
 	}

@@ -69,7 +69,9 @@ type producerSide struct {
 func newProducerSide(s *Sink, ch *Channel, number uint32, window fanout.Limits, p port) *producerSide {
 	keys := s.keySet(ch.Keys)
 	queue := s.cfg.Queue
-	queue.Items += s.cfg.History
+	if s.cfg.Policy != fanout.Block { // Under Block, the history must be able to cover a full queue; see seed.
+		queue.Items += s.cfg.History
+	}
 	var version uint8
 	var writer *link.Writer
 	if srv, remote := p.(*server); remote {
@@ -196,6 +198,9 @@ func (ps *producerSide) seed(history []*fanout.Run, from uint64, omit []uint64) 
 			ps.queue.Seed(r, sort.Search(r.Len(), func(i int) bool { return r.Number(i) >= from }), omit)
 			ps.offered = r.Last() + 1
 		}
+	}
+	if cfg := &ps.sink.cfg; cfg.Policy == fanout.Block {
+		ps.queue.Exempt(cfg.History)
 	}
 }
 
@@ -426,6 +431,8 @@ func (ps *producerSide) disconnect(code link.Code, detail string) { ps.close(cod
 
 // close closes the subscription immediately. If notify is set, it sends the reason to the consumer.
 func (ps *producerSide) close(code link.Code, detail string, notify bool) {
+	ps.sink.removalMu.Lock()
+	defer ps.sink.removalMu.Unlock()
 	ps.mu.Lock()
 	if !ps.stopped {
 		ps.stopLocked(code, detail, notify)
@@ -433,6 +440,7 @@ func (ps *producerSide) close(code link.Code, detail string, notify bool) {
 	}
 	ps.mu.Unlock()
 	ps.remove(code, detail)
+	ps.sink.refresh()
 }
 
 // remove detaches the subscription from its sink and closes its channel. Only the first call has an effect.
