@@ -50,12 +50,12 @@ type Window struct {
 	// peak is the largest growth so far. Data that was sent under it may still be in flight.
 	peak atomic.Int64
 
-	mu      sync.Mutex // guards the following fields
-	growth  int        // the size minus Base
-	baseRTT time.Duration
-	period  period
-	demand  [8]int // the sizes that the latest periods have asked for, newest first; data arrives in bursts, so the largest counts
-	closed  bool
+	mu     sync.Mutex // guards the following fields
+	growth int        // the size minus Base
+	route  route
+	period period
+	demand [8]int // the sizes that the latest periods have asked for, newest first; data arrives in bursts, so the largest counts
+	closed bool
 }
 
 // period is a measurement of at least one round trip.
@@ -89,8 +89,10 @@ func (w *Window) ConsumedChunk(n, credit, backlog int) (size int) {
 	now, p := time.Now(), &w.period
 	p.consumed, p.usedCredit = p.consumed+n, min(p.usedCredit+credit, Max)
 	p.minBacklog, p.maxBacklog = min(p.minBacklog, backlog), max(p.maxBacklog, backlog)
-	if elapsed := now.Sub(p.start); elapsed >= max(w.baseRTT, minPeriod) && !w.closed {
-		w.measureRTT()
+	if elapsed := now.Sub(p.start); elapsed >= max(w.route.baseRTT, minPeriod) && !w.closed {
+		if rtt, ok := w.rtt(); ok {
+			w.route.observe(now, rtt, p.consumed, w.growth > 0)
+		}
 		w.growth += w.budget.reserve(w.target(elapsed) - Base - w.growth)
 		w.peak.Store(max(w.peak.Load(), int64(w.growth)))
 		*p = period{start: now, minBacklog: math.MaxInt}
@@ -98,19 +100,12 @@ func (w *Window) ConsumedChunk(n, credit, backlog int) (size int) {
 	return Base + w.growth
 }
 
-// measureRTT keeps the shortest round trip, because a longer one includes the queue that the window itself has built.
-func (w *Window) measureRTT() {
-	if rtt, ok := w.rtt(); ok && (w.baseRTT == 0 || rtt < w.baseRTT) {
-		w.baseRTT = rtt
-	}
-}
-
 // target returns the size that follows from the current period.
 func (w *Window) target(elapsed time.Duration) int {
 	p, size := &w.period, Base+w.growth
 	copy(w.demand[1:], w.demand[:])
-	w.demand[0] = int(2 * float64(p.consumed) * float64(w.baseRTT) / float64(elapsed))
-	if elapsed > time.Duration(len(w.demand))*max(w.baseRTT, minPeriod) { // the transfer has been idle
+	w.demand[0] = int(2 * float64(p.consumed) * float64(w.route.baseRTT) / float64(elapsed))
+	if elapsed > time.Duration(len(w.demand))*max(w.route.baseRTT, minPeriod) { // the transfer has been idle
 		clear(w.demand[1:])
 	}
 	target := slices.Max(w.demand[:])
