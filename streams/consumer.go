@@ -141,7 +141,7 @@ func (c *Consumer[T]) describeKey(ctx context.Context, cs *engine.ConsumerSide) 
 		return
 	}
 	if info := streamkey.From(ctx); info != nil {
-		*info = c.src.KeyInfo()
+		c.src.DescribeKey(info)
 	}
 }
 

@@ -26,6 +26,7 @@ var (
 	ErrTooLarge = fmt.Errorf("streams: the encoded item is larger than %d bytes", MaxItemBytes)
 	// ErrKeyLimit reports that an item would take a producer with the policy [KeepLatest] beyond [MaxLatestKeys] or
 	// [MaxLatestBytes]. An item of a known key fails only if it is larger than the item that it replaces.
+	// [Producer.Forget] makes room.
 	ErrKeyLimit = fmt.Errorf("streams: KeepLatest is limited to %d keys and %d MiB", MaxLatestKeys, MaxLatestBytes>>20)
 	// ErrEncode reports an item that cannot be encoded. The returned error also wraps the codec's error.
 	ErrEncode = errors.New("streams: the item cannot be encoded")

@@ -189,6 +189,20 @@ func (p *Producer[T]) TrySend(v T) error {
 	return p.commit(buf, v, nil)
 }
 
+// Forget releases the item that the policy [KeepLatest] retains for a key, so that the key no longer counts toward
+// [ErrKeyLimit]. Current consumers still receive that item, and later consumers do not. Programs are not notified, so
+// mark the end of a key in its last item. Sending the key again retains it again.
+//
+// A consumer that reconnects after a Forget gets an inexact [Gap], because it may have missed a last item. A consumer
+// that lags by twice [MaxLatestKeys] or [MaxLatestBytes] is disconnected, and gets such a gap too.
+//
+// Forget does not wait for consumers. It does nothing for an unknown key, under other policies, or after Close.
+func (p *Producer[T]) Forget(key string) {
+	if p.lifetime.Err() == nil {
+		p.sink.Forget(key)
+	}
+}
+
 // tryBegin calls Sink.Begin without blocking. If it succeeds, the caller must call commit.
 func (p *Producer[T]) tryBegin() ([]byte, error) {
 	if p.lifetime.Err() != nil {

@@ -203,14 +203,19 @@ func (w *streamWatch) position(next uint64) string {
 func (w *streamWatch) receive(s *server) {
 	var info streamkey.Info
 	ctx := streamkey.WithInfo(w.source.ctx, &info)
+	blank := streamkey.Info{OnForget: w.latest.forget}
 	for {
-		info = streamkey.Info{}
+		info = blank
 		item, from, err := w.consumer.RecvFrom(ctx)
 		if err != nil {
 			return
 		}
 		name, _ := jsonString(s.net.Discovery().Describe(from))
-		body := `"kind":"item","value":` + string(compact(item)) + `,"from":` + string(name) + `}`
+		end := `}`
+		if info.Replaceable() {
+			end = `,"slot":` + strconv.FormatUint(w.latest.slot(from, info.Key), 10) + end
+		}
+		body := `"kind":"item","value":` + string(compact(item)) + `,"from":` + string(name) + end
 		if info.Replaceable() {
 			w.publishLatest(from, info, body)
 		} else {

@@ -15,7 +15,8 @@ import (
 const (
 	maxLatestEvents = 4 * streams.MaxLatestKeys
 	maxLatestBytes  = 4 * streams.MaxLatestBytes
-	// latestRetention is the minimum time for which the items of a departed producer remain for slow subscribers.
+	// latestRetention is the minimum time for which the items of a departed producer or a forgotten key remain for slow
+	// subscribers, unless the table is full.
 	latestRetention = time.Minute
 )
 
@@ -28,6 +29,9 @@ type latestTable struct {
 	bytes   int
 	version uint64 // incremented for each item
 	sweptAt time.Time
+
+	forgotten list.List // the elements of order whose keys have been forgotten; they are evicted first
+	discarded uint64    // highest version of a forgotten event that has been removed
 }
 
 type latestKey struct {
@@ -37,14 +41,42 @@ type latestKey struct {
 
 // latestEvent is the latest item of a key. It is guarded by the table's mutex.
 type latestEvent struct {
-	key      latestKey
-	body     string
-	version  uint64
-	done     <-chan struct{} // closed when the producer has departed
-	departed bool            // done was closed at the last sweep
+	key       latestKey
+	body      string
+	version   uint64
+	slot      uint64          // version of the key's first event
+	done      <-chan struct{} // closed when the producer has departed
+	forgotten *list.Element   // in the table's list of that name; nil while the producer retains the key
+	expiring  bool            // the event was obsolete at the last sweep
 }
 
-// put stores an event. It returns the number of other keys that it evicted because the table was full.
+// obsolete reports whether a new consumer would not receive the event's item.
+func (e *latestEvent) obsolete() bool { return e.forgotten != nil || chans.Ready(e.done) }
+
+// slot returns the number that identifies a key for clients. The next put must be for this key.
+func (t *latestTable) slot(from streams.PeerID, key string) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if element := t.byKey[latestKey{from, key}]; element != nil {
+		return element.Value.(*latestEvent).slot
+	}
+	return t.version + 1
+}
+
+// forget hides the event of a key from new subscribers, and lets it expire.
+func (t *latestTable) forget(from streams.PeerID, key string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	element := t.byKey[latestKey{from, key}]
+	if element == nil {
+		return
+	}
+	if e := element.Value.(*latestEvent); e.forgotten == nil {
+		e.forgotten = t.forgotten.PushBack(element)
+	}
+}
+
+// put stores an event. It returns the number of keys that it evicted because the table was full, not counting forgotten keys.
 func (t *latestTable) put(from streams.PeerID, info streamkey.Info, body string) (evicted uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -54,32 +86,40 @@ func (t *latestTable) put(from streams.PeerID, info streamkey.Info, body string)
 	key := latestKey{from, info.Key}
 	element := t.byKey[key]
 	if element == nil {
-		element = t.order.PushBack(new(latestEvent))
+		element = t.order.PushBack(&latestEvent{slot: t.version + 1})
 		t.byKey[key] = element
 	}
 	t.order.MoveToBack(element)
 	e := element.Value.(*latestEvent)
 	t.version++
 	t.bytes += len(body) - len(e.body)
-	*e = latestEvent{key: key, body: body, version: t.version, done: info.Done}
+	if e.forgotten != nil {
+		t.forgotten.Remove(e.forgotten)
+	}
+	*e = latestEvent{key: key, body: body, version: t.version, slot: e.slot, done: info.Done}
 	if time.Since(t.sweptAt) >= latestRetention {
 		t.sweepLocked()
 	}
-	for ; len(t.byKey) > maxLatestEvents || t.bytes > maxLatestBytes; evicted++ {
-		t.removeLocked(t.order.Front())
+	for len(t.byKey) > maxLatestEvents || t.bytes > maxLatestBytes {
+		if first := t.forgotten.Front(); first != nil {
+			t.removeLocked(first.Value.(*list.Element))
+		} else {
+			t.removeLocked(t.order.Front())
+			evicted++
+		}
 	}
 	return evicted
 }
 
-// sweepLocked removes the events whose producers had already departed at the previous sweep.
+// sweepLocked removes the events that were already obsolete at the previous sweep.
 func (t *latestTable) sweepLocked() {
 	t.sweptAt = time.Now()
 	for _, element := range t.byKey {
 		e := element.Value.(*latestEvent)
-		if e.departed {
+		if e.expiring {
 			t.removeLocked(element)
 		}
-		e.departed = chans.Ready(e.done)
+		e.expiring = e.obsolete()
 	}
 }
 
@@ -87,19 +127,24 @@ func (t *latestTable) removeLocked(element *list.Element) {
 	e := t.order.Remove(element).(*latestEvent)
 	delete(t.byKey, e.key)
 	t.bytes -= len(e.body)
+	if e.forgotten != nil {
+		t.forgotten.Remove(e.forgotten)
+		t.discarded = max(t.discarded, e.version)
+	}
 }
 
 // latestCursor is a subscriber's position in a latestTable. It reads in rounds, each of which visits the keys that have
 // changed since the previous round began, so no key starves.
 type latestCursor struct {
 	table   *latestTable
-	joined  uint64                  // the events of departed producers up to this version are skipped
+	joined  uint64                  // obsolete events up to this version are skipped
 	version uint64                  // version of the table when the round began
+	started bool                    // the first round has begun
 	round   []*latestEvent          // the remaining events of the round
 	ahead   map[*latestEvent]uint64 // versions that were read in this round and are newer than its beginning
 }
 
-// cursor returns a cursor that starts with the latest event of each key. It includes producers that have departed only
+// cursor returns a cursor that starts with the latest event of each key. It includes obsolete events only
 // if the subscriber resumes.
 func (t *latestTable) cursor(resume bool) *latestCursor {
 	t.mu.Lock()
@@ -116,7 +161,11 @@ func (c *latestCursor) next() (body string, ok bool) {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
 	if len(c.round) == 0 {
+		missed := c.started && c.table.discarded > c.version
 		c.beginRoundLocked()
+		if missed {
+			return gapBody(0, "the client was too slow"), true
+		}
 	}
 	if len(c.round) == 0 {
 		return "", false
@@ -130,13 +179,13 @@ func (c *latestCursor) next() (body string, ok bool) {
 }
 
 func (c *latestCursor) beginRoundLocked() {
-	c.round = nil
+	c.started, c.round = true, nil
 	for element := c.table.order.Back(); element != nil; element = element.Prev() {
 		e := element.Value.(*latestEvent)
 		if e.version <= c.version {
 			break
 		}
-		if c.ahead[e] != e.version && (e.version > c.joined || !chans.Ready(e.done)) {
+		if c.ahead[e] != e.version && (e.version > c.joined || !e.obsolete()) {
 			c.round = append(c.round, e)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/streamkey"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/streams"
 )
@@ -61,4 +62,66 @@ func TestPublishBeyondKeyLimit(t *testing.T) {
 		c.want(507, "65536 keys", "POST", "api/streams/numbers", "-1")
 		c.want(200, "", "POST", "api/streams/numbers", "1")
 	})
+}
+
+func TestLaterSubscriberSkipsForgottenKeys(t *testing.T) {
+	t.Parallel()
+	for name, local := range map[string]bool{"local": true, "remote": false} {
+		t.Run(name, func(t *testing.T) {
+			vtime.Run(t, func(t *testing.T) {
+				program, gateway := twoNodes(t)
+				if local {
+					program = gateway
+				}
+				p := must[*streams.Producer[string]](t)(streams.Produce[string](program, streams.Named("orders"),
+					streams.OnLag(streams.KeepLatest), streams.WithKey(func(s string) string { return s[:1] })))
+				send := func(item string) {
+					t.Helper()
+					if err := p.Send(t.Context(), item); err != nil {
+						t.Fatal(err)
+					}
+				}
+				c := serve(t, gateway)
+				current := c.follow("", "streams/orders")
+				send("a1")
+				for !strings.Contains(current.next(), `"a1"`) {
+				}
+				p.Forget("a")
+				send("b1")
+				p.Forget("b")
+				for !strings.Contains(current.next(), `"b1"`) {
+				}
+				send("c1")
+				current.expect(`"slot":3}`)
+				p.Forget("c")
+				send("c2")
+				current.expect(`"slot":3}`)
+				c.follow("", "streams/orders").expect("ready", `"c2"`)
+			})
+		})
+	}
+}
+
+func TestForgottenKeysAreEvictedFirst(t *testing.T) {
+	t.Parallel()
+	var table latestTable
+	var from streams.PeerID
+	table.put(from, streamkey.Info{Key: "quiet"}, "quiet")
+	fast, stalled := table.cursor(false), table.cursor(false)
+	fast.next()
+	stalled.next()
+	large := strings.Repeat("x", 1<<20)
+	for i := range 2 * maxLatestBytes / len(large) {
+		evicted := table.put(from, streamkey.Info{Key: strconv.Itoa(i)}, large)
+		table.forget(from, strconv.Itoa(i))
+		if body, _ := fast.next(); body != large || evicted > 0 {
+			t.Fatalf("key %d evicted %d keys, and the event is %.50s", i, evicted, body)
+		}
+	}
+	if body, _ := stalled.next(); !strings.Contains(body, `"gap"`) {
+		t.Errorf("a stalled subscriber got %.50s, want a gap", body)
+	}
+	if body, _ := table.cursor(false).next(); body != "quiet" {
+		t.Errorf("a new subscriber got %.50s", body)
+	}
 }

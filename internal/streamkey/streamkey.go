@@ -2,12 +2,20 @@
 // so that its own buffers do not hold outdated items.
 package streamkey
 
-import "context"
+import (
+	"context"
 
-// Info describes a received item. It is zero unless the item's producer has the policy KeepLatest.
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// Info describes a received item. Key and Done are zero unless the item's producer has the policy KeepLatest.
 type Info struct {
 	Key  string          // equal for the items of one producer that replace each other
 	Done <-chan struct{} // closed when the subscription that delivered the item has ended
+
+	// OnForget may be set by the receiver. RecvFrom calls it for each key that a producer has forgotten, after an earlier
+	// RecvFrom has returned the key's last item. It must not use the consumer.
+	OnForget func(producer id.PeerID, key string)
 }
 
 // Replaceable reports whether the item's producer has the policy KeepLatest.

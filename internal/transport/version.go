@@ -19,7 +19,7 @@ import (
 type Versions struct{ Min, Max uint8 }
 
 // SupportedVersions is the range of this release.
-var SupportedVersions = Versions{Min: 1, Max: 14}
+var SupportedVersions = Versions{Min: 1, Max: 15}
 
 // VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
@@ -59,6 +59,9 @@ const VersionWindows = 14
 
 // VersionQuietIdle is the first version that accepts compact pings and pongs, and lists of neighbors on gossip links.
 const VersionQuietIdle = 14
+
+// VersionForget is the first version whose consumers are notified of the keys that a producer has forgotten.
+const VersionForget = 15
 
 // VersionFragments is the first version whose links accept split frames; see [link.WriterConfig.Split].
 const VersionFragments = 12

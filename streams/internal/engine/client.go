@@ -53,6 +53,14 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 		if cs := c.sub(f.Channel); cs != nil {
 			cs.keys = f
 		}
+	case wire.KindForget:
+		var f wire.Forget
+		if err := wirefmt.Decode(body, &f); err != nil {
+			return link.Violation("forget: %w", err)
+		}
+		if cs := c.sub(f.Channel); cs != nil && cs.latest {
+			cs.src.putForgotten(cs, f.Keys)
+		}
 	case wire.KindPing:
 	case wire.KindAccept, wire.KindAcceptLatest:
 		var a wire.Accept

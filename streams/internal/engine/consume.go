@@ -261,7 +261,7 @@ func (s *Service) openChannel(cs *ConsumerSide, a wire.Accept) {
 	case before.lossReported && a.Lost == 0:
 	case resumed && before.epoch != a.Epoch:
 		cs.src.put(cs, itemBuffer{}, 0, Gap{Lost: a.Lost, Cause: Restarted}, 0)
-	case a.Lost > 0:
+	case a.Lost > 0 || cs.latest && !a.Exact:
 		cause := Away
 		if cs.slow {
 			cause = Lagged

@@ -30,6 +30,8 @@ type ConsumerSide struct {
 	// lastBatch is the 1-based position of this subscription's latest batch among all batches ever queued in src. It is
 	// guarded by the source's mutex.
 	lastBatch int
+	// overflowed is set once the buffer has exceeded latestWindow. It is guarded by the source's mutex.
+	overflowed bool
 
 	// traces holds the trace contexts of the next items to be queued. It is owned by the goroutine that queues them:
 	// the link's reader, or the caller of ready.
@@ -88,10 +90,15 @@ func (cs *ConsumerSide) Abort(err error) {
 	}
 	cs.aborted = true
 	cs.src.svc.log.Warn("cannot decode an item", "stream", cs.src.cfg.Name, "peer", cs.peer, "err", err)
+	cs.fail(link.CodeProtocolViolation, err.Error())
+}
+
+// fail makes the loop close the subscription and retry it later.
+func (cs *ConsumerSide) fail(code link.Code, detail string) {
 	cs.src.svc.post(func() {
 		if sub := cs.sub; sub.side == cs {
-			cs.src.svc.unsubscribe(sub, link.CodeProtocolViolation, err.Error())
-			cs.src.svc.recordFailure(sub, link.CodeProtocolViolation, err.Error(), false)
+			cs.src.svc.unsubscribe(sub, code, detail)
+			cs.src.svc.recordFailure(sub, code, detail, false)
 		}
 	})
 }
@@ -200,6 +207,9 @@ func (cs *ConsumerSide) ready(ps *producerSide) {
 			ch.dropped.Add(b.Lost)
 		}
 		clear(chunks)
+	}
+	for ps.hasForgottenLocked() {
+		cs.src.putForgotten(cs, ps.latest.TakeForgotten())
 	}
 	ps.accept = nil
 	drained := ps.finishDrainLocked()

@@ -7,6 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
@@ -28,6 +29,9 @@ func (s *Sink) recordLagged(peer id.PeerID) {
 // sendFinal sends the number of the last item to the consumers that may be disconnected for lagging. The sink must be
 // stopped.
 func (s *Sink) sendFinal() {
+	if s.cfg.Policy == fanout.KeepLatest { // The numbers do not tell how many items a consumer has missed.
+		return
+	}
 	f := wire.Final{Stream: s.cfg.Stream, Epoch: s.epoch, Last: s.Stats().Items}
 	s.svc.handleFinal(s.svc.self, f)
 	s.svc.mu.Lock()

@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// This file implements the producer's side of the policy KeepLatest. No queue is ever full, so senders put their items
+// This file implements the producer's side of the policy KeepLatest. No queue ever blocks, so senders put their items
 // into the queues themselves, without the fan-out goroutine.
 
 // ErrKeyLimit reports that an item would exceed wire.MaxLatestKeys or wire.MaxLatestBytes.
@@ -30,6 +30,7 @@ type latestItems struct {
 	byKey    map[string]*fanout.Run
 	bytes    int    // total size of the items, including length prefixes
 	replaced uint64 // items that were replaced in a queue, counted once per consumer
+	forgotAt uint64 // number of the producer's last item when it last forgot a key; zero if it never has
 }
 
 // store makes r the latest item of its key, or returns ErrKeyLimit.
@@ -82,14 +83,43 @@ func (s *Sink) commitLatest(buf []byte, size int, key string, parent *tracing.Pa
 	return nil
 }
 
-// attachLatestLocked implements attach. The subscription starts with the latest item of each key, so it has no gap.
-func (s *Sink) attachLatestLocked(ps *producerSide) wire.Accept {
+// Forget stops retaining the latest item of a key. The item stays in the queues that hold it.
+func (s *Sink) Forget(key string) {
+	for _, ps := range s.forget(fanout.ShortKey(key)) {
+		s.disconnectSlow(ps, "the queue is full of forgotten keys")
+	}
+}
+
+// forget implements Forget, and returns the subscriptions whose queues are full. Only forgotten keys can fill a queue.
+func (s *Sink) forget(key string) (lagging []*producerSide) {
+	s.fanMu.Lock()
+	defer s.fanMu.Unlock()
+	r := s.latest.byKey[key]
+	if r == nil || s.subsClosed {
+		return nil
+	}
+	delete(s.latest.byKey, key)
+	s.latest.bytes -= len(r.Buf)
+	s.latest.forgotAt = s.last
+	for _, ps := range s.subs {
+		full := ps.forget(r.Key)
+		if full {
+			lagging = append(lagging, ps)
+		}
+	}
+	return lagging
+}
+
+// attachLatestLocked implements attach. The subscription starts with the latest item of each key. It therefore has a gap
+// only if a key was forgotten after the start of the subscription that it resumes, which is the position in req.
+func (s *Sink) attachLatestLocked(ps *producerSide, req *request) wire.Accept {
 	byNumber := func(a, b *fanout.Run) int { return cmp.Compare(a.First, b.First) }
 	for _, r := range slices.SortedFunc(maps.Values(s.latest.byKey), byNumber) {
 		ps.putLatest(r)
 	}
 	s.subs = append(slices.Clip(s.subs), ps)
-	return wire.Accept{Epoch: s.epoch, Position: s.last, Exact: true}
+	gap := req.sub.Resume && req.sub.Epoch == s.epoch && s.latest.forgotAt >= max(req.sub.Position, 1)
+	return wire.Accept{Epoch: s.epoch, Position: s.last, Exact: !gap}
 }
 
 // latestSender is the state of a producerSide under KeepLatest.
@@ -127,6 +157,33 @@ func (ps *producerSide) putLatest(r *fanout.Run) (queued, replaced bool) {
 	}
 	ps.notifyLocked()
 	return queued, replaced
+}
+
+// forget schedules the notice that a key was forgotten. It reports whether the queue exceeds its limit.
+func (ps *producerSide) forget(key string) (full bool) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if ps.stopped {
+		return false
+	}
+	if ps.channel.Local || ps.version >= transport.VersionForget {
+		ps.latest.Forget(key)
+		ps.notifyLocked()
+	}
+	items, bytes := ps.latest.Queued()
+	return exceedsLatestWindow(fanout.Limits{Items: items, Bytes: bytes})
+}
+
+// hasForgottenLocked reports whether the consumer must be notified of forgotten keys.
+func (ps *producerSide) hasForgottenLocked() bool {
+	return ps.latest != nil && ps.latest.Forgotten() > 0
+}
+
+// sendForgottenLocked sends the forgotten keys whose last items have been sent.
+func (ps *producerSide) sendForgottenLocked(out *link.Batch) {
+	if ps.hasForgottenLocked() {
+		out.Frame(wire.Forget{Channel: ps.number, Keys: ps.latest.TakeForgotten()}.Append)
+	}
 }
 
 // sendKeysLocked sends the keys of the items in the next data frame, if the consumer replaces items.

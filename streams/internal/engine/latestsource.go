@@ -17,6 +17,11 @@ import (
 // may have other keys; see Source.backlogged.
 var latestWindow = wire.Window{Items: 2 * wire.MaxLatestKeys, Bytes: 2 * wire.MaxLatestBytes}
 
+// exceedsLatestWindow reports whether a queue is too large. It allows for one item that the program is using.
+func exceedsLatestWindow(size fanout.Limits) bool {
+	return size.Items > int(latestWindow.Items)+1 || size.Bytes > int(latestWindow.Bytes)+wire.MaxFrame
+}
+
 // itemKey identifies the items that replace each other. The items of different producers have no order, so they do not.
 type itemKey struct {
 	producer id.PeerID
@@ -26,10 +31,11 @@ type itemKey struct {
 // Latest reports whether the producer has the policy KeepLatest.
 func (cs *ConsumerSide) Latest() bool { return cs.latest }
 
-// KeyInfo describes the item that Next returned last, whose producer must have the policy KeepLatest. It must not be
-// called concurrently with Next.
-func (s *Source) KeyInfo() streamkey.Info {
-	return streamkey.Info{Key: s.current.key, Done: s.current.side.channel.Load().done}
+// DescribeKey describes the item that Next returned last, whose producer must have the policy KeepLatest. From then on,
+// Next calls info.OnForget. DescribeKey must not be called concurrently with Next.
+func (s *Source) DescribeKey(info *streamkey.Info) {
+	info.Key, info.Done = s.current.key, s.current.side.channel.Load().done
+	s.onForget = info.OnForget
 }
 
 // Replaced returns the number of items for this consumer that were replaced, here or at a producer.
@@ -56,10 +62,7 @@ func (cs *ConsumerSide) receiveLatest(items []byte, count, payload int) error {
 		if len(traces) > 0 && traces[0].Item == i {
 			cs.traces, traces = []fanout.Trace{{Parent: traces[0].Parent}}, traces[1:]
 		}
-		buffered := cs.src.putLatest(cs, key, itemBuffer{items: item, owned: cs.src.cfg.OwnItems})
-		if buffered.Items > int(latestWindow.Items)+1 || buffered.Bytes > int(latestWindow.Bytes)+wire.MaxFrame { // one item may be in use
-			return link.Violation("%d keys with %d bytes exceed the limit", buffered.Items, buffered.Bytes)
-		}
+		cs.src.putLatest(cs, key, itemBuffer{items: item, owned: cs.src.cfg.OwnItems})
 		cs.receivedBytes += uint64(len(item) + len(key))
 	}
 	cs.creditBytes.Store(cs.receivedBytes)
@@ -88,14 +91,14 @@ func (cs *ConsumerSide) countArrived(items, payload int, replaced uint64) {
 	cs.countReplaced(replaced)
 }
 
-// putLatest queues one item, in the position of the unread item with the same key if there is one. It returns what is
-// now buffered from the producer.
-func (s *Source) putLatest(cs *ConsumerSide, key string, buf itemBuffer) fanout.Limits {
+// putLatest queues one item, in the position of the unread item with the same key if there is one.
+func (s *Source) putLatest(cs *ConsumerSide, key string, buf itemBuffer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := batch{itemBuffer: buf, side: cs, count: 1, key: key, size: fanout.Limits{Items: 1, Bytes: len(buf.items)}, traces: takeTraces(cs, 1)}
 	switch at, unread := s.unread[itemKey{cs.peer, key}]; {
-	case s.closed || cs.closed.Load():
+	case !s.acceptsLatestLocked(cs):
+		return
 	case unread:
 		old, buffered := &s.queue[s.head+at-s.dequeued-1], s.buffered[cs.peer]
 		buffered.Bytes += b.size.Bytes - old.size.Bytes
@@ -105,5 +108,40 @@ func (s *Source) putLatest(cs *ConsumerSide, key string, buf itemBuffer) fanout.
 		s.appendLocked(&b)
 		s.unread[itemKey{cs.peer, key}] = cs.lastBatch
 	}
-	return s.buffered[cs.peer]
+	s.limitLatestLocked(cs)
+}
+
+// putForgotten queues the notice that the producer has forgotten the keys, each after its last item.
+func (s *Source) putForgotten(cs *ConsumerSide, keys []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.acceptsLatestLocked(cs) {
+		return
+	}
+	for _, key := range keys {
+		if at, unread := s.unread[itemKey{cs.peer, key}]; unread {
+			s.queue[s.head+at-s.dequeued-1].forget = true
+		} else {
+			s.appendLocked(&batch{side: cs, key: key, forget: true, size: fanout.Limits{Items: 1}})
+		}
+	}
+	s.limitLatestLocked(cs)
+}
+
+func (s *Source) acceptsLatestLocked(cs *ConsumerSide) bool {
+	return !s.closed && !cs.closed.Load() && !cs.overflowed
+}
+
+// limitLatestLocked closes a subscription with a gap if forgotten keys have filled the buffer. The consumer subscribes
+// again when it has room, and then receives the keys that the producer still has.
+func (s *Source) limitLatestLocked(cs *ConsumerSide) {
+	if !exceedsLatestWindow(s.buffered[cs.peer]) {
+		return
+	}
+	cs.overflowed = true
+	at := s.positions[cs.peer]
+	at.lossReported = true
+	s.positions[cs.peer] = at
+	s.appendLocked(&batch{side: cs, gap: Gap{Producer: cs.peer, Cause: Lagged}, size: fanout.Limits{Items: 1}})
+	cs.fail(link.CodeStreamTooSlow, "the buffer is full of forgotten keys")
 }

@@ -216,7 +216,7 @@ func (ps *producerSide) hasOutputLocked() bool {
 	if ps.accept != nil || ps.large != nil || ps.end != nil {
 		return true
 	}
-	return !ps.stopped && (ps.confirmed && ps.output.Ready() || ps.draining && ps.emptyLocked())
+	return !ps.stopped && (ps.confirmed && ps.output.Ready() || ps.hasForgottenLocked() || ps.draining && ps.emptyLocked())
 }
 
 func (ps *producerSide) emptyLocked() bool {
@@ -326,6 +326,7 @@ func (ps *producerSide) Fill(out *link.Batch) (more bool) {
 	ps.lastTurn = time.Now()
 	ps.continueLargeLocked(out)
 	if ps.large == nil {
+		ps.sendForgottenLocked(out)
 		ps.sendItemsLocked(out)
 	}
 	if ps.large != nil {

@@ -43,6 +43,7 @@ type batch struct {
 	size   fanout.Limits // what the batch counts for in Source.buffered
 	traces *batchTraces  // nil if no item is traced
 	key    string        // key of the only item under KeepLatest
+	forget bool          // the producer has forgotten key; such a batch may have no item
 }
 
 // position identifies the last item received from a producer.
@@ -50,7 +51,7 @@ type position struct {
 	epoch uint64
 	last  uint64
 
-	lossReported bool   // reportDeparture has queued a gap after the item
+	lossReported bool   // a gap of unknown size has been queued after the item
 	final        uint64 // number of the epoch's last item; zero if it is unknown
 }
 
@@ -83,9 +84,10 @@ type Source struct {
 
 	// The following fields are owned by the caller of Next.
 	current            batch
-	sent               *Sent  // trace context of the last item; nil if it is not traced
-	items, bytes, lost uint64 // totals that Next has returned
-	counted            uint64 // the part of bytes that has been added to the metrics
+	sent               *Sent                                // trace context of the last item; nil if it is not traced
+	items, bytes, lost uint64                               // totals that Next has returned
+	counted            uint64                               // the part of bytes that has been added to the metrics
+	onForget           func(producer id.PeerID, key string) // see DescribeKey; may be nil
 
 	// The following fields are owned by the loop.
 	subs           map[id.PeerID]*subscription
@@ -184,6 +186,9 @@ func (s *Source) advance() bool {
 	s.current.release()
 	done := s.current
 	s.current = batch{}
+	if done.forget && s.onForget != nil {
+		s.onForget(done.side.peer, done.key)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if done.side != nil {

@@ -40,11 +40,15 @@ type LatestQueue struct {
 	bytes    int
 	inFlight Limits
 	stats    Stats
+
+	// A forgotten key is in forgetLater while its last item is queued, and then in forgetNow until it is taken.
+	forgetLater, forgetNow map[string]bool
 }
 
 // NewLatestQueue returns an empty queue for the items with the given keys, or for all items if there are no keys.
 func NewLatestQueue(window Limits, keys []string) *LatestQueue {
 	q := &LatestQueue{Window: window, filter: make(map[string]bool), items: make(map[string]*Run)}
+	q.forgetLater, q.forgetNow = make(map[string]bool), make(map[string]bool)
 	for _, key := range keys {
 		q.filter[ShortKey(key)] = true
 	}
@@ -62,9 +66,11 @@ func (q *LatestQueue) InFlight() int { return q.inFlight.Bytes }
 
 // Put queues an item if its key matches. replaced reports whether it took the position of an older item.
 func (q *LatestQueue) Put(r *Run) (queued, replaced bool) {
-	if len(q.filter) > 0 && !q.filter[r.Key] {
+	if !q.matches(r.Key) {
 		return false, false
 	}
+	delete(q.forgetLater, r.Key)
+	delete(q.forgetNow, r.Key)
 	old, replaced := q.items[r.Key]
 	if replaced {
 		q.bytes -= len(old.Buf)
@@ -74,6 +80,35 @@ func (q *LatestQueue) Put(r *Run) (queued, replaced bool) {
 	q.items[r.Key] = r
 	q.bytes += len(r.Buf)
 	return true, replaced
+}
+
+func (q *LatestQueue) matches(key string) bool { return len(q.filter) == 0 || q.filter[key] }
+
+// Forget makes TakeForgotten return a key once its item has been dequeued. A later Put of the key cancels this.
+func (q *LatestQueue) Forget(key string) {
+	switch {
+	case q.items[key] != nil:
+		q.forgetLater[key] = true
+	case q.matches(key):
+		q.forgetNow[key] = true
+	}
+}
+
+// Forgotten returns the number of keys that are ready for TakeForgotten.
+func (q *LatestQueue) Forgotten() int { return len(q.forgetNow) }
+
+// TakeForgotten removes and returns up to MaxLatestBatch forgotten keys. That is as many as one Dequeue can add, so
+// they do not accumulate.
+func (q *LatestQueue) TakeForgotten() (keys []string) {
+	for key := range q.forgetNow {
+		if len(keys) == MaxLatestBatch {
+			return keys
+		}
+		keys = append(keys, key)
+		delete(q.forgetNow, key)
+	}
+	q.forgetNow = make(map[string]bool) // Iterating over a map that was once large stays slow.
+	return keys
 }
 
 // AddCredit is like [Queue.AddCredit].
@@ -98,6 +133,10 @@ func (q *LatestQueue) Dequeue(dst []Chunk, maxBytes int) ([]Chunk, Batch, bool) 
 			break
 		}
 		delete(q.items, r.Key)
+		if q.forgetLater[r.Key] {
+			delete(q.forgetLater, r.Key)
+			q.forgetNow[r.Key] = true
+		}
 		q.order = q.order[1:]
 		q.bytes -= len(r.Buf)
 		q.inFlight.Items++
@@ -122,5 +161,7 @@ func (q *LatestQueue) Clear() (lost, last uint64) {
 	}
 	q.stats.Dropped += lost
 	q.order, q.items, q.bytes = nil, make(map[string]*Run), 0
+	clear(q.forgetLater)
+	clear(q.forgetNow)
 	return lost, last
 }

@@ -27,8 +27,27 @@ type Keys struct {
 func (f *Keys) Fields(c *wirefmt.Coder) {
 	wirefmt.Uint(c, &f.Channel)
 	wirefmt.Uint(c, &f.Replaced)
-	wirefmt.List(c, &f.Keys, fanout.MaxLatestBatch, 1, func(key *string, c *wirefmt.Coder) { c.Text(key, fanout.MaxShortKey) })
+	keyList(c, &f.Keys)
+}
+
+func keyList(c *wirefmt.Coder, keys *[]string) {
+	wirefmt.List(c, keys, fanout.MaxLatestBatch, 1, func(key *string, c *wirefmt.Coder) { c.Text(key, fanout.MaxShortKey) })
 }
 
 // Append appends the frame's body.
 func (f Keys) Append(dst []byte) []byte { return wirefmt.Append(append(dst, byte(KindKeys)), &f) }
+
+// Forget lists keys that the producer no longer retains.
+type Forget struct {
+	Channel uint32
+	Keys    []string // results of fanout.ShortKey
+}
+
+// Fields implements [wirefmt.Message].
+func (f *Forget) Fields(c *wirefmt.Coder) {
+	wirefmt.Uint(c, &f.Channel)
+	keyList(c, &f.Keys)
+}
+
+// Append appends the frame's body.
+func (f Forget) Append(dst []byte) []byte { return wirefmt.Append(append(dst, byte(KindForget)), &f) }

@@ -81,6 +81,7 @@ const MaxControl = 1 + 2*binary.MaxVarintLen64 + MaxCodec + 64 + MaxKeys*(MaxKey
 //	latest    the fields of accept                  accepts under KeepLatest: the window does not apply, and items and
 //	                                                keys are credited on arrival; requires transport.VersionFragments
 //	keys      channel replaced:uvarint key:string…  precedes each data frame of such a subscription
+//	forget    channel key:string…                   follows the last items of these keys; requires transport.VersionForget
 //	final     stream:32 epoch:8 last:uvarint        the producer closes; requires transport.VersionFragments
 //
 // A channel is a uvarint. A string is a uvarint length followed by that many bytes. Items have the same format as
@@ -106,6 +107,7 @@ const (
 	KindKeys
 	KindFinal
 	KindResize
+	KindForget
 )
 
 // Schema describes the item type of a stream.
