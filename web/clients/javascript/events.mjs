@@ -3,6 +3,7 @@
 import { maxResponseLength, maxSilence, noResponse } from "./attempts.mjs";
 import { decoded, quoted } from "./encoding.mjs";
 import { isTemporary, MosaikError, warnUnknownOptions } from "./errors.mjs";
+import { latestEvents } from "./latest.mjs";
 import { Backoff, onAbort, sleep, watchdog } from "./timing.mjs";
 /** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Transport } from "./transport.mjs" */
@@ -98,6 +99,11 @@ export async function* resumableEvents(transport, path, query, signal) {
   const headers = { ...acceptEvents };
   const request = { method: "GET", path, query, headers, wait: 1000, heartbeat: true, stream: true, signal };
   const hasStreams = [query.of ?? []].flat().some((of) => of.startsWith("streams/"));
+  /** Record the ID of an event, and return its data. @param {Record<string, string>} fields */
+  const parse = ({ id, data }) => {
+    if (id) headers["Last-Event-ID"] = id;
+    return data ? decoded(data) : undefined; // A heartbeat may have only an ID.
+  };
   /** @type {APIResponse | undefined} */
   let ended;
   for (let backoff = new Backoff(1); !signal?.aborted;) {
@@ -120,9 +126,11 @@ export async function* resumableEvents(transport, path, query, signal) {
     let reason = `${server.url} closed the connection`;
     try {
       if (heartbeats) yield { kind: "connected" };
-      for await (const { id, data } of readEvents(response, silence, signal)) {
-        if (id) headers["Last-Event-ID"] = id;
-        if (data) yield decoded(data); // A heartbeat may have only an ID.
+      const events = readEvents(response, silence, signal);
+      for await (const fields of events) {
+        const event = parse(fields);
+        if (hasStreams && event?.slot) yield* latestEvents(event, events, parse, controller, signal);
+        else if (event) yield event;
       }
       if (hasStreams && (!previous || performance.now() > connected + 1000)) ended = response;
     } catch (e) {

@@ -14,11 +14,13 @@ from ._attempts import MAX_SILENCE, Affinity, Backoff, Delivery, Request, Respon
 from ._encoding import encoded, parameters, quoted
 from ._errors import Error, is_temporary, response_error
 from ._http import Exchange
+from ._latest import UnreadEvents
 from ._runtime import POLL_INTERVAL, Flag, Runtime, T, process_id
 from ._transport import Transport
 
 _LEGACY_SILENCE = 75.0  # seconds; earlier releases send a heartbeat every 25
 _MAX_RECONNECTS = 20  # to reach a certain server through a load balancer
+_MIN_READ_AHEAD, _MAX_READ_AHEAD = 0.01, 1.0  # seconds; see _latest_events
 _ACCEPT_EVENTS = {"Accept": "text/event-stream"}
 
 
@@ -53,19 +55,25 @@ class _EventReader:
 
     def __init__(self, runtime: Runtime, response: Response, max_silence: float, stop: Flag | None = None) -> None:
         self._runtime, self._exchange, self._max_silence, self._stop = runtime, response.exchange, max_silence, stop
+        self._fields: dict[str, str] = {}  # of the incomplete event
+        self.last_id = ""
 
-    async def next(self) -> dict[str, str] | None:
-        """Return the fields of the next event, or None at the end. Raise OSError if the connection is lost."""
-        fields: dict[str, str] = {}
-        while (line := await self._line()) is not None:
+    async def next(self, wait: bool = True) -> dict[str, str] | None:
+        """Return the fields of the next event, or None at the end. Raise OSError if the connection is lost.
+
+        Without wait, also return None if no complete event has arrived.
+        """
+        fields = self._fields
+        while (line := await self._line(wait)) is not None:
             name, _, value = line.partition(": ")
             if name:
                 fields[name] = value
             elif not line and ("data" in fields or "id" in fields):
+                self._fields, self.last_id = {}, fields.get("id") or self.last_id
                 return fields
         return None
 
-    async def _line(self) -> str | None:
+    async def _line(self, wait: bool) -> str | None:
         exchange, searched = self._exchange, 0
         if exchange.owner != process_id():  # Reading would steal events from the parent.
             raise ConnectionError("the connection belongs to the parent process")
@@ -73,7 +81,10 @@ class _EventReader:
             searched = len(exchange.body)
             if exchange.done:
                 return None
-            await self._await_data()
+            if wait:
+                await self._await_data()
+            elif not await self._runtime.wait_sockets({exchange.fileno(): exchange.want}, 0):
+                return None
             exchange.advance()
         line = exchange.body[:end].decode().rstrip("\r")
         del exchange.body[: end + 1]
@@ -88,6 +99,36 @@ class _EventReader:
             if time.monotonic() >= until:
                 raise TimeoutError(f"no heartbeat for {self._max_silence:.2g} s")
         raise StoppedError
+
+
+async def _latest_events(reader: _EventReader, first: dict[str, Any]) -> AsyncGenerator[dict[str, Any], None]:
+    """Yield first and the remaining events. Read ahead, so that items are replaced instead of aging in the socket.
+
+    Reading ahead takes at most half of the time, so that a fast stream cannot starve the caller.
+    """
+    unread, read_at = UnreadEvents(), time.monotonic()
+
+    async def read(wait: bool) -> bool:
+        fields = await reader.next(wait)
+        if fields and "data" in fields:
+            unread.put(json.loads(fields["data"]), len(fields["data"]))
+        return fields is not None
+
+    yield first
+    try:
+        while unread or await read(wait=True):
+            now = time.monotonic()
+            if now - read_at >= _MIN_READ_AHEAD:
+                until, more = now + min(now - read_at, _MAX_READ_AHEAD), True
+                while more and not unread.is_full() and time.monotonic() < until:
+                    more = await read(wait=False)
+                read_at = time.monotonic()
+            if unread:
+                yield unread.take()
+    except OSError:
+        while unread:  # The next connection resumes after these events.
+            yield unread.take()
+        raise
 
 
 @contextlib.asynccontextmanager
@@ -147,10 +188,15 @@ async def resumable_events(
             if heartbeats:
                 yield {"kind": "connected"}
             while fields := await reader.next():
-                if fields.get("id"):
-                    headers["Last-Event-ID"] = fields["id"]
-                if "data" in fields:  # A heartbeat may have only an ID.
-                    yield json.loads(fields["data"])
+                if "data" not in fields:  # A heartbeat may have only an ID.
+                    continue
+                data = json.loads(fields["data"])
+                if has_streams and "slot" in data:
+                    async with closing(_latest_events(reader, data)) as events:
+                        async for event in events:
+                            yield event
+                else:
+                    yield data
             reason = f"{server.url} closed the connection"
             if has_streams and (not previous or time.monotonic() > connected + 1):
                 ended = response.exchange
@@ -158,6 +204,8 @@ async def resumable_events(
             reason = f"no response from {server.url}: {e}"
         finally:
             response.exchange.close()
+        if reader.last_id:
+            headers["Last-Event-ID"] = reader.last_id
         if cluster.servers[cluster.current] is server:
             cluster.current, cluster.responded_at = (cluster.current + 1) % len(cluster.servers), 0
         if time.monotonic() > connected + 1:
