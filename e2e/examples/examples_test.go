@@ -105,14 +105,14 @@ func TestTheSumIsShared(t *testing.T) {
 // Each price that a consumer subscribes to is either received or replaced, and every consumer ends with the last price of
 // each of its symbols.
 func TestPricesAddUp(t *testing.T) {
-	const count = 1000
+	const count = 1000 + 500 // per symbol, from both feeds
 	out := newHost(t).run("prices")
 	number := func(s string) int {
 		n, _ := strconv.Atoi(s)
 		return n
 	}
-	if !strings.HasPrefix(out, "the exchange published 3000 prices\n") {
-		t.Error("the first line does not report the number of published prices")
+	if !strings.HasPrefix(out, "a feed has stopped\nthe exchange published 3000 prices\n") {
+		t.Error("the first lines do not report the stopped feed and the number of published prices")
 	}
 	lines := regexp.MustCompile(`(?m)^(.{12}) +(\d+) received, +(\d+) replaced, last prices map\[(.*)\]$`).FindAllStringSubmatch(out, -1)
 	if len(lines) != 3 {

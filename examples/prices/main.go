@@ -1,10 +1,11 @@
-// Command prices publishes prices on one node and receives them on three others, all in one process on loopback:
+// Command prices publishes prices on two redundant feeds and receives them on three other nodes, all in one process
+// on loopback:
 //
 //	go run ./examples/prices
 //
-// The producer has the tag "exchange", which the consumers require, and keys each price by its symbol. The first
-// consumer subscribes to all symbols, and the second only to ETH and BTC. The third is slow, so newer prices replace
-// those that it has not read. Every consumer ends with the last price of each of its symbols.
+// The first consumer subscribes to all symbols, and the second only to ETH and BTC. The third is slow, so newer prices
+// replace those that it has not read. One feed stops halfway, and every consumer still ends with the last price of each
+// of its symbols. The file prices.go has the parts to copy.
 package main
 
 import (
@@ -18,17 +19,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/streams"
 )
-
-// Price is an item of the stream.
-type Price struct {
-	Symbol string
-	Cents  int64
-}
-
-const stream = "example.prices"
 
 var symbols = []string{"ETH", "BTC", "SOL"}
 
@@ -41,20 +33,21 @@ func main() {
 }
 
 // run publishes count prices for each symbol, and prints the delivery statistics.
-func run(ctx context.Context, count int, out io.Writer) error {
+func run(ctx context.Context, count int, out io.Writer) (err error) {
 	network := fmt.Sprintf("example prices %d", os.Getpid())
-	exchange, err := mosaik.New(ctx, network, mosaik.WithName("exchange"), mosaik.WithTags("exchange"))
-	if err != nil {
-		return err
-	}
-	defer exchange.Close()
-	prices, err := streams.Produce[Price](exchange,
-		streams.Named(stream),
-		streams.WithKey(func(p Price) string { return p.Symbol }),
-		streams.OnLag(streams.KeepLatest),      // stale prices are useless
-		streams.OnlineWhen(streams.AtLeast(3))) // Send waits for all three consumers
-	if err != nil {
-		return err
+	var feeds []*streams.Producer[Price]
+	var bootstrap []mosaik.Option
+	for _, name := range []string{"feed 1", "feed 2"} {
+		net, err := mosaik.New(ctx, network, append(bootstrap, mosaik.WithName(name), mosaik.WithTags("feed"))...)
+		if err != nil {
+			return err
+		}
+		defer net.Close()
+		feed, err := openFeed(net)
+		if err != nil {
+			return err
+		}
+		feeds, bootstrap = append(feeds, feed), []mosaik.Option{mosaik.WithBootstrap(net.Addr())}
 	}
 
 	clients := []*client{
@@ -65,26 +58,36 @@ func run(ctx context.Context, count int, out io.Writer) error {
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	for _, c := range clients {
-		c.net, err = mosaik.New(ctx, network, mosaik.WithName(c.name), mosaik.WithBootstrap(exchange.Addr()))
+		c.net, err = mosaik.New(ctx, network, append(bootstrap, mosaik.WithName(c.name))...)
 		if err != nil {
 			return err
 		}
 		defer c.net.Close()
-		if err := c.subscribe(); err != nil {
+		c.prices, err = subscribe(c.net, c.opts...)
+		if err != nil {
+			return err
+		}
+		if err := c.prices.When().Online(ctx); err != nil {
 			return err
 		}
 		reading.Go(c.read)
 	}
 
-	for i := range count {
-		for _, symbol := range symbols {
-			if err := prices.Send(ctx, Price{symbol, 100_000 + int64(i)}); err != nil {
-				return err
-			}
-		}
-		time.Sleep(time.Millisecond)
+	if err := publish(ctx, feeds, 0, count/2); err != nil {
+		return err
 	}
-	if err := prices.Close(); err != nil { // flushes the queues
+	if err := feeds[0].Close(); err != nil { // flushes the queues
+		return err
+	}
+	// A service would wait for this in a goroutine, and raise an alert. It also reports a feed that has crashed.
+	if err := clients[0].prices.When().Offline(ctx); err != nil {
+		return err
+	}
+	fmt.Fprintln(out, "a feed has stopped")
+	if err := publish(ctx, feeds[1:], count/2, count); err != nil {
+		return err
+	}
+	if err := feeds[1].Close(); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "the exchange published %d prices\n", 3*count)
@@ -96,8 +99,26 @@ func run(ctx context.Context, count int, out io.Writer) error {
 	}
 	reading.Wait()
 	for _, c := range clients {
-		s := c.prices.Stats()
-		fmt.Fprintf(out, "%-12s %4d received, %4d replaced, last prices %v\n", c.name, s.Items, s.Replaced, c.last)
+		s, cents := c.prices.Stats(), make(map[string]int64)
+		for symbol, p := range c.board {
+			cents[symbol] = p.Cents
+		}
+		fmt.Fprintf(out, "%-12s %4d received, %4d replaced, last prices %v\n", c.name, s.Items, s.Replaced, cents)
+	}
+	return nil
+}
+
+// publish stands for the exchange. It sends the prices with the sequence numbers in [from, to) through all feeds.
+func publish(ctx context.Context, feeds []*streams.Producer[Price], from, to int) error {
+	for i := from; i < to; i++ {
+		for _, symbol := range symbols {
+			for _, feed := range feeds {
+				if err := feed.Send(ctx, Price{Symbol: symbol, Cents: 100_000 + int64(i), Seq: uint64(i)}); err != nil {
+					return err
+				}
+			}
+		}
+		time.Sleep(time.Millisecond)
 	}
 	return nil
 }
@@ -110,21 +131,14 @@ type client struct {
 
 	net    *mosaik.Network
 	prices *streams.Consumer[Price]
-	last   map[string]int64 // cents by symbol
-}
-
-func (c *client) subscribe() (err error) {
-	c.last = make(map[string]int64)
-	c.prices, err = streams.Consume[Price](c.net, append(c.opts,
-		streams.Named(stream),
-		streams.Require(func(p discovery.PeerInfo) bool { return p.HasTag("exchange") }))...)
-	return err
+	board  board
 }
 
 // read records prices until the network is closed and the buffer is drained.
 func (c *client) read() {
+	c.board = board{}
 	for p := range c.prices.All(context.Background()) {
-		c.last[p.Symbol] = p.Cents
+		c.board.update(p)
 		time.Sleep(c.delay)
 	}
 }
