@@ -114,7 +114,7 @@ func Timeout(d time.Duration) Option {
 }
 
 // Nearest makes a caller choose the handler with the shortest round-trip time, regardless of its load. The caller still
-// avoids a handler that fails much more often than the others.
+// avoids a handler that fails much more often than the others, but canceled calls and codes such as [NotFound] do not count.
 func Nearest() Option {
 	return func(o *options) error {
 		o.nearest = true

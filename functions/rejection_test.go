@@ -16,26 +16,21 @@ func TestRejectingHandlerIsAvoided(t *testing.T) {
 		return func(context.Context) error { return functions.Errorf(code, "no") }
 	}
 	hangs := func(ctx context.Context) error { return busyFor(ctx, time.Hour) }
-	for name, tc := range map[string]struct {
-		bad  func(context.Context) error
-		opts []functions.Option
-	}{
-		"not found":     {rejects(functions.NotFound), nil},
-		"canceled":      {rejects(functions.Canceled), nil},
-		"nearest":       {rejects(functions.Unauthenticated), []functions.Option{functions.Nearest()}},
-		"hangs":         {hangs, nil},
-		"nearest hangs": {hangs, []functions.Option{functions.Nearest()}},
+	for name, bad := range map[string]func(context.Context) error{
+		"not found": rejects(functions.NotFound),
+		"canceled":  rejects(functions.Canceled),
+		"hangs":     hangs,
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 				recovery := time.Now().Add(25 * time.Second)
 				started := serveInstances(t, net, 3, func(ctx context.Context, node int) error {
 					if node == 0 && time.Now().Before(recovery) {
-						return tc.bad(ctx)
+						return bad(ctx)
 					}
 					return busyFor(ctx, 50*time.Millisecond)
 				})
-				c := caller[int, int](t, net.Node(0), "f", tc.opts...)
+				c := caller[int, int](t, net.Node(0), "f")
 				offer := func(n int) (failed int) {
 					return n - offerCalls(n, 30*time.Millisecond, func() error {
 						ctx, cancel := context.WithCancel(t.Context())
@@ -103,6 +98,28 @@ func TestRejectionsOfAllExcludeNoHandler(t *testing.T) {
 		}
 		if avoided := c.Status().Avoided; len(avoided) > 0 {
 			t.Errorf("avoided: %v", avoided)
+		}
+	})
+}
+
+// The misses of a regional cache do not send calls to another region, even if a balanced caller avoids the cache.
+func TestNearestIgnoresRejections(t *testing.T) {
+	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
+		serveInstances(t, net, 3, func(ctx context.Context, node int) error {
+			if node == 0 {
+				return functions.Errorf(functions.NotFound, "no")
+			}
+			return busyFor(ctx, 50*time.Millisecond)
+		})
+		successes := func(opts ...functions.Option) int {
+			c := caller[int, int](t, net.Node(0), "f", opts...)
+			return offerCalls(200, 30*time.Millisecond, func() error {
+				_, err := c.Call(t.Context(), 0)
+				return err
+			})
+		}
+		if balanced, nearest := successes(), successes(functions.Nearest()); balanced == 0 || nearest > 0 {
+			t.Errorf("other nodes served %d balanced calls, and %d calls with Nearest", balanced, nearest)
 		}
 	})
 }

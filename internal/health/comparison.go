@@ -42,7 +42,8 @@ func (c *comparison) add(failed bool) {
 		c.own, c.peers = shiftIn(c.own, failed), shiftIn(c.peers, c.peerFailed)
 		c.pairs, c.peerFresh = min(c.pairs+1, outcomeWindow), false
 		evidence := max(c.evidence(minPairs), c.evidence(2*minPairs), c.evidence(outcomeWindow))
-		c.outlier = failed && evidence > markEvidence || c.outlier && evidence > keepEvidence
+		// The streak is required because at the start of a burst, quick errors are paired with the successes of earlier calls.
+		c.outlier = c.errors >= minPairs && evidence > markEvidence || c.outlier && evidence > keepEvidence
 	}
 	c.needsPeer = c.errors >= minStreak && (c.needsPeer || c.suspect() || c.errors%outcomeWindow == 0)
 }

@@ -30,8 +30,8 @@ func Judge[T any](handlers []T, inspect func(T) (h *Record, available bool)) (ma
 		if available && h.streak() < minStreak {
 			peers, f, n = peers-1, f-h.faultCount(), n-h.outcomes
 		}
-		h.faulty = peers > 0 && h.failsMoreThan(float64(f)/float64(max(n, 1)))
-		failing := h.faulty || peers > 0 && h.compared.outlier
+		h.faulty.Store(peers > 0 && h.failsMoreThan(float64(f)/float64(max(n, 1))))
+		failing := h.Faulty() || peers > 0 && h.compared.outlier
 		if failing && !h.Failing() {
 			marked++
 		}

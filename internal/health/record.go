@@ -25,10 +25,10 @@ const (
 // use.
 type Record struct {
 	failing atomic.Bool // set by Judge if the handler is faulty or an outlier
+	faulty  atomic.Bool // set by Judge if the handler has too many faults
 
 	compared comparison
 
-	faulty   bool   // the handler has too many faults; set by Judge
 	faults   uint64 // one bit per outcome, set for a fault; the lowest bit is the latest
 	outcomes int    // number of valid bits in faults
 
@@ -45,9 +45,9 @@ type Record struct {
 func (h *Record) AddOutcome(fault bool) {
 	h.faults = shiftIn(h.faults, fault)
 	h.outcomes = min(h.outcomes+1, outcomeWindow)
-	if h.faulty && bits.TrailingZeros64(h.faults) >= minStreak {
+	if h.Faulty() && bits.TrailingZeros64(h.faults) >= minStreak {
 		h.faults, h.outcomes = 0, minStreak
-		h.faulty = false
+		h.faulty.Store(false)
 	}
 }
 
@@ -100,7 +100,7 @@ func (h *Record) Recovering() bool {
 
 // Reason explains why a failing handler is avoided.
 func (h *Record) Reason() string {
-	if c := &h.compared; !h.faulty {
+	if c := &h.compared; !h.Faulty() {
 		own, peers := c.counts(c.pairs)
 		return fmt.Sprintf("avoided because it failed %d of %d compared calls, and its peers failed %d", own, c.pairs, peers)
 	}
@@ -125,3 +125,6 @@ func (h *Record) ProbeDue(now time.Time, calls uint64, handlers int) bool {
 	interval := uint64(probeCalls*max(1, handlers/3)) << h.probeLevel
 	return calls-h.chosenCall >= interval && now.Sub(h.chosenAt) >= probeDelay<<h.probeLevel
 }
+
+// Faulty reports whether the handler has too many errors for which [IsFault] is true. It is safe for concurrent use.
+func (h *Record) Faulty() bool { return h.faulty.Load() }

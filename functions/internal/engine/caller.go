@@ -146,7 +146,7 @@ func (c *Caller) update(now time.Time) {
 		}
 		cand := old[info.ID()]
 		if cand == nil {
-			cand = &candidate{peer: info.ID(), health: c.board.healthOf(info.ID()), rttUnknown: info.ID() != c.svc.self}
+			cand = &candidate{peer: info.ID(), health: c.board.healthOf(info.ID()), onlyFaults: c.cfg.Nearest, rttUnknown: info.ID() != c.svc.self}
 			changed = true
 		}
 		if cand.info.Version() != info.Version() {

@@ -16,6 +16,7 @@ type candidate struct {
 	info       discovery.PeerInfo
 	rtt        time.Duration // round-trip time; zero for this node
 	rttUnknown bool          // rtt has not been measured yet
+	onlyFaults bool          // the caller ignores errors that a request may have caused
 
 	inFlight int           // number of this caller's calls in flight to the node
 	load     uint64        // load reported with the latest response; see limiter.load
@@ -56,7 +57,7 @@ func (c *candidate) loadFactor() float64 {
 }
 
 // failing reports whether the handler fails much more often than its peers.
-func (c *candidate) failing() bool { return c.health.Failing() }
+func (c *candidate) failing() bool { return c.health.Failing() && (!c.onlyFaults || c.health.Faulty()) }
 
 // choose returns the candidate to call, or nil if none is ready. It also returns the earliest time at which a busy or
 // unreachable candidate becomes ready, or the zero time if there is no such candidate.

@@ -35,7 +35,7 @@ func (c *Caller) observe(ctx context.Context, cand *candidate, balanced bool, to
 	defer c.board.mu.Unlock()
 	h := cand.health
 	var peers []*candidate
-	if balanced {
+	if balanced && !c.cfg.Nearest {
 		peers = c.candidates
 	}
 	// An overloaded handler completes other calls. Excluding it would reduce the capacity further.
