@@ -25,8 +25,8 @@ import (
 // The collection keeps the outcome until the job, item or batch is finished, so also for a dead letter; see [ErrAlreadyFinished].
 // While it has a million outcomes or 256 MiB of them, new steps fail with groups.ErrOverloaded. A step fails with [ErrLost] if the
 // handler is known to have lost its job or cursor, and with groups.ErrUnsupportedByMember while a member runs an earlier release.
-// The first step also fails with that error while a member with an unknown release is unreachable. If the handler then returns an
-// error, its job is snoozed and uses no attempt.
+// The first step also fails with that error while a member with an unknown release is unreachable. If the handler then returns or
+// wraps that error, its job is snoozed and uses no attempt.
 func Step(ctx context.Context, name string) context.Context { return engine.WithStep(ctx, name) }
 
 // ErrStepReused reports that a [Step] was used for two writes: an attempt has used it for different writes, or a retry has used it

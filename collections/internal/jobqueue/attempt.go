@@ -74,7 +74,7 @@ const formatSnooze = 5 * time.Second
 
 // snoozeForFormat replaces the handler's error with a snooze if a step waits for its format, so that the wait uses no attempts.
 func (a *attempt) snoozeForFormat(err error) error {
-	if err == nil || !a.job.attempt.FormatPending() {
+	if !errors.Is(err, fault.ErrMemberUnreachable) || !a.job.attempt.FormatPending() {
 		return err
 	}
 	_, panicked := errors.AsType[*panicError](err)

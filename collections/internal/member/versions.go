@@ -76,6 +76,8 @@ func (c *member) checkMemberVersions(ctx context.Context, version uint8) error {
 	metEarlier := c.instance.earlierVersions.Load()&(1<<version-1) != 0
 	// Clients need deduplication most when a member has just failed, so an earlier connection suffices as evidence.
 	trustEarlier := version >= transport.VersionDeduplication && !metEarlier
+	// Earlier formats can rise without a new call, which must not lock out a member that was rolled back while it was down.
+	trustStored := trustEarlier && version >= exchange.Formats[replica.Format7].Version
 	for _, m := range c.group.Members() {
 		if trustEarlier && !m.LastSeen.IsZero() {
 			continue
@@ -87,7 +89,7 @@ func (c *member) checkMemberVersions(ctx context.Context, version uint8) error {
 		peerVersion, err := c.instance.Node.VersionOf(ctx, m.Peer)
 		cancel()
 		switch name := c.instance.Describe(m.Peer); {
-		case err != nil && trustEarlier && c.instance.Node.Agent.LastVersion(m.Peer) >= version: // as before a restart of this node
+		case err != nil && trustStored && c.instance.Node.Agent.LastVersion(m.Peer) >= version: // as before a restart of this node
 		case err != nil:
 			unreachable = fmt.Errorf("member %s %w", name, fault.ErrMemberUnreachable)
 		case peerVersion < version:
