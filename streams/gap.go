@@ -10,6 +10,7 @@ import (
 // Gap reports that a consumer has missed Lost consecutive items of one producer. If Exact is false, Lost is only a
 // bound. For [ProducerRestarted] and [ProducerLost] it is a lower bound, because the producer's last items may also
 // be missing. Otherwise it is an upper bound, because it includes items that do not match the consumer's keys.
+// If Exact is false and Lost is zero, the number is unknown.
 type Gap struct {
 	Producer PeerID
 	Lost     uint64
@@ -22,7 +23,7 @@ func (g Gap) String() string {
 	about := ""
 	switch {
 	case g.Exact:
-	case g.Cause == ProducerRestarted, g.Cause == ProducerLost:
+	case g.Lost == 0, g.Cause == ProducerRestarted, g.Cause == ProducerLost:
 		about = "at least "
 	default:
 		about = "at most "

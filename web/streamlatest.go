@@ -139,7 +139,7 @@ type latestCursor struct {
 	table   *latestTable
 	joined  uint64                  // obsolete events up to this version are skipped
 	version uint64                  // version of the table when the round began
-	started bool                    // the first round has begun
+	started bool                    // the subscriber may have received events
 	round   []*latestEvent          // the remaining events of the round
 	ahead   map[*latestEvent]uint64 // versions that were read in this round and are newer than its beginning
 }
@@ -149,7 +149,7 @@ type latestCursor struct {
 func (t *latestTable) cursor(resume bool) *latestCursor {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := &latestCursor{table: t, ahead: make(map[*latestEvent]uint64)}
+	c := &latestCursor{table: t, started: resume, ahead: make(map[*latestEvent]uint64)}
 	if !resume {
 		c.joined = t.version
 	}
@@ -164,7 +164,7 @@ func (c *latestCursor) next() (body string, ok bool) {
 		missed := c.started && c.table.discarded > c.version
 		c.beginRoundLocked()
 		if missed {
-			return gapBody(0, "the client was too slow"), true
+			return gapBody(0, "the last items of forgotten keys may be missing"), true
 		}
 	}
 	if len(c.round) == 0 {

@@ -9,7 +9,7 @@ const (
 	// routeInterval is the time over which a route is judged. It covers at least two heartbeats.
 	routeInterval = 5 * time.Second
 	// Only a round trip between these limits starts a trial. A shorter one is usually scheduling delay, and a longer one a queue.
-	minTrialRTT, maxTrialRTT = 10 * time.Millisecond, time.Second
+	minTrialRTT, maxTrialRTT = 10 * time.Millisecond, 300 * time.Millisecond
 	// significant is the factor from which a rate or a round trip counts as changed.
 	significant = 1.25
 )
