@@ -12,7 +12,8 @@ import (
 )
 
 // Changes to the local entry are rate limited to a burst of announceBurst, then one per announceRefill. Receivers allow
-// slightly more, so they never hold back the updates of a correct node.
+// slightly more, so they never hold back the updates of a correct node. Changes that add groups may be more frequent; see
+// [catalog.Cost].
 const (
 	announceBurst  = contentBurst - 2
 	announceRefill = (contentRefill + 100) * time.Millisecond
@@ -20,7 +21,8 @@ const (
 
 // runAnnounce gossips changes to the local entry and sends periodic heartbeats.
 func (le *localEntry) runAnnounce() {
-	limiter := rate.NewLimiter(rate.Every(announceRefill), announceBurst)
+	limiter := rate.NewLimiter(rate.Every(announceRefill/catalog.FullCost), announceBurst*catalog.FullCost)
+	var announced *wire.Signed
 	timer := time.NewTimer(le.nextHeartbeatDelay())
 	defer timer.Stop()
 	for {
@@ -33,10 +35,30 @@ func (le *localEntry) runAnnounce() {
 		case <-le.d.host.AddrsChanged():
 			le.updateAddrs()
 		case <-le.changed:
-			if limiter.Wait(le.d.loopCtx) != nil {
+			u, err := le.awaitRateLimit(limiter, announced)
+			if err != nil {
 				return
 			}
-			le.d.neighbors.broadcast(le.d.store.local(), PeerID{}) // intermediate versions are skipped
+			le.d.neighbors.broadcast(u, PeerID{})
+			announced = u.Entry
+		}
+	}
+}
+
+// awaitRateLimit waits until the latest version of the local entry may follow the announced version, and returns it.
+// Intermediate versions are skipped. It fails only during shutdown.
+func (le *localEntry) awaitRateLimit(limiter *rate.Limiter, announced *wire.Signed) (wire.Update, error) {
+	inBurst := limiter.AllowN(time.Now(), catalog.FullCost) // a lower cost must not lengthen the burst
+	if inBurst {
+		return le.d.store.local(), nil
+	}
+	if (nodeAgent{le.d}).HasPeerWithoutRevision() { // such a peer charges the full cost for every change
+		announced = nil
+	}
+	for paid := 1; ; paid++ {
+		err := limiter.Wait(le.d.loopCtx)
+		if u := le.d.store.local(); err != nil || paid >= catalog.Cost(announced, u.Entry) {
+			return u, err
 		}
 	}
 }

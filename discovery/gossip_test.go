@@ -276,3 +276,23 @@ func TestLossyNetwork(t *testing.T) {
 		})
 	})
 }
+
+// A node that joins groups in turn announces each of them promptly, and its peers accept that rate.
+func TestNewGroupsAreAnnouncedPromptly(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		nodes := w.nodes(3, nodeOptions{})
+		for n := range 100 {
+			group := id.Of(fmt.Sprint("g", n))
+			if err := nodes[0].AddGroup(group, ""); err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, 300*time.Millisecond, "the group is announced", func() bool {
+				p, _ := nodes[2].Catalog().Get(nodes[0].self)
+				return p.HasGroup(group)
+			})
+		}
+		if r := nodes[2].Status().Refused; len(r) != 0 {
+			t.Errorf("an honest node was rate limited: %v", r)
+		}
+	})
+}

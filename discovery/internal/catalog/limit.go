@@ -2,6 +2,19 @@ package catalog
 
 import "github.com/mosaik-go/mosaik/discovery/internal/wire"
 
+// FullCost is the [Cost] of an ordinary change, which takes one token of the rate limit.
+const FullCost = 10
+
+// Cost returns how much the change from one entry to the next counts toward the rate limit, from 1 to FullCost. before
+// may be nil. A new group cannot start until its members have announced it, so a change that adds groups costs only in
+// proportion to the size of the entry. The limit on the bytes per second is the same for all changes.
+func Cost(before, after *wire.Signed) int {
+	if before == nil || len(after.Groups) <= len(before.Groups) {
+		return FullCost
+	}
+	return min(1+FullCost*len(after.Body)/wire.MaxEntryBytes, FullCost)
+}
+
 // bucket is a token bucket that rate-limits the changes to one peer's entry. Times are in milliseconds.
 type bucket struct {
 	tokens     float64
@@ -10,15 +23,16 @@ type bucket struct {
 
 func newBucket(burst int, now int64) bucket { return bucket{float64(burst), now} }
 
-func (b *bucket) take(burst int, refill, now int64) bool {
+func (b *bucket) take(cost, burst int, refill, now int64) bool {
 	if now > b.refilledAt {
 		b.tokens = min(float64(burst), b.tokens+float64(now-b.refilledAt)/float64(refill))
 		b.refilledAt = now
 	}
-	if b.tokens < 1 {
+	tokens := float64(cost) / FullCost
+	if b.tokens < tokens {
 		return false
 	}
-	b.tokens--
+	b.tokens -= tokens
 	return true
 }
 
