@@ -84,7 +84,8 @@ type Host interface {
 	Resolve(ctx context.Context, address string) ([]Site, error)
 
 	// Identify returns the id of the node that listens at a site, which may be this host. The id is unverified until
-	// Connect succeeds. Identify leaves no connection open and has the timeout of one connection attempt.
+	// Connect succeeds. Identify establishes no connection, but a Connect that follows immediately may continue its
+	// handshake. It has the timeout of one connection attempt.
 	Identify(ctx context.Context, site Site) (id.PeerID, error)
 
 	// Connect ensures that there is a usable connection to the peer. If there is none, it dials the given and the known

@@ -1,6 +1,7 @@
 package p2p
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -139,8 +140,8 @@ func splitContact(address string) (family, name string, suffixes []string, err e
 	return family, first.Value() + zone, []string{rest.String()}, nil
 }
 
-// Identify implements [transport.Host]. It dials the site with a random peer ID. The handshake fails, but reveals the
-// key of the peer that listens there.
+// Identify implements [transport.Host]. It dials the site with a random peer ID. The handshake does not finish, but
+// reveals the key of the peer that listens there.
 func (h *host) Identify(ctx context.Context, site transport.Site) (id.PeerID, error) {
 	if h.isClosing() {
 		return id.PeerID{}, transport.ErrClosed
@@ -162,9 +163,12 @@ func (h *host) Identify(ctx context.Context, site transport.Site) (id.PeerID, er
 	}
 	results := make(chan result, len(addrs))
 	dials := 0
+	randomPeers := make(map[netip.Addr]peer.ID) // TCP takes precedence over QUIC only if both dial the same peer.
 	for _, d := range rankDials(addrs) {
+		random := cmp.Or(randomPeers[addrIP(d.Addr)], randomPeer())
+		randomPeers[addrIP(d.Addr)] = random
 		if h.spawn(func() {
-			peerID, err := h.identifyAddr(ctx, d)
+			peerID, err := h.identifyAddr(ctx, d, random)
 			results <- result{peerID, err}
 		}) {
 			dials++
@@ -192,8 +196,8 @@ func randomPeer() peer.ID {
 	}
 }
 
-// identifyAddr dials one address after its delay, and returns the peer that listens there.
-func (h *host) identifyAddr(ctx context.Context, d network.AddrDelay) (id.PeerID, error) {
+// identifyAddr dials a [randomPeer] at one address after its delay, and returns the peer that listens there.
+func (h *host) identifyAddr(ctx context.Context, d network.AddrDelay, random peer.ID) (id.PeerID, error) {
 	if !backoff.Sleep(ctx, d.Delay) {
 		return id.PeerID{}, ctx.Err()
 	}
@@ -201,7 +205,10 @@ func (h *host) identifyAddr(ctx context.Context, d network.AddrDelay) (id.PeerID
 	if t == nil {
 		return id.PeerID{}, fmt.Errorf("%s: want TCP or QUIC", d.Addr)
 	}
-	c, err := t.Dial(ctx, d.Addr, randomPeer())
+	if tcp, ok := t.(*tcpTransport); ok {
+		return peerFromDialError(d.Addr, h.dialAndPause(ctx, tcp, d.Addr, random))
+	}
+	c, err := t.Dial(ctx, d.Addr, random)
 	if err == nil {
 		c.Close()
 	}

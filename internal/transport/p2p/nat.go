@@ -168,7 +168,7 @@ func (h natHost) Probe(ctx context.Context, ip netip.Addr, port nat.Port) (id.Pe
 		return id.PeerID{}, err
 	}
 	if !port.UDP {
-		return h.identifyAddr(ctx, network.AddrDelay{Addr: a})
+		return h.identifyAddr(ctx, network.AddrDelay{Addr: a}, randomPeer())
 	}
 	config, _ := h.stack.identity.ConfigForPeer(randomPeer())
 	config.NextProtos = []string{"libp2p"}

@@ -74,22 +74,33 @@ func (tt *tlsTransport) SecureOutbound(ctx context.Context, insecure net.Conn, p
 
 // secure performs the TLS handshake, which also negotiates the multiplexer. It closes the connection on failure.
 func (tt *tlsTransport) secure(ctx context.Context, insecure net.Conn, p peer.ID, side func(net.Conn, *tls.Config) *tls.Conn) (sec.SecureConn, error) {
+	check := peerCheckOf(ctx)
+	if check != nil {
+		p = "" // accepts any peer
+	}
 	config, keys := tt.identity.ConfigForPeer(p)
 	config.NextProtos = append([]string{string(yamux.ID)}, config.NextProtos...)
-	c := side(insecure, config)
-	err := c.HandshakeContext(ctx)
-	if err == nil {
-		key := <-keys // This does not block: the handshake has sent the key or closed the channel.
-		if key == nil {
-			err = errors.New("the handshake produced no key")
-		} else if peerID, e := peer.IDFromPublicKey(key); e != nil {
-			err = e
-		} else {
-			return &tlsConn{Conn: c, self: tt.self, peer: peerID, key: key}, nil
+	c := &tlsConn{self: tt.self}
+	config.VerifyConnection = func(tls.ConnectionState) (err error) {
+		select {
+		case c.key = <-keys: // libp2p has sent the key when it verified the certificate.
+		default:
 		}
+		if c.key == nil {
+			return errors.New("the handshake produced no key")
+		}
+		c.peer, err = peer.IDFromPublicKey(c.key)
+		if err != nil || check == nil {
+			return err
+		}
+		return check(c.peer)
 	}
-	insecure.Close()
-	return nil, err
+	c.Conn = side(insecure, config)
+	if err := c.HandshakeContext(ctx); err != nil {
+		insecure.Close()
+		return nil, err
+	}
+	return c, nil
 }
 
 // tlsConn is a TLS connection between two authenticated peers.

@@ -144,11 +144,11 @@ func (s *stack) addTCP(cfg transport.Config, key crypto.PrivKey, limits network.
 		return err
 	}
 	s.upgrader = upgrader
-	t, err := tcp.NewTCPTransport(upgrader, limits, nil, tcp.DisableReuseport())
+	t, err := tcp.NewTCPTransport(tcpUpgrader{upgrader, limits}, limits, nil, tcp.DisableReuseport())
 	if err != nil {
 		return err
 	}
-	return s.swarm.AddTransport(&tcpTransport{t, hs})
+	return s.swarm.AddTransport(&tcpTransport{TcpTransport: t, handshakes: hs})
 }
 
 // addQUIC adds QUIC. Its reset and token keys depend only on the identity. A node that restarts on its old port after a

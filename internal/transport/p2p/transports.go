@@ -34,6 +34,7 @@ var portProbeBackoff = backoff.Policy{Initial: 2 * portProbeDelay, Max: 500 * ti
 type tcpTransport struct {
 	*tcp.TcpTransport
 	handshakes *handshakeTracker
+	paused     sync.Map // from dialTarget to *pausedDial
 }
 
 func (t *tcpTransport) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.CapableConn, error) {
@@ -45,6 +46,10 @@ func (t *tcpTransport) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tp
 func (t *tcpTransport) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p peer.ID, updates chan<- tpt.DialUpdate) (tpt.CapableConn, error) {
 	if simultaneous, client, _ := network.GetSimultaneousConnect(ctx); simultaneous && !client {
 		return nil, errTCPServerRole
+	}
+	resumed := t.resumeDial(ctx, to, p)
+	if resumed != nil {
+		return resumed, nil
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
