@@ -20,6 +20,7 @@ import (
 //	                                 ◀──     Updates …, Done
 //
 // A neighbor or an unlisted node omits its entry. The responder applies all updates before it sends the final Done.
+// If the initiator knows no peers yet, the responder sends its updates before the rows, which saves a round trip.
 // A stream that starts with Updates is a notification: the responder applies the updates and replies with Done.
 type exchange struct {
 	d      *Discovery
@@ -34,12 +35,17 @@ type exchange struct {
 
 	// sent and received count updates.
 	sent, received int
+	// receivedBytes is the size of the received updates.
+	receivedBytes int
 	// more is true if one side had more updates than fit into this exchange.
 	more bool
 }
 
 // firstFrameTimeout is how long the responder waits for the first frame.
 const firstFrameTimeout = 5 * time.Second
+
+// stepsPerPurge is the initiator's PurgeAfter in units of [wire.Open.Step].
+const stepsPerPurge = 3
 
 // batchBytes is the size at which a batch of updates is flushed as a frame.
 const batchBytes = 48 << 10
@@ -80,7 +86,7 @@ func (x *exchange) write(ctx context.Context, f wire.Frame) error { return x.w.A
 func (x *exchange) initiate(ctx context.Context) error {
 	items := x.d.store.items()
 	purgeAfter := x.d.cfg.PurgeAfter.Milliseconds()
-	open := &wire.Open{Step: max(1, purgeAfter/3)}              // the resolution at which heartbeat times are compared
+	open := &wire.Open{Step: max(1, purgeAfter/stepsPerPurge)}  // the resolution at which heartbeat times are compared
 	if !x.d.env.Unlisted && !x.d.neighbors.isNeighbor(x.peer) { // a neighbor gets the entry by gossip
 		open.Self = x.d.store.local()
 	}
@@ -93,6 +99,10 @@ func (x *exchange) initiate(ctx context.Context) error {
 	differing, rows, err := x.readRows(buckets)
 	if err != nil {
 		return err
+	}
+	early := x.received
+	if early > 0 {
+		items = x.d.store.items()
 	}
 	recent := func(r *wire.Row) bool { return r.Age <= purgeAfter } // older rows are not requested
 	plan := antientropy.Compare(antientropy.In(items, differing, buckets), rows, open.Step, recent)
@@ -109,25 +119,28 @@ func (x *exchange) initiate(ctx context.Context) error {
 	if err := x.write(ctx, wire.Done{}); err != nil {
 		return err
 	}
-	before := x.readBudget
 	_, err = x.receiveAll(false)
-	if wanted := len(plan.Want.Entries) + len(plan.Want.Heartbeats); x.received < wanted && before-x.readBudget > maxSyncSendBytes/2 {
+	if wanted := len(plan.Want.Entries) + len(plan.Want.Heartbeats); x.received-early < wanted && x.receivedBytes > maxSyncSendBytes/2 {
 		x.more = true
 	}
 	return err
 }
 
-// readRows reads the responder's rows for the buckets whose digests differ.
+// readRows reads the responder's rows for the buckets whose digests differ, and applies its early updates.
 func (x *exchange) readRows(buckets int) (differing []uint32, rows []wire.Row, err error) {
-	for first := true; ; first = false {
+	for first := true; ; {
 		f, err := x.read()
 		if err != nil {
 			return nil, nil, err
 		}
 		switch f := f.(type) {
+		case wire.Updates:
+			if err := x.apply(f); err != nil {
+				return nil, nil, err
+			}
 		case *wire.Rows:
 			if first {
-				differing = f.Buckets
+				differing, first = f.Buckets, false
 			} else if len(f.Buckets) > 0 {
 				return nil, nil, violation("duplicate bucket list")
 			}
@@ -172,6 +185,9 @@ func (x *exchange) respond(ctx context.Context, open *wire.Open) error {
 	n := len(open.Digests)
 	differing := antientropy.Differing(open.Digests, antientropy.Digests(items, open.Salt, open.Step, n))
 	localItems := antientropy.In(items, differing, n)
+	if err := x.send(ctx, x.earlyEntries(open, localItems), nil); err != nil {
+		return err
+	}
 	rows := &wire.Rows{Buckets: differing}
 	for i := range localItems {
 		rows.Rows = append(rows.Rows, localItems[i].Row)
@@ -201,6 +217,20 @@ func (x *exchange) respond(ctx context.Context, open *wire.Open) error {
 	}
 	x.d.store.flush()
 	return nil
+}
+
+// earlyEntries returns the peers whose entries a new node would request. It returns nil for any other initiator.
+func (x *exchange) earlyEntries(open *wire.Open, items []antientropy.Item) (peers []PeerID) {
+	isNew := antientropy.OnlyBucketOf(x.peer, open.Digests) && !x.d.neighbors.isNeighbor(x.peer)
+	if !isNew || x.stream.PeerVersions().Max < transport.VersionEarlyCatalog {
+		return nil
+	}
+	for i := range items {
+		if it := &items[i]; it.Peer != x.peer && it.Age/stepsPerPurge < open.Step {
+			peers = append(peers, it.Peer)
+		}
+	}
+	return peers
 }
 
 // resolvePrefixes maps prefixes to peer IDs, dropping duplicates and unknown prefixes.
@@ -248,6 +278,7 @@ func (x *exchange) apply(updates wire.Updates) error {
 			return err
 		}
 		x.received++
+		x.receivedBytes += u.Size()
 	}
 	return nil
 }

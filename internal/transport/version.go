@@ -63,6 +63,9 @@ const VersionQuietIdle = 14
 // VersionForget is the first version whose consumers are notified of the keys that a producer has forgotten.
 const VersionForget = 15
 
+// VersionEarlyCatalog is the first version that accepts updates before the rows of a catalog sync.
+const VersionEarlyCatalog = 15
+
 // VersionFragments is the first version whose links accept split frames; see [link.WriterConfig.Split].
 const VersionFragments = 12
 

@@ -106,3 +106,14 @@ func Differing(a, b []uint64) []uint32 {
 	}
 	return out
 }
+
+// OnlyBucketOf reports whether the digests show that all buckets are empty, except possibly the bucket of one peer.
+func OnlyBucketOf(p id.PeerID, digests []uint64) bool {
+	own := bucket(wire.PrefixOf(p), len(digests))
+	for i, digest := range digests {
+		if digest != 0 && uint32(i) != own {
+			return false
+		}
+	}
+	return true
+}
