@@ -30,10 +30,11 @@ const (
 
 // Dialer opens the sessions of a node's clients. It is safe for concurrent use.
 type Dialer struct {
-	node   *node.Node
-	ctx    context.Context
-	cancel context.CancelFunc
-	tasks  service.TaskGroup
+	node    *node.Node
+	ctx     context.Context
+	cancel  context.CancelFunc
+	tasks   service.TaskGroup
+	prepare sync.Once
 
 	mu    sync.Mutex // guards links and clientLink.users
 	links map[id.PeerID]*clientLink
@@ -45,6 +46,9 @@ func NewDialer(n *node.Node) *Dialer {
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	return d
 }
+
+// Prepare tells the dialer that the node has a client, so that it can open links before it knows the members.
+func (d *Dialer) Prepare() { d.prepare.Do(func() { d.tasks.TryGo(d.openEarlyLinks) }) }
 
 // Close ends all sessions and waits for the goroutines of their links.
 func (d *Dialer) Close() {

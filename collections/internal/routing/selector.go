@@ -80,6 +80,7 @@ type selector struct {
 
 // Run maintains the view until the lifetime of the client ends. It must be called once.
 func (ro *Router) Run() {
+	ro.Dialer.Prepare()
 	disc := ro.Node.Disc
 	r := &selector{
 		Router: ro, guard: remote.NewGuard(disc, *ro.Access), seed: maphash.MakeSeed(),
