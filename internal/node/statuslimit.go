@@ -16,7 +16,7 @@ const (
 	statusRate                 = rate.Limit(50) // per second
 	statusBurst                = 100
 	maxConcurrentStatusPerPeer = 2
-	statusRatePerPeer          = rate.Limit(5)
+	statusRatePerPeer          = rate.Limit(15) // creating a collection at run time takes about three requests
 	statusBurstPerPeer         = 20
 	maxLimitedPeers            = 1024 // maximum number of peers that are tracked
 )

@@ -75,6 +75,8 @@ type Store struct {
 	cancel  context.CancelFunc
 	tasks   service.TaskGroup
 
+	statuses sharedStatus
+
 	demand  chan struct{} // signals that a call needs the map; capacity 1
 	waiting atomic.Int64  // the number of calls that wait for the map
 	view    atomic.Pointer[view]

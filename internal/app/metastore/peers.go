@@ -124,7 +124,8 @@ func (s *Store) statusOf(ctx context.Context, peers []id.PeerID) (all []status.N
 	var wg sync.WaitGroup
 	for _, peer := range peers {
 		wg.Go(func() {
-			if n, err := s.nodeStatus(ctx, peer); err == nil {
+			n, err := s.nodeStatus(ctx, peer)
+			if err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				all = append(all, n)
@@ -135,11 +136,16 @@ func (s *Store) statusOf(ctx context.Context, peers []id.PeerID) (all []status.N
 	return all
 }
 
-// nodeStatus returns the status of any node. It repeats a request that the node is too busy to accept.
+// nodeStatus returns the status of any node. The caller must not modify it.
 func (s *Store) nodeStatus(ctx context.Context, peer id.PeerID) (status.Node, error) {
 	if peer == s.net.ID() {
 		return s.net.Status(), nil
 	}
+	return s.statuses.get(ctx, peer, s.requestStatus)
+}
+
+// requestStatus requests the status of a peer. It repeats a request that the peer is too busy to accept.
+func (s *Store) requestStatus(ctx context.Context, peer id.PeerID) (status.Node, error) {
 	for {
 		n, err := s.net.StatusOf(ctx, peer)
 		if link.CodeOf(err) != link.CodeOverloaded || !backoff.Sleep(ctx, peersInterval) {
