@@ -60,6 +60,13 @@ class TransportTest(unittest.TestCase):
             message.ack()
         self.assertIn(order, ("ababab", "bababa", "aababb"))
 
+    def test_consumer_creates_its_queues_together(self):
+        existing = []
+        first = kombu.Queue("new.1", on_declared=lambda *_: existing.extend(c.name for c in net.list_collections()))
+        others = [kombu.Queue("new.2"), kombu.Queue("new.3", no_declare=True), kombu.Queue("new.4", exclusive=True)]
+        self.connection.Consumer([first, *others])
+        self.assertEqual([name for name in existing if ".new." in name], ["celery.new.1", "celery.new.2"])
+
     def test_reject_and_close(self):
         self.publish("a", "x")
         self.consume("a", 0)

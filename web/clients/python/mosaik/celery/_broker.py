@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import inspect
 import math
 import os
 import socket
@@ -15,6 +16,7 @@ from celery import current_app
 from celery.exceptions import ImproperlyConfigured
 from celery.signals import task_received
 from celery.worker.consumer import Gossip, Mingle
+from kombu import Consumer
 from kombu.transport import TRANSPORT_ALIASES, base, virtual
 from kombu.utils import json
 
@@ -57,6 +59,21 @@ def _warn_once(message: str) -> None:
     logger.warning("%s", message)
 
 
+def _queues_being_declared() -> list[str]:
+    """Return the shared queues of the consumer that is declaring its queues in this thread, if any.
+
+    Kombu passes them to a transport one at a time, so they are read from the caller's frame.
+    """
+    frame = inspect.currentframe()
+    while frame and not (frame.f_code.co_name == "declare" and isinstance(frame.f_locals.get("self"), Consumer)):
+        frame = frame.f_back
+    return [
+        q.name
+        for q in (frame.f_locals["self"].queues if frame else ())
+        if q.name and not (q.no_declare or q.exclusive or UUID.search(q.name) or is_private(q.name, {}))
+    ]
+
+
 class Message(virtual.Message):  # type: ignore[misc]
     lease: Lease | None = None  # None if the message needs no acknowledgement
 
@@ -85,8 +102,9 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         return call(self._store, functools.partial(super().queue_declare, queue, passive, **options))
 
     def _new_queue(self, queue: str, **_: Any) -> None:
-        if queue not in self._transport.private:
-            self._store.create("queue", queue)
+        if queue not in self._transport.private and not self._store.is_known("queue", queue):
+            self._store.create("queue", queue)  # During an outage, only this request waits for its timeout.
+            self._store.create_all("queue", _queues_being_declared())
 
     def _has_queue(self, queue: str, **_: Any) -> bool:
         return queue in self._transport.private or self._store.exists("queue", queue)

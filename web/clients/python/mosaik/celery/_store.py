@@ -10,6 +10,7 @@ import re
 import ssl
 import threading
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Callable
 
 from celery.exceptions import ImproperlyConfigured
@@ -26,6 +27,7 @@ from .._transport import Transport
 
 MAX_VALUE_BYTES = 1_000_000  # of an encoded message or result; leaves room for its key in a write of 1 MiB
 _MAX_NAME_BYTES = 54
+_MAX_CONCURRENT_CREATIONS = 16
 _LOG_RETENTION: dict[str, Any] = {"keep_for": 300, "keep_bytes": 64 << 20}
 _REJECTION_DELAY = 5.0  # seconds before a background thread repeats a request that a server has rejected
 _OPTIONS = ("url", "token", "token_file", "ca_file", "tls", "timeout", "prefix")
@@ -81,6 +83,12 @@ class Store:
                 raise
         self._names[kind, name] = full
         return full
+
+    def create_all(self, kind: str, names: Sequence[str]) -> None:
+        """Create collections concurrently. After an error, some of them may exist."""
+        missing = [name for name in names if not self.is_known(kind, name)]
+        with ThreadPoolExecutor(_MAX_CONCURRENT_CREATIONS, "mosaik create") as pool:
+            list(pool.map(functools.partial(self.create, kind), missing))
 
     def exists(self, kind: str, name: str) -> bool:
         return any((c.kind, c.name) == (kind, self.name(name)) for c in self._network.list_collections())
