@@ -148,8 +148,17 @@ func (cl *Client) Prepare(ctx context.Context) error {
 	return nil
 }
 
-// PrepareUndeclared implements engine.Backend. It fetches the schema.
-func (cl *Client) PrepareUndeclared(ctx context.Context) error { return cl.Strong(ctx) }
+// PrepareUndeclared implements engine.Backend. It fetches the schema, and records if that has the handle's types, so
+// that the write does not fetch it again. A JSON handle may still adopt other types.
+func (cl *Client) PrepareUndeclared(ctx context.Context) error {
+	if err := cl.Strong(ctx); err != nil {
+		return err
+	}
+	if s := cl.knownSchema.Load(); !cl.Types.JSON && s.Knows(cl.Types.Digest()) && cl.Types.CheckSchema(s) == nil {
+		cl.Declared.Store(true)
+	}
+	return nil
+}
 
 // The following methods implement engine.Backend.
 

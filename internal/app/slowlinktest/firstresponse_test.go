@@ -28,5 +28,13 @@ func TestRoundTripsOfFirstResponse(t *testing.T) {
 		if took := time.Since(start); v != 1 || err != nil || took > 4*rtt+rtt/4 {
 			t.Errorf("got %d, %v after %v; want 1 after 4 round trips of %v", v, err, took, rtt)
 		}
+
+		must(c.Put(t.Context(), "k", 2))(t) // activates deduplication
+		start = time.Now()
+		writer := must(collections.NewMapClient[string, int](client, "m"))(t)
+		must(writer.Put(t.Context(), "k", 3))(t)
+		if took := time.Since(start); took > 3*rtt+rtt/4 {
+			t.Errorf("the first write of another client took %v, want 3 round trips of %v", took, rtt)
+		}
 	})
 }
