@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"context"
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
@@ -11,6 +12,8 @@ import (
 
 const (
 	maxEarlyLinks = 8
+	// maxCatalogWait limits the time for which a node without a catalog opens early links.
+	maxCatalogWait = 10 * time.Second
 	// earlyLinkTime is how long an early link stays open without a session after the catalog has arrived.
 	earlyLinkTime = time.Second
 )
@@ -23,8 +26,10 @@ func (d *Dialer) openEarlyLinks() {
 	peersChanged := make(chan struct{}, 1)
 	stopPeers := d.node.Host.Watch(func(transport.Event) { chans.Signal(peersChanged) })
 	defer stopPeers()
+	ctx, cancel := context.WithTimeout(d.ctx, maxCatalogWait)
+	defer cancel()
 	links := make(map[id.PeerID]*clientLink)
-	for d.node.Disc.Catalog().Len() == 0 && d.ctx.Err() == nil {
+	for d.node.Disc.Catalog().Len() == 0 && ctx.Err() == nil {
 		for _, peer := range d.node.Host.Peers() {
 			if links[peer] == nil && len(links) < maxEarlyLinks {
 				links[peer] = d.acquire(peer)
@@ -33,7 +38,7 @@ func (d *Dialer) openEarlyLinks() {
 		select {
 		case <-catalogChanged:
 		case <-peersChanged:
-		case <-d.ctx.Done():
+		case <-ctx.Done():
 		}
 	}
 	if len(links) > 0 {

@@ -118,7 +118,8 @@ func (s *Store) watchForQuorum(ctx context.Context) {
 
 // statusOf returns the statuses of those nodes that respond.
 func (s *Store) statusOf(ctx context.Context, peers []id.PeerID) (all []status.Node) {
-	ctx, cancel := roundtrip.WithTimeout(ctx, s.net, statusTimeout)
+	// A call may have to wait for the request of another call before it sends its own.
+	ctx, cancel := context.WithTimeout(ctx, 2*(statusTimeout+roundtrip.Allowance(s.net)))
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -146,6 +147,8 @@ func (s *Store) nodeStatus(ctx context.Context, peer id.PeerID) (status.Node, er
 
 // requestStatus requests the status of a peer. It repeats a request that the peer is too busy to accept.
 func (s *Store) requestStatus(ctx context.Context, peer id.PeerID) (status.Node, error) {
+	ctx, cancel := roundtrip.WithTimeout(ctx, s.net, statusTimeout)
+	defer cancel()
 	for {
 		n, err := s.net.StatusOf(ctx, peer)
 		if link.CodeOf(err) != link.CodeOverloaded || !backoff.Sleep(ctx, peersInterval) {

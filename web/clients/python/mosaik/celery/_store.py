@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import contextvars
 import dataclasses
 import functools
@@ -87,8 +88,10 @@ class Store:
     def create_all(self, kind: str, names: Sequence[str]) -> None:
         """Create collections concurrently. After an error, some of them may exist."""
         missing = [name for name in names if not self.is_known(kind, name)]
-        with ThreadPoolExecutor(_MAX_CONCURRENT_CREATIONS, "mosaik create") as pool:
-            list(pool.map(functools.partial(self.create, kind), missing))
+        timeout = _timeout.get()
+        # No thread can start while the interpreter exits. The collections are then created on first use.
+        with contextlib.suppress(RuntimeError), ThreadPoolExecutor(_MAX_CONCURRENT_CREATIONS, "mosaik create") as pool:
+            list(pool.map(lambda name: with_timeout(timeout, functools.partial(self.create, kind, name)), missing))
 
     def exists(self, kind: str, name: str) -> bool:
         return any((c.kind, c.name) == (kind, self.name(name)) for c in self._network.list_collections())
