@@ -92,30 +92,32 @@ func (f *serverFlags) options() ([]web.Option, error) {
 
 // staticToken returns the first token from --token-file or the environment, or "" if there is none.
 func (f *serverFlags) staticToken() (string, error) {
-	token, from := input.Setting(os.Getenv(webTokenEnv)), "$"+webTokenEnv
-	if f.tokenFile != "" {
-		text, err := input.ReadFile(f.tokenFile, maxWebTokenBytes)
-		if err != nil {
-			return "", fmt.Errorf("--token-file: %w", err)
+	if f.tokenFile == "" {
+		token := input.Setting(os.Getenv(webTokenEnv))
+		if token != "" && len(token) < web.MinTokenLength {
+			return "", fmt.Errorf("$%s: the token has %d characters, want at least %d", webTokenEnv, len(token), web.MinTokenLength)
 		}
-		token, from = input.Setting(string(text)), "--token-file"
-		if tokens, err := input.Tokens(string(text), web.MinTokenLength); err == nil {
-			token = tokens[0]
-		}
-		if token == "" {
-			return "", errors.New("--token-file: the file is empty")
-		}
+		return token, nil
 	}
-	if token != "" && len(token) < web.MinTokenLength {
-		return "", fmt.Errorf("%s: the token has %d characters, want at least %d", from, len(token), web.MinTokenLength)
+	text, err := input.ReadFile(f.tokenFile, maxWebTokenBytes)
+	if err != nil {
+		return "", fmt.Errorf("--token-file: %w", err)
 	}
-	return token, nil
+	if input.Setting(string(text)) == "" {
+		return "", errors.New("--token-file: the file is empty")
+	}
+	tokens, err := input.InitialTokens(string(text), web.MinTokenLength)
+	if err != nil {
+		return "", fmt.Errorf("--token-file: %w", err)
+	}
+	return tokens[0], nil
 }
 
 // staticTokenOption returns the option for a result of staticToken. Only a regular file is reloaded, because a pipe can be
-// read only once.
+// read only once. On macOS, that also applies to an inherited file descriptor.
 func (f *serverFlags) staticTokenOption(token string) web.Option {
-	if info, err := os.Stat(f.tokenFile); err == nil && info.Mode().IsRegular() {
+	inherited := f.tokenFile == "/dev/stdin" || strings.HasPrefix(f.tokenFile, "/dev/fd/")
+	if info, err := os.Stat(f.tokenFile); err == nil && info.Mode().IsRegular() && !inherited {
 		return web.TokenFile(f.tokenFile)
 	}
 	return web.Token(token)

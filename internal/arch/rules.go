@@ -24,6 +24,7 @@ var layers = []layer{
 	{0, "id", "identifiers and addresses"},
 	{0, "internal/logqueue", "a non-blocking log handler"},
 	{0, "internal/humanize", "formatting of numbers and durations"},
+	{0, "internal/clockskew", "the allowance for the clock of a token's issuer"},
 	{0, "internal/input", "normalization of user input"},
 	{0, "internal/wirefmt", "encoding of wire messages"},
 	{0, "internal/health", "compares the handlers of a function"},

@@ -22,9 +22,6 @@ const (
 	ReloadInterval = 100 * time.Millisecond
 )
 
-// ErrTruncated is the error of [Reloader.Load] during [Reloader.EmptyGrace].
-var ErrTruncated = errors.New("it is empty or truncated")
-
 // Reloader caches the parsed content of a file or directory and reloads it when it changes. It has no goroutine: its
 // methods read the files when the cache is older than [ReloadInterval]. It is safe for concurrent use. The exported
 // fields must not change after the first call.
@@ -40,9 +37,9 @@ type Reloader[T any] struct {
 	// EmptyGrace is how long the previous content remains in use after the file has become empty, because a writer may
 	// have truncated it. Zero means that an empty file takes effect immediately.
 	EmptyGrace time.Duration
-	// PrefixGrace is for formats in which a partly written file is valid. EmptyGrace then applies whenever the file has been
-	// overwritten in place with a prefix of its previous content.
-	PrefixGrace bool
+	// Merge is for a single file with a list, which is valid even if it is partly written. It returns the union of two
+	// versions, and must not modify them. After a change in place, the union is in use until the file has stopped changing.
+	Merge func(previous, next T) T
 
 	// Quiet disables the warning in the default logger, for callers that report errors themselves.
 	Quiet bool
@@ -52,12 +49,13 @@ type Reloader[T any] struct {
 	lastRead   []File     // result of the last read; nil if it failed
 	lastValid  []File     // the files from which content was parsed
 	content    T
-	err        error       // error of the last read or parse
-	changed    bool        // lastRead differs from the read before it
-	revision   uint64      // number of changes that a second read has confirmed
-	warned     bool        // err has been logged
-	emptySince time.Time   // when the file was truncated; zero if it is not truncated
-	identity   fs.FileInfo // the file at the last complete read; set only with PrefixGrace
+	err        error          // error of the last read or parse
+	changed    bool           // lastRead differs from the read before it
+	revision   uint64         // number of changes that a second read has confirmed
+	warned     bool           // err has been logged
+	emptySince time.Time      // when the file became empty; zero if it is not empty
+	rewrite    rewriteTracker // used only with Merge
+	pending    *T             // the latest version while content is a result of Merge
 }
 
 // File is the name and content of a file.
@@ -135,44 +133,32 @@ func (r *Reloader[T]) readLocked(now time.Time) {
 	first := r.readAt.IsZero()
 	r.readAt = now
 	files, err := r.readFiles()
-	if r.truncatedLocked(err == nil && !first && len(files) == 1 && r.looksTruncatedLocked(files[0].Text), now) {
-		err = fmt.Errorf("%s: %w, which takes effect after %v", r.Path, ErrTruncated, r.EmptyGrace)
+	settled := r.Merge != nil && r.rewrite.settled(r.Path, !slices.Equal(files, r.lastRead), now)
+	if r.truncatedLocked(err == nil && !first && len(files) == 1 && files[0].Text == "", now) {
+		err = fmt.Errorf("%s: it is empty, which takes effect after %v", r.Path, r.EmptyGrace)
 	}
 	if err != nil {
 		r.lastRead, r.err = nil, err
 		return
 	}
-	if r.PrefixGrace {
-		r.identity, _ = os.Stat(r.Path) // nil after an error
-	}
-	if r.lastRead != nil && slices.Equal(files, r.lastRead) {
-		if r.changed {
-			r.changed = false
-			r.revision++
+	if r.lastRead == nil || !slices.Equal(files, r.lastRead) {
+		r.lastRead, r.err, r.changed = files, nil, !first
+		if err := r.parseLocked(slices.Clone(files)); err != nil {
+			r.err = fmt.Errorf("%s: %w", r.Path, err)
 		}
-		return
+	} else if r.changed {
+		r.changed = false
+		r.revision++
 	}
-	r.lastRead, r.err, r.changed = files, nil, !first
-	if err := r.parseLocked(slices.Clone(files)); err != nil {
-		r.err = fmt.Errorf("%s: %w", r.Path, err)
+	if settled && r.pending != nil && r.err == nil {
+		r.content, r.pending = *r.pending, nil
+		r.revision++
 	}
 }
 
-// looksTruncatedLocked reports whether text may be the start of a version that is still being written.
-func (r *Reloader[T]) looksTruncatedLocked(text string) bool {
-	if !r.PrefixGrace {
-		return text == ""
-	}
-	if len(r.lastValid) != 1 || text == r.lastValid[0].Text || !strings.HasPrefix(r.lastValid[0].Text, text) {
-		return false
-	}
-	info, err := os.Stat(r.Path)
-	return err != nil || r.identity == nil || os.SameFile(info, r.identity)
-}
-
-// truncatedLocked records whether the file is truncated, and reports whether that has lasted for less than EmptyGrace.
-func (r *Reloader[T]) truncatedLocked(truncated bool, now time.Time) bool {
-	if !truncated || r.EmptyGrace == 0 {
+// truncatedLocked records whether the file is empty, and reports whether it has been empty for less than EmptyGrace.
+func (r *Reloader[T]) truncatedLocked(empty bool, now time.Time) bool {
+	if !empty || r.EmptyGrace == 0 {
 		r.emptySince = time.Time{}
 		return false
 	}
@@ -191,6 +177,10 @@ func (r *Reloader[T]) parseLocked(files []File) (first error) {
 	for {
 		content, err := r.parse(files)
 		if err == nil {
+			if r.Merge != nil && r.lastValid != nil {
+				r.pending = new(content)
+				content = r.Merge(r.content, content)
+			}
 			r.content, r.lastValid = content, files
 			return first
 		}

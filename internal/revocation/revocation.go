@@ -3,10 +3,13 @@
 package revocation
 
 import (
+	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -23,7 +26,8 @@ const maxBytes = 1 << 20
 
 // List is the content of a file.
 type List struct {
-	// IDs contains the first word of each line. Node ids are also included in the form that [NodeID] returns.
+	// IDs contains the first word of each line. Node ids are also included in the form that [NodeID] returns, and
+	// whole tokens by their id.
 	IDs map[string]bool
 	// Ignored lists the full node ids that are not revoked because they are not the first word of their line, for
 	// example in the second column of a table. Ids in comments are not listed.
@@ -60,6 +64,9 @@ func Parse(text []byte) (List, error) {
 			if node, ok := NodeID(first); ok {
 				list.IDs[node] = true
 			}
+			if jti := tokenID(first); jti != "" {
+				list.IDs[jti] = true
+			}
 			break
 		}
 		for word := range strings.FieldsFuncSeq(line, func(r rune) bool { return !alphanumeric(r) }) {
@@ -70,6 +77,26 @@ func Parse(text []byte) (List, error) {
 	}
 	list.Ignored = slices.DeleteFunc(list.Ignored, func(node string) bool { return list.IDs[node] })
 	return list, nil
+}
+
+// Merge returns a copy of next that also has the ids of previous.
+func Merge(previous, next List) List {
+	next.IDs = maps.Clone(next.IDs)
+	maps.Copy(next.IDs, previous.IDs)
+	return next
+}
+
+// tokenID returns the claim jti if word is a JSON Web Token, and otherwise "".
+func tokenID(word string) string {
+	if strings.Count(word, ".") != 2 {
+		return ""
+	}
+	var claims struct{ JTI string }
+	payload, err := base64.RawURLEncoding.DecodeString(strings.Split(word, ".")[1])
+	if err != nil || json.Unmarshal(payload, &claims) != nil {
+		return ""
+	}
+	return input.Text(claims.JTI)
 }
 
 func alphanumeric(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }

@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/fileutil"
 )
 
-// emptyGrace is how long a key file or a revocation file may be empty before that takes effect. With
+// emptyGrace is how long a key file may be empty before its keys are removed. With
 // "curl URL >keys.json", the shell truncates the file before the new keys arrive.
 const emptyGrace = 10 * time.Second
 
@@ -68,10 +68,14 @@ func (p *keyFileParser) parse(text []byte) (parsedKeys, error) {
 	if err != nil {
 		return parsedKeys{}, err
 	}
+	for _, part := range all.damaged {
+		known := slices.ContainsFunc(p.previous.damaged, func(d damagedPart) bool { return d.text == part.text })
+		if hadKeys && !known { // The file may be partly written.
+			return parsedKeys{}, part.err
+		}
+	}
 	_, secret := secretBytes[all.keys[0].k.alg]
 	switch {
-	case hadKeys && all.damage != nil && p.previous.damage == nil: // The file may be partly written.
-		return parsedKeys{}, all.damage
 	case p.previous.bare && errors.Is(all.unusable, errStrayText): // The skipped text may be the key in use.
 		return parsedKeys{}, all.unusable
 	case p.hadPublic && secret && all.bare:

@@ -186,7 +186,7 @@ func TestMixedKeyFile(t *testing.T) {
 			}
 		}
 	}
-	for _, skipped := range []string{pem[:3], pem[:50], jwk[:20], strings.Repeat("ab", 32), utf16Of(jwk), `{"keys":[{"kty":"AKP"}]}`} {
+	for _, skipped := range []string{pem[:7], pem[:50], jwk[:20], strings.Repeat("ab", 32), utf16Of(jwk), `{"keys":[{"kty":"AKP"}]}`} {
 		v := newValidator(t, KeyFile(keyFileWith(t, "keys", pem+"\n"+skipped)), Audience("orders"))
 		if got := v.Warnings(); len(got) != 1 || !strings.Contains(got[0], "skips a part") {
 			t.Errorf("%q: the warnings are %q", skipped, got)
@@ -198,9 +198,40 @@ func TestMixedKeyFile(t *testing.T) {
 			if _, err := parser.parse([]byte(pem + "\n" + last)); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := parser.parse([]byte(pem + "\n" + last[:size])); err == nil {
+			if _, err := parser.parse([]byte(pem + "\n" + last[:size])); err == nil && last[:size] != "---" {
 				t.Errorf("a version that ends with %q was accepted", last[:size])
 			}
 		}
+	}
+}
+
+// A new version applies if keys were disabled by hand, but not if it has new damage.
+func TestEditedKeyFile(t *testing.T) {
+	t.Parallel()
+	pem := strings.TrimSpace(opensslFile(t, "ed.pub.pem")) + "\n"
+	jwk := string(jwkOf(newKeyFor(t, "ES256").k.public).canonical())
+	const unsupported = "-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----\n"
+	for _, test := range []struct {
+		first, next string
+		keys        int // zero if next is rejected
+	}{
+		{pem + pem, pem + "DISABLED " + pem, 1},
+		{pem + pem, "; " + strings.ReplaceAll(pem, "\n", "\n; ") + "\n" + pem, 1},
+		{pem + pem, pem + "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n", 1},
+		{"-----\n" + jwk + "\n-----\n", "---\n" + jwk + "\n---\n", 1},
+		{unsupported + pem + pem, unsupported + pem, 1},
+		{unsupported + pem + pem, unsupported + pem + pem[:50], 0},
+		{pem + pem, unsupported + pem, 0},
+	} {
+		var parser keyFileParser
+		if _, err := parser.parse([]byte(test.first)); err != nil {
+			t.Errorf("%q: %v", test.first, err)
+		}
+		if all, err := parser.parse([]byte(test.next)); len(all.keys) != test.keys || (err != nil) != (test.keys == 0) {
+			t.Errorf("%q has %d keys, want %d: %v", test.next, len(all.keys), test.keys, err)
+		}
+	}
+	if k, err := ParseKey([]byte(pem + jwk)); err != nil || k.k.alg != "ES256" {
+		t.Errorf("ParseKey did not return the JWK after a PEM block: %v", err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"unicode"
@@ -23,7 +24,7 @@ const maxKeys = 100
 //
 //   - PEM (PKCS #8, PKCS #1, SEC 1 or SPKI), optionally surrounded by other text; or DER, optionally in base64. RSA
 //     keys get the algorithm RS256; see [Key.WithAlgorithm].
-//   - A JWK or a JWK set with one key, optionally surrounded by other text.
+//   - A JWK or a JWK set with one key, optionally surrounded by other text. PEM blocks before it are ignored with a warning.
 //   - A secret of 32, 48 or 64 bytes, for HS256, HS384 or HS512.
 //   - A compressed or uncompressed public point on P-256, P-384 or P-521, for ES256, ES384 or ES512.
 //
@@ -35,6 +36,10 @@ const maxKeys = 100
 // comment lines that start with # or //.
 func ParseKey(data []byte) (Key, error) {
 	all, err := parseKeys(data)
+	if len(all.jwks) == 1 && all.jwks[0] > 0 {
+		slog.Warn("found several keys where one is expected; only the JWK is used")
+		all.keys = []Key{all.keys[all.jwks[0]]}
+	}
 	if err == nil && len(all.keys) != 1 {
 		err = fmt.Errorf("%s, want one; KeyFile reads several", humanize.Count(len(all.keys), "key"))
 	}
@@ -48,11 +53,12 @@ func ParseKey(data []byte) (Key, error) {
 
 // parsedKeys is the result of parsing a key file.
 type parsedKeys struct {
-	keys     []Key // parseKeys returns at least one key
-	unusable error // why a signing key or other text was skipped, or why there are no keys
-	damage   error // why a PEM block or a JSON object was skipped
-	bare     bool  // the key was neither PEM nor JWK
-	prose    bool  // the key is a secret that consists of words: a passphrase or a note
+	keys     []Key         // parseKeys returns at least one key
+	unusable error         // why a signing key or other text was skipped, or why there are no keys
+	damaged  []damagedPart // the skipped parts that are invalid or unfinished
+	jwks     []int         // the indexes of the keys that were JWKs
+	bare     bool          // the key was neither PEM nor JWK
+	prose    bool          // the key is a secret that consists of words: a passphrase or a note
 }
 
 // noKeysError reports well-formed input without usable keys, as opposed to malformed or truncated input.

@@ -16,20 +16,21 @@ import (
 type revocationSource struct {
 	has     func(entry string, now time.Time) bool
 	version func(now time.Time) any    // returns a comparable value that changes with the list
-	warning func(now time.Time) string // describes a problem with the list, or returns ""
+	warning func(now time.Time) string // describes a problem in words that follow the validator's name, or returns ""
 }
 
 // RevokedFile rejects the peers and tokens that are listed in a file, one id per line:
 //
 //   - A peer id revokes all tokens of the peer, including future tokens. Use the full 64 hexadecimal digits, or the
 //     first 10 as shown in logs. Use this form to lock out a node, because a node has two valid tokens after a renewal.
-//   - A token id (jti) revokes only that token. It can be removed from the file after the token has expired.
+//   - A token id (jti) or a whole token revokes only that token. It can be removed after the token has expired.
 //
 // Anything after a # is ignored, as is anything that follows the id after a space, comma or semicolon. The file may be
 // empty; its maximum size is 1 MiB. Tokens without an id are rejected, unless [BindByAudience] or [BindByClaim] is set.
 //
-// Changes to the file apply within a second, and revoked peers are disconnected. The exception is a file that has only lost
-// its end or all of its content, as during a download: that takes effect after 10 s, unless the file was renamed into place.
+// Changes to the file apply within a second, and revoked peers are disconnected. While the file is rewritten in place,
+// removed ids stay revoked until it has not changed for 0.5 s, or for 3 s if it is empty. If the writer can pause for
+// longer, write a temporary file and rename it.
 //
 // [NewValidator] fails if the file cannot be read, so that a restart cannot readmit revoked tokens. If the file becomes
 // unreadable later, the last version remains in effect, a warning is logged with [slog.Default], and the node's status
@@ -40,7 +41,7 @@ type revocationSource struct {
 func RevokedFile(path string) Option {
 	return func(s *settings) {
 		s.requireRole(roleValidator, "RevokedFile")
-		f := &fileutil.Reloader[revocation.List]{Path: path, EmptyGrace: emptyGrace, PrefixGrace: true, Parse: fileutil.ParseSingle(revocation.Parse)}
+		f := &fileutil.Reloader[revocation.List]{Path: path, Merge: revocation.Merge, Parse: fileutil.ParseSingle(revocation.Parse)}
 		if _, err := f.Load(time.Now()); err != nil {
 			s.fail("RevokedFile", err)
 		}
@@ -52,11 +53,10 @@ func RevokedFile(path string) Option {
 			version: func(now time.Time) any { return f.Revision(now) },
 			warning: func(now time.Time) string {
 				switch list, err := f.Load(now); {
-				case errors.Is(err, fileutil.ErrTruncated): // This state ends without an operator.
 				case err != nil:
-					return fmt.Sprintf("a ticket validator cannot read its revocation file, so new revocations do not apply: %v", err)
+					return fmt.Sprintf("cannot read its revocation file, so new revocations do not apply: %v", err)
 				case len(list.Ignored) > 0:
-					return fmt.Sprintf("a ticket validator ignores the node id %s in %s: move it to the start of a line to revoke the node, or comment it out with #", list.Ignored[0], path)
+					return fmt.Sprintf("ignores the node id %s in %s: move it to the start of a line to revoke the node, or comment it out with #", list.Ignored[0], path)
 				}
 				return ""
 			},

@@ -1,6 +1,7 @@
 package jwt
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,7 +21,7 @@ func TestRevokedFileFormats(t *testing.T) {
 	for _, text := range []string{
 		"one", "one\n", "\ufeffone\r\nthree\r\n", "# stolen in March\n\n  one  \n", "three\none # laptop of Ann\n", "one laptop of Ann\n", "one#\n",
 		"jti,holder\r\none,laptop of Ann\r\n", `"one","laptop of Ann"`, "one;three\n", "- three\n- one\n",
-		"three\rone\r", `"one"`, utf16Of("three\r\none\r\n"), "\tone\x00",
+		"three\rone\r", `"one"`, utf16Of("three\r\none\r\n"), "\tone\x00", string(one.Data),
 	} {
 		path := filepath.Join(t.TempDir(), "revoked")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -129,21 +130,43 @@ func TestRevokedList(t *testing.T) {
 	}
 }
 
-// A token stays revoked while its list is rewritten in place, but not if the list stays short.
+// While a list is rewritten in place, additions apply at once, and removals apply when it has stopped changing.
 func TestRevokedFileRewritten(t *testing.T) {
 	t.Parallel()
-	k := newKeyFor(t, "EdDSA")
-	path, token := keyFileWith(t, "revoked", "one\ntwo\n"), issue(t, k, time.Hour, TokenID("two")).Data
+	k, path := newKeyFor(t, "EdDSA"), keyFileWith(t, "revoked", "a\nc\n")
 	v, now := newValidator(t, Keys(k), RevokedFile(path)), noon
-	for _, text := range []string{"<html>502</html>", "", "one\n", "one\ntw"} {
-		overwrite(t, path, text)
-		now = now.Add(time.Second)
-		if err := os.Chtimes(path, now, now); err != nil {
+	expect := func(after time.Duration, revoked string) {
+		t.Helper()
+		now = now.Add(after)
+		for _, id := range []string{"a", "b", "c"} {
+			_, err := v.validate(t.Context(), issue(t, k, time.Hour, TokenID(id)).Data, holder, now)
+			if (err != nil) != strings.Contains(revoked, id) {
+				t.Errorf("token %s: got %v, want that only %q are revoked", id, err, revoked)
+			}
+		}
+	}
+	write := func(text string) {
+		if err := errors.Join(os.WriteFile(path, []byte(text), 0o600), os.Chtimes(path, now, now)); err != nil {
 			t.Fatal(err)
 		}
-		checkRejected(t, v, token, holder, now, "the token is revoked")
 	}
-	if _, err := v.validate(t.Context(), token, holder, now.Add(emptyGrace)); err != nil {
-		t.Error(err)
+	expect(0, "ac")
+	write("<html>502</html>")
+	expect(time.Minute, "ac")
+	for range 2 { // The validator is idle between two downloads.
+		now = now.Add(time.Minute)
+		write("")
+		expect(2*time.Second, "ac")
 	}
+	write("a\nb\n")
+	expect(fileutil.ReloadInterval, "abc")
+	expect(time.Second/2, "ab")
+	write("a\n")
+	expect(time.Second, "a")
+	if err := os.Rename(keyFileWith(t, "next", "b\n"), path); err != nil {
+		t.Fatal(err)
+	}
+	expect(fileutil.ReloadInterval, "b")
+	write("")
+	expect(3*time.Second, "")
 }

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
+
+	"github.com/mosaik-go/mosaik/internal/input"
 )
 
 const pemBegin = "-----BEGIN"
@@ -22,6 +24,12 @@ var (
 	errStrayText     = errors.New("some text is neither PEM nor JWK; start a comment with #, write a secret as JWK, and use one text encoding")
 )
 
+// damagedPart is a part of a key file that cannot be decoded.
+type damagedPart struct {
+	text string
+	err  error
+}
+
 // isSequence reports whether text has PEM or JSON, as opposed to one key without a structure.
 func isSequence(text string) bool {
 	return strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[") || strings.Contains(text, pemBegin) || strings.Contains(text, `"kty"`)
@@ -29,39 +37,64 @@ func isSequence(text string) bool {
 
 // fromSequence decodes PEM blocks, JWKs and JWK sets in any order, such as concatenated public key files. They need not be
 // separated by line breaks. If the text has PEM and a usable key, an invalid part is reported in the result and is no error.
-func fromSequence(text string) (all parsedKeys, err error) {
-	var empty error
-	for rest := text; rest != ""; {
-		var some parsedKeys
-		some, rest, err = nextPart(rest)
-		if _, none := errors.AsType[noKeysError](err); none {
-			empty, err = err, nil
-		}
-		all.keys = append(all.keys, some.keys...)
-		if len(all.keys) > maxKeys || errors.Is(err, errTooManyKeys) {
+func fromSequence(text string) (parsedKeys, error) {
+	var all parsedKeys
+	var empty, damage error
+	hasPEM := strings.Contains(text, pemBegin)
+	for text != "" {
+		some, rest, err := nextPart(text)
+		switch _, none := errors.AsType[noKeysError](err); {
+		case len(all.keys)+len(some.keys) > maxKeys, errors.Is(err, errTooManyKeys):
 			return parsedKeys{}, errTooManyKeys
+		case none:
+			empty, err = err, nil
+		case err != nil && !hasPEM && text[0] == '{':
+			return parsedKeys{}, err
+		case err != nil:
+			all.damaged = append(all.damaged, damagedPart{strings.TrimSuffix(text, rest), err})
 		}
-		all.damage, all.unusable = cmp.Or(all.damage, err), cmp.Or(all.unusable, err, some.unusable)
+		for _, k := range some.keys {
+			if text[0] == '{' {
+				all.jwks = append(all.jwks, len(all.keys))
+			}
+			all.keys = append(all.keys, k)
+		}
+		text, damage, all.unusable = rest, cmp.Or(damage, err), cmp.Or(all.unusable, err, some.unusable)
 	}
-	if len(all.keys) == 0 || all.damage != nil && !strings.Contains(text, pemBegin) {
-		return parsedKeys{}, cmp.Or(all.damage, empty, errors.New("the JSON is not a JWK"))
+	switch {
+	case len(all.keys) > 0:
+		return all, nil
+	case hasPEM:
+		return parsedKeys{}, cmp.Or(damage, empty, errIncompletePEM)
 	}
-	return all, nil
+	return parsedKeys{}, cmp.Or(damage, empty, errors.New("the JSON is not a JWK"))
 }
 
 // nextPart decodes the PEM block, JSON object or other text at the start of text. rest is always shorter than text.
 func nextPart(text string) (keys parsedKeys, rest string, err error) {
 	switch start := partStart.FindStringIndex(text); {
 	case start == nil:
-		keys, err = fromStrayText(text)
-		return keys, "", err
+		if last := lastLine(text); last != "" && last != "---" && strings.HasPrefix(pemBegin, last) { // "---" is a separator in YAML.
+			return keys, "", errIncompletePEM
+		}
+		return fromStrayText(text), "", nil
 	case start[0] > 0:
-		keys, err = fromStrayText(text[:start[0]])
-		return keys, text[start[0]:], err
+		before, rest := text[:start[0]], text[start[0]:]
+		keys = fromStrayText(before)
+		if len(keys.keys) == 0 && strings.HasPrefix(rest, pemBegin) && lastLine(before) != "" { // A prefix disables the block.
+			return parsedKeys{unusable: errStrayText}, rest[len(pemBegin):], nil
+		}
+		return keys, rest, nil
 	case text[0] == '{':
 		return nextJSON(text)
 	}
 	return nextPEM(text)
+}
+
+// lastLine returns the text after the last line break or literal \n, without surrounding white space.
+func lastLine(text string) string {
+	text = strings.ReplaceAll(text, `\n`, "\n")
+	return input.Text(text[strings.LastIndexByte(text, '\n')+1:])
 }
 
 // nextJSON decodes the object at the start of text. After a syntax error, rest starts at the next PEM block.
@@ -84,7 +117,8 @@ func nextPEM(text string) (keys parsedKeys, rest string, err error) {
 	if next := partStart.FindStringIndex(text[1:]); next != nil {
 		size = 1 + next[0]
 	}
-	if end := pemEnd.FindStringIndex(text[:size]); end != nil {
+	end := pemEnd.FindStringIndex(text[:size])
+	if end != nil {
 		size = end[1]
 	}
 	lines, rest := strings.Split(strings.ReplaceAll(text[:size], `\n`, "\n"), "\n"), text[size:]
@@ -92,14 +126,13 @@ func nextPEM(text string) (keys parsedKeys, rest string, err error) {
 		lines[i] = strings.TrimSpace(lines[i])
 	}
 	block, _ := pem.Decode([]byte(strings.Join(lines, "\n")))
-	if block == nil {
+	switch {
+	case end == nil && rest == "":
 		return keys, rest, errIncompletePEM
-	}
-	if block.Type == "EC PARAMETERS" { // OpenSSL writes this block before a key.
-		if rest == "" {
-			err = errIncompletePEM
-		}
-		return keys, rest, err
+	case block == nil: // The writer has finished this block, and may have disabled it on purpose.
+		return parsedKeys{unusable: errIncompletePEM}, rest, nil
+	case block.Type == "EC PARAMETERS": // OpenSSL writes this block beside a key.
+		return keys, rest, nil
 	}
 	k, err := fromBlock(block)
 	if err != nil {
@@ -110,17 +143,13 @@ func nextPEM(text string) (keys parsedKeys, rest string, err error) {
 
 // fromStrayText decodes the text between PEM blocks and JSON objects. It accepts a public key in hexadecimal or base64, but
 // no secret, because a published fingerprint looks like one.
-func fromStrayText(text string) (parsedKeys, error) {
-	text = strings.ReplaceAll(text, `\n`, "\n")
-	if last := text[strings.LastIndexByte(text, '\n')+1:]; last != "" && strings.HasPrefix(pemBegin, last) {
-		return parsedKeys{}, errIncompletePEM
-	}
-	text = withoutComments(text)
+func fromStrayText(text string) parsedKeys {
+	text = withoutComments(strings.ReplaceAll(text, `\n`, "\n"))
 	if !strings.ContainsFunc(text, func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }) {
-		return parsedKeys{}, nil
+		return parsedKeys{}
 	}
 	if k, err := fromText(text); err == nil && secretBytes[k.k.alg] == 0 {
-		return parsedKeys{keys: []Key{k}}, nil
+		return parsedKeys{keys: []Key{k}}
 	}
-	return parsedKeys{unusable: errStrayText}, nil
+	return parsedKeys{unusable: errStrayText}
 }

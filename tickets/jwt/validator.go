@@ -12,12 +12,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/clockskew"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/tickets"
 )
-
-// maxClockSkew is how far an issuer's clock may be ahead of the local clock. Package discovery warns at the same skew.
-const maxClockSkew = 30 * time.Second
 
 // validator implements tickets.Validator. It is immutable, except for the content of its files and revocation lists.
 type validator struct {
@@ -220,6 +218,8 @@ func (v *validator) verify(s *signedToken, now time.Time) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w; new keys could not be read: %w", reason, err)
+	case errors.Is(ignored, errStrayText), errors.Is(ignored, errIncompletePEM):
+		return fmt.Errorf("%w; a part of the validator's key file is skipped", reason)
 	case ignored != nil:
 		return fmt.Errorf("%w; %w", reason, ignored)
 	}
@@ -260,10 +260,7 @@ func quoteList(values []string) string {
 // checkTimes checks nbf, exp and iat.
 func (v *validator) checkTimes(t *Token, now time.Time) error {
 	until := func(at time.Time) string { return humanize.Duration(at.Sub(now).Abs()) }
-	ahead, early := max(v.leeway, maxClockSkew), v.leeway
-	if !t.NotBefore.After(t.IssuedAt) { // The issuer meant the token to be valid immediately.
-		early = ahead
-	}
+	ahead, early := max(v.leeway, clockskew.Max), max(v.leeway, clockskew.NotBefore(t.NotBefore, t.IssuedAt))
 	if start := t.NotBefore; now.Add(early).Before(start) {
 		return &tickets.NotYetError{At: start.Add(-early),
 			Err: fmt.Errorf("nbf is %s, in %s: the token is not valid yet", formatTime(start), until(start))}

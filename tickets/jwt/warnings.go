@@ -26,9 +26,9 @@ func (v *validator) fileWarnings() (out []string) {
 	if v.file != nil {
 		switch all, err := v.file.Load(now); {
 		case err != nil:
-			warn("a ticket validator cannot read its key file, so the previous keys remain valid: %v", err)
+			warn("a %s cannot read its key file, so the previous keys remain valid: %v", v.kind(), err)
 		case len(all.keys) == 0:
-			warn("a ticket validator has no keys in its key file, so it rejects all tokens that the removed keys signed: %v", all.unusable)
+			warn("a %s has no keys in its key file, so it rejects all tokens that the removed keys signed: %v", v.kind(), all.unusable)
 		case all.unusable != nil:
 			warn("%s skips a part of the file: %v", v.label(), all.unusable)
 		case all.prose:
@@ -38,17 +38,24 @@ func (v *validator) fileWarnings() (out []string) {
 	}
 	for _, r := range v.revoked {
 		if warning := r.warning(now); warning != "" {
-			out = append(out, warning)
+			warn("a %s %s", v.kind(), warning)
 		}
 	}
 	return out
+}
+
+func (v *validator) kind() string {
+	if v.bearer {
+		return "token validator"
+	}
+	return "ticket validator"
 }
 
 // label identifies the validator in warnings.
 func (v *validator) label() string {
 	switch {
 	case v.file != nil:
-		return "the ticket validator with the key file " + v.file.Path
+		return "the " + v.kind() + " with the key file " + v.file.Path
 	case len(v.issuers) > 0:
 		return "the ticket validator for the issuer " + quoteList(v.issuers)
 	}
