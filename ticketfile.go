@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/clockskew"
 	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -25,7 +26,8 @@ const ticketFileInterval = time.Second // between reads of the ticket files
 
 // WithTicketFile adds the JSON Web Token in a file to the node's tickets; see package tickets/jwt. The node rereads the
 // file every second. When the token changes, the node presents both tokens until the older token expires or the file
-// changes again, so that peers without the latest keys can still accept the node.
+// changes again, so that peers without the latest keys can still accept the node. If a validator on this node accepts only
+// the older token, the node reports that, and keeps the older token through further changes.
 //
 // If the file is missing or has no currently valid token for this node, the node keeps its tickets and reports the
 // problem in its log and in Status().Notes. It also reports there when only a fifth of the ticket's lifetime remains,
@@ -54,15 +56,16 @@ type ticketFile struct {
 	source     fileutil.Reloader[tickets.Ticket]
 	latest     heldTicket      // the ticket that was last loaded from the file
 	former     heldTicket      // the ticket before latest
-	renewAt    time.Time       // when the status starts asking for a new ticket; zero means never
-	note       reason.Reason   // the current problem; zero if there is none
-	credential node.Credential // describes latest
+	suspect    bool            // latest is unchecked, or a validator on this node accepts only former
+	note       string          // the current problem; empty if there is none
+	credential node.Credential // describes the ticket on which the node relies
 }
 
 // heldTicket is a ticket that the node presents. The zero value means no ticket.
 type heldTicket struct {
+	tickets.Ticket
 	id      id.ID
-	data    []byte
+	renewAt time.Time // when the status starts asking for a new ticket; zero means never
 	expires time.Time // zero means never
 }
 
@@ -74,7 +77,7 @@ func startTicketFiles(n *node.Node) (*ticketFiles, error) {
 			source: fileutil.Reloader[tickets.Ticket]{Path: path, Parse: fileutil.ParseSingle(jwt.ParseTicket), Quiet: true},
 		})
 	}
-	f.refreshAll()
+	f.refreshAll(ctx)
 	go f.watch(ctx)
 	return f, nil
 }
@@ -86,7 +89,7 @@ func (f *ticketFiles) watch(ctx context.Context) {
 	for {
 		select {
 		case <-ticker.C:
-			f.refreshAll()
+			f.refreshAll(ctx)
 		case <-ctx.Done():
 			return
 		}
@@ -94,25 +97,25 @@ func (f *ticketFiles) watch(ctx context.Context) {
 }
 
 // refreshAll reloads all files and logs each new problem.
-func (f *ticketFiles) refreshAll() {
+func (f *ticketFiles) refreshAll(ctx context.Context) {
 	for _, file := range f.files {
-		var note reason.Reason
-		if err := f.refresh(file); err != nil {
-			note = reason.Newf(reason.CodeOf(err, status.CodeTicketFile), "ticket file %s: %v", file.source.Path, err)
+		note := ""
+		if err := f.refresh(ctx, file); err != nil {
+			note = fmt.Sprintf("ticket file %s: %v", file.source.Path, err)
 		}
 		f.mu.Lock()
-		changed := !note.IsZero() && note != file.note
+		changed := note != "" && note != file.note
 		file.note = note
-		file.credential = file.describe(note.Code)
+		file.credential = file.describe()
 		f.mu.Unlock()
 		if changed {
-			f.node.Logger.Warn("no new ticket for this node", "file", file.source.Path, "reason", note.Text)
+			f.node.Logger.Warn("no new ticket for this node", "file", file.source.Path, "reason", note)
 		}
 	}
 }
 
 // refresh reloads a file and adds its ticket to the node if it has changed. It returns the file's current problem.
-func (f *ticketFiles) refresh(file *ticketFile) error {
+func (f *ticketFiles) refresh(ctx context.Context, file *ticketFile) error {
 	now := time.Now()
 	t, err := file.source.Load(now)
 	if cause, ok := errors.AsType[*os.PathError](err); ok { // the path is in the note
@@ -127,19 +130,33 @@ func (f *ticketFiles) refresh(file *ticketFile) error {
 			return err
 		}
 	}
+	err = cmp.Or(err, f.checkRenewal(ctx, file))
 	switch expiry := file.latest.expires.Format(time.RFC3339); {
 	case err != nil:
 		return err
 	case expired(file.latest.expires, now):
 		return fmt.Errorf("the ticket expired at %s: write a new ticket to the file", expiry)
-	case expired(file.renewAt, now):
-		return reason.NewError(status.CodeCredentialExpiry, "the ticket expires at "+expiry+": write a new ticket to the file")
+	case expired(file.latest.renewAt, now):
+		return fmt.Errorf("the ticket expires at %s: write a new ticket to the file", expiry)
 	}
 	return nil
 }
 
+// checkRenewal returns an error while a validator on this node accepts the former ticket, but not the latest ticket.
+func (f *ticketFiles) checkRenewal(ctx context.Context, file *ticketFile) error {
+	if file.suspect && file.former.valid(time.Now()) {
+		ctx, cancel := context.WithTimeout(ctx, ticketFileInterval)
+		defer cancel()
+		if err := f.node.CheckRenewal(ctx, file.former.Ticket, file.latest.Ticket); err != nil {
+			return fmt.Errorf("this node rejects the new ticket, and relies on the previous ticket: %w", err)
+		}
+	}
+	file.suspect = false
+	return nil
+}
+
 // replace adds a new ticket to the node. The latest ticket becomes the former ticket, and the previous former ticket is
-// removed.
+// removed. If the latest ticket was rejected or partly written, it is removed instead.
 func (f *ticketFiles) replace(file *ticketFile, t tickets.Ticket) error {
 	token, err := jwt.Read(t)
 	if err == nil {
@@ -152,9 +169,9 @@ func (f *ticketFiles) replace(file *ticketFile, t tickets.Ticket) error {
 		switch {
 		case expired(token.Expires, now):
 			return fmt.Errorf("the token in it expired at %s", token.Expires.Format(time.RFC3339))
-		case bytes.HasPrefix(file.latest.data, t.Data):
+		case bytes.HasPrefix(file.latest.Data, t.Data):
 			return errors.New("the token in it is truncated")
-		case now.Before(token.NotBefore):
+		case now.Add(clockskew.NotBefore(token.NotBefore, token.IssuedAt)).Before(token.NotBefore):
 			return fmt.Errorf("the token in it is not valid before %s", token.NotBefore.Format(time.RFC3339))
 		}
 	}
@@ -162,23 +179,29 @@ func (f *ticketFiles) replace(file *ticketFile, t tickets.Ticket) error {
 		return err
 	}
 	before := file.latest
-	file.latest, file.renewAt = heldTicket{t.ID(), t.Data, token.Expires}, time.Time{}
+	file.latest = heldTicket{Ticket: t, id: t.ID(), expires: token.Expires}
 	if !token.Expires.IsZero() {
-		file.renewAt = token.Expires.Add(-max(0, node.RenewalPeriod(file.issued(token), token.Expires)))
+		file.latest.renewAt = token.Expires.Add(-max(0, node.RenewalPeriod(file.issued(token), token.Expires)))
 	}
-	if before.data != nil && bytes.HasPrefix(t.Data, before.data) { // It was partly written, so it must not displace the former ticket.
+	if file.suspect || before.Data != nil && bytes.HasPrefix(t.Data, before.Data) {
 		before, file.former = file.former, before
 	}
+	file.suspect = true
 	return f.setFormer(file, before)
 }
 
-// describe returns the credential for the latest ticket. reported is the code of the file's note, which does not mention the
-// expiry while the file is unusable.
-func (file *ticketFile) describe(reported status.Code) node.Credential {
-	now := time.Now()
-	c := node.Credential{Kind: "ticket", Name: file.source.Path, Expires: file.latest.expires, Due: expired(file.renewAt, now)}
-	if c.Due && file.latest.valid(now) && reported == status.CodeTicketFile {
-		c.Note = fmt.Sprintf("the last valid ticket from %s expires at %s", c.Name, c.Expires.Format(time.RFC3339))
+// describe returns the credential for the ticket on which the node relies.
+func (file *ticketFile) describe() node.Credential {
+	now, t := time.Now(), file.latest
+	if file.suspect {
+		t = file.former
+	}
+	c := node.Credential{Kind: "ticket", Name: file.source.Path, Expires: t.expires, Due: expired(t.renewAt, now)}
+	switch expiry := c.Expires.Format(time.RFC3339); {
+	case expired(c.Expires, now):
+		c.Note = fmt.Sprintf("the ticket expired at %s; its file is %s", expiry, c.Name)
+	case c.Due:
+		c.Note = fmt.Sprintf("the ticket expires at %s; its file is %s", expiry, c.Name)
 	}
 	return c
 }
@@ -210,7 +233,7 @@ func (t heldTicket) valid(now time.Time) bool { return !t.id.IsZero() && !expire
 // expired reports whether at has been reached. The zero time is never reached.
 func expired(at, now time.Time) bool { return !at.IsZero() && !now.Before(at) }
 
-// credentials returns the latest ticket of each file, if it expires.
+// credentials returns the credential of each file, if it expires.
 func (f *ticketFiles) credentials() (all []node.Credential) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -227,8 +250,8 @@ func (f *ticketFiles) Describe(s *status.Node) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, file := range f.files {
-		if !file.note.IsZero() {
-			reason.AddNote(s, file.note.Code, file.note.Text)
+		if file.note != "" {
+			reason.AddNote(s, status.CodeTicketFile, file.note)
 		}
 	}
 }

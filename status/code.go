@@ -166,11 +166,11 @@ const (
 	CodeClockSkew Code = "clock-skew"
 	// CodeValidatorWarning means that a ticket validator has reported a warning.
 	CodeValidatorWarning Code = "validator-warning"
-	// CodeTicketFile means that a ticket file cannot be read or holds no valid ticket.
+	// CodeTicketFile means that a ticket file cannot be read, holds no valid ticket, or holds a ticket that expires soon.
 	CodeTicketFile Code = "ticket-file"
 	// CodeTokenFile means that an HTTP server cannot use all or part of a file with tokens, token keys or revocations.
 	CodeTokenFile Code = "token-file"
-	// CodeCredentialExpiry means that a ticket or a TLS certificate of the node expires soon, or that a certificate has expired.
+	// CodeCredentialExpiry means that a ticket or a TLS certificate of the node expires soon or has expired.
 	CodeCredentialExpiry Code = "credential-expiry"
 )
 

@@ -219,7 +219,8 @@ var advice = map[status.Code]Advice{
 		Action: "Run the same version of the program on all nodes, or use types that are versions of each other.",
 	},
 	status.CodeNotAllowed: {
-		Action: `Give the node a valid ticket. "mosaik ticket inspect" shows why a ticket is rejected.`,
+		Action: `Give the node a valid ticket, or restore the issuer's key in the key file. ` +
+			`"mosaik ticket inspect" with --keys and --audience shows why a ticket is rejected.`,
 	},
 	status.CodeDuplicateKey: {
 		Action: "Stop the node that was started from a copy of the other node's directory, and give it its own directory.",

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/tickets"
@@ -20,6 +21,10 @@ type validatorWarnings struct {
 	logged map[string]bool
 }
 
+func startValidatorWarnings(*Node) (*validatorWarnings, error) {
+	return &validatorWarnings{uses: make(map[*[]tickets.Warner]struct{}), logged: make(map[string]bool)}, nil
+}
+
 // UseValidators logs the warnings of the validators (see [tickets.Warner]) and adds them to the node's status until
 // release is called. release is idempotent.
 func (n *Node) UseValidators(validators []tickets.Validator) (release func()) {
@@ -32,9 +37,7 @@ func (n *Node) UseValidators(validators []tickets.Validator) (release func()) {
 	if len(warners) == 0 {
 		return func() {}
 	}
-	s, err := Attach(n, "validator warnings", func(*Node) (*validatorWarnings, error) {
-		return &validatorWarnings{uses: make(map[*[]tickets.Warner]struct{}), logged: make(map[string]bool)}, nil
-	})
+	s, err := Attach(n, "validator warnings", startValidatorWarnings)
 	if err != nil { // the node is closed
 		return func() {}
 	}
@@ -75,15 +78,43 @@ func warningsOf(warners []tickets.Warner) (all []string) {
 	return slices.Compact(all)
 }
 
+// warners returns the validators in use.
+func (v *validatorWarnings) warners() (all []tickets.Warner) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for use := range v.uses {
+		all = append(all, *use...)
+	}
+	return all
+}
+
+// CheckRenewal returns the error of a validator in use that rejects this node's next ticket, although it accepts the
+// previous ticket. It consults only the validators that implement [tickets.Warner].
+func (n *Node) CheckRenewal(ctx context.Context, previous, next tickets.Ticket) error {
+	s, err := Attach(n, "validator warnings", startValidatorWarnings)
+	if err != nil { // the node is closed
+		return nil
+	}
+	defer func() { _ = recover() }() // a validator must not crash the node
+	self, seen := tickets.Subject{Peer: n.ID()}, make(map[id.ID]bool)
+	for _, w := range s.warners() {
+		v := w.(tickets.Validator)
+		if v.Class() != next.Class || seen[v.Signature()] {
+			continue
+		}
+		seen[v.Signature()] = true
+		if _, rejection := v.Validate(ctx, next.Data, self); rejection != nil {
+			if _, err := v.Validate(ctx, previous.Data, self); err == nil {
+				return rejection
+			}
+		}
+	}
+	return nil
+}
+
 // Describe implements [Service].
 func (v *validatorWarnings) Describe(out *status.Node) {
-	var warners []tickets.Warner
-	v.mu.Lock()
-	for use := range v.uses {
-		warners = append(warners, *use...)
-	}
-	v.mu.Unlock()
-	for _, warning := range warningsOf(warners) {
+	for _, warning := range warningsOf(v.warners()) {
 		reason.AddNote(out, status.CodeValidatorWarning, warning)
 	}
 }
