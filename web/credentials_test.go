@@ -50,7 +50,7 @@ func TestTokenFileRotation(t *testing.T) {
 			text              string
 			old, next, warned bool
 		}{
-			{"", true, false, true}, {next[:10], true, false, true}, {"error: permission denied", true, false, true},
+			{"", true, false, true}, {next[:10], true, false, true}, {old[:20], true, false, true}, {"error: permission denied", true, false, true},
 			{"\ufeff" + old + "\r\n\r\n# since March\r\n" + next, true, true, false}, {next, false, true, false},
 		} {
 			saveCredential(t, path, step.text)
@@ -58,6 +58,37 @@ func TestTokenFileRotation(t *testing.T) {
 			if want := [4]bool{step.old, step.old, step.next, step.warned}; got != want {
 				t.Errorf("%q: old token, its stream, new token and warning are %v, want %v", step.text, got, want)
 			}
+		}
+	})
+}
+
+// The file is watched before the first request, and a token survives a rewrite that pauses between two lines.
+func TestTokenFileRewritten(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		path, a, b, c := filepath.Join(t.TempDir(), "token"), strings.Repeat("a", 32), strings.Repeat("b", 32), strings.Repeat("c", 32)
+		saveCredential(t, path, a)
+		net := vtime.Net(t, 0).Add()
+		api := serveHandler(t, net, Handler(net, TokenFile(path)))
+		saveCredential(t, path, b+"\n"+c)
+		api.want(401, "", "GET", "api/about", "", bearer(a)...)
+		noError[any](t)(nil, os.WriteFile(path, []byte(b+"\n"), 0o600))
+		time.Sleep(300 * time.Millisecond)
+		api.want(200, "", "GET", "api/about", "", bearer(c)...)
+		time.Sleep(700 * time.Millisecond)
+		api.want(401, "", "GET", "api/about", "", bearer(c)...)
+	})
+}
+
+func TestPageWithNarrowToken(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		net, i := vtime.Net(t, 0).Add(), newIssuer(t)
+		r, w := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
+		r.Header.Set("Authorization", "Bearer "+i.issue(time.Hour, "read:map/m"))
+		Handler(net, i.option).ServeHTTP(w, r)
+		if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "lacks the scope") {
+			t.Errorf("got %d %s", w.Code, w.Body)
 		}
 	})
 }
@@ -90,13 +121,25 @@ func TestCredentialExpiry(t *testing.T) {
 		old, fresh := issue(50*time.Minute), issue(0)
 		saveCredential(t, ticketFile, old)
 		check(`due="true",kind="ticket"`, "the ticket expires at")
+		if codes := net.Status().NoteCodes; !slices.Contains(codes, status.CodeTicketFile) {
+			t.Errorf("the codes %q lack %s", codes, status.CodeTicketFile)
+		}
 		saveCredential(t, ticketFile, "")
-		check(`due="true",kind="ticket"`, "the last valid ticket")
+		check(`due="true",kind="ticket"`, "the ticket expires at")
+		time.Sleep(10 * time.Minute)
+		check(`due="true",kind="ticket"`, "the ticket expired at")
+		old = issue(time.Minute)
+		saveCredential(t, ticketFile, old)
 		saveCredential(t, ticketFile, fresh[:len(fresh)-6])
 		saveCredential(t, ticketFile, fresh)
 		check(`due="false",kind="ticket"`, "")
 		if !slices.ContainsFunc(net.Discovery().Me().Tickets(), func(t tickets.Ticket) bool { return string(t.Data) == old }) {
 			t.Error("a partly written ticket has displaced the previous ticket")
+		}
+		ahead := time.Now().Add(20 * time.Second)
+		saveCredential(t, ticketFile, string(noError[tickets.Ticket](t)(signer.Issue(net.ID(), time.Hour, jwt.IssuedAt(ahead), jwt.NotBefore(ahead))).Data))
+		if s := net.Status(); slices.Contains(s.NoteCodes, status.CodeTicketFile) {
+			t.Errorf("an issuer whose clock is ahead causes the notes %q", s.Notes)
 		}
 
 		saveCredential(t, certFile, expiredCert+expiredKey)

@@ -1,12 +1,14 @@
 package web
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"html"
 	"net/http"
 
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
 // loginPage asks a browser for the token. Its argument is HTML.
@@ -46,18 +48,40 @@ func (s *server) checkLogin(r *http.Request, text string) (clientToken, error) {
 // serveLogin responds with the login page to a request that was rejected with p. The page explains why the token in the
 // URL or, if there is none, the token in the cookie is not accepted.
 func (s *server) serveLogin(w http.ResponseWriter, r *http.Request, p *problem) {
-	var failure error
-	if text := s.tokenInQuery(r); text != "" {
-		_, failure = s.checkLogin(r, text)
-	} else if p.bearerError != "" {
+	failure := s.checkLoginInQuery(r)
+	if failure == nil && p.bearerError != "" {
 		failure = p
 	}
+	setChallenges(w.Header(), p)
+	writeLogin(w, p.httpStatus(), failure)
+}
+
+// servePage responds to an admitted request with the dashboard, or with the login page if the token cannot read the
+// status. Both have the status 200, because health checks request this path with any valid token.
+func (s *server) servePage(w http.ResponseWriter, r *http.Request) {
+	if err := requireAccessToAll(scopesOf(r), scope.Read); err != nil {
+		writeLogin(w, http.StatusOK, cmp.Or(s.checkLoginInQuery(r), err))
+		return
+	}
+	files[""].serve(w, r)
+}
+
+// checkLoginInQuery validates the token in the URL, if there is one.
+func (s *server) checkLoginInQuery(r *http.Request) (err error) {
+	if text := s.tokenInQuery(r); text != "" {
+		_, err = s.checkLogin(r, text)
+	}
+	return err
+}
+
+// writeLogin writes the login page. failure is nil if the user has not entered a token.
+func writeLogin(w http.ResponseWriter, status int, failure error) {
 	content := `<script type="module" src="page/login.js"></script>`
 	if failure != nil {
 		content = `<p class="refused" role="alert">The login failed: ` + html.EscapeString(failure.Error()) + `.</p>`
 	}
-	setChallenges(w.Header(), p)
+	setCacheHeaders(w.Header(), "")
 	w.Header().Set("Content-Type", contentTypes[".html"])
-	w.WriteHeader(p.httpStatus())
+	w.WriteHeader(status)
 	_, _ = fmt.Fprintf(w, loginPage, content) // An error means that the client has disconnected.
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
 // response is the result of a route handler.
@@ -69,12 +68,9 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
-	if err == nil {
-		err = requireAccessToAll(scopesOf(r), scope.Read) // The page cannot show anything without the status.
-	}
 	switch p := (*problem)(nil); {
 	case err == nil && isSafeMethod(r.Method):
-		files[""].serve(w, r)
+		s.servePage(w, r)
 	case err == nil:
 		writeError(w, methodNotAllowed(r.Method, []string{http.MethodGet}))
 	case errors.As(err, &p) && s.options.usesTokens() && (p.httpStatus() == http.StatusUnauthorized || p.bearerError != ""):

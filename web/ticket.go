@@ -16,12 +16,12 @@ func (s *server) admitted() context.Context {
 }
 
 // needsTicket reports whether the call fails while the server's ticket is rejected. The requests with which the
-// dashboard shows the cause do not.
+// dashboard shows the cause do not, and neither does the liveness check api/about.
 func (c *call) needsTicket() bool {
 	if c.route.path == followPath {
 		return !slices.Equal(c.http.URL.Query()["of"], []string{"status"})
 	}
-	return c.route.resource != "status"
+	return c.route.resource != "status" && c.route.resource != "about"
 }
 
 // checkTicket returns an error if the call needs the server's ticket, and that ticket is rejected.

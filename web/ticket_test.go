@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -86,6 +87,7 @@ func TestOwnTicketRejected(t *testing.T) {
 				s.want(503, "ticket was rejected", "POST", "api/functions/echo", "1", bearer(stolen)...)
 				s.want(503, "ticket was rejected", "GET", "api/maps/m?strong=false", "", admin...)
 				s.want(200, "", "GET", "api/status", "", admin...)
+				s.want(200, "", "GET", "api/about", "", admin...)
 				if Ready(t.Context(), s.handler) == nil {
 					t.Error("the server is ready")
 				}
@@ -143,5 +145,46 @@ func TestOwnTicketWithoutDefinitions(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		all[0].want(200, "1", "POST", "api/functions/echo", "1")
 		all[1].want(503, "revoked", "POST", "api/functions/echo", "1")
+	})
+}
+
+// A gateway that only its peers reject learns of that when the first revocation creates the map.
+func TestOwnTicketRejectedBeforeFirstRevocation(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		i := newIssuer(t)
+		all, token := ticketedServers(t, 1, i.option), i.issue(time.Hour, "admin:*")
+		all[0].setRevoked(all[1].net.ID().String())
+		all[0].want(200, "", "POST", "api/tokens/revoke", `{"token":"`+token+`"}`, bearer(i.issue(time.Hour, "admin:*"))...)
+		time.Sleep(2 * time.Second)
+		all[1].want(503, "", "POST", "api/functions/echo", "1", bearer(token)...)
+	})
+}
+
+// Renewals that the node's own validator rejects neither displace the valid ticket nor hide its expiry.
+func TestRejectedRenewals(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		path, key := filepath.Join(t.TempDir(), "node.jwt"), noError[jwt.Key](t)(jwt.GenerateKey("EdDSA"))
+		net, signer := vtime.Net(t, 0).Add(mosaik.WithTicketFile(path)), noError[*jwt.Signer](t)(jwt.NewIssuer(key))
+		validator := noError[tickets.Validator](t)(jwt.NewValidator(jwt.Keys(key), jwt.Audience("shop")))
+		must[*functions.Handler](t)(functions.Serve(net, "echo", func(_ context.Context, n int) (int, error) { return n, nil }, functions.RequireCallerTicket(validator)))
+		renew := func(audience string, age time.Duration) (_ tickets.Ticket, notes string) {
+			ticket := noError[tickets.Ticket](t)(signer.Issue(net.ID(), time.Hour, jwt.Audience(audience), jwt.IssuedAt(time.Now().Add(-age))))
+			saveCredential(t, path, string(ticket.Data))
+			return ticket, strings.Join(net.Status().Notes, "\n")
+		}
+		valid, _ := renew("shop", 50*time.Minute)
+		for _, audience := range []string{"mail", "wiki"} {
+			if _, notes := renew(audience, 0); !strings.Contains(notes, audience) || !strings.Contains(notes, "the ticket expires at") {
+				t.Errorf("after a ticket for %s, the notes are %q", audience, notes)
+			}
+			if held := net.Discovery().Me().Tickets(); len(held) != 2 || held[0].ID() != valid.ID() && held[1].ID() != valid.ID() {
+				t.Errorf("after a ticket for %s, the node does not have the valid ticket and one other", audience)
+			}
+		}
+		if _, notes := renew("shop", 0); strings.Contains(notes, "ticket") {
+			t.Errorf("after a valid ticket, the notes are %q", notes)
+		}
 	})
 }

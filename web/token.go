@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -116,6 +117,9 @@ func (tc *tokenCache) get(ctx context.Context, text string) (*scopedToken, error
 func (tc *tokenCache) validate(ctx context.Context, text string) (*scopedToken, error) {
 	revision := tc.revision.Load()
 	claims, expires, err := tc.server.options.validator.Validate(ctx, text)
+	if err != nil && tc.server.options.static.configured() && strings.Count(text, ".") != 2 {
+		err = fmt.Errorf("it matches no static token, and is not a scoped token (%w)", err)
+	}
 	if err != nil {
 		return nil, invalidToken(err)
 	}

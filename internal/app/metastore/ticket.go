@@ -61,7 +61,7 @@ func (s *Store) updateTicket(ctx context.Context, reason string) {
 	}
 	if reason == "" && s.view.Load().synced { // The replica may have missed revocations.
 		if err := s.Sync(ctx); err != nil {
-			reason = "the server has not reached a quorum since then"
+			reason = "it is valid again, but the server has not reached a quorum yet"
 		}
 	}
 	next := newTicketPeriod()
