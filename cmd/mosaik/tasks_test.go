@@ -19,3 +19,12 @@ func TestHelpGroupsCommands(t *testing.T) {
 		t.Errorf("only completion, group and version may have no task:\n%s", list)
 	}
 }
+
+func TestHelpShowsBooleanFlagsWithoutValues(t *testing.T) {
+	t.Parallel()
+	for _, cmd := range rootCommand().Commands() {
+		if usage := cmd.UsageString(); strings.Contains(usage, "true|false") || strings.Contains(usage, "default false") {
+			t.Errorf("the help shows the values of a Boolean flag:\n%s", usage)
+		}
+	}
+}

@@ -35,13 +35,27 @@ func printUsage(cmd *cobra.Command) error {
 		fmt.Fprintf(&b, "Usage:\n  %s\n", cmd.UseLine())
 	}
 	if cmd.HasAvailableLocalFlags() {
-		fmt.Fprintf(&b, "\nFlags:\n%s\n", strings.TrimRight(cmd.LocalFlags().FlagUsagesWrapped(helpWidth), " \n"))
+		fmt.Fprintf(&b, "\nFlags:\n%s\n", flagUsages(cmd.LocalFlags()))
 	}
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(&b, "\n\"%s COMMAND --help\" shows the help for a command.\n", cmd.CommandPath())
 	}
 	_, err := io.WriteString(cmd.OutOrStderr(), b.String())
 	return err
+}
+
+// flagUsages describes the flags. It omits the "[=true|false]" that pflag appends to the names of Boolean flags.
+func flagUsages(flags *pflag.FlagSet) string {
+	shown := pflag.NewFlagSet("", pflag.ContinueOnError)
+	shown.SortFlags = flags.SortFlags
+	flags.VisitAll(func(f *pflag.Flag) {
+		plain := *f
+		if f.Value.Type() == "bool" {
+			plain.Value = struct{ pflag.Value }{f.Value} // This hides the method IsBoolFlag.
+		}
+		shown.AddFlag(&plain)
+	})
+	return strings.TrimRight(shown.FlagUsagesWrapped(helpWidth), " \n")
 }
 
 // listCommands lists the subcommands of cmd that are in a group.

@@ -12,7 +12,7 @@ import (
 func incidentNotes(n status.Network, incidents diagnose.Incidents) (notes []string) {
 	list := func(names []string) string { return strings.Join(names, ", ") }
 	for _, in := range incidents {
-		notes = append(notes, in.Headline((*status.Member).Label, list)+": "+in.Effect((*status.Group).Label, list))
+		notes = append(notes, in.Headline((*status.Member).Label, list)+"; "+in.Effect((*status.Group).Label, list))
 	}
 	if len(notes) > 0 {
 		notes = append(notes, `"mosaik groups `+diagnose.ShellQuote(n.Name)+`" shows the details for each group`)
