@@ -65,9 +65,10 @@ func TestRotateAllCredentials(t *testing.T) {
 		t.Fatalf("the revocation got the status %d", status)
 	}
 	r.awaitToken("old.token", http.StatusUnauthorized)
+	r.sh(`token api.key 1h >scoped.token`) // The scripts keep the short token until it expires.
 
 	r.step("renewal of tokens and tickets, and a new ticket key")
-	r.sh(`token api.key 1h >scoped.token; mosaik ticket keygen new.key; cat new.key.pub >>ops.key.pub; tickets ops.key 20s`)
+	r.sh(`mosaik ticket keygen new.key; cat new.key.pub >>ops.key.pub; tickets ops.key 20s`)
 	r.awaitTickets(program, 2)
 	r.sh(`tickets new.key 1h`)
 	r.awaitTickets(program, 1) // The last ticket of the old key has expired.
@@ -86,7 +87,9 @@ func TestRotateAllCredentials(t *testing.T) {
 	r.awaitToken("old.token", http.StatusUnauthorized)
 
 	r.step("static token")
-	r.sh(`cp static.token old.token; openssl rand -hex 16 >static.token`)
+	r.sh(`openssl rand -hex 16 >new.token; (echo; cat new.token) >>token`)
+	r.awaitToken("new.token", http.StatusOK)
+	r.sh(`cp static.token old.token; cp new.token static.token; cp new.token token`)
 	r.awaitToken("old.token", http.StatusUnauthorized)
 
 	r.step("restarts") // A server loses its buffered stream items when it stops, so the scripts now accept gaps.
@@ -142,7 +145,7 @@ func newRotation(t *testing.T) *rotation {
 	r.sh(`mkdir -m 700 0 1 2 go
 		openssl genpkey -algorithm ed25519 -out ops.key; openssl pkey -in ops.key -pubout -out ops.key.pub; tickets ops.key 1h
 		mosaik token keygen api.key; token api.key 1h >scoped.token
-		openssl rand -hex 16 >static.token; certificate first-ca`)
+		openssl rand -hex 16 >static.token; cp static.token token; certificate first-ca`)
 	for n := range r.nodes {
 		r.urls[n] = "https://127.0.0.1:0"
 		r.startNode(n)
@@ -170,7 +173,7 @@ func (r *rotation) sh(script string) {
 func (r *rotation) startNode(n int) {
 	cmd := exec.Command("mosaik", strings.Fields(fmt.Sprintf(`node shop --members 3 --data %d --ticket %[1]d/node.jwt --http %s
 		--require-ticket keys=ops.key.pub,audience=shop --tls-cert cert.pem --tls-key key.pem
-		--token-file static.token --token-keys api.key.pub --token-audience shop --require-revocations`, n, strings.TrimPrefix(r.urls[n], "https://")))...)
+		--token-file token --token-keys api.key.pub --token-audience shop --require-revocations`, n, strings.TrimPrefix(r.urls[n], "https://")))...)
 	cmd.Dir = r.dir
 	r.nodes[n] = proctest.Start(r.t, cmd, proctest.MergeStderr())
 	r.urls[n] = r.nodes[n].Expect(`https://127\.0\.0\.1:\d+`)[0]
