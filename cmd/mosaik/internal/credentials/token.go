@@ -32,7 +32,7 @@ private key issues tokens, and the servers need only the public key:
 
   mosaik token keygen api.key        # writes api.key and api.key.pub
   mosaik node shop --http :7070 --token-keys api.key.pub --token-audience shop --require-revocations
-  mosaik token issue api.key --audience shop --scope consume:queue/jobs --scope 'read:prices*' >worker.token
+  mosaik token issue api.key --audience shop --scope consume:queue/jobs >worker.token
   mosaik token revoke shop worker.token
 
 TOKEN is a file name, - for standard input, or the token itself.`,
