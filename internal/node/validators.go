@@ -96,7 +96,7 @@ func (n *Node) CheckRenewal(ctx context.Context, previous, next tickets.Ticket) 
 		return nil
 	}
 	defer func() { _ = recover() }() // a validator must not crash the node
-	self, seen := tickets.Subject{Peer: n.ID()}, make(map[id.ID]bool)
+	self, seen := n.Disc.Me().Subject(), make(map[id.ID]bool)
 	for _, w := range s.warners() {
 		v := w.(tickets.Validator)
 		if v.Class() != next.Class || seen[v.Signature()] {
