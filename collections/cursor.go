@@ -99,7 +99,8 @@ func (c cursorOps) ReleaseLease(ctx context.Context, token LeaseToken) error {
 
 // Run waits until the caller is the cursor's active reader, and calls handle with consecutive batches of items until ctx is done.
 // It commits each batch after handle has returned nil. A batch has the items that are available, up to [BatchSize] and about 1 MiB;
-// Run never waits to fill it. The handler may keep or modify the slice.
+// Run never waits to fill it. The handler may keep or modify the slice. A distant client reads ahead, but it also commits each
+// batch before the next one starts.
 //
 // Items are processed at least once. Use [Step] to write their output exactly once. A batch that has made a step is repeated with
 // the same items, and other items may come in other batches the next time. The handler's error decides what happens next:

@@ -66,6 +66,9 @@ const VersionForget = 15
 // VersionEarlyCatalog is the first version that accepts updates before the rows of a catalog sync.
 const VersionEarlyCatalog = 15
 
+// VersionFetchByClaim is the first version whose logs return the items of a claim that is still in flight.
+const VersionFetchByClaim = 15
+
 // VersionFragments is the first version whose links accept split frames; see [link.WriterConfig.Split].
 const VersionFragments = 12
 

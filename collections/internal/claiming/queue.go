@@ -25,7 +25,7 @@ const ContentionDelay = time.Millisecond
 const maxContentionSteps = 16
 
 // Source claims the jobs of one queue or worker group. J is what a caller receives for a job. Only one goroutine uses a
-// Source. An error that it returns fails all waiting calls.
+// Source, unless it is a [ConcurrentSource]. An error that it returns fails all waiting calls.
 type Source[J any] interface {
 	// Await waits until jobs may be ready, and returns the number of calls to pass to Claim. waiting is the number of waiting
 	// calls, and is positive. After a result of zero, Await is called again.
@@ -146,12 +146,22 @@ func (q *Queue[J]) serve() {
 	}
 }
 
-// claim passes up to n calls to a source, and returns those without a response to the front of the queue.
+// claim passes up to n calls to a source. A distant source may also get the calls that arrive meanwhile.
 func (q *Queue[J]) claim(source Source[J], n int) (contended bool, err error) {
 	calls := q.dequeue(n)
 	if len(calls) == 0 {
 		return false, nil
 	}
+	if concurrent, ok := source.(ConcurrentSource[J]); ok {
+		if roundTrip := concurrent.Distance(); roundTrip > 0 {
+			return q.pipeline(concurrent, calls, roundTrip)
+		}
+	}
+	return q.claimBatch(source, calls)
+}
+
+// claimBatch passes calls to a source, and returns those without a response to the front of the queue.
+func (q *Queue[J]) claimBatch(source Source[J], calls []*Call[J]) (contended bool, err error) {
 	calls, contended, err = source.Claim(q.ctx, calls)
 	q.mu.Lock()
 	defer q.mu.Unlock()

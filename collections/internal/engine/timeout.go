@@ -14,6 +14,17 @@ func (c *Collection) Timeout(d time.Duration) time.Duration {
 	return max(d, timeouts.Commands.ForDisk(delay.RoundTrip, delay.Sync))
 }
 
+// minDistance is the round-trip time from which consumers overlap their requests. Below it, fewer and larger requests save CPU time.
+const minDistance = 10 * time.Millisecond
+
+// Distance returns the round-trip time to the quorum, or zero if the quorum is near.
+func (c *Collection) Distance() time.Duration {
+	if roundTrip := c.Backend.Delay().RoundTrip; roundTrip >= minDistance {
+		return roundTrip
+	}
+	return 0
+}
+
 // WithProgressTimeout returns a context that is canceled after [Collection.Timeout] of d, with the cause
 // context.DeadlineExceeded. While the handle is open, the time that its data spends on a slow link does not count.
 func (c *Collection) WithProgressTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {

@@ -27,6 +27,7 @@ import (
 
 // A worker claims items in three steps: it waits at a member until the group has work (exchange.LogAwaitJobs), executes a claim, and
 // reads the claimed items (exchange.LogFetch). The handle's claimer then tracks, renews and settles them like the jobs of a queue.
+// During a backlog, a worker skips the first step. A distant client sends the other two together (exchange.LogFetchByClaim).
 
 var errWorkersDeleted = fault.NotApplied(fmt.Errorf("%w: the worker group was deleted", fault.ErrLost))
 
@@ -46,14 +47,23 @@ type workers struct {
 	mu sync.Mutex
 	// opened reports whether the group is known to exist. fresh is the replica.ClaimRequest.Fresh of the next claim.
 	opened, fresh bool
-
-	// Only the claim loop uses the following fields.
-
-	// slot deduplicates claims, so that a claim with an unknown outcome can be repeated.
-	slot replica.Identity
-	// loss is a loss that no call has received yet, or nil.
-	loss error
+	// ahead is the lookahead for the next claim, from the latest poll.
+	ahead replica.Lookahead
+	state claimState
+	// slots holds the slots that no claim is using. They deduplicate claims, so that a claim with an unknown outcome can be repeated.
+	slots []replica.Identity
+	// losses holds the losses that no call has received yet. Each claim in flight can add one.
+	losses []error
 }
+
+// claimState is what a handle knows about the ready items of its worker group.
+type claimState uint8
+
+const (
+	needsPoll  claimState = iota // the next claim needs a new lookahead
+	polled                       // a member has reported work, and no claim has returned since
+	hasBacklog                   // all claims since the poll have reported further items
+)
 
 // WorkersConfig holds the options of a worker group's handle.
 type WorkersConfig struct {
@@ -66,10 +76,9 @@ type WorkersConfig struct {
 
 // NewWorkers implements Handle.
 func (l *Log) NewWorkers(name string, options WorkersConfig) Workers {
-	w := &workers{log: l, options: options, slot: replica.Identity{Mode: replica.BySlot}}
-	rand.Read(w.slot.ID[:])
+	w := &workers{log: l, options: options}
 	cl := l.claimer
-	w.calls = claiming.NewQueue(cl.ClaimCtx, cl.Start, func() claiming.Source[takenItem] { return &itemClaims{workers: w} })
+	w.calls = claiming.NewQueue(cl.ClaimCtx, cl.Start, w.newSource)
 
 	w.name, w.invalid = consumerName("worker group", name)
 	if w.invalid == nil && w.options.OrderBy != "" {
@@ -135,6 +144,7 @@ func (w *workers) forget() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.opened = w.opened && w.calls.Len() > 0
+	w.state = needsPoll
 }
 
 // claimCommand returns a command that claims up to one item per lease.
@@ -190,43 +200,115 @@ func (w *workers) Take(ctx context.Context, lease time.Duration) (jobqueue.Job, 
 	}
 }
 
-// itemClaims is the claiming.Source of a worker group.
-type itemClaims struct {
-	*workers
-	// poll is the latest response of a member. It stays ready while further claims need no new lookahead.
-	poll exchange.LogAwaitJobs
+// itemClaims is the claiming.ConcurrentSource of a worker group.
+type itemClaims struct{ *workers }
+
+// newSource returns the source for a claim loop. If the log is near, the loop starts with a poll, because items may have expired
+// since the previous loop. A distant handle saves that round trip, and notices an expired item when it fetches it.
+func (w *workers) newSource() claiming.Source[takenItem] {
+	if !w.log.readsRemotely() {
+		w.mu.Lock()
+		w.state = needsPoll
+		w.mu.Unlock()
+	}
+	return &itemClaims{w}
 }
 
 // Await implements claiming.Source.
 func (w *itemClaims) Await(ctx context.Context, waiting int) (ready int, err error) {
-	if w.loss != nil {
+	w.mu.Lock()
+	hasLoss := len(w.losses) > 0
+	w.mu.Unlock()
+	if hasLoss {
 		return 1, nil
 	}
-	l := w.log
-	err = l.persist(ctx, func() error { return w.open(ctx) })
-	if err == nil && !w.poll.Ready {
-		w.poll = exchange.LogAwaitJobs{Name: w.name, Demand: min(waiting, replica.MaxClaims), Wait: exchange.LogPollTimeout}
-		err = l.persist(ctx, func() error { return l.awaitJobs(ctx, w.workers, &w.poll) })
+	if backlog := w.Backlog(); backlog > 0 && ctx.Err() == nil {
+		return backlog, nil
 	}
-	if err != nil || !w.poll.Ready {
+	l := w.log
+	poll := &exchange.LogAwaitJobs{Name: w.name, Demand: min(waiting, replica.MaxClaims), Wait: exchange.LogPollTimeout}
+	err = l.persist(ctx, func() error { return w.open(ctx) })
+	if err == nil {
+		err = l.persist(ctx, func() error { return l.awaitJobs(ctx, w.workers, poll) })
+	}
+	if err != nil || !poll.Ready {
 		return 0, w.failure(ctx, err)
 	}
-	w.poll.Ready = false
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.ahead, w.state = poll.Ahead, polled
 	return replica.MaxClaims, nil
+}
+
+// Distance implements claiming.ConcurrentSource.
+func (w *itemClaims) Distance() time.Duration { return w.log.coll.Distance() }
+
+// Backlog implements claiming.ConcurrentSource. A claim reports only whether there are further items.
+func (w *itemClaims) Backlog() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.state != hasBacklog || !w.opened {
+		return 0
+	}
+	return replica.MaxClaims
 }
 
 // Claim implements claiming.Source. It first reports a loss to one call.
 func (w *itemClaims) Claim(ctx context.Context, calls []*claiming.Call[takenItem]) (remaining []*claiming.Call[takenItem], contended bool, err error) {
-	if w.loss != nil {
-		received := calls[0].Respond(takenItem{}, fault.NotApplied(w.loss))
-		if received {
-			w.loss = nil
+	loss := w.takeLoss()
+	if loss != nil {
+		received := calls[0].Respond(takenItem{}, fault.NotApplied(loss))
+		if !received {
+			w.addLoss(loss)
 		}
 		return calls[1:], false, nil
 	}
 	remaining, progress, err := w.claimBatch(ctx, calls)
-	w.poll.Ahead.Keys = nil
 	return remaining, !progress, w.failure(ctx, err)
+}
+
+func (w *itemClaims) addLoss(loss error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.losses = append(w.losses, loss)
+}
+
+// takeLoss removes and returns a loss, or returns nil.
+func (w *itemClaims) takeLoss() (loss error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.losses) > 0 {
+		loss, w.losses = w.losses[0], w.losses[1:]
+	}
+	return loss
+}
+
+// beginClaim returns the slot and the lookahead of a claim. The caller must call endClaim.
+func (w *itemClaims) beginClaim() (slot replica.Identity, ahead replica.Lookahead) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if n := len(w.slots); n > 0 {
+		slot, w.slots = w.slots[n-1], w.slots[:n-1]
+	} else {
+		slot.Mode = replica.BySlot
+		rand.Read(slot.ID[:])
+	}
+	slot.Sequence++
+	ahead = w.ahead
+	w.ahead.Keys = nil
+	return slot, ahead
+}
+
+// endClaim frees a slot. more reports whether a further claim would get a job without a new lookahead.
+func (w *itemClaims) endClaim(slot replica.Identity, more bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.slots = append(w.slots, slot)
+	if !more {
+		w.state = needsPoll
+	} else if w.state == polled {
+		w.state = hasBacklog
+	}
 }
 
 // failure returns the error for the waiting calls, or nil if err is nil. After an error, the next call opens the group again.
@@ -239,7 +321,7 @@ func (w *itemClaims) failure(ctx context.Context, err error) error {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.opened = false
+	w.opened, w.state = false, needsPoll
 	return fault.AsNotApplied(err)
 }
 
@@ -256,14 +338,20 @@ func (l *Log) awaitJobs(ctx context.Context, w *workers, x *exchange.LogAwaitJob
 
 // claimBatch tries to claim an item for each call. It returns the calls that have received none.
 func (w *itemClaims) claimBatch(ctx context.Context, batch []*claiming.Call[takenItem]) (_ []*claiming.Call[takenItem], progress bool, err error) {
-	l, ahead := w.log, w.poll.Ahead
+	l, more := w.log, false
+	slot, ahead := w.beginClaim()
+	defer func() { w.endClaim(slot, more) }()
+	var early *earlyFetch
+	if l.readsRemotely() {
+		early = w.fetchEarly(ctx, slot)
+		defer early.stop()
+	}
 	leases := make([]time.Duration, len(batch))
 	for i, r := range batch {
 		leases[i] = r.Lease
 	}
 	cmd, cl := w.claimCommand(l.nodeName, ahead, leases), l.claimer
-	w.slot.Sequence++
-	cmd.Identity = new(w.slot)
+	cmd.Identity = new(slot)
 	var res *exchange.Reply
 	var version groups.Index
 	sentAt, _ := cl.Clock.Read()
@@ -275,12 +363,12 @@ func (w *itemClaims) claimBatch(ctx context.Context, batch []*claiming.Call[take
 	}
 	claims, err := w.claimsOf(res)
 	if claims.Lost > 0 {
-		w.loss = l.trimmed(claims.Lost, claims.Oldest, res.Estimated())
+		w.addLoss(l.trimmed(claims.Lost, claims.Oldest, res.Estimated()))
 	}
 	for _, c := range claims.Jobs {
 		cl.Held.Add(w.refOf(c))
 	}
-	items, fetchErr := w.fetchClaimed(ctx, claims.Jobs, leases, version)
+	items, fetchErr := w.fetchClaimed(ctx, claims.Jobs, leases, version, early)
 	if err == nil && !fault.IsTransient(fetchErr) {
 		err = fetchErr
 	}
@@ -302,7 +390,7 @@ func (w *itemClaims) claimBatch(ctx context.Context, batch []*claiming.Call[take
 			cl.ReleaseUntried(j.Ref(), 0)
 		}
 	}
-	w.poll.Ready = claims.More && len(claims.Jobs) > 0 // a lookahead from an earlier history never yields a job
+	more = claims.More && len(claims.Jobs) > 0 // a lookahead from an earlier history never yields a job
 	return batch, len(claims.Jobs) > 0 || len(ahead.Keys) > 0 || claims.Lost > 0, err
 }
 

@@ -54,27 +54,17 @@ func (c *cursor) Run(ctx context.Context, batchSize int, handle BatchHandler) er
 
 // read processes batches until the reader stops.
 func (s *stage) read(ctx context.Context, r *cursorReader, scan *logread.Scan) (err error) {
-	var batch []RawItem
+	b := &batcher{stage: s, reader: r, scan: scan}
+	receive := func(x *logread.Batch) (bool, error) { return true, b.receive(ctx, x) }
+	for err == nil && !s.log.readsRemotely() {
+		_, err = s.log.scanBatch(ctx, scan, true, receive)
+	}
+	if err == nil {
+		b.ahead = s.log.prefetch(ctx, scan)
+		defer b.ahead.stop()
+	}
 	for err == nil {
-		var failed error
-		_, err = s.log.scanBatch(ctx, scan, true, func(item *RawItem, loss error) bool {
-			item.Reader, batch, failed = r, append(batch, *item), loss
-			pinned := r.pinned.Contains(item.Offset)
-			if pinned { // the batch may outlive the response
-				batch[len(batch)-1].value = bytes.Clone(item.value)
-			}
-			if loss == nil && (r.pinned.CutsAfter(item.Offset) || len(batch) == s.batchSize && !pinned) {
-				batch, failed = batch[:0], s.runBatch(ctx, r, batch)
-			}
-			return failed == nil
-		})
-		switch {
-		case failed != nil:
-			err = failed
-		case err == nil && len(batch) > 0 && !r.pinned.Contains(batch[0].Offset):
-			batch, err = batch[:0], s.runBatch(ctx, r, batch)
-		}
-		clear(batch[len(batch):cap(batch)]) // an idle stage must not keep its latest items in memory
+		_, err = b.ahead.next(receive)
 	}
 	switch cause := context.Cause(ctx); cause {
 	case nil:
@@ -84,6 +74,65 @@ func (s *stage) read(ctx context.Context, r *cursorReader, scan *logread.Scan) (
 	default:
 		return cause
 	}
+}
+
+// batcher divides the items of one reader into batches, and runs them.
+type batcher struct {
+	*stage
+	reader *cursorReader
+	scan   *logread.Scan
+	ahead  *prefetcher // nil while the log is near
+	// items is the next batch, and size is the size of its values in bytes.
+	items []RawItem
+	size  int
+}
+
+// receive processes the items of a response. It keeps the last items if their batch continues in the next response.
+func (b *batcher) receive(ctx context.Context, x *logread.Batch) error {
+	var failed error
+	_, err := b.log.deliver(ctx, b.scan, x, func(item *RawItem, loss error) bool {
+		if loss != nil {
+			failed = cmp.Or(b.runPartial(ctx), loss)
+		} else {
+			failed = b.add(ctx, item)
+		}
+		return failed == nil
+	})
+	err = cmp.Or(failed, err)
+	if err != nil || b.ahead.hasNext() {
+		return err
+	}
+	return b.runPartial(ctx)
+}
+
+// add adds an item to the batch, and runs the batch if it is complete.
+func (b *batcher) add(ctx context.Context, item *RawItem) error {
+	item.Reader = b.reader
+	b.items, b.size = append(b.items, *item), b.size+len(item.value)
+	pinned := b.reader.pinned.Contains(item.Offset)
+	if pinned { // the batch may outlive the response
+		b.items[len(b.items)-1].value = bytes.Clone(item.value)
+	}
+	full := len(b.items) == b.batchSize || b.ahead != nil && b.size >= logread.MaxBatch
+	if b.reader.pinned.CutsAfter(item.Offset) || full && !pinned {
+		return b.run(ctx)
+	}
+	return nil
+}
+
+// runPartial runs an incomplete batch, unless it is empty or must be repeated with the same items.
+func (b *batcher) runPartial(ctx context.Context) error {
+	if len(b.items) == 0 || b.reader.pinned.Contains(b.items[0].Offset) {
+		return nil
+	}
+	return b.run(ctx)
+}
+
+func (b *batcher) run(ctx context.Context) error {
+	err := b.runBatch(ctx, b.reader, b.items)
+	clear(b.items) // an idle stage must not keep its latest items in memory
+	b.items, b.size = b.items[:0], 0
+	return err
 }
 
 // runBatch processes a batch unless the node is shutting down. A shutdown that starts later waits for the batch.

@@ -89,7 +89,7 @@ func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease tim
 		return ref, nil, err
 	}
 	ref = w.refOf(claims.Jobs[0])
-	items, err := w.fetchClaimed(ctx, claims.Jobs, []time.Duration{lease}, version)
+	items, err := w.fetchClaimed(ctx, claims.Jobs, []time.Duration{lease}, version, nil)
 	if err != nil {
 		if cmd.Identity == nil { // no repetition will receive the job
 			l.claimer.ReleaseUntried(ref, 0)

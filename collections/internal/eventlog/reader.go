@@ -137,11 +137,19 @@ func (l *Log) Tail(ctx context.Context, from logread.Position, yield ItemFunc) {
 
 // scan delivers the items of a scan. With follow, it waits through outages. It returns nil at the end of the range or if yield
 // returns false.
-func (l *Log) scan(ctx context.Context, s *logread.Scan, follow bool, yield ItemFunc) (err error) {
+func (l *Log) scan(ctx context.Context, s *logread.Scan, follow bool, yield ItemFunc) error {
+	return l.readBatches(ctx, s, follow, func(x *logread.Batch) (bool, error) { return l.deliver(ctx, s, x, yield) })
+}
+
+// batchFunc receives a batch and advances the scan past it. It reports whether the scan can continue.
+type batchFunc func(*logread.Batch) (more bool, err error)
+
+// readBatches is like scan for whole batches.
+func (l *Log) readBatches(ctx context.Context, s *logread.Scan, follow bool, receive batchFunc) (err error) {
 	for more := true; more && !s.Done(); {
-		more, err = l.scanBatch(ctx, s, follow, yield)
+		more, err = l.scanBatch(ctx, s, follow, receive)
 		if more && s.IsBehind() {
-			more, err = l.scanAhead(ctx, s, follow, yield)
+			more, err = l.scanAhead(ctx, s, follow, receive)
 		}
 	}
 	return err
@@ -152,8 +160,14 @@ type aheadReader interface {
 	ReadAhead(ctx context.Context, x exchange.Exchange, mode exchange.CallMode, each func() bool) error
 }
 
+// readsRemotely reports whether the handle is a client of a distant log, so that a read may take a long round trip.
+func (l *Log) readsRemotely() bool {
+	_, isClient := l.coll.Backend.(aheadReader)
+	return isClient && l.coll.Distance() > 0
+}
+
 // scanAhead is like scanBatch for the batches that a distant member sends without further requests. There may be none.
-func (l *Log) scanAhead(ctx context.Context, s *logread.Scan, follow bool, yield ItemFunc) (more bool, err error) {
+func (l *Log) scanAhead(ctx context.Context, s *logread.Scan, follow bool, receive batchFunc) (more bool, err error) {
 	client, ok := l.coll.Backend.(aheadReader)
 	if !ok {
 		return true, nil
@@ -161,7 +175,7 @@ func (l *Log) scanAhead(ctx context.Context, s *logread.Scan, follow bool, yield
 	more = true
 	x := &exchange.LogReads{LogRead: exchange.LogRead{Batch: &logread.Batch{From: s.At, To: s.To}}}
 	failed := client.ReadAhead(ctx, x, scanMode(ctx, follow), func() bool {
-		more, err = l.deliver(ctx, s, x.Batch, yield)
+		more, err = receive(x.Batch)
 		x.From = s.At // another member continues here
 		return more
 	})
@@ -182,8 +196,8 @@ func scanMode(ctx context.Context, follow bool) exchange.CallMode {
 	return exchange.CallPoll
 }
 
-// scanBatch is like scan for the items of one read. It reports whether the scan can continue.
-func (l *Log) scanBatch(ctx context.Context, s *logread.Scan, follow bool, yield ItemFunc) (more bool, err error) {
+// scanBatch is like readBatches for one read. It reports whether the scan can continue.
+func (l *Log) scanBatch(ctx context.Context, s *logread.Scan, follow bool, receive batchFunc) (more bool, err error) {
 	mode, x := scanMode(ctx, follow), &exchange.LogRead{Batch: s.Next()}
 	fetch := func() error {
 		if err := l.call(ctx, x, mode); err != nil || len(x.Records) == 0 {
@@ -202,7 +216,7 @@ func (l *Log) scanBatch(ctx context.Context, s *logread.Scan, follow bool, yield
 	case err != nil:
 		return false, err
 	}
-	return l.deliver(ctx, s, x.Batch, yield)
+	return receive(x.Batch)
 }
 
 // deliver yields the items of a batch, and reports whether the scan can continue.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
@@ -90,6 +91,11 @@ func (l *Log) fetchJobs(ctx context.Context, x *exchange.LogFetch, mode exchange
 	if err := l.call(ctx, x, mode); err != nil || len(x.Items) == 0 {
 		return nil, err
 	}
+	return l.jobItems(ctx, x)
+}
+
+// jobItems returns the items of a response, prepared for decoding.
+func (l *Log) jobItems(ctx context.Context, x *exchange.LogFetch) ([]JobItem, error) {
 	if err := l.role.Prepare(ctx); err != nil {
 		return nil, err
 	}
@@ -105,13 +111,52 @@ func (l *Log) fetchJobs(ctx context.Context, x *exchange.LogFetch, mode exchange
 	return items, nil
 }
 
+// earlyFetch reads the items of a claim while that claim is in flight.
+type earlyFetch struct {
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+	items   []JobItem
+}
+
+// fetchEarly starts to read the items that the claim in a slot will get. The caller must call stop. Errors are ignored, because
+// fetchClaimed reads the items that are missing.
+func (w *workers) fetchEarly(ctx context.Context, slot replica.Identity) *earlyFetch {
+	f := new(earlyFetch)
+	ctx, f.cancel = context.WithCancel(ctx)
+	f.running.Go(func() {
+		x := &exchange.LogFetchByClaim{LogFetch: exchange.LogFetch{Name: w.name}, Slot: slot}
+		if err := w.log.call(ctx, x, exchange.CallPoll); err == nil {
+			f.items, _ = w.log.jobItems(ctx, &x.LogFetch)
+		}
+	})
+	return f
+}
+
+// wait returns the items of the first claims, or none.
+func (f *earlyFetch) wait(claims []replica.ItemClaim) []JobItem {
+	f.running.Wait()
+	matches := func(j JobItem, c replica.ItemClaim) bool { return j.Item.Offset == c.Offset }
+	if len(f.items) > len(claims) || !slices.EqualFunc(f.items, claims[:len(f.items)], matches) {
+		return nil
+	}
+	return f.items
+}
+
+func (f *earlyFetch) stop() {
+	f.cancel()
+	f.running.Wait()
+}
+
 // fetchClaimed returns the items of the claims of a version. It returns fewer items with an error, or if the member is behind.
-// Meanwhile, it renews each claim for its duration in leases.
-func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, leases []time.Duration, version groups.Index) (items []JobItem, err error) {
+// Meanwhile, it renews each claim for its duration in leases. early may be nil.
+func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, leases []time.Duration, version groups.Index, early *earlyFetch) (items []JobItem, err error) {
 	stop := w.log.coll.RenewDuringDownload(ctx, slices.Min(leases), len(claims), func(_ context.Context, i int) (replica.Op, bool) {
 		return replica.ExtendOp(w.refOf(claims[i]), leases[i]), true
 	})
 	defer stop()
+	if early != nil && len(claims) > 0 {
+		items = early.wait(claims)
+	}
 	for len(items) < len(claims) {
 		x := &exchange.LogFetch{Name: w.name, Version: version}
 		for _, c := range claims[len(items):] {

@@ -50,15 +50,16 @@ const (
 	methodFindClaim     method = 18
 	methodPages         method = 19
 
-	MethodLogLocate    method = 32
-	methodLogRead      method = 33
-	methodLogInspect   method = 34
-	methodCursorWait   method = 35
-	methodLogAwaitJobs method = 36
-	methodLogFetch     method = 37
-	methodLogItemMark  method = 38
-	methodLogTrimPoint method = 39
-	methodLogReads     method = 40
+	MethodLogLocate       method = 32
+	methodLogRead         method = 33
+	methodLogInspect      method = 34
+	methodCursorWait      method = 35
+	methodLogAwaitJobs    method = 36
+	methodLogFetch        method = 37
+	methodLogItemMark     method = 38
+	methodLogTrimPoint    method = 39
+	methodLogReads        method = 40
+	methodLogFetchByClaim method = 41
 )
 
 // Methods returns an empty exchange for each method.
@@ -84,15 +85,16 @@ var Methods = map[method]func() Exchange{
 	methodFindClaim:     func() Exchange { return new(FindClaim) },
 	methodPages:         func() Exchange { return &ReadPages{new(ReadPage)} },
 
-	MethodLogLocate:    func() Exchange { return new(LogLocate) },
-	methodLogRead:      func() Exchange { return &LogRead{new(logread.Batch)} },
-	methodLogInspect:   func() Exchange { return new(LogInspect) },
-	methodCursorWait:   func() Exchange { return new(CursorWait) },
-	methodLogAwaitJobs: func() Exchange { return new(LogAwaitJobs) },
-	methodLogFetch:     func() Exchange { return new(LogFetch) },
-	methodLogItemMark:  func() Exchange { return new(LogItemMark) },
-	methodLogTrimPoint: func() Exchange { return new(LogTrimPoint) },
-	methodLogReads:     func() Exchange { return &LogReads{LogRead{new(logread.Batch)}} },
+	MethodLogLocate:       func() Exchange { return new(LogLocate) },
+	methodLogRead:         func() Exchange { return &LogRead{new(logread.Batch)} },
+	methodLogInspect:      func() Exchange { return new(LogInspect) },
+	methodCursorWait:      func() Exchange { return new(CursorWait) },
+	methodLogAwaitJobs:    func() Exchange { return new(LogAwaitJobs) },
+	methodLogFetch:        func() Exchange { return new(LogFetch) },
+	methodLogItemMark:     func() Exchange { return new(LogItemMark) },
+	methodLogTrimPoint:    func() Exchange { return new(LogTrimPoint) },
+	methodLogReads:        func() Exchange { return &LogReads{LogRead{new(logread.Batch)}} },
+	methodLogFetchByClaim: func() Exchange { return new(LogFetchByClaim) },
 }
 
 // maxWireText limits the strings in exchanges, in bytes.
@@ -236,6 +238,10 @@ func AdaptToMember(x Exchange, version uint8) error {
 		return adapt(&replica.Command{Identity: &replica.Identity{Batch: x.Identity.Batch, Step: x.Identity.Step, Digest: x.Identity.Digest}})
 	case *ReadPages, *LogReads:
 		if version < transport.VersionWindows {
+			return fault.ErrEarlierMember
+		}
+	case *LogFetchByClaim:
+		if version < transport.VersionFetchByClaim {
 			return fault.ErrEarlierMember
 		}
 	case *ReadStepMark:

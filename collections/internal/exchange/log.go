@@ -125,6 +125,20 @@ func (x *LogFetch) response(c *wirefmt.Coder) {
 	logread.TypeListFields(c, &x.Types)
 }
 
+// LogFetchByClaim is a LogFetch that a client sends together with its claim, before it knows the offsets. The member waits for up to
+// LogPollTimeout until it has applied the claim in a slot. The response has no items if the member has no result for that claim.
+type LogFetchByClaim struct {
+	LogFetch
+	Slot replica.Identity
+}
+
+func (*LogFetchByClaim) method() method { return methodLogFetchByClaim }
+
+func (x *LogFetchByClaim) request(c *wirefmt.Coder) {
+	c.Text(&x.Name, replica.MaxNameSize)
+	x.Slot.Fields(c)
+}
+
 // LogPollTimeout is how long a member holds a request for which it has nothing yet.
 const LogPollTimeout = 5 * time.Second
 

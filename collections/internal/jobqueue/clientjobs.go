@@ -20,7 +20,7 @@ import (
 type clientClaims struct {
 	*Claimer
 	client *client.Client
-	// readyJobs is the number of ready jobs that the member has reported last.
+	// readyJobs is the number of ready jobs that the member has reported last, or zero after a claim has failed.
 	readyJobs atomic.Int32
 	// readyAfterLease is the number of ready jobs that the member has reported to the latest TakeLease.
 	readyAfterLease atomic.Int32
@@ -40,7 +40,7 @@ func NewClientClaims(cl *client.Client, o *engine.Config) *clientClaims {
 // Await implements claiming.Source.
 func (c *clientClaims) Await(ctx context.Context, waiting int) (ready int, err error) {
 	cl := c.client
-	x := &exchange.AwaitJobs{Want: min(waiting, claiming.MaxBatch), Ready: int(c.readyJobs.Swap(0))}
+	x := &exchange.AwaitJobs{Want: min(waiting, claiming.MaxBatch), Ready: int(c.readyJobs.Load())}
 	if x.Ready == 0 {
 		err = cl.Prepare(ctx)
 		if err == nil {
@@ -63,10 +63,22 @@ func (c *clientClaims) Claim(_ context.Context, calls []*claiming.Call[ClaimResp
 	return c.claimBatch(calls), false, nil
 }
 
+// Distance implements claiming.ConcurrentSource.
+func (c *clientClaims) Distance() time.Duration {
+	if !c.client.Deduplicates.Load() { // see maxUndeduplicatedClaims
+		return 0
+	}
+	return c.client.Distance()
+}
+
+// Backlog implements claiming.ConcurrentSource.
+func (c *clientClaims) Backlog() int { return int(c.readyJobs.Load()) }
+
 // execute implements claimSource. If the outcome is unknown, the client's next write releases the claimed
 // jobs; see client.Client.fenceAbandoned.
 func (c *clientClaims) execute(n int, command func(i int) replica.Command) ([]ClaimResponse, error) {
-	cl := c.client
+	cl, ready := c.client, 0
+	defer func() { c.readyJobs.Store(int32(ready)) }()
 	for {
 		if err := cl.EnsureDeclared(cl.Lifetime); err != nil {
 			return nil, err
@@ -85,7 +97,7 @@ func (c *clientClaims) execute(n int, command func(i int) replica.Command) ([]Cl
 			}
 			continue
 		}
-		c.readyJobs.Store(int32(x.ReadyJobs))
+		ready = x.ReadyJobs
 		responses := make([]ClaimResponse, n)
 		for i, r := range x.Results {
 			responses[i] = ClaimResponse{r, sentAt}

@@ -78,3 +78,9 @@ func (s *Scan) Deliver(ctx context.Context, x *Batch, yield func(r *replica.Reco
 	}
 	return true, nil
 }
+
+// Advance is like Skip followed by Deliver, for a loop that only forwards its batches.
+func (s *Scan) Advance(ctx context.Context, x *Batch) (more bool, err error) {
+	s.Skip(x)
+	return s.Deliver(ctx, x, func(*replica.Record, bool, uint64, []byte) bool { return true })
+}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/logread"
-	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 )
 
@@ -37,8 +36,7 @@ func serveLogReads(ctx context.Context, m *member, x *exchange.LogReads, flush f
 		if err := flush(); err != nil || !s.IsBehind() {
 			return err
 		}
-		s.Skip(x.Batch)
-		more, _ = s.Deliver(ctx, x.Batch, func(*replica.Record, bool, uint64, []byte) bool { return true }) // the client gets the same error
+		more, _ = s.Advance(ctx, x.Batch) // the client gets the same error
 	}
 	return nil
 }

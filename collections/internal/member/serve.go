@@ -65,6 +65,8 @@ func serveExchange(ctx context.Context, m *member, x exchange.Exchange, flush fu
 		return serveLogAwaitJobs(ctx, m, x)
 	case *exchange.LogFetch:
 		return serveLogFetch(ctx, m, x)
+	case *exchange.LogFetchByClaim:
+		return serveLogFetchByClaim(ctx, m, x)
 	case *exchange.LogItemMark:
 		return serveLogItemMark(ctx, m, x)
 	case *exchange.LogTrimPoint:

@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 func serveCursorWait(ctx context.Context, m *member, x *exchange.CursorWait) error {
@@ -130,6 +131,26 @@ func serveLogFetch(ctx context.Context, m *member, x *exchange.LogFetch) (err er
 		return err
 	}
 	return m.readLog(ctx, groups.Weak, func(sm *stateMachine) { selectJobs(x, sm, m.Now()) }, func(v *logread.View) error { return readItems(x, v) })
+}
+
+func serveLogFetchByClaim(ctx context.Context, m *member, x *exchange.LogFetchByClaim) error {
+	x.Offsets, x.Items = nil, nil
+	var result replica.Result
+	err := m.pollLog(ctx, exchange.LogPollTimeout, func() (applied bool, _ int64, err error) {
+		_, err = m.viewLog(ctx, groups.Weak, func(sm *stateMachine) { result, applied = sm.data.Recorded(&x.Slot) })
+		return applied, 0, err
+	})
+	if err != nil {
+		return err
+	}
+	var claims replica.Claims
+	if err := wirefmt.Decode([]byte(result.Key), &claims); err != nil || len(claims.Jobs) == 0 {
+		return nil // the response to the claim tells the client why
+	}
+	for _, c := range claims.Jobs {
+		x.Offsets = append(x.Offsets, c.Offset)
+	}
+	return serveLogFetch(ctx, m, &x.LogFetch)
 }
 
 func selectJobs(x *exchange.LogFetch, m *stateMachine, now int64) {
