@@ -9,6 +9,7 @@ import { Backoff, sleep, stopwatch } from "./timing.mjs";
 
 const maxBatchedResult = 2048; // characters
 const batchRetryDelay = 60_000; // without batches after a server has rejected one
+const pipelineDepth = 8; // batches in flight to a distant server
 
 /**
  * @typedef {{grant: any, age: () => number}} Claimed
@@ -17,7 +18,7 @@ const batchRetryDelay = 60_000; // without batches after a server has rejected o
  *   claim is identified by worker, its index and its sequence number.
  */
 
-/** Claims jobs only for idle workers. A second batch is in flight only if the workers do not fit into one. */
+/** Claims jobs only for idle workers. Batches overlap only if the server is distant or the workers do not fit into one. */
 export class JobBatcher {
   backlog = 0; // the number of ready jobs that a server has reported last
   #transport;
@@ -25,7 +26,9 @@ export class JobBatcher {
   #lease;
   #draining;
   /** @type {Sender[]} */
-  #senders = [0, 1].map(() => ({ worker: "", sequences: Array(maxBatch).fill(0) }));
+  #senders = Array.from({ length: pipelineDepth }, () => ({ worker: "", sequences: Array(maxBatch).fill(0) }));
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #overlapTimer;
   #rejectedAt = -Infinity;
   /** @type {((claimed?: Claimed) => void)[]} */
   #waiters = [];
@@ -47,7 +50,7 @@ export class JobBatcher {
 
   /** Return a job, or undefined if the next batch has none for this worker. @returns {Promise<Claimed | undefined>} */
   take() {
-    this.#start(this.#senders[0]);
+    this.#schedule();
     return new Promise((resolve) => this.#waiters.push(resolve));
   }
 
@@ -56,12 +59,33 @@ export class JobBatcher {
     const entry = { id: grant.id, result: value };
     if (!this.backlog || this.#draining.aborted || !fitsBatch(entry.result)) return separately();
     this.#finished.push({ entry, separately });
-    this.#start(this.#senders[0]);
+    this.#schedule();
   }
 
   /** Send the remaining completions. */
   async close() {
-    for (const sender of this.#senders) await sender.sending; // The first one starts the second.
+    clearTimeout(this.#overlapTimer);
+    while (this.#senders.some((sender) => sender.sending)) {
+      await Promise.all(this.#senders.map((sender) => sender.sending));
+    }
+  }
+
+  /** Make sure that another batch is sent. A worker that has missed a batch must not wait for a distant response. */
+  #schedule() {
+    this.#start(this.#senders[0]);
+    const { link } = this.#transport.cluster;
+    if (this.#overlapTimer || !link.isDistant()) return;
+    this.#overlapTimer = setTimeout(() => {
+      this.#overlapTimer = undefined;
+      this.#startAnother();
+    }, link.roundTrip() / pipelineDepth);
+  }
+
+  /** Start an idle sender. A near server gets at most two batches at a time. */
+  #startAnother() {
+    const limit = this.#transport.cluster.link.isDistant() ? pipelineDepth : 2;
+    const idle = this.#senders.slice(0, limit).find((sender) => !sender.sending);
+    if (idle) this.#start(idle);
   }
 
   /** @param {Sender} sender */
@@ -77,7 +101,7 @@ export class JobBatcher {
       await new Promise((resolve) => setImmediate(resolve)); // Workers with short jobs return in the meantime.
       const [waiters, finished] = [this.#waiters.splice(0, maxBatch), this.#finished.splice(0, maxBatch)];
       if (waiters.length + finished.length === 0) break;
-      if (this.#waiters.length > 0) this.#start(this.#senders[1]);
+      if (this.#waiters.length > 0) this.#startAnother();
       const age = stopwatch();
       const { jobs, remaining } = await this.#send(sender, waiters.length, finished);
       waiters.forEach((resolve, i) => resolve(jobs[i] && { grant: jobs[i], age }));

@@ -15,14 +15,19 @@ export class Link {
   #roundTrips = [];
   #sampledAt = 0;
 
+  /** Return the round-trip time, or zero if it is unknown. */
+  roundTrip() {
+    return this.#roundTrips.length > 0 ? Math.min(...this.#roundTrips) : 0;
+  }
+
   /** Return the time to add to a fixed wait: four round trips, which include a new TLS connection. */
   allowance() {
-    return this.#roundTrips.length > 0 ? Math.min(Math.round(4 * Math.min(...this.#roundTrips)), maxAllowance) : 0;
+    return Math.min(Math.round(4 * this.roundTrip()), maxAllowance);
   }
 
   /** Report whether the round trip is too long for a local network. */
   isDistant() {
-    return this.#roundTrips.length > 0 && Math.min(...this.#roundTrips) > distantRoundTrip;
+    return this.roundTrip() > distantRoundTrip;
   }
 
   /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */

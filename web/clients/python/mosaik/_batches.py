@@ -25,6 +25,7 @@ _MAX_BATCHED_RESULT = 4096  # bytes
 _MAX_BATCHED_CONTAINERS = 256  # lists and dicts of a result, so that a batch stays below the recursion limit
 _BATCH_LINGER = 0.002  # seconds for which a batch waits for the workers that the previous batch has served
 _BATCH_RETRY_DELAY = 60.0  # seconds without batches after a server has rejected one
+_PIPELINE_DEPTH = 8  # batches per round trip to a distant server, and also the limit for those in flight
 
 
 @dataclasses.dataclass
@@ -33,13 +34,26 @@ class _Waiter:
     claimed: tuple[Any, Stopwatch] | None = None
 
 
+class _Sender:
+    """Has one batch in flight at a time. A claim is identified by worker, its index and its sequence number."""
+
+    def __init__(self) -> None:
+        self.worker, self.sequences = uuid.uuid4().hex, [0] * MAX_BATCH
+        self.join: Callable[[], Awaitable[None]] | None = None  # of a batch that was sent concurrently
+
+    async def wait_idle(self) -> None:
+        if self.join:
+            await self.join()
+            self.join = None
+
+
 class JobBatcher:
-    """Sends one batch at a time. It claims jobs only for idle workers. It is safe for concurrent use."""
+    """Claims jobs only for idle workers. Batches overlap only if the server is distant. Safe for concurrent use."""
 
     def __init__(self, transport: Transport, path: str, lease: float, draining: Flag) -> None:
         self._transport, self._path, self._lease, self._draining = transport, path, lease, draining
         self.backlog = 0  # the number of ready jobs that a server has reported last
-        self._worker, self._sequences = uuid.uuid4().hex, [0] * MAX_BATCH  # identify each claim
+        self._senders = collections.deque(_Sender() for _ in range(_PIPELINE_DEPTH))  # the first one sends next
         self._waiters: collections.deque[_Waiter] = collections.deque()
         self._finished: collections.deque[tuple[AsyncJob, object]] = collections.deque()
         self._wake, self._wanted = Flag(), 1  # the sender is woken once this many workers are waiting
@@ -76,12 +90,14 @@ class JobBatcher:
         self._closed = True
         self._wake.set()
         await self._join()
+        for sender in self._senders:
+            await sender.wait_idle()
 
     def _finished_ids(self) -> list[str]:
         return [job._claim.grant["id"] for job, _ in self._finished.copy()]
 
     async def _send_all(self) -> None:
-        runtime = self._transport.runtime
+        runtime, link = self._transport.runtime, self._transport.cluster.link
         while True:
             self._wake.clear()
             if not (self._waiters or self._finished):
@@ -90,10 +106,17 @@ class JobBatcher:
                 # During a backlog, a completion does not wake the sender.
                 await runtime.wait_flag(self._wake, 0.1 if self.backlog else math.inf)
                 continue
+            sender = self._senders[0]
+            await sender.wait_idle()
             waiters = [self._waiters.popleft() for _ in range(min(len(self._waiters), MAX_BATCH))]
             finished = [self._finished.popleft() for _ in range(min(len(self._finished), MAX_BATCH))]
+            if link.is_distant():  # A worker that has missed this batch must not wait for its response.
+                sender.join = runtime.spawn(self._send_concurrently(sender, waiters, finished), "mosaik batch")
+                self._senders.rotate()
+                await runtime.wait_flag(self._draining, link.round_trip() / _PIPELINE_DEPTH)
+                continue
             try:
-                remaining = await self._send(waiters, finished)
+                remaining = await self._send(sender, waiters, finished)
             finally:
                 self._wanted = min(len(self._waiters) + len(waiters), MAX_BATCH) if self.backlog else 1
                 self._wake.clear()
@@ -105,15 +128,28 @@ class JobBatcher:
                 await runtime.wait_flag(self._wake, _BATCH_LINGER)
             self._wanted = 1
 
+    async def _send_concurrently(
+        self, sender: _Sender, waiters: list[_Waiter], finished: list[tuple[AsyncJob, object]]
+    ) -> None:
+        try:
+            remaining = await self._send(sender, waiters, finished)
+        finally:
+            for waiter in waiters:
+                waiter.served.set()
+            self._wake.set()  # The backlog may have changed.
+        for job, value in remaining:
+            await complete_job(job, value)
+
     async def _send(
-        self, waiters: list[_Waiter], finished: list[tuple[AsyncJob, object]]
+        self, sender: _Sender, waiters: list[_Waiter], finished: list[tuple[AsyncJob, object]]
     ) -> list[tuple[AsyncJob, object]]:
         """Send one batch, and return the completions that must be sent separately."""
         count = 0 if self._draining.is_set() else min(len(waiters), self.backlog)
         if not (count or finished):
             return []
-        self._sequences[:count] = [n + 1 for n in self._sequences[:count]]
-        body = {"worker": self._worker, "take": self._sequences[:count], "done": [_completion(*f) for f in finished]}
+        take = [n + 1 for n in sender.sequences[:count]]
+        sender.sequences[:count] = take
+        body = {"worker": sender.worker, "take": take, "done": [_completion(*f) for f in finished]}
         request = Request(
             "POST",
             self._path + "/jobs/batch",

@@ -20,13 +20,17 @@ class Link:
         self._round_trips: list[float] = []  # the latest three that did not overlap, so that one outage counts once
         self._sampled_at = 0.0
 
+    def round_trip(self) -> float:
+        """Return the round-trip time in seconds, or zero if it is unknown."""
+        return min(self._round_trips, default=0.0)
+
     def allowance(self) -> float:
         """Return the seconds to add to a fixed wait: four round trips, which include a new TLS connection."""
-        return min(4 * min(self._round_trips, default=0.0), _MAX_ALLOWANCE)
+        return min(4 * self.round_trip(), _MAX_ALLOWANCE)
 
     def is_distant(self) -> bool:
         """Report whether the round trip is too long for a local network."""
-        return min(self._round_trips, default=0.0) > _DISTANT_ROUND_TRIP
+        return self.round_trip() > _DISTANT_ROUND_TRIP
 
     def hedge_delay(self) -> float:
         """Return how long a silent attempt runs alone. It grows with the latency, so a busy server is not flooded."""

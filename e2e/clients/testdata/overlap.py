@@ -1,0 +1,20 @@
+"""Runs 100 jobs that sleep for their value in milliseconds. Prints the numbers of attempts and completed jobs."""
+
+import threading
+import time
+
+import mosaik
+
+queue = mosaik.connect().queue("naps")
+started, stop = [], threading.Event()
+
+
+def nap(job):
+    started.append(job.key)
+    if len(started) >= 100:
+        stop.set()
+    time.sleep(job.value / 1000)
+
+
+queue.run_pool(nap, workers=8, stop=stop)
+print(len(started), queue.stats()["completed"])
