@@ -21,6 +21,8 @@ var mosaikRoles = roles{
 	voter:    onMosaik(mosaikVoter),
 	producer: onMosaik(mosaikProducer), consumer: onMosaik(mosaikConsumer),
 	logServer: onMosaik(mosaikLogServer), logReader: onMosaik(mosaikLogReader),
+	logWorkers: onMosaik(mosaikLogWorkers), logCursor: onMosaik(mosaikLogCursor),
+	queueServer: onMosaik(mosaikQueueServer), queueWorkers: onMosaik(mosaikQueueWorkers),
 }
 
 // onMosaik runs a role on a node with a store, whose peers are the nodes at the lower sites.
@@ -116,5 +118,47 @@ func mosaikLogReader(_ context.Context, _ nodeConfig, net *mosaik.Network) (*nod
 			received.Add(int64(len(entry.Value)))
 		}
 		return errors.New("the log has no more items")
+	}}, err
+}
+
+func mosaikLogWorkers(_ context.Context, _ nodeConfig, net *mosaik.Network) (*node, error) {
+	log, err := collections.NewLogClient[[]byte](net, "bench")
+	return &node{transfer: func(ctx context.Context, received *atomic.Int64) error {
+		return log.Workers("bench").RunPool(ctx, collections.Pool{Workers: poolSize}, func(_ context.Context, job *collections.LogJob[[]byte]) error {
+			received.Add(int64(len(job.Item().Value)))
+			return nil
+		})
+	}}, err
+}
+
+func mosaikLogCursor(_ context.Context, _ nodeConfig, net *mosaik.Network) (*node, error) {
+	log, err := collections.NewLogClient[[]byte](net, "bench")
+	return &node{transfer: func(ctx context.Context, received *atomic.Int64) error {
+		return log.Cursor("bench").Run(ctx, func(_ context.Context, batch []collections.Item[[]byte]) error {
+			received.Add(int64(len(batch)) * itemSize)
+			return nil
+		}, collections.BatchSize(cursorBatch))
+	}}, err
+}
+
+func mosaikQueueServer(ctx context.Context, c nodeConfig, net *mosaik.Network) (*node, error) {
+	queue, err := collections.NewPriorityQueue[int, int, []byte](net, "bench", collections.ExpectMembers(1))
+	batch := make([]collections.JobSpec[int, int, []byte], 512)
+	for n := 0; n < c.queueJobs() && err == nil; n += len(batch) {
+		for i := range batch {
+			batch[i].Key, batch[i].Value = n+i+1, item
+		}
+		_, err = queue.Enqueue(ctx, batch...)
+	}
+	return new(node), err
+}
+
+func mosaikQueueWorkers(_ context.Context, _ nodeConfig, net *mosaik.Network) (*node, error) {
+	queue, err := collections.NewPriorityQueueClient[int, int, []byte](net, "bench")
+	return &node{transfer: func(ctx context.Context, received *atomic.Int64) error {
+		return queue.RunPool(ctx, collections.Pool{Workers: poolSize}, func(context.Context, *collections.Job[int, int, []byte]) error {
+			received.Add(itemSize)
+			return nil
+		})
 	}}, err
 }

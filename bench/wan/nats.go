@@ -18,7 +18,12 @@ import (
 
 // natsRoles use core NATS for the stream and the calls, and JetStream for the log and the key-value store. JetStream has
 // no linearizable reads, and no setting for its election timeout.
-var natsRoles = roles{voter: natsVoter, producer: natsProducer, consumer: natsConsumer, logServer: natsLogServer, logReader: natsLogReader}
+var natsRoles = roles{
+	voter:    natsVoter,
+	producer: natsProducer, consumer: natsConsumer,
+	logServer: natsLogServer, logReader: natsLogReader, logWorkers: natsWorkers, logCursor: natsCursor,
+	queueServer: natsQueueServer, queueWorkers: natsWorkers,
+}
 
 const (
 	// natsWindow is the number of items in flight, which fills the link for more than a second. It is the size of
@@ -159,6 +164,15 @@ func natsConsumer(_ context.Context, c nodeConfig) (*node, error) {
 }
 
 func natsLogServer(ctx context.Context, c nodeConfig) (*node, error) {
+	return natsStreamServer(ctx, c, jetstream.LimitsPolicy, c.logItems())
+}
+
+func natsQueueServer(ctx context.Context, c nodeConfig) (*node, error) {
+	return natsStreamServer(ctx, c, jetstream.WorkQueuePolicy, c.queueJobs())
+}
+
+// natsStreamServer serves a stream with a number of items. Unlike mosaik, it does not sync deliveries and acknowledgements.
+func natsStreamServer(ctx context.Context, c nodeConfig, retention jetstream.RetentionPolicy, items int) (*node, error) {
 	_, conn, err := startNATS(c)
 	if err != nil {
 		return nil, err
@@ -167,8 +181,8 @@ func natsLogServer(ctx context.Context, c nodeConfig) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: "bench"})
-	for n := 0; n < c.logItems() && err == nil; n += natsBatch {
+	_, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: "bench", Retention: retention})
+	for n := 0; n < items && err == nil; n += natsBatch {
 		for i := 1; i < natsBatch && err == nil; i++ {
 			err = conn.Publish("bench", item)
 		}
@@ -200,6 +214,64 @@ func natsLogReader(ctx context.Context, c nodeConfig) (*node, error) {
 				return err
 			}
 			received.Add(int64(len(m.Data())))
+		}
+	}}, err
+}
+
+// natsPullConsumer creates a durable consumer of the stream.
+func natsPullConsumer(ctx context.Context, c nodeConfig, acks jetstream.AckPolicy) (jetstream.Consumer, error) {
+	conn, err := dialNATS(c)
+	if err != nil {
+		return nil, err
+	}
+	js, err := jetstream.New(conn)
+	if err != nil {
+		return nil, err
+	}
+	return js.CreateConsumer(ctx, "bench", jetstream.ConsumerConfig{Durable: "bench", AckPolicy: acks, MaxAckPending: natsWindow})
+}
+
+// natsWorkers pull an item only for an idle worker, as mosaik does. A worker does not wait for its acknowledgement.
+func natsWorkers(ctx context.Context, c nodeConfig) (*node, error) {
+	shared, err := natsPullConsumer(ctx, c, jetstream.AckExplicitPolicy)
+	work := func(received *atomic.Int64) error {
+		for {
+			m, err := shared.Next()
+			if err != nil {
+				return err
+			}
+			received.Add(int64(len(m.Data())))
+			if err := m.Ack(); err != nil {
+				return err
+			}
+		}
+	}
+	return &node{transfer: func(_ context.Context, received *atomic.Int64) error {
+		failed := make(chan error, poolSize)
+		for range poolSize {
+			go func() { failed <- work(received) }()
+		}
+		return <-failed
+	}}, err
+}
+
+// natsCursor pulls up to four batches ahead. It waits until the server has confirmed the acknowledgement of each batch.
+func natsCursor(ctx context.Context, c nodeConfig) (*node, error) {
+	reader, err := natsPullConsumer(ctx, c, jetstream.AckAllPolicy)
+	if err != nil {
+		return nil, err
+	}
+	messages, err := reader.Messages(jetstream.PullMaxMessages(4 * cursorBatch))
+	return &node{transfer: func(ctx context.Context, received *atomic.Int64) error {
+		for n := 1; ; n++ {
+			m, err := messages.Next()
+			if err == nil && n%cursorBatch == 0 {
+				received.Add(cursorBatch * itemSize)
+				err = m.DoubleAck(ctx)
+			}
+			if err != nil {
+				return err
+			}
 		}
 	}}, err
 }

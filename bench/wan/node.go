@@ -29,6 +29,8 @@ const (
 	itemSize        = 1 << 10
 	sequentialCalls = 9
 	callInterval    = 10 * time.Millisecond // between the starts of concurrent calls
+	poolSize        = 16                    // workers, each of which holds one item at a time
+	cursorBatch     = 256                   // items that a cursor commits at once
 )
 
 var (
@@ -45,11 +47,15 @@ func randomBytes(n int) []byte {
 type role string
 
 const (
-	voter     role = "voter"      // is one of three replicas of a key-value store
-	producer  role = "producer"   // sends an endless stream, and echoes calls
-	consumer  role = "consumer"   // receives the stream, and calls the producer
-	logServer role = "log server" // has the only replica of a log
-	logReader role = "log reader" // reads that log from its start
+	voter        role = "voter"         // is one of three replicas of a key-value store
+	producer     role = "producer"      // sends an endless stream, and echoes calls
+	consumer     role = "consumer"      // receives the stream, and calls the producer
+	logServer    role = "log server"    // has the only replica of a log
+	logReader    role = "log reader"    // reads that log from its start
+	logWorkers   role = "log workers"   // share the items of that log, and acknowledge each one
+	logCursor    role = "log cursor"    // reads that log in batches, and commits each one before the next one starts
+	queueServer  role = "queue server"  // has the only replica of a queue
+	queueWorkers role = "queue workers" // share the jobs of that queue
 )
 
 // roles holds the functions that start the nodes of a system. A node runs until its process is killed.
@@ -73,6 +79,9 @@ func (c nodeConfig) logItems() int {
 	return int((2*c.Period + time.Second).Seconds() * bitsPerSecond / 8 / itemSize)
 }
 
+// queueJobs returns twice the number of jobs that a pool can take during a measurement.
+func (c nodeConfig) queueJobs() int { return 2 * poolSize * int((2*c.Period+time.Second)/c.RTT+1) }
+
 // node holds the operations of a role. The others are nil.
 type node struct {
 	write    func(context.Context) error
@@ -94,6 +103,7 @@ const (
 	timeReads   command = "time reads"   // the median in milliseconds
 	timeCalls   command = "time calls"   // the 99th percentile in milliseconds
 	measureRate command = "measure rate" // Mbit/s of items
+	countItems  command = "count items"  // items per second
 )
 
 // unsupported is the response of a node that lacks an operation.
@@ -131,6 +141,10 @@ func runNode(ctx context.Context, encoded string) error {
 			result, err = tailLatency(ctx, n.call, config.Period)
 		case measureRate:
 			result, err = steadyRate(ctx, &received, config.Period)
+			result *= 8 / 1e6
+		case countItems:
+			result, err = steadyRate(ctx, &received, config.Period)
+			result /= itemSize
 		}
 		if err != nil {
 			return err
@@ -197,7 +211,7 @@ func tailLatency(ctx context.Context, op func(context.Context) error, period tim
 	return times[len(times)*99/100], err
 }
 
-// steadyRate returns the Mbit/s that are received in the second period after the first item.
+// steadyRate returns the bytes per second that are received in the second period after the first item.
 func steadyRate(ctx context.Context, received *atomic.Int64, period time.Duration) (float64, error) {
 	err := server.Poll(ctx, func() error {
 		if received.Load() == 0 {
@@ -211,7 +225,7 @@ func steadyRate(ctx context.Context, received *atomic.Int64, period time.Duratio
 	time.Sleep(period)
 	start, before := time.Now(), received.Load()
 	time.Sleep(period)
-	return float64(received.Load()-before) * 8 / 1e6 / time.Since(start).Seconds(), nil
+	return float64(received.Load()-before) / time.Since(start).Seconds(), nil
 }
 
 func milliseconds(d time.Duration) float64 { return d.Seconds() * 1000 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -10,14 +11,17 @@ import (
 )
 
 var (
-	leaderWrite   = row{"write at the leader", "ms"}
-	followerWrite = row{"write at a follower", "ms"}
-	leaderRead    = row{"strong read at the leader", "ms"}
-	followerRead  = row{"strong read at a follower", "ms"}
-	failover      = row{"failover", "ms"}
-	streamRate    = row{"stream", "Mbit/s"}
-	smallCalls    = row{"p99 of calls beside the stream", "ms"}
-	replayRate    = row{"replay of a log", "Mbit/s"}
+	leaderWrite     = row{"write at the leader", "ms"}
+	followerWrite   = row{"write at a follower", "ms"}
+	leaderRead      = row{"strong read at the leader", "ms"}
+	followerRead    = row{"strong read at a follower", "ms"}
+	failover        = row{"failover", "ms"}
+	streamRate      = row{"stream", "Mbit/s"}
+	smallCalls      = row{"p99 of calls beside the stream", "ms"}
+	replayRate      = row{"replay of a log", "Mbit/s"}
+	logWorkerRate   = row{fmt.Sprint(poolSize, " workers of a log"), "items/s"}
+	queueWorkerRate = row{fmt.Sprint(poolSize, " workers of a queue"), "jobs/s"}
+	cursorRate      = row{fmt.Sprint("cursor with batches of ", cursorBatch), "items/s"}
 )
 
 // results holds the values that one lab has measured.
@@ -43,7 +47,10 @@ type scenario struct {
 var scenarios = []scenario{
 	{[]row{leaderWrite, followerWrite, leaderRead, followerRead, failover}, voter, true, runCluster},
 	{[]row{streamRate, smallCalls}, consumer, false, runStream},
-	{[]row{replayRate}, logReader, false, runReplay},
+	transferScenario(replayRate, logServer, logReader, measureRate),
+	transferScenario(logWorkerRate, logServer, logWorkers, countItems),
+	transferScenario(queueWorkerRate, queueServer, queueWorkers, countItems),
+	transferScenario(cursorRate, logServer, logCursor, countItems),
 }
 
 // runCluster measures the calls of one caller with a voter at each site, and then disconnects the leader's site. All
@@ -118,13 +125,16 @@ func runStream(ctx context.Context, l *lab) (results, error) {
 	return r, errors.Join(r.measure(streamRate, receiver, measureRate), r.measure(smallCalls, receiver, timeCalls))
 }
 
-func runReplay(ctx context.Context, l *lab) (results, error) {
-	receiver, err := startTransfer(ctx, l, logServer, logReader)
-	if err != nil {
-		return nil, err
-	}
-	r := make(results)
-	return r, r.measure(replayRate, receiver, measureRate)
+// transferScenario measures one row with a command to the receiver of a transfer.
+func transferScenario(measured row, sender, receiver role, c command) scenario {
+	return scenario{rows: []row{measured}, role: receiver, run: func(ctx context.Context, l *lab) (results, error) {
+		p, err := startTransfer(ctx, l, sender, receiver)
+		if err != nil {
+			return nil, err
+		}
+		r := make(results)
+		return r, r.measure(measured, p, c)
+	}}
 }
 
 // startTransfer starts a sender at site 0 and then a receiver at site 1, which it returns.

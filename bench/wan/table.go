@@ -17,7 +17,7 @@ type row struct{ name, unit string }
 
 // better reports whether the value a is better than b by more than the margin.
 func (r row) better(a, b float64) bool {
-	if r.unit == "Mbit/s" {
+	if strings.HasSuffix(r.unit, "/s") {
 		return a > b*margin
 	}
 	return a*margin < b
