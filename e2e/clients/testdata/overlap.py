@@ -6,10 +6,11 @@ import time
 import mosaik
 
 queue = mosaik.connect().queue("naps")
-started, stop = [], threading.Event()
+started: list[str] = []
+stop = threading.Event()
 
 
-def nap(job):
+def nap(job: mosaik.Job) -> None:
     started.append(job.key)
     if len(started) >= 100:
         stop.set()
