@@ -13,7 +13,7 @@ const MemoryLimitEnv = "MOSAIK_MEMORY_LIMIT"
 
 // WithMemoryLimit sets the size in bytes at which the process would be killed, such as the limit of its container. The node
 // then shrinks its caches and buffers to stay within it. When that is not enough, writes that add data fail with
-// groups.ErrMemoryFull. All memory of the process counts, including the application's; see docs/memory.md.
+// groups.ErrMemoryFull. All memory of the process counts, including the application's; see docs/operate/memory.md.
 //
 // The node changes no setting of the Go runtime, but runs garbage collections near the limit. Set GOMEMLIMIT to 80 % of the limit,
 // or the garbage collector needs half of the memory. Pass the same limit to pebble.WithMemoryLimit.

@@ -133,7 +133,8 @@ func init() { node.Of = func(network any) *node.Node { return network.(*Network)
 
 // New starts a node in the network with the given name. All nodes that use the same name form one network. A name of
 // exactly 64 hexadecimal digits is used as the network id itself; see [id.Of]. Names and secrets are normalized, which
-// removes surrounding white space, quotes and other artifacts of editors and shells; docs/network.md lists the rules.
+// removes surrounding white space, quotes and other artifacts of editors and shells; docs/reference/network.md lists
+// the rules.
 //
 // New returns once the node is listening. It never waits for peers, relays or the internet, and ctx applies only to the
 // call. The node runs until [Network.Close]. Without options it has a new random identity and reach [Host].

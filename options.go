@@ -285,8 +285,8 @@ func WithAggregatedMetrics() Option {
 }
 
 // WithTracing enables OpenTelemetry tracing of calls to groups, collections and functions, and of stream items. Pass
-// the provider that creates the program's own spans; docs/tracing.md describes the spans of mosaik. By default, or if p
-// is nil, tracing is disabled.
+// the provider that creates the program's own spans; docs/reference/monitoring.md describes the spans of mosaik. By
+// default, or if p is nil, tracing is disabled.
 //
 // A call is traced if its context has a sampled span. The program's sampler therefore decides once per request, and
 // other nodes follow that decision. Function calls and stream items also carry the context's baggage and the ids of an

@@ -15,7 +15,7 @@ const ZoneEnv = "MOSAIK_ZONE"
 
 // WithZone sets the node's failure domain, such as an availability zone or a rack. Groups and collections spread their
 // voters so that the loss of any one zone leaves a quorum, even if that means fewer voters. That needs members that can
-// vote in at least three zones. Set a zone on all of them; see docs/zones.md.
+// vote in at least three zones. Set a zone on all of them; see docs/operate/members.md.
 //
 // The name is converted to lower case, and surrounding white space and quotes are removed. [New] fails unless the result is
 // a single line of 1 to 64 bytes without a dollar sign, a comma or a leading hyphen.

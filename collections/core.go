@@ -179,7 +179,7 @@ type Outcome[T any] struct {
 // with [ErrNotApplied] until a program with Go types has opened the collection for writing.
 //
 // JSON handles open collections of any type. To create a collection whose values can be any JSON, use the value type
-// any; see docs/types.md.
+// any; see docs/reference/types.md.
 //
 // A handle reads all versions of the value type. It writes the version that was the latest at the time of its first
 // write. To write the fields of a later version, open a new handle.

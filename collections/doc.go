@@ -115,5 +115,5 @@
 //
 // # Manual
 //
-// The manual is in the directory docs of the repository. Start with the section "Share data" of docs/README.md.
+// The manual is in the directory docs of the repository. Start with docs/guide/collections.md.
 package collections

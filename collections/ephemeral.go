@@ -15,9 +15,9 @@ import (
 //
 // After [ErrOutcomeUnknown], the entry may exist, but it is never renewed and is released in the background. The encoded key is
 // limited to 4,096 bytes, and a node to 10,000 leases per map and lease time. The call ignores steps and idempotency keys. It gives
-// the map format 7; see docs/upgrading.md.
+// the map format 7; see docs/reference/compatibility.md.
 //
-// See docs/ephemeral.md for the manual.
+// See docs/guide/locks.md for the manual.
 func (m *Map[K, V]) PutEphemeral(ctx context.Context, key K, value V) (lease *Lease, ok bool, err error) {
 	held, err := m.ephemeral.PutEphemeral(ctx, &key, &value)
 	if held == nil {
@@ -40,7 +40,7 @@ func (m *Map[K, V]) PutLeased(ctx context.Context, key K, value V, lease time.Du
 // fencing token stay the same, and watchers receive one [Put]. If the lease has ended or was detached, the error wraps [ErrLost].
 // After [ErrOutcomeUnknown], the entry has either value, and the call can be repeated.
 //
-// The call ignores steps and idempotency keys. It gives the map format 8; see docs/upgrading.md.
+// The call ignores steps and idempotency keys. It gives the map format 8; see docs/reference/compatibility.md.
 func (m *Map[K, V]) UpdateEphemeral(ctx context.Context, lease *Lease, value V) error {
 	return m.ephemeral.UpdateEphemeral(ctx, lease.held, &value)
 }

@@ -24,7 +24,7 @@ var (
 	// members have opened the name with another secret or other validators.
 	ErrAccessDenied = routing.ErrAccessDenied
 
-	// ErrClientsUnsupported reports that no reachable member serves clients; see docs/old-releases.md.
+	// ErrClientsUnsupported reports that no reachable member serves clients; see docs/reference/old-releases.md.
 	ErrClientsUnsupported = routing.ErrClientsUnsupported
 )
 

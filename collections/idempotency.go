@@ -51,7 +51,7 @@ var (
 // further keys within that minute with groups.ErrOverloaded. See also [ErrResultDropped].
 //
 // The first such write activates deduplication in the collection, permanently, and makes a queue managed. See
-// docs/idempotency.md.
+// docs/guide/exactly-once.md.
 func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 	return engine.WithWriteID(ctx, replica.ByKey, key, 0, 0)
 }

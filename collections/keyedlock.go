@@ -19,7 +19,7 @@ import (
 //
 // A key is any valid UTF-8 string of up to 4,096 bytes. Keys are compared exactly.
 //
-// See docs/locks.md for the manual.
+// See docs/guide/locks.md for the manual.
 type KeyedLock struct{ lockHandle }
 
 const maxLockKey = 4096

@@ -28,7 +28,7 @@ const defaultLeaseTime = 10 * time.Second
 //
 // Each Lock is a Raft group. For many locks, use a [KeyedLock].
 //
-// See docs/locks.md for the manual.
+// See docs/guide/locks.md for the manual.
 type Lock struct{ lockHandle }
 
 // LeaseTime sets how long a [Lock], a key of a [KeyedLock], a [Cursor] or an entry from [Map.PutEphemeral] stays held after its

@@ -20,7 +20,7 @@ import (
 // they are in memory. A [LogClient] has the same operations without a replica.
 //
 // Read and Tail keep no state in the log. A [Cursor] stores the position of one reader, and [Workers] share the items among
-// many processes. All methods are safe for concurrent use. docs/log.md describes the guarantees.
+// many processes. All methods are safe for concurrent use. docs/guide/log.md describes the guarantees.
 type Log[T any] struct {
 	logOps[T]
 	replica *handle

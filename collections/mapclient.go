@@ -21,7 +21,7 @@ import (
 //
 // The first write activates deduplication; see [WithIdempotencyKey].
 //
-// See docs/clients.md for the manual.
+// See docs/guide/clients.md for the manual.
 type MapClient[K comparable, V any] struct {
 	*clientHandle
 	writer Map[K, V]

@@ -26,7 +26,7 @@ var (
 	ErrClosed = groups.ErrClosed
 
 	// ErrTypeMismatch reports that the handle's key or value type is incompatible with the collection. The error names
-	// both types. Adding or removing struct fields is compatible; see docs/types.md.
+	// both types. Adding or removing struct fields is compatible; see docs/guide/types.md.
 	ErrTypeMismatch = fault.ErrTypeMismatch
 )
 
@@ -149,7 +149,7 @@ func ExpectMembers(n int) Option { return scopeExpectMembers.of(WithGroup(groups
 
 // Observer gives this node a replica without a vote. The node reads and writes like any other writer, but never
 // bootstraps the collection. Use it for a process that needs local reads or transactions, but must not count toward the
-// quorum. Other short-lived processes, such as workers, should use a client; see docs/howto/servers-and-workers.md.
+// quorum. Other short-lived processes, such as workers, should use a client; see docs/guide/clients.md.
 //
 // A node that keeps the collection in memory has no vote anyway if other nodes keep it on disk, but without this option it
 // may bootstrap the collection while those nodes are down.
@@ -178,7 +178,7 @@ func WithGroup(opts ...groups.Option) Option {
 //
 // A push to a full queue evicts the newest entry of the lowest priority, which may be the pushed entry; see
 // [PriorityQueue.Push]. Taken and failed jobs are not evicted. Failed jobs count toward the limit only if the queue is
-// not managed; see docs/jobs.md.
+// not managed; see docs/reference/jobs.md.
 //
 // Adding an element to a full list evicts the first element, or the last element if the new element is added at the
 // front.
@@ -278,7 +278,7 @@ func Quota(bytes int64) Option {
 //
 // The arguments stay the same after any number of changes, and they grant no access. Other options among them are
 // ignored. All handles on one node must have the same current secret and validators; otherwise opening fails with
-// [groups.ErrAccessMismatch]. See docs/secret-rotation.md.
+// [groups.ErrAccessMismatch]. See docs/operate/secret-rotation.md.
 func CreatedWith(opts ...Option) Option {
 	return func(o *options) error {
 		first, err := parseOptions(o.RawName, opts)

@@ -30,5 +30,5 @@
 // If a function is served again with a different response type, the new handler rejects a caller as busy while a call
 // to the previous handler, such as a stream, is still running on the same link.
 //
-// The manual is docs/functions.md in the repository.
+// The manual is docs/guide/functions.md in the repository.
 package functions

@@ -24,7 +24,7 @@ var ErrAccessMismatch = errors.New("groups: the group is open on this node with 
 //
 // Each member applies its own key and validators. During a rolling restart, members with the old and the new settings
 // must therefore accept each other: use [Key.Changing] for keys, and give all nodes tickets that pass both validators.
-// See docs/secret-rotation.md.
+// See docs/operate/secret-rotation.md.
 func CreatedWith(key Key, opts ...Option) Option {
 	return func(o *options) error {
 		first, err := applyOptions(key, opts)

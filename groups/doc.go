@@ -32,5 +32,5 @@
 // history; see [MergeRepropose], [MergeSurface] and [MergeFunc]. [ExpectMembers] prevents a second bootstrap as long as
 // no more than the expected number of members take part.
 //
-// The manual is in docs/groups.md, and the guide for operators in docs/groups-operation.md.
+// The manual is in docs/guide/groups.md, and the pages for operators are in docs/operate.
 package groups

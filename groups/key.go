@@ -151,7 +151,7 @@ const maxCachedKeys = 1024
 // that is easy to guess.
 //
 // Surrounding white space and quotes are ignored, as are other characters that editors and shells add; see
-// docs/network.md. The empty string yields the zero Key, which [Join] rejects.
+// docs/reference/network.md. The empty string yields the zero Key, which [Join] rejects.
 func KeyFrom(secret string) Key {
 	clean := input.Setting(secret)
 	if clean == "" {

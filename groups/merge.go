@@ -16,7 +16,7 @@ import (
 )
 
 // Divergence holds the commands of a history that lost a merge and that were not applied unchanged in the winning
-// history. docs/groups.md explains histories and merges.
+// history. docs/operate/split-brain.md explains histories and merges.
 type Divergence[C any] struct {
 	From     string // short name of the losing history, as in Status
 	Into     string // short name of the winning history; empty until it is decided

@@ -382,7 +382,7 @@ func WithLeaseReads(clockError time.Duration) Option {
 
 // WithStorage sets the store for this member's log. The default is the network's store, which is in memory unless
 // configured otherwise. With a durable store, such as the one in package logstore/pebble, a node that restarts with the
-// same identity returns as the same member, and Close keeps the membership; see docs/durability.md. Members of one
+// same identity returns as the same member, and Close keeps the membership; see docs/operate/storage.md. Members of one
 // group may use different stores.
 //
 // [Join] fails with [logstore.ErrOtherNode] if the store belongs to a node with a different identity, with

@@ -11,7 +11,7 @@
 //
 // A [Queue] is a [collections.PriorityQueue] with integer priorities and string keys, and returns the errors of package
 // collections. The HTTP API, its Python and JavaScript clients, the mosaik command and the dashboard use the same queue
-// under its name. See docs/jobs.md.
+// under its name. See docs/guide/jobs.md.
 //
 // [Queue.Client] has the less common operations. Open a PriorityQueue directly for other types of keys or priorities, for
 // local reads, or for transactions. Its Enqueue takes [collections.JobSpec] values, and its RunPool is [Queue.Run]. A job's

@@ -17,5 +17,5 @@
 // requests unless [Origins] allows them. Always set Token or Authorize behind a reverse proxy: the handler cannot
 // detect every proxy, and the clients of a proxy on the same host would count as local.
 //
-// The manual is in docs/http-api.md and docs/dashboard.md in the repository.
+// The manual is in docs/reference/http-api.md and docs/operate/dashboard.md in the repository.
 package web

@@ -45,7 +45,7 @@ func ScopedTokens(v *jwt.BearerValidator) Option {
 //   - write allows all of the above, and all other writes.
 //   - admin also allows creating, configuring and deleting a collection.
 //
-// docs/http-access.md has the details.
+// docs/operate/http-access.md has the details.
 func IssueToken(signer *jwt.Signer, life time.Duration, scopes []string, opts ...jwt.Option) (string, error) {
 	set, err := scope.ParseSet(scopes)
 	if err != nil {

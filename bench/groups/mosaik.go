@@ -15,8 +15,8 @@ import (
 
 func init() { systems["mosaik"] = startMosaik }
 
-// startMosaik starts a member as described in docs/groups.md and, if it is durable, in docs/durability.md. Connections
-// always use TLS 1.3.
+// startMosaik starts a member as described in docs/guide/groups.md and, if it is durable, in docs/operate/storage.md.
+// Connections always use TLS 1.3.
 func startMosaik(ctx context.Context, p memberConfig) (member, error) {
 	m := new(mosaikMember)
 	listen := "/ip4/" + strings.Replace(p.Addrs[p.Index], ":", "/tcp/", 1)

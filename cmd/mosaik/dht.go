@@ -41,6 +41,6 @@ The command contacts DHT nodes on the internet unless --router specifies other r
 	cmd.Flags().StringArrayVar(&routers, "router", nil, "`address` of a DHT bootstrap router, such as 10.0.0.5:6881; may be repeated (default $"+mosaik.DHTRoutersEnv+", or public routers)")
 	cli.AllowEmpty(cmd, "router")
 	identity.Add(cmd)
-	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print JSON (see docs/monitoring.md)")
+	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print JSON (see docs/reference/monitoring.md)")
 	return cmd
 }

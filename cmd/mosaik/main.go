@@ -51,7 +51,7 @@
 //	version     print the version
 //	completion  print a shell completion script
 //
-// Run "mosaik COMMAND --help" for details. The file docs/reference.md lists all commands, flags, exit codes and
+// Run "mosaik COMMAND --help" for details. The file docs/reference/commands.md lists all commands, flags, exit codes and
 // environment variables.
 package main
 

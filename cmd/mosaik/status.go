@@ -46,7 +46,7 @@ func statusCommand(name, short, long string, render func(status.Network) string)
 		},
 	}
 	network.Add(cmd)
-	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print JSON (see docs/monitoring.md); with --watch, one object per line")
+	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print JSON (see docs/operate/monitoring.md); with --watch, one object per line")
 	cmd.Flags().BoolVar(&cfg.Watch, "watch", false, "refresh every second until interrupted")
 	cmd.Flags().DurationVar(&cfg.Wait, "wait", 5*time.Second, "how long to wait for the first node")
 	return cmd

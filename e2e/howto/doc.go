@@ -1,3 +1,3 @@
-// Package howto runs the commands on the pages in docs/howto and compares their output with the pages. Each host is a
+// Package howto runs the commands on the pages of the manual and compares their output with the pages. Each host is a
 // network namespace.
 package howto

@@ -3,8 +3,8 @@
 // internet from network namespaces. Its hosts have addresses from public ranges, but it has no route out. The DHT has
 // 32 or 80 nodes, and a script imitates its public bootstrap routers.
 //
-// The tests belong to the long tier; docs/fault-tests.md has the command. Add -artifacts -outputdir=dir to keep the
-// logs of all nodes and daemons.
+// The tests belong to the long tier; docs/internals/fault-tests.md has the command. Add -artifacts -outputdir=dir to
+// keep the logs of all nodes and daemons.
 //
 // # Requirements
 //

@@ -5,7 +5,7 @@
 //	curl -X PUT -d 6700000 localhost:8080/BTC
 //	curl localhost:8080/BTC
 //
-// The pages in docs/howto show how to start, deploy, change, back up and repair it.
+// docs/start/three-hosts.md shows how to start it, and the pages in docs/operate how to upgrade, back up and repair it.
 package main
 
 import (

@@ -9,7 +9,7 @@
 // On hosts without Intel TDX the proof is fake, and every line is marked accordingly.
 //
 // In a TDX guest, the receiver attests its real program. The sender then needs profiles and collateral, as described in
-// docs/attestation.md:
+// docs/operate/attestation.md:
 //
 //	proven -send -profiles profiles -collateral collateral.json
 package main

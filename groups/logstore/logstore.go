@@ -21,7 +21,7 @@ import (
 // Stores wrap these errors to report why a store or a log cannot be used.
 var (
 	// ErrCorrupt reports a checksum mismatch or a gap in a log. Other acknowledged writes may be missing too, so a
-	// member must not continue with such a log. The error message and docs/durability.md describe how to recover.
+	// member must not continue with such a log. The error message and docs/operate/storage.md describe how to recover.
 	ErrCorrupt = errors.New("logstore: the store is corrupt: the disk is damaged, an old copy of the directory was restored, " +
 		"or a copy of it was used elsewhere; if each group has a quorum without this node, move the directory away " +
 		"and start with an empty one, and the node will fetch its data from the other members")

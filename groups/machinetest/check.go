@@ -1,6 +1,6 @@
 // Package machinetest tests implementations of [groups.Machine] without a network.
 //
-// The manual is in docs/testing.md.
+// The manual is in docs/guide/testing.md.
 package machinetest
 
 import (

@@ -1,6 +1,7 @@
 package arch
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -9,54 +10,28 @@ import (
 // headings that the alert rules name. Each of them forwards to the current place of its topic.
 var releasedPages = map[string][]string{
 	"attestation.md": nil,
-	"clients.md":     nil,
 	"collections.md": {"Limit the size"},
-	"dashboard.md":   nil,
 	"disk.md":        {"A full disk", "Damage"},
 	"divergence.md":  {"Read the report"},
 	"durability.md":  {"The disk fails", "What it costs"},
-	"ephemeral.md":   nil,
-	"fault-tests.md": nil,
 	"functions.md":   {"Guarantees", "Load balancing"},
 	"groups-operation.md": {
 		"A group fails on one node", "A member cannot get the state", "A slow state machine",
 		"Bootstrap", "Quorum loss", "Settings", "Two installations meet",
 	},
-	"groups-time.md":               {"When the time and a clock differ"},
-	"groups.md":                    nil,
-	"howto/backup.md":              nil,
-	"howto/browser.md":             nil,
-	"howto/celery.md":              nil,
-	"howto/deploy.md":              nil,
-	"howto/operate.md":             {"Replace a host"},
-	"howto/python.md":              nil,
-	"howto/servers-and-workers.md": nil,
-	"http-access.md":               nil,
-	"http-api.md":                  nil,
-	"http-jobs.md":                 nil,
-	"idempotency.md":               nil,
-	"jobs.md":                      {"Dead letters", "Monitor a queue"},
-	"locks.md":                     nil,
-	"log.md":                       {"Monitor the lag", "Retention", "Workers"},
-	"memory.md":                    nil,
-	"monitoring.md":                {"Alerts", "Logs"},
-	"network.md":                   {"When nodes do not find each other"},
-	"old-releases.md":              nil,
-	"performance.md":               nil,
-	"proxy.md":                     nil,
-	"readiness.md":                 nil,
-	"reference.md":                 nil,
-	"schedules.md":                 nil,
-	"secret-rotation.md":           nil,
-	"steps.md":                     nil,
-	"streams.md":                   {"When a consumer lags"},
-	"testing.md":                   nil,
-	"tickets.md":                   {"When a ticket is rejected"},
-	"timeouts.md":                  nil,
-	"tracing.md":                   nil,
-	"types.md":                     {"New fields in commands"},
-	"upgrading.md":                 nil,
-	"zones.md":                     {"When the quorum depends on one zone"},
+	"groups-time.md":   {"When the time and a clock differ"},
+	"howto/backup.md":  nil,
+	"howto/operate.md": {"Replace a host"},
+	"jobs.md":          {"Dead letters", "Monitor a queue"},
+	"log.md":           {"Monitor the lag", "Retention", "Workers"},
+	"monitoring.md":    {"Alerts", "Logs"},
+	"network.md":       {"When nodes do not find each other"},
+	"proxy.md":         nil,
+	"streams.md":       {"When a consumer lags"},
+	"tickets.md":       {"When a ticket is rejected"},
+	"types.md":         {"New fields in commands"},
+	"upgrading.md":     nil,
+	"zones.md":         {"When the quorum depends on one zone"},
 }
 
 // TestReleasedPagesForward checks that each released page and heading has a link. TestLinksResolve checks the targets.
@@ -73,4 +48,17 @@ func TestReleasedPagesForward(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestLinksAvoidForwardingPages checks that the documentation links directly to the current pages.
+func TestLinksAvoidForwardingPages(t *testing.T) {
+	t.Parallel()
+	walk(t, ".md", func(path, page string) {
+		for _, target := range links(path, page) {
+			file, _, _ := strings.Cut(filepath.ToSlash(target), "#")
+			if _, forwards := releasedPages[strings.TrimPrefix(file, root+"/docs/")]; forwards {
+				t.Errorf("%s links to the forwarding page %s", path, file)
+			}
+		}
+	})
 }

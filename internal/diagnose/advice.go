@@ -147,10 +147,10 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeStateDiverged: {
 		Action: "Do not read from the member that has diverged. The state machine is not deterministic, or it encodes equal states " +
-			"differently. Find the cause with machinetest.Check, and then repair the member; see docs/divergence.md.",
+			"differently. Find the cause with machinetest.Check, and then repair the member; see docs/operate/divergence.md.",
 	},
 	status.CodeMemberDiverged: {
-		Action: "Do not read from the members that the reason names. To repair them, see docs/divergence.md.",
+		Action: "Do not read from the members that the reason names. To repair them, see docs/operate/divergence.md.",
 	},
 	status.CodeMemberLagging: {
 		Action: "Check the disk, the state machine or the link that the message names. Restart no other node until this one is ready.",
@@ -191,11 +191,11 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeTimeBehind: {
 		Action: `Check this host's clock. If it is right, run "mosaik advance-time", which makes all data older by the ` +
-			"difference. See docs/groups-time.md.",
+			"difference. See docs/operate/clocks.md.",
 	},
 	status.CodeTimeAhead: {
 		Action: "Check this host's clock. If it is right, the group's time is wrong and cannot be set back: copy the " +
-			"data to a new group. See docs/groups-time.md.",
+			"data to a new group. See docs/operate/clocks.md.",
 	},
 	status.CodeNameReused: {
 		Action: "If the group's secret or ticket validators were changed, pass the original values to CreatedWith.",
@@ -226,7 +226,7 @@ var advice = map[status.Code]Advice{
 		Action: "Stop the node that was started from a copy of the other node's directory, and give it its own directory.",
 	},
 	status.CodeRejected: {
-		Action: "Check the logs of both nodes. docs/monitoring.md lists the reasons for a rejection.",
+		Action: "Check the logs of both nodes. docs/reference/network.md lists the reasons for a rejection.",
 	},
 
 	status.CodeContactUnresolved: {
@@ -291,13 +291,13 @@ var advice = map[status.Code]Advice{
 		Action: "Synchronize the clocks of both hosts with an NTP service, such as chronyd or systemd-timesyncd.",
 	},
 	status.CodeValidatorWarning: {
-		Action: "Correct the option or the file that the reason names. See docs/tickets.md.",
+		Action: "Correct the option or the file that the reason names. See docs/operate/tickets.md.",
 	},
 	status.CodeCredentialExpiry: {
 		Action: "Write a new ticket or certificate to its file. No restart is needed. If you have done so, the node's log says why it is not used.",
 	},
 	status.CodeTokenFile: {
-		Action: "Correct the file that the reason names. The server reloads it. See docs/http-access.md.",
+		Action: "Correct the file that the reason names. The server reloads it. See docs/operate/http-access.md.",
 	},
 	status.CodeTicketFile: {
 		Action: "Write a valid ticket for this node to the file, and make the file readable for the program.",

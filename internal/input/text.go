@@ -1,5 +1,5 @@
 // Package input normalizes text that users type, paste or save. A name, a secret or a file has the same meaning
-// regardless of what a shell, an editor or an operating system has added to it. docs/network.md lists the rules.
+// regardless of what a shell, an editor or an operating system has added to it. docs/reference/network.md lists the rules.
 package input
 
 import (

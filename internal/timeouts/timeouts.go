@@ -1,4 +1,5 @@
-// Package timeouts declares the waits that grow on slow links and slow disks. Its test checks docs/timeouts.md against them.
+// Package timeouts declares the waits that grow on slow links and slow disks. Its test checks
+// docs/internals/timeouts.md against them.
 package timeouts
 
 import (

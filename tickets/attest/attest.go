@@ -21,7 +21,7 @@
 // A [Profile] holds the expected measurements of a program. Package [github.com/mosaik-go/mosaik/tickets/attest/fake]
 // provides an attester for tests without the hardware.
 //
-// See docs/attestation.md for the threat model.
+// See docs/operate/attestation.md for the threat model.
 package attest
 
 import (

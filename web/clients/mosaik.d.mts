@@ -46,7 +46,7 @@ export type FollowOptions = {
 /**
  * Returns a collection or a log for one write, as in job.step(fees, "fee").add(account, 5). The write happens once, and
  * every retry of the handler gets its first outcome. The name has 1 to 256 bytes; in a loop, include a stable id.
- * The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/steps.md.
+ * The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/guide/exactly-once.md.
  */
 export type Step = <T extends {
     _forItem(query: ItemQuery, reserve?: undefined, steps?: StepUses): T;
@@ -179,7 +179,7 @@ export type ServedFunction = (argument: any, call: {
 export type SourceOptions = {
     /**
      * if the retry of a step has other keys than its first write, it throws StepReusedError, and
-     * its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/steps.md.
+     * its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/guide/exactly-once.md.
      */
     strictSteps?: boolean | undefined;
 };
@@ -356,7 +356,7 @@ export type ItemQuery = Record<string, string>;
  */
 export type Reserve = (url: string, path: string) => (() => void) | undefined;
 /**
- * The result of a write. docs/collections.md defines value and ok for each write.
+ * The result of a write. docs/reference/collections.md defines value and ok for each write.
  */
 export type Outcome = {
     value: any;
@@ -415,7 +415,7 @@ export type JobPolicy = {
      */
     failedTTL?: number | undefined;
     /**
-     * number of dead letters that are kept; docs/jobs.md describes the default
+     * number of dead letters that are kept; docs/reference/jobs.md describes the default
      */
     maxFailed?: number | undefined;
     /**
@@ -701,7 +701,7 @@ export class Cell extends Collection {
 /**
  * @typedef {object} SourceOptions The options of a queue or a log.
  * @property {boolean} [strictSteps] if the retry of a step has other keys than its first write, it throws StepReusedError, and
- *   its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/steps.md.
+ *   its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/guide/exactly-once.md.
  */
 /**
  * Return a client for a network. No connection is opened until the first request.
@@ -1204,7 +1204,7 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
     items({ state, strong, ...unknown }?: ReadOptions & {
         state?: "ready" | "delayed" | "taken" | "failed";
     }): AsyncGenerator<any, void, void>;
-    /** Return the number of jobs in each state, and the other statistics that docs/http-jobs.md lists. */
+    /** Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists. */
     stats(): Promise<any>;
     /**
      * Return the state of a job, with attempts and any last_error, traceback, until, finished_at and result. The state
@@ -1228,7 +1228,7 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
      *
      * Give either a cron expression with an IANA time zone (UTC by default), or an interval. After an outage, the latest
      * catchUp ticks are enqueued. A job's key is key or name, "@" and the tick, unless the job is unique. Repeating the call
-     * is harmless. docs/schedules.md has the details.
+     * is harmless. docs/reference/jobs.md has the details.
      * @param {string} name @param {T} value
      * @param {JobOptions & {cron?: string, timeZone?: string, every?: number, catchUp?: number}} options
      */
@@ -1238,7 +1238,7 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
         every?: number;
         catchUp?: number;
     }): Promise<void>;
-    /** Return the stored schedules with their last and next ticks; see docs/schedules.md. @returns {Promise<any[]>} */
+    /** Return the stored schedules with their last and next ticks; see docs/reference/jobs.md. @returns {Promise<any[]>} */
     schedules(): Promise<any[]>;
     /** Pause a schedule, and return whether it exists. The ticks during the pause are skipped. @param {string} name */
     pauseSchedule(name: string): Promise<boolean>;
@@ -1423,7 +1423,7 @@ declare class Shutdown {
     #private;
 }
 /**
- * @typedef {object} Outcome The result of a write. docs/collections.md defines value and ok for each write.
+ * @typedef {object} Outcome The result of a write. docs/reference/collections.md defines value and ok for each write.
  * @property {any} value
  * @property {boolean} ok
  * @property {number | bigint} version

@@ -21,11 +21,11 @@ const (
 	//   - the count of dropped dead letters;
 	//   - for logs, the permanence of expiry and the mark of an estimated position.
 	Format5 Format = 5
-	// Format6 adds the features that docs/upgrading.md lists for it.
+	// Format6 adds the features that docs/reference/compatibility.md lists for it.
 	Format6 Format = 6
-	// Format7 adds the features that docs/upgrading.md lists for it.
+	// Format7 adds the features that docs/reference/compatibility.md lists for it.
 	Format7 Format = 7
-	// Format8 adds the features that docs/upgrading.md lists for it.
+	// Format8 adds the features that docs/reference/compatibility.md lists for it.
 	Format8 Format = 8
 
 	// LatestFormat is the highest format that this release supports. CONTRIBUTING.md describes how to add one.

@@ -82,7 +82,7 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 		l.clearOutage()
 		return // the reset emits an event
 	case core.EventDowntime:
-		l.log.Warn("the group's time has jumped to this node's clock after a downtime; no other clock confirms it, see docs/groups-time.md", "downtime", n.Reason)
+		l.log.Warn("the group's time has jumped to this node's clock after a downtime; no other clock confirms it, see docs/internals/group-time.md", "downtime", n.Reason)
 		return
 	case core.EventQuorumLost:
 		ev.Kind = QuorumLost

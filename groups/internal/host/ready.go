@@ -9,7 +9,8 @@ import (
 )
 
 // Ready reports whether a rolling restart may continue with the next node. It implements the rows for groups of the table in
-// docs/readiness.md. An offline member is ready only if the group waits for the nodes that the restart has not reached.
+// docs/internals/membership.md. An offline member is ready only if the group waits for the nodes that the restart has
+// not reached.
 func (g *Group) Ready(s *State) bool {
 	if s.Online {
 		return s.Lag == core.NotLagging && g.olderHistory(s) == nil

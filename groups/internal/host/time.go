@@ -100,7 +100,7 @@ func (l *loop) checkTime() {
 	case note.IsZero():
 		l.log.Info("the group's time agrees with this node's clock again")
 	default:
-		l.log.Warn(note.Text+"; check the clocks, and see docs/groups-time.md", "code", note.Code)
+		l.log.Warn(note.Text+"; check the clocks, and see docs/operate/clocks.md", "code", note.Code)
 	}
 	l.loggedTimeNote = note.Code
 	stored := l.store.currentNote()

@@ -14,7 +14,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// This file implements the rows for "mosaik node" of the table in docs/readiness.md. Each group decides its own readiness.
+// This file implements the rows for "mosaik node" of the table in docs/internals/membership.md. Each group decides its
+// own readiness.
 
 // NodeReady returns why a rolling restart or a load balancer should wait for this node, or nil. flagged holds the collections
 // that the node's flags name.

@@ -12,7 +12,7 @@ import { ItemTransport } from "./transport.mjs";
 /** @import { ItemQuery, Reserve, Transport } from "./transport.mjs" */
 
 /**
- * @typedef {object} Outcome The result of a write. docs/collections.md defines value and ok for each write.
+ * @typedef {object} Outcome The result of a write. docs/reference/collections.md defines value and ok for each write.
  * @property {any} value
  * @property {boolean} ok
  * @property {number | bigint} version

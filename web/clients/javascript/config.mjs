@@ -12,7 +12,7 @@ import { invalid } from "./errors.mjs";
  * @property {number} [multiplier] growth of the backoff per attempt; 2 by default
  * @property {number} [jitter] fraction by which a backoff varies; 0.25 by default
  * @property {number} [failedTTL] how long dead letters are kept; unlimited by default
- * @property {number} [maxFailed] number of dead letters that are kept; docs/jobs.md describes the default
+ * @property {number} [maxFailed] number of dead letters that are kept; docs/reference/jobs.md describes the default
  * @property {number} [resultTTL] how long completed jobs and their results are kept; none are by default
  * @property {number} [maxResultBytes] limit of their total size; 64 MiB by default
  *

@@ -13,7 +13,7 @@
  * linearizable by default. A request that fails temporarily is retried at the next server until its timeout, and takes
  * effect at most once.
  *
- * The manual is docs/howto/browser.md.
+ * The manual is docs/clients/javascript.md.
  */
 
 import { Cell, List, MosaikMap, MosaikSet, Stream } from "./collections.mjs";

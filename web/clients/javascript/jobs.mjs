@@ -126,7 +126,7 @@ export class Queue extends Collection {
     return this._pages("entries", { state, strong });
   }
 
-  /** Return the number of jobs in each state, and the other statistics that docs/http-jobs.md lists. */
+  /** Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists. */
   stats() {
     return this._transport.ask({ method: "GET", path: this._path + "/jobs/stats" });
   }
@@ -178,7 +178,7 @@ export class Queue extends Collection {
    *
    * Give either a cron expression with an IANA time zone (UTC by default), or an interval. After an outage, the latest
    * catchUp ticks are enqueued. A job's key is key or name, "@" and the tick, unless the job is unique. Repeating the call
-   * is harmless. docs/schedules.md has the details.
+   * is harmless. docs/reference/jobs.md has the details.
    * @param {string} name @param {T} value
    * @param {JobOptions & {cron?: string, timeZone?: string, every?: number, catchUp?: number}} options
    */
@@ -190,7 +190,7 @@ export class Queue extends Collection {
     await this._write("PUT", schedulePath(name), { body });
   }
 
-  /** Return the stored schedules with their last and next ticks; see docs/schedules.md. @returns {Promise<any[]>} */
+  /** Return the stored schedules with their last and next ticks; see docs/reference/jobs.md. @returns {Promise<any[]>} */
   async schedules() {
     return (await this._read({}, "/jobs/schedules")).schedules;
   }

@@ -21,7 +21,7 @@ import { Transport } from "./transport.mjs";
 /**
  * @typedef {object} SourceOptions The options of a queue or a log.
  * @property {boolean} [strictSteps] if the retry of a step has other keys than its first write, it throws StepReusedError, and
- *   its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/steps.md.
+ *   its job becomes a dead letter. By default, it gets the first outcome and logs a warning. See docs/guide/exactly-once.md.
  */
 
 /**

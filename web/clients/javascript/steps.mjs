@@ -19,7 +19,7 @@ import { checkReturned } from "./handlers.mjs";
  * @typedef {<T extends {_forItem(query: ItemQuery, reserve?: undefined, steps?: StepUses): T}>(target: T, name: string) => T} Step
  *   Returns a collection or a log for one write, as in job.step(fees, "fee").add(account, 5). The write happens once, and
  *   every retry of the handler gets its first outcome. The name has 1 to 256 bytes; in a loop, include a stable id.
- *   The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/steps.md.
+ *   The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/guide/exactly-once.md.
  *
  * @typedef {object} StepUses The steps of one attempt. It is a plain object, so that a child process can create it.
  * @property {unknown} [job] the key of a job or the offset of an item

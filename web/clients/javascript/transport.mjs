@@ -96,7 +96,7 @@ export class Transport {
     }
     const { url } = cluster.servers[cluster.current];
     const message = `the proxy at ${url} decodes paths, so the name in ${path} would address something else`;
-    throw invalid("name", message + "; use a name without slashes, or see docs/proxy.md");
+    throw invalid("name", message + "; use a name without slashes, or see docs/operate/proxy.md");
   }
 
   /**

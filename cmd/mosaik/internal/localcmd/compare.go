@@ -31,7 +31,7 @@ has a member on this host.
 
 The exit code is 0 only if every member of these groups was compared and found equal, except for
 members on disk that have been unreachable for their removal timeout. The output names those. See
-docs/divergence.md.`,
+docs/operate/divergence.md.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, out := cmd.Context(), cmd.OutOrStdout()
 			net, err := openUnlisted(ctx, &network, args[0])
@@ -64,7 +64,7 @@ docs/divergence.md.`,
 			}
 			switch {
 			case failed > 0:
-				return fmt.Errorf("%d of %s diverged or could not be compared; see docs/divergence.md", failed, humanize.Count(len(members), "group"))
+				return fmt.Errorf("%d of %s diverged or could not be compared; see docs/operate/divergence.md", failed, humanize.Count(len(members), "group"))
 			case silentNodes.Len() > 0 && len(args) == 1:
 				return errors.New("a node on this host did not list its groups, so some groups may not have been compared")
 			default:

@@ -46,7 +46,7 @@ collection must not exist, so delete it first or choose another name with --as:
   mosaik restore /backups/shop --network shop --only orders
 
 GROUP is a group's name such as "log orders", a collection's name, or a prefix of the group's id.
-See docs/howto/backup.md.`,
+See docs/operate/backup.md.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := f.check(); err != nil {
 				return err

@@ -30,7 +30,7 @@ func Command() *cobra.Command {
 network, use "mosaik groups".
 
 DIR is the store's directory. For "mosaik node --data DATA", it is DATA/store. The commands delete
-and recover only print a plan unless --yes is given. See docs/howto/operate.md.`,
+and recover only print a plan unless --yes is given. See docs/operate/members.md.`,
 	}
 	cmd.AddCommand(storeListCommand(), storeBackupCommand(), storeCheckCommand(), storeRestoreCommand(), storeDeleteCommand(), storeRecoverCommand())
 	return cmd

@@ -54,7 +54,7 @@ never run on real hardware.
   mosaik tdx collateral FILE --from URL ...   fetch the collateral for verifying quotes
 
 A profile lists the expected measurements of a program, and other nodes can require a match. See
-docs/attestation.md.`,
+docs/operate/attestation.md.`,
 	}
 	cmd.AddCommand(tdxInspectCommand(host), tdxLearnCommand(host), tdxCheckCommand(host), tdxCollateralCommand(time.Now), tdxMeasureCommand(), tdxBuildCommand())
 	return cmd

@@ -13,7 +13,7 @@ Values are encoded with the json module, and durations are in seconds. Reads are
 fails temporarily is retried at the next server until its timeout, and takes effect at most once. All objects can be
 shared between threads, and a forked process opens its own connections.
 
-The manual is docs/howto/python.md.
+The manual is docs/clients/python.md.
 """
 
 from ._blocking import Network, connect

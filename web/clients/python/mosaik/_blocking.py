@@ -91,7 +91,8 @@ class Network:
         """Return a job queue.
 
         If the retry of a step has other keys than its first write, it gets the first outcome and logs a warning. With
-        strict_steps, it raises StepReusedError instead, and the job becomes a dead letter. See docs/steps.md.
+        strict_steps, it raises StepReusedError instead, and the job becomes a dead letter.
+        See docs/guide/exactly-once.md.
         """
         return Queue(self._core.queue(name, strict_steps=strict_steps))
 

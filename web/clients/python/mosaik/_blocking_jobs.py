@@ -59,7 +59,7 @@ class Job:
             number = job.step(counters, "number").add("invoice")
 
         The name has 1 to 256 bytes; in a loop, include a stable id. Any thread can write while the handler or the
-        "with" block is running. See also StepReusedError, AlreadyFinishedError and docs/steps.md.
+        "with" block is running. See also StepReusedError, AlreadyFinishedError and docs/guide/exactly-once.md.
         """
         return cast(_Target, self._core.step(cast(Any, target), name))
 
@@ -105,7 +105,7 @@ class Job:
         """Report a failed attempt with an exception or a message.
 
         The queue becomes managed, records the error and retries the job according to its policy. A permanent error
-        makes the job a dead letter. docs/old-releases.md describes the fallbacks for earlier releases.
+        makes the job a dead letter. docs/reference/old-releases.md describes the fallbacks for earlier releases.
         """
         run_blocking(self._core.fail(error, permanent))
 
@@ -254,7 +254,7 @@ class Queue(Collection[AsyncQueue], JobSource):
         return iterate_blocking(self._core.items(state, strong))
 
     def stats(self) -> dict[str, Any]:
-        """Return the number of jobs in each state, and the other statistics that docs/http-jobs.md lists."""
+        """Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists."""
         return run_blocking(self._core.stats())
 
     def status(self, key: Any) -> dict[str, Any]:
@@ -291,7 +291,7 @@ class Queue(Collection[AsyncQueue], JobSource):
 
         Give either a cron expression with an IANA time zone (UTC by default), or an interval in seconds. After an
         outage, the latest catch_up ticks are enqueued. A job's key is key or name, "@" and the tick, unless the job is
-        unique. Repeating the call is harmless. docs/schedules.md has the details.
+        unique. Repeating the call is harmless. docs/reference/jobs.md has the details.
         """
         run_blocking(
             self._core.set_schedule(
@@ -310,7 +310,7 @@ class Queue(Collection[AsyncQueue], JobSource):
         )
 
     def schedules(self) -> list[dict[str, Any]]:
-        """Return the stored schedules with their last and next ticks, as docs/schedules.md describes."""
+        """Return the stored schedules with their last and next ticks, as docs/reference/jobs.md describes."""
         return run_blocking(self._core.schedules())
 
     def pause_schedule(self, name: str) -> bool:

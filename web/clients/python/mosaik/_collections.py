@@ -16,7 +16,7 @@ from ._transport import Transport
 
 @dataclasses.dataclass(frozen=True)
 class Outcome:
-    """The result of a write. docs/collections.md defines value and ok for each write.
+    """The result of a write. docs/reference/collections.md defines value and ok for each write.
 
     duplicate reports that an earlier write for the same step was applied instead; see Job.step.
     """

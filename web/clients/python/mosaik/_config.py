@@ -24,7 +24,7 @@ class JobPolicy:
     multiplier: float | None = None  # growth of the backoff per attempt; 2 by default
     jitter: float | None = None  # fraction by which a backoff varies; 0.25 by default
     failed_ttl: float | None = None  # seconds for which dead letters are kept; unlimited by default
-    max_failed: int | None = None  # number of dead letters that are kept; docs/jobs.md describes the default
+    max_failed: int | None = None  # number of dead letters that are kept; docs/reference/jobs.md describes the default
     result_ttl: float | None = None  # seconds for which completed jobs and their results are kept; none by default
     max_result_bytes: int | None = None  # limit of their total size; 64 MiB by default
 

@@ -91,7 +91,8 @@ class Transport:
                 raise
         url = cluster.servers[cluster.current].url
         message = f"the proxy at {url} decodes paths, so the name in {path} would address something else"
-        raise Error("invalid_argument", message + "; use a name without slashes, or see docs/proxy.md", field="name")
+        message += "; use a name without slashes, or see docs/operate/proxy.md"
+        raise Error("invalid_argument", message, field="name")
 
     async def claim(
         self,

@@ -3,7 +3,7 @@
     app = Celery("shop", backend="mosaik://")
     app.conf.broker_transport = "mosaik.celery:Transport"
 
-docs/howto/celery.md describes the options, the guarantees and the differences from Redis.
+docs/clients/celery.md describes the options, the guarantees and the differences from Redis.
 """
 
 from ._backend import Backend
