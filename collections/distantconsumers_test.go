@@ -37,7 +37,7 @@ func distantLog(t *testing.T, net *testnet.Sim, n int) (*collections.Log[[]byte]
 
 const jobsPerWorker = 30
 
-// checkRoundTrips runs a pool whose jobs take a random time of up to work, and checks how long a worker waits per job.
+// checkRoundTrips runs a pool whose jobs take a varying time of up to work, and checks how long a worker waits per job.
 func checkRoundTrips[J interface{ Attempt() int }](t *testing.T, workers int, work time.Duration, run func(context.Context, collections.Pool, func(context.Context, J) error) error) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -49,8 +49,8 @@ func checkRoundTrips[J interface{ Attempt() int }](t *testing.T, workers int, wo
 		if job.Attempt() != 1 {
 			t.Error("a job was claimed twice")
 		}
-		d := rand.N(work + 1)
 		mu.Lock()
+		d := work * time.Duration(started*37%100) / 100
 		switch started {
 		case 0:
 			start = time.Now()

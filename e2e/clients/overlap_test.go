@@ -31,6 +31,7 @@ func TestBatchesOverlapAtDistantServer(t *testing.T) {
 		var delayed, overlaps atomic.Int32
 		handler := web.Handler(gateway)
 		url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			time.Sleep(50 * time.Millisecond)
 			if strings.HasSuffix(r.URL.Path, "/jobs/batch") {
 				overlaps.Add(delayed.Add(1) - 1)
 				time.Sleep(100 * time.Millisecond)

@@ -1566,10 +1566,14 @@ declare class Cluster {
 /** Derives waiting times from earlier responses. */
 declare class Link {
     quickBody: number;
+    /** Return the round-trip time, or zero if it is unknown. */
+    roundTrip(): number;
     /** Return the time to add to a fixed wait: four round trips, which include a new TLS connection. */
     allowance(): number;
     /** Report whether the round trip is too long for a local network. */
     isDistant(): boolean;
+    /** Like isDistant, but false for a near server that has become busy. */
+    wasAlwaysDistant(): boolean;
     /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
     hedgeDelay(): number;
     /**

@@ -74,7 +74,7 @@ export class JobBatcher {
   #schedule() {
     this.#start(this.#senders[0]);
     const { link } = this.#transport.cluster;
-    if (this.#overlapTimer || !link.isDistant()) return;
+    if (this.#overlapTimer || !link.wasAlwaysDistant()) return;
     this.#overlapTimer = setTimeout(() => {
       this.#overlapTimer = undefined;
       this.#startAnother();
@@ -83,7 +83,7 @@ export class JobBatcher {
 
   /** Start an idle sender. A near server gets at most two batches at a time. */
   #startAnother() {
-    const limit = this.#transport.cluster.link.isDistant() ? pipelineDepth : 2;
+    const limit = this.#transport.cluster.link.wasAlwaysDistant() ? pipelineDepth : 2;
     const idle = this.#senders.slice(0, limit).find((sender) => !sender.sending);
     if (idle) this.#start(idle);
   }

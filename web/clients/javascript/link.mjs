@@ -14,6 +14,7 @@ export class Link {
   /** @type {number[]} the latest three that did not overlap, so that one outage counts once */
   #roundTrips = [];
   #sampledAt = 0;
+  #wasNear = false;
 
   /** Return the round-trip time, or zero if it is unknown. */
   roundTrip() {
@@ -28,6 +29,11 @@ export class Link {
   /** Report whether the round trip is too long for a local network. */
   isDistant() {
     return this.roundTrip() > distantRoundTrip;
+  }
+
+  /** Like isDistant, but false for a near server that has become busy. */
+  wasAlwaysDistant() {
+    return !this.#wasNear && this.isDistant();
   }
 
   /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
@@ -47,6 +53,7 @@ export class Link {
     if (started >= this.#sampledAt && sent + received <= smallBody) {
       const sample = this.#roundTrips.length > 0 ? elapsed : elapsed / 2; // The first exchange also had to connect.
       this.#roundTrips = [...this.#roundTrips.slice(-2), sample];
+      this.#wasNear ||= !this.isDistant();
       this.#sampledAt = now;
     }
   }

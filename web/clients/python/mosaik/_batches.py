@@ -40,6 +40,7 @@ class _Sender:
     def __init__(self) -> None:
         self.worker, self.sequences = uuid.uuid4().hex, [0] * MAX_BATCH
         self.join: Callable[[], Awaitable[None]] | None = None  # of a batch that was sent concurrently
+        self.busy = False  # until that batch is complete
 
     async def wait_idle(self) -> None:
         if self.join:
@@ -53,7 +54,7 @@ class JobBatcher:
     def __init__(self, transport: Transport, path: str, lease: float, draining: Flag) -> None:
         self._transport, self._path, self._lease, self._draining = transport, path, lease, draining
         self.backlog = 0  # the number of ready jobs that a server has reported last
-        self._senders = collections.deque(_Sender() for _ in range(_PIPELINE_DEPTH))  # the first one sends next
+        self._senders = collections.deque(_Sender() for _ in range(_PIPELINE_DEPTH))  # least recently used first
         self._waiters: collections.deque[_Waiter] = collections.deque()
         self._finished: collections.deque[tuple[AsyncJob, object]] = collections.deque()
         self._wake, self._wanted = Flag(), 1  # the sender is woken once this many workers are waiting
@@ -106,13 +107,15 @@ class JobBatcher:
                 # During a backlog, a completion does not wake the sender.
                 await runtime.wait_flag(self._wake, 0.1 if self.backlog else math.inf)
                 continue
-            sender = self._senders[0]
+            sender = next((s for s in self._senders if not s.busy), self._senders[0])
             await sender.wait_idle()
             waiters = [self._waiters.popleft() for _ in range(min(len(self._waiters), MAX_BATCH))]
             finished = [self._finished.popleft() for _ in range(min(len(self._finished), MAX_BATCH))]
-            if link.is_distant():  # A worker that has missed this batch must not wait for its response.
+            if link.was_always_distant():  # A worker that has missed this batch must not wait for its response.
+                sender.busy = True
                 sender.join = runtime.spawn(self._send_concurrently(sender, waiters, finished), "mosaik batch")
-                self._senders.rotate()
+                self._senders.remove(sender)
+                self._senders.append(sender)
                 await runtime.wait_flag(self._draining, link.round_trip() / _PIPELINE_DEPTH)
                 continue
             try:
@@ -139,6 +142,7 @@ class JobBatcher:
             self._wake.set()  # The backlog may have changed.
         for job, value in remaining:
             await complete_job(job, value)
+        sender.busy = False
 
     async def _send(
         self, sender: _Sender, waiters: list[_Waiter], finished: list[tuple[AsyncJob, object]]

@@ -19,6 +19,7 @@ class Link:
         self._latency = 0.0  # moving average, in seconds
         self._round_trips: list[float] = []  # the latest three that did not overlap, so that one outage counts once
         self._sampled_at = 0.0
+        self._was_near = False
 
     def round_trip(self) -> float:
         """Return the round-trip time in seconds, or zero if it is unknown."""
@@ -31,6 +32,10 @@ class Link:
     def is_distant(self) -> bool:
         """Report whether the round trip is too long for a local network."""
         return self.round_trip() > _DISTANT_ROUND_TRIP
+
+    def was_always_distant(self) -> bool:
+        """Like is_distant, but false for a near server that has become busy."""
+        return not self._was_near and self.is_distant()
 
     def hedge_delay(self) -> float:
         """Return how long a silent attempt runs alone. It grows with the latency, so a busy server is not flooded."""
@@ -46,3 +51,4 @@ class Link:
         if started >= self._sampled_at and sent + received <= SMALL_BODY:
             sample = elapsed if self._round_trips else elapsed / 2  # The first exchange also had to connect.
             self._round_trips, self._sampled_at = [*self._round_trips[-2:], sample], now
+            self._was_near = self._was_near or not self.is_distant()
