@@ -57,8 +57,8 @@ var advice = map[status.Code]Advice{
 			"move their data directories away, and restore the same backup on all hosts.",
 	},
 	status.CodeBootstrapBlocked: {
-		Action: "Start the nodes that the reason names, or correct their settings. If they are permanently lost, start " +
-			"one node with groups.BootstrapAlone().",
+		Action: "Start the nodes that the reason names, or correct their settings. If they are permanently lost, remove " +
+			"them from the lists of peers and restart, or start one node with groups.BootstrapAlone().",
 		Connectivity: true,
 	},
 	status.CodeHistoryUnreachable: {
