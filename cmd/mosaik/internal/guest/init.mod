@@ -11,7 +11,7 @@ require (
 	github.com/mdlayher/socket v0.5.0
 	github.com/pierrec/lz4/v4 v4.1.14
 	github.com/u-root/uio v0.0.0-20230220225925-ffce2a382923
-	golang.org/x/net v0.62.0
+	golang.org/x/net v0.65.0
 	golang.org/x/sync v0.25.0
-	golang.org/x/sys v0.50.0
+	golang.org/x/sys v0.51.0
 )
