@@ -228,7 +228,8 @@ func (o *orchestrator) settled() bool {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(o.History, func(op *Op) bool { return !op.Done })
+	// A feed completes when it is appended, so it needs time to commit.
+	return !slices.ContainsFunc(o.History, func(op *Op) bool { return !op.Done || op.Acked && o.World.Now()-op.End < 5*time.Second })
 }
 
 // bootstraps returns the number of histories that were bootstrapped.
