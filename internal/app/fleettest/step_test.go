@@ -36,7 +36,7 @@ func TestFirstStepWhileMemberIsDown(t *testing.T) {
 						stores[i] = &struct{ logstore.Store }{stores[i]} // hides the address book
 					}
 					opts := []collections.Option{collections.ExpectMembers(3), collections.WithStorage(stores[i])}
-					must(jobs.Open[int](net.Node(i), "work", opts...))(t)
+					must(jobs.Open[int](net.Node(i), "orders", opts...))(t)
 					must(collections.NewMap[string, int](net.Node(i), "sums", opts...))(t)
 				}
 				stopAll := func() {
@@ -49,7 +49,7 @@ func TestFirstStepWhileMemberIsDown(t *testing.T) {
 					start(i)
 				}
 				defer stopAll()
-				queue := must(jobs.Connect[int](net.Node(3), "work"))(t)
+				queue := must(jobs.Connect[int](net.Node(3), "orders"))(t)
 				sums := must(collections.NewMapClient[string, int](net.Node(3), "sums"))(t)
 				must(0, queue.SetPolicy(t.Context(), jobs.Policy{MaxAttempts: 1}))(t)
 				must(queue.Enqueue(t.Context(), 1))(t)
@@ -94,8 +94,8 @@ func checkFormatPending(t *testing.T, node *mosaik.Network) {
 		return w.Body.String()
 	}
 	var job struct{ ID string }
-	must(0, json.Unmarshal([]byte(send("POST", "queues/work/take", "")), &job))(t)
-	claim := "queues/work/jobs/" + job.ID
+	must(0, json.Unmarshal([]byte(send("POST", "queues/orders/take", "")), &job))(t)
+	claim := "queues/orders/jobs/" + job.ID
 	for _, got := range []string{send("POST", claim+"/stable-id", ""), send("PUT", "maps/sums?key=a&step=a&claim="+claim, "1")} {
 		if !strings.Contains(got, `"format_pending":true`) {
 			t.Errorf("got the response %s", got)
