@@ -42,3 +42,16 @@ func TestReplayLeavesRoomForNewItems(t *testing.T) {
 		}
 	})
 }
+
+func TestHistoryEnlargesQueue(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+		p := produce[int](t, net.Node(0), streams.BufferSize(10), streams.History(500))
+		defer consume[int](t, net.Node(1)).Close()
+		within(t, time.Minute, "subscribed", subscribed(p.When()))
+		send(t, p, make([]int, 400)...)
+		time.Sleep(time.Second)
+		if consumers := p.Consumers(); len(consumers) != 1 || consumers[0].Stats().Queued != 390 {
+			t.Error("the queue of a consumer that does not read lacks the 390 items beyond its window")
+		}
+	})
+}

@@ -320,6 +320,9 @@ func StallTimeout(d time.Duration) Option {
 // The history must also cover the items that were queued or in flight. Under [Block], five times the producer's
 // [BufferSize] is enough for these. The windows of the consumers therefore do not grow on a long link, which can limit
 // the throughput; see [BufferBytes].
+//
+// Each consumer's queue has room for n more items, within [BufferBytes]. Under [Block], the producer retains as many
+// additional items for reconnecting consumers as a queue has ever held in that room.
 func History(n int) Option {
 	return newOption("History", producing, func(s *settings) error {
 		if n < 0 || n > wire.MaxWindow/2 {

@@ -69,9 +69,7 @@ type producerSide struct {
 func newProducerSide(s *Sink, ch *Channel, number uint32, window fanout.Limits, p port) *producerSide {
 	keys := s.keySet(ch.Keys)
 	queue := s.cfg.Queue
-	if s.cfg.Policy != fanout.Block { // Under Block, the history must be able to cover a full queue; see seed.
-		queue.Items += s.cfg.History
-	}
+	queue.Items += s.cfg.History
 	var version uint8
 	var writer *link.Writer
 	if srv, remote := p.(*server); remote {
@@ -117,6 +115,10 @@ func (ps *producerSide) offer(r *fanout.Run, from int) (next, queued int, laggin
 	next, queued = ps.queue.Offer(r, from)
 	ps.countDroppedLocked(before)
 	ps.offered = r.First + uint64(queued)
+	if queued > from {
+		items, _ := ps.queue.Queued()
+		ps.sink.extendHistory(items)
+	}
 	switch {
 	case next == r.Len():
 		ps.blocked, ps.blockedFrom = nil, 0
@@ -198,9 +200,6 @@ func (ps *producerSide) seed(history []*fanout.Run, from uint64, omit []uint64) 
 			ps.queue.Seed(r, sort.Search(r.Len(), func(i int) bool { return r.Number(i) >= from }), omit)
 			ps.offered = r.Last() + 1
 		}
-	}
-	if cfg := &ps.sink.cfg; cfg.Policy == fanout.Block {
-		ps.queue.Exempt(cfg.History)
 	}
 }
 

@@ -33,7 +33,6 @@ type Queue struct {
 	spans    []span // the queued items are spans[head:]
 	head     int
 	items    int // number of queued items
-	exempt   int // number of items at the head that do not count toward limit.Items
 	bytes    int
 	lost     uint64 // matching items dropped after the last queued item
 	lastLost uint64 // number of the last item counted in lost
@@ -118,10 +117,6 @@ func (q *Queue) Seed(r *Run, from int, omit []uint64) {
 	q.push(r, from, r.Len())
 }
 
-// Exempt makes up to n of the queued items not count toward the capacity in items, so that a replay leaves room for new
-// items. It is for the policy Block.
-func (q *Queue) Exempt(n int) { q.exempt = min(n, q.items) }
-
 // offerRange queues the items in [i, j), which must all match, according to the policy. It has the same results as
 // Offer.
 func (q *Queue) offerRange(r *Run, i, j int) (next, queued int) {
@@ -151,12 +146,12 @@ func (q *Queue) drop(r *Run, i, j int) {
 
 // HasRoom reports whether another item would fit.
 func (q *Queue) HasRoom() bool {
-	return q.items == 0 || q.items-q.exempt < q.limit.Items && q.bytes < q.limit.Bytes
+	return q.items == 0 || q.items < q.limit.Items && q.bytes < q.limit.Bytes
 }
 
 // fit returns the end of the longest prefix of [i, j) that fits into the queue.
 func (q *Queue) fit(r *Run, i, j int) int {
-	room := q.limit.Items + q.exempt - q.items
+	room := q.limit.Items - q.items
 	if room <= 0 {
 		return i
 	}
@@ -212,7 +207,6 @@ func (q *Queue) dropOldest() {
 // advance removes n items from s, which must be the first span.
 func (q *Queue) advance(s *span, n int) {
 	q.items -= n
-	q.exempt = max(0, q.exempt-n)
 	q.bytes -= s.run.size(s.from, s.from+n)
 	s.from += n
 	s.lost = 0
@@ -330,6 +324,6 @@ func (q *Queue) Clear() (lost, last uint64) {
 		lost += s.lost + uint64(s.to-s.from)
 	}
 	q.stats.Dropped += uint64(q.items)
-	q.spans, q.head, q.items, q.exempt, q.bytes, q.lost = nil, 0, 0, 0, 0, 0
+	q.spans, q.head, q.items, q.bytes, q.lost = nil, 0, 0, 0, 0
 	return lost, last
 }
