@@ -126,7 +126,7 @@ func TestSharedErrorsExcludeNobody(t *testing.T) {
 	}{
 		"always":      {functions.Unavailable, func(int) bool { return true }},
 		"often":       {functions.Internal, func(node int) bool { return calls[node].Add(1)%8 < 4 }},
-		"bad request": {functions.InvalidArgument, func(int) bool { return true }},
+		"bad request": {functions.InvalidArgument, func(node int) bool { return node == 0 }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, 3, func(t *testing.T, net *testnet.Sim) {

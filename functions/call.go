@@ -46,7 +46,8 @@ func NewCaller[Q, R any](net *mosaik.Network, name string, opts ...Option) (*Cal
 	}
 	cfg := engine.CallerConfig{
 		Function: idOf(name), Name: name, Request: typeString(c.requests), Response: typeString(c.responses),
-		Policy: o.calling, Nearest: o.nearest, Idempotent: o.idempotent, Hedge: o.hedge, Timeout: o.timeout,
+		Policy: o.calling, Nearest: o.nearest, AvoidRejecting: o.avoidRejecting,
+		Idempotent: o.idempotent, Hedge: o.hedge, Timeout: o.timeout,
 		Resolve: func(response string) (any, error) { return decoderFor(c.responses, trimStreamPrefix(response)) },
 	}
 	items := cfg

@@ -11,8 +11,8 @@
 //
 // If several nodes serve a function, calls are load-balanced across them by response time and load. Callers avoid a
 // handler that fails much more often than the others. Timeouts count as failures, and so do the codes [Unknown],
-// [DeadlineExceeded], [ResourceExhausted], [Unimplemented], [Internal], [Unavailable] and [DataLoss]. Other codes and
-// canceled calls count only if other handlers succeed at the same time, so bad requests exclude no handler. The deadline
+// [DeadlineExceeded], [ResourceExhausted], [Unimplemented], [Internal], [Unavailable] and [DataLoss]. Canceled calls
+// count only if other handlers succeed at the same time, and other codes only with [AvoidRejecting]. The deadline
 // and the cancellation of the caller's context propagate to the function.
 //
 // A call runs at most once: it is retried on another node only if the function was certainly not called. If a handler

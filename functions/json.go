@@ -102,7 +102,10 @@ const typesRetryDelay = 500 * time.Millisecond
 // fetchTypes requests the types of the function from its handlers. It blocks until a handler responds.
 func fetchTypes(ctx context.Context, svc *engine.Service, name string, o *options) (engine.CallerConfig, error) {
 	name = input.Text(name)
-	cfg := engine.CallerConfig{Function: idOf(name), Name: name, Policy: o.calling, Nearest: o.nearest, Idempotent: o.idempotent, Timeout: o.timeout}
+	cfg := engine.CallerConfig{
+		Function: idOf(name), Name: name, Policy: o.calling, Nearest: o.nearest, AvoidRejecting: o.avoidRejecting,
+		Idempotent: o.idempotent, Timeout: o.timeout,
+	}
 	c, err := svc.Caller(cfg)
 	if err != nil {
 		return cfg, openError(err)

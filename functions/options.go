@@ -20,6 +20,7 @@ type options struct {
 	concurrency, queue int
 	idempotent         bool
 	nearest            bool
+	avoidRejecting     bool
 	hedge              time.Duration
 	timeout            time.Duration
 	serving, calling   admission.Policy // the allowed callers and the allowed handlers
@@ -109,6 +110,18 @@ func Timeout(d time.Duration) Option {
 			return fmt.Errorf("functions: Timeout: %v is not positive", d)
 		}
 		o.timeout = d
+		return nil
+	}
+}
+
+// AvoidRejecting makes a caller also avoid a handler that keeps returning codes such as [NotFound] or [Unauthenticated] while
+// its peers succeed. By default, such a handler gets up to an equal share of the calls, so that a cache can fill itself.
+//
+// The callers of a function on one node share their observations, so the option applies to all of them while this caller is
+// open. It has no effect on [Nearest] and [Caller.All].
+func AvoidRejecting() Option {
+	return func(o *options) error {
+		o.avoidRejecting = true
 		return nil
 	}
 }

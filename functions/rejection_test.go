@@ -30,7 +30,11 @@ func TestRejectingHandlerIsAvoided(t *testing.T) {
 					}
 					return busyFor(ctx, 50*time.Millisecond)
 				})
-				c := caller[int, int](t, net.Node(0), "f")
+				var opts []functions.Option
+				if name != "hangs" {
+					opts = append(opts, functions.AvoidRejecting())
+				}
+				c := caller[int, int](t, net.Node(0), "f", opts...)
 				offer := func(n int) (failed int) {
 					return n - offerCalls(n, 30*time.Millisecond, func() error {
 						ctx, cancel := context.WithCancel(t.Context())
@@ -53,9 +57,29 @@ func TestRejectingHandlerIsAvoided(t *testing.T) {
 	}
 }
 
+func TestRejectingHandlerGetsAnEqualShare(t *testing.T) {
+	simulated(t, 4, func(t *testing.T, net *testnet.Sim) {
+		started := serveInstances(t, net, 3, func(ctx context.Context, node int) error {
+			if node == 0 {
+				return functions.Errorf(functions.NotFound, "no")
+			}
+			return busyFor(ctx, 50*time.Millisecond)
+		})
+		caller[int, int](t, net.Node(3), "f", functions.AvoidRejecting()).Close()
+		c := caller[int, int](t, net.Node(3), "f")
+		for range 2 { // The first round collects the evidence.
+			started[0].Store(0)
+			offerCalls(300, 5*time.Millisecond, func() error { _, err := c.Call(t.Context(), 0); return err })
+		}
+		if n, avoided := started[0].Load(), c.Status().Avoided; n < 50 || n > 100 || len(avoided) > 0 {
+			t.Errorf("one of three handlers received %d of 300 calls; avoided: %v", n, avoided)
+		}
+	})
+}
+
 func TestBadRequestsExcludeNoHandler(t *testing.T) {
 	t.Parallel()
-	for name, opts := range map[string][]functions.Option{"balanced": nil, "nearest": {functions.Nearest()}} {
+	for name, opts := range map[string][]functions.Option{"balanced": {functions.AvoidRejecting()}, "nearest": {functions.Nearest()}} {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 				for _, node := range net.Nodes() {
@@ -91,7 +115,7 @@ func TestRejectionsOfAllExcludeNoHandler(t *testing.T) {
 			}
 			return nil
 		})
-		c := caller[int, int](t, net.Node(2), "f")
+		c := caller[int, int](t, net.Node(2), "f", functions.AvoidRejecting())
 		for range 50 {
 			for range c.All(t.Context(), 0) {
 			}
@@ -118,7 +142,7 @@ func TestNearestIgnoresRejections(t *testing.T) {
 				return err
 			})
 		}
-		if balanced, nearest := successes(), successes(functions.Nearest()); balanced == 0 || nearest > 0 {
+		if balanced, nearest := successes(functions.AvoidRejecting()), successes(functions.Nearest()); balanced == 0 || nearest > 0 {
 			t.Errorf("other nodes served %d balanced calls, and %d calls with Nearest", balanced, nearest)
 		}
 	})

@@ -16,6 +16,18 @@ const (
 	minPairs = 12
 )
 
+// Result is the result of a call that did not end with a fault.
+type Result uint8
+
+const (
+	// Success is a response without an error.
+	Success Result = iota
+	// Rejection is an error that limits an outlier to an equal share of the calls.
+	Rejection
+	// Failure is an error for which an outlier is avoided.
+	Failure
+)
+
 // comparison pairs each result of a handler with the latest result of a peer, if there was one since the previous pair.
 type comparison struct {
 	own, peers uint64 // one bit per pair, set for an error; the lowest bit is the latest
@@ -24,12 +36,21 @@ type comparison struct {
 	peerFresh, peerFailed bool // the peer's result for the next pair
 
 	errors, successes int  // consecutive results of the handler, including those without a pair
+	failures          int  // results of the kind Failure since the latest Rejection
 	needsPeer         bool // see Record.Divert
 	outlier           bool // the handler has significantly more errors than its peers
 }
 
 // add records a result of the handler.
-func (c *comparison) add(failed bool) {
+func (c *comparison) add(result Result) {
+	switch result {
+	case Success:
+	case Rejection:
+		c.failures = 0
+	case Failure:
+		c.failures++
+	}
+	failed := result != Success
 	if failed {
 		c.errors, c.successes = c.errors+1, 0
 	} else {
@@ -47,6 +68,9 @@ func (c *comparison) add(failed bool) {
 	}
 	c.needsPeer = c.errors >= minStreak && (c.needsPeer || c.suspect() || c.errors%outcomeWindow == 0)
 }
+
+// excludes reports whether the handler should receive only probes.
+func (c *comparison) excludes() bool { return c.outlier && c.failures >= minStreak }
 
 // suspect reports whether the peers have no errors, or recently had fewer errors than the handler.
 func (c *comparison) suspect() bool {
@@ -85,14 +109,15 @@ func shiftIn(window uint64, set bool) uint64 {
 	return window << 1
 }
 
-// Compare records a success of h, or an error that is not a fault. handlers are those that could have received the call, and
+// Compare records a result of h. handlers are those that could have received the call, and
 // inspect is the same as for [Judge], which must be called afterwards.
-func Compare[T any](h *Record, failed bool, handlers []T, inspect func(T) (h *Record, available bool)) {
+func Compare[T any](h *Record, result Result, handlers []T, inspect func(T) (h *Record, available bool)) {
+	failed := result != Success
 	if failed && len(handlers) < 2 {
 		return
 	}
-	h.compared.add(failed)
-	if h.Failing() {
+	h.compared.add(result)
+	if h.Failing() || h.compared.outlier {
 		return
 	}
 	for _, handler := range handlers {
@@ -102,9 +127,14 @@ func Compare[T any](h *Record, failed bool, handlers []T, inspect func(T) (h *Re
 	}
 }
 
-// Divert reports whether a call for this handler should go to a peer, to find out whether the peer returns errors too. It
-// returns true at most once per error. The choice is random, so that it does not follow a pattern in the requests.
-func (h *Record) Divert() bool {
+// Divert reports whether a call for this handler should go to a peer, given the total numbers of calls and handlers. An
+// outlier gets at most an equal share, although its quick rejections make it look idle. Calls for other handlers are diverted
+// at most once per error, to find out whether the peer returns errors too. That choice is random, so that it does not follow
+// a pattern in the requests.
+func (h *Record) Divert(calls uint64, handlers int) bool {
+	if h.compared.outlier {
+		return calls+1-h.chosenCall < uint64(handlers)
+	}
 	if !h.compared.needsPeer || h.Failing() || rand.IntN(2) == 0 {
 		return false
 	}

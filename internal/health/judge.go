@@ -23,7 +23,7 @@ func Judge[T any](handlers []T, inspect func(T) (h *Record, available bool)) (ma
 	}
 	for _, handler := range handlers {
 		h, available := inspect(handler)
-		if h.faults == 0 && !h.Failing() && !h.compared.outlier {
+		if h.faults == 0 && !h.Failing() && !h.compared.excludes() {
 			continue
 		}
 		peers, f, n := working, faults, outcomes
@@ -31,7 +31,7 @@ func Judge[T any](handlers []T, inspect func(T) (h *Record, available bool)) (ma
 			peers, f, n = peers-1, f-h.faultCount(), n-h.outcomes
 		}
 		h.faulty.Store(peers > 0 && h.failsMoreThan(float64(f)/float64(max(n, 1))))
-		failing := h.Faulty() || peers > 0 && h.compared.outlier
+		failing := h.Faulty() || peers > 0 && h.compared.excludes()
 		if failing && !h.Failing() {
 			marked++
 		}

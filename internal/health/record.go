@@ -21,10 +21,10 @@ const (
 	maxProbeLevel = 2
 )
 
-// Record is what a node has observed of one handler. The zero value is ready to use. Only Failing is safe for concurrent
-// use.
+// Record is what a node has observed of one handler. The zero value is ready to use. Only Failing and Faulty are safe
+// for concurrent use.
 type Record struct {
-	failing atomic.Bool // set by Judge if the handler is faulty or an outlier
+	failing atomic.Bool // set by Judge if the handler is faulty, or the comparison excludes it
 	faulty  atomic.Bool // set by Judge if the handler has too many faults
 
 	compared comparison
@@ -95,7 +95,7 @@ func (h *Record) Failing() bool { return h.failing.Load() }
 
 // Recovering reports whether the handler is failing, but its latest probe has succeeded.
 func (h *Record) Recovering() bool {
-	return h.Failing() && h.streak() == 0 && (!h.compared.outlier || h.compared.errors == 0)
+	return h.Failing() && h.streak() == 0 && (!h.compared.excludes() || h.compared.errors == 0)
 }
 
 // Reason explains why a failing handler is avoided.

@@ -32,7 +32,7 @@ func (c *Caller) chooseLocked(now time.Time, except *candidate) (*candidate, tim
 			best = cand
 		}
 	}
-	diverted := except == nil && !c.cfg.Nearest && best.health.Divert()
+	diverted := except == nil && !c.cfg.Nearest && best.health.Divert(c.board.calls, len(usable))
 	if diverted {
 		peer, _ := choose(usable, now, c.cfg.Nearest, rand.IntN, best)
 		best = cmp.Or(peer, best)

@@ -28,6 +28,7 @@ type CallerConfig struct {
 	Request, Response string // type strings, as in wire.Frame
 	Policy            admission.Policy
 	Nearest           bool
+	AvoidRejecting    bool
 	Idempotent        bool
 	Hedge             time.Duration // delay before a second handler is also called; zero disables hedging
 	Timeout           time.Duration // applies to calls whose context has no deadline
@@ -85,6 +86,9 @@ func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
 	c.releaseValidators = s.node.UseValidators(cfg.Policy.Validators)
 	s.callers[c] = struct{}{}
 	c.board = s.openScoreboardLocked(cfg.Function, cfg.Name)
+	if cfg.AvoidRejecting {
+		c.board.strictCallers.Add(1)
+	}
 	s.mu.Unlock()
 	label := metric.Label(cfg.Name, cfg.Function)
 	s.metrics.callers.Add(metric.Key{Name: label, ID: cfg.Function.Short()}, &c.metrics)
@@ -100,6 +104,9 @@ func (c *Caller) Close() {
 	if _, open := c.svc.callers[c]; open {
 		delete(c.svc.callers, c)
 		c.board.callers--
+		if c.cfg.AvoidRejecting {
+			c.board.strictCallers.Add(-1)
+		}
 		c.svc.pruneScoreboardLocked(c.cfg.Function)
 	}
 	c.svc.mu.Unlock()

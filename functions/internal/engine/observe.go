@@ -44,7 +44,7 @@ func (c *Caller) observe(ctx context.Context, cand *candidate, balanced bool, to
 	switch {
 	case code == 0:
 		h.AddOutcome(false)
-		health.Compare(&h.Record, false, peers, (*candidate).record)
+		health.Compare(&h.Record, health.Success, peers, (*candidate).record)
 		if r.load >= 100 {
 			h.saturatedAt = time.Now()
 		}
@@ -57,7 +57,7 @@ func (c *Caller) observe(ctx context.Context, cand *candidate, balanced bool, to
 			h.AddResponseTime(took)
 		}
 		if !overloaded && !errors.Is(context.Cause(ctx), errHedgeLost) {
-			health.Compare(&h.Record, true, peers, (*candidate).record)
+			health.Compare(&h.Record, health.Failure, peers, (*candidate).record)
 			h.lastError = code
 		}
 	case health.IsFault(code):
@@ -65,7 +65,11 @@ func (c *Caller) observe(ctx context.Context, cand *candidate, balanced bool, to
 		h.lastError = code
 	default: // a quick rejection of a request does not show that the handler is fast
 		h.AddOutcome(false)
-		health.Compare(&h.Record, true, peers, (*candidate).record)
+		kind := health.Rejection
+		if c.board.strictCallers.Load() > 0 {
+			kind = health.Failure
+		}
+		health.Compare(&h.Record, kind, peers, (*candidate).record)
 		h.lastError = code
 	}
 	marked := health.Judge(c.candidates, (*candidate).record)

@@ -43,6 +43,8 @@ type scoreboard struct {
 	avoided metric.Number // times that a handler was marked as failing
 	callers int           // number of open callers; guarded by the service's mutex
 
+	strictCallers atomic.Int64 // number of open callers with AvoidRejecting
+
 	mu       sync.Mutex // guards the following fields; locked after the mutex of the service or of a caller
 	handlers map[id.PeerID]*handlerHealth
 	calls    uint64 // number of choices between handlers

@@ -108,12 +108,12 @@ func (d *dispatcher) finish(c *call, r Report, took time.Duration) {
 	case r.Kind == Succeeded:
 		w.AddOutcome(false)
 		w.AddResponseTime(took)
-		health.Compare(&w.Record, false, d.workers, record)
+		health.Compare(&w.Record, health.Success, d.workers, record)
 	case r.Kind == Failed && health.IsFault(uint64(r.Code)):
 		w.AddOutcome(true)
 	case r.Kind == Failed:
 		w.AddOutcome(false)
-		health.Compare(&w.Record, true, d.workers, record)
+		health.Compare(&w.Record, health.Rejection, d.workers, record)
 	case r.Kind != Running: // the worker is shutting down
 	case c.ctx.Err() == nil: // the lease has expired
 		w.AddOutcome(true)
@@ -121,7 +121,7 @@ func (d *dispatcher) finish(c *call, r Report, took time.Duration) {
 		if best := d.bestLocked(now); best != nil && best.Measured() && took > 2*best.Typical() {
 			w.AddOutcome(true)
 		} else {
-			health.Compare(&w.Record, true, d.workers, record)
+			health.Compare(&w.Record, health.Failure, d.workers, record)
 		}
 	}
 	health.Judge(d.workers, record)
@@ -175,7 +175,7 @@ func (d *dispatcher) matchLocked(c *call, urgent bool) bool {
 		if avoided && !d.needsProbeLocked(w, now) {
 			continue
 		}
-		diverted := !avoided && w.Divert()
+		diverted := !avoided && w.Divert(d.calls, len(d.workers))
 		if diverted {
 			if i := slices.IndexFunc(d.polls, func(o *poll) bool { return o.worker != w && !avoids(o.worker) }); i >= 0 {
 				p, w = d.polls[i], d.polls[i].worker

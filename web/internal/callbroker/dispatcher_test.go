@@ -30,8 +30,7 @@ func TestBadWorkerIsAvoided(t *testing.T) {
 		"hung":        {"a", behavior{2 * time.Second, Succeeded, 0}, good, true},
 		"unnamed":     {"", broken, good, false},
 		"all broken":  {"a", broken, broken, false},
-		"bad request": {"a", behavior{0, Failed, functions.NotFound}, behavior{0, Failed, functions.NotFound}, false},
-		"rejecting":   {"a", behavior{0, Failed, functions.NotFound}, good, true},
+		"bad request": {"a", behavior{0, Failed, functions.NotFound}, good, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -74,9 +73,6 @@ func TestBadWorkerIsAvoided(t *testing.T) {
 						}
 					}
 					return received.Swap(0)
-				}
-				if tc.bad.code == functions.NotFound {
-					run() // An error that may be caused by the request needs more evidence.
 				}
 				if n := run(); tc.avoided && n >= 12 || !tc.avoided && n < 100 {
 					t.Errorf("the worker received %d of 600 calls; want avoided = %v", n, tc.avoided)
