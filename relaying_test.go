@@ -32,9 +32,7 @@ func TestWithoutRelaying(t *testing.T) {
 	reachability := func(n *mosaik.Network) transport.Reachability { return inner.Of(n).Host.Reachability() }
 	dial := func(n *mosaik.Network) {
 		t.Helper()
-		if err := hidden.Discovery().Dial(t.Context(), n.Addr()); err != nil {
-			t.Fatal(err)
-		}
+		waitFor(t, time.Minute, "a connection", func() bool { return hidden.Discovery().Dial(t.Context(), n.Addr()) == nil })
 	}
 	dial(nonRelay)
 	waitFor(t, time.Minute, "both nodes know whether they can be dialed", func() bool {

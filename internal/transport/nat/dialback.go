@@ -101,6 +101,7 @@ func (m *Manager) queryPeer(c Conn) {
 	if err != nil {
 		m.recordFailureLocked(c.Peer())
 	} else if o != nil {
+		m.observed.scheduleConfirmation(c.Peer(), o)
 		if generation != m.mapping.generation {
 			o.invalidate()
 		}
@@ -139,6 +140,7 @@ func (m *Manager) requestDialBack(c Conn) (*observation, error) {
 	}
 	// The observed address alone reveals a NAT, so the search for relays can start before the dial-back completes.
 	partial := *o
+	partial.invalidate() // The request is repeated if its result does not arrive.
 	m.mu.Lock()
 	if m.observed[c.Peer()] == nil {
 		m.observed.add(c.Peer(), &partial)

@@ -65,3 +65,15 @@ func FakeDialBackServer(onRequest func(ports []Port)) func(transport.Stream) {
 		link.Send(s, &observedEndpoint{addr: netip.MustParseAddrPort("127.0.0.1:1")}, &dialBackResult{req.ports})
 	}
 }
+
+// FailingDialBackServer returns a handler that reports no open port. If interrupted is set, it sends no result at all.
+func FailingDialBackServer(interrupted bool) func(transport.Stream) {
+	return func(s transport.Stream) {
+		defer s.Close()
+		link.Receive(s, maxDialBackFrame, new(dialBackRequest))
+		link.Send(s, &observedEndpoint{addr: netip.MustParseAddrPort("127.0.0.1:1")})
+		if !interrupted {
+			link.Send(s, new(dialBackResult))
+		}
+	}
+}

@@ -204,3 +204,28 @@ func TestDialBackRepeatsAfterMappingChange(t *testing.T) {
 	h.NAT().UpdateMapping(nat.NewTestMapping("10.0.0.7"))
 	eventually(t, "a dial-back to the restored port", func() bool { return requests.Load() == 2 })
 }
+
+func TestFirstFailedDialBackIsRepeated(t *testing.T) {
+	t.Parallel()
+	for name, interrupted := range map[string]bool{"interrupted": true, "timed out": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			network := id.Random()
+			h, peer := newHost(t, network), newHost(t, network, withoutManager)
+			var requests atomic.Int32
+			peer.Handle(nat.DialBackProtocol, func(s transport.Stream) {
+				serve := nat.FakeDialBackServer(func([]nat.Port) {})
+				first := requests.Add(1) == 1
+				if first {
+					serve = nat.FailingDialBackServer(interrupted)
+				}
+				serve(s)
+			})
+			connect(t, h, peer)
+			eventually(t, "a successful dial-back", func() bool {
+				h.NAT().Wake()
+				return requests.Load() > 1 && h.Reachability().Open
+			})
+		})
+	}
+}

@@ -15,6 +15,8 @@ const (
 	maxObservations = 16
 	// observationRefresh is the age at which a peer is queried again.
 	observationRefresh = 3 * time.Minute
+	// confirmationDelay replaces observationRefresh after the first failed dial-back to a local address.
+	confirmationDelay = 5 * time.Second
 	// observationTTL is the age at which an observation is discarded.
 	observationTTL = 10 * time.Minute
 )
@@ -37,6 +39,9 @@ func (o *observation) invalidate() {
 	o.tested = len(o.open) > 0
 }
 
+// failed reports whether there is an observation whose dial-back has reached no port.
+func (o *observation) failed() bool { return o != nil && o.tested && len(o.open) == 0 }
+
 // observations holds the latest observation of each peer. It is not safe for concurrent use.
 type observations map[id.PeerID]*observation
 
@@ -52,6 +57,14 @@ func (obs observations) add(p id.PeerID, o *observation) {
 		delete(obs, oldest)
 	}
 	obs[p] = o
+}
+
+// scheduleConfirmation makes a peer's next observation due early if it is the first failure on a path without NAT. A busy
+// host or a lost packet causes the same timeout as a firewall.
+func (obs observations) scheduleConfirmation(p id.PeerID, next *observation) {
+	if next.local && next.failed() && !obs[p].failed() {
+		next.at = next.at.Add(confirmationDelay - observationRefresh)
+	}
 }
 
 // shouldQuery reports whether the peer's observation is due for a refresh, or is missing and fits in the table.
