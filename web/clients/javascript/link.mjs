@@ -53,7 +53,7 @@ export class Link {
     if (started >= this.#sampledAt && sent + received <= smallBody) {
       const sample = this.#roundTrips.length > 0 ? elapsed : elapsed / 2; // The first exchange also had to connect.
       this.#roundTrips = [...this.#roundTrips.slice(-2), sample];
-      this.#wasNear ||= !this.isDistant();
+      this.#wasNear ||= elapsed <= distantRoundTrip;
       this.#sampledAt = now;
     }
   }

@@ -107,7 +107,10 @@ class JobBatcher:
                 # During a backlog, a completion does not wake the sender.
                 await runtime.wait_flag(self._wake, 0.1 if self.backlog else math.inf)
                 continue
-            sender = next((s for s in self._senders if not s.busy), self._senders[0])
+            sender = next((s for s in self._senders if not s.busy), None)
+            if sender is None:
+                await runtime.wait_flag(self._wake, math.inf)
+                continue
             await sender.wait_idle()
             waiters = [self._waiters.popleft() for _ in range(min(len(self._waiters), MAX_BATCH))]
             finished = [self._finished.popleft() for _ in range(min(len(self._finished), MAX_BATCH))]
@@ -135,14 +138,16 @@ class JobBatcher:
         self, sender: _Sender, waiters: list[_Waiter], finished: list[tuple[AsyncJob, object]]
     ) -> None:
         try:
-            remaining = await self._send(sender, waiters, finished)
+            try:
+                remaining = await self._send(sender, waiters, finished)
+            finally:
+                for waiter in waiters:
+                    waiter.served.set()
+            for job, value in remaining:
+                await complete_job(job, value)
         finally:
-            for waiter in waiters:
-                waiter.served.set()
-            self._wake.set()  # The backlog may have changed.
-        for job, value in remaining:
-            await complete_job(job, value)
-        sender.busy = False
+            sender.busy = False
+            self._wake.set()  # The backlog may have changed too.
 
     async def _send(
         self, sender: _Sender, waiters: list[_Waiter], finished: list[tuple[AsyncJob, object]]

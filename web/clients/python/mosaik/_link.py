@@ -51,4 +51,4 @@ class Link:
         if started >= self._sampled_at and sent + received <= SMALL_BODY:
             sample = elapsed if self._round_trips else elapsed / 2  # The first exchange also had to connect.
             self._round_trips, self._sampled_at = [*self._round_trips[-2:], sample], now
-            self._was_near = self._was_near or not self.is_distant()
+            self._was_near = self._was_near or elapsed <= _DISTANT_ROUND_TRIP
