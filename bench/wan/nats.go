@@ -193,12 +193,16 @@ func natsStreamServer(ctx context.Context, c nodeConfig, retention jetstream.Ret
 	return new(node), err
 }
 
-func natsLogReader(ctx context.Context, c nodeConfig) (*node, error) {
+func dialJetStream(c nodeConfig) (jetstream.JetStream, error) {
 	conn, err := dialNATS(c)
 	if err != nil {
 		return nil, err
 	}
-	js, err := jetstream.New(conn)
+	return jetstream.New(conn)
+}
+
+func natsLogReader(ctx context.Context, c nodeConfig) (*node, error) {
+	js, err := dialJetStream(c)
 	if err != nil {
 		return nil, err
 	}
@@ -220,11 +224,7 @@ func natsLogReader(ctx context.Context, c nodeConfig) (*node, error) {
 
 // natsPullConsumer creates a durable consumer of the stream.
 func natsPullConsumer(ctx context.Context, c nodeConfig, acks jetstream.AckPolicy) (jetstream.Consumer, error) {
-	conn, err := dialNATS(c)
-	if err != nil {
-		return nil, err
-	}
-	js, err := jetstream.New(conn)
+	js, err := dialJetStream(c)
 	if err != nil {
 		return nil, err
 	}
