@@ -54,11 +54,13 @@ type ticketFiles struct {
 
 type ticketFile struct {
 	source     fileutil.Reloader[tickets.Ticket]
-	latest     heldTicket      // the ticket that was last loaded from the file
-	former     heldTicket      // the ticket before latest
-	suspect    bool            // latest is unchecked, or a validator on this node accepts only former
-	note       string          // the current problem; empty if there is none
-	credential node.Credential // describes the ticket on which the node relies
+	latest     heldTicket        // the ticket that was last loaded from the file
+	former     heldTicket        // the ticket before latest
+	suspect    bool              // latest is unchecked, or a validator on this node accepts only former
+	rejecter   tickets.Validator // that validator; nil if there is none
+	rejection  error             // its first error for latest
+	note       string            // the current problem; empty if there is none
+	credential node.Credential   // describes the ticket on which the node relies
 }
 
 // heldTicket is a ticket that the node presents. The zero value means no ticket.
@@ -125,12 +127,12 @@ func (f *ticketFiles) refresh(ctx context.Context, file *ticketFile) error {
 	} else if t.ID() != file.latest.id {
 		err = f.replace(file, t)
 	}
-	if expired(file.former.expires, now) {
+	err = cmp.Or(err, f.checkRenewal(ctx, file))
+	if !file.suspect && expired(file.former.expires, now) {
 		if err := f.setFormer(file, heldTicket{}); err != nil {
 			return err
 		}
 	}
-	err = cmp.Or(err, f.checkRenewal(ctx, file))
 	switch expiry := file.latest.expires.Format(time.RFC3339); {
 	case err != nil:
 		return err
@@ -142,17 +144,25 @@ func (f *ticketFiles) refresh(ctx context.Context, file *ticketFile) error {
 	return nil
 }
 
-// checkRenewal returns an error while a validator on this node accepts the former ticket, but not the latest ticket.
+// checkRenewal returns an error while a validator on this node that has accepted the former ticket rejects the latest ticket.
 func (f *ticketFiles) checkRenewal(ctx context.Context, file *ticketFile) error {
-	if file.suspect && file.former.valid(time.Now()) {
-		ctx, cancel := context.WithTimeout(ctx, ticketFileInterval)
-		defer cancel()
-		if err := f.node.CheckRenewal(ctx, file.former.Ticket, file.latest.Ticket); err != nil {
-			return fmt.Errorf("this node rejects the new ticket, and relies on the previous ticket: %w", err)
-		}
+	if !file.suspect {
+		return nil
 	}
-	file.suspect = false
-	return nil
+	ctx, cancel := context.WithTimeout(ctx, ticketFileInterval)
+	defer cancel()
+	var err error
+	if file.former.valid(time.Now()) {
+		file.rejecter, err = f.node.RenewalRejecter(ctx, file.former.Ticket, file.latest.Ticket)
+	} else if file.rejecter != nil {
+		err = f.node.CheckTicket(ctx, file.rejecter, file.latest.Ticket)
+	}
+	if err == nil {
+		file.suspect, file.rejecter = false, nil
+		return nil
+	}
+	file.rejection = cmp.Or(file.rejection, err) // The text of err may change every second.
+	return fmt.Errorf("this node rejects the new ticket: %w", file.rejection)
 }
 
 // replace adds a new ticket to the node. The latest ticket becomes the former ticket, and the previous former ticket is
@@ -186,7 +196,7 @@ func (f *ticketFiles) replace(file *ticketFile, t tickets.Ticket) error {
 	if file.suspect || before.Data != nil && bytes.HasPrefix(t.Data, before.Data) {
 		before, file.former = file.former, before
 	}
-	file.suspect = true
+	file.suspect, file.rejection = true, nil
 	return f.setFormer(file, before)
 }
 

@@ -62,7 +62,7 @@ const (
 	CodeStateMachineFailed Code = "state-machine-failed"
 	// CodeStoreFailed means that the log store is corrupt, full or unreadable.
 	CodeStoreFailed Code = "store-failed"
-	// CodeGroupFailed means that the group has failed on this node for another reason.
+	// CodeGroupFailed means that the group has failed on this node for a reason that has no code of its own.
 	CodeGroupFailed Code = "group-failed"
 )
 
@@ -123,7 +123,7 @@ const (
 	CodeNotAllowed Code = "not-allowed"
 	// CodeDuplicateKey means that two nodes run with the same key.
 	CodeDuplicateKey Code = "duplicate-key"
-	// CodeRejected means that one of the nodes rejects the other for another reason.
+	// CodeRejected means that one of the nodes rejects the other for a reason that has no code of its own.
 	CodeRejected Code = "rejected"
 )
 
@@ -154,7 +154,7 @@ const (
 	CodeDHTNotAnnounced Code = "dht-not-announced"
 	// CodeRegistryUnusable means that the node cannot use the same-host registry.
 	CodeRegistryUnusable Code = "registry-unusable"
-	// CodeSourceFailed means that a discovery source, such as Multicast DNS, has failed for another reason.
+	// CodeSourceFailed means that a discovery source, such as Multicast DNS, has failed for a reason that has no code of its own.
 	CodeSourceFailed Code = "source-failed"
 	// CodeSyncFailed means that the last synchronization of the catalog with a peer failed.
 	CodeSyncFailed Code = "sync-failed"
@@ -170,7 +170,8 @@ const (
 	CodeTicketFile Code = "ticket-file"
 	// CodeTokenFile means that an HTTP server cannot use all or part of a file with tokens, token keys or revocations.
 	CodeTokenFile Code = "token-file"
-	// CodeCredentialExpiry means that a ticket or a TLS certificate of the node expires soon or has expired.
+	// CodeCredentialExpiry means that a ticket or a TLS certificate of the node expires soon or has expired, or that a new
+	// certificate cannot be used.
 	CodeCredentialExpiry Code = "credential-expiry"
 )
 
@@ -187,7 +188,7 @@ const (
 	CodeShuttingDown Code = "shutting-down"
 	// CodeStatusUnsupported means that the node's version of mosaik does not serve its status.
 	CodeStatusUnsupported Code = "status-unsupported"
-	// CodeStatusFailed means that the request failed for another reason, such as a malformed response.
+	// CodeStatusFailed means that a status request has failed, for example because of a malformed response.
 	CodeStatusFailed Code = "status-failed"
 )
 
@@ -290,10 +291,11 @@ const (
 	// CodeLogConsumerBehind means that retention is about to remove items that a cursor or a worker group has not processed,
 	// or that such items fill a log that keeps them.
 	CodeLogConsumerBehind Code = "log-consumer-behind"
-	// CodeLogItemsLost means that retention has removed such items, or that a worker group has dropped dead letters.
+	// CodeLogItemsLost means that retention has removed items that a cursor or a worker group had not processed, or
+	// that a worker group has dropped dead letters.
 	CodeLogItemsLost Code = "log-items-lost"
-	// CodeLogWorkersLimited means that a worker group is close to or at a limit, that a key is stopped at a dead letter, or
-	// that its items lack their key.
+	// CodeLogWorkersLimited means that a worker group is close to or at a limit, has a key that is stopped at a dead
+	// letter, or has items that lack their key.
 	CodeLogWorkersLimited Code = "log-workers-limited"
 )
 

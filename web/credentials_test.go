@@ -150,5 +150,6 @@ func TestCredentialExpiry(t *testing.T) {
 			saveCredential(t, certFile, text)
 			check(`due="true",kind="certificate"`, "shop expires at")
 		}
+		check(`due="true",kind="certificate"`, "valid only from")
 	})
 }

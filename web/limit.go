@@ -15,7 +15,7 @@ type limits struct {
 	subscribers   int           // concurrent subscribers, and also concurrent long polls
 	waiting       int           // subscribers and long polls together
 	minWaiting    int           // subscribers, and also long polls, that are admitted although the memory is nearly full
-	growth        int64         // memory that is set aside for the output of each subscriber and long poll, in bytes
+	growth        int64         // memory that is reserved for the output of each subscriber and long poll, in bytes
 	bodyWaits     int           // periods of half the uploadTimeout for which a body waits for memory
 	connections   int           // connections with a request in flight
 	buffers       int64         // total size of the small bodies, and also of the subscribers' output, in bytes

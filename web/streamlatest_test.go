@@ -121,6 +121,9 @@ func TestForgottenKeysAreEvictedFirst(t *testing.T) {
 	if body, _ := stalled.next(); !strings.Contains(body, `"gap"`) {
 		t.Errorf("a stalled subscriber got %.50s, want a gap", body)
 	}
+	if body, _ := table.cursor(true).next(); !strings.Contains(body, `"gap"`) {
+		t.Errorf("a resuming subscriber got %.50s, want a gap", body)
+	}
 	if body, _ := table.cursor(false).next(); body != "quiet" {
 		t.Errorf("a new subscriber got %.50s", body)
 	}

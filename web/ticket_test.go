@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -183,8 +184,25 @@ func TestRejectedRenewals(t *testing.T) {
 				t.Errorf("after a ticket for %s, the node does not have the valid ticket and one other", audience)
 			}
 		}
+		time.Sleep(11 * time.Minute)
+		if notes := strings.Join(net.Status().Notes, "\n"); !strings.Contains(notes, "wiki") || !strings.Contains(notes, "the ticket expired at") {
+			t.Errorf("after the expiry of the valid ticket, the notes are %q", notes)
+		}
 		if _, notes := renew("shop", 0); strings.Contains(notes, "ticket") {
 			t.Errorf("after a valid ticket, the notes are %q", notes)
 		}
 	})
+}
+
+func TestAppendedTokenKeepsUnusualToken(t *testing.T) {
+	t.Parallel()
+	for _, token := range []string{"#" + strings.Repeat("a", 20), strings.Repeat("a", 64) + "\n" + strings.Repeat("b", 24)} {
+		var p tokenFileParser
+		for _, text := range []string{token + " \r\n", token + " \r\n" + strings.Repeat("c", 20) + "\n"} {
+			tokens, err := p.parse([]byte(text))
+			if !slices.Contains(tokens, token) {
+				t.Errorf("%q has the tokens %q (%v)", text, tokens, err)
+			}
+		}
+	}
 }

@@ -45,24 +45,32 @@ func TLSConfig(certFile, keyFile string, log *slog.Logger) (*tls.Config, error) 
 	if err := c.reload(time.Now()); err != nil {
 		return nil, fmt.Errorf("web: TLSConfig: %w", err)
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-		return c.get(time.Now()), nil
+	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		pair, err := c.get(time.Now())
+		if hello != monitorHello {
+			return pair, nil
+		}
+		return pair, err
 	}}, nil
 }
+
+// monitorHello identifies the calls of [MonitorCertificate], which also receive the reason why a reload has failed.
+var monitorHello = new(tls.ClientHelloInfo)
 
 // maxRenewalPeriod limits how long before its expiry a certificate is due for renewal.
 const maxRenewalPeriod = 30 * 24 * time.Hour
 
 // MonitorCertificate exports the expiry of a certificate in the node's metrics until the node closes. In the last fifth of the
-// certificate's lifetime, but at most 30 days before its expiry, the node's status also gets a note. config must be a result
-// of [TLSConfig] or nil, and name identifies the certificate to the operator, for example by its file.
+// certificate's lifetime, but at most 30 days before its expiry, the node's status also gets a note, as it does while the
+// files are unusable. config must be a result of [TLSConfig] or nil, and name identifies the certificate to the operator,
+// for example by its file.
 func MonitorCertificate(net *mosaik.Network, config *tls.Config, name string) {
 	if config == nil || config.GetCertificate == nil {
 		return
 	}
 	node.Of(net).ReportCredentials(func() []node.Credential {
-		pair, err := config.GetCertificate(new(tls.ClientHelloInfo))
-		if err != nil || pair == nil || pair.Leaf == nil {
+		pair, err := config.GetCertificate(monitorHello)
+		if pair == nil || pair.Leaf == nil {
 			return nil
 		}
 		c := node.Credential{Kind: "certificate", Name: name, Expires: pair.Leaf.NotAfter}
@@ -71,24 +79,28 @@ func MonitorCertificate(net *mosaik.Network, config *tls.Config, name string) {
 			verb = "expired"
 		}
 		c.Due = left <= min(node.RenewalPeriod(pair.Leaf.NotBefore, c.Expires), maxRenewalPeriod)
-		if c.Due {
+		if c.Due || err != nil {
 			c.Note = fmt.Sprintf("the TLS certificate %s %s at %s", name, verb, c.Expires.Format(time.RFC3339))
+		}
+		if err != nil {
+			c.Note += "; its replacement cannot be used: " + err.Error()
 		}
 		return []node.Credential{c}
 	})
 }
 
-// get returns the latest valid certificate.
-func (c *certificate) get(now time.Time) *tls.Certificate {
+// get returns the latest valid certificate, and the reason if the files have no usable one.
+func (c *certificate) get(now time.Time) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.reload(now); err == nil {
+	err := c.reload(now)
+	if err == nil {
 		c.logged = ""
 	} else if err.Error() != c.logged {
 		c.logged = err.Error()
 		c.log.Warn("cannot reload the TLS certificate; the previous certificate remains in use", "err", err)
 	}
-	return c.current
+	return c.current, err
 }
 
 // reload replaces c.current if the files have changed and form a valid pair. The caller must hold c.mu if c is shared.

@@ -109,11 +109,20 @@ func (p *tokenFileParser) parse(text []byte) ([]string, error) {
 		slices.ContainsFunc(p.previous, func(t string) bool { return strings.HasPrefix(t, last) }) {
 		return nil, errors.New("its last token is truncated")
 	}
-	for line := range strings.Lines(input.Text(string(text))) {
-		if token := input.Setting(line); strings.HasPrefix(token, "#") && slices.Contains(p.previous, token) {
-			tokens = append(tokens, token) // The only token of the first version may look like a comment.
+	for _, token := range p.previous { // A token of the first version may be wrapped or look like a comment.
+		if !slices.Contains(tokens, token) && strings.Contains(cleanLines(string(text)), cleanLines(token)) {
+			tokens = append(tokens, token)
 		}
 	}
 	p.previous = tokens
 	return tokens, nil
+}
+
+// cleanLines returns the lines of text without padding, with a line break before and after each.
+func cleanLines(text string) string {
+	lines := strings.Split(input.Text(text), "\n")
+	for i, line := range lines {
+		lines[i] = input.Setting(line)
+	}
+	return "\n" + strings.Join(lines, "\n") + "\n"
 }

@@ -17,7 +17,7 @@ const (
 type rewriteTracker struct {
 	info      fs.FileInfo // the file at the last call; nil if it was missing
 	checkedAt time.Time   // time of the last call
-	changedAt time.Time   // time of the last change in place; zero if the file is new
+	changedAt time.Time   // time of the last change in place; zero if the file is new and has content
 }
 
 // settled reports whether the file counts as complete. It must be called after each read. changed reports whether the
@@ -26,12 +26,13 @@ func (t *rewriteTracker) settled(path string, changed bool, now time.Time) bool 
 	before := *t
 	info, err := os.Stat(path)
 	t.info, t.checkedAt = info, now
-	switch {
-	case err != nil:
+	if err != nil {
 		return false
-	case before.info == nil || !os.SameFile(info, before.info):
+	}
+	switch isNew := before.info == nil || !os.SameFile(info, before.info); {
+	case isNew && info.Size() > 0:
 		t.changedAt = time.Time{}
-	case changed || !info.ModTime().Equal(before.info.ModTime()):
+	case isNew || changed || !info.ModTime().Equal(before.info.ModTime()):
 		// An idle node may not have read the file for a long time. The limits guard against the clock of a file server.
 		t.changedAt = now.Add(-max(0, min(now.Sub(info.ModTime()), now.Sub(before.checkedAt))))
 	}

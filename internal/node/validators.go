@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/tickets"
@@ -88,28 +87,30 @@ func (v *validatorWarnings) warners() (all []tickets.Warner) {
 	return all
 }
 
-// CheckRenewal returns the error of a validator in use that rejects this node's next ticket, although it accepts the
-// previous ticket. It consults only the validators that implement [tickets.Warner].
-func (n *Node) CheckRenewal(ctx context.Context, previous, next tickets.Ticket) error {
+// RenewalRejecter returns a validator in use that accepts this node's previous ticket but not its next ticket, and the
+// reason. It consults only the validators that implement [tickets.Warner].
+func (n *Node) RenewalRejecter(ctx context.Context, previous, next tickets.Ticket) (tickets.Validator, error) {
 	s, err := Attach(n, "validator warnings", startValidatorWarnings)
 	if err != nil { // the node is closed
-		return nil
+		return nil, nil
 	}
-	defer func() { _ = recover() }() // a validator must not crash the node
-	self, seen := n.Disc.Me().Subject(), make(map[id.ID]bool)
 	for _, w := range s.warners() {
 		v := w.(tickets.Validator)
-		if v.Class() != next.Class || seen[v.Signature()] {
-			continue
-		}
-		seen[v.Signature()] = true
-		if _, rejection := v.Validate(ctx, next.Data, self); rejection != nil {
-			if _, err := v.Validate(ctx, previous.Data, self); err == nil {
-				return rejection
-			}
+		rejection := n.CheckTicket(ctx, v, next)
+		if rejection != nil && n.CheckTicket(ctx, v, previous) == nil {
+			return v, rejection
 		}
 	}
-	return nil
+	return nil, nil
+}
+
+// CheckTicket returns why v rejects a ticket of this node. It returns nil for a ticket of another class.
+func (n *Node) CheckTicket(ctx context.Context, v tickets.Validator, t tickets.Ticket) (err error) {
+	defer func() { _ = recover() }() // a validator must not crash the node
+	if v.Class() == t.Class {
+		_, err = v.Validate(ctx, t.Data, n.Disc.Me().Subject())
+	}
+	return err
 }
 
 // Describe implements [Service].

@@ -86,6 +86,9 @@ func (p *keyFileParser) parse(text []byte) (parsedKeys, error) {
 	if all.unusable != nil {
 		slog.Warn("a part of a key file is skipped", "file", p.path, "reason", all.unusable)
 	}
+	if slices.ContainsFunc(all.keys, func(k Key) bool { return k.IsPrivate() && secretBytes[k.k.alg] == 0 }) {
+		slog.Warn("the key file of a validator contains a private key, so its readers can issue tokens; replace it with the public key", "file", p.path)
+	}
 	p.previous, p.hadPublic = all, p.hadPublic || !secret
 	return all, nil
 }

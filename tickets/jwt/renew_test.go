@@ -213,3 +213,20 @@ func TestRenewWithAlternatingIssuers(t *testing.T) {
 		}
 	})
 }
+
+func TestPrivateKeyInKeyFileIsLogged(t *testing.T) {
+	t.Parallel()
+	private := newKeyFor(t, "EdDSA")
+	public, _ := private.Public()
+	for _, k := range []Key{private, public} {
+		text, _ := k.JWK()
+		path := keyFileWith(t, "keys", string(text))
+		newValidator(t, KeyFile(path))
+		logged.Lock()
+		warned := strings.Contains(logged.String(), path)
+		logged.Unlock()
+		if warned != k.IsPrivate() {
+			t.Errorf("private = %v, but warned = %v", k.IsPrivate(), warned)
+		}
+	}
+}

@@ -158,6 +158,11 @@ func TestRevokedFileRewritten(t *testing.T) {
 		write("")
 		expect(2*time.Second, "ac")
 	}
+	if err := os.Rename(path, path+".old"); err != nil {
+		t.Fatal(err)
+	}
+	write("")
+	expect(2*time.Second, "ac")
 	write("a\nb\n")
 	expect(fileutil.ReloadInterval, "abc")
 	expect(time.Second/2, "ab")

@@ -200,7 +200,7 @@ func (c *member) reportDiscarded(reply *exchange.Reply) {
 	d := reply.Discarded
 	if d.Replaced > 0 {
 		c.instance.metrics.discardedJobs.Add(int(d.Replaced))
-		c.NewLogger().Warn("a new job has replaced a dead letter or another attempted job, and will repeat the steps that this job may have made; "+
+		c.NewLogger().Warn("a new job has replaced a dead letter or another attempted job, and will repeat the steps that the replaced job may have made; "+
 			"check its targets, enqueue unique jobs, and retry dead letters instead of replacing them", "replaced", d.Replaced, "last_job", c.KeyText(d.LastKey))
 	}
 	if d.Removed > 0 {

@@ -36,6 +36,9 @@ type outage struct {
 func (l *loop) checkOutage(now time.Duration) {
 	if o := &l.outage; o.since != 0 && !o.logged && now-o.since >= outageLogDelay && !l.State().Fenced {
 		o.logged = true
+		if s := l.State(); !s.Online { // The cause, such as a rejected ticket, may have become known since.
+			o.reason = l.OfflineReason(s)
+		}
 		l.log.Warn("the group has no quorum", "reason", o.reason)
 	}
 }
