@@ -1,6 +1,7 @@
 package streams_test
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,6 +53,41 @@ func TestHistoryEnlargesQueue(t *testing.T) {
 		time.Sleep(time.Second)
 		if consumers := p.Consumers(); len(consumers) != 1 || consumers[0].Stats().Queued != 390 {
 			t.Error("the queue of a consumer that does not read lacks the 390 items beyond its window")
+		}
+	})
+}
+
+func TestLongReplayDoesNotStopOtherConsumers(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+		p := produce[int](t, net.Node(0), streams.BufferSize(10), streams.History(500), streams.StallTimeout(-1))
+		fast, slow := consume[int](t, net.Node(0)), consume[int](t, net.Node(1))
+		defer fast.Close()
+		defer slow.Close()
+		time.Sleep(time.Minute)
+		var received atomic.Int64
+		go func() {
+			for _, err := fast.Recv(t.Context()); err == nil; _, err = fast.Recv(t.Context()) {
+				received.Add(1)
+			}
+		}()
+		go func() {
+			for p.Send(t.Context(), 0) == nil {
+				time.Sleep(10 * time.Millisecond)
+			}
+		}()
+		time.Sleep(10 * time.Second)
+		net.Partition([]int{0}, []int{1})
+		net.Reset(0, 1)
+		time.Sleep(4 * time.Second)
+		net.Heal()
+		time.Sleep(time.Minute)
+		before := received.Load()
+		for range 150 {
+			expect(t, slow, 0)
+			time.Sleep(100 * time.Millisecond)
+		}
+		if n := received.Load() - before; n < 30 || n > 150 {
+			t.Errorf("the fast consumer received %d items while the slow one read 150", n)
 		}
 	})
 }

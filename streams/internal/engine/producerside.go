@@ -115,7 +115,7 @@ func (ps *producerSide) offer(r *fanout.Run, from int) (next, queued int, laggin
 	next, queued = ps.queue.Offer(r, from)
 	ps.countDroppedLocked(before)
 	ps.offered = r.First + uint64(queued)
-	if queued > from {
+	if queued > from && ps.sink.cfg.History > 0 {
 		items, _ := ps.queue.Queued()
 		ps.sink.extendHistory(items)
 	}

@@ -33,6 +33,7 @@ type Queue struct {
 	spans    []span // the queued items are spans[head:]
 	head     int
 	items    int // number of queued items
+	slack    int // temporary capacity after a long replay, in half items; see Seed
 	bytes    int
 	lost     uint64 // matching items dropped after the last queued item
 	lastLost uint64 // number of the last item counted in lost
@@ -115,7 +116,13 @@ func (q *Queue) Seed(r *Run, from int, omit []uint64) {
 		}
 	}
 	q.push(r, from, r.Len())
+	if q.policy == Block { // Every second item that leaves makes room, so that the excess does not stop the other consumers.
+		q.slack = 2 * max(0, q.items-q.limit.Items)
+	}
 }
+
+// freeItems returns the remaining capacity in items, which may be negative.
+func (q *Queue) freeItems() int { return q.limit.Items + q.slack/2 - q.items }
 
 // offerRange queues the items in [i, j), which must all match, according to the policy. It has the same results as
 // Offer.
@@ -146,12 +153,12 @@ func (q *Queue) drop(r *Run, i, j int) {
 
 // HasRoom reports whether another item would fit.
 func (q *Queue) HasRoom() bool {
-	return q.items == 0 || q.items < q.limit.Items && q.bytes < q.limit.Bytes
+	return q.items == 0 || q.freeItems() > 0 && q.bytes < q.limit.Bytes
 }
 
 // fit returns the end of the longest prefix of [i, j) that fits into the queue.
 func (q *Queue) fit(r *Run, i, j int) int {
-	room := q.limit.Items - q.items
+	room := q.freeItems()
 	if room <= 0 {
 		return i
 	}
@@ -207,6 +214,7 @@ func (q *Queue) dropOldest() {
 // advance removes n items from s, which must be the first span.
 func (q *Queue) advance(s *span, n int) {
 	q.items -= n
+	q.slack = max(0, q.slack-n)
 	q.bytes -= s.run.size(s.from, s.from+n)
 	s.from += n
 	s.lost = 0
