@@ -127,13 +127,18 @@ func Compare[T any](h *Record, result Result, handlers []T, inspect func(T) (h *
 	}
 }
 
+// HasItsShare reports whether the handler is an outlier for which the next call would exceed an equal share.
+func (h *Record) HasItsShare(calls uint64, handlers int) bool {
+	return h.compared.outlier && calls+1-h.chosenCall < uint64(handlers)
+}
+
 // Divert reports whether a call for this handler should go to a peer, given the total numbers of calls and handlers. An
 // outlier gets at most an equal share, although its quick rejections make it look idle. Calls for other handlers are diverted
 // at most once per error, to find out whether the peer returns errors too. That choice is random, so that it does not follow
 // a pattern in the requests.
 func (h *Record) Divert(calls uint64, handlers int) bool {
 	if h.compared.outlier {
-		return calls+1-h.chosenCall < uint64(handlers)
+		return h.HasItsShare(calls, handlers)
 	}
 	if !h.compared.needsPeer || h.Failing() || rand.IntN(2) == 0 {
 		return false

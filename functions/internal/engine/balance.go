@@ -34,7 +34,8 @@ func (c *Caller) chooseLocked(now time.Time, except *candidate) (*candidate, tim
 	}
 	diverted := except == nil && !c.cfg.Nearest && best.health.Divert(c.board.calls, len(usable))
 	if diverted {
-		peer, _ := choose(usable, now, c.cfg.Nearest, rand.IntN, best)
+		others := slices.DeleteFunc(slices.Clone(usable), func(o *candidate) bool { return o.health.HasItsShare(c.board.calls, len(usable)) })
+		peer, _ := choose(others, now, c.cfg.Nearest, rand.IntN, best)
 		best = cmp.Or(peer, best)
 	}
 	probe := false

@@ -175,7 +175,7 @@ func (d *dispatcher) matchLocked(c *call, urgent bool) bool {
 		if avoided && !d.needsProbeLocked(w, now) {
 			continue
 		}
-		diverted := !avoided && w.Divert(d.calls, len(d.workers))
+		diverted := !avoided && w.Divert(d.calls, d.countActiveLocked(now))
 		if diverted {
 			if i := slices.IndexFunc(d.polls, func(o *poll) bool { return o.worker != w && !avoids(o.worker) }); i >= 0 {
 				p, w = d.polls[i], d.polls[i].worker
@@ -207,4 +207,14 @@ func without[T comparable](list []T, x T) []T {
 		return slices.Delete(list, i, i+1)
 	}
 	return list
+}
+
+// countActiveLocked returns the number of workers that have not left.
+func (d *dispatcher) countActiveLocked(now time.Time) (n int) {
+	for _, w := range d.workers {
+		if w.activeWithin(absentAfter, now) {
+			n++
+		}
+	}
+	return n
 }
