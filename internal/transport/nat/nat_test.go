@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/transport/nat"
 	"github.com/mosaik-go/mosaik/internal/transport/nat/portmap"
@@ -209,6 +210,9 @@ func TestFirstFailedDialBackIsRepeated(t *testing.T) {
 	t.Parallel()
 	for name, interrupted := range map[string]bool{"interrupted": true, "timed out": false} {
 		t.Run(name, func(t *testing.T) {
+			if !interrupted {
+				tier.Need(t, tier.CI, "it waits for the confirmation")
+			}
 			t.Parallel()
 			network := id.Random()
 			h, peer := newHost(t, network), newHost(t, network, withoutManager)
