@@ -152,13 +152,11 @@ func (f *ticketFiles) checkRenewal(ctx context.Context, file *ticketFile) error 
 	ctx, cancel := context.WithTimeout(ctx, ticketFileInterval)
 	defer cancel()
 	var err error
-	if file.former.valid(time.Now()) {
-		file.rejecter, err = f.node.RenewalRejecter(ctx, file.former.Ticket, file.latest.Ticket)
-	} else if file.rejecter != nil {
-		err = f.node.CheckTicket(ctx, file.rejecter, file.latest.Ticket)
+	if file.rejecter != nil || file.former.valid(time.Now()) {
+		file.rejecter, err = f.node.RenewalRejecter(ctx, file.rejecter, file.former.Ticket, file.latest.Ticket)
 	}
 	if err == nil {
-		file.suspect, file.rejecter = false, nil
+		file.suspect = false
 		return nil
 	}
 	file.rejection = cmp.Or(file.rejection, err) // The text of err may change every second.

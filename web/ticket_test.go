@@ -169,7 +169,7 @@ func TestRejectedRenewals(t *testing.T) {
 		path, key := filepath.Join(t.TempDir(), "node.jwt"), noError[jwt.Key](t)(jwt.GenerateKey("EdDSA"))
 		net, signer := vtime.Net(t, 0).Add(mosaik.WithTicketFile(path)), noError[*jwt.Signer](t)(jwt.NewIssuer(key))
 		validator := noError[tickets.Validator](t)(jwt.NewValidator(jwt.Keys(key), jwt.Audience("shop")))
-		must[*functions.Handler](t)(functions.Serve(net, "echo", func(_ context.Context, n int) (int, error) { return n, nil }, functions.RequireCallerTicket(validator)))
+		handler := must[*functions.Handler](t)(functions.Serve(net, "echo", func(_ context.Context, n int) (int, error) { return n, nil }, functions.RequireCallerTicket(validator)))
 		renew := func(audience string, age time.Duration) (_ tickets.Ticket, notes string) {
 			ticket := noError[tickets.Ticket](t)(signer.Issue(net.ID(), time.Hour, jwt.Audience(audience), jwt.IssuedAt(time.Now().Add(-age))))
 			saveCredential(t, path, string(ticket.Data))
@@ -190,6 +190,12 @@ func TestRejectedRenewals(t *testing.T) {
 		}
 		if _, notes := renew("shop", 0); strings.Contains(notes, "ticket") {
 			t.Errorf("after a valid ticket, the notes are %q", notes)
+		}
+		renew("mail", 0)
+		time.Sleep(2 * time.Hour)
+		handler.Close()
+		if _, notes := renew("mail", 0); strings.Contains(notes, "ticket") {
+			t.Errorf("without the validator, the notes are %q", notes)
 		}
 	})
 }

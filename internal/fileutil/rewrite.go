@@ -17,7 +17,7 @@ const (
 type rewriteTracker struct {
 	info      fs.FileInfo // the file at the last call; nil if it was missing
 	checkedAt time.Time   // time of the last call
-	changedAt time.Time   // time of the last change in place; zero if the file is new and has content
+	changedAt time.Time   // time of the last change in place; zero if the file was replaced as a whole
 }
 
 // settled reports whether the file counts as complete. It must be called after each read. changed reports whether the
@@ -30,7 +30,7 @@ func (t *rewriteTracker) settled(path string, changed bool, now time.Time) bool 
 		return false
 	}
 	switch isNew := before.info == nil || !os.SameFile(info, before.info); {
-	case isNew && info.Size() > 0:
+	case isNew && (info.Size() > 0 || before.info != nil): // An empty file that was missing is probably being written.
 		t.changedAt = time.Time{}
 	case isNew || changed || !info.ModTime().Equal(before.info.ModTime()):
 		// An idle node may not have read the file for a long time. The limits guard against the clock of a file server.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"reflect"
 	"slices"
 	"sync"
 
@@ -88,24 +89,26 @@ func (v *validatorWarnings) warners() (all []tickets.Warner) {
 }
 
 // RenewalRejecter returns a validator in use that accepts this node's previous ticket but not its next ticket, and the
-// reason. It consults only the validators that implement [tickets.Warner].
-func (n *Node) RenewalRejecter(ctx context.Context, previous, next tickets.Ticket) (tickets.Validator, error) {
+// reason. known is an earlier result or nil, and need not accept the previous ticket anymore. It consults only the validators
+// that implement [tickets.Warner].
+func (n *Node) RenewalRejecter(ctx context.Context, known tickets.Validator, previous, next tickets.Ticket) (tickets.Validator, error) {
 	s, err := Attach(n, "validator warnings", startValidatorWarnings)
 	if err != nil { // the node is closed
 		return nil, nil
 	}
 	for _, w := range s.warners() {
 		v := w.(tickets.Validator)
-		rejection := n.CheckTicket(ctx, v, next)
-		if rejection != nil && n.CheckTicket(ctx, v, previous) == nil {
+		rejection := n.checkTicket(ctx, v, next)
+		same := reflect.ValueOf(v).Comparable() && v == known
+		if rejection != nil && (same || n.checkTicket(ctx, v, previous) == nil) {
 			return v, rejection
 		}
 	}
 	return nil, nil
 }
 
-// CheckTicket returns why v rejects a ticket of this node. It returns nil for a ticket of another class.
-func (n *Node) CheckTicket(ctx context.Context, v tickets.Validator, t tickets.Ticket) (err error) {
+// checkTicket returns why v rejects a ticket of this node. It returns nil for a ticket of another class.
+func (n *Node) checkTicket(ctx context.Context, v tickets.Validator, t tickets.Ticket) (err error) {
 	defer func() { _ = recover() }() // a validator must not crash the node
 	if v.Class() == t.Class {
 		_, err = v.Validate(ctx, t.Data, n.Disc.Me().Subject())

@@ -161,6 +161,7 @@ func TestRevokedFileRewritten(t *testing.T) {
 	if err := os.Rename(path, path+".old"); err != nil {
 		t.Fatal(err)
 	}
+	expect(time.Second, "ac")
 	write("")
 	expect(2*time.Second, "ac")
 	write("a\nb\n")
