@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -71,14 +72,12 @@ func TestLongReplayDoesNotStopOtherConsumers(t *testing.T) {
 			}
 		}()
 		go func() {
-			for p.Send(t.Context(), 0) == nil {
-				time.Sleep(10 * time.Millisecond)
+			for p.Send(t.Context(), 0) == nil && backoff.Sleep(t.Context(), 50*time.Millisecond) {
 			}
 		}()
-		time.Sleep(10 * time.Second)
+		time.Sleep(time.Minute)
 		net.Partition([]int{0}, []int{1})
-		net.Reset(0, 1)
-		time.Sleep(4 * time.Second)
+		time.Sleep(time.Minute)
 		net.Heal()
 		time.Sleep(time.Minute)
 		before := received.Load()
