@@ -165,7 +165,7 @@ func (d *dispatcher) dispatchLocked() {
 // matchLocked hands a call to the oldest suitable poll, and reports whether there is one.
 func (d *dispatcher) matchLocked(c *call, urgent bool) bool {
 	now := time.Now()
-	best := d.bestLocked(now)
+	best, active := d.bestLocked(now), d.countActiveLocked(now)
 	avoids := func(w *worker) bool {
 		return w.name != "" && best != nil && (w.Failing() || !urgent && d.tooSlowLocked(w, best))
 	}
@@ -175,9 +175,12 @@ func (d *dispatcher) matchLocked(c *call, urgent bool) bool {
 		if avoided && !d.needsProbeLocked(w, now) {
 			continue
 		}
-		diverted := !avoided && w.Divert(d.calls, d.countActiveLocked(now))
+		diverted := !avoided && w.Divert(d.calls, active)
 		if diverted {
-			if i := slices.IndexFunc(d.polls, func(o *poll) bool { return o.worker != w && !avoids(o.worker) }); i >= 0 {
+			eligible := func(o *poll) bool {
+				return o.worker != w && !avoids(o.worker) && !o.worker.HasItsShare(d.calls, active)
+			}
+			if i := slices.IndexFunc(d.polls, eligible); i >= 0 {
 				p, w = d.polls[i], d.polls[i].worker
 			}
 		}
