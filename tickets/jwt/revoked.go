@@ -30,7 +30,8 @@ type revocationSource struct {
 //
 // Changes to the file apply within a second, and revoked peers are disconnected. While the file is rewritten in place,
 // removed ids stay revoked until it has not changed for 0.5 s, or for 3 s if it is empty. If the writer can pause for
-// longer, write a temporary file and rename it.
+// longer, write a temporary file and rename it. A new file can apply while it is still empty, so moving the old file
+// away before writing is not safe.
 //
 // [NewValidator] fails if the file cannot be read, so that a restart cannot readmit revoked tokens. If the file becomes
 // unreadable later, the last version remains in effect, a warning is logged with [slog.Default], and the node's status
