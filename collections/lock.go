@@ -76,8 +76,8 @@ func (l Lock) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, ho
 func (l *Lock) RaiseToken(seen uint64) { l.lock.RaiseToken(seen) }
 
 // Acquire waits until the lock is free and acquires it. Callers on all nodes are served in FIFO order. Callers that
-// crash while waiting delay the remaining callers by about a second in total. Acquire keeps waiting while the lock
-// is offline, for example during a loss of quorum. Afterwards, earlier callers have 15 s to reconnect.
+// crash while waiting usually delay the remaining callers by about a second in total. Acquire keeps waiting while the
+// lock is offline, for example during a loss of quorum. Afterwards, earlier callers have 15 s to reconnect.
 //
 // If ctx is done first, the error wraps [ErrNotApplied] or [ErrOutcomeUnknown]. In the second case, the lock may just
 // have been granted to the caller. It is then released in the background or, if the group is unreachable, becomes free

@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -77,7 +76,7 @@ func New(net *mosaik.Network, k Kind, o *Config, pair, priorityPair coding.Pair,
 		Name: o.Name, Kind: k, Capacity: o.Capacity, StrictSteps: o.StrictSteps, Types: t, PriorityTypes: priorities, Local: own,
 		Tracer: own.Node.Tracer, Tasks: new(service.TaskGroup),
 	}
-	c.Turns.Handle = rand.Uint64()
+	c.Turns.Handle = NewHandleNumber()
 	return c, nil
 }
 

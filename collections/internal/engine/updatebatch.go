@@ -120,7 +120,8 @@ var errPanicked = errors.New("the update function panicked")
 
 // runUpdates applies the batched calls for a row until no call is waiting.
 func (c *Collection) runUpdates(key replica.Text) {
-	turn, queued := c.NewTurn(), false
+	turn, queued := c.BeginTurn(), false
+	defer func() { c.EndTurn(turn) }()
 	for {
 		if queued {
 			_ = c.Backend.AwaitTurn(c.Lifetime, &replica.Command{If: []replica.Check{{Key: key}}, Turn: turn}) // the command reports the error
@@ -134,7 +135,8 @@ func (c *Collection) runUpdates(key replica.Text) {
 		}
 		queued = c.commitUpdates(key, turn, calls)
 		if !queued {
-			turn = c.NewTurn()
+			c.EndTurn(turn)
+			turn = c.BeginTurn()
 		}
 	}
 }

@@ -17,10 +17,12 @@ import (
 
 // Turns issues the turns of a handle's callers, which order them in the collection's wait queue; see [replica.NewTurn].
 type Turns struct {
-	// Handle is a random number that identifies the handle in its turns.
+	// Handle identifies the handle in its turns; see [NewHandleNumber].
 	Handle uint64
 	// last is the time of the latest turn, in Unix microseconds.
 	last atomic.Uint64
+	// running has a key for each turn between BeginTurn and EndTurn.
+	running sync.Map
 
 	// ReleaseGrant releases a lock that was granted to a caller that has given up. It is nil for other kinds.
 	ReleaseGrant func(ctx context.Context, key replica.Text, token uint64)
@@ -32,6 +34,17 @@ type Turns struct {
 	abandoned []QueuedTurn
 	// overflow holds the keys of the turns that did not fit into abandoned.
 	overflow map[replica.Text]bool
+}
+
+var (
+	firstHandleNumber = rand.Uint64()
+	handleCount       atomic.Uint64
+)
+
+// NewHandleNumber returns a value for Turns.Handle. A turn has room for 2,048 numbers, so two processes can choose the same one.
+// A process repeats a number only after it has used all of them.
+func NewHandleNumber() uint64 {
+	return firstHandleNumber + 2*handleCount.Add(1) // a turn ignores the lowest bit
 }
 
 // QueuedTurn is a turn in a wait queue.
@@ -52,6 +65,22 @@ func (c *Collection) NewTurn() uint64 {
 			return replica.NewTurn(next, c.Turns.Handle)
 		}
 	}
+}
+
+// BeginTurn is NewTurn for a caller that runs a function of the user, which may take any time. The caller must call EndTurn.
+func (c *Collection) BeginTurn() uint64 {
+	turn := c.NewTurn()
+	c.Turns.running.Store(turn, nil)
+	return turn
+}
+
+// EndTurn records that the caller no longer uses a turn from BeginTurn.
+func (c *Collection) EndTurn(turn uint64) { c.Turns.running.Delete(turn) }
+
+// IsRunning reports whether a turn is from BeginTurn and has not ended, which proves that its caller has not crashed.
+func (t *Turns) IsRunning(turn uint64) bool {
+	_, ok := t.running.Load(turn)
+	return ok
 }
 
 // maxAbandoned limits the number of turns that await removal. Beyond it, all callers of the handle are removed from the

@@ -31,11 +31,12 @@ type instance struct {
 	// neverVotes reports whether the first handle is a writer with Observer. A reader, in contrast, votes once a writer is opened.
 	neverVotes bool
 
-	metrics instanceMetrics
-	usage   usage
-	memory  memoryWatch
-	caches  caches
-	scans   rowScans
+	metrics  instanceMetrics
+	usage    usage
+	memory   memoryWatch
+	caches   caches
+	scans    rowScans
+	blockers blockers
 	// finished has the events of replica.Replica.Finished.
 	finished engine.KeyWatchers
 	parked   parkedMaintainers

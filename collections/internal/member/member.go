@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"hash/fnv"
 	"log/slog"
-	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -293,7 +292,7 @@ func newProxy(owner *member, digest uint64) *proxy {
 	}
 	p.Types.Current.Store(&coding.Codecs{Digest: digest})
 	p.Declared.Store(true) // the client declares its types
-	p.Turns.Handle = rand.Uint64()
+	p.Turns.Handle = engine.NewHandleNumber()
 	return p
 }
 

@@ -79,6 +79,9 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 	var turn uint64 // zero until the transaction conflicts or finds other callers waiting
 	queued := false
 	defer func() {
+		if turn != 0 {
+			c.EndTurn(turn)
+		}
 		if queued {
 			c.AbandonTurn(engine.QueuedTurn{Turn: turn})
 		}
@@ -118,7 +121,7 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 			return version, err
 		}
 		if t.base.WaitStatus(&cmd).First != 0 && turn == 0 {
-			turn = c.NewTurn()
+			turn = c.BeginTurn()
 		}
 		cmd.Turn, cmd.Identity = turn, identity
 		res, version, err := c.Apply(ctx, *t.compatible(&cmd))
@@ -134,7 +137,7 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 		}
 		queued = turn != 0
 		if !queued {
-			turn = c.NewTurn()
+			turn = c.BeginTurn()
 		} else if err := c.AwaitTurn(ctx, &cmd); err != nil {
 			return 0, fault.NotApplied(err)
 		}

@@ -54,7 +54,7 @@ const (
 	handleBits = 12
 )
 
-// NewTurn returns the Turn of a caller that started waiting at micros, in Unix microseconds. handle is the random
+// NewTurn returns the Turn of a caller that started waiting at micros, in Unix microseconds. handle is the
 // number of its handle. The result is never zero. A Turn with micros zero is a wildcard that removes all callers of the
 // handle from the wait queue.
 func NewTurn(micros, handle uint64) uint64 { return micros<<handleBits | handle&(1<<handleBits-1) | 1 }
