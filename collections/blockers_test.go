@@ -2,6 +2,7 @@ package collections_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,7 +24,10 @@ func TestCallersWithShortTimeoutsSkipCrashedWaiters(t *testing.T) {
 				}
 				time.Sleep(time.Second)
 				net.Kill(1)
-				acquire := locks[0].Acquire
+				acquire := func(ctx context.Context) bool {
+					_, err := locks[0].Acquire(ctx, "a")
+					return err == nil
+				}
 				if role == "client" {
 					client, err := collections.NewKeyedLockClient(net.Add(), "orders")
 					checkNoError(t, err)
@@ -31,14 +35,19 @@ func TestCallersWithShortTimeoutsSkipCrashedWaiters(t *testing.T) {
 					net.DiscoverAll(t.Context())
 					_, err = client.Acquire(t.Context(), "b")
 					checkNoError(t, err)
-					acquire = client.Acquire
+					net.SetLinks(testnet.Link{Delay: time.Millisecond})
+					acquire = func(ctx context.Context) bool { // the wait ends before the first response
+						_, ok, _ := client.AcquireLease(ctx, "a", time.Minute, time.Microsecond)
+						<-ctx.Done()
+						return ok
+					}
 				}
 				mustRelease(t, held)
 				for range 25 {
 					ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-					_, err := acquire(ctx, "a")
+					acquired := acquire(ctx)
 					cancel()
-					if err == nil {
+					if acquired {
 						return
 					}
 				}
@@ -66,23 +75,28 @@ func txFromWaitQueue(ctx context.Context, m *collections.Map[int, int], key int,
 	return err
 }
 
+// keepContended sends transactions on a key through the wait queue until the test ends.
+func keepContended(t *testing.T, m *collections.Map[int, int], key int) {
+	startGoroutine(t, func(ctx context.Context) {
+		for runFor(ctx, 150*time.Millisecond) == nil {
+			_ = txFromWaitQueue(ctx, m, key, func() {})
+		}
+	})
+}
+
 // All keys of a map share one wait queue, in which each caller that proceeds cancels all probes.
 func TestUpdateSkipsCrashedWaiterWhileAnotherKeyIsContended(t *testing.T) {
 	t.Parallel()
 	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		m := intMap(t, net.Node(0), "m")
 		crashing := mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(1), "m", collections.Observer()))
-		waiting := make(chan struct{})
+		var waiting atomic.Bool
 		startGoroutine(t, func(ctx context.Context) {
-			_ = txFromWaitQueue(ctx, crashing, 1, func() { close(waiting); <-ctx.Done() })
+			_ = txFromWaitQueue(ctx, crashing, 1, func() { waiting.Store(true); <-ctx.Done() })
 		})
-		<-waiting
+		net.WaitFor("the waiter", waiting.Load)
 		net.Kill(1)
-		startGoroutine(t, func(ctx context.Context) {
-			for runFor(ctx, 150*time.Millisecond) == nil {
-				_ = txFromWaitQueue(ctx, m, 2, func() {})
-			}
-		})
+		keepContended(t, m, 2)
 		ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
 		defer cancel()
 		_, err := m.Update(ctx, 1, func(n int, _ bool) (int, bool) { return n + 1, true })
@@ -90,20 +104,28 @@ func TestUpdateSkipsCrashedWaiterWhileAnotherKeyIsContended(t *testing.T) {
 	})
 }
 
-func TestSlowTransactionKeepsItsTurnWithinItsHandle(t *testing.T) {
+// A slow transaction keeps its turn on its own node. Another node takes it for crashed, but gives its next attempt more time.
+func TestSlowTransactionCommitsWhileAnotherKeyIsContended(t *testing.T) {
 	t.Parallel()
-	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
-		m := intMap(t, net.Node(0), "m")
-		attempts := 0
-		checkNoError(t, txFromWaitQueue(t.Context(), m, 1, func() {
-			attempts++
-			if attempts > 1 {
-				t.Fatal("a later update has overtaken the transaction")
-			}
-			startGoroutine(t, func(ctx context.Context) {
-				_, _ = m.Update(ctx, 1, func(n int, _ bool) (int, bool) { return n + 1, true })
+	for node, name := range []string{"same node", "other node"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+				m, slow := intMap(t, net.Node(0), "m"), intMap(t, net.Node(node), "m")
+				keepContended(t, m, 2)
+				attempts := 0
+				checkNoError(t, txFromWaitQueue(t.Context(), slow, 1, func() {
+					attempts++
+					if attempts > 1+node {
+						t.Fatalf("later updates have overtaken the transaction %d times", attempts-1)
+					}
+					startGoroutine(t, func(ctx context.Context) {
+						time.Sleep(time.Second)
+						_, _ = m.Update(ctx, 1, func(n int, _ bool) (int, bool) { return n + 1, true })
+					})
+					time.Sleep(9 * time.Second)
+				}))
 			})
-			time.Sleep(20 * time.Second)
-		}))
-	})
+		})
+	}
 }

@@ -42,6 +42,8 @@ type Local struct {
 	Writes [len(Outcomes)]metric.Number
 	// HeldLocks counts the leases of a lock, and WaitingCalls counts the calls that wait for one.
 	HeldLocks, WaitingCalls metric.Number
+	// runningTurns has a key for each turn between BeginTurn and EndTurn.
+	runningTurns sync.Map
 }
 
 // init sets the constant fields for a new handle. A replica handle uses it only if it is the node's first.

@@ -21,8 +21,6 @@ type Turns struct {
 	Handle uint64
 	// last is the time of the latest turn, in Unix microseconds.
 	last atomic.Uint64
-	// running has a key for each turn between BeginTurn and EndTurn.
-	running sync.Map
 
 	// ReleaseGrant releases a lock that was granted to a caller that has given up. It is nil for other kinds.
 	ReleaseGrant func(ctx context.Context, key replica.Text, token uint64)
@@ -70,16 +68,16 @@ func (c *Collection) NewTurn() uint64 {
 // BeginTurn is NewTurn for a caller that runs a function of the user, which may take any time. The caller must call EndTurn.
 func (c *Collection) BeginTurn() uint64 {
 	turn := c.NewTurn()
-	c.Turns.running.Store(turn, nil)
+	c.Local.runningTurns.Store(turn, nil)
 	return turn
 }
 
 // EndTurn records that the caller no longer uses a turn from BeginTurn.
-func (c *Collection) EndTurn(turn uint64) { c.Turns.running.Delete(turn) }
+func (c *Collection) EndTurn(turn uint64) { c.Local.runningTurns.Delete(turn) }
 
-// IsRunning reports whether a turn is from BeginTurn and has not ended, which proves that its caller has not crashed.
-func (t *Turns) IsRunning(turn uint64) bool {
-	_, ok := t.running.Load(turn)
+// IsTurnRunning reports whether a handle on this node has begun a turn and not ended it, which proves that its caller has not crashed.
+func (c *Collection) IsTurnRunning(turn uint64) bool {
+	_, ok := c.Local.runningTurns.Load(turn)
 	return ok
 }
 

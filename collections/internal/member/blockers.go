@@ -1,25 +1,27 @@
 package member
 
 import (
-	"maps"
+	"context"
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/timeouts"
 )
 
 // Probes do not remove a crashed waiter while other commands keep canceling them. Each caller that leaves the wait queue does
 // that, and so does each waiting caller whose handle has the same number as the crashed one. Replicas of all releases must apply
-// commands alike, so the member of the blocked callers removes such a waiter. A waiter that is alive reenters the wait queue with
-// its next command, and keeps its turn.
+// commands alike, so the member of the blocked callers removes such a waiter. A waiter that is only slow reenters the wait queue
+// with its next command, keeps its turn, and gets more time.
 const (
-	// maxBlockedRounds is the number of probe intervals in which a waiter may block other callers. Only intervals with a rejected
-	// command count, so a loss of quorum does not.
-	maxBlockedRounds = 10
-	// maxBlockers limits the waiters whose rounds are counted at the same time.
-	maxBlockers = 256
+	// blockedRounds is the number of probe intervals in which a waiter may block other callers before its first removal. Only
+	// intervals with a rejected command count, so a loss of quorum does not.
+	blockedRounds = 10
+	// blockedRoundsGrowth multiplies the limit of a waiter at each removal, so that a slow transaction eventually commits.
+	blockedRoundsGrowth = 4
+	// maxBlockers limits the waiters whose rounds are counted. A further waiter replaces a random one.
+	maxBlockers = 1024
 )
 
 // blockers counts the rounds of the waiters that block this node's callers and clients. It is safe for concurrent use.
@@ -29,46 +31,72 @@ type blockers struct {
 }
 
 type blocker struct {
-	rounds int
+	rounds, limit int
 	// counted is when rounds last increased.
 	counted time.Time
 }
 
-// record counts a round for a turn, at most once per interval. It reports whether that was the turn's last round.
-func (b *blockers) record(turn uint64, interval time.Duration) (last bool) {
+// record counts a round for a turn, at most once per interval. It reports whether the turn has exceeded its limit.
+func (b *blockers) record(turn uint64, interval time.Duration) (exceeded bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	now := time.Now()
 	w, known := b.byTurn[turn]
-	if !known && len(b.byTurn) == maxBlockers {
-		maps.DeleteFunc(b.byTurn, func(_ uint64, w blocker) bool { return now.Sub(w.counted) > 4*interval })
-	}
-	switch {
-	case !known && len(b.byTurn) == maxBlockers, now.Sub(w.counted) < interval:
+	if !known {
+		b.makeRoom()
+		w.limit = blockedRounds
+	} else if time.Since(w.counted) < interval {
 		return false
-	case w.rounds == maxBlockedRounds:
-		delete(b.byTurn, turn)
-		return true
-	case b.byTurn == nil:
-		b.byTurn = make(map[uint64]blocker)
 	}
-	b.byTurn[turn] = blocker{w.rounds + 1, now}
-	return false
+	w.rounds, w.counted = w.rounds+1, time.Now()
+	exceeded = w.rounds > w.limit
+	if exceeded {
+		w.limit *= blockedRoundsGrowth
+	}
+	b.byTurn[turn] = w
+	return exceeded
 }
 
-// recordBlocker records that the waiter with the turn first has caused the rejection of a command. After the waiter's last
-// round, it removes all waiters of that handle in the background, as the timeout of a probe does.
-func (c *replicaView) recordBlocker(first uint64, cmd *replica.Command) {
-	if replica.TurnAge(first, c.Now()).Abs() < probeDelay || c.Turns.IsRunning(first) {
+// makeRoom prepares the table for another turn. The caller must hold mu.
+func (b *blockers) makeRoom() {
+	if b.byTurn == nil {
+		b.byTurn = make(map[uint64]blocker)
+	}
+	for turn := range b.byTurn {
+		if len(b.byTurn) < maxBlockers {
+			return
+		}
+		delete(b.byTurn, turn)
+	}
+}
+
+// recordBlocker counts a round for the waiter that has caused the rejection of a command, if there is one. Beyond the waiter's
+// limit, it removes all waiters of that handle in the background, as the timeout of a probe does. reply may be nil.
+func (c *member) recordBlocker(cmd *replica.Command, reply *exchange.Reply) {
+	if cmd.Turn == 0 || reply == nil || reply.Problem != replica.MustWait || reply.Replayed {
 		return
 	}
-	last := c.instance.blockers.record(first, probeDelay+timeouts.WaiterTurn.ForDisk(0, c.Delay().Sync))
-	if !last {
+	var first uint64
+	c.inspect(func(m *stateMachine) {
+		if !c.Kind.IsLock() || heldUntil(m, cmd.Do[0].Key) == 0 {
+			first = m.data.WaitStatus(cmd).First
+		}
+	})
+	if first == 0 || replica.TurnAge(first, c.Now()).Abs() < probeDelay || c.IsTurnRunning(first) {
 		return
 	}
-	handle := engine.QueuedTurn{Turn: replica.NewTurn(0, first), KeepGrant: true}
+	exceeded := c.instance.blockers.record(first, probeDelay+timeouts.WaiterTurn.ForDisk(0, c.Delay().Sync))
+	if !exceeded {
+		return
+	}
+	var key replica.Text
 	if c.Kind.IsLock() {
-		handle.Key = cmd.Do[0].Key
+		key = cmd.Do[0].Key
 	}
-	c.AbandonTurn(handle)
+	leave := replica.LeaveCommand(replica.NewTurn(0, first), key)
+	c.Background(func() {
+		// A removal after a long outage could affect the waiters of a handle that has recovered.
+		ctx, cancel := context.WithTimeout(c.Lifetime, c.Timeout(time.Second))
+		defer cancel()
+		_, _ = c.ExecuteMany(ctx, leave) // after a failure, the waiter exceeds its next limit
+	})
 }

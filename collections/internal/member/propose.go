@@ -94,10 +94,12 @@ func (c *member) sendProposal(ctx context.Context, p *proposal) (res proposalRes
 	switch p.kind {
 	case callerWrite:
 		res.Value, res.Index, err = c.sendWrite(ctx, p.command)
+		c.recordBlocker(&p.command, res.Value)
 	case clientBatch, controlBatch:
 		res.Batch, err = c.group.ExecuteMany(ctx, p.batch...)
-		for _, reply := range res.Values {
+		for i, reply := range res.Values {
 			c.reportDiscarded(reply)
+			c.recordBlocker(&p.batch[i], reply)
 		}
 	default:
 		res.Result, err = c.group.Execute(ctx, p.command)

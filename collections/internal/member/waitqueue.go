@@ -33,7 +33,7 @@ func (c *replicaView) AwaitTurn(ctx context.Context, cmd *replica.Command) error
 		defer stop()
 		keyEvents = events
 	}
-	for justRejected := true; ; justRejected = false {
+	for {
 		committed := c.group.When().Committed()
 		var until int64
 		var ahead replica.WaitStatus
@@ -52,9 +52,6 @@ func (c *replicaView) AwaitTurn(ctx context.Context, cmd *replica.Command) error
 		} else {
 			if ahead.First == 0 {
 				return nil
-			}
-			if justRejected {
-				c.recordBlocker(ahead.First, cmd)
 			}
 			if ahead.First != first {
 				first, since = ahead.First, time.Now()
