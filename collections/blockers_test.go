@@ -129,3 +129,27 @@ func TestSlowTransactionCommitsWhileAnotherKeyIsContended(t *testing.T) {
 		})
 	}
 }
+
+// The removals of a slow transaction must not affect the other keys of its handle, where a slower one would never commit.
+func TestSlowTransactionCommitsBesideOtherSlowOnes(t *testing.T) {
+	t.Parallel()
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+		m, slow := intMap(t, net.Node(0), "m"), intMap(t, net.Node(1), "m")
+		keepContended(t, m, 2)
+		for _, key := range []int{1, 3} {
+			startGoroutine(t, func(ctx context.Context) {
+				for runFor(ctx, time.Second) == nil {
+					_, _ = m.Update(ctx, key, func(n int, _ bool) (int, bool) { return n + 1, true })
+				}
+			})
+		}
+		startGoroutine(t, func(ctx context.Context) {
+			for runFor(ctx, time.Millisecond) == nil {
+				_ = txFromWaitQueue(ctx, slow, 3, func() { _ = runFor(ctx, 8*time.Second) })
+			}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		checkNoError(t, txFromWaitQueue(ctx, slow, 1, func() { time.Sleep(25 * time.Second) }))
+	})
+}

@@ -75,7 +75,7 @@ func (c *Collection) BeginTurn() uint64 {
 // EndTurn records that the caller no longer uses a turn from BeginTurn.
 func (c *Collection) EndTurn(turn uint64) { c.Local.runningTurns.Delete(turn) }
 
-// IsTurnRunning reports whether a handle on this node has begun a turn and not ended it, which proves that its caller has not crashed.
+// IsTurnRunning reports whether a handle of this replica has begun a turn and not ended it, which proves that its caller has not crashed.
 func (c *Collection) IsTurnRunning(turn uint64) bool {
 	_, ok := c.Local.runningTurns.Load(turn)
 	return ok

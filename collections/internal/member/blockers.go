@@ -1,10 +1,10 @@
 package member
 
 import (
-	"context"
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/timeouts"
@@ -70,15 +70,20 @@ func (b *blockers) makeRoom() {
 }
 
 // recordBlocker counts a round for the waiter that has caused the rejection of a command, if there is one. Beyond the waiter's
-// limit, it removes all waiters of that handle in the background, as the timeout of a probe does. reply may be nil.
+// limit, it removes the waiters of that handle that are ahead of the command, in the background. reply may be nil.
 func (c *member) recordBlocker(cmd *replica.Command, reply *exchange.Reply) {
 	if cmd.Turn == 0 || reply == nil || reply.Problem != replica.MustWait || reply.Replayed {
 		return
 	}
+	rejected := *cmd // the copy keeps all other commands off the heap
+	var key replica.Text
+	if c.Kind.IsLock() {
+		key = cmd.Do[0].Key
+	}
 	var first uint64
 	c.inspect(func(m *stateMachine) {
-		if !c.Kind.IsLock() || heldUntil(m, cmd.Do[0].Key) == 0 {
-			first = m.data.WaitStatus(cmd).First
+		if !c.Kind.IsLock() || heldUntil(m, key) == 0 {
+			first = m.data.WaitStatus(&rejected).First
 		}
 	})
 	if first == 0 || replica.TurnAge(first, c.Now()).Abs() < probeDelay || c.IsTurnRunning(first) {
@@ -88,15 +93,9 @@ func (c *member) recordBlocker(cmd *replica.Command, reply *exchange.Reply) {
 	if !exceeded {
 		return
 	}
-	var key replica.Text
-	if c.Kind.IsLock() {
-		key = cmd.Do[0].Key
+	var turns []uint64
+	c.inspect(func(m *stateMachine) { turns = m.data.TurnsAhead(&rejected, first) })
+	for _, turn := range turns {
+		c.AbandonTurn(engine.QueuedTurn{Turn: turn, Key: key, KeepGrant: true})
 	}
-	leave := replica.LeaveCommand(replica.NewTurn(0, first), key)
-	c.Background(func() {
-		// A removal after a long outage could affect the waiters of a handle that has recovered.
-		ctx, cancel := context.WithTimeout(c.Lifetime, c.Timeout(time.Second))
-		defer cancel()
-		_, _ = c.ExecuteMany(ctx, leave) // after a failure, the waiter exceeds its next limit
-	})
 }

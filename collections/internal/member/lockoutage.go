@@ -29,9 +29,10 @@ func (c *member) mayOvertake(ctx context.Context, cmd *replica.Command) bool {
 	if !c.Kind.IsLock() || !cmd.WaitsForGrant() {
 		return false
 	}
+	request := *cmd // the copy keeps all other commands off the heap
 	var ahead replica.WaitStatus
 	var until int64
-	c.inspect(func(m *stateMachine) { ahead, until = m.data.WaitStatus(cmd), heldUntil(m, cmd.Do[0].Key) })
+	c.inspect(func(m *stateMachine) { ahead, until = m.data.WaitStatus(&request), heldUntil(m, request.Do[0].Key) })
 	now := c.Now()
 	waited := replica.TurnAge(ahead.First, now)
 	if ahead.First == 0 || ahead.RespondAt != 0 || waited < minOutage {

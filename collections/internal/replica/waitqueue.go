@@ -152,6 +152,17 @@ func (r *Replica) WaitStatus(c *Command) (a WaitStatus) {
 	return a
 }
 
+// TurnsAhead returns the turns of the waiters that must go before a command and have the same handle number as turn.
+func (r *Replica) TurnsAhead(c *Command, turn uint64) (turns []uint64) {
+	deps := c.deps()
+	for _, w := range r.waitersFor(c) {
+		if sameHandle(w.turn, turn) && w.precedes(c.Turn, deps) {
+			turns = append(turns, w.turn)
+		}
+	}
+	return turns
+}
+
 // executeInTurn executes a command with a Turn, unless another caller in q must go first.
 func (r *Replica) executeInTurn(c *Command, q *waitQueue) Result {
 	if len(c.Do) == 0 {
