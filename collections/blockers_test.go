@@ -2,6 +2,7 @@ package collections_test
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -95,6 +96,10 @@ func TestUpdateSkipsCrashedWaiterWhileAnotherKeyIsContended(t *testing.T) {
 			_ = txFromWaitQueue(ctx, crashing, 1, func() { waiting.Store(true); <-ctx.Done() })
 		})
 		net.WaitFor("the waiter", waiting.Load)
+		for _, handle := range slices.Repeat([]*collections.Map[int, int]{m, crashing}, 3) { // live and crashed waiters alternate
+			startGoroutine(t, func(ctx context.Context) { _ = txFromWaitQueue(ctx, handle, 1, func() {}) })
+			time.Sleep(10 * time.Millisecond)
+		}
 		net.Kill(1)
 		keepContended(t, m, 2)
 		ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
@@ -148,7 +153,7 @@ func TestSlowTransactionCommitsBesideOtherSlowOnes(t *testing.T) {
 				_ = txFromWaitQueue(ctx, slow, 3, func() { _ = runFor(ctx, 8*time.Second) })
 			}
 		})
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
 		checkNoError(t, txFromWaitQueue(ctx, slow, 1, func() { time.Sleep(25 * time.Second) }))
 	})

@@ -70,7 +70,7 @@ func (b *blockers) makeRoom() {
 }
 
 // recordBlocker counts a round for the waiter that has caused the rejection of a command, if there is one. Beyond the waiter's
-// limit, it removes the waiters of that handle that are ahead of the command, in the background. reply may be nil.
+// limit, it removes the waiters of that handle that compete with the command, in the background. reply may be nil.
 func (c *member) recordBlocker(cmd *replica.Command, reply *exchange.Reply) {
 	if cmd.Turn == 0 || reply == nil || reply.Problem != replica.MustWait || reply.Replayed {
 		return
@@ -94,7 +94,7 @@ func (c *member) recordBlocker(cmd *replica.Command, reply *exchange.Reply) {
 		return
 	}
 	var turns []uint64
-	c.inspect(func(m *stateMachine) { turns = m.data.TurnsAhead(&rejected, first) })
+	c.inspect(func(m *stateMachine) { turns = m.data.CompetingTurns(&rejected, first) })
 	for _, turn := range turns {
 		c.AbandonTurn(engine.QueuedTurn{Turn: turn, Key: key, KeepGrant: true})
 	}

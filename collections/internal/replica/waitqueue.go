@@ -152,11 +152,11 @@ func (r *Replica) WaitStatus(c *Command) (a WaitStatus) {
 	return a
 }
 
-// TurnsAhead returns the turns of the waiters that must go before a command and have the same handle number as turn.
-func (r *Replica) TurnsAhead(c *Command, turn uint64) (turns []uint64) {
+// CompetingTurns returns the turns of the other waiters that depend on a command's rows and have the same handle number as turn.
+func (r *Replica) CompetingTurns(c *Command, turn uint64) (turns []uint64) {
 	deps := c.deps()
 	for _, w := range r.waitersFor(c) {
-		if sameHandle(w.turn, turn) && w.precedes(c.Turn, deps) {
+		if w.turn != c.Turn && sameHandle(w.turn, turn) && w.precedes(0, deps) {
 			turns = append(turns, w.turn)
 		}
 	}
