@@ -37,7 +37,7 @@ type comparison struct {
 
 	errors, successes int  // consecutive results of the handler, including those without a pair
 	failures          int  // results of the kind Failure since the latest Rejection
-	needsPeer         bool // see Record.Divert
+	needsPeer         bool // requests one call to a peer; see Record.Divert
 	outlier           bool // the handler has significantly more errors than its peers
 }
 
@@ -45,28 +45,24 @@ type comparison struct {
 func (c *comparison) add(result Result) {
 	switch result {
 	case Success:
-	case Rejection:
-		c.failures = 0
-	case Failure:
-		c.failures++
-	}
-	failed := result != Success
-	if failed {
-		c.errors, c.successes = c.errors+1, 0
-	} else {
 		c.errors, c.successes = 0, c.successes+1
+	case Rejection:
+		c.errors, c.successes, c.failures = c.errors+1, 0, 0
+	case Failure:
+		c.errors, c.successes, c.failures = c.errors+1, 0, c.failures+1
 	}
 	if c.outlier && c.successes >= minStreak {
 		*c = comparison{}
 	}
 	if c.peerFresh {
-		c.own, c.peers = shiftIn(c.own, failed), shiftIn(c.peers, c.peerFailed)
+		c.own, c.peers = shiftIn(c.own, result != Success), shiftIn(c.peers, c.peerFailed)
 		c.pairs, c.peerFresh = min(c.pairs+1, outcomeWindow), false
 		evidence := max(c.evidence(minPairs), c.evidence(2*minPairs), c.evidence(outcomeWindow))
 		// The streak is required because at the start of a burst, quick errors are paired with the successes of earlier calls.
 		c.outlier = c.errors >= minPairs && evidence > markEvidence || c.outlier && evidence > keepEvidence
 	}
-	c.needsPeer = c.errors >= minStreak && (c.needsPeer || c.suspect() || c.errors%outcomeWindow == 0)
+	recheck := c.errors%outcomeWindow == 0 // The peers may have recovered during a long streak.
+	c.needsPeer = c.errors >= minStreak && (c.needsPeer || c.suspect() || recheck)
 }
 
 // excludes reports whether the handler should receive only probes.
@@ -75,7 +71,8 @@ func (c *comparison) excludes() bool { return c.outlier && c.failures >= minStre
 // suspect reports whether the peers have no errors, or recently had fewer errors than the handler.
 func (c *comparison) suspect() bool {
 	own, peers := c.counts(minPairs)
-	return c.peers == 0 || c.own&^c.peers&1 != 0 || own-peers >= minPairs/3
+	failedAlone := c.own&1 == 1 && c.peers&1 == 0 // in the latest pair
+	return c.peers == 0 || failedAlone || own-peers >= minPairs/3
 }
 
 // counts returns the numbers of errors in the latest n pairs.
@@ -117,7 +114,7 @@ func Compare[T any](h *Record, result Result, handlers []T, inspect func(T) (h *
 		return
 	}
 	h.compared.add(result)
-	if h.Failing() || h.compared.outlier {
+	if h.state() != healthy {
 		return
 	}
 	for _, handler := range handlers {
@@ -137,10 +134,10 @@ func (h *Record) HasItsShare(calls uint64, handlers int) bool {
 // at most once per error, to find out whether the peer returns errors too. That choice is random, so that it does not follow
 // a pattern in the requests.
 func (h *Record) Divert(calls uint64, handlers int) bool {
-	if h.compared.outlier {
+	if h.state() != healthy {
 		return h.HasItsShare(calls, handlers)
 	}
-	if !h.compared.needsPeer || h.Failing() || rand.IntN(2) == 0 {
+	if !h.compared.needsPeer || rand.IntN(2) == 0 {
 		return false
 	}
 	h.compared.needsPeer = false

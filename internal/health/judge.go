@@ -23,19 +23,25 @@ func Judge[T any](handlers []T, inspect func(T) (h *Record, available bool)) (ma
 	}
 	for _, handler := range handlers {
 		h, available := inspect(handler)
-		if h.faults == 0 && !h.Failing() && !h.compared.excludes() {
+		if h.faults == 0 && h.state() == healthy {
 			continue
 		}
 		peers, f, n := working, faults, outcomes
 		if available && h.streak() < minStreak {
 			peers, f, n = peers-1, f-h.faultCount(), n-h.outcomes
 		}
-		h.faulty.Store(peers > 0 && h.failsMoreThan(float64(f)/float64(max(n, 1))))
-		failing := h.Faulty() || peers > 0 && h.compared.excludes()
-		if failing && !h.Failing() {
+		verdict := healthy
+		switch {
+		case peers == 0: // There is no alternative to the handler.
+		case h.failsMoreThan(float64(f) / float64(max(n, 1))):
+			verdict = faulty
+		case h.compared.excludes():
+			verdict = avoided
+		}
+		previous := h.verdict.Swap(verdict)
+		if previous == healthy && verdict != healthy {
 			marked++
 		}
-		h.failing.Store(failing)
 	}
 	return marked
 }

@@ -21,12 +21,18 @@ const (
 	maxProbeLevel = 2
 )
 
+// The states of a handler, from best to worst.
+const (
+	healthy int32 = iota
+	limited       // an outlier that receives at most an equal share of the calls
+	avoided       // an outlier that receives only probes
+	faulty        // a handler that receives only probes because of its faults
+)
+
 // Record is what a node has observed of one handler. The zero value is ready to use. Only Failing and Faulty are safe
 // for concurrent use.
 type Record struct {
-	failing atomic.Bool // set by Judge if the handler is faulty, or the comparison excludes it
-	faulty  atomic.Bool // set by Judge if the handler has too many faults
-
+	verdict  atomic.Int32 // set by Judge to healthy, avoided or faulty
 	compared comparison
 
 	faults   uint64 // one bit per outcome, set for a fault; the lowest bit is the latest
@@ -41,13 +47,21 @@ type Record struct {
 	probeLevel int
 }
 
+// state returns the worst state that applies to the handler.
+func (h *Record) state() int32 {
+	if h.compared.outlier {
+		return max(h.verdict.Load(), limited)
+	}
+	return h.verdict.Load()
+}
+
 // AddOutcome records a success or a fault. The faults of a failing handler are forgotten when it has recovered.
 func (h *Record) AddOutcome(fault bool) {
 	h.faults = shiftIn(h.faults, fault)
 	h.outcomes = min(h.outcomes+1, outcomeWindow)
 	if h.Faulty() && bits.TrailingZeros64(h.faults) >= minStreak {
 		h.faults, h.outcomes = 0, minStreak
-		h.faulty.Store(false)
+		h.verdict.Store(avoided) // Judge decides whether the comparison still excludes the handler.
 	}
 }
 
@@ -91,7 +105,7 @@ func (h *Record) SlowerThan(o *Record) bool {
 }
 
 // Failing reports whether the handler should receive only probes.
-func (h *Record) Failing() bool { return h.failing.Load() }
+func (h *Record) Failing() bool { return h.verdict.Load() >= avoided }
 
 // Recovering reports whether the handler is failing, but its latest probe has succeeded.
 func (h *Record) Recovering() bool {
@@ -127,4 +141,4 @@ func (h *Record) ProbeDue(now time.Time, calls uint64, handlers int) bool {
 }
 
 // Faulty reports whether the handler has too many errors for which [IsFault] is true. It is safe for concurrent use.
-func (h *Record) Faulty() bool { return h.faulty.Load() }
+func (h *Record) Faulty() bool { return h.verdict.Load() == faulty }
