@@ -18,8 +18,9 @@ const (
 	updatesPerLimit = 64
 	// While the memory is full, garbage collections detect that data was deleted. The pause between them starts at minCollectPause,
 	// and grows to updateInterval, or to collectPauseFactor times their duration.
-	minCollectPause    = 50 * time.Millisecond
-	collectPauseFactor = 10
+	minCollectPause     = 50 * time.Millisecond
+	collectPauseFactor  = 10
+	collectPauseDivisor = 4 // divides the time for which the memory has been full
 )
 
 // Grace is how long writes wait for a full memory to recover before they are rejected. In that time, the caches shrink and the
@@ -140,7 +141,7 @@ func (b *Budget) update() State {
 	case headroom < 0 && !b.Full():
 		b.fullSince.Store(&now)
 		b.nextCollect = now.Add(minCollectPause)
-	case headroom > capacity/64:
+	case headroom > capacity/marginDivisor:
 		b.fullSince.Store(nil)
 	}
 
@@ -161,7 +162,7 @@ func (b *Budget) update() State {
 	if b.Full() {
 		free = min(free, b.Limit().headroom(s)+s.Live-b.data)
 	}
-	b.shares.Store(divide(free, b.Limit().Bytes/64, &usual, &last))
+	b.shares.Store(divide(free, b.Limit().Bytes/minCacheDivisor, &usual, &last))
 	for _, c := range caches {
 		c.enforce()
 	}
@@ -178,7 +179,7 @@ func (b *Budget) measure() Sample {
 	s, start := b.sample(), time.Now()
 	b.unmeasured += b.added.Swap(0)
 	capacity, _ := b.Limit().capacity(s)
-	due := s.Cycle == b.cycle && s.Live+b.unmeasured > capacity+capacity/64
+	due := s.Cycle == b.cycle && s.Live+b.unmeasured > capacity+capacity/marginDivisor
 	if b.Full() {
 		due = !start.Before(b.nextCollect)
 	}
@@ -188,7 +189,7 @@ func (b *Budget) measure() Sample {
 	b.Limit().Process.Collect()
 	if since := b.FullSince(); since != nil {
 		longest := max(updateInterval, collectPauseFactor*time.Since(start))
-		b.nextCollect = time.Now().Add(min(max(time.Since(*since)/4, minCollectPause), longest))
+		b.nextCollect = time.Now().Add(min(max(time.Since(*since)/collectPauseDivisor, minCollectPause), longest))
 	}
 	return b.sample()
 }
@@ -219,7 +220,7 @@ func (b *Budget) resize(s System) bool {
 // and to data in transit. Those that shrink last get up to half. Each of the two classes gets at least minimum bytes.
 func divide(free, minimum int64, usual, last *Sizes) *shares {
 	var s shares
-	s.last, _ = last.Shares(max(free/2, minimum), 1)
-	s.busy, s.idle = usual.Shares(max(free/4-last.total(), minimum), 1)
+	s.last, _ = last.Shares(max(free/lastCacheDivisor, minimum), 1)
+	s.busy, s.idle = usual.Shares(max(free/cacheDivisor-last.total(), minimum), 1)
 	return &s
 }

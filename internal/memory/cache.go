@@ -117,7 +117,8 @@ func (c *Cache) classify(now time.Time, usual, last *Sizes) int64 {
 
 // enforce calls shrink if the cache exceeds its share. An owner that cannot drop more is not woken again for a similar share.
 func (c *Cache) enforce() {
-	if share := c.Share(); c.size.Load() > share && (c.asked == 0 || share < c.asked/8*7) {
+	const similarEighths = 7
+	if share := c.Share(); c.size.Load() > share && (c.asked == 0 || share < c.asked/8*similarEighths) {
 		c.asked = share
 		c.shrink()
 	}

@@ -8,7 +8,7 @@ import (
 // Fits reports whether the live heap can grow by a number of bytes before the memory is full. Up to 1/256 of the limit always
 // fits. Fits runs a garbage collection before it returns false, so the caller must not call it often.
 func (b *Budget) Fits(bytes int64) bool {
-	if b == nil || bytes <= b.Limit().Bytes/256 {
+	if b == nil || bytes <= b.Limit().Bytes/alwaysFitsDivisor {
 		return true
 	}
 	fits := func() bool {

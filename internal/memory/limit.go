@@ -16,6 +16,23 @@ const LimitEnv = "MOSAIK_MEMORY_LIMIT"
 // minLimit is the smallest limit that can be configured, in bytes. A smaller number probably lacks its unit.
 const minLimit = 32 << 20
 
+// The fractions of the memory budget. A divisor of 64 stands for 1/64 of the limit, unless its comment names another base.
+const (
+	usableTenths      = 9   // the size that the process plans to stay within
+	nearLimitTenths   = 8   // the heap size that counts as near the limit
+	offHeapDivisor    = 16  // the room for a store's buffers, up to maxOffHeap
+	overshootDivisor  = 32  // how far gaps may push the process beyond the soft limit
+	bufferDivisor     = 32  // the largest buffer for data in transit, but at least minBuffer
+	alwaysFitsDivisor = 256 // the growth that needs no measurement
+	minCacheDivisor   = 64  // the minimum for each class of caches
+	cacheDivisor      = 4   // the caches' share of the free memory
+	lastCacheDivisor  = 2   // the share of the free memory for caches that shrink last
+	idleDivisor       = 4   // the share of a budget that idle logs or caches may keep
+	marginDivisor     = 64  // the hysteresis around the capacity, as a fraction of the capacity
+
+	maxOffHeap, minBuffer = 64 << 20, 4 << 20 // bytes
+)
+
 // Limit is the size at which the process would be killed. The zero value means no limit.
 type Limit struct {
 	Bytes int64
@@ -94,7 +111,7 @@ func (l Limit) SetSoftLimit() {
 	case l.Bytes == 0:
 		debug.SetMemoryLimit(math.MaxInt64)
 	default:
-		debug.SetMemoryLimit(l.usable() - min(l.Bytes/16, 64<<20))
+		debug.SetMemoryLimit(l.usable() - min(l.Bytes/offHeapDivisor, maxOffHeap))
 	}
 }
 
@@ -103,11 +120,11 @@ func (l Limit) Buffer(usual int) int {
 	if l.Bytes == 0 {
 		return usual
 	}
-	return int(min(int64(usual), max(l.Bytes/32, 4<<20)))
+	return int(min(int64(usual), max(l.Bytes/bufferDivisor, minBuffer)))
 }
 
 // usable returns the size that the process plans to stay within. The rest of the limit absorbs bursts.
-func (l Limit) usable() int64 { return l.Bytes / 10 * 9 }
+func (l Limit) usable() int64 { return l.Bytes / 10 * usableTenths }
 
 // capacity returns the live heap in bytes above which the memory is full, and the live heap that caches should stay below.
 func (l Limit) capacity(s Sample) (data, caches int64) {
@@ -133,7 +150,7 @@ func (l Limit) headroom(s Sample) int64 {
 	capacity, _ := l.capacity(s)
 	ceiling := l.usable() - s.Foreign
 	if s.SoftLimit <= l.Bytes {
-		ceiling = max(ceiling, s.SoftLimit+l.Bytes/32)
+		ceiling = max(ceiling, s.SoftLimit+l.Bytes/overshootDivisor)
 	}
 	return min(capacity, ceiling-s.Runtime-s.Unused) - s.Live
 }

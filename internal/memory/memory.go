@@ -27,4 +27,4 @@ func Read() Usage {
 }
 
 // NearLimit reports whether the heap needs at least 80 % of the limit.
-func (u Usage) NearLimit() bool { return u.Limit != 0 && u.Peak >= u.Limit/10*8 }
+func (u Usage) NearLimit() bool { return u.Limit != 0 && u.Peak >= u.Limit/10*nearLimitTenths }

@@ -22,8 +22,8 @@ func (l *Sizes) total() int64 { return l.busyBytes + l.idleBytes }
 // Shares returns the limits for each busy one and for each idle one. The busy ones may use three quarters of the budget, and
 // each class may use what the other leaves.
 func (l *Sizes) Shares(budget, minimum int64) (busy, idle int64) {
-	busy = fairShare(l.busy, budget-min(l.idleBytes, budget/4))
-	idle = fairShare(l.idle, max(budget-l.busyBytes, budget/4))
+	busy = fairShare(l.busy, budget-min(l.idleBytes, budget/idleDivisor))
+	idle = fairShare(l.idle, max(budget-l.busyBytes, budget/idleDivisor))
 	return max(busy, minimum), max(idle, minimum)
 }
 
