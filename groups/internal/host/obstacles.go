@@ -41,8 +41,8 @@ func (l *loop) obstacles() []core.Obstacle {
 // knownObstacles returns the obstacles that concern this node itself or a particular peer.
 func (l *loop) knownObstacles() []core.Obstacle {
 	var rejected, silent []core.Obstacle
-	add := func(kind bootstrap.Kind, format string, args ...any) {
-		o := core.Obstacle{Text: fmt.Sprintf(format, args...), Kind: kind}
+	add := func(kind bootstrap.Kind, code status.Code, format string, args ...any) {
+		o := core.Obstacle{Text: fmt.Sprintf(format, args...), Code: code, Kind: kind}
 		if kind.Rejected() {
 			rejected = append(rejected, o)
 		} else {
@@ -50,14 +50,13 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		}
 	}
 	if own := l.State().TicketRejection; own != "" {
-		text := fmt.Sprintf("the group's validators reject this node's ticket: %s; %s", own, remedy(link.CodeGroupNotAllowed))
-		rejected = append(rejected, core.Obstacle{Text: text, Code: status.CodeNotAllowed, Kind: bootstrap.RejectedTicket})
+		add(bootstrap.RejectedTicket, status.CodeNotAllowed,
+			"the group's validators reject this node's ticket: %s; %s", own, remedy(link.CodeGroupNotAllowed))
 	} else if l.svc.mesh.OwnTicketPending(l.cfg.ID) {
-		add(bootstrap.RejectedMember, "the group's validators are checking this node's ticket")
+		add(bootstrap.RejectedMember, "", "the group's validators are checking this node's ticket")
 	}
 	if text := l.nameClashObstacle(); text != "" {
-		add(bootstrap.RejectedMember, "%s", text)
-		rejected[len(rejected)-1].Code = status.CodeNameReused
+		add(bootstrap.RejectedMember, status.CodeNameReused, "%s", text)
 	}
 	disc := l.svc.node.Disc
 	mismatches, unanswered := l.svc.missingPeers()
@@ -75,8 +74,8 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		if at := address[x.Peer]; at != "" {
 			peer = names.Label(at, x.Peer.Short())
 		}
-		add(bootstrap.RejectedPeer, "peer %s of this network is rejected: another network secret; all nodes need the same secret, or none", peer)
-		rejected[len(rejected)-1].Code = status.CodeSecretMismatch
+		add(bootstrap.RejectedPeer, status.CodeSecretMismatch,
+			"peer %s of this network is rejected: another network secret; all nodes need the same secret, or none", peer)
 	}
 	for _, c := range unanswered {
 		peer := c.Address
@@ -87,17 +86,16 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		switch {
 		case rejectedPeers[c.Addr.ID]:
 		case c.Refusal() != "":
-			add(bootstrap.RejectedPeer, "%s", c.Problem())
-			rejected[len(rejected)-1].Code = c.ProblemCode()
+			add(bootstrap.RejectedPeer, c.ProblemCode(), "%s", c.Problem())
 		case l.svc.node.Agent.IsDNSError(c.Err):
-			add(bootstrap.SilentPeer, "%s", c.Problem())
+			add(bootstrap.SilentPeer, "", "%s", c.Problem())
 		default:
-			add(bootstrap.SilentPeer, "bootstrap peer %s has not responded; start it, or remove it from the list", peer)
+			add(bootstrap.SilentPeer, "", "bootstrap peer %s has not responded; start it, or remove it from the list", peer)
 		}
 	}
 	for _, p := range l.svc.peersWithUnknownGroups() {
 		if l.cfg.Engine.Durable || !l.svc.node.Agent.ExitedLocally(p.Addr()) {
-			add(bootstrap.SilentMember, "peer %s has more groups than its peer entry lists, and has not sent the complete list yet; "+
+			add(bootstrap.SilentMember, "", "peer %s has more groups than its peer entry lists, and has not sent the complete list yet; "+
 				"unless it responds, its peer entry expires at %s", disc.Describe(p.ID()), humanize.Timestamp(disc.ExpiresAt(p)))
 		}
 	}
@@ -109,16 +107,16 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		case !l.cfg.Engine.Durable && l.svc.node.Agent.ExitedLocally(p.Addr()):
 			// The state of an in-memory member was lost with its process.
 		case denied:
-			add(bootstrap.RejectedMember, "no bond to %s: %s; it may run the group with the previous validators, and needs a ticket that the new validators accept",
-				disc.Describe(p.ID()), r)
+			add(bootstrap.RejectedMember, "", "no bond to %s: %s; it may run the group with the previous validators, "+
+				"and needs a ticket that the new validators accept", disc.Describe(p.ID()), r)
 		case r != nil && r.Permanent():
-			add(bootstrap.RejectedMember, "no bond to %s: %s; %s", disc.Describe(p.ID()), r, remedy(r.Code))
-			rejected[len(rejected)-1].Code = reason.FromLink(r.Code)
+			kind := bootstrap.RejectedMember
 			if r.Code == link.CodeGroupNotAllowed {
-				rejected[len(rejected)-1].Kind = bootstrap.RejectedTicket
+				kind = bootstrap.RejectedTicket
 			}
+			add(kind, reason.FromLink(r.Code), "no bond to %s: %s; %s", disc.Describe(p.ID()), r, remedy(r.Code))
 		default:
-			add(bootstrap.SilentMember, "member %s cannot be reached; unless it returns, its peer entry expires at %s",
+			add(bootstrap.SilentMember, "", "member %s cannot be reached; unless it returns, its peer entry expires at %s",
 				disc.Describe(p.ID()), humanize.Timestamp(disc.ExpiresAt(p)))
 			silent[len(silent)-1].Peer = p.ID()
 		}
