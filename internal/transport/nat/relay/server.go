@@ -27,8 +27,8 @@ type Limits struct {
 	CircuitRate float64
 	// TotalRate is the maximum throughput of all circuits together, in bytes per second.
 	TotalRate float64
-	// BufferedBytes is a soft limit for the bytes that all circuits buffer. Above it, the relay stops reading for any
-	// direction of a circuit that already buffers 32 KiB.
+	// BufferedBytes is a soft limit for the bytes that all circuits buffer. Above it, each direction of a circuit
+	// reads only until it buffers 8 KiB.
 	BufferedBytes int
 }
 
@@ -43,7 +43,7 @@ type Server struct {
 	limits   Limits
 	host     Host
 	total    *rate.Limiter // enforces Limits.TotalRate
-	buffered atomic.Int64  // bytes buffered in all circuits
+	buffered atomic.Int64  // bytes buffered in all circuits, or reserved for reads in progress
 	written  atomic.Int64  // bytes forwarded since the last call of Sample
 
 	mu           sync.Mutex               // guards the following fields
@@ -236,6 +236,7 @@ func (srv *Server) splice(ctx context.Context, a, b link.Stream) {
 const (
 	minChunk        = 2 << 10
 	maxChunk        = 32 << 10   // bytes per read or write
+	minQueue        = 8 << 10    // bytes that a pipe may buffer even if the relay is above Limits.BufferedBytes
 	maxQueue        = 2 * window // buffered bytes; a correct peer sends at most one window plus frame headers
 	pipeIdleTimeout = time.Minute
 )
@@ -274,17 +275,16 @@ func (p *pipe) readLoop() error {
 	buf := make([]byte, minChunk)
 	for {
 		p.waitForRoom()
-		p.from.SetReadDeadline(time.Now().Add(pipeIdleTimeout))
-		n, err := p.from.Read(buf)
-		if n > 0 && !p.put(buf[:n]) {
-			return errWindowExceeded
+		if p.server.buffersFull() && len(buf) > minChunk {
+			buf = make([]byte, minChunk)
 		}
+		n, err := p.read(buf)
 		switch {
 		case err == io.EOF:
 			return nil
 		case err != nil:
 			return err
-		case n == len(buf) && n < maxChunk:
+		case n == len(buf) && n < maxChunk && !p.server.buffersFull():
 			buf = make([]byte, 2*n)
 		case n < minChunk && len(buf) == maxChunk:
 			buf = make([]byte, minChunk)
@@ -292,11 +292,28 @@ func (p *pipe) readLoop() error {
 	}
 }
 
-// waitForRoom blocks while the relay is above Limits.BufferedBytes and this pipe buffers at least one chunk.
+// read reads once from the source into the queue. A large read counts as buffered while it blocks, because the reads of all
+// pipes can complete at the same time.
+func (p *pipe) read(buf []byte) (int, error) {
+	reserved := int64(len(buf) - minChunk)
+	p.server.buffered.Add(reserved)
+	defer p.server.buffered.Add(-reserved)
+	p.from.SetReadDeadline(time.Now().Add(pipeIdleTimeout))
+	n, err := p.from.Read(buf)
+	if n > 0 && !p.put(buf[:n]) {
+		return 0, errWindowExceeded
+	}
+	return n, err
+}
+
+// buffersFull reports whether the relay has reached Limits.BufferedBytes.
+func (srv *Server) buffersFull() bool { return srv.buffered.Load() >= int64(srv.limits.BufferedBytes) }
+
+// waitForRoom blocks while the relay's buffers are full and another read could take this pipe above minQueue.
 func (p *pipe) waitForRoom() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for !p.writeDone && p.buffered >= maxChunk && p.server.buffered.Load() >= int64(p.server.limits.BufferedBytes) {
+	for !p.writeDone && p.buffered+minChunk > minQueue && p.server.buffersFull() {
 		p.changed.Wait()
 	}
 }

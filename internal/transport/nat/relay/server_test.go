@@ -82,3 +82,22 @@ func TestRelayMemoryIsBounded(t *testing.T) {
 		}
 	})
 }
+
+// A relay with the maximum number of stalled circuits buffers at most 128 MiB. The test scales the limits down.
+func TestFullRelayBuffers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const scale = 64
+		limits := DefaultLimits
+		limits.BufferedBytes /= scale
+		r := NewServer(nil, limits)
+		for range limits.Circuits / scale {
+			a, b := &floodingStream{blockedStream: newBlockedStream(nil)}, &floodingStream{blockedStream: newBlockedStream(nil)}
+			go r.splice(t.Context(), a, b)
+			synctest.Wait()
+		}
+		if held := r.buffered.Load() * scale >> 20; held > 128 {
+			t.Errorf("the relay buffers %d MiB", held)
+		}
+	})
+}
