@@ -110,12 +110,10 @@ func (h *host) unusedCircuitsLocked(st *peerState, d time.Duration) (unused []*c
 	return unused
 }
 
-// reopenable removes the outbound connections if peers cannot dial this host. The caller must not hold h.mu.
+// reopenable removes the outbound connections if this host has no relay. A successful dial-back is not enough, because it may
+// have come from a private network that the peer cannot reach. The caller must not hold h.mu.
 func (h *host) reopenable(conns []*conn) []*conn {
-	if len(conns) == 0 || h.cfg.Transient {
-		return conns
-	}
-	if r := h.Reachability(); r.Open || len(r.Relays) > 0 {
+	if len(conns) == 0 || h.cfg.Transient || len(h.Reachability().Relays) > 0 {
 		return conns
 	}
 	return slices.DeleteFunc(conns, func(c *conn) bool { return c.dialed })

@@ -51,7 +51,9 @@ func TestIdleCircuits(t *testing.T) {
 	network := middle.cfg.Network
 
 	t.Run("closed despite hole punching", func(t *testing.T) {
-		from := openTuned(t, frequentMaintenance, network, "127.0.0.1:0", reachInternet)
+		from := openTuned(t, frequentMaintenance, network, "", behindNAT)
+		connect(t, from, middle)
+		waitForRelays(t, from, 1)
 		connectTo(t, from, at)
 		s, err := from.Open(t.Context(), at.ID, "echo")
 		if err != nil {
@@ -95,6 +97,16 @@ func TestIdleCircuits(t *testing.T) {
 		backdate(t, from, at.ID)
 		backdate(t, target, from.ID())
 		if len(from.expiredCircuits())+len(target.expiredCircuits()) > 0 {
+			t.Error("the only path to the dialer has expired")
+		}
+	})
+
+	t.Run("kept if only the relay has dialed back", func(t *testing.T) {
+		from := openHost(t, network, "127.0.0.1:0", reachInternet)
+		connectTo(t, from, at)
+		eventually(t, "a successful dial-back", func() bool { return from.Reachability().Open })
+		backdate(t, from, at.ID)
+		if len(from.expiredCircuits()) > 0 {
 			t.Error("the only path to the dialer has expired")
 		}
 	})
