@@ -236,6 +236,9 @@ func (m *Manager) Status() (out transport.Reachability) {
 	out.Known, out.Open = reachability(addrs)
 	out.Private = len(addrs) > 0 && ScopeOf(addrs[0].ip) != ScopePublic // Public addresses sort first.
 	for _, a := range addrs {
+		if a.ip.IsLoopback() && len(out.Observed) > 0 && !addrs[0].ip.IsLoopback() {
+			break // Loopback addresses sort last, and mean nothing to other hosts.
+		}
 		out.Translated = out.Translated || !a.local
 		if !out.Open {
 			out.Observed = append(out.Observed, a.ip.String())

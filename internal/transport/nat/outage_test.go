@@ -232,3 +232,16 @@ func TestNewAddressReplacesObservations(t *testing.T) {
 		}
 	})
 }
+
+// A peer on the same host, such as a command, does not add a loopback address to the status.
+func TestStatusOmitsLoopback(t *testing.T) {
+	runSite(t, func(t *testing.T, s *simSite) {
+		want := s.manager.Status().Observed
+		s.manager.mu.Lock()
+		s.manager.observed.add(id.PeerID{1}, &observation{ip: netip.MustParseAddr("127.0.0.1"), local: true, at: time.Now()})
+		s.manager.mu.Unlock()
+		if got := s.manager.Status().Observed; !slices.Equal(got, want) {
+			t.Errorf("observed addresses: %v, want %v", got, want)
+		}
+	})
+}
