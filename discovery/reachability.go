@@ -60,6 +60,7 @@ const maxNamedRelayed = 3
 
 // explainRelayed continues the text of describeReachability with the reason why the connections to the peers are relayed,
 // and with the remedy. It returns an empty string if there are no such peers, or if that text already has a remedy.
+// The doctor command recognizes the remedy by its first four words.
 func explainRelayed(o transport.Reachability, peers []PeerID, table *names.Table) string {
 	if len(peers) == 0 || o.Known && !o.Open && len(o.Relays) == 0 {
 		return ""

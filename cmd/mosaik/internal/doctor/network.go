@@ -225,7 +225,7 @@ func (chk *checker) checkNodes(own status.Node, responses []status.Node, remote 
 		}
 		// A node that accepts no inbound connections repeats its Reach in a note.
 		if chk.nodeConfig.Reach == transport.ReachInternet && n.Reach != "" && !slices.Contains(n.NoteCodes, status.CodeNoInbound) {
-			out = append(out, Result{OK, "node " + name, n.Reach, ""})
+			out = append(out, reachResult(name, n.Reach))
 		}
 		for i, note := range n.Notes {
 			if !lags.Covers(n.ID, note) {
@@ -245,6 +245,15 @@ func (chk *checker) checkNodes(own status.Node, responses []status.Node, remote 
 		out = append(out, Result{OK, "nodes", found, ""})
 	}
 	return out
+}
+
+// reachResult reports how a node is reached. If the text ends with advice for relayed connections, that becomes the remedy.
+func reachResult(name, reach string) Result {
+	const advice = "For a direct path, "
+	if found, action, ok := strings.Cut(reach, ". "+advice); ok {
+		return Result{OK, "node " + name, found, advice + action + "."}
+	}
+	return Result{OK, "node " + name, reach, ""}
 }
 
 // unresponsiveRemedy returns the advice for a known node that has not reported its status.

@@ -25,3 +25,13 @@ func TestRemedyFollowsRejectionCode(t *testing.T) {
 		}
 	}
 }
+
+func TestRelayAdviceIsRemedy(t *testing.T) {
+	t.Parallel()
+	const found, advice = "others reach this node through hub. Its traffic with b is relayed", "For a direct path, allow outbound UDP"
+	for reach, want := range map[string]string{found: "", found + ". " + advice: advice + "."} {
+		if got := reachResult("a", reach); got != (Result{OK, "node a", found, want}) {
+			t.Errorf("%q: %+v", reach, got)
+		}
+	}
+}
