@@ -46,7 +46,15 @@ func (rp *rttProber) runProbes() {
 }
 
 // fullMesh reports whether the network is so small that the probes connect all pairs. Each node then detects every crash itself.
-func (rp *rttProber) fullMesh() bool { return rp.d.store.size() <= maxConnsForProbe }
+// Lost peers do not count, because each node that crashes and restarts with a new key leaves one behind.
+func (rp *rttProber) fullMesh() bool { return rp.d.store.numReachable() <= maxConnsForProbe }
+
+// numReachable returns the number of peers with a signed entry that are not lost.
+func (s *store) numReachable() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.core.Len() - s.core.NumLost()
+}
 
 // protectMesh keeps the relayed connections of a full mesh open. It takes and returns the protected peers.
 func (rp *rttProber) protectMesh(before []PeerID) (now []PeerID) {

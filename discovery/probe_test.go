@@ -82,6 +82,10 @@ func TestProbesSpareRelays(t *testing.T) {
 					if !nodes[0].prober.needsProbe(nodes[1].self) {
 						t.Error("a silent peer is not probed")
 					}
+					nodes[0].store.markLost(nodes[1].self, 0)
+					if !nodes[0].prober.fullMesh() {
+						t.Error("a lost peer counts toward the size of the network")
+					}
 				}
 			})
 		})
