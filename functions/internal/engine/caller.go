@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -120,8 +121,8 @@ func (c *Caller) Close() {
 	}
 }
 
-// update rebuilds the list of allowed candidates from the catalog.
-func (c *Caller) update(now time.Time) {
+// update rebuilds the list of allowed candidates from the catalog. It returns the candidates whose addresses have changed.
+func (c *Caller) update(now time.Time) (moved []id.PeerID) {
 	var list []*candidate
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -158,6 +159,9 @@ func (c *Caller) update(now time.Time) {
 		}
 		if cand.info.Version() != info.Version() {
 			changed = cand.clearRejection() || changed
+			if old[cand.peer] != nil && !slices.Equal(cand.info.Addr().Addrs, info.Addr().Addrs) {
+				moved = append(moved, cand.peer)
+			}
 		}
 		cand.info = info
 		if rtt, ok := info.RTT(); ok {
@@ -183,6 +187,7 @@ func (c *Caller) update(now time.Time) {
 		c.changed = make(chan struct{})
 	}
 	c.candidates, c.denied = list, denied
+	return moved
 }
 
 // Candidates returns the nodes that may be called, and a channel that is closed when they change.

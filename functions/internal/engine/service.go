@@ -139,7 +139,11 @@ func (s *Service) reconcile() time.Time {
 		maintain(h.admission)
 	}
 	for _, c := range callers {
-		c.update(now)
+		for _, peer := range c.update(now) {
+			s.mu.Lock()
+			s.links.Retry(peer)
+			s.mu.Unlock()
+		}
 		maintain(c.admission)
 	}
 	if busy {
