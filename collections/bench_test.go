@@ -70,6 +70,31 @@ func BenchmarkMapGet(b *testing.B) {
 	}
 }
 
+// BenchmarkShareValues reads one key of a Map, with and without ShareValues.
+func BenchmarkShareValues(b *testing.B) {
+	benchmarkSharing(b, "string", "k", string(make([]byte, 64)))
+	benchmarkSharing(b, "64B", "k", make([]byte, 64))
+	benchmarkSharing(b, "4KiB", "k", make([]byte, 4096))
+	benchmarkSharing(b, "struct", exportedKey{}, amountOf(100))
+}
+
+func benchmarkSharing[K comparable, V any](b *testing.B, name string, key K, value V) {
+	run := func(mode string, opts ...collections.Option) {
+		b.Run(name+"/"+mode, func(b *testing.B) {
+			m := must(collections.NewMap[K, V](testnet.Loopback(b, 1).Node(0), "m", append(opts, collections.ExpectMembers(1))...))
+			must(m.Put(b.Context(), key, value))
+			b.ReportAllocs()
+			for b.Loop() { // the first read builds the index
+				if _, ok := m.Get(key); !ok {
+					b.Fatal("the entry is missing")
+				}
+			}
+		})
+	}
+	run("owned")
+	run("shared", collections.ShareValues())
+}
+
 // BenchmarkMapPut writes 40-byte values from one of three members and, for comparison, executes plain group commands of
 // the same size. It also reports the CPU time of all members.
 func BenchmarkMapPut(b *testing.B) {

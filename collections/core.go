@@ -38,6 +38,7 @@ func bufferWith[K comparable, V any](h *handle, key K) *coding.EntryBufferOf[K, 
 // get returns the value of a key, unless the key is missing or has expired.
 func get[K comparable, V any](h *handle, key K) (v V, ok bool) {
 	s := bufferWith[K, V](h, key)
+	s.KeyOnly = false
 	ok = h.local.Get(&s.Lookup)
 	if ok {
 		v = s.Value

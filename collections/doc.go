@@ -79,8 +79,8 @@
 //
 // The reads of a writer or a reader reflect the writes that this node has applied. They include all of the node's own
 // writes, but may lag behind the writes of other nodes. After [MapReader.Strong] returns, reads reflect every write that
-// was committed before the call. All readers on a node share the returned values, so do not modify their slices, maps or
-// pointers. The reads of a client are linearizable, unless their context comes from [WithStaleReads].
+// was committed before the call. The caller owns the returned values and may modify them, unless the handle has the option
+// [ShareValues]. The reads of a client are linearizable, unless their context comes from [WithStaleReads].
 //
 // [MapReader.Watch] yields the current entries and then each [Change]. [MapReader.WatchPrefix] watches only the keys
 // with a prefix.

@@ -44,12 +44,16 @@ func NewMapReader[K comparable, V any](net *mosaik.Network, name string, opts ..
 	return &MapReader[K, V]{c}, nil
 }
 
-// Get returns the value of a key. It returns false if the key is missing.
+// Get returns the value of a key. It returns false if the key is missing. The caller owns the value; see [ShareValues].
 func (r *MapReader[K, V]) Get(key K) (V, bool) { return get[K, V](r.handle, key) }
 
 // Has reports whether the map contains a key.
 func (r *MapReader[K, V]) Has(key K) bool {
-	_, ok := get[K, V](r.handle, key)
+	s := bufferWith[K, V](r.handle, key)
+	s.KeyOnly = true
+	ok := r.local.Get(&s.Lookup)
+	s.Clear()
+	r.buffers.Put(s)
 	return ok
 }
 
@@ -102,7 +106,8 @@ func (r MapReader[K, V]) Watch(ctx context.Context, from Version) iter.Seq[Chang
 	return watch[K, V](ctx, r.handle, from)
 }
 
-// Get returns the value of a key from this node's replica. It returns false if the key is missing.
+// Get returns the value of a key from this node's replica. It returns false if the key is missing. The caller owns the value;
+// see [ShareValues].
 func (m *Map[K, V]) Get(key K) (V, bool) { return get[K, V](m.handle, key) }
 
 // Put sets the value of a key. Outcome.Value is the previous value, and OK reports whether the key existed.

@@ -173,6 +173,19 @@ func Voter() Option {
 // replica. Strong reads stay linearizable, and wait for the writes in flight. See [groups.WithEarlyCommit].
 func WithEarlyCommit() Option { return scopeWithEarlyCommit.of(WithGroup(groups.WithEarlyCommit())) }
 
+// ShareValues lets the reads of a handle return values that share their slices, maps and pointers with other readers.
+// [MapReader.Get], [CellReader.Load] and the reads of a [Once] then use a cache instead of decoding a copy for each call.
+// The caller must not modify these values. Handles without the option are not affected, even on the same node.
+//
+// Values that consist only of numbers, booleans, strings, [time.Time] and the types of [net/netip] are cached without the
+// option. Iterators, watches, updates, transactions and clients always decode a copy.
+func ShareValues() Option {
+	return scopeShareValues.of(func(o *options) error {
+		o.ShareValues = true
+		return nil
+	})
+}
+
 // WithGroup passes options to the group of the collection.
 func WithGroup(opts ...groups.Option) Option {
 	return func(o *options) error {

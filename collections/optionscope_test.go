@@ -38,6 +38,7 @@ func TestOptionScopes(t *testing.T) {
 		"Observer":           {Observer(), all, "client"},
 		"Quota":              {Quota(0), "map set vec cell once queue", "reader client"},
 		"RequireTicket":      {RequireTicket(nil), all, ""},
+		"ShareValues":        {ShareValues(), "map cell once", "client"},
 		"StrictSteps":        {StrictSteps(), "queue log", ""},
 		"Voter":              {Voter(), all, "reader client"},
 		"WithChangedSecret":  {WithChangedSecret("a", "b"), all, ""},

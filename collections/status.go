@@ -1,6 +1,7 @@
 package collections
 
 import (
+	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
@@ -38,7 +39,7 @@ type Status struct {
 // publicStatus converts the engine's status. Its literals have no keys, so that they cannot miss a field.
 func publicStatus(s exchange.Status) Status {
 	return Status{
-		s.Name, s.Kind, s.Reader, s.Online, s.Reason, s.Version, s.Len, s.Size, s.Quota, s.Keys, s.Priorities, s.Values, s.Bound,
+		s.Name, s.Kind, s.Reader, s.Online, s.Reason, s.Version, s.Len, s.Size, s.Quota, s.Keys, s.Priorities, slices.Clone(s.Values), s.Bound,
 		s.Refused, s.Note, publicJobStats(s.Jobs), publicLogInfo(s.Log), s.Group, s.Deduplicates, s.Sources,
 	}
 }

@@ -12,8 +12,9 @@ type Pair interface {
 	// c is the key coder.
 	appendBound(dst []byte, c coder, o *codec.Ordering, v any) ([]byte, error)
 
-	// NewIndexMap returns an empty index map with capacity for n entries, and an EntryBuffer of the same types.
-	NewIndexMap(n int, hotOnly bool) (IndexMap, EntryBuffer)
+	// NewIndexMap returns an empty index map with capacity for n entries, and an EntryBuffer of the same types. If encoded is
+	// set, the map holds encoded values.
+	NewIndexMap(n int, hotOnly, encoded bool) (IndexMap, EntryBuffer)
 }
 
 // PairOf is the Pair for K and V. J is the type that stands for a key or a value in JSON form.
@@ -41,8 +42,14 @@ func (PairOf[K, V, J]) appendBound(dst []byte, c coder, o *codec.Ordering, v any
 	return codec.AppendBound(dst, c.(coderOf[K]).codec, o, v.(*K))
 }
 
-func (PairOf[K, V, J]) NewIndexMap(n int, hotOnly bool) (IndexMap, EntryBuffer) {
-	return &IndexMapOf[K, V]{Entries: make(map[K]V, n), hotOnly: hotOnly}, new(EntryBufferOf[K, V])
+func (PairOf[K, V, J]) NewIndexMap(n int, hotOnly, encoded bool) (IndexMap, EntryBuffer) {
+	x := &IndexMapOf[K, V]{hotOnly: hotOnly}
+	if encoded {
+		x.encoded = make(map[K]EncodedValue, n)
+	} else {
+		x.Entries = make(map[K]V, n)
+	}
+	return x, new(EntryBufferOf[K, V])
 }
 
 // coder is a codec without type parameters: it receives values as pointers.

@@ -24,15 +24,22 @@ func (s *EntryBufferOf[K, V]) Clear() { s.Key, s.Value = *new(K), *new(V) }
 type Lookup struct {
 	Types *Types
 	Query Query // the enclosing EntryBuffer
+	// KeyOnly is set if the caller does not need the value.
+	KeyOnly bool
 
 	Found   bool
 	Expires int64 // Unix nanoseconds; zero means never
+	// Encoded is set instead of the value of the EntryBuffer if the lookup has found the key in an index of encoded values.
+	Encoded EncodedValue
 	// RowCount is the number of rows in the table if the lookup found no index, and zero otherwise.
 	RowCount int
 	// Large is set with RowCount if the table is so large that reads first get an index of the hot keys. Fits is set if an
 	// index of all rows is within the limit. Both hold for a large table whose values share their memory with the index.
 	Large, Fits bool
 }
+
+// EncodedValue is a stored value and its type string.
+type EncodedValue struct{ Type, Data string }
 
 // Query is a read of the local state machine. It stores its own result.
 type Query interface{ Run(*QueryTarget) }
@@ -52,8 +59,12 @@ type rowFinder interface{ FindRow(*Lookup) }
 func (s *EntryBufferOf[K, V]) Run(t *QueryTarget) {
 	if all := t.IndexMaps.Load(); all != nil {
 		for _, x := range *all {
-			if x, ok := x.(*IndexMapOf[K, V]); ok {
-				s.Value, s.Found = x.Entries[s.Key]
+			if x, ok := x.(*IndexMapOf[K, V]); ok && (x.encoded != nil) == s.Types.DecodesEachRead {
+				if x.encoded != nil {
+					s.Encoded, s.Found = x.encoded[s.Key]
+				} else {
+					s.Value, s.Found = x.Entries[s.Key]
+				}
 				if !s.Found && x.hotOnly {
 					break
 				}
@@ -67,29 +78,36 @@ func (s *EntryBufferOf[K, V]) Run(t *QueryTarget) {
 	t.StateMachine.FindRow(&s.Lookup)
 }
 
-// IndexMap holds the decoded values of a table by key. Its only implementation is *IndexMapOf[K, V].
+// IndexMap holds the values of a table by key. Its only implementation is *IndexMapOf[K, V].
 type IndexMap interface {
 	Has(EntryBuffer) bool
-	Set(s EntryBuffer, expires int64)
+	Set(s EntryBuffer, encoded EncodedValue, expires int64)
 	Remove(EntryBuffer)
 	Clear()
 }
 
-// IndexMapOf is the IndexMap for one pair of types.
+// IndexMapOf is the IndexMap for one pair of types. Either Entries or encoded is nil; see Types.DecodesEachRead.
 type IndexMapOf[K comparable, V any] struct {
 	Entries  map[K]V
+	encoded  map[K]EncodedValue
 	expiries map[K]int64 // Unix nanoseconds; only for entries that expire
 	hotOnly  bool        // a key that is missing here may exist in the table
 }
 
 func (x *IndexMapOf[K, V]) Has(in EntryBuffer) bool {
-	_, ok := x.Entries[in.(*EntryBufferOf[K, V]).Key]
-	return ok
+	s := in.(*EntryBufferOf[K, V])
+	_, decoded := x.Entries[s.Key]
+	_, encoded := x.encoded[s.Key]
+	return decoded || encoded
 }
 
-func (x *IndexMapOf[K, V]) Set(in EntryBuffer, expires int64) {
+func (x *IndexMapOf[K, V]) Set(in EntryBuffer, encoded EncodedValue, expires int64) {
 	s := in.(*EntryBufferOf[K, V])
-	x.Entries[s.Key] = s.Value
+	if x.encoded != nil {
+		x.encoded[s.Key] = encoded
+	} else {
+		x.Entries[s.Key] = s.Value
+	}
 	if expires != 0 {
 		if x.expiries == nil {
 			x.expiries = make(map[K]int64)
@@ -103,10 +121,12 @@ func (x *IndexMapOf[K, V]) Set(in EntryBuffer, expires int64) {
 func (x *IndexMapOf[K, V]) Remove(in EntryBuffer) {
 	s := in.(*EntryBufferOf[K, V])
 	delete(x.Entries, s.Key)
+	delete(x.encoded, s.Key)
 	delete(x.expiries, s.Key)
 }
 
 func (x *IndexMapOf[K, V]) Clear() {
 	clear(x.Entries)
+	clear(x.encoded)
 	clear(x.expiries)
 }

@@ -24,6 +24,8 @@ type Types struct {
 	key, Value coder
 	// JSON reports whether the handle uses JSON.
 	JSON bool
+	// DecodesEachRead is set if readers must not share a decoded value, so that an index has to hold encoded values.
+	DecodesEachRead bool
 	// Current holds the codecs in use. For JSON, it is nil until the collection's schema is known. For Go types, it
 	// changes if the collection has JSON values.
 	Current atomic.Pointer[Codecs]
@@ -71,6 +73,7 @@ func TypesOf(p Pair, priorityType string) (*Types, error) {
 	if t.JSON {
 		return t, nil
 	}
+	t.DecodesEachRead = HasReferences(reflect.TypeOf(t.Value.NewValue()).Elem())
 	err = t.setCodecs(t.key, t.Value, priorityType)
 	t.ownDigest = t.Digest()
 	return t, err

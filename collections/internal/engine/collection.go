@@ -69,6 +69,9 @@ func New(net *mosaik.Network, k Kind, o *Config, pair, priorityPair coding.Pair,
 	if err != nil {
 		return nil, err
 	}
+	if o.ShareValues {
+		t.DecodesEachRead = false
+	}
 	if err := own.init(net, k, o); err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ type Config struct {
 	Quota       *int64           // see Quota; nil if the option is not given
 	MaxAttempts uint64           // see MaxAttempts; zero: no limit
 	StrictSteps bool             // see StrictSteps
+	ShareValues bool             // see ShareValues
 	Votes       bool             // see Voter
 	Tickets     bool             // see RequireTicket
 	Passive     bool             // see clientopt.Passive

@@ -13,8 +13,8 @@ import (
 // read often. Reads sample the keys that the index lacks. After enough samples, a new index is built from them and from
 // the keys of the previous index. Reads therefore never write to an index, and need no lock.
 //
-// An index shares string values with the rows. If that lets all rows fit, a large table gets a full index once many reads
-// miss its hot index.
+// An index shares string values and encoded values with the rows. If that lets all rows fit, a large table gets a full index
+// once many reads miss its hot index.
 
 // Limits for the estimated memory of an index, in bytes. Tests lower them.
 var (
@@ -25,6 +25,8 @@ var (
 const (
 	// indexEntryOverhead estimates the memory of an index entry beyond its encoded key and value.
 	indexEntryOverhead = 48
+	// encodedEntryOverhead is the same for an entry with an encoded value, which also refers to its type string.
+	encodedEntryOverhead = indexEntryOverhead + 16
 	// missSampling is the number of reads that miss a hot index for each key that is sampled.
 	missSampling = 16
 	// minHotSamples is the smallest number of samples for which an index is built.
@@ -40,6 +42,9 @@ func copiedIndexSize(r *replica.Replica) int64 { return r.Size() + int64(r.Len()
 func fullIndexSize(r *replica.Replica, t *coding.Types) int64 {
 	if t.HasStringValues() { // see shareString
 		return r.Table().KeyBytes() + int64(r.Len())*indexEntryOverhead
+	}
+	if t.DecodesEachRead {
+		return r.Table().KeyBytes() + int64(r.Len())*encodedEntryOverhead
 	}
 	return copiedIndexSize(r)
 }

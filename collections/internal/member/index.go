@@ -27,6 +27,9 @@ type indexedTypes struct {
 
 // index caches the decoded values of a table by key, which makes reads almost as fast as reads of a Go map. It is built
 // in the background after repeated reads by key, so nodes that only write or watch have no index.
+//
+// If a reader could modify a cached value through a slice, a map or a pointer, the index refers to the encoded values
+// instead, and each read decodes its own copy.
 type index struct {
 	types *coding.Types
 	// hotOnly is set if the index has only the keys that are read often; see hotKeys.
@@ -96,7 +99,7 @@ func (x *index) apply(s *replica.Schema, c *replica.Change, add bool) {
 	if x.types.DecodeKey(c.Key, key) == nil && (add || x.values.Has(x.scratch)) {
 		if c.Kind == replica.ChangePut && x.types.DecodeValue(s.Type(c.New.Type), c.New.Data, value) == nil {
 			shareString(value, c.New.Data)
-			x.values.Set(x.scratch, c.Expires)
+			x.values.Set(x.scratch, coding.EncodedValue{Type: s.Type(c.New.Type), Data: c.New.Data}, c.Expires)
 			if !add {
 				x.growth += int64(len(c.New.Data) - len(c.Old.Data))
 			}
@@ -145,6 +148,11 @@ func (c *replicaView) Get(a *coding.Lookup) bool {
 	_, _ = c.group.Query(context.Background(), a.Query, groups.Weak)
 	if a.RowCount > 0 {
 		c.recordIndexMiss(a)
+	}
+	if v := a.Encoded; v.Type != "" {
+		a.Encoded = coding.EncodedValue{}
+		_, value := a.Query.(coding.EntryBuffer).Pointers()
+		a.Found = a.KeyOnly || c.Types.DecodeValue(v.Type, v.Data, value) == nil // an index has only values that can be decoded
 	}
 	return a.Found && (a.Expires == 0 || a.Expires > c.Now())
 }
@@ -200,11 +208,11 @@ func (c *replicaView) buildIndex(hotOnly bool) {
 		return c.Lifetime.Err() == nil
 	}
 	if hotOnly {
-		x.values, x.scratch = c.Types.Pair.NewIndexMap(0, true)
+		x.values, x.scratch = c.Types.Pair.NewIndexMap(0, true, c.Types.DecodesEachRead)
 		_, limit := c.instance.caches.indexLimits()
 		x.initialSize = c.indexed.hot.fill(rows.Table(), limit, add)
 	} else {
-		x.values, x.scratch = c.Types.Pair.NewIndexMap(rows.Len(), false)
+		x.values, x.scratch = c.Types.Pair.NewIndexMap(rows.Len(), false, c.Types.DecodesEachRead)
 		rows.Table().Range("", "")(add)
 	}
 	if c.Lifetime.Err() != nil {

@@ -85,7 +85,8 @@ func typesOrNil(p *[]*indexedTypes) []*indexedTypes {
 }
 
 // addHandle registers a handle and returns the types that it must use: handles with the same Go types share one types
-// value and one index. addHandle fails if another handle on this node has incompatible types.
+// value and one index, unless only some of them decode each read. addHandle fails if another handle on this node has
+// incompatible types.
 func (i *instance) addHandle(handle *member, t *coding.Types, budget *memory.Budget) (*indexedTypes, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -99,7 +100,7 @@ func (i *instance) addHandle(handle *member, t *coding.Types, budget *memory.Bud
 				return nil, fmt.Errorf("%w on this node: %w", fault.ErrTypeMismatch, err)
 			}
 		}
-		if v.Pair == t.Pair && !t.JSON {
+		if v.Pair == t.Pair && v.DecodesEachRead == t.DecodesEachRead && !t.JSON {
 			use = v
 		}
 	}

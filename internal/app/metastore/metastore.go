@@ -176,7 +176,7 @@ func (s *Store) run(ctx context.Context, stored bool) {
 		if s.opts.Voter && !s.bootstrapping.Load() {
 			s.historySeen.Store(true)
 		}
-		records, err := collections.NewMap[string, record](s.net, MapName, s.mapOptions()...)
+		records, err := collections.NewMap[string, record](s.net, MapName, append(s.mapOptions(), collections.ShareValues())...)
 		if err == nil {
 			err = s.follow(ctx, records, stored)
 		}
