@@ -48,8 +48,8 @@ type dedupTable struct {
 	// forgets is set from Format5 on, which uses the following fields; see source.go.
 	forgets   bool
 	forgotten sequenceSets
-	sources   btree.Map[string, sourceInfo] // by id
-	itemTimes btree.Map[string, int64]      // by itemKey
+	sources   boxedMap[sourceInfo]     // by id
+	itemTimes btree.Map[string, int64] // by itemKey
 
 	// steps is empty below Format7; see step.go.
 	steps stepOutcomes

@@ -11,13 +11,18 @@ import (
 
 // expiringMap is a copy-on-write map whose entries may expire. The zero value is empty. Values must be immutable.
 type expiringMap[V any] struct {
-	entries btree.Map[string, expiringEntry[V]]
+	// entries holds values of the type expiringValue[V]; see boxedMap for the reason.
+	entries btree.Map[string, any]
 	// due holds the dueKey of each entry that expires.
 	due btree.Map[string, struct{}]
 }
 
 type expiringEntry[V any] struct {
-	key   string
+	key string
+	expiringValue[V]
+}
+
+type expiringValue[V any] struct {
 	value V
 	// expires is on the group's clock, in Unix nanoseconds. Zero means never.
 	expires int64
@@ -25,25 +30,31 @@ type expiringEntry[V any] struct {
 
 func (m *expiringMap[V]) len() int { return m.entries.Len() }
 
-func (m *expiringMap[V]) get(key string) (expiringEntry[V], bool) { return m.entries.Get(key) }
+func (m *expiringMap[V]) get(key string) (expiringEntry[V], bool) {
+	v, ok := unbox[expiringValue[V]](m.entries.Get(key))
+	if !ok {
+		return expiringEntry[V]{}, false
+	}
+	return expiringEntry[V]{key, v}, true
+}
 
 func (m *expiringMap[V]) all() iter.Seq[expiringEntry[V]] {
 	return func(yield func(expiringEntry[V]) bool) {
-		m.entries.Scan(func(_ string, e expiringEntry[V]) bool { return yield(e) })
+		m.entries.Scan(func(key string, v any) bool { return yield(expiringEntry[V]{key, v.(expiringValue[V])}) })
 	}
 }
 
 func (m *expiringMap[V]) set(key string, value V, expires int64) {
 	m.remove(key)
 	key = strings.Clone(key) // the key may be part of a large row
-	m.entries.Set(key, expiringEntry[V]{key, value, expires})
+	m.entries.Set(key, expiringValue[V]{value, expires})
 	if expires != 0 {
 		m.due.Set(dueKey(expires, key), struct{}{})
 	}
 }
 
 func (m *expiringMap[V]) remove(key string) {
-	if e, ok := m.entries.Delete(key); ok && e.expires != 0 {
+	if e, ok := unbox[expiringValue[V]](m.entries.Delete(key)); ok && e.expires != 0 {
 		m.due.Delete(dueKey(e.expires, key))
 	}
 }

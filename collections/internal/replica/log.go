@@ -5,8 +5,6 @@ import (
 	"math"
 	"slices"
 	"time"
-
-	"github.com/tidwall/btree"
 )
 
 const (
@@ -41,8 +39,8 @@ type Log struct {
 
 	// bytesSet, ageSet and unreadSet report whether an operation has set KeepBytes, KeepFor and KeepUnread.
 	bytesSet, ageSet, unreadSet bool
-	cursors                     btree.Map[string, Cursor]
-	workers                     btree.Map[string, *Workers]
+	cursors                     boxedMap[Cursor]
+	workers                     boxedMap[*Workers]
 	// steps counts the operations on the queues of all worker groups, and makes their claim tokens unique.
 	steps uint64
 	// swept is the Unix second in which the worker groups were last checked for expired state.

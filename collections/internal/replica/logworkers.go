@@ -45,7 +45,7 @@ type Workers struct {
 	// jobs holds the queue. The key of a row is its JobKey, and the value is the hash of its item's key.
 	jobs *Replica
 	// active maps the hash of each key that has open items to the offset of its job.
-	active btree.Map[string, uint64]
+	active boxedMap[uint64]
 	// waiting holds the other open items, each as the hash of its key followed by its offset.
 	waiting btree.Map[string, struct{}]
 	// unfinished holds the offsets of the open items and the dead letters. It is derived from jobs and waiting, and is empty in a

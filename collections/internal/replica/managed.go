@@ -244,7 +244,7 @@ func (q *Queue) registerSchedule(r *Replica, name string) {
 		return
 	}
 	if ticks.len() >= maxSchedules {
-		oldest := expiringEntry[int64]{value: math.MaxInt64}
+		oldest := expiringEntry[int64]{"", expiringValue[int64]{value: math.MaxInt64}}
 		for e := range ticks.all() {
 			if e.value <= oldest.value {
 				oldest = e

@@ -24,7 +24,7 @@ type queueRows struct {
 	// byState holds each row in the tree of its job state, sorted by order key.
 	byState [numJobStates]tree
 	// jobs holds queueItem.job by key, for the rows that have one.
-	jobs btree.Map[string, *Job]
+	jobs boxedMap[*Job]
 	// due holds the dueKey of each delayed or taken row.
 	due btree.Map[string, struct{}]
 	// failed holds a dueKey with Job.Since for each failed row.

@@ -26,7 +26,7 @@ type sequenceSets struct {
 	// ranges is nil until the first range is added.
 	ranges *btree.BTreeG[sequenceRange]
 	// gaps holds the number of gaps of each set that has any.
-	gaps btree.Map[string, int]
+	gaps btree.Map[string, int64]
 }
 
 // sequenceRange is an inclusive range of accepted numbers. Ranges of one set neither overlap nor touch.
@@ -134,7 +134,7 @@ func (s *sequenceSets) len() int {
 
 func (s *sequenceSets) gapsOf(id RecordID) int {
 	n, _ := s.gaps.Get(string(id[:]))
-	return n
+	return int(n)
 }
 
 func (s *sequenceSets) set(r sequenceRange) {
@@ -148,13 +148,13 @@ func (s *sequenceSets) set(r sequenceRange) {
 func (s *sequenceSets) addGaps(id RecordID, delta int) int {
 	key := string(id[:])
 	n, _ := s.gaps.Get(key)
-	n += delta
+	n += int64(delta)
 	if n == 0 {
 		s.gaps.Delete(key)
 	} else {
 		s.gaps.Set(key, n)
 	}
-	return n
+	return int(n)
 }
 
 // remove removes a whole set.

@@ -5,8 +5,6 @@ import (
 	"math"
 	"strings"
 
-	"github.com/tidwall/btree"
-
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
@@ -99,7 +97,7 @@ func unitOfKey(key string) Unit {
 // stepOutcomes holds the outcomes of steps. The zero value is empty.
 type stepOutcomes struct {
 	// The keys of byKey are prefixes of the texts.
-	byKey btree.Map[string, stepOutcome]
+	byKey boxedMap[stepOutcome]
 	bytes int
 }
 
@@ -173,7 +171,7 @@ func (s *stepOutcomes) fields(c *wirefmt.Coder) {
 		s.byKey.Scan(func(_ string, outcome stepOutcome) bool { return yield(outcome.text) })
 	}
 	wirefmt.Each(c, s.byKey.Len(), all, func(outcome *string, c *wirefmt.Coder) { c.Text(outcome, 4*maxTextSize) }, func(outcome *string) {
-		last, _, _ := s.byKey.Max()
+		last, _, _ := s.byKey.tree.Max()
 		var rec record
 		if len(*outcome) < outcomeKeySize || (*outcome)[:outcomeKeySize] <= last || wirefmt.Decode([]byte((*outcome)[unitKeySize:]), &rec) != nil {
 			c.Fail("invalid outcome of a step")
