@@ -22,19 +22,19 @@ import (
 // BenchmarkMapGet reads random keys from a Map and, for comparison, from a Go map behind a lock. Each key depends on
 // the previous value, so that the processor cannot overlap the reads.
 func BenchmarkMapGet(b *testing.B) {
-	for _, n := range []uint64{1_000, 1_000_000} {
-		entries := func(yield func(uint64, uint64) bool) {
+	for _, n := range []int{1_000, 1_000_000} {
+		entries := func(yield func(int, int) bool) {
 			for i := range n {
 				if !yield(i, i) {
 					return
 				}
 			}
 		}
-		read := func(b *testing.B, get func(uint64) (uint64, bool)) {
+		read := func(b *testing.B, get func(int) (int, bool)) {
 			r := rand.New(rand.NewPCG(1, 2))
 			b.ReportAllocs()
-			for zero := uint64(0); b.Loop(); {
-				key := r.Uint64N(n) + zero
+			for zero := 0; b.Loop(); {
+				key := r.IntN(n) + zero
 				value, ok := get(key)
 				if !ok {
 					b.Fatal("an entry is missing")
@@ -44,7 +44,7 @@ func BenchmarkMapGet(b *testing.B) {
 		}
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			net := testnet.Loopback(b, 1)
-			m, err := collections.NewMap[uint64, uint64](net.Node(0), "m")
+			m, err := collections.NewMap[int, int](net.Node(0), "m")
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -60,7 +60,7 @@ func BenchmarkMapGet(b *testing.B) {
 		b.Run(fmt.Sprint(n, "/go"), func(b *testing.B) {
 			var mu sync.RWMutex
 			m := maps.Collect(entries)
-			read(b, func(key uint64) (uint64, bool) {
+			read(b, func(key int) (int, bool) {
 				mu.RLock()
 				defer mu.RUnlock()
 				value, ok := m[key]
@@ -100,9 +100,9 @@ func benchmarkSharing[K comparable, V any](b *testing.B, name string, key K, val
 func BenchmarkMapPut(b *testing.B) {
 	for _, writers := range []int{1, 16, 256} {
 		b.Run(fmt.Sprint(writers), func(b *testing.B) {
-			var m *collections.Map[uint64, string]
+			var m *collections.Map[int, string]
 			for _, node := range threeNodes(b) {
-				h, err := collections.NewMap[uint64, string](node, "m")
+				h, err := collections.NewMap[int, string](node, "m")
 				if err != nil {
 					b.Fatal(err)
 				}
@@ -115,7 +115,7 @@ func BenchmarkMapPut(b *testing.B) {
 			value := fmt.Sprintf("%040d", 0)
 			var next atomic.Uint64
 			runWriters(b, writers, func() error {
-				_, err := m.Put(b.Context(), next.Add(1)%10_000, value)
+				_, err := m.Put(b.Context(), int(next.Add(1)%10_000), value)
 				return err
 			})
 		})
@@ -220,29 +220,30 @@ func BenchmarkMapUpdate(b *testing.B) {
 
 // BenchmarkClientPut compares the puts of 64 callers on a follower with those on a client.
 func BenchmarkClientPut(b *testing.B) {
+	value := string(make([]byte, 55)) // 56 bytes with its length
 	for _, name := range []string{"follower", "client"} {
 		b.Run(name, func(b *testing.B) {
 			ctx, net := b.Context(), testnet.Loopback(b, 4)
 			net.DiscoverAll(ctx)
-			def := collections.DefineMap[int, [56]byte]("m", collections.ExpectMembers(3))
-			var members []*collections.Map[int, [56]byte]
+			def := collections.DefineMap[int, string]("m", collections.ExpectMembers(3))
+			var members []*collections.Map[int, string]
 			for _, node := range net.Nodes()[:3] {
 				members = append(members, must(def.Writer(node)))
 			}
 			for _, m := range members {
-				must(m.Put(ctx, 0, [56]byte{}))
+				must(m.Put(ctx, 0, value))
 			}
 			leader := members[0].Status().Group.Leader
 			put := members[(net.IndexOf(leader)+1)%3].Put
 			if name == "client" {
 				c := must(def.Client(net.Node(3)))
-				must(c.Put(ctx, 0, [56]byte{}))
+				must(c.Put(ctx, 0, value))
 				put = c.Put
 				b.Log("the client uses the leader:", c.Connection().Member == leader)
 			}
 			var next atomic.Int64
 			runWriters(b, 64, func() error {
-				_, err := put(ctx, int(next.Add(1)%10_000), [56]byte{})
+				_, err := put(ctx, int(next.Add(1)%10_000), value)
 				return err
 			})
 		})

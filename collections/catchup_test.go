@@ -143,7 +143,7 @@ func TestSnapshotAfterLargeDeletion(t *testing.T) {
 	withSim(t, 0, func(t *testing.T, net *testnet.Sim) {
 		registry := prometheus.NewRegistry()
 		n := net.Add(new(memorytest.Heap).Option, mosaik.WithMetrics(registry))
-		m := must(collections.NewMap[int, []byte](n, "m", collections.WithStorage(slowdisk.New())))
+		m := must(collections.NewMap[int, string](n, "m", collections.WithStorage(slowdisk.New())))
 		written := func() (sum float64) {
 			time.Sleep(time.Minute)
 			for _, f := range must(registry.Gather()) {
@@ -156,7 +156,7 @@ func TestSnapshotAfterLargeDeletion(t *testing.T) {
 			return sum
 		}
 		for i := range 9 {
-			must(m.Put(t.Context(), i, make([]byte, 500_000)))
+			must(m.Put(t.Context(), i, string(make([]byte, 500_000))))
 		}
 		before := written()
 		must(m.Clear(t.Context()))

@@ -285,8 +285,8 @@ func TestQueueClientListings(t *testing.T) {
 // A member needs no Go types. Clients declare theirs through it, and see the versions of the type like replicas.
 func TestClientTypes(t *testing.T) {
 	t.Parallel()
-	type v1 = countOld
-	type v2 = countNew
+	type v1 = priceOld
+	type v2 = priceNew
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		ctx, client := t.Context(), net.Node(1)
 		jsonMap(t, net, 0, collections.Voter(), collections.Quota(100))
@@ -299,10 +299,10 @@ func TestClientTypes(t *testing.T) {
 		before := mustConnect[*collections.MapClient[string, v1]](t)(collections.NewMapClient[string, v1](client, "m"))
 		after := mustConnect[*collections.MapClient[string, v2]](t)(collections.NewMapClient[string, v2](client, "m"))
 		mustWrite[v1](t)(before.Put(ctx, "a", v1{1}))
-		expect(t, "{2 3} true")(brief(after.CompareAndSwap(ctx, "a", v2{1, 0}, v2{2, 3})))
-		expect(t, "{4} true")(brief(before.Update(ctx, "a", func(v v1, _ bool) (v1, bool) { return v1{2 * v.N}, true })))
-		expect(t, `{"N":4,"Extra":3} true`)(untyped.Get(ctx, `"a"`))
-		mustWrite[text](t)(untyped.Put(ctx, `"b"`, `{"N":5,"Extra":6}`))
+		expect(t, "{2 3} true")(brief(after.CompareAndSwap(ctx, "a", v2{1, ""}, v2{2, "3"})))
+		expect(t, "{4} true")(brief(before.Update(ctx, "a", func(v v1, _ bool) (v1, bool) { return v1{2 * v.Cents}, true })))
+		expect(t, `{"Cents":4,"From":"3"} true`)(untyped.Get(ctx, `"a"`))
+		mustWrite[text](t)(untyped.Put(ctx, `"b"`, `{"Cents":5,"From":"6"}`))
 		expect(t, "{5 6} true")(after.Get(ctx, "b"))
 		_, err = after.Put(ctx, strings.Repeat("k", 100), v2{})
 		checkIs(t, err, collections.ErrQuotaExceeded, collections.ErrNotApplied)
@@ -319,14 +319,14 @@ func TestClientTypes(t *testing.T) {
 
 func TestClientWithGoTypesOnJSONValues(t *testing.T) {
 	t.Parallel()
-	type order = countOld
+	type order = priceOld
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		ctx := t.Context()
 		m := mustOpen[*collections.Map[string, any]](t)(collections.NewMap[string, any](net.Node(0), "m"))
-		mustWrite[any](t)(m.Put(ctx, "a", map[string]any{"N": 1, "other": true}))
+		mustWrite[any](t)(m.Put(ctx, "a", map[string]any{"Cents": 1, "other": true}))
 		c := mustConnect[*collections.MapClient[string, order]](t)(collections.NewMapClient[string, order](net.Node(1), "m"))
 		expect(t, "{2} true")(brief(c.CompareAndSwap(ctx, "a", order{1}, order{2})))
-		expect(t, "map[N:2 other:true] true")(m.Get("a"))
+		expect(t, "map[Cents:2 other:true] true")(m.Get("a"))
 		expect(t, "2 false")(brief(connectCounters(t, net.Node(1)).Add(ctx, "n", 2)))
 	})
 }

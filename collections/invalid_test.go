@@ -118,10 +118,10 @@ func TestInvalidTypesAndOptionsAreRejected(t *testing.T) {
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		n := net.Node(0)
 		for what, open := range map[string]func() (any, error){
-			"a channel":      func() (any, error) { return collections.NewMap[int, chan int](n, "m") },
+			"a channel":      func() (any, error) { return collections.NewSlimMap[int, chan int](n, "m") },
 			"a function":     func() (any, error) { return collections.NewCell[func()](n, "m") },
 			"pointer keys":   func() (any, error) { return collections.NewSet[*int](n, "m") },
-			"interface keys": func() (any, error) { return collections.NewMap[any, int](n, "m") },
+			"interface keys": func() (any, error) { return collections.NewSlimMap[any, int](n, "m") },
 			"no name":        func() (any, error) { return collections.NewVec[int](n, "") },
 			"no secret":      func() (any, error) { return collections.NewVec[int](n, "m", collections.WithSecret("")) },
 			"zero capacity": func() (any, error) {

@@ -11,9 +11,9 @@ import (
 )
 
 // identityPairs yields n pairs (i, i), starting at zero.
-func identityPairs(n int) func(yield func(uint64, uint64) bool) {
-	return func(yield func(uint64, uint64) bool) {
-		for i := range uint64(n) {
+func identityPairs(n int) func(yield func(int, int) bool) {
+	return func(yield func(int, int) bool) {
+		for i := range n {
 			if !yield(i, i) {
 				return
 			}
@@ -34,7 +34,7 @@ func TestMillionEntries(t *testing.T) {
 		return m.HeapAlloc
 	}
 	before := heap()
-	plain := make(map[uint64]uint64)
+	plain := make(map[int]int)
 	for k, v := range identityPairs(n) {
 		plain[k] = v
 	}
@@ -45,7 +45,7 @@ func TestMillionEntries(t *testing.T) {
 	net := testnet.Loopback(t, 2)
 	net.DiscoverAll(t.Context())
 	before = heap()
-	m, err := collections.NewMap[uint64, uint64](net.Node(0), "m")
+	m, err := collections.NewMap[int, int](net.Node(0), "m")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestMillionEntries(t *testing.T) {
 	perRead := (float64(heap()-before) - float64(m.Status().Group.LogBytes)) / n
 
 	start = time.Now()
-	r, err := collections.NewMapReader[uint64, uint64](net.Node(1), "m")
+	r, err := collections.NewMapReader[int, int](net.Node(1), "m")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,6 +83,6 @@ func TestMillionEntries(t *testing.T) {
 		}
 	}
 	snapshot := time.Since(start) / 100
-	t.Logf("a map of a million uint64: written in %v, %.0f bytes per entry plus %d MiB of log, %.0f with an index (Go map: %.0f), a reader catches up in %v, a loop starts in %v",
+	t.Logf("a map of a million integers: written in %v, %.0f bytes per entry plus %d MiB of log, %.0f with an index (Go map: %.0f), a reader catches up in %v, a loop starts in %v",
 		wrote.Round(time.Millisecond), per, log>>20, perRead, perPlain, joined.Round(time.Millisecond), snapshot)
 }

@@ -78,18 +78,15 @@ func TestReadersSurviveLastWriter(t *testing.T) {
 func TestUpdateInPlace(t *testing.T) {
 	t.Parallel()
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
-		type counts = map[string]int
-		m := mustOpen[*collections.Map[int, counts]](t)(collections.NewMap[int, counts](net.Node(0), "m"))
-		mustWrite[counts](t)(m.Put(t.Context(), 1, counts{"a": 1}))
+		m := mustOpen[*amountMap](t)(collections.NewMap[exportedKey, exportedValue](net.Node(0), "m"))
+		mustWrite[exportedValue](t)(m.Put(t.Context(), exportedKey{}, amountOf(1)))
 		ctx, cancel := context.WithTimeout(t.Context(), writeTimeout)
 		defer cancel()
-		o := mustWrite[counts](t)(m.Update(ctx, 1, func(c counts, _ bool) (counts, bool) {
-			c["a"]++
-			return c, true
+		o := mustWrite[exportedValue](t)(m.Update(ctx, exportedKey{}, func(c exportedValue, _ bool) (exportedValue, bool) {
+			return increment(c), true
 		}))
-		if now, _ := m.Get(1); o.Value["a"] != 2 || now["a"] != 2 {
-			t.Errorf("%+v, then %v", o, now)
-		}
+		checkAmount(t, "Update", o.Value, 2)
+		checkAmount(t, "Get", present(m.Get(exportedKey{})), 2)
 	})
 }
 

@@ -89,7 +89,7 @@ func TestRemoveRanges(t *testing.T) {
 	t.Parallel()
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		ctx := t.Context()
-		q := mustOpen[*collections.PriorityQueue[string, int, int]](t)(collections.NewPriorityQueue[string, int, int](net.Node(0), "q"))
+		q := mustOpen[*collections.PriorityQueue[string, string, string]](t)(collections.NewPriorityQueue[string, string, string](net.Node(0), "q"))
 		for _, test := range []struct {
 			what   string
 			remove func() (collections.Outcome[int], error)
@@ -100,8 +100,8 @@ func TestRemoveRanges(t *testing.T) {
 			{"below a\\xff", func() (collections.Outcome[int], error) { return q.RemoveBelow(ctx, "a\xff") }, 4},
 			{"above a\\xff", func() (collections.Outcome[int], error) { return q.RemoveAbove(ctx, "a\xff") }, 1},
 		} {
-			for i, p := range []string{"", "a", "ab", "aé", "b"} {
-				mustWrite[int](t)(q.Push(ctx, p, i, 0))
+			for _, p := range []string{"", "a", "ab", "aé", "b"} {
+				mustWrite[string](t)(q.Push(ctx, p, "key "+p, ""))
 			}
 			if o := mustWrite[int](t)(test.remove()); o.Value != test.want {
 				t.Errorf("%s: %d were removed, want %d", test.what, o.Value, test.want)

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
@@ -27,10 +28,7 @@ type (
 		Cents int
 		From  string
 	}
-	countOld    struct{ N int }
-	countNew    struct{ N, Extra int }
-	countNarrow struct{ N uint16 }
-	countWide   struct{ N uint32 }
+	priceNarrow struct{ Cents int16 }
 )
 
 // withTwoVersions opens a map on two nodes with two versions of the value type. The old program writes old under the
@@ -100,8 +98,8 @@ func TestRemovedField(t *testing.T) {
 
 func TestWiderInteger(t *testing.T) {
 	t.Parallel()
-	type before = countNarrow
-	type after = countWide
+	type before = priceNarrow
+	type after = priceOld
 	withTwoVersions(t, before{1}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
 		checkView(t, "old", old, map[string]before{"old": {1}, "new": {2}})
 		checkView(t, "new", new, map[string]after{"old": {1}, "new": {2}})
@@ -122,12 +120,12 @@ func TestWiderInteger(t *testing.T) {
 func TestPopRejectsUndecodableElement(t *testing.T) {
 	t.Parallel()
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
-		oldJobs := mustOpen[*collections.PriorityQueue[int, string, uint16]](t)(collections.NewPriorityQueue[int, string, uint16](net.Node(0), "jobs"))
-		newJobs := mustOpen[*collections.PriorityQueue[int, string, uint32]](t)(collections.NewPriorityQueue[int, string, uint32](net.Node(1), "jobs"))
-		oldList := mustOpen[*collections.Vec[uint16]](t)(collections.NewVec[uint16](net.Node(0), "list"))
-		newList := mustOpen[*collections.Vec[uint32]](t)(collections.NewVec[uint32](net.Node(1), "list"))
-		mustWrite[uint32](t)(newJobs.Push(t.Context(), 1, "large", 70_000))
-		mustWrite[uint32](t)(newJobs.Push(t.Context(), 2, "small", 7))
+		oldJobs := mustOpen[*collections.PriorityQueue[int, string, int16]](t)(collections.NewPriorityQueue[int, string, int16](net.Node(0), "jobs"))
+		newJobs := mustOpen[*collections.PriorityQueue[int, string, int]](t)(collections.NewPriorityQueue[int, string, int](net.Node(1), "jobs"))
+		oldList := mustOpen[*collections.Vec[int16]](t)(collections.NewVec[int16](net.Node(0), "list"))
+		newList := mustOpen[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(1), "list"))
+		mustWrite[int](t)(newJobs.Push(t.Context(), 1, "large", 70_000))
+		mustWrite[int](t)(newJobs.Push(t.Context(), 2, "small", 7))
 		mustWrite[int](t)(newList.Extend(t.Context(), 70_000, 7))
 
 		checkRejected := func(what string, err error) {
@@ -137,23 +135,23 @@ func TestPopRejectsUndecodableElement(t *testing.T) {
 		}
 		_, err := oldJobs.PopMin(t.Context())
 		checkRejected("PopMin", err)
-		_, err = oldJobs.Tx(t.Context(), func(ctx context.Context, tx *collections.PriorityQueue[int, string, uint16]) error {
+		_, err = oldJobs.Tx(t.Context(), func(ctx context.Context, tx *collections.PriorityQueue[int, string, int16]) error {
 			_, _ = tx.PopMin(ctx)
 			return nil
 		})
 		checkRejected("PopMin in a transaction", err)
 		_, err = oldList.PopFront(t.Context())
 		checkRejected("PopFront", err)
-		if o := mustWrite[collections.Entry[int, string, uint16]](t)(oldJobs.PopMax(t.Context())); o.Value.Value != 7 {
+		if o := mustWrite[collections.Entry[int, string, int16]](t)(oldJobs.PopMax(t.Context())); o.Value.Value != 7 {
 			t.Errorf("PopMax: %+v", o)
 		}
-		if o := mustWrite[uint16](t)(oldList.PopBack(t.Context())); o.Value != 7 {
+		if o := mustWrite[int16](t)(oldList.PopBack(t.Context())); o.Value != 7 {
 			t.Errorf("PopBack: %+v", o)
 		}
-		if o := mustWrite[collections.Entry[int, string, uint32]](t)(newJobs.PopMin(t.Context())); o.Value.Value != 70_000 {
+		if o := mustWrite[collections.Entry[int, string, int]](t)(newJobs.PopMin(t.Context())); o.Value.Value != 70_000 {
 			t.Errorf("the new program pops %+v", o)
 		}
-		if o := mustWrite[uint32](t)(newList.PopFront(t.Context())); o.Value != 70_000 {
+		if o := mustWrite[int](t)(newList.PopFront(t.Context())); o.Value != 70_000 {
 			t.Errorf("the new program pops %+v", o)
 		}
 	})
@@ -162,8 +160,8 @@ func TestPopRejectsUndecodableElement(t *testing.T) {
 // The changes that an old program watches add up to what its reads return.
 func TestWatchMatchesReadsAcrossVersions(t *testing.T) {
 	t.Parallel()
-	type before = countNarrow
-	type after = countWide
+	type before = priceNarrow
+	type after = priceOld
 	withTwoVersions(t, before{1}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
 		mirror := make(map[string]before)
 		for c := range old.Watch(t.Context(), 0) {
@@ -186,17 +184,17 @@ func TestWatchMatchesReadsAcrossVersions(t *testing.T) {
 		}
 	})
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
-		old := mustOpen[*collections.Vec[uint16]](t)(collections.NewVec[uint16](net.Node(0), "list"))
-		new := mustOpen[*collections.Vec[uint32]](t)(collections.NewVec[uint32](net.Node(1), "list"))
+		old := mustOpen[*collections.Vec[int16]](t)(collections.NewVec[int16](net.Node(0), "list"))
+		new := mustOpen[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(1), "list"))
 		mustWrite[int](t)(new.Extend(t.Context(), 1, 70_000, 3))
-		var mirror []uint16
+		var mirror []int16
 		for c := range old.Watch(t.Context(), 0) {
 			mirror = slices.Insert(mirror, c.At, c.New)
 			if len(mirror) == 3 {
 				break
 			}
 		}
-		if want := []uint16{1, 0, 3}; !slices.Equal(mirror, want) {
+		if want := []int16{1, 0, 3}; !slices.Equal(mirror, want) {
 			t.Errorf("mirror %v, want %v", mirror, want)
 		}
 	})
@@ -204,12 +202,12 @@ func TestWatchMatchesReadsAcrossVersions(t *testing.T) {
 
 func TestPointerInsteadOfValue(t *testing.T) {
 	t.Parallel()
-	type before = countOld
-	type after struct{ N *int }
+	type before = priceOld
+	type after struct{ Cents *int }
 	seven := 7
 	withTwoVersions(t, before{1}, after{&seven}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
 		checkView(t, "old", old, map[string]before{"old": {1}, "new": {7}})
-		if v, ok := new.Get("old"); !ok || v.N == nil || *v.N != 1 {
+		if v, ok := new.Get("old"); !ok || v.Cents == nil || *v.Cents != 1 {
 			t.Errorf("the new program gets %v %v", v, ok)
 		}
 		o := mustWrite[after](t)(new.Put(t.Context(), "new", after{nil}))
@@ -309,16 +307,16 @@ func (o *opaqueID) UnmarshalBinary(b []byte) error {
 // Conditional writes work on old values even if the new field's type has its own marshaling methods.
 func TestAddedFieldWithMarshaler(t *testing.T) {
 	t.Parallel()
-	type before = countOld
+	type before = priceOld
 	type after struct {
-		N int
-		M opaqueID
+		Cents int
+		M     opaqueID
 	}
-	withTwoVersions(t, before{1}, after{N: 2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
-		if o := mustWrite[after](t)(new.CompareAndSwap(t.Context(), "old", after{N: 9}, after{})); o.OK || o.Value != (after{N: 1}) {
+	withTwoVersions(t, before{1}, after{Cents: 2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
+		if o := mustWrite[after](t)(new.CompareAndSwap(t.Context(), "old", after{Cents: 9}, after{})); o.OK || o.Value != (after{Cents: 1}) {
 			t.Errorf("a swap of another value: %+v", o)
 		}
-		if o := mustWrite[after](t)(new.CompareAndSwap(t.Context(), "old", after{N: 1}, after{N: 3})); !o.OK {
+		if o := mustWrite[after](t)(new.CompareAndSwap(t.Context(), "old", after{Cents: 1}, after{Cents: 3})); !o.OK {
 			t.Errorf("a swap of the old value: %+v", o)
 		}
 		mustWrite[before](t)(old.Put(t.Context(), "old", before{4}))
@@ -328,7 +326,7 @@ func TestAddedFieldWithMarshaler(t *testing.T) {
 			if calls > 9 {
 				t.Fatal("too many retries")
 			}
-			return after{v.N + 1, opaqueID{1, 2}}
+			return after{v.Cents + 1, opaqueID{1, 2}}
 		}
 		mustWrite[after](t)(new.Update(t.Context(), "old", func(v after, _ bool) (after, bool) { return add(v), true }))
 		mustWrite[before](t)(old.Put(t.Context(), "old", before{5}))
@@ -340,14 +338,14 @@ func TestAddedFieldWithMarshaler(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		checkView(t, "new", new, map[string]after{"old": {6, opaqueID{1, 2}}, "new": {N: 2}})
+		checkView(t, "new", new, map[string]after{"old": {6, opaqueID{1, 2}}, "new": {Cents: 2}})
 	})
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		old := mustOpen[*collections.Vec[before]](t)(collections.NewVec[before](net.Node(0), "v"))
 		o := mustWrite[int](t)(old.Extend(t.Context(), before{1}, before{2}))
 		new := mustOpen[*collections.Vec[after]](t)(collections.NewVec[after](net.Node(1), "v"))
 		waitVersion(t, o.Version, new)
-		if i, ok := new.Index(after{N: 2}); i != 1 || !ok {
+		if i, ok := new.Index(after{Cents: 2}); i != 1 || !ok {
 			t.Errorf("an old element is found at %d, %v", i, ok)
 		}
 	})
@@ -375,12 +373,12 @@ func TestDivergedTypesAreRejected(t *testing.T) {
 		F float64 // the first program cannot read it
 	}
 	withNet(t, 4, func(t *testing.T, net *testnet.Net) {
-		a := mustOpen[*collections.Map[int, first]](t)(collections.NewMap[int, first](net.Node(0), "m"))
-		mustWrite[first](t)(a.Put(t.Context(), 1, first{N: 1}))
-		b := mustOpen[*collections.Map[int, second]](t)(collections.NewMap[int, second](net.Node(1), "m"))
-		mustWrite[second](t)(b.Put(t.Context(), 2, second{N: 2, More: 2}))
-		for i, open := range []opener{openMap[int, otherField], openMap[int, wider]} {
-			h, err := open(net.Node(2+i), "m", false)
+		a := mustOpen[collections.SlimMap](t)(collections.NewSlimMap[int, first](net.Node(0), "m"))
+		must(a.Put(t.Context(), new(1), &first{N: 1}))
+		b := mustOpen[collections.SlimMap](t)(collections.NewSlimMap[int, second](net.Node(1), "m"))
+		must(b.Put(t.Context(), new(2), &second{N: 2, More: 2}))
+		for i, open := range []func(*mosaik.Network, string) (collections.SlimMap, error){collections.NewSlimMap[int, otherField], collections.NewSlimMap[int, wider]} {
+			h, err := open(net.Node(2+i), "m")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -388,11 +386,11 @@ func TestDivergedTypesAreRejected(t *testing.T) {
 			if err := h.When().Online(t.Context()); !errors.Is(err, collections.ErrTypeMismatch) {
 				t.Errorf("type %d: Online returned %v, want ErrTypeMismatch", i, err)
 			}
-			if _, _, err := h.exec(t.Context(), "clear", nil); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
+			if _, err := h.Clear(t.Context()); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
 				t.Errorf("type %d: write returned %v, want ErrTypeMismatch", i, err)
 			}
 		}
-		checkEntries(t, b.All(), map[int]second{1: {N: 1}, 2: {N: 2, More: 2}})
+		checkEntries(t, collections.SlimEntries[int, second](b), map[int]second{1: {N: 1}, 2: {N: 2, More: 2}})
 	})
 }
 
@@ -527,11 +525,11 @@ func TestImportOfLongLine(t *testing.T) {
 // A transaction of an old program keeps the unknown fields of the elements that it removes and adds again, or fails.
 func TestTransactionNeverDropsUnknownFields(t *testing.T) {
 	t.Parallel()
-	type before = countOld
-	type after = countNew
-	withTwoVersions(t, before{1}, after{2, 0}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
+	type before = priceOld
+	type after = priceNew
+	withTwoVersions(t, before{1}, after{2, ""}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
 		for i := range 65 {
-			waitVersion(t, mustWrite[after](t)(new.Put(t.Context(), fmt.Sprint(i), after{i, 7})).Version, old)
+			waitVersion(t, mustWrite[after](t)(new.Put(t.Context(), fmt.Sprint(i), after{i, "x"})).Version, old)
 		}
 		rewrite := func(removed, added int) error {
 			_, err := old.Tx(t.Context(), func(tx *collections.Tx[string, before]) error {
@@ -548,7 +546,7 @@ func TestTransactionNeverDropsUnknownFields(t *testing.T) {
 		checkIs(t, rewrite(65, 65), collections.ErrNotApplied)
 		checkNoError(t, rewrite(65, 64))
 		checkNoError(t, new.Strong(t.Context()))
-		if v, _ := new.Get("63"); v != (after{-1, 7}) {
+		if v, _ := new.Get("63"); v != (after{-1, "x"}) {
 			t.Errorf("the last element is %+v", v)
 		}
 	})

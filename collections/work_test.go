@@ -212,8 +212,8 @@ func workUntilLast[V any](t *testing.T, q *collections.PriorityQueue[int, string
 // attempts, and cause no writes while no other job is waiting.
 func TestWorkSkipsUnreadableJobs(t *testing.T) {
 	t.Parallel()
-	type narrow = uint16
-	type wide = uint32
+	type narrow = int16
+	type wide = int
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		ctx, once := t.Context(), collections.MaxAttempts(1)
 		old := mustOpen[*collections.PriorityQueue[int, string, narrow]](t)(collections.NewPriorityQueue[int, string, narrow](net.Node(0), "jobs", once))
