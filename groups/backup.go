@@ -49,7 +49,7 @@ func (g *handle) Backup(ctx context.Context, w io.Writer) (Index, error) {
 
 // Backup lets host.Service back up g without a handle. It behaves like [Group.Backup].
 func (i *instance) Backup(ctx context.Context, g *host.Group, w io.Writer) error {
-	_, err := (&handle{instance: i, host: g, done: make(chan struct{}), closeDone: make(chan struct{})}).Backup(ctx, w)
+	_, err := (&handle{instance: i, host: g, done: make(chan struct{})}).Backup(ctx, w)
 	return err
 }
 

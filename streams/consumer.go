@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/streamkey"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
@@ -30,8 +31,7 @@ type Consumer[T any] struct {
 
 	lifetime  context.Context // canceled when Close is called
 	cancel    context.CancelFunc
-	closeOnce sync.Once
-	closed    chan struct{} // closed when Close has finished
+	closeOnce chans.Once
 
 	mu      sync.Mutex // serializes calls of src.Next, and guards scratch
 	scratch T          // decoding target, which avoids an allocation per item
@@ -88,7 +88,7 @@ func consume[T any](net *mosaik.Network, s *settings) (*Consumer[T], error) {
 	lifetime, cancel := context.WithCancel(context.Background())
 	return &Consumer[T]{
 		stream: st, src: src, zeroCopy: zeroCopy, reuse: s.reuse, onGap: s.onGap, started: time.Now(),
-		lifetime: lifetime, cancel: cancel, closed: make(chan struct{}),
+		lifetime: lifetime, cancel: cancel,
 	}, nil
 }
 
@@ -274,8 +274,6 @@ func (c *Consumer[T]) Close() error {
 	c.closeOnce.Do(func() {
 		c.cancel()
 		c.svc.ReleaseSource(c.src)
-		close(c.closed)
 	})
-	<-c.closed
 	return nil
 }

@@ -27,9 +27,8 @@ type JSONProducer struct {
 
 	lifetime  context.Context // canceled when Close is called
 	cancel    context.CancelFunc
-	closeOnce sync.Once
-	closed    chan struct{} // closed when Close has finished
-	closeErr  error         // result of Close; set before closed is closed
+	closeOnce chans.Once
+	closeErr  error // result of Close
 
 	bindLock chan struct{} // capacity 1; a cancelable lock that is held while current is replaced
 	current  atomic.Pointer[jsonSink]
@@ -62,7 +61,7 @@ func ProduceJSON(net *mosaik.Network, name string, opts ...Option) (*JSONProduce
 	}
 	p := &JSONProducer{
 		stream: st, cfg: sinkConfig(&st, s), defaultType: newJSONType(st.codec), started: time.Now(),
-		closed: make(chan struct{}), bindLock: make(chan struct{}, 1),
+		bindLock: make(chan struct{}, 1),
 	}
 	if p.key, err = keyOf[json.RawMessage](s); err != nil {
 		return nil, err
@@ -201,8 +200,6 @@ func (p *JSONProducer) Close() error {
 		}
 		<-p.bindLock
 		p.watchers.Wait()
-		close(p.closed)
 	})
-	<-p.closed
 	return p.closeErr
 }

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"iter"
 	"reflect"
-	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
@@ -24,9 +24,8 @@ type Producer[T any] struct {
 	borrowed  bool
 	lifetime  context.Context // canceled when Close is called
 	cancel    context.CancelFunc
-	closeOnce sync.Once
-	closed    chan struct{} // closed when Close has finished
-	closeErr  error         // result of Close; set before closed is closed
+	closeOnce chans.Once
+	closeErr  error // result of Close
 }
 
 // sharedProducer is the state that all handles to a producer share.
@@ -127,7 +126,7 @@ func sinkConfig[T any](st *stream[T], s *settings) engine.SinkConfig {
 
 func newProducer[T any](p *sharedProducer[T], borrowed bool) *Producer[T] {
 	lifetime, cancel := context.WithCancel(context.Background())
-	return &Producer[T]{sharedProducer: p, borrowed: borrowed, lifetime: lifetime, cancel: cancel, closed: make(chan struct{})}
+	return &Producer[T]{sharedProducer: p, borrowed: borrowed, lifetime: lifetime, cancel: cancel}
 }
 
 func sameCodec[T any](a, b codec.Codec[T]) bool {
@@ -310,9 +309,7 @@ func (p *Producer[T]) Close() error {
 		if !p.borrowed {
 			p.closeErr = releaseSink(p.svc, p.sink)
 		}
-		close(p.closed)
 	})
-	<-p.closed
 	return p.closeErr
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 )
@@ -96,12 +97,11 @@ func (c *Collection) RunClosers() {
 	}
 }
 
-// StopTasks ends the lifetime and waits for the background goroutines. It reports whether this is the first call.
-func (c *Collection) StopTasks() bool {
-	first := c.Tasks.Close()
+// StopTasks ends the lifetime and waits for the background goroutines.
+func (c *Collection) StopTasks() {
+	c.Tasks.Close()
 	c.Cancel()
 	c.Tasks.Wait()
-	return first
 }
 
 // NewLogger returns a logger that names the collection.
@@ -241,6 +241,7 @@ type ShutdownHooks struct {
 	mu    sync.Mutex
 	next  int
 	hooks map[int]func(context.Context)
+	done  <-chan struct{} // nil before Close; closed when the hooks have returned
 }
 
 // add registers a hook; see [Collection.OnShutdown].
@@ -255,19 +256,24 @@ func (h *ShutdownHooks) add(f func(context.Context)) (unregister func()) {
 	h.hooks[n] = f
 	return func() {
 		h.mu.Lock()
-		defer h.mu.Unlock()
 		delete(h.hooks, n)
+		done := h.done
+		h.mu.Unlock()
+		if done != nil {
+			<-done // the hook may still be using its handle
+		}
 	}
 }
 
 // Close implements node.Service.
 func (h *ShutdownHooks) Close(ctx context.Context) error {
 	h.mu.Lock()
-	defer h.mu.Unlock()
 	var wg sync.WaitGroup
 	for _, f := range h.hooks {
 		wg.Go(func() { f(ctx) })
 	}
+	h.done = chans.Go(wg.Wait)
+	h.mu.Unlock()
 	wg.Wait()
 	return nil
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/monotime"
 )
@@ -53,6 +54,7 @@ type Log struct {
 
 	// unregister removes the shutdown hook.
 	unregister func()
+	closeOnce  chans.Once
 	// mu guards readers.
 	mu sync.Mutex
 	// readers holds the active readers of cursors. It is nil once the handle is closed.
@@ -97,10 +99,12 @@ func (l *Log) Describe() (string, *slog.Logger) { return l.coll.Name, l.logger }
 
 // Close implements Handle.
 func (l *Log) Close() error {
-	l.unregister()
-	ctx, cancel := context.WithTimeout(context.Background(), l.coll.Timeout(engine.ShutdownTimeout))
-	defer cancel()
-	l.releaseReaders(ctx)
+	l.closeOnce.Do(func() {
+		l.unregister()
+		ctx, cancel := context.WithTimeout(context.Background(), l.coll.Timeout(engine.ShutdownTimeout))
+		defer cancel()
+		l.releaseReaders(ctx)
+	})
 	return l.coll.Backend.Close()
 }
 

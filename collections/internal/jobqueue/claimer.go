@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/monotime"
 )
 
@@ -36,7 +37,7 @@ type Claimer struct {
 	stop     context.CancelFunc
 	// unregister removes the shutdown hook.
 	unregister   func()
-	shutdownOnce sync.Once
+	shutdownOnce chans.Once
 
 	// mu guards the following fields, except wg.
 	mu sync.Mutex

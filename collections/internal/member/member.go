@@ -23,6 +23,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/rollback"
@@ -41,6 +42,8 @@ type member struct {
 	resultWarningMinute atomic.Uint32
 	// losses is not enabled in a proxy, whose clients have their own.
 	losses engine.LossDetector
+
+	closeOnce chans.Once
 }
 
 // Open joins the group of a collection and starts the handle's background work. It does not wait for other nodes.
@@ -121,11 +124,11 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 
 // Close implements engine.Backend.
 func (c *member) Close() error {
-	c.startClosing()
-	c.RunClosers()
-	c.stopServing()
-	first := c.StopTasks()
-	if first {
+	c.closeOnce.Do(func() {
+		c.startClosing()
+		c.RunClosers()
+		c.stopServing()
+		c.StopTasks()
 		c.instance.parked.remove(c)
 		unused, last := c.instance.removeHandle(c, c.indexed)
 		if unused && !last {
@@ -137,7 +140,7 @@ func (c *member) Close() error {
 			c.instance.awaitUnguarded(context.Background())
 			c.service.unregister(c.instance, c.group.ID())
 		}
-	}
+	})
 	return c.group.Close()
 }
 

@@ -51,8 +51,9 @@ type Broker struct {
 	net *mosaik.Network
 	rt  service.Runtime
 
-	// serving is held while a handler is started or closed, so that each name has at most one.
-	serving sync.Mutex
+	// serving is a lock that is held while a handler is started or closed, so that each name has at most one. Closing waits
+	// for running calls, so a mutex would stop virtual time.
+	serving chan struct{}
 
 	mu        sync.Mutex // guards the following fields and the mutable fields of each function
 	functions map[string]*function
@@ -98,7 +99,7 @@ type Call struct {
 func Of(net *mosaik.Network) (*Broker, error) {
 	return node.Attach(node.Of(net), "call broker", func(n *node.Node) (*Broker, error) {
 		b := &Broker{net: net, functions: make(map[string]*function), calls: make(map[string]*call)}
-		b.closing, b.finished = make(chan struct{}), make(chan struct{})
+		b.serving, b.closing, b.finished = make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
 		b.rt.Init(n)
 		b.rt.Start(service.Handlers{protocol: b.serveReport}, b.reconcile)
 		return b, nil
@@ -150,8 +151,8 @@ func (b *Broker) use(name string) (*function, error) {
 	if f, err := b.retain(name); f != nil || err != nil {
 		return f, err
 	}
-	b.serving.Lock()
-	defer b.serving.Unlock()
+	b.serving <- struct{}{}
+	defer func() { <-b.serving }()
 	if f, err := b.retain(name); f != nil || err != nil {
 		return f, err
 	}
@@ -315,8 +316,8 @@ func (b *Broker) checkFinishedLocked() {
 // reconcile withdraws the functions that have lost their workers, and records which functions other nodes serve. It
 // returns the time of the next withdrawal.
 func (b *Broker) reconcile() (next time.Time) {
-	b.serving.Lock()
-	defer b.serving.Unlock()
+	b.serving <- struct{}{}
+	defer func() { <-b.serving }()
 	ctx, cancel := context.WithTimeout(b.rt.Context(), closeTimeout)
 	defer cancel()
 	b.withdraw(ctx, func(f *function) bool {
@@ -382,10 +383,10 @@ func (b *Broker) Describe(*status.Node) {}
 
 // Close implements node.Service. Until ctx is done, workers can deliver the results of running calls through other nodes.
 func (b *Broker) Close(ctx context.Context) error {
-	b.serving.Lock()
+	b.serving <- struct{}{}
 	b.stopPolls()
 	b.withdraw(ctx, func(*function) bool { return true })
-	b.serving.Unlock()
+	<-b.serving
 	b.rt.StopServing()
 	b.rt.Cancel()
 	b.rt.Wait()
