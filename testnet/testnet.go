@@ -239,7 +239,8 @@ func (n *Net) IndexOf(p mosaik.PeerID) int {
 	return slices.IndexFunc(n.nodes, func(m *member) bool { return m.net != nil && m.net.ID() == p })
 }
 
-// Close closes a node gracefully, so that its peers see its departure. It does nothing if the node is down.
+// Close closes a node gracefully, so that its peers see its departure. It does nothing if the node is down. Unlike
+// [mosaik.Network.Close], it waits for blocked functions, predicates and ticket validators without a time limit.
 func (n *Net) Close(i int) {
 	n.t.Helper()
 	n.closeNode(i, nil)
@@ -250,6 +251,10 @@ func (n *Net) closeNode(i int, ignore error) {
 	n.t.Helper()
 	if net := n.markDown(i); net != nil {
 		err := net.Close()
+		if errors.Is(err, node.ErrStillRunning) { // no goroutine may outlive a synctest bubble
+			n.t.Logf("testnet: waiting for node %d: %v", i, err)
+			err = node.Of(net).AwaitCloseSteps()
+		}
 		if err != nil && !errors.Is(err, node.ErrUnsent) && (ignore == nil || !errors.Is(err, ignore)) {
 			n.t.Errorf("testnet: close node %d: %v", i, err)
 		}

@@ -86,7 +86,7 @@ func (n *Node) Drain() {
 			}
 		})
 	}
-	draining.Wait()
+	chans.WaitGrace(ctx, n.overrunLimit(), chans.Go(draining.Wait)) // a blocked service is reported when it is closed
 	n.drain.took = time.Since(start)
 }
 

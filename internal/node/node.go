@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -137,10 +136,11 @@ type Node struct {
 	statusLimiter *statusLimiter // limits incoming status requests
 	backupMu      sync.Mutex     // held while a backup is being served
 
-	// mu guards services and closing.
+	// mu guards services, closing and steps.
 	mu       sync.Mutex
 	services []attached // in order of attachment
 	closing  bool
+	steps    []*closeStep // in the order in which Close has started them
 
 	drain drainState
 
@@ -157,7 +157,8 @@ var Of func(network any) *Node
 type Service interface {
 	// Describe adds the service's state to the node's status. It may be called at any time, even after Close.
 	Describe(*status.Node)
-	// Close shuts the service down gracefully within ctx and waits for its goroutines.
+	// Close shuts the service down gracefully within ctx and waits for its goroutines. If it has not returned a
+	// quarter of ShutdownGrace after ctx is done, the node closes the remaining services; see [SelfTimed].
 	Close(ctx context.Context) error
 	// Kill stops the service without notifying peers, as if the process had crashed, and waits for its goroutines.
 	Kill()
@@ -287,72 +288,4 @@ func Attach[S Service](n *Node, name string, start func(*Node) (S, error)) (S, e
 	}
 	n.services = append(n.services, attached{name, s})
 	return s, nil
-}
-
-// Close shuts the node down gracefully: it drains, and then closes the services in reverse order of attachment, discovery
-// and the transport. It is idempotent, and every call waits until all goroutines of the node have exited.
-func (n *Node) Close() error {
-	repeated := n.stopping.Swap(true)
-	if repeated {
-		<-n.done
-		return n.closeErr
-	}
-	defer close(n.done)
-	n.Drain()
-	services := n.stopAttaching()
-	deadline := time.Now().Add(n.drainTimeout() - n.drain.took) // shared by all services
-	var errs []error
-	for _, a := range services {
-		// A running function may use up the whole deadline. Its locks must still be released promptly afterwards.
-		ctx, cancel := context.WithTimeout(context.Background(), max(time.Until(deadline), n.ShutdownGrace/10))
-		if err := a.service.Close(ctx); err != nil {
-			errs = append(errs, fmt.Errorf("close %s: %w", a.name, err))
-		}
-		cancel()
-	}
-	// regardless of how long the services took
-	ctx, cancel := context.WithTimeout(context.Background(), n.ShutdownGrace/4)
-	defer cancel()
-	if err := n.Agent.Close(ctx); err != nil {
-		errs = append(errs, fmt.Errorf("close discovery: %w", err))
-	}
-	if err := n.Host.Close(); err != nil {
-		errs = append(errs, fmt.Errorf("close transport: %w", err))
-	}
-	n.metrics.closed()
-	n.Tracer.Flush()
-	n.LogQueue.Flush()
-	n.closeErr = errors.Join(errs...)
-	return n.closeErr
-}
-
-// Kill stops the node as if its process had crashed: connections break and no departure is announced. It waits until
-// all goroutines of the node have exited.
-func (n *Node) Kill() {
-	repeated := n.stopping.Swap(true)
-	if repeated {
-		<-n.done
-		return
-	}
-	defer close(n.done)
-	services := n.stopAttaching()
-	n.Host.Kill()
-	for _, a := range services {
-		a.service.Kill()
-	}
-	n.Agent.Kill()
-	n.metrics.closed()
-	n.Tracer.Flush()
-	n.LogQueue.Flush()
-	n.closeErr = ErrClosed
-}
-
-// stopAttaching rejects further services and returns the existing services in reverse order of attachment.
-func (n *Node) stopAttaching() []attached {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.closing = true
-	services := slices.Clone(n.services)
-	slices.Reverse(services)
-	return services
 }

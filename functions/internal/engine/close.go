@@ -2,8 +2,10 @@ package engine
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,20 +36,35 @@ func (s *Service) Drain(ctx context.Context) {
 }
 
 // Close shuts down the service gracefully. It rejects the queued calls, and waits for the running calls until ctx is
-// done.
+// done. The node reports the functions that do not return after their cancellation.
 func (s *Service) Close(ctx context.Context) error {
-	allResponded := s.closeHandlers(ctx)
+	closed, allResponded := s.closeHandlers(ctx)
+	blocked := s.abandonCalls()
 	s.stop(true, allResponded)
+	wait := func() error {
+		<-closed
+		s.rt.Wait()
+		return nil
+	}
+	if len(blocked) == 0 {
+		return wait()
+	}
+	s.node.StartCloseStep(strings.Join(blocked, ", "), wait)
 	return nil
 }
 
-// Kill stops the service immediately. It cancels the running calls.
+// Kill stops the service immediately. It cancels the running calls, and waits for them.
 func (s *Service) Kill() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	s.closeHandlers(ctx)
+	closed, _ := s.closeHandlers(ctx)
+	<-closed
 	s.stop(false, false)
+	s.rt.Wait()
 }
+
+// returnGrace is how long the shutdown waits for canceled functions after it has aborted their outgoing calls.
+const returnGrace = 250 * time.Millisecond
 
 // outgoingCallGrace is how long functions may still make calls after the shutdown has canceled their context.
 const outgoingCallGrace = time.Second
@@ -63,25 +80,12 @@ func (s *Service) longestRoundTrip() (longest time.Duration) {
 	return longest
 }
 
-// closeHandlers prevents new handlers and callers, and closes the existing handlers. It reports whether all started
-// calls have been responded to.
-func (s *Service) closeHandlers(ctx context.Context) bool {
-	closed := make(chan struct{})
-	defer close(closed)
-	s.rt.Tasks.TryGo(func() { // a function that ignores its context could otherwise block on a call indefinitely
-		select {
-		case <-ctx.Done():
-		case <-closed:
-			return
-		}
-		select {
-		case <-time.After(outgoingCallGrace + s.longestRoundTrip()):
-			s.abortOutgoingCalls()
-		case <-closed:
-		}
-	})
+// closeHandlers prevents new handlers and callers, and closes the existing handlers. It waits for canceled functions only
+// briefly. closed is closed once all have returned. allResponded reports whether all started calls have been responded to.
+func (s *Service) closeHandlers(ctx context.Context) (closed <-chan struct{}, allResponded bool) {
 	s.mu.Lock()
 	s.closing.Store(true)
+	aborted := s.callers == nil // by Drain
 	serving := slices.Collect(maps.Keys(s.serving))
 	s.mu.Unlock()
 	s.withdraw(serving)
@@ -94,8 +98,24 @@ func (s *Service) closeHandlers(ctx context.Context) bool {
 			}
 		})
 	}
-	handlers.Wait()
-	return !late.Load()
+	closed = chans.Go(handlers.Wait)
+	if !aborted && !chans.WaitGrace(ctx, outgoingCallGrace+s.longestRoundTrip(), closed) {
+		s.abortOutgoingCalls() // a function that ignores its context could otherwise block on a call indefinitely
+	}
+	return closed, chans.WaitGrace(ctx, returnGrace, closed) && !late.Load()
+}
+
+// abandonCalls abandons the calls that are still running, and describes their functions.
+func (s *Service) abandonCalls() (functions []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for h := range s.serving {
+		if h.abandon() {
+			functions = append(functions, fmt.Sprintf("function %q", h.cfg.Name))
+		}
+	}
+	slices.Sort(functions)
+	return slices.Compact(functions)
 }
 
 // withdraw removes the functions from the catalog. The running handlers of this node may still call them.
@@ -155,7 +175,7 @@ func (s *Service) closeCallers() {
 	}
 }
 
-// stop closes all callers and links, and waits for the goroutines of the service. If flush is set, it first sends the
+// stop closes all callers and links, and cancels the goroutines of the service. If flush is set, it first sends the
 // unsent responses. If allResponded is also set, it notifies the callers that they can safely retry their remaining
 // calls.
 func (s *Service) stop(flush, allResponded bool) {
@@ -178,5 +198,4 @@ func (s *Service) stop(flush, allResponded bool) {
 	}
 	s.rt.Cancel()
 	s.links.Close(flush)
-	s.rt.Wait()
 }

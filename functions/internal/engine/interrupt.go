@@ -22,6 +22,19 @@ func (h *Handler) interrupt() {
 	}
 }
 
+// abandon fails the running calls of local callers, which have no link whose closing would fail them. It reports whether any
+// call is running.
+func (h *Handler) abandon() (running bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for c := range h.running {
+		if local, ok := c.port.(*localPort); ok && !local.responded.Swap(true) {
+			local.p.result <- result{failure: interruptedFailure(codeUnavailable)}
+		}
+	}
+	return len(h.running) > 0
+}
+
 // finalFailure returns the failure to send for a call whose function has returned f. Both are nil for a success.
 func (h *Handler) finalFailure(c *Call, f *wire.Failure) *wire.Failure {
 	truncated := f == nil && h.cfg.Stream && c.ctx.Err() != nil // many loops end without an error when their context is done

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
@@ -23,7 +24,7 @@ func (s *Service) callLocal(ctx context.Context, c *Caller, p *pending, request 
 	if response := h.cfg.responseFor(c.cfg.Response); response != c.cfg.Response {
 		p.binding.response = response
 	}
-	r := &Call{port: &localPort{p}, caller: s.self, body: request, size: len(request), handler: h, nested: CallOf(ctx) != nil}
+	r := &Call{port: &localPort{p: p}, caller: s.self, body: request, size: len(request), handler: h, nested: CallOf(ctx) != nil}
 	r.nested = r.nested || s.node.Draining() && node.IsWork(ctx)
 	r.setTraceParent(s.node.Tracer.Parent(ctx), s)
 	r.initContext(timeout)
@@ -37,16 +38,20 @@ func (s *Service) callLocal(ctx context.Context, c *Caller, p *pending, request 
 }
 
 // localPort is the port of a call from this node.
-type localPort struct{ p *pending }
+type localPort struct {
+	p         *pending
+	responded atomic.Bool // p has its result, and may be in use by another call
+}
 
 func (*localPort) forget(*Call) {}
 func (*localPort) full() bool   { return false }
 
 func (l *localPort) send(_ context.Context, f wire.Frame, message []byte) (*remainder, error) {
-	switch f.Kind {
-	case wire.KindItem:
+	switch {
+	case f.Kind == wire.KindItem:
 		l.p.items.put(message, l.p.binding.response)
-	case wire.KindFail:
+	case l.responded.Swap(true): // the call was abandoned
+	case f.Kind == wire.KindFail:
 		failure := f.Failure
 		l.p.result <- result{load: f.Load, failure: &failure}
 	default:

@@ -11,45 +11,60 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // departTimeout limits how long the last Close of a group waits for the departure to be acknowledged. stopGrace and
 // round trips are added to it. The timeout does not apply while another member is receiving the state.
 const departTimeout = 4 * time.Second
 
-// claimClose gives the caller the exclusive right to close the group. If another call holds that right, claimClose
-// waits for it. It returns false if the group is already closed or if ctx is done.
-func (s *Service) claimClose(ctx context.Context, m *membership) bool {
-	for {
-		s.mu.Lock()
-		closed := m.closed
-		switch {
-		case m.lingering != nil || s.groups[m.group.cfg.ID] != m:
-			s.mu.Unlock()
-			return false
-		case !m.closing:
-			m.closing = true
-			s.mu.Unlock()
-			return true
-		}
-		s.mu.Unlock()
-		if !chans.Wait(ctx, closed) {
-			return false
-		}
-	}
+// membershipState is the stage of closing that a membership has reached. Service.mu guards it.
+type membershipState uint8
+
+const (
+	membershipOpen      membershipState = iota
+	membershipClosing                   // one call is closing the group; a Leave that is not acknowledged reopens it
+	membershipLingering                 // the group has stopped, but its application code or its store has not released the log
+	membershipRemoved
+)
+
+func (m *membership) setStateLocked(state membershipState) {
+	m.state = state
+	close(m.changed)
+	m.changed = make(chan struct{})
 }
 
-// forceClaim is like claimClose, but does not give up. Once ctx is done, it interrupts a Leave that the store blocks. Any other
-// Leave ends by its own deadline, and may be transferring the last copy of the state.
-func (s *Service) forceClaim(ctx context.Context, m *membership) bool {
-	for {
-		poll, cancel := context.WithTimeout(context.Background(), Tick)
-		claimed, timedOut := s.claimClose(poll, m), poll.Err() != nil
-		cancel()
-		if claimed || !timedOut {
-			return claimed
+// setState changes the state of a membership that the caller has claimed.
+func (s *Service) setState(m *membership, state membershipState) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if state == membershipRemoved {
+		delete(s.groups, m.group.cfg.ID)
+	}
+	m.setStateLocked(state)
+}
+
+// tryClaim returns the state in which it found m. If that is membershipOpen, the caller now has the exclusive right to close
+// the group. changed is closed at the next change of the state.
+func (s *Service) tryClaim(m *membership) (found membershipState, changed <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	found = m.state
+	if found == membershipOpen {
+		m.setStateLocked(membershipClosing)
+	}
+	return found, m.changed
+}
+
+// claim is like tryClaim, but waits while another call is closing the group. Once ctx is done, it interrupts a Leave that the
+// store blocks. Any other Leave ends by its own deadline, and may be transferring the last copy of the state.
+func (s *Service) claim(ctx context.Context, m *membership) (found membershipState, waited bool) {
+	for g := m.group; ; waited = true {
+		state, changed := s.tryClaim(m)
+		if state != membershipClosing {
+			return state, waited
 		}
-		if g := m.group; ctx.Err() != nil && (g.State().Blocked != 0 || g.Err() != nil) {
+		if !chans.WaitGrace(ctx, Tick, changed) && (g.State().Blocked != 0 || g.Err() != nil) {
 			g.leaver.setOverdue()
 		}
 	}
@@ -58,12 +73,11 @@ func (s *Service) forceClaim(ctx context.Context, m *membership) bool {
 // claimAndClose closes a group after any Leave in progress. The wait for that Leave extends the deadline of ctx, unless the
 // store is blocked.
 func (s *Service) claimAndClose(ctx context.Context, m *membership) error {
-	g, start, wasLingering := m.group, time.Now(), s.isLingering(m)
-	claimed := s.forceClaim(ctx, m)
-	if !claimed {
-		if !wasLingering && s.isLingering(m) {
-			return fmt.Errorf("groups: close %s: %w", g.cfg.label(), g.busyError())
-		}
+	g, start := m.group, time.Now()
+	switch found, waited := s.claim(ctx, m); {
+	case found == membershipLingering && waited:
+		return fmt.Errorf("groups: close %s: %w", g.cfg.label(), g.busyError())
+	case found != membershipOpen:
 		return nil
 	}
 	if deadline, ok := ctx.Deadline(); ok && g.leaver.overdue.Err() == nil {
@@ -74,28 +88,12 @@ func (s *Service) claimAndClose(ctx context.Context, m *membership) error {
 	return s.closeGroup(ctx, m, g.leaver.closeMode())
 }
 
-// isLingering reports whether a group has stopped, but has not released its log.
-func (s *Service) isLingering(m *membership) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return m.lingering != nil && !chans.Ready(m.lingering)
-}
-
 // busyError returns the reason why a stopped group has not released its log.
 func (g *Group) busyError() error {
 	if g.applyPending() {
 		return ErrMachineBusy
 	}
 	return storeBusyError{}
-}
-
-// abortClose undoes claimClose and leaves the group running.
-func (s *Service) abortClose(m *membership) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	m.closing = false
-	close(m.closed)
-	m.closed = make(chan struct{})
 }
 
 // Release releases the reference from one Join. Releasing the last reference leaves the group, or shuts the member down
@@ -136,10 +134,14 @@ func (s *Service) Leave(ctx context.Context, g *Group) (gone bool, err error) {
 	if m == nil || m.group != g {
 		return true, g.leaver.closedError()
 	}
-	if !s.claimClose(ctx, m) {
-		if ctx.Err() != nil {
+	found, changed := s.tryClaim(m)
+	for found == membershipClosing {
+		if !chans.Wait(ctx, changed) {
 			return false, context.Cause(ctx)
 		}
+		found, changed = s.tryClaim(m)
+	}
+	if found != membershipOpen {
 		return true, g.leaver.closedError()
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -157,7 +159,7 @@ func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) 
 	g := m.group
 	err := g.leaver.depart(ctx, how)
 	if errors.Is(err, errStillMember) {
-		s.abortClose(m)
+		s.setState(m, membershipOpen)
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -219,29 +221,22 @@ func (s *Service) releaseLog(ctx context.Context, m *membership, exited <-chan s
 
 // removeLater removes the membership of a stopped group in the background, once its log is released.
 func (s *Service) removeLater(m *membership, released <-chan struct{}) {
-	s.mu.Lock()
-	m.lingering = make(chan struct{})
-	close(m.closed)
-	s.mu.Unlock()
+	s.setState(m, membershipLingering)
 	s.markInactive(m.group)
 	go func() {
-		defer close(m.lingering)
 		<-released
-		s.mu.Lock()
-		delete(s.groups, m.group.cfg.ID)
-		s.mu.Unlock()
-		s.metrics.unregister(m.group.metrics)
+		s.removeMembership(m)
 		m.group.log.Info("the blocked call has returned after close; log released")
 	}()
 }
 
 // awaitRemoval waits for up to releaseTimeout until a lingering membership is removed. It does not wait for a state machine.
-func (s *Service) awaitRemoval(m *membership) error {
-	if m.group.applyPending() {
+func (s *Service) awaitRemoval(g *Group, removed <-chan struct{}) error {
+	if g.applyPending() {
 		return ErrMachineBusy
 	}
 	select {
-	case <-m.lingering:
+	case <-removed:
 		return nil
 	case <-s.ctx.Done():
 		return ErrClosed
@@ -259,12 +254,9 @@ func (s *Service) withdraw(g *Group, closeBonds func(id.ID)) {
 }
 
 func (s *Service) removeMembership(m *membership) {
-	s.mu.Lock()
-	delete(s.groups, m.group.cfg.ID)
-	close(m.closed)
-	s.mu.Unlock()
 	s.markInactive(m.group)
 	s.metrics.unregister(m.group.metrics)
+	s.setState(m, membershipRemoved)
 }
 
 // markInactive removes a group from the gauge of active groups.
@@ -280,6 +272,15 @@ func (s *Service) withdrawFailed(g *Group) {
 	}
 	s.wg.Go(func() { s.withdraw(g, s.mesh.Fail) })
 }
+
+// meshGrace is how long a closing service waits after its deadline for the mesh, which flushes its links and waits for ticket
+// validators.
+const meshGrace = 2 * time.Second
+
+var _ node.SelfTimed = (*Service)(nil)
+
+// SelfTimed implements node.SelfTimed, because Close may be transferring the last copy of a group's state.
+func (*Service) SelfTimed() {}
 
 // Close departs from all groups within ctx; members with a durable log keep their membership. It waits for all
 // goroutines of the service, except those that are blocked in application code or in a store; see ErrMachineBusy.
@@ -305,7 +306,10 @@ func (s *Service) Close(ctx context.Context) error {
 	}
 	wg.Wait()
 	served := chans.Go(s.snapshots.Close)
-	s.mesh.Close()
+	chans.WaitGrace(ctx, meshGrace, s.node.StartCloseStep("the links of groups", func() error {
+		s.mesh.Close()
+		return nil
+	}))
 	s.stopTicker()
 	s.awaitBackground(ctx, served)
 	return errors.Join(errs...)
@@ -327,7 +331,7 @@ func (s *Service) Kill() {
 				return
 			}
 			exited := m.group.kill()
-			if !s.forceClaim(ctx, m) {
+			if found, _ := s.claim(ctx, m); found != membershipOpen {
 				return // the call that closed the group has closed the log
 			}
 			m.group.leaver.membershipKept = m.group.cfg.Engine.Durable
