@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,9 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/slowdisk"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -35,6 +39,50 @@ func TestFailureIsLoggedFirst(t *testing.T) {
 		wantError(t, err, groups.ErrOutcomeUnknown)
 		equal(t, "lines about the failure", <-logged, 1)
 	})
+}
+
+var errDiskWrite = errors.New("input/output error")
+
+// breakableStore fails all writes once broken is set.
+type breakableStore struct {
+	*slowdisk.Store
+	broken atomic.Bool
+}
+
+func (s *breakableStore) Open(group id.ID, notify func(uint64, error)) (logstore.Log, error) {
+	return s.Store.Open(group, func(seq uint64, err error) {
+		if s.broken.Load() {
+			err = errDiskWrite
+		}
+		notify(seq, err)
+	})
+}
+
+// The call that is in flight when a disk write fails reports the cause, and so do the status and later calls.
+func TestFailedWriteIsTheCause(t *testing.T) {
+	t.Parallel()
+	for name, call := range map[string]func(context.Context, *counterGroup) error{
+		"Execute": func(ctx context.Context, g *counterGroup) error {
+			_, err := g.Execute(ctx, 1)
+			return err
+		},
+		"Configure": func(ctx context.Context, g *counterGroup) error { return g.Configure(ctx, groups.MergeSurface()) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				net, store := testnet.Simulated(t, 0), &breakableStore{Store: slowdisk.New()}
+				store.SetLatency(time.Millisecond)
+				net.Add(mosaik.WithStorage(store))
+				g := join(t, net.Node(0), groups.RandomKey())
+				within(t, time.Minute, "online", g.When().Online)
+				execute(t, g, 1)
+				store.broken.Store(true)
+				wantError(t, call(t.Context(), g), groups.ErrOutcomeUnknown, errDiskWrite)
+				wantError(t, g.Status().Failed, errDiskWrite)
+				wantError(t, call(t.Context(), g), groups.ErrNotApplied, errDiskWrite)
+			})
+		})
+	}
 }
 
 // A failed group is reported by events, and by metrics until its last handle is closed.
