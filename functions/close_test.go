@@ -204,3 +204,44 @@ func TestNodeClosesWithUnsentResponses(t *testing.T) {
 		})
 	}
 }
+
+// Close names the functions that ignore their contexts, and their local and remote callers get an unknown outcome.
+func TestNodeClosesWithBlockedFunctions(t *testing.T) {
+	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
+		serve(t, net.Node(0), "idle", blocked)
+		unary := serve(t, net.Node(0), "unary", func(_ context.Context, s string) (string, error) {
+			time.Sleep(time.Minute) // the cleanup of the test network waits for this
+			return s, nil
+		})
+		stream, err := functions.ServeStream(net.Node(0), "stream", func(_ context.Context, s string, send func(string) error) error {
+			time.Sleep(time.Minute)
+			return send(s)
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		results := make(chan error, 4)
+		for _, node := range net.Nodes() {
+			u, s := caller[string, string](t, node, "unary"), caller[string, string](t, node, "stream")
+			go func() { _, err := u.Call(t.Context(), "x"); results <- err }()
+			go func() {
+				for _, err := range s.CallStream(t.Context(), "x") {
+					results <- err
+				}
+			}()
+		}
+		net.WaitFor("the calls run", func() bool { return unary.Stats().Running == 2 && stream.Stats().Running == 2 })
+		started := time.Now()
+		if err := net.Node(0).Close(); err == nil || !strings.HasPrefix(err.Error(), `close function "stream", function "unary": `) {
+			t.Errorf("Close: %v", err)
+		}
+		for range cap(results) {
+			if err := <-results; !errors.Is(err, functions.ErrOutcomeUnknown) {
+				t.Errorf("call: %v", err)
+			}
+		}
+		if took := time.Since(started); took > 11*time.Second {
+			t.Errorf("Close and the calls took %v", took)
+		}
+	})
+}

@@ -257,6 +257,45 @@ func TestCloseLimitsHangingService(t *testing.T) {
 	})
 }
 
+// slowService ignores the deadline of Close.
+type slowService struct{ *service }
+
+func (s slowService) Close(context.Context) error {
+	time.Sleep(time.Minute)
+	s.events.add("close " + s.name)
+	return s.err
+}
+
+type selfTimedService struct{ slowService }
+
+func (selfTimedService) SelfTimed() {}
+
+// Close continues without a service that ignores its deadline, unless the service limits its own waits.
+func TestCloseWithSlowService(t *testing.T) {
+	t.Parallel()
+	late := errors.New("late")
+	for _, selfTimed := range []bool{false, true} {
+		withNode(t, func(t *testing.T, n *node.Node, d *eventLog) {
+			attach(t, n, &service{name: "good", events: d})
+			slow := slowService{&service{name: "slow", events: d, err: late}}
+			s, want, events := node.Service(slow), node.ErrStillRunning, []string{"close good", "close host", "close slow"}
+			if selfTimed {
+				s, want, events = selfTimedService{slow}, late, []string{"close slow", "close good", "close host"}
+			}
+			if _, err := node.Attach(n, "slow", func(*node.Node) (node.Service, error) { return s, nil }); err != nil {
+				t.Fatal(err)
+			}
+			if err := n.Close(); !errors.Is(err, want) {
+				t.Errorf("Close: got %v, want %v", err, want)
+			}
+			if err := n.AwaitCloseSteps(); !errors.Is(err, late) {
+				t.Errorf("AwaitCloseSteps: got %v, want %v", err, late)
+			}
+			d.want(t, events...)
+		})
+	}
+}
+
 func TestKill(t *testing.T) {
 	t.Parallel()
 	withNode(t, func(t *testing.T, n *node.Node, d *eventLog) {
