@@ -24,7 +24,7 @@ func (h *historian) Continue(history string, from []groups.Ancestor) {
 	h.history, h.from = history, from
 }
 
-func (h *historian) Apply(groups.ApplyContext, int64) string { return h.Query(struct{}{}) }
+func (h *historian) Apply(groups.ApplyContext, string) string { return h.Query(struct{}{}) }
 
 func (h *historian) Query(struct{}) string {
 	text := h.history
@@ -41,7 +41,7 @@ func TestHistorian(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net, key := testnet.Simulated(t, 2), groups.RandomKey()
 		net.DiscoverAll(t.Context())
-		var gs [2]*groups.Group[int64, struct{}, string]
+		var gs [2]*journalGroup
 		open := func(i int, node *mosaik.Network) {
 			var err error
 			if gs[i], err = groups.Join(node, key, func() *historian { return new(historian) }, groups.ExpectMembers(2)); err != nil {
@@ -63,7 +63,7 @@ func TestHistorian(t *testing.T) {
 				}
 			}
 		}
-		r, err := gs[0].Execute(t.Context(), 1)
+		r, err := gs[0].Execute(t.Context(), "first")
 		first := gs[0].Status().History
 		if err != nil || r.Value != first {
 			t.Errorf("the first command sees %q, want %q (%v)", r.Value, first, err)

@@ -255,18 +255,11 @@ func TestPanicInApply(t *testing.T) {
 }
 
 // stringCounter is a state machine with the signature of counter but a different command type.
-type stringCounter struct{ n int64 }
+type stringCounter struct{ journal }
 
 func newStringCounter() *stringCounter { return new(stringCounter) }
 
 func (*stringCounter) Signature() id.ID { return (*counter)(nil).Signature() }
-
-func (c *stringCounter) Apply(_ groups.ApplyContext, s string) int64 {
-	c.n += int64(len(s))
-	return c.n
-}
-
-func (c *stringCounter) Query(struct{}) int64 { return c.n }
 
 // Members with incompatible commands do not bond, and both report the reason.
 func TestSchemaMismatch(t *testing.T) {

@@ -18,10 +18,12 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// gatedCounter is a counter that blocks until gate is closed, in Apply for a negative amount and in Query for true.
+// gatedCounter is a counter that blocks until gate is closed, in Apply for a negative amount and in Query if
+// slowQuery is set.
 type gatedCounter struct {
 	counter
 	entered, gate chan struct{}
+	slowQuery     bool
 }
 
 func (*gatedCounter) Signature() id.ID { return id.Of("groups test gatedCounter v1") }
@@ -38,22 +40,20 @@ func (c *gatedCounter) Apply(ctx groups.ApplyContext, amount int64) int64 {
 	return c.counter.Apply(ctx, amount)
 }
 
-func (c *gatedCounter) Query(slow bool) int64 {
-	if slow {
+func (c *gatedCounter) Query(struct{}) int64 {
+	if c.slowQuery {
 		c.wait()
 	}
 	return c.sum
 }
 
-type gatedGroup = groups.Group[int64, bool, int64]
-
 // joinGated starts a single-member group with a gatedCounter.
-func joinGated(t *testing.T, opts ...groups.Option) (*gatedGroup, *gatedCounter) {
+func joinGated(t *testing.T, opts ...groups.Option) (*counterGroup, *gatedCounter) {
 	t.Helper()
 	return joinGatedOn(t, vtime.Net(t, 1), opts...)
 }
 
-func joinGatedOn(t *testing.T, net *testnet.Net, opts ...groups.Option) (*gatedGroup, *gatedCounter) {
+func joinGatedOn(t *testing.T, net *testnet.Net, opts ...groups.Option) (*counterGroup, *gatedCounter) {
 	t.Helper()
 	s := &gatedCounter{entered: make(chan struct{}, 16), gate: make(chan struct{})}
 	g, err := groups.Join(net.Node(0), groups.RandomKey(), func() *gatedCounter { return s }, opts...)
@@ -80,7 +80,7 @@ func TestBlockedQueryHonorsContext(t *testing.T) {
 		<-s.entered
 		for _, c := range []groups.Consistency{groups.Weak, groups.Strong} {
 			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-			_, err := g.Query(ctx, false, c)
+			_, err := g.Query(ctx, struct{}{}, c)
 			cancel()
 			wantError(t, err, context.DeadlineExceeded, groups.ErrNotApplied)
 			if errors.Is(err, groups.ErrOutcomeUnknown) {
@@ -90,7 +90,7 @@ func TestBlockedQueryHonorsContext(t *testing.T) {
 		// A query without a deadline returns once the command is applied.
 		read := make(chan groups.Result[int64], 1)
 		go func() {
-			res, err := g.Query(t.Context(), false, groups.Weak)
+			res, err := g.Query(t.Context(), struct{}{}, groups.Weak)
 			if err != nil {
 				t.Error(err)
 			}
@@ -118,7 +118,7 @@ func TestBlockedQueryFailsOnClose(t *testing.T) {
 		}()
 		<-s.entered
 		go func() {
-			_, err := g.Query(t.Context(), false, groups.Weak)
+			_, err := g.Query(t.Context(), struct{}{}, groups.Weak)
 			done <- err
 		}()
 		closed := make(chan error, 1)
@@ -138,10 +138,10 @@ func TestSlowStateMachineIsReported(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name, want string
-		hang       func(context.Context, *gatedGroup)
+		hang       func(context.Context, *counterGroup)
 	}{
-		{"apply", "the state machine has been applying command 1 for ", func(ctx context.Context, g *gatedGroup) { g.Execute(ctx, -1) }},
-		{"query", "queries of the state machine have blocked command 1 for ", func(ctx context.Context, g *gatedGroup) { g.Query(ctx, true, groups.Weak) }},
+		{"apply", "the state machine has been applying command 1 for ", func(ctx context.Context, g *counterGroup) { g.Execute(ctx, -1) }},
+		{"query", "queries of the state machine have blocked command 1 for ", func(ctx context.Context, g *counterGroup) { g.Query(ctx, struct{}{}, groups.Weak) }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -149,6 +149,7 @@ func TestSlowStateMachineIsReported(t *testing.T) {
 			net := testnet.Loopback(t, 0)
 			net.Add(mosaik.WithLogger(log.logger()), mosaik.WithMetrics(reg))
 			g, s := joinGatedOn(t, net, fastConsensus)
+			s.slowQuery = tc.name == "query"
 			if note := g.Status().Note; note != "" {
 				t.Errorf("at first: %s", note)
 			}
@@ -189,7 +190,7 @@ func TestLagMetric(t *testing.T) {
 		gates := [2]chan struct{}{make(chan struct{}), make(chan struct{})}
 		close(gates[0]) // only the second member is slow
 		var regs [2]*prometheus.Registry
-		var members [2]*gatedGroup
+		var members [2]*counterGroup
 		const calls = 10
 		entered := make(chan struct{}, len(members)*calls)
 		for i := range members {

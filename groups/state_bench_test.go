@@ -27,19 +27,19 @@ func newBlockStore() *blockStore { return new(blockStore) }
 
 func (*blockStore) Signature() id.ID { return id.Of("groups test blockStore v1") }
 
-func (s *blockStore) Apply(_ groups.ApplyContext, seed uint64) int {
+func (s *blockStore) Apply(_ groups.ApplyContext, seed int64) int64 {
 	if seed != 0 {
 		b := make([]byte, blockSize)
-		rng := rand.New(rand.NewPCG(seed, 0))
+		rng := rand.New(rand.NewPCG(uint64(seed), 0))
 		for i := 0; i < len(b); i += 8 {
 			binary.LittleEndian.PutUint64(b[i:], rng.Uint64())
 		}
 		s.blocks = append(s.blocks, b)
 	}
-	return len(s.blocks)
+	return int64(len(s.blocks))
 }
 
-func (s *blockStore) Query(struct{}) int { return len(s.blocks) }
+func (s *blockStore) Query(struct{}) int64 { return int64(len(s.blocks)) }
 
 func (s *blockStore) Snapshot() (groups.View, error) { return blockView(slices.Clip(s.blocks)), nil }
 
@@ -70,9 +70,7 @@ func (v blockView) WriteTo(w io.Writer) (n int64, err error) {
 
 func (blockView) Release() {}
 
-type blockGroup = groups.Group[uint64, struct{}, int]
-
-func joinBlockStore(t testing.TB, net *mosaik.Network, key groups.Key) *blockGroup {
+func joinBlockStore(t testing.TB, net *mosaik.Network, key groups.Key) *counterGroup {
 	t.Helper()
 	g, err := groups.Join(net, key, newBlockStore, slowBootstrap, groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 8}))
 	if err != nil {
@@ -87,7 +85,7 @@ func startBlockStores(t testing.TB, members, size int) (*testnet.Net, groups.Key
 	net := testnet.Loopback(t, members)
 	net.DiscoverAll(t.Context())
 	key := groups.RandomKey()
-	g := make([]*blockGroup, members)
+	g := make([]*counterGroup, members)
 	for i := range g {
 		g[i] = joinBlockStore(t, net.Node(i), key)
 	}
@@ -95,11 +93,11 @@ func startBlockStores(t testing.TB, members, size int) (*testnet.Net, groups.Key
 		within(t, bootstrapTimeout(), "online", g.When().Online)
 	}
 	for i := range size + 20 {
-		seed := uint64(i) + 1
+		seed := int64(i) + 1
 		if i >= size {
 			seed = 0
 		}
-		must(t, longTimeout, "execute", func(ctx context.Context) (groups.Result[int], error) { return g[0].Execute(ctx, seed) })
+		must(t, longTimeout, "execute", func(ctx context.Context) (groups.Result[int64], error) { return g[0].Execute(ctx, seed) })
 	}
 	for _, g := range g {
 		deadline := time.Now().Add(longTimeout)
@@ -128,9 +126,9 @@ func BenchmarkJoinWithState(b *testing.B) {
 			for b.Loop() {
 				g := joinBlockStore(b, net.Node(3), key)
 				within(b, time.Minute, "online", g.When().Online)
-				if n := must(b, time.Second, "query", func(ctx context.Context) (groups.Result[int], error) {
+				if n := must(b, time.Second, "query", func(ctx context.Context) (groups.Result[int64], error) {
 					return g.Query(ctx, struct{}{}, groups.Weak)
-				}); n.Value != size {
+				}); n.Value != int64(size) {
 					b.Fatalf("%d blocks", n.Value)
 				}
 				b.StopTimer()
@@ -152,10 +150,10 @@ func TestJoinWithLargeState(t *testing.T) {
 	net.Add()
 	net.Add()
 	net.DiscoverAll(t.Context())
-	late := []*blockGroup{joinBlockStore(t, net.Node(3), key), joinBlockStore(t, net.Node(4), key)}
+	late := []*counterGroup{joinBlockStore(t, net.Node(3), key), joinBlockStore(t, net.Node(4), key)}
 	for _, g := range late {
 		within(t, time.Minute, "online", g.When().Online)
-		if n := must(t, longTimeout, "query", func(ctx context.Context) (groups.Result[int], error) {
+		if n := must(t, longTimeout, "query", func(ctx context.Context) (groups.Result[int64], error) {
 			return g.Query(ctx, struct{}{}, groups.Strong)
 		}); n.Value != size {
 			t.Errorf("%d blocks", n.Value)

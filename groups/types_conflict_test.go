@@ -17,9 +17,9 @@ type paymentWithNumber struct {
 }
 
 func joinConflicting(t *testing.T, net *mosaik.Network, key groups.Key, opts ...groups.Option) versionedMember {
-	return joinCommandLog(t, net, key, func(n int64, note string) paymentWithNumber {
+	return joinCommandLog(t, net, key, func(n int64, note string) any {
 		return paymentWithNumber{"a", "b", uint32(n), uint32(len(note))}
-	}, opts...)
+	}, append(opts, commandsOf[paymentWithNumber]())...)
 }
 
 // If two new programs give the same new field different types, the first to join wins. The group rejects a member whose

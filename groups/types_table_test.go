@@ -21,62 +21,64 @@ import (
 // snapshot.
 
 // receipts is a state machine that counts commands and records the last command as its program decodes it.
-type receipts[C any] struct {
+type receipts struct {
 	Count int
 	last  string
 }
 
-func (*receipts[C]) Signature() id.ID { return id.Of("receipts") }
+func newReceipts() *receipts { return new(receipts) }
 
-func (rs *receipts[C]) Apply(_ groups.ApplyContext, cmd C) string {
+func (*receipts) Signature() id.ID { return id.Of("receipts") }
+
+func (rs *receipts) Apply(_ groups.ApplyContext, cmd any) []string {
 	rs.Count++
 	rs.last = toJSON(cmd)
-	return ""
+	return nil
 }
 
-func (rs *receipts[C]) Query(struct{}) string { return fmt.Sprint(rs.Count, " ", rs.last) }
+func (rs *receipts) Query(struct{}) []string { return []string{fmt.Sprint(rs.Count), rs.last} }
 
-func (rs *receipts[C]) Snapshot() (groups.View, error) {
+func (rs *receipts) Snapshot() (groups.View, error) {
 	text, err := json.Marshal(rs)
 	return groups.BytesView(text), err
 }
 
-func (rs *receipts[C]) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(rs) }
+func (rs *receipts) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(rs) }
 
 func toJSON(cmd any) string {
 	text, _ := json.Marshal(cmd)
 	return string(text)
 }
 
-type receiptsGroup[C any] struct {
-	group *groups.Group[C, struct{}, string]
+type receiptsGroup struct {
+	group *groups.Group[any, struct{}, []string]
 	t     *testing.T
 }
 
-func joinReceipts[C any](t *testing.T, net *mosaik.Network, key groups.Key, opts ...groups.Option) receiptsGroup[C] {
+func joinReceipts(t *testing.T, net *mosaik.Network, key groups.Key, opts ...groups.Option) receiptsGroup {
 	t.Helper()
-	g, err := groups.Join(net, key, func() *receipts[C] { return new(receipts[C]) }, opts...)
+	g, err := groups.Join(net, key, newReceipts, opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return receiptsGroup[C]{g, t}
+	return receiptsGroup{g, t}
 }
 
-func (g receiptsGroup[C]) execute(cmd C) error {
+func (g receiptsGroup) execute(cmd any) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	_, err := g.group.Execute(ctx, cmd)
 	return err
 }
 
-func (g receiptsGroup[C]) mustExecute(cmd C) {
+func (g receiptsGroup) mustExecute(cmd any) {
 	g.t.Helper()
 	if err := g.execute(cmd); err != nil {
 		g.t.Fatalf("%s: %v", toJSON(cmd), err)
 	}
 }
 
-func (g receiptsGroup[C]) wantRejected(cmd C, outcome error, substr string) {
+func (g receiptsGroup) wantRejected(cmd any, outcome error, substr string) {
 	g.t.Helper()
 	err := g.execute(cmd)
 	wantError(g.t, err, outcome, groups.ErrNotApplied)
@@ -86,7 +88,7 @@ func (g receiptsGroup[C]) wantRejected(cmd C, outcome error, substr string) {
 }
 
 // wantTooOld checks that the program rejects the log that it was started with.
-func (g receiptsGroup[C]) wantTooOld(substr string) {
+func (g receiptsGroup) wantTooOld(substr string) {
 	g.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -98,41 +100,36 @@ func (g receiptsGroup[C]) wantTooOld(substr string) {
 }
 
 // wantState checks the number of commands and the last command.
-func (g receiptsGroup[C]) wantState(count int, last C) {
+func (g receiptsGroup) wantState(count int, last any) {
 	g.t.Helper()
-	got := must(g.t, time.Minute, "query", func(ctx context.Context) (groups.Result[string], error) {
+	got := must(g.t, time.Minute, "query", func(ctx context.Context) (groups.Result[[]string], error) {
 		return g.group.Query(ctx, struct{}{}, groups.Strong)
 	})
-	equal(g.t, "state", got.Value, fmt.Sprint(count, " ", toJSON(last)))
+	equal(g.t, "state", strings.Join(got.Value, " "), fmt.Sprint(count, " ", toJSON(last)))
 }
 
 // typeChange is a row of the table.
-type typeChange[Old, New any] struct {
-	old   Old // a command of the old program
-	asNew New // old, as the new program reads it
+type typeChange struct {
+	from, to groups.Option // the codecs of the old and the new program
 
-	compatible New // a command of the new program while the old program is a member
-	asOld      Old // compatible, as the old program reads it
+	old   any // a command of the old program
+	asNew any // old, as the new program reads it
 
-	newOnly    New    // a command of the new program that the old type cannot represent
+	compatible any // a command of the new program while the old program is a member
+	asOld      any // compatible, as the old program reads it
+
+	newOnly    any    // a command of the new program that the old type cannot represent
 	wantErr    string // expected in the error for newOnly; empty if the old type can represent all commands
 	rejectsAll bool   // the old type cannot represent any new command
-
-	oldCodec codec.Codec[Old] // nil selects the default codec
-	newCodec codec.Codec[New]
 }
 
-func (c typeChange[Old, New]) test(t *testing.T, name string) {
+func (c typeChange) test(t *testing.T, name string) {
 	t.Run(name, func(t *testing.T) {
 		simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
-			var asOld, asNew []groups.Option
-			if c.oldCodec != nil {
-				asOld, asNew = append(asOld, groups.WithCodec(c.oldCodec)), append(asNew, groups.WithCodec(c.newCodec))
-			}
 			key, disk := groups.RandomKey(), groups.WithStorage(newFakeDisk())
-			old := joinReceipts[Old](t, net.Node(0), key, append(asOld, disk, groups.BootstrapAlone())...)
+			old := joinReceipts(t, net.Node(0), key, c.from, disk, groups.BootstrapAlone())
 			old.mustExecute(c.old)
-			now := joinReceipts[New](t, net.Node(1), key, asNew...)
+			now := joinReceipts(t, net.Node(1), key, c.to)
 			now.wantState(1, c.asNew)
 			count := 1
 			if c.rejectsAll {
@@ -152,24 +149,24 @@ func (c typeChange[Old, New]) test(t *testing.T, name string) {
 			// Start the new program on the old program's log.
 			now.group.Close()
 			old.group.Close()
-			now = joinReceipts[New](t, net.Node(0), key, append(asNew, disk)...)
+			now = joinReceipts(t, net.Node(0), key, c.to, disk)
 			now.wantState(count, c.asNew)
 			now.mustExecute(c.newOnly)
 			now.wantState(count+1, c.newOnly)
 			now.group.Close()
 			if c.wantErr != "" {
-				old = joinReceipts[Old](t, net.Node(0), key, append(asOld, disk)...)
+				old = joinReceipts(t, net.Node(0), key, c.from, disk)
 				old.wantTooOld("")
 			}
 
 			// Start the new program from the old program's snapshot.
 			key = groups.RandomKey()
-			old = joinReceipts[Old](t, net.Node(0), key, append(asOld, smallRetention(64), groups.BootstrapAlone())...)
+			old = joinReceipts(t, net.Node(0), key, c.from, smallRetention(64), groups.BootstrapAlone())
 			for count = 0; !old.group.Status().LogCut; count++ {
 				old.mustExecute(c.old)
 				time.Sleep(100 * time.Millisecond)
 			}
-			now = joinReceipts[New](t, net.Node(1), key, asNew...)
+			now = joinReceipts(t, net.Node(1), key, c.to)
 			within(t, time.Minute, "online", now.group.When().Online)
 			old.mustExecute(c.old)
 			now.wantState(count+1, c.asNew)
@@ -199,7 +196,8 @@ func TestChangedCommands(t *testing.T) {
 		Cents uint32
 		Rate  float32
 	}
-	typeChange[before, more]{
+	typeChange{
+		from: commandsOf[before](), to: commandsOf[more](),
 		old: old, asNew: more{"a", "", 5, 0.5}, compatible: more{"b", "", 6, 0.5}, asOld: before{"b", 6, 0.5},
 		newOnly: more{"b", "x", 6, 0.5}, wantErr: "field Note",
 	}.test(t, "an added field")
@@ -208,7 +206,8 @@ func TestChangedCommands(t *testing.T) {
 		Cents uint64
 		Rate  float32
 	}
-	typeChange[before, wider]{
+	typeChange{
+		from: commandsOf[before](), to: commandsOf[wider](),
 		old: old, asNew: wider{"a", 5, 0.5}, compatible: wider{"b", 6, 0.5}, asOld: before{"b", 6, 0.5},
 		newOnly: wider{"b", 1 << 40, 0.5}, wantErr: "1099511627776 overflows uint32",
 	}.test(t, "a wider integer")
@@ -217,7 +216,8 @@ func TestChangedCommands(t *testing.T) {
 		Cents uint32
 		Rate  float64
 	}
-	typeChange[before, double]{
+	typeChange{
+		from: commandsOf[before](), to: commandsOf[double](),
 		old: old, asNew: double{"a", 5, 0.5}, compatible: double{"b", 6, 0.5}, rejectsAll: true,
 		newOnly: double{"b", 6, 0.1}, wantErr: "field Rate is written as float64 and read as float32",
 	}.test(t, "float32 to float64")
@@ -226,7 +226,8 @@ func TestChangedCommands(t *testing.T) {
 		Cents *uint32
 		Rate  float32
 	}
-	typeChange[before, optional]{
+	typeChange{
+		from: commandsOf[before](), to: commandsOf[optional](),
 		old: old, asNew: optional{"a", new(uint32(5)), 0.5}, compatible: optional{"b", new(uint32(6)), 0.5}, asOld: before{"b", 6, 0.5},
 		newOnly: optional{"b", nil, 0.5}, wantErr: "nil pointer",
 	}.test(t, "T to *T")
@@ -235,13 +236,14 @@ func TestChangedCommands(t *testing.T) {
 		Price uint32 `mosaik:"Cents"`
 		To    string
 	}
-	typeChange[before, moved]{
+	typeChange{
+		from: commandsOf[before](), to: commandsOf[moved](),
 		old: old, asNew: moved{0.5, 5, "a"}, compatible: moved{0.5, 6, "b"}, asOld: before{"b", 6, 0.5}, newOnly: moved{0.5, 7, "c"},
 	}.test(t, "reordered fields and a renamed field with a tag")
 	puts := codec.Member[instruction, put](0)
-	typeChange[instruction, instruction]{
+	typeChange{
+		from: withBoxed(codec.Union(puts)), to: withBoxed(codec.Union(puts, codec.Member[instruction, remove](1))),
 		old: put{"a", "1"}, asNew: put{"a", "1"}, compatible: put{"b", "2"}, asOld: put{"b", "2"}, newOnly: remove{"a"}, wantErr: "union member",
-		oldCodec: codec.Must(codec.Union(puts)), newCodec: codec.Must(codec.Union(puts, codec.Member[instruction, remove](1))),
 	}.test(t, "an added union member")
 }
 
@@ -266,20 +268,20 @@ func testRejectedChange[Old, New any](t *testing.T, name string, old Old, now Ne
 	t.Run(name, func(t *testing.T) {
 		simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 			key, disk := groups.RandomKey(), groups.WithStorage(newFakeDisk())
-			g := joinReceipts[Old](t, net.Node(0), key, disk, groups.BootstrapAlone())
+			g := joinReceipts(t, net.Node(0), key, commandsOf[Old](), disk, groups.BootstrapAlone())
 			g.mustExecute(old)
-			joinReceipts[New](t, net.Node(1), key).wantRejected(now, groups.ErrNotApplied, substr)
+			joinReceipts(t, net.Node(1), key, commandsOf[New]()).wantRejected(now, groups.ErrNotApplied, substr)
 			g.mustExecute(old)
 			g.group.Close()
 			if joinFails {
-				_, err := groups.Join(net.Node(0), key, func() *receipts[New] { return new(receipts[New]) }, disk)
+				_, err := groups.Join(net.Node(0), key, newReceipts, disk, commandsOf[New]())
 				wantError(t, err, groups.ErrSchemaMismatch)
 			} else {
-				other := joinReceipts[New](t, net.Node(0), key, disk)
+				other := joinReceipts(t, net.Node(0), key, commandsOf[New](), disk)
 				other.wantTooOld(substr)
 				other.group.Close()
 			}
-			g = joinReceipts[Old](t, net.Node(0), key, disk)
+			g = joinReceipts(t, net.Node(0), key, commandsOf[Old](), disk)
 			g.wantState(2, old)
 		})
 	})

@@ -428,9 +428,12 @@ func TestVerifyDuringLeaderChange(t *testing.T) {
 // narrowTally is a tally with another command type and another encoding of its state.
 type narrowTally struct{ *tally }
 
-func (m narrowTally) Apply(ctx groups.ApplyContext, n int32) int64 {
-	return m.tally.Apply(ctx, int64(n))
+func (m narrowTally) Apply(ctx groups.ApplyContext, n any) []string {
+	m.tally.Apply(ctx, int64(n.(int32)))
+	return nil
 }
+
+func (narrowTally) Query(struct{}) []string { return nil }
 
 func (m narrowTally) Snapshot() (groups.View, error) {
 	return groups.BytesView(fmt.Appendf(nil, `{ "Sum": %d }`, m.Sum)), nil
@@ -440,12 +443,12 @@ func TestChangeOfTypesIsNoDivergence(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := &tallies{t: t, key: groups.RandomKey(), Sim: testnet.Simulated(t, 1)}
-		old, err := groups.Join(c.Node(0), c.key, func() narrowTally { return narrowTally{&tally{faults: new(tallyFaults)}} })
+		old, err := groups.Join(c.Node(0), c.key, func() narrowTally { return narrowTally{&tally{faults: new(tallyFaults)}} }, commandsOf[int32]())
 		if err != nil {
 			t.Fatal(err)
 		}
 		reports := watch(t, old, groups.StateDiverged)
-		if _, err := old.Execute(t.Context(), 1); err != nil {
+		if _, err := old.Execute(t.Context(), int32(1)); err != nil {
 			t.Fatal(err)
 		}
 		c.add()
