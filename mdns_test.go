@@ -1,15 +1,14 @@
-package mosaik
+package mosaik_test
 
 import (
 	"strings"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 func TestMDNSSwitch(t *testing.T) {
-	t.Parallel()
 	for _, c := range []struct {
 		env    string
 		option bool
@@ -19,18 +18,14 @@ func TestMDNSSwitch(t *testing.T) {
 		{"off", false, false}, {"OFF\r", false, false}, {"\ufeff\"false\" ", false, false}, {"0", false, false}, {"no", false, false},
 		{"", true, false}, {"on", true, false},
 	} {
+		t.Setenv(mosaik.MDNSEnv, c.env)
+		opts := []mosaik.Option{mosaik.WithoutDHT()}
+		if c.option {
+			opts = append(opts, mosaik.WithoutMDNS())
+		}
 		for _, reach := range []transport.Reach{transport.ReachLAN, transport.ReachInternet} {
-			cfg := node.Config{Reach: reach, WithoutDHT: true}
-			if c.option {
-				if err := WithoutMDNS()(&cfg); err != nil {
-					t.Fatal(err)
-				}
-			}
-			if err := applyMDNSEnv(&cfg, c.env); err != nil {
-				t.Fatal(err)
-			}
-			if got := len(sources(&cfg)) > 0; got != c.want {
-				t.Errorf("%s=%q, option %v, reach %v: mDNS is used: %v", MDNSEnv, c.env, c.option, reach, got)
+			if got := len(sourceNames(t, reach, opts...)) > 0; got != c.want {
+				t.Errorf("%s=%q, option %v, reach %v: mDNS is used: %v", mosaik.MDNSEnv, c.env, c.option, reach, got)
 			}
 		}
 	}
@@ -38,8 +33,8 @@ func TestMDNSSwitch(t *testing.T) {
 
 // A misspelled value must not leave mDNS on.
 func TestMDNSEnvUnknown(t *testing.T) {
-	t.Setenv(MDNSEnv, "of")
-	net, err := New(t.Context(), t.Name())
+	t.Setenv(mosaik.MDNSEnv, "of")
+	net, err := mosaik.New(t.Context(), t.Name())
 	if err == nil {
 		net.Close()
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -27,22 +28,28 @@ func TestImportGraph(t *testing.T) {
 	}
 }
 
-// TestRecompilation limits the packages that Go compiles again for one test binary. If a package has internal tests, these are
-// all packages that import it and that its external tests need.
+// If a package has internal tests, Go compiles all packages again that import it and that its external tests need.
 func TestRecompilation(t *testing.T) {
 	t.Parallel()
-	const limit = 8 // includes the package and its external tests
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-test", "-deps", "-f", "{{.ForTest}}", Module+"/...").Output()
-	if err != nil || !strings.Contains(string(out), Module) {
+	allowed := map[string][]string{
+		// Examples must be in the directory of the package that they document.
+		"discovery":   {".", "internal/node"},
+		"groups":      {"groups/machinetest"},
+		"tickets/jwt": {".", "streams"},
+		// These tests change the manager's private state inside real hosts.
+		"internal/transport/nat": {"internal/transport/p2p"},
+	}
+	const format = "{{if .ForTest}}{{.ForTest}} {{.ImportPath}}{{end}}"
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-test", "-deps", "-f", format, Module+"/...").Output()
+	if err != nil || len(out) == 0 {
 		t.Fatalf("go list found no tests: %v", err)
 	}
-	compiled := make(map[string]int)
-	for tested := range strings.FieldsSeq(string(out)) {
-		compiled[tested]++
-	}
-	for tested, n := range compiled {
-		if n > limit {
-			t.Errorf("the tests of %s compile %d packages, want at most %d; move the tests that import higher layers", tested, n, limit)
+	for line := range strings.Lines(string(out)) {
+		paths := strings.Fields(line)
+		tested, _ := inModule(paths[0])
+		compiled, _ := inModule(strings.TrimSuffix(paths[1], "_test"))
+		if compiled != tested && !slices.Contains(allowed[tested], compiled) {
+			t.Errorf("the tests of %s compile %s again; move the tests that import higher layers", tested, compiled)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package slowlinktest_test
+package slowlinktest
 
 import (
 	"context"
@@ -20,33 +20,26 @@ import (
 )
 
 const (
-	bandwidth = 5e6 // bytes per second
-	delay     = 300 * time.Millisecond
-	itemSize  = 20_000
-	items     = 2000
+	bandwidth    = 5e6 // bytes per second
+	delay        = 300 * time.Millisecond
+	longItemSize = 20_000
+	longItems    = 2000
 )
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
+// numberedItem returns a value that starts with its number.
+func numberedItem(i int) []byte {
+	return binary.BigEndian.AppendUint32(make([]byte, 0, longItemSize), uint32(i))[:longItemSize]
 }
 
-// item returns a value that starts with its number.
-func item(i int) []byte {
-	return binary.BigEndian.AppendUint32(make([]byte, 0, itemSize), uint32(i))[:itemSize]
-}
+// longTransfer prepares the items on the nodes from, and returns a loop that receives them on the node to.
+type longTransfer func(t *testing.T, to *mosaik.Network, from ...*mosaik.Network) iter.Seq[[]byte]
 
-// transfer prepares the items on the nodes from, and returns a loop that receives them on the node to.
-type transfer func(t *testing.T, to *mosaik.Network, from ...*mosaik.Network) iter.Seq[[]byte]
-
-func stream(sent *atomic.Int64, producer, consumer []streams.Option) transfer {
+func stream(sent *atomic.Int64, producer, consumer []streams.Option) longTransfer {
 	return func(t *testing.T, to *mosaik.Network, from ...*mosaik.Network) iter.Seq[[]byte] {
-		p := must(streams.Produce[[]byte](from[0], append(producer, streams.Named("s"))...))
-		c := must(streams.Consume[[]byte](to, append(consumer, streams.Named("s"))...))
+		p := must(streams.Produce[[]byte](from[0], append(producer, streams.Named("s"))...))(t)
+		c := must(streams.Consume[[]byte](to, append(consumer, streams.Named("s"))...))(t)
 		go func() {
-			for i := 0; i < items && p.Send(t.Context(), item(i)) == nil; i++ {
+			for i := 0; i < longItems && p.Send(t.Context(), numberedItem(i)) == nil; i++ {
 				sent.Add(1)
 			}
 		}()
@@ -54,40 +47,40 @@ func stream(sent *atomic.Int64, producer, consumer []streams.Option) transfer {
 	}
 }
 
-func call(sent *atomic.Int64) transfer {
+func streamingCall(sent *atomic.Int64) longTransfer {
 	return func(t *testing.T, to *mosaik.Network, from ...*mosaik.Network) iter.Seq[[]byte] {
 		must(functions.ServeStream(from[0], "f", func(_ context.Context, _ int, send func([]byte) error) (err error) {
-			for i := 0; i < items && err == nil; i++ {
-				err = send(item(i))
+			for i := 0; i < longItems && err == nil; i++ {
+				err = send(numberedItem(i))
 				sent.Add(1)
 			}
 			return err
-		}))
-		return values(t, must(functions.NewCaller[int, []byte](to, "f")).CallStream(t.Context(), 0), func(b []byte) []byte { return b })
+		}))(t)
+		return values(t, must(functions.NewCaller[int, []byte](to, "f"))(t).CallStream(t.Context(), 0), func(b []byte) []byte { return b })
 	}
 }
 
 func scan(t *testing.T, to *mosaik.Network, from ...*mosaik.Network) iter.Seq[[]byte] {
 	var m *collections.Map[int, []byte]
 	for _, n := range from {
-		m = must(collections.NewMap[int, []byte](n, "m", collections.ExpectMembers(len(from))))
+		m = must(collections.NewMap[int, []byte](n, "m", collections.ExpectMembers(len(from))))(t)
 	}
-	for i := range items {
-		must(m.Put(t.Context(), i, item(i)))
+	for i := range longItems {
+		must(m.Put(t.Context(), i, numberedItem(i)))(t)
 	}
-	all := must(collections.NewMapClient[int, []byte](to, "m")).All(t.Context())
+	all := must(collections.NewMapClient[int, []byte](to, "m"))(t).All(t.Context())
 	return values(t, all, func(e collections.KeyValue[int, []byte]) []byte { return e.Value })
 }
 
 func replay(t *testing.T, to *mosaik.Network, from ...*mosaik.Network) iter.Seq[[]byte] {
 	var l *collections.Log[[]byte]
 	for _, n := range from {
-		l = must(collections.NewLog[[]byte](n, "l", collections.ExpectMembers(len(from))))
+		l = must(collections.NewLog[[]byte](n, "l", collections.ExpectMembers(len(from))))(t)
 	}
-	for i := range items {
-		must(l.Append(t.Context(), item(i)))
+	for i := range longItems {
+		must(l.Append(t.Context(), numberedItem(i)))(t)
 	}
-	all := must(collections.NewLogClient[[]byte](to, "l")).Tail(t.Context(), collections.Oldest())
+	all := must(collections.NewLogClient[[]byte](to, "l"))(t).Tail(t.Context(), collections.Oldest())
 	return values(t, all, func(it collections.Item[[]byte]) []byte { return it.Value })
 }
 
@@ -106,7 +99,7 @@ func values[T any](t *testing.T, all iter.Seq2[T, error], value func(T) []byte) 
 
 // overLongLink runs a transfer from senders with a protocol version, and checks the items. It calls each after every item, and
 // returns the share of the link that the last third has used.
-func overLongLink(t *testing.T, senders int, version uint8, x transfer, each func(net *testnet.Sim, i int)) (share float64) {
+func overLongLink(t *testing.T, senders int, version uint8, x longTransfer, each func(net *testnet.Sim, i int)) (share float64) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 1)
 		for i := range senders {
@@ -128,17 +121,17 @@ func overLongLink(t *testing.T, senders int, version uint8, x transfer, each fun
 			}
 			n++
 			each(net, n)
-			if n == items*2/3 {
+			if n == longItems*2/3 {
 				start = time.Now()
 			}
-			if n == items {
+			if n == longItems {
 				break
 			}
 		}
-		if n != items {
+		if n != longItems {
 			t.Fatalf("received %d items", n)
 		}
-		share = items / 3 * itemSize / time.Since(start).Seconds() / bandwidth
+		share = longItems / 3 * longItemSize / time.Since(start).Seconds() / bandwidth
 	})
 	return share
 }
@@ -148,7 +141,7 @@ func TestTransfersFillLongLink(t *testing.T) {
 	sent, limit := new(atomic.Int64), []streams.Option{streams.BufferBytes(1 << 20)}
 	const current, earlier = transport.VersionWindows, transport.VersionWindows - 1
 	for name, c := range map[string]struct {
-		x       transfer
+		x       longTransfer
 		version uint8
 		fills   bool
 	}{
@@ -159,7 +152,7 @@ func TestTransfersFillLongLink(t *testing.T) {
 		"stream, producer's items": {stream(sent, []streams.Option{streams.BufferSize(50)}, nil), current, false},
 		"stream, history":          {stream(sent, []streams.Option{streams.History(1000)}, nil), current, false},
 		"stream, earlier release":  {stream(sent, nil, nil), earlier, false},
-		"call":                     {call(sent), earlier, true},
+		"call":                     {streamingCall(sent), earlier, true},
 		"scan":                     {scan, current, true},
 		"scan, earlier release":    {scan, earlier, false},
 		"replay":                   {replay, current, true},
@@ -178,12 +171,12 @@ func TestTransfersFillLongLink(t *testing.T) {
 func TestWindowShrinksForSlowConsumer(t *testing.T) {
 	t.Parallel()
 	var sent atomic.Int64
-	overLongLink(t, 1, transport.VersionWindows, call(&sent), func(_ *testnet.Sim, n int) {
-		if n > items/2 {
+	overLongLink(t, 1, transport.VersionWindows, streamingCall(&sent), func(_ *testnet.Sim, n int) {
+		if n > longItems/2 {
 			time.Sleep(100 * time.Millisecond)
 		}
-		ahead := (int(sent.Load()) - n) * itemSize
-		if n == items/2 && ahead < 1_500_000 || n == items*4/5 && ahead > 1<<20+2*itemSize {
+		ahead := (int(sent.Load()) - n) * longItemSize
+		if n == longItems/2 && ahead < 1_500_000 || n == longItems*4/5 && ahead > 1<<20+2*longItemSize {
 			t.Errorf("at item %d, the handler is %d bytes ahead", n, ahead)
 		}
 	})
@@ -192,11 +185,11 @@ func TestWindowShrinksForSlowConsumer(t *testing.T) {
 // A loop that reads ahead continues at another member without a gap or a repetition.
 func TestReadAheadSurvivesLossOfMember(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
-	for name, x := range map[string]transfer{"scan": scan, "replay": replay} {
+	for name, x := range map[string]longTransfer{"scan": scan, "replay": replay} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			overLongLink(t, 3, transport.VersionWindows, x, func(net *testnet.Sim, n int) {
-				if member := n / (items / 5); n%(items/5) == 0 && member <= 3 { // one of them is the client's
+				if member := n / (longItems / 5); n%(longItems/5) == 0 && member <= 3 { // one of them is the client's
 					net.Heal()
 					net.Cut(0, member)
 					net.Reset(0, member)
@@ -211,14 +204,14 @@ func TestSenderAdvancesWhileWindowShrinks(t *testing.T) {
 	t.Parallel()
 	var sent atomic.Int64
 	last, lastAt := int64(0), 0
-	overLongLink(t, 1, transport.VersionWindows, call(&sent), func(_ *testnet.Sim, n int) {
-		if n > items/2 {
+	overLongLink(t, 1, transport.VersionWindows, streamingCall(&sent), func(_ *testnet.Sim, n int) {
+		if n > longItems/2 {
 			time.Sleep(100 * time.Millisecond)
 		}
-		if now := sent.Load(); now != last || now == items {
+		if now := sent.Load(); now != last || now == longItems {
 			last, lastAt = now, n
 		}
-		if n > items/2 && (n-lastAt)*itemSize > 1<<20 {
+		if n > longItems/2 && (n-lastAt)*longItemSize > 1<<20 {
 			t.Fatalf("the handler has sent nothing between the items %d and %d", lastAt, n)
 		}
 	})
@@ -230,11 +223,11 @@ func TestWatchAndReadsDoNotWaitForScan(t *testing.T) {
 		net, ctx := testnet.Simulated(t, 2), t.Context()
 		net.SetLinks(testnet.Link{Delay: 40 * time.Millisecond, Bandwidth: 125e3})
 		net.DiscoverAll(ctx)
-		m := must(collections.NewMap[int, []byte](net.Node(1), "m", collections.ExpectMembers(1)))
+		m := must(collections.NewMap[int, []byte](net.Node(1), "m", collections.ExpectMembers(1)))(t)
 		for i := range 3000 {
-			must(m.Put(ctx, i, make([]byte, 1000)))
+			must(m.Put(ctx, i, make([]byte, 1000)))(t)
 		}
-		c := must(collections.NewMapClient[int, []byte](net.Node(0), "m"))
+		c := must(collections.NewMapClient[int, []byte](net.Node(0), "m"))(t)
 		events := make(chan struct{}, 1)
 		go func() {
 			for change := range c.Watch(ctx, m.Version()) {
@@ -249,9 +242,9 @@ func TestWatchAndReadsDoNotWaitForScan(t *testing.T) {
 				continue
 			}
 			start := time.Now()
-			must(m.Put(ctx, -1-e.Key, nil))
+			must(m.Put(ctx, -1-e.Key, nil))(t)
 			<-events
-			must(c.Page(ctx, collections.PageQuery[int]{Limit: 6}))
+			must(c.Page(ctx, collections.PageQuery[int]{Limit: 6}))(t)
 			if took := time.Since(start); took > time.Second {
 				t.Fatalf("the event and the page at key %d took %v", e.Key, took)
 			}
@@ -265,12 +258,12 @@ func scanOver(t *testing.T, link testnet.Link, n int, each func(i int)) (share f
 		net, ctx := testnet.Simulated(t, 2), t.Context()
 		net.SetLinks(link)
 		net.DiscoverAll(ctx)
-		m := must(collections.NewMap[int, []byte](net.Node(1), "m", collections.ExpectMembers(1)))
+		m := must(collections.NewMap[int, []byte](net.Node(1), "m", collections.ExpectMembers(1)))(t)
 		for i := range n {
-			must(m.Put(ctx, i, item(i)))
+			must(m.Put(ctx, i, numberedItem(i)))(t)
 		}
 		i, start := 0, time.Now()
-		for e, err := range must(collections.NewMapClient[int, []byte](net.Node(0), "m")).All(ctx) {
+		for e, err := range must(collections.NewMapClient[int, []byte](net.Node(0), "m"))(t).All(ctx) {
 			if err != nil || e.Key != i {
 				t.Fatalf("received key %d, want %d: %v", e.Key, i, err)
 			}
@@ -280,7 +273,7 @@ func scanOver(t *testing.T, link testnet.Link, n int, each func(i int)) (share f
 		if i != n {
 			t.Fatalf("received %d items", i)
 		}
-		share = float64(n*itemSize) / time.Since(start).Seconds() / float64(link.Bandwidth)
+		share = float64(n*longItemSize) / time.Since(start).Seconds() / float64(link.Bandwidth)
 	})
 	return share
 }
@@ -304,7 +297,7 @@ func TestScanBeyondLargestWindow(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			resumed = time.Now()
 		} else if time.Now().Equal(resumed) {
-			buffered += itemSize
+			buffered += longItemSize
 		}
 	})
 	if buffered < 8<<20 || buffered > 17<<20 {

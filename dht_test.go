@@ -1,8 +1,7 @@
-package dht_test
+package mosaik_test
 
 import (
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
@@ -12,15 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht"
 	"github.com/mosaik-go/mosaik/internal/testutil/dhttest"
-	"github.com/mosaik-go/mosaik/internal/testutil/leak"
-	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
-
-func TestMain(m *testing.M) {
-	parallel.Tests(16) // the tests mostly wait
-	os.Exit(leak.Check(m.Run()))
-}
 
 // startDHT starts a DHT of 20 nodes.
 func startDHT(t *testing.T) *dhttest.DHT {
@@ -44,7 +36,7 @@ func viaDHT(d *dhttest.DHT, network string) mosaik.Option {
 
 // Nodes that know only the network name all find each other. On an idle host, which only the long tier assumes, this
 // takes at most 10 s.
-func TestNodesFindEachOther(t *testing.T) {
+func TestNodesFindEachOtherThroughDHT(t *testing.T) {
 	sizes := tier.Pick([]int{2}, []int{2, 5, 15}, []int{2, 3, 5, 10, 15, 35})
 	within := tier.Pick(time.Minute, time.Minute, 10*time.Second)
 	for _, n := range sizes {

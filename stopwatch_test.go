@@ -1,4 +1,4 @@
-package discovery_test
+package mosaik_test
 
 import (
 	"bytes"

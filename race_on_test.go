@@ -1,6 +1,6 @@
 //go:build race
 
-package discovery_test
+package mosaik_test
 
 // raceDetector reports whether the test runs under the race detector.
 const raceDetector = true
