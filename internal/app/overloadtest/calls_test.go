@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
@@ -87,9 +86,10 @@ func offerCalls(l *lab, calls []func(context.Context) error, rate int, timeout, 
 	return c
 }
 
-// expectGoodput offers a percentage of the capacity, which is in calls per second, and then half of the capacity.
-func expectGoodput(t *testing.T, l *lab, calls []func(context.Context) error, capacity, percent int, timeout time.Duration) {
-	offerCalls(l, calls, capacity*percent/100, timeout, 7*timeout)
+// expectGoodput offers a percentage of the capacity, which is in calls per second, and then half of the capacity. It
+// starts to count after warmUp timeouts.
+func expectGoodput(t *testing.T, l *lab, calls []func(context.Context) error, capacity, percent, warmUp int, timeout time.Duration) {
+	offerCalls(l, calls, capacity*percent/100, timeout, time.Duration(warmUp)*timeout)
 	during := offerCalls(l, calls, capacity*percent/100, timeout, 6*timeout)
 	offerCalls(l, calls, capacity/2, timeout, 2*timeout)
 	after := offerCalls(l, calls, capacity/2, timeout, timeout)
@@ -106,25 +106,24 @@ func expectGoodput(t *testing.T, l *lab, calls []func(context.Context) error, ca
 
 func TestOverloadedStateMachine(t *testing.T) {
 	for i, c := range []struct {
-		handles, percent   int
-		rtt, sync, timeout time.Duration
+		handles, percent, warmUp int
+		rtt, sync, timeout       time.Duration
 	}{
-		{1, 200, 2 * ms, ms, 200 * ms},
-		{8, 1000, 2 * ms, ms, 200 * ms},
-		{8, 120, 2 * ms, ms, 130 * ms},
-		{1, 1000, 800 * ms, ms, 2400 * ms},
+		{1, 200, 4, 2 * ms, ms, 200 * ms},
+		{8, 1000, 4, 2 * ms, ms, 200 * ms},
+		{1, 1000, 4, 100 * ms, 20 * ms, 2 * time.Second},
+		{8, 120, 7, 2 * ms, ms, 130 * ms},     // the first call times out only after five timeouts
+		{1, 1000, 7, 800 * ms, ms, 2400 * ms}, // each correction of the limit takes a third of the timeout
+		{8, 200, 7, 800 * ms, time.Second, 9 * time.Second},
 	} {
 		simulate(t, fmt.Sprint(c.handles, c.percent, c.rtt), func(t *testing.T, l *lab) {
 			if i > 0 {
 				tier.Need(t, tier.CI, "needs many nodes or calls")
 			}
 			_, calls := joinSlow(l, c.handles, c.rtt, c.sync)
-			expectGoodput(t, l, calls, int(time.Second/applyTime), c.percent, c.timeout)
-			reports := func(n *mosaik.Network) bool {
-				return slices.Contains(n.Status().Groups[0].NoteCodes, status.CodeOverloaded)
-			}
-			if !slices.ContainsFunc(l.servers, reports) {
-				t.Error("the status does not report the overload")
+			expectGoodput(t, l, calls, int(time.Second/applyTime), c.percent, c.warmUp, c.timeout)
+			if g := l.servers[2].Status().Groups[0]; !slices.Contains(g.NoteCodes, status.CodeOverloaded) {
+				t.Errorf("the status does not report the overload: %q", g.Notes)
 			}
 		})
 	}
@@ -201,7 +200,7 @@ func TestOverloadedWrites(t *testing.T) {
 			}}
 			must(0, calls[0](l.ctx))
 			l.setSync(400 * ms)
-			expectGoodput(t, l, calls, measureCapacity(l, calls, timeout), 200, timeout)
+			expectGoodput(t, l, calls, measureCapacity(l, calls, timeout), 200, 4, timeout)
 			if s := fmt.Sprintf("%#v", n.Status()); !strings.Contains(s, "is overloaded") {
 				t.Error("the status does not report the overload")
 			}
