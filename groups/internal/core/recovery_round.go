@@ -32,7 +32,7 @@ const (
 //
 // If a member rejects the round or a report is still missing after two seconds, b aborts the round and sends
 // RecoveryAbort. If that message is lost too, a resumes after at most five seconds. A member starts at most one round
-// per second. A slow link extends both timeouts.
+// per second. A slow link extends all three times.
 type recoveryRounds struct {
 	component
 	own       *recoveryRound // round that this member is coordinating, or nil
@@ -188,7 +188,9 @@ func (rr *recoveryRounds) onLogReport(from id.PeerID, m *wire.LogReport) {
 	}
 	x.reports[from] = m
 	if m.Refused && !x.dryRun {
-		// Abort immediately. A paused member ignores leaders, and the sender may know of one.
+		// Abort immediately. A paused member ignores leaders, and the sender may know of one. It also ignores candidates,
+		// so the next round must leave time for an election.
+		rr.notBefore = max(rr.notBefore, rr.now+rr.r.changeTimeout(0))
 		rr.abort("member " + rr.cfg.PeerName(from) + " has not lost its quorum or is recovering the group itself")
 		return
 	}

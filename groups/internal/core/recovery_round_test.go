@@ -309,3 +309,18 @@ func TestSuccessorIsNotLeaving(t *testing.T) {
 		c.advance(testTick)
 	}
 }
+
+// On a slow link, a member whose round was rejected stays able to vote for as long as an election takes.
+func TestRejectedRoundLeavesTimeForElection(t *testing.T) {
+	t.Parallel()
+	const rtt = 600 * time.Millisecond
+	c := newCluster()
+	c.formGroup("a", "b", "c")
+	r, b := c.node("a").eng, c.node("b")
+	r.cfg.RTT = func(id.PeerID) time.Duration { return rtt }
+	r.rounds.start(wire.Proven, []id.PeerID{b.peer}, nil)
+	r.Receive(c.now+rtt, b.peer, &wire.LogReport{HistoryID: r.historyID, Round: r.rounds.own.round, Member: b.eng.self, Refused: true})
+	if wait := r.rounds.notBefore - r.now; wait < 3*rtt {
+		t.Errorf("the next round may start after %v", wait)
+	}
+}
