@@ -64,6 +64,7 @@ func (f *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 	f.r.confChanger.onAcknowledged(msg)
 	f.r.early.onRaft(m)
 	f.rn.Step(msg)
+	f.r.fetcher.repeatAck(msg)
 }
 
 // acceptable reports whether m is safe to pass to raft.

@@ -140,3 +140,20 @@ func TestLogIsRetainedForSlowLearner(t *testing.T) {
 		expect(t, "entries retained", c.leader().eng.compactedIndex() <= installed, retained)
 	}
 }
+
+// The leader does not wait for snapshotProgressTimeout if the acknowledgment of an installed snapshot is lost.
+func TestLostSnapshotAcknowledgment(t *testing.T) {
+	t.Parallel()
+	c, d, fetch := startFetching(t)
+	c.drop = func(m wire.Message) bool {
+		r, ok := m.(*wire.Raft)
+		return ok && r.Msg.GetType() == raftpb.MsgAppResp && r.Msg.GetFrom() == d.eng.self
+	}
+	d.eng.FetchProgress(c.now, fetch.ID, 100, 100)
+	d.fetch(fetch)
+	c.advance(time.Second)
+	c.drop = nil
+	if !c.runUntil(2*time.Second, func() bool { return d.status.Online }) {
+		t.Errorf("not online: %s", d.status.Reason)
+	}
+}
