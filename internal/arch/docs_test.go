@@ -183,7 +183,7 @@ var (
 	nonAnchorChar = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 )
 
-// TestPagesAreReachable checks that every page, except for forwarding pages, can be reached by links from the README.
+// TestPagesAreReachable checks that every page can be reached by links from the README.
 func TestPagesAreReachable(t *testing.T) {
 	t.Parallel()
 	reached := make(map[string]bool)
@@ -200,7 +200,7 @@ func TestPagesAreReachable(t *testing.T) {
 		}
 	}
 	walk(t, ".md", func(path, _ string) {
-		if _, forwards := releasedPages[strings.TrimPrefix(path, root+"/docs/")]; !reached[path] && !forwards {
+		if !reached[path] {
 			t.Errorf("%s is not reachable from the README", path)
 		}
 	})
@@ -260,6 +260,9 @@ func TestSourcesNameExistingPages(t *testing.T) {
 		walk(t, suffix, func(path, text string) {
 			for _, name := range page.FindAllString(text, -1) {
 				named++
+				if path == filepath.Join(root, "groups/formats.go") && filepath.Base(name) == "upgrading.md" {
+					continue // Stores contain the text of the format guard, so it keeps the name of a moved page.
+				}
 				if _, err := os.Stat(filepath.Join(root, name)); err != nil {
 					t.Errorf("%s names %s, which does not exist", path, name)
 				}
