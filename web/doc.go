@@ -1,8 +1,9 @@
 // Package web serves a live dashboard of a network and an HTTP API for its collections, functions and streams.
 // Browsers, curl and programs in any language can use the API.
 //
-//	http.Handle("/mosaik/", web.Handler(net, web.Prefix("/mosaik/")))
-//	log.Fatal(http.ListenAndServe("127.0.0.1:8080", nil))
+//	mux := http.NewServeMux()
+//	mux.Handle("/mosaik/", web.Handler(net, web.Prefix("/mosaik/")))
+//	log.Fatal(http.ListenAndServe("127.0.0.1:8080", mux))
 //
 // The command "mosaik web" runs the same handler as a standalone server. All assets are embedded in the binary,
 // including the Python client (mosaik.py) and the JavaScript client (mosaik.mjs). The handler describes its API at

@@ -119,6 +119,20 @@ func TestExamplesHandleSIGTERM(t *testing.T) {
 	})
 }
 
+// TestExamplesAvoidDefaultServeMux checks the manual, the package comments and the programs. A dependency imports expvar,
+// which publishes the command line on http.DefaultServeMux.
+func TestExamplesAvoidDefaultServeMux(t *testing.T) {
+	t.Parallel()
+	defaultMux := regexp.MustCompile(`\bhttp\.(Handle(Func)?\(|(ListenAnd)?Serve(TLS)?\(.*, nil\))`)
+	for _, suffix := range []string{".md", "doc.go", "main.go", "example_test.go"} {
+		walk(t, suffix, func(path, text string) {
+			if call := defaultMux.FindString(text); call != "" {
+				t.Errorf("%s uses http.DefaultServeMux: %s", path, call)
+			}
+		})
+	}
+}
+
 // TestExamplesAreListed checks that the index of the examples links to each of them.
 func TestExamplesAreListed(t *testing.T) {
 	t.Parallel()
