@@ -109,6 +109,25 @@ func TestREADMEShowsExample(t *testing.T) {
 	}
 }
 
+// TestGuideShowsRestartTest checks that the lines of the guide's excerpt occur in its test, in the same order.
+func TestGuideShowsRestartTest(t *testing.T) {
+	t.Parallel()
+	const page, test = "docs/guide/testing.md", "groups/logstore/pebble/restart_test.go"
+	_, section, found := strings.Cut(readFile(t, page), test)
+	if !found {
+		t.Fatalf("%s does not link to %s", page, test)
+	}
+	_, excerpt, _ := strings.Cut(section, "```go\n")
+	excerpt, _, _ = strings.Cut(excerpt, "```")
+	rest := readFile(t, test)
+	for line := range strings.Lines(excerpt) {
+		_, rest, found = strings.Cut(rest, line)
+		if !found {
+			t.Fatalf("%s shows %q, which %s lacks", page, line, test)
+		}
+	}
+}
+
 // TestExamplesHandleSIGTERM checks that an example that stops gracefully on an interrupt also does so in a deployment.
 func TestExamplesHandleSIGTERM(t *testing.T) {
 	t.Parallel()
