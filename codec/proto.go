@@ -6,6 +6,8 @@ import (
 	"reflect"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 var (
@@ -48,13 +50,11 @@ func messageName(t reflect.Type) (name string, ok bool, err error) {
 	if protoReflect.promotedFrom(t.Elem()) != "" {
 		return "", false, nil // The message is an embedded field.
 	}
-	defer func() {
-		if recover() != nil { // A nil dynamic message has no descriptor.
-			name, ok, err = "", false, errNoDescriptor
-		}
-	}()
 	m := reflect.Zero(t).Interface().(proto.Message)
-	return string(m.ProtoReflect().Descriptor().FullName()), true, nil
+	if p := panics.Catch(func() { name = string(m.ProtoReflect().Descriptor().FullName()) }); p != nil {
+		return "", false, errNoDescriptor // A nil dynamic message has no descriptor.
+	}
+	return name, true, nil
 }
 
 var errNoDescriptor = errors.New("a protobuf message without generated code")

@@ -62,7 +62,8 @@ func (q *PriorityQueue[P, K, V]) Take(ctx context.Context, lease time.Duration) 
 		if err != nil {
 			return nil, err
 		}
-		if e, ok := q.entry(j.Claim().Row); ok {
+		var e Entry[P, K, V]
+		if x := j.Claim().Row; x != nil && x.ReadJob(&e.Key, &e.Priority, &e.Value) {
 			return &Job[P, K, V]{jobOps{j}, e}, nil
 		}
 		j.Skip()

@@ -70,7 +70,7 @@ func (j *LeasedJob[P, K, V]) decode(x *engine.Row, lease jobqueue.LeasedJob) boo
 		Token: LeaseToken(lease.Token), Attempt: lease.Attempt, Enqueued: engine.TimeOrZero(lease.Origin.EnqueuedAt),
 		LastError: failure.Message, Traceback: failure.Traceback, KeepsResult: lease.KeepsResult, trace: lease.Origin.Trace,
 	}
-	return x.Read(&j.Entry.Key, &j.Entry.Priority, &j.Entry.Value)
+	return x.ReadJob(&j.Entry.Key, &j.Entry.Priority, &j.Entry.Value)
 }
 
 // TraceContext returns ctx with the trace context of the job's push; see [Job.TraceContext].

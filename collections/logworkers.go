@@ -3,6 +3,7 @@ package collections
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // Workers is a named worker group of a [Log]. Any number of processes share its items, and each item is processed at least
@@ -73,7 +75,7 @@ func StopAtDeadLetter() WorkersOption { return func(o *workersOptions) { o.Stops
 func StartAt(p Position) WorkersOption { return func(o *workersOptions) { o.Start = p.at } }
 
 // OnTrimmed makes [Workers.RunPool] call f and continue when the group has lost items, instead of returning the error. f may be
-// called concurrently.
+// called concurrently. If it panics, RunPool returns the error.
 func OnTrimmed(f func(*TrimmedError)) WorkersOption {
 	return func(o *workersOptions) { o.onTrimmed = f }
 }
@@ -99,7 +101,10 @@ func (w *Workers[T]) Take(ctx context.Context, lease time.Duration) (*LogJob[T],
 			return nil, err
 		}
 		out := &LogJob[T]{jobOps: jobOps{j}}
-		if err = itemOf(raw, nil, &out.item); err == nil {
+		if p := panics.Catch(func() { err = itemOf(raw, nil, &out.item) }); p != nil {
+			err = fmt.Errorf("%w: offset %d: %w", ErrUndecodable, raw.Offset, p)
+		}
+		if err == nil {
 			return out, nil
 		}
 		w.group.WarnUndecodable(err)
@@ -117,25 +122,28 @@ func (w *Workers[T]) RunPool(ctx context.Context, pool Pool, handler func(ctx co
 		return fault.NotApplied(errors.New("the handler is nil"))
 	}
 	return w.group.RunPool(ctx, jobqueue.Pool(pool), func(ctx context.Context, lease time.Duration) (jobqueue.Job, func(context.Context) error, error) {
-		job, err := w.Take(ctx, lease)
-		for w.handleLoss(err) {
-			job, err = w.Take(ctx, lease)
+		for {
+			job, err := w.Take(ctx, lease)
+			if err == nil {
+				return job.held, func(ctx context.Context) error { return handler(ctx, job) }, nil
+			}
+			if err := w.handleLoss(err); err != nil {
+				return nil, nil, err
+			}
 		}
-		if err != nil {
-			return nil, nil, err
-		}
-		return job.held, func(ctx context.Context) error { return handler(ctx, job) }, nil
 	})
 }
 
-// handleLoss passes a loss to the function of [OnTrimmed]. It returns false if err is no loss, or if there is no such function.
-func (w workersOps) handleLoss(err error) bool {
+// handleLoss passes a loss to the function of [OnTrimmed]. It returns err unless that function has handled it.
+func (w workersOps) handleLoss(err error) error {
 	loss, trimmed := errors.AsType[*TrimmedError](err)
 	if !trimmed || w.options.onTrimmed == nil {
-		return false
+		return err
 	}
-	w.options.onTrimmed(loss)
-	return true
+	if p := panics.Isolate(func() { w.options.onTrimmed(loss) }); p != nil {
+		return fmt.Errorf("%w; OnTrimmed: %w", err, p)
+	}
+	return nil
 }
 
 // LeasedItem is an item that [Workers.TakeLease] has claimed.

@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/functions/internal/engine"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // Caller is a client of one function. Its methods are safe for concurrent use.
@@ -82,9 +83,13 @@ func (c *Caller[Q, R]) decode(body []byte, types any) (r R, err error) {
 		d = c.responses
 	}
 	if err := d.Decode(body, &r); err != nil {
-		return r, &Error{Code: Internal, Message: fmt.Sprintf("cannot decode the response: %v", err)}
+		return r, undecodableResponse(err)
 	}
 	return r, nil
+}
+
+func undecodableResponse(cause error) error {
+	return &Error{Code: Internal, Message: fmt.Sprintf("cannot decode the response: %v", cause)}
 }
 
 // Call runs the function on one node and returns its response. It blocks while there is no handler or all handlers are
@@ -132,12 +137,16 @@ func (c *Caller[Q, R]) All(ctx context.Context, q Q) iter.Seq2[discovery.PeerInf
 		defer stop()
 		for _, p := range peers {
 			calls.Go(func() {
-				a, err := c.unary.CallPeer(ctx, p.ID(), request)
-				out := nodeResult{from: p, Result: Result[R]{Err: c.opts.decodeError(c.name, err)}}
-				if err == nil {
-					out.Value, out.Err = c.decode(a.Body, a.Types)
-				}
-				responses <- out
+				panics.Handle(func() {
+					a, err := c.unary.CallPeer(ctx, p.ID(), request)
+					out := nodeResult{from: p, Result: Result[R]{Err: c.opts.decodeError(c.name, err)}}
+					if err == nil {
+						out.Value, out.Err = c.decode(a.Body, a.Types)
+					}
+					responses <- out
+				}, func(cause *panics.Panic) {
+					responses <- nodeResult{from: p, Result: Result[R]{Err: undecodableResponse(cause)}}
+				})
 			})
 		}
 		for range peers {

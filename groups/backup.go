@@ -55,7 +55,7 @@ func (i *instance) Backup(ctx context.Context, g *host.Group, w io.Writer) error
 
 // writeBackup writes view to w in the backup format and releases the view.
 func writeBackup(ctx context.Context, g *host.Group, network id.ID, own schema, view View, index Index, name id.ID, w io.Writer) error {
-	defer func() { _ = catchPanic(view.Release) }()
+	defer g.ReleaseView(view)
 	return writeState(ctx, backupHeader(g, network, own, index, name), view, transfer.PartsOf(view), w)
 }
 

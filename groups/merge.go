@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -13,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // Divergence holds the commands of a history that lost a merge and that were not applied unchanged in the winning
@@ -82,7 +84,7 @@ type resolver = func([]core.Item) []core.Resolved
 
 // newResolver adapts the function passed to MergeFunc to the engine, which handles only encoded commands. It returns
 // nil if chosen is nil.
-func newResolver[C any](chosen any, c codec.Codec[C]) (resolver, error) {
+func newResolver[C any](chosen any, c codec.Codec[C], log *slog.Logger) (resolver, error) {
 	if chosen == nil {
 		return nil, nil
 	}
@@ -91,12 +93,7 @@ func newResolver[C any](chosen any, c codec.Codec[C]) (resolver, error) {
 		return nil, fmt.Errorf("%w: MergeFunc was given a %T, but the command type is %T", ErrTypeMismatch, chosen, *new(C))
 	}
 	header := newPayloadWriter("", schemaOf(c, id.ID{})).header
-	return func(items []core.Item) (out []core.Resolved) {
-		defer func() {
-			if recover() != nil {
-				out = nil
-			}
-		}()
+	return guardResolver(log, func(items []core.Item) (out []core.Resolved) {
 		d := Divergence[C]{First: 1}
 		d.fill(c, items)
 		for _, cmd := range resolve(d) {
@@ -105,7 +102,17 @@ func newResolver[C any](chosen any, c codec.Codec[C]) (resolver, error) {
 			}
 		}
 		return out
-	}, nil
+	}), nil
+}
+
+// guardResolver returns a resolver that proposes nothing if resolve panics.
+func guardResolver(log *slog.Logger, resolve resolver) resolver {
+	return func(items []core.Item) (out []core.Resolved) {
+		if p := panics.Isolate(func() { out = resolve(items) }); p != nil {
+			p.Log(log, "the function of MergeFunc panicked; the commands of the losing history are only in Group.Divergences")
+		}
+		return out
+	}
 }
 
 // divergedState returns [Divergence.Snapshot].

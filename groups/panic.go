@@ -3,15 +3,15 @@ package groups
 import (
 	"errors"
 	"fmt"
-	"runtime/debug"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // PanicError describes a panic in the state machine, usually in Apply. The panic does not propagate to the program.
 // Instead the group fails on this node: all pending calls fail, and their errors and Status().Failed wrap the
 // PanicError. Use [errors.As] to get it. Because all members apply the same command, they usually all fail in the same
-// way.
+// way. A call of [runtime.Goexit], as in t.Fatal, counts as a panic whose Value is an error.
 //
 // The commands before Index were applied. The node logs Index and Stack, but not the command.
 type PanicError struct {
@@ -47,14 +47,11 @@ func (e *PanicError) Unwrap() error {
 
 func newPanicError(value any, stack []byte) error { return &PanicError{Value: value, Stack: stack} }
 
-// catchPanic calls application code and converts a panic into a *PanicError.
-func catchPanic(call func()) (err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = newPanicError(v, debug.Stack())
-		}
-	}()
-	call()
+// catchPanic calls application code and converts a panic or runtime.Goexit into a *PanicError.
+func catchPanic(call func()) error {
+	if p := panics.Isolate(call); p != nil {
+		return newPanicError(p.Value, p.Stack)
+	}
 	return nil
 }
 
@@ -71,9 +68,11 @@ func panicAttrs(cause error) (attrs []any) {
 
 // LocatePanic implements host.StateMachine.
 func (a *adapter[C, Q, R]) LocatePanic(failure error, items []core.Item) core.Index {
-	index, count, command := a.panickedCommand(items)
 	if p, ok := errors.AsType[*PanicError](failure); ok {
-		p.Index, p.Count, p.Command = Index(index), count, command
+		p.Index, p.Count = Index(a.applying.first), a.applying.count
+		if again := panics.Isolate(func() { p.Command = a.panickedCommand(items) }); again != nil {
+			p.Stack = fmt.Appendf(p.Stack, "\ncannot decode the command for this report: %v\n", again)
+		}
 	}
-	return index
+	return a.applying.first
 }

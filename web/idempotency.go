@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // idempotencyCache stores the responses to requests with an Idempotency-Key, so that a retry at this process does not
@@ -169,13 +169,15 @@ func (ic *idempotencyCache) do(ctx context.Context, c *call, free func()) (respo
 // retry runs as a new attempt.
 func (ic *idempotencyCache) execute(ctx context.Context, req *idempotentRequest, c *call) {
 	defer close(req.done)
-	defer func() {
-		if r := recover(); r != nil { // net/http does not recover panics in this goroutine.
-			node.Of(c.net).Logger.Error("panic in an HTTP API request", "panic", r, "stack", string(debug.Stack()))
-			req.err = &problem{Code: codeName(functions.Internal), Message: "internal server error; see the server's log", Effect: effectUnknown}
-			ic.store(req)
-		}
-	}()
+	panics.Handle(func() { ic.runRequest(ctx, req, c) }, func(p *panics.Panic) { // net/http does not guard this goroutine.
+		p.Log(node.Of(c.net).Logger, "panic in an HTTP API request")
+		req.err = &problem{Code: codeName(functions.Internal), Message: "internal server error; see the server's log", Effect: effectUnknown}
+		ic.store(req)
+	})
+}
+
+// runRequest implements execute.
+func (ic *idempotencyCache) runRequest(ctx context.Context, req *idempotentRequest, c *call) {
 	req.response, req.err = c.run(ctx)
 	req.abandoned = req.err != nil && ctx.Err() != nil // A job or lock granted in the meantime is released.
 	if req.abandoned || req.err != nil && toProblem(req.err).Effect == effectNone {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/panics"
 	"github.com/mosaik-go/mosaik/internal/scope"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
@@ -83,6 +86,7 @@ const (
 type tokenCache struct {
 	server   *server
 	revision atomic.Uint64 // recent revision of the validator
+	reporter panics.Reporter
 
 	mu       sync.Mutex // guards the following fields
 	tokens   generations[string, *scopedToken]
@@ -151,12 +155,21 @@ func (tc *tokenCache) check(ctx context.Context, t *scopedToken) error {
 		return invalidToken(fmt.Errorf("the token has expired at %s", t.expires.UTC().Format(time.RFC3339)))
 	}
 	if revision := tc.revision.Load(); t.revision.Load() != revision {
-		if _, _, err := tc.server.options.validator.Validate(ctx, t.text); err != nil {
+		err := errors.New("the validator panicked") // unless it returns
+		tc.guard(func() { _, _, err = tc.server.options.validator.Validate(ctx, t.text) })
+		if err != nil {
 			return invalidToken(err)
 		}
 		t.revision.Store(revision)
 	}
 	return nil
+}
+
+// guard calls a method of the validator, which may call application code, and logs its panic.
+func (tc *tokenCache) guard(call func()) {
+	if p := panics.Isolate(call); p != nil {
+		tc.reporter.Report(node.Of(tc.server.net).Logger, "the token validator panicked", p)
+	}
 }
 
 // tokenKey is the context key of the scoped token of a request.
@@ -191,7 +204,9 @@ func (tc *tokenCache) run(ctx context.Context) {
 	tick := time.NewTicker(tokenCheckInterval)
 	defer tick.Stop()
 	for {
-		tc.revision.Store(tc.server.options.validator.Revision())
+		revision := rand.Uint64() // after a panic, all tokens are validated again
+		tc.guard(func() { revision = tc.server.options.validator.Revision() })
+		tc.revision.Store(revision)
 		for _, t := range tc.inUse() {
 			err := tc.check(ctx, t)
 			if meta := tc.server.meta; err == nil && meta != nil && meta.Settled() { // Waiting would delay the other tokens.

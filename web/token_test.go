@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -225,5 +226,35 @@ func TestEventsPrecedeFirstRequest(t *testing.T) {
 		program.Close()
 		await(`"kind":"left"`)
 		serveHandler(t, gateway, s).want(200, `"kind":"left"`, "GET", "api/status", "")
+	})
+}
+
+// brokenList is a revocation list that panics once it is broken.
+type brokenList struct{ broken atomic.Bool }
+
+func (l *brokenList) Has(string) bool { return l.Version() != 0 }
+
+func (l *brokenList) Version() int {
+	if l.broken.Load() {
+		panic("broken list")
+	}
+	return 0
+}
+
+func TestTokenValidatorPanics(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		key, list, net := noError[jwt.Key](t)(jwt.GenerateKey("EdDSA")), new(brokenList), vtime.Net(t, 1)
+		i := &issuer{t: t, signer: noError[*jwt.Signer](t)(jwt.NewIssuer(key))}
+		c := serve(t, net.Node(0), ScopedTokens(noError[*jwt.BearerValidator](t)(jwt.NewBearerValidator(jwt.Keys(key), jwt.Revoked(list)))))
+		token := bearer(i.issue(time.Hour, "read:*"))
+		c.want(200, "", "GET", "api/about", "", token...)
+		list.broken.Store(true)
+		net.WaitFor("the token is rejected", func() bool {
+			_, text := c.do("GET", "api/about", "", token...)
+			return strings.Contains(text, "the validator panicked")
+		})
+		list.broken.Store(false)
+		c.want(200, "", "GET", "api/about", "", token...)
 	})
 }

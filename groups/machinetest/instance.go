@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // instance calls one state machine and compares its outputs. Its methods panic if they fail, which try recovers
@@ -41,21 +42,20 @@ type snapshot struct {
 
 // try calls do, and converts a panic to a failure.
 func (in *instance) try(do func()) (f *failure) {
-	defer func() {
-		switch r := recover().(type) {
-		case nil:
-			return
-		case *failure:
-			f = r
-		case callError:
-			f = &failure{output: output{index: in.index}, err: fmt.Errorf("%s failed: %w", in.call, r.error)}
-		default:
-			f = &failure{output: output{index: in.index}, err: fmt.Errorf("%s panicked: %v%s", in.call, r, panicStack())}
-		}
-		f.instance = in
-	}()
-	do()
-	return nil
+	p := panics.Catch(do)
+	if p == nil {
+		return nil
+	}
+	switch r := p.Value.(type) {
+	case *failure:
+		f = r
+	case callError:
+		f = &failure{output: output{index: in.index}, err: fmt.Errorf("%s failed: %w", in.call, r.error)}
+	default:
+		f = &failure{output: output{index: in.index}, err: fmt.Errorf("%s panicked: %v%s", in.call, r, panicStack(p))}
+	}
+	f.instance = in
+	return f
 }
 
 // callError carries an error from must to try.

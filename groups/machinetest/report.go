@@ -3,9 +3,10 @@ package machinetest
 import (
 	"fmt"
 	"reflect"
-	"runtime"
 	"strconv"
 	"strings"
+
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 const (
@@ -98,17 +99,13 @@ func excerpt(text string, offset int) string {
 	return text
 }
 
-// panicStack lists the frames between a panic and this package. The function that recovers the panic must call it.
-func panicStack() (stack string) {
-	var callers [32]uintptr
-	frames := runtime.CallersFrames(callers[:runtime.Callers(3, callers[:])])
-	for {
-		frame, more := frames.Next()
-		if !more || strings.HasPrefix(frame.Function, reflect.TypeFor[checker]().PkgPath()+".") {
-			return stack
+// panicStack lists the frames between a panic and this package.
+func panicStack(p *panics.Panic) (stack string) {
+	for _, frame := range p.Frames() {
+		if strings.HasPrefix(frame.Function, reflect.TypeFor[checker]().PkgPath()+".") {
+			break
 		}
-		if !strings.HasPrefix(frame.Function, "runtime.") {
-			stack += fmt.Sprintf("\n  at %s (%s:%d)", frame.Function, frame.File, frame.Line)
-		}
+		stack += fmt.Sprintf("\n  at %s (%s:%d)", frame.Function, frame.File, frame.Line)
 	}
+	return stack
 }

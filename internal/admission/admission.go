@@ -10,12 +10,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/panics"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
@@ -34,6 +36,10 @@ const (
 type Policy struct {
 	Require    []func(discovery.PeerInfo) bool // all must return true
 	Validators []tickets.Validator             // each must accept a ticket of the peer
+	Log        *slog.Logger                    // receives their panics
+
+	// PerCall is set if Check is on a hot path. Require then runs in the goroutine of Check, which runtime.Goexit ends.
+	PerCall bool
 }
 
 // Decision is the result of a check.
@@ -65,6 +71,8 @@ type Controller struct {
 	start     func(task func(context.Context) bool)
 	revisers  []tickets.Reviser // the validators that report a revision
 	firstPoll sync.Once         // polls the revisers before the first check
+
+	requirePanics, validatePanics, revisionPanics panics.Reporter
 
 	mu       sync.Mutex // guards the following fields and all records
 	peers    map[id.PeerID]*record
@@ -106,7 +114,7 @@ func New(p Policy, start func(task func(context.Context) (changed bool))) *Contr
 // peer's tickets in the background. If the decision is not Allowed, the owner must revoke the peer's existing access.
 func (c *Controller) Check(p discovery.PeerInfo, now time.Time) Verdict {
 	for _, require := range c.policy.Require {
-		if err := checkRequirement(require, p); err != nil {
+		if err := c.checkRequirement(require, p); err != nil {
 			return Verdict{Reason: err.Error()}
 		}
 	}
@@ -211,14 +219,16 @@ func (c *Controller) pollRevision() {
 func (c *Controller) revisions() (all uint64) {
 	const prime = 1099511628211 // FNV prime
 	for _, r := range c.revisers {
-		all = all*prime + revisionOf(r)
+		all = all*prime + c.revisionOf(r)
 	}
 	return all
 }
 
-func revisionOf(r tickets.Reviser) (revision uint64) {
-	defer func() { _ = recover() }()
-	return r.Revision()
+func (c *Controller) revisionOf(r tickets.Reviser) (revision uint64) {
+	if p := panics.Isolate(func() { revision = r.Revision() }); p != nil {
+		c.revisionPanics.Report(c.policy.Log, "a ticket validator panicked", p)
+	}
+	return revision
 }
 
 // sweepLocked deletes unused records, at most once per sweepInterval.
@@ -263,7 +273,7 @@ func (c *Controller) runLocked(ctx context.Context, r *record) (changed bool) {
 	p, revision, start := r.peer, c.revision, time.Now()
 	c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
-	expires, err := validate(ctx, c.policy.Validators, p)
+	expires, hasSpare, err := c.validate(ctx, p)
 	cancel()
 	now := time.Now()
 	if err == nil && expires.Expired(start) {
@@ -272,7 +282,7 @@ func (c *Controller) runLocked(ctx context.Context, r *record) (changed bool) {
 	c.mu.Lock()
 	before := *r
 	r.checking, r.version, r.revision, r.expires = false, p.Version(), revision, expires
-	r.hasSpare = c.hasSpare(p)
+	r.hasSpare = hasSpare
 	if err != nil {
 		r.Verdict = Verdict{Reason: err.Error(), Since: now, Retry: now.Add(recheckInterval)}
 		if early, ok := errors.AsType[*tickets.NotYetError](err); ok && early.At.Before(r.Retry) {
@@ -311,24 +321,40 @@ func (c *Controller) hasSpare(p discovery.PeerInfo) bool {
 }
 
 // validate runs all validators. It converts a panic to an error.
-func validate(ctx context.Context, validators []tickets.Validator, p discovery.PeerInfo) (expires tickets.Expiration, err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = fmt.Errorf("a ticket validator panicked: %v", v)
-		}
-	}()
-	return tickets.CheckAll(ctx, validators, p.Subject())
+func (c *Controller) validate(ctx context.Context, peer discovery.PeerInfo) (expires tickets.Expiration, hasSpare bool, err error) {
+	p := panics.Isolate(func() {
+		hasSpare = c.hasSpare(peer)
+		expires, err = tickets.CheckAll(ctx, c.policy.Validators, peer.Subject())
+	})
+	if p != nil {
+		c.validatePanics.Report(c.policy.Log, "a ticket validator panicked", p)
+		err = fmt.Errorf("a ticket validator panicked: %v", p.Value)
+	}
+	return expires, hasSpare, err
 }
 
 // checkRequirement returns nil if a peer meets a requirement. It converts a panic to an error.
-func checkRequirement(require func(discovery.PeerInfo) bool, p discovery.PeerInfo) (err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = fmt.Errorf("a requirement panicked: %v", v)
-		}
-	}()
-	if !require(p) {
+func (c *Controller) checkRequirement(require func(discovery.PeerInfo) bool, peer discovery.PeerInfo) (err error) {
+	panicked := func(p *panics.Panic) {
+		c.requirePanics.Report(c.policy.Log, "a requirement panicked", p)
+		err = fmt.Errorf("a requirement panicked: %v", p.Value)
+	}
+	var met bool
+	if c.policy.PerCall {
+		panics.Handle(func() { met = require(peer) }, panicked)
+	} else {
+		met = meetsIsolated(require, peer, panicked)
+	}
+	if err == nil && !met {
 		return errors.New("a requirement is not met")
 	}
-	return nil
+	return err
+}
+
+// meetsIsolated is a separate function, so that the variables of checkRequirement stay on the stack.
+func meetsIsolated(require func(discovery.PeerInfo) bool, peer discovery.PeerInfo, panicked func(*panics.Panic)) (met bool) {
+	if p := panics.Isolate(func() { met = require(peer) }); p != nil {
+		panicked(p)
+	}
+	return met
 }

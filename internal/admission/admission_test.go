@@ -3,6 +3,7 @@ package admission_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"strings"
 	"sync"
@@ -50,6 +51,7 @@ type fixture struct {
 
 func newFixture(t *testing.T, p admission.Policy) *fixture {
 	f := &fixture{T: t}
+	p.Log = slog.New(slog.DiscardHandler)
 	f.Controller = admission.New(p, func(task func(context.Context) bool) {
 		f.count.Add(1)
 		f.checks.Go(func() { task(t.Context()) })

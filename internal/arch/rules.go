@@ -21,6 +21,7 @@ type layer struct {
 
 var layers = []layer{
 	{-1, "internal/chans", "select statements that packages of all layers need"},
+	{-1, "internal/panics", "guards for application code"},
 	{0, "id", "identifiers and addresses"},
 	{0, "internal/logqueue", "a non-blocking log handler"},
 	{0, "internal/humanize", "formatting of numbers and durations"},

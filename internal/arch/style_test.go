@@ -41,6 +41,47 @@ func TestIfHeadersHideNoSideEffects(t *testing.T) {
 	})
 }
 
+// Only package panics recovers, and its callers do not discard what it has recovered.
+func TestPanicsAreGuardedInOnePackage(t *testing.T) {
+	t.Parallel()
+	calls := func(e ast.Expr, names ...string) bool {
+		call, ok := e.(*ast.CallExpr)
+		return ok && slices.Contains(names, types.ExprString(call.Fun))
+	}
+	walk(t, ".go", func(path, text string) {
+		if strings.HasSuffix(path, "_test.go") || filepath.Base(filepath.Dir(path)) == "panics" {
+			return
+		}
+		files := token.NewFileSet()
+		file, err := parser.ParseFile(files, path, text, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for node := range ast.Preorder(file) {
+			var discarded ast.Expr
+			switch n := node.(type) {
+			case *ast.CallExpr:
+				if calls(n, "recover") {
+					t.Errorf("%s: use package panics instead of recover", files.Position(n.Pos()))
+				}
+			case *ast.ExprStmt:
+				discarded = n.X
+			case *ast.GoStmt:
+				discarded = n.Call
+			case *ast.DeferStmt:
+				discarded = n.Call
+			case *ast.AssignStmt:
+				if types.ExprString(n.Lhs[0]) == "_" {
+					discarded = n.Rhs[0]
+				}
+			}
+			if calls(discarded, "panics.Catch", "panics.Isolate") {
+				t.Errorf("%s: log or return the panic", files.Position(node.Pos()))
+			}
+		}
+	})
+}
+
 // replicatedPackages hold the code on whose results all members must agree.
 var replicatedPackages = []string{
 	"collections/internal/list", "collections/internal/member", "collections/internal/replica",

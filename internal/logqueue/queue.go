@@ -4,10 +4,12 @@ package logqueue
 import (
 	"context"
 	"log/slog"
+	"os"
 	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 const (
@@ -25,8 +27,9 @@ const (
 //
 // A goroutine runs while records are queued. It cannot exit while the handler blocks.
 type Queue struct {
-	base   slog.Handler // receives the warning about dropped records
-	onDrop func()
+	base     slog.Handler // receives the warning about dropped records
+	onDrop   func()
+	reporter panics.Reporter
 
 	// mu guards the following fields.
 	mu         sync.Mutex
@@ -61,12 +64,25 @@ type handler struct {
 }
 
 func (h handler) Enabled(ctx context.Context, level slog.Level) bool {
-	return h.next.Enabled(ctx, level)
+	enabled := level >= slog.LevelWarn // if the handler panics
+	panics.Handle(func() { enabled = h.next.Enabled(ctx, level) }, h.queue.reportPanic)
+	return enabled
 }
+
 func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return handler{h.queue, h.next.WithAttrs(attrs)}
+	panics.Handle(func() { h.next = h.next.WithAttrs(attrs) }, h.queue.reportPanic)
+	return h
 }
-func (h handler) WithGroup(name string) slog.Handler { return handler{h.queue, h.next.WithGroup(name)} }
+
+func (h handler) WithGroup(name string) slog.Handler {
+	panics.Handle(func() { h.next = h.next.WithGroup(name) }, h.queue.reportPanic)
+	return h
+}
+
+// reportPanic writes a panic of the handler to standard error, because the handler may be unable to log it.
+func (q *Queue) reportPanic(p *panics.Panic) {
+	q.reporter.Report(slog.New(slog.NewTextHandler(os.Stderr, nil)), "mosaik: the log handler panicked", p)
+}
 
 // Handle queues the record. It does not return errors of the underlying handler.
 func (h handler) Handle(ctx context.Context, r slog.Record) error {
@@ -113,7 +129,10 @@ func (q *Queue) run() {
 		if !ok {
 			return
 		}
-		i.handler.Handle(i.ctx, i.record)
+		if p := panics.Isolate(func() { i.handler.Handle(i.ctx, i.record) }); p != nil {
+			q.onDrop()
+			q.reportPanic(p)
+		}
 		if i.handled != nil {
 			close(i.handled)
 		}

@@ -5,6 +5,9 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -112,4 +115,45 @@ func TestBlockedHandler(t *testing.T) {
 			t.Error("a warning is not written synchronously after the handler unblocked")
 		}
 	})
+}
+
+// brokenHandler fails in all methods, except for handling the message "good".
+type brokenHandler struct {
+	slog.Handler // nil
+	fail         func()
+	handled      *int
+}
+
+func (h brokenHandler) Handle(_ context.Context, r slog.Record) error {
+	if r.Message != "good" {
+		h.fail()
+	}
+	*h.handled++
+	return nil
+}
+
+func TestHandlerPanics(t *testing.T) {
+	stderr, err := os.Create(filepath.Join(t.TempDir(), "stderr"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stderr.Close()
+	defer func(original *os.File) { os.Stderr = original }(os.Stderr)
+	os.Stderr = stderr
+	for _, fail := range []func(){func() { panic("a bug") }, runtime.Goexit} {
+		synctest.Test(t, func(t *testing.T) {
+			var handled, dropped int
+			q := New(brokenHandler{fail: fail, handled: &handled}, func() { dropped++ })
+			log := slog.New(q.Handler()).With("a", 1).WithGroup("g")
+			log.Warn("bad")
+			log.Warn("good")
+			q.Flush()
+			if handled != 1 || dropped != 1 {
+				t.Errorf("%d records were handled and %d dropped", handled, dropped)
+			}
+		})
+	}
+	if out, _ := os.ReadFile(stderr.Name()); bytes.Count(out, []byte("the log handler panicked")) != 2 {
+		t.Errorf("standard error has %q", out)
+	}
 }

@@ -2,10 +2,12 @@ package node
 
 import (
 	"context"
+	"log/slog"
 	"reflect"
 	"slices"
 	"sync"
 
+	"github.com/mosaik-go/mosaik/internal/panics"
 	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/tickets"
@@ -16,13 +18,16 @@ const maxLoggedWarnings = 1024
 
 // validatorWarnings is the service that reports the warnings of the ticket validators in use on a node.
 type validatorWarnings struct {
+	log      *slog.Logger
+	reporter panics.Reporter
+
 	mu     sync.Mutex
 	uses   map[*[]tickets.Warner]struct{}
 	logged map[string]bool
 }
 
-func startValidatorWarnings(*Node) (*validatorWarnings, error) {
-	return &validatorWarnings{uses: make(map[*[]tickets.Warner]struct{}), logged: make(map[string]bool)}, nil
+func startValidatorWarnings(n *Node) (*validatorWarnings, error) {
+	return &validatorWarnings{log: n.Logger, uses: make(map[*[]tickets.Warner]struct{}), logged: make(map[string]bool)}, nil
 }
 
 // UseValidators logs the warnings of the validators (see [tickets.Warner]) and adds them to the node's status until
@@ -41,7 +46,7 @@ func (n *Node) UseValidators(validators []tickets.Validator) (release func()) {
 	if err != nil { // the node is closed
 		return func() {}
 	}
-	for _, warning := range s.add(&warners, warningsOf(warners)) {
+	for _, warning := range s.add(&warners, s.warningsOf(warners)) {
 		n.Logger.Warn("ticket validation needs attention", "reason", warning)
 	}
 	return func() {
@@ -66,13 +71,17 @@ func (v *validatorWarnings) add(use *[]tickets.Warner, warnings []string) []stri
 	return warnings
 }
 
+// guard calls a method of a validator, and logs its panic.
+func (v *validatorWarnings) guard(call func()) {
+	if p := panics.Isolate(call); p != nil {
+		v.reporter.Report(v.log, "a ticket validator panicked", p)
+	}
+}
+
 // warningsOf returns the distinct warnings of the validators, sorted.
-func warningsOf(warners []tickets.Warner) (all []string) {
+func (v *validatorWarnings) warningsOf(warners []tickets.Warner) (all []string) {
 	for _, w := range warners {
-		func() {
-			defer func() { _ = recover() }() // a peer's status request must not crash the node
-			all = append(all, w.Warnings()...)
-		}()
+		v.guard(func() { all = append(all, w.Warnings()...) })
 	}
 	slices.Sort(all)
 	return slices.Compact(all)
@@ -96,29 +105,28 @@ func (n *Node) RenewalRejecter(ctx context.Context, known tickets.Validator, pre
 	if err != nil { // the node is closed
 		return nil, nil
 	}
+	check := func(v tickets.Validator, t tickets.Ticket) (rejection error) {
+		s.guard(func() {
+			if v.Class() == t.Class {
+				_, rejection = v.Validate(ctx, t.Data, n.Disc.Me().Subject())
+			}
+		})
+		return rejection
+	}
 	for _, w := range s.warners() {
 		v := w.(tickets.Validator)
-		rejection := n.checkTicket(ctx, v, next)
+		rejection := check(v, next)
 		same := reflect.ValueOf(v).Comparable() && v == known
-		if rejection != nil && (same || n.checkTicket(ctx, v, previous) == nil) {
+		if rejection != nil && (same || check(v, previous) == nil) {
 			return v, rejection
 		}
 	}
 	return nil, nil
 }
 
-// checkTicket returns why v rejects a ticket of this node. It returns nil for a ticket of another class.
-func (n *Node) checkTicket(ctx context.Context, v tickets.Validator, t tickets.Ticket) (err error) {
-	defer func() { _ = recover() }() // a validator must not crash the node
-	if v.Class() == t.Class {
-		_, err = v.Validate(ctx, t.Data, n.Disc.Me().Subject())
-	}
-	return err
-}
-
 // Describe implements [Service].
 func (v *validatorWarnings) Describe(out *status.Node) {
-	for _, warning := range warningsOf(v.warners()) {
+	for _, warning := range v.warningsOf(v.warners()) {
 		reason.AddNote(out, status.CodeValidatorWarning, warning)
 	}
 }

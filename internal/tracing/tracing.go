@@ -13,6 +13,8 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
+
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // Attribute keys and schema of the OpenTelemetry semantic conventions.
@@ -24,8 +26,9 @@ const (
 
 // Tracer creates the spans of one node. A nil Tracer traces nothing. It is safe for concurrent use.
 type Tracer struct {
-	tracer trace.Tracer
-	log    *slog.Logger
+	tracer   trace.Tracer
+	log      *slog.Logger
+	reporter panics.Reporter
 
 	mu      sync.Mutex // guards all following fields
 	queued  []FinishedSpan
@@ -53,7 +56,26 @@ func sampled(ctx context.Context) bool {
 // Start starts a child of the span in ctx. The caller must end the span. Call Start only if Traces returns true for
 // ctx, or if ctx comes from [Parent.Context].
 func (t *Tracer) Start(ctx context.Context, name string, kind trace.SpanKind, opts ...trace.SpanStartOption) (context.Context, trace.Span) {
-	return t.tracer.Start(ctx, name, append(opts, trace.WithSpanKind(kind))...)
+	var span trace.Span
+	panics.Handle(func() { ctx, span = t.tracer.Start(ctx, name, append(opts, trace.WithSpanKind(kind))...) }, t.reportPanic)
+	if span == nil {
+		return ctx, trace.SpanFromContext(context.Background()) // records nothing
+	}
+	return ctx, guardedSpan{span, t}
+}
+
+// guardedSpan guards End, which calls the program's span processors.
+type guardedSpan struct {
+	trace.Span
+	tracer *Tracer
+}
+
+func (s guardedSpan) End(opts ...trace.SpanEndOption) {
+	panics.Handle(func() { s.Span.End(opts...) }, s.tracer.reportPanic)
+}
+
+func (t *Tracer) reportPanic(p *panics.Panic) {
+	t.reporter.Report(t.log, "the tracer provider panicked", p)
 }
 
 // Fail marks a span as failed. kind is a low-cardinality value for the error.type attribute.

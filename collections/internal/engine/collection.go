@@ -23,6 +23,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/panics"
 	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 )
@@ -61,6 +62,8 @@ type Collection struct {
 	BeforeWrite atomic.Pointer[func([]replica.Op) (applied func())]
 	Turns       Turns
 	updates     updateBatcher
+
+	decoderPanics panics.Reporter
 }
 
 // New returns a collection without a backend and a lifetime. The key type of priorityPair is the priority type of
@@ -107,6 +110,11 @@ func (c *Collection) StopTasks() {
 // NewLogger returns a logger that names the collection.
 func (c *Collection) NewLogger() *slog.Logger {
 	return c.Local.Node.Logger.With("collection", c.Name, "kind", c.Kind.Name)
+}
+
+// ReportDecoderPanic logs a panic in a decoding method of the handle's types.
+func (c *Collection) ReportDecoderPanic(p *panics.Panic) {
+	c.decoderPanics.Report(c.NewLogger(), "a decoder panicked", p)
 }
 
 // OpenError adds the kind and the name to an error that prevents a handle from opening.

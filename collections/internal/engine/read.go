@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // Row is an encoded element.
@@ -41,6 +42,15 @@ func (r *Row) Read(key, priority, value any) bool {
 	return (key == nil || c.Types.DecodeKey(r.Key, key) == nil) &&
 		(priority == nil || c.PriorityTypes.DecodeKey(r.priority, priority) == nil) &&
 		(value == nil || c.Types.DecodeValue(r.Type, r.value, value) == nil)
+}
+
+// ReadJob is like Read for a claimed job. If a decoder panics, it logs the panic and returns false, so that the caller
+// releases the job. Other reads must not do that, because the row would appear to be missing.
+func (r *Row) ReadJob(key, priority, value any) (ok bool) {
+	if p := panics.Catch(func() { ok = r.Read(key, priority, value) }); p != nil {
+		r.coll.(*Collection).ReportDecoderPanic(p)
+	}
+	return ok
 }
 
 // RunningJobKey is the context key of the *RunningJob whose handler received the context.

@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/panics"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
@@ -147,7 +148,10 @@ func (c *Collection) commitUpdates(key replica.Text, turn uint64, calls []*updat
 	checks := []replica.Check{{Key: key}}
 	row, _, err := c.Backend.ReadRow(c.Lifetime, checks)
 	if err == nil {
-		err = c.expectRow(&checks[0], row)
+		if p := panics.Catch(func() { err = c.expectRow(&checks[0], row) }); p != nil {
+			c.ReportDecoderPanic(p)
+			err = fault.NotApplied(p)
+		}
 	}
 	if err != nil {
 		c.AbandonTurn(QueuedTurn{Turn: turn})

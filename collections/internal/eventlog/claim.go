@@ -22,6 +22,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/panics"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
@@ -172,6 +173,10 @@ func (w *workers) claimsOf(res *exchange.Reply) (claims replica.Claims, err erro
 }
 
 func (w *workers) WarnUndecodable(err error) {
+	if p, ok := errors.AsType[*panics.Panic](err); ok {
+		w.log.coll.ReportDecoderPanic(p)
+		return
+	}
 	w.warned.Do(func() {
 		w.log.logger.Warn("this program cannot decode some items; compare the value types in the log's status", "workers", w.name, "err", err)
 	})

@@ -7,8 +7,6 @@ import (
 	"log/slog"
 	"path"
 	"reflect"
-	"runtime"
-	"runtime/debug"
 	"strings"
 	"time"
 
@@ -22,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/panics"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 )
 
@@ -102,22 +101,17 @@ func withReuse(err, reused error) error {
 // cannot end the worker.
 func callHandler(ctx context.Context, handler func(context.Context) error) error {
 	result := make(chan error, 1)
-	go func() {
-		var err error
-		returned := false
-		defer func() {
-			if !returned {
-				p := &panicError{value: recover(), stack: debug.Stack(), traceback: handlerTraceback()}
-				err = p
-				if p.value == nil {
-					p.value = "the handler called runtime.Goexit"
-				}
-			}
+	go func() { // panics.Isolate would need more allocations
+		panics.Handle(func() {
+			err := handler(ctx)
+			isPermanent(err) // an Unwrap method that panics, as on a nil pointer, must do so here
 			result <- err
-		}()
-		err = handler(ctx)
-		isPermanent(err) // an Unwrap method that panics, as on a nil pointer, must do so here
-		returned = true
+		}, func(p *panics.Panic) {
+			if p.Exited() {
+				p.Value = "the handler called runtime.Goexit"
+			}
+			result <- &panicError{p}
+		})
 	}()
 	return <-result
 }
@@ -128,7 +122,7 @@ func (a *attempt) report() {
 	c := j.claimer
 	p, panicked := errors.AsType[*panicError](a.err)
 	if panicked {
-		a.logger().Error("a job's handler panicked", "panic", fmt.Sprint(p.value), "stack", string(p.stack))
+		p.Log(a.logger(), "a job's handler panicked")
 	}
 	_, snoozed := errors.AsType[snoozeError](a.err)
 
@@ -207,7 +201,7 @@ func (a *attempt) logger() *slog.Logger {
 		return a.job.claimer.Logger.With("workers", group, "offset", offset, "attempt", a.job.claim.Attempt)
 	}
 	key := c.Types.Current.Load().Key.NewValue()
-	a.job.claim.Row.Read(key, nil, nil)
+	a.job.claim.Row.ReadJob(key, nil, nil)
 	return a.job.claimer.Logger.With("job", fmt.Sprint(reflect.ValueOf(key).Elem()), "attempt", a.job.claim.Attempt)
 }
 
@@ -231,27 +225,15 @@ func Snooze(delay time.Duration) error { return snoozeError{max(delay, 0)} }
 func (e snoozeError) Error() string { return fmt.Sprintf("job snoozed for %v", e.delay) }
 
 // panicError is the error of a handler that panicked or called runtime.Goexit.
-type panicError struct {
-	value any
-	stack []byte
-	// traceback is the compact form of stack that the job keeps.
-	traceback string
-}
+type panicError struct{ *panics.Panic }
 
-func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }
-
-// handlerTraceback returns the innermost calls of a panicking handler, one per line. The deferred function of callHandler
-// must call it directly.
-func handlerTraceback() string {
-	var callers [32]uintptr
-	var out strings.Builder
-	frames := runtime.CallersFrames(callers[:runtime.Callers(3, callers[:])])
-	for f, more := frames.Next(); more; f, more = frames.Next() { // the last frame belongs to the runtime
-		if !strings.HasPrefix(f.Function, "runtime.") {
-			fmt.Fprintf(&out, "\n    at %s (%s:%d)", path.Base(f.Function), f.File, f.Line)
-		}
+// traceback returns the innermost calls of the handler, one per line.
+func (e *panicError) traceback() string {
+	var lines []string
+	for _, f := range e.Frames() {
+		lines = append(lines, fmt.Sprintf("    at %s (%s:%d)", path.Base(f.Function), f.File, f.Line))
 	}
-	return strings.TrimPrefix(out.String(), "\n")
+	return strings.Join(lines, "\n")
 }
 
 // FailureOp returns the operation that reports a handler's error.
@@ -262,7 +244,7 @@ func FailureOp(claim replica.JobRef, err error) replica.Op {
 	failure, _ := errors.AsType[names.Failure](err) // from an HTTP worker
 	failure.Message = errorMessage(err)
 	if p, ok := errors.AsType[*panicError](err); ok {
-		failure.Traceback = p.traceback
+		failure.Traceback = p.traceback()
 	}
 	return replica.FailOp(claim, failure.Encode(), isPermanent(err))
 }

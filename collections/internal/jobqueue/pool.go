@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/schedule"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 const (
@@ -63,15 +64,21 @@ func (c *Claimer) RunPool(ctx context.Context, pool Pool, take TakeFunc) error {
 
 	var workers sync.WaitGroup
 	failure := make(chan error, 1)
+	stop := func(err error) {
+		if p, ok := errors.AsType[*panics.Panic](err); ok {
+			p.Log(c.Logger, "a pool stops because of a panic outside its handler")
+		}
+		if claimCtx.Err() == nil {
+			select {
+			case failure <- err:
+			default:
+			}
+			stopClaiming()
+		}
+	}
 	for range pool.Workers {
 		workers.Go(func() {
-			if err := c.runWorker(claimCtx, handlerCtx, pool, take); claimCtx.Err() == nil {
-				select {
-				case failure <- err:
-				default:
-				}
-				stopClaiming()
-			}
+			panics.Handle(func() { stop(c.runWorker(claimCtx, handlerCtx, pool, take)) }, func(p *panics.Panic) { stop(p) })
 		})
 	}
 	<-claimCtx.Done()

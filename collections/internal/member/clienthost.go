@@ -113,7 +113,7 @@ func newClientHost(owner *member) *clientHost {
 	h := &clientHost{owner: owner, proxies: make(map[uint64]*proxy)}
 	i := owner.instance
 	h.status.Store(&remote.Health{State: h.readState()})
-	h.endpoint = remote.NewEndpoint(remote.NewGuard(i.Node.Disc, i.Access), h.serve, func() remote.State {
+	h.endpoint = remote.NewEndpoint(remote.NewGuard(i.Node.Disc, i.Access, i.Node.Logger), h.serve, func() remote.State {
 		s := h.Health().State
 		s.Time, s.Delay = max(owner.Now(), 0), owner.Delay()
 		return s

@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // indexedTypes holds the types that the handles with the same Go types share on a node, and the state of their index.
@@ -21,6 +22,8 @@ type indexedTypes struct {
 	misses atomic.Int64
 	// indexing is set while an index is being built.
 	indexing atomic.Bool
+	// disabled is set once a decoder has panicked. An index without that row would report its key as missing.
+	disabled atomic.Bool
 	// hot selects the keys of the index if the table is large.
 	hot hotKeys
 }
@@ -45,6 +48,8 @@ type index struct {
 	values  coding.IndexMap
 	// scratch holds the row that is being decoded.
 	scratch coding.EntryBuffer
+	// disable reports a panic of a decoder, and prevents further indexes of these types.
+	disable func(*panics.Panic)
 }
 
 // indexes returns all indexes, including those that are being built.
@@ -83,7 +88,10 @@ func (m *stateMachine) updateIndexes(c *replica.Change) {
 		case x.growth > maxHotIndex/8, !x.hotOnly && fullIndexSize(m.data, x.types) > maxFullIndex+maxFullIndex/8:
 			m.dropIndex(func(o *index) bool { return o == x })
 		default:
-			x.apply(m.data.Schema(), c, !x.hotOnly)
+			if p := panics.Catch(func() { x.apply(m.data.Schema(), c, !x.hotOnly) }); p != nil {
+				x.disable(p)
+				m.dropIndex(func(o *index) bool { return o == x })
+			}
 		}
 	}
 }
@@ -164,7 +172,7 @@ const indexMissRatio = 16
 // handles have no index, because different JSON strings can denote the same key.
 func (c *replicaView) recordIndexMiss(a *coding.Lookup) {
 	t := c.indexed
-	if t.JSON || !c.Kind.Indexed {
+	if t.JSON || !c.Kind.Indexed || t.disabled.Load() {
 		return
 	}
 	full := a.Fits && t.misses.Add(1) > int64(a.RowCount/indexMissRatio)
@@ -178,9 +186,15 @@ func (c *replicaView) recordIndexMiss(a *coding.Lookup) {
 			return
 		}
 	}
-	if t.indexing.CompareAndSwap(false, true) && !c.Background(func() { c.buildIndex(!full) }) {
+	if t.indexing.CompareAndSwap(false, true) && !c.Background(func() { panics.Handle(func() { c.buildIndex(!full) }, c.disableIndex) }) {
 		t.indexing.Store(false)
 	}
+}
+
+// disableIndex makes each read decode its own row, so that a decoder's panic reaches only the readers of that row.
+func (c *replicaView) disableIndex(p *panics.Panic) {
+	c.indexed.disabled.Store(true)
+	p.Log(c.NewLogger(), "a decoder panicked; reads bypass the cache until the collection is opened again")
 }
 
 // buildIndex builds the index from a snapshot of the rows, while reads and writes continue. It then replaces the
@@ -188,7 +202,7 @@ func (c *replicaView) recordIndexMiss(a *coding.Lookup) {
 func (c *replicaView) buildIndex(hotOnly bool) {
 	defer c.indexed.indexing.Store(false)
 	c.indexed.misses.Store(0)
-	x := &index{types: c.Types, hotOnly: hotOnly}
+	x := &index{types: c.Types, hotOnly: hotOnly, disable: c.disableIndex}
 	var source *stateMachine
 	var rows *replica.Frozen
 	c.state.inspect(func(m *stateMachine) {

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -74,11 +75,11 @@ type guarded struct {
 }
 
 // NewGuard returns a guard. The caller must close it.
-func NewGuard(d *discovery.Discovery, access groupaccess.Access) *Guard {
+func NewGuard(d *discovery.Discovery, access groupaccess.Access, log *slog.Logger) *Guard {
 	g := &Guard{access: access, discovery: d, wake: make(chan struct{}, 1), peers: make(map[*guarded]struct{})}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	if len(access.Validators) > 0 {
-		g.admission = admission.New(admission.Policy{Validators: access.Validators}, func(check func(context.Context) bool) {
+		g.admission = admission.New(admission.Policy{Validators: access.Validators, Log: log}, func(check func(context.Context) bool) {
 			g.tasks.TryGo(func() {
 				if check(g.ctx) {
 					chans.Signal(g.wake)

@@ -54,13 +54,13 @@ func withSlowSession(t *testing.T, version uint8, delay groupaccess.Delay, do fu
 		net := testnet.Simulated(t, 2, testnet.Links(testnet.Link{Delay: 20 * time.Millisecond, Bandwidth: 125_000}))
 		net.DiscoverAll(t.Context())
 		member, client, m := node.Of(net.Node(0)), node.Of(net.Node(1)), new(Metrics)
-		e := NewEndpoint(NewGuard(member.Disc, testAccess), serveBulk, func() State { return State{Online: true, Delay: delay} }, m)
+		e := NewEndpoint(NewGuard(member.Disc, testAccess, member.Logger), serveBulk, func() State { return State{Online: true, Delay: delay} }, m)
 		defer e.Close(0)
 		srv := &server{node: member, lookup: func(id.ID) *Endpoint { return e }}
 		member.Host.Handle(protocolClients, func(s transport.Stream) { srv.serveLink(versionedStream{s, version}) })
 		dialer := NewDialer(&node.Node{Host: versionedHost{client.Host, version}, Config: client.Config})
 		defer dialer.Close()
-		guard := NewGuard(client.Disc, testAccess)
+		guard := NewGuard(client.Disc, testAccess, client.Logger)
 		defer guard.Close()
 		s, err := dialer.Open(t.Context(), member.ID(), Config{Guard: guard, StallTimeout: time.Second, Changed: func() {}})
 		if err != nil {

@@ -36,7 +36,7 @@ func withNodes(t *testing.T, do func(t *testing.T, member *node.Node, open func(
 		net := testnet.Simulated(t, 2)
 		net.DiscoverAll(t.Context())
 		member, client := node.Of(net.Node(0)), node.Of(net.Node(1))
-		dialer, guard := NewDialer(client), NewGuard(client.Disc, testAccess)
+		dialer, guard := NewDialer(client), NewGuard(client.Disc, testAccess, client.Logger)
 		defer guard.Close()
 		defer dialer.Close()
 		do(t, member, func() (*Session, error) {
@@ -49,7 +49,7 @@ func withNodes(t *testing.T, do func(t *testing.T, member *node.Node, open func(
 func withSession(t *testing.T, handler Handler, do func(t *testing.T, s *Session, m *Metrics)) {
 	withNodes(t, func(t *testing.T, member *node.Node, open func() (*Session, error)) {
 		m := new(Metrics)
-		e := NewEndpoint(NewGuard(member.Disc, testAccess), handler, func() State { return State{Online: true} }, m)
+		e := NewEndpoint(NewGuard(member.Disc, testAccess, member.Logger), handler, func() State { return State{Online: true} }, m)
 		defer e.Close(0)
 		Serve(member, func(id.ID) *Endpoint { return e })
 		s, err := open()

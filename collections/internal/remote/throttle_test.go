@@ -30,7 +30,7 @@ func TestMemberThrottlesLargeRequests(t *testing.T) {
 				time.Sleep(duration)
 				return payload{}
 			}
-			e := NewEndpoint(NewGuard(member.Disc, testAccess), handler, func() State { return State{Online: true} }, new(Metrics))
+			e := NewEndpoint(NewGuard(member.Disc, testAccess, member.Logger), handler, func() State { return State{Online: true} }, new(Metrics))
 			defer e.Close(0)
 			member.MemoryLimit.Bytes = 128 << 20
 			Serve(member, func(id.ID) *Endpoint { return e })

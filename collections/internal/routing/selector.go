@@ -83,7 +83,7 @@ func (ro *Router) Run() {
 	ro.Dialer.Prepare()
 	disc := ro.Node.Disc
 	r := &selector{
-		Router: ro, guard: remote.NewGuard(disc, *ro.Access), seed: maphash.MakeSeed(),
+		Router: ro, guard: remote.NewGuard(disc, *ro.Access, ro.Node.Logger), seed: maphash.MakeSeed(),
 		candidates: make(map[id.PeerID]*candidate), results: make(chan opened),
 	}
 	defer r.stop()

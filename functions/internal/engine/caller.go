@@ -77,6 +77,7 @@ func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
 	c := &Caller{svc: s, cfg: cfg, changed: make(chan struct{}), handOffs: make(chan *candidate), leftovers: make(chan *candidate),
 		signature: unique.Make(signature{cfg.Function, cfg.Request, cfg.Response})}
 	if len(cfg.Policy.Require)+len(cfg.Policy.Validators) > 0 {
+		cfg.Policy.Log = s.log
 		c.admission = admission.New(cfg.Policy, s.rt.RunCheck)
 	}
 	s.mu.Lock()

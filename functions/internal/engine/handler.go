@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/chans"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // HandlerConfig describes a function to serve.
@@ -77,6 +77,7 @@ type Handler struct {
 func (s *Service) Serve(cfg HandlerConfig) (*Handler, error) {
 	h := &Handler{svc: s, cfg: cfg, limiter: limiter{maxRunning: cfg.Concurrency, maxWaiting: cfg.Queue}, running: make(map[*Call]struct{}), rejected: make(map[id.PeerID]error), idle: make(chan struct{})}
 	if len(cfg.Policy.Require)+len(cfg.Policy.Validators) > 0 {
+		cfg.Policy.Log, cfg.Policy.PerCall = s.log, true
 		h.admission = admission.New(cfg.Policy, s.rt.RunCheck)
 	}
 	s.mu.Lock()
@@ -347,7 +348,12 @@ func (h *Handler) runCall(c *Call) {
 	var body []byte
 	failure := &goexitFailure
 	defer func() { h.finish(c, start, body, failure) }() // also runs after runtime.Goexit
-	body, failure = h.invoke(c)
+	panics.Handle(func() { body, failure = h.invoke(c) }, func(p *panics.Panic) {
+		p.Log(h.svc.log, "function panicked", "function", h.cfg.Name)
+		if !p.Exited() {
+			failure = &wire.Failure{Code: codeInternal, Text: "the function panicked"}
+		}
+	})
 	failure = h.finalFailure(c, failure)
 	if cause := c.revoked.Load(); cause != nil {
 		body, failure = nil, &wire.Failure{Code: codePermissionDenied, Text: cause.Error()}
@@ -385,14 +391,8 @@ func (h *Handler) finish(c *Call, start time.Time, body []byte, failure *wire.Fa
 	c.respond(body, failure)
 }
 
-// invoke calls the program's function. A panic fails only this call.
+// invoke calls the program's function.
 func (h *Handler) invoke(c *Call) (body []byte, failure *wire.Failure) {
-	defer func() {
-		if v := recover(); v != nil {
-			h.svc.log.Error("function panicked", "function", h.cfg.Name, "panic", fmt.Sprint(v), "stack", string(debug.Stack()))
-			body, failure = nil, &wire.Failure{Code: codeInternal, Text: "the function panicked"}
-		}
-	}()
 	switch {
 	case c.ctx.Err() != nil:
 		return nil, newRejection(wire.Busy, link.CodeTimeout, "")

@@ -141,7 +141,7 @@ func (m *Mesh) Add(l GroupConfig) {
 	}
 	fresh := &localGroup{GroupConfig: l, rejected: make(map[id.PeerID]*PeerRejection)}
 	if len(l.Validators) > 0 {
-		fresh.admission = admission.New(admission.Policy{Validators: l.Validators}, m.checkTickets)
+		fresh.admission = admission.New(admission.Policy{Validators: l.Validators, Log: m.env.Logger}, m.checkTickets)
 	}
 	m.groups[l.Group], m.unsettled[fresh] = fresh, struct{}{}
 	m.wake()

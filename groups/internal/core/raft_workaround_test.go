@@ -99,7 +99,7 @@ func (n *node) receive(member uint64, typ raftpb.MessageType, term uint64, more 
 	_ = n.Step(m)
 }
 
-func panics(f func()) (did bool) {
+func didPanic(f func()) (did bool) {
 	defer func() { did = recover() != nil }()
 	f()
 	return false
@@ -154,7 +154,7 @@ func TestRaftPanicsOnHeartbeatContext(t *testing.T) {
 		n.settle(t)
 		n.ReadIndex([]byte("read"))
 		n.settle(t)
-		if !panics(func() {
+		if !didPanic(func() {
 			for _, voter := range []uint64{2, 3} {
 				n.receive(voter, raftpb.MsgHeartbeatResp, term, func(m *raftpb.Message) { m.Context = context })
 			}
@@ -170,7 +170,7 @@ func TestRaftPanicsOnHeartbeatContext(t *testing.T) {
 // defects: 6
 func TestRaftPanicsOnCommitBeyondLog(t *testing.T) {
 	n := newNode(t, 1, 2)
-	if !panics(func() { n.receive(2, raftpb.MsgHeartbeat, 2, func(m *raftpb.Message) { m.Commit = new(uint64(9)) }) }) {
+	if !didPanic(func() { n.receive(2, raftpb.MsgHeartbeat, 2, func(m *raftpb.Message) { m.Commit = new(uint64(9)) }) }) {
 		t.Error("raft did not panic on a commit index beyond the log")
 	}
 }

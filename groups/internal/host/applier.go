@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // applyTask is a unit of work for the applier: a reset of the state machine, a batch of commands or a function call.
@@ -195,48 +196,10 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 			bytes += len(items[n].Payload)
 			n++
 		}
-		part := items[:n]
-		items = items[n:]
-		user := part[n-1].First + core.Index(part[n-1].Count) - 1
-		var start time.Time
-		if a.traced.Load() > 0 {
-			start = time.Now()
-		}
-		before := a.svc.now()
-		failure := a.supervisor.guard(func() { a.machine.Apply(part, run.Term) })
-		now := a.svc.now()
-		if !start.IsZero() {
-			traceApplied(part, start)
-		}
-		if failure != nil {
-			part, commands, user = a.locatePanic(failure, part)
-		}
-		local := false
-		for i := range part {
-			local = local || part[i].Call != nil
-		}
-		a.mu.Lock()
-		if a.applyQueue.closed {
-			a.mu.Unlock()
-			return false // the group stopped during Apply, so no caller is waiting
-		}
-		a.applyQueue.unreportedBytes += bytes
-		a.advanceWindowLocked(part, commands, now, now-before)
-		a.mu.Unlock()
-
-		a.svc.node.Memory.Add(bytes + commands*entryMemory)
-		a.snapshots.ReleasePreReset()
-		a.progress.advance(user)
-		a.metrics.countApplied(commands, user)
-		if local {
-			a.publishReset() // callers must be able to read their own writes
-			a.completeApplied(part, now)
-		}
-		if failure != nil {
-			a.supervisor.fail(failure)
+		if !a.applyPart(items[:n], run.Term, commands, bytes) {
 			return false
 		}
-		a.reachMarks(user)
+		items = items[n:]
 	}
 	if run.Marker != nil {
 		a.snapshots.Take(run.Marker)
@@ -249,6 +212,62 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 	a.mu.Lock()
 	a.applyQueue.markApplied(epoch, run.RaftIndex)
 	a.mu.Unlock()
+	return true
+}
+
+// applyPart applies items that have the given number of commands and bytes. It returns false if the group has failed.
+func (a *applier) applyPart(part []core.Item, term uint64, commands, bytes int) bool {
+	var start time.Time
+	if a.traced.Load() > 0 {
+		start = time.Now()
+	}
+	before, failed := a.svc.now(), false
+	panics.Handle(func() { a.machine.Apply(part, term) }, func(p *panics.Panic) {
+		failed = true
+		failure := a.cfg.PanicError(p.Value, p.Stack)
+		applied, count, user := a.locatePanic(failure, part)
+		if !a.recordApplied(applied, count, bytes, user, start, before) {
+			p.Log(a.log, "the state machine panicked after the group had stopped")
+		}
+		a.supervisor.fail(failure)
+	})
+	last := &part[len(part)-1]
+	user := last.First + core.Index(last.Count) - 1
+	if failed || !a.recordApplied(part, commands, bytes, user, start, before) {
+		return false
+	}
+	a.reachMarks(user)
+	return true
+}
+
+// recordApplied advances the applied index to user, and completes the local calls among the items. Apply began at the
+// monotonic time before, and at the wall clock time start if calls are traced. It returns false if the group has stopped.
+func (a *applier) recordApplied(part []core.Item, commands, bytes int, user core.Index, start time.Time, before time.Duration) bool {
+	now := a.svc.now()
+	if !start.IsZero() {
+		traceApplied(part, start)
+	}
+	local := false
+	for i := range part {
+		local = local || part[i].Call != nil
+	}
+	a.mu.Lock()
+	if a.applyQueue.closed {
+		a.mu.Unlock()
+		return false // the group stopped during Apply, so no caller is waiting
+	}
+	a.applyQueue.unreportedBytes += bytes
+	a.advanceWindowLocked(part, commands, now, now-before)
+	a.mu.Unlock()
+
+	a.svc.node.Memory.Add(bytes + commands*entryMemory)
+	a.snapshots.ReleasePreReset()
+	a.progress.advance(user)
+	a.metrics.countApplied(commands, user)
+	if local {
+		a.publishReset() // callers must be able to read their own writes
+		a.completeApplied(part, now)
+	}
 	return true
 }
 

@@ -96,7 +96,7 @@ func (m *mark) discard() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.view != nil && m.err == nil {
-		_ = m.group.supervisor.guard(m.view.Release)
+		m.group.ReleaseView(m.view)
 	}
 	m.discarded, m.view = true, nil
 }

@@ -2,15 +2,16 @@ package host
 
 import (
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // StateMachine is the driver's view of the typed state machine. Apply is called by one goroutine at a time.
@@ -42,6 +43,7 @@ type supervisor struct {
 	restoreCall CallTracker        // Restore call in progress; written by the fetch and by the applier
 	monitors    [2]slowCallMonitor // monitors of the applier's calls and of Restore; used only by the loop
 	failed      atomic.Bool        // set before the group fails because of an error in its state machine
+	reporter    panics.Reporter
 }
 
 func (s *supervisor) init(g *Group) {
@@ -52,16 +54,18 @@ func (s *supervisor) init(g *Group) {
 	}
 }
 
-// guard calls application code and converts a panic into an error.
-func (s *supervisor) guard(call func()) (err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = s.g.cfg.PanicError(v, debug.Stack())
-		}
-	}()
-	call()
+// guard calls application code and converts a panic or runtime.Goexit into an error. It also logs the panic, because
+// a transfer that is canceled or retried reports no error.
+func (s *supervisor) guard(call func()) error {
+	if p := panics.Isolate(call); p != nil {
+		s.reporter.Report(s.g.log, "the state machine panicked", p)
+		return s.g.cfg.PanicError(p.Value, p.Stack)
+	}
 	return nil
 }
+
+// ReleaseView releases a view of the state machine, and logs a panic.
+func (g *Group) ReleaseView(v transfer.View) { g.snapshots.ReleaseView(v) }
 
 // fail fails the group because of an error in its state machine.
 func (s *supervisor) fail(cause error) {

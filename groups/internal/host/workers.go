@@ -79,9 +79,15 @@ func (p *workerPool) growLocked() {
 
 // work runs jobs until the queue is empty, and the pool is closed or has enough idle goroutines.
 func (p *workerPool) work(job func()) {
+	defer func() {
+		if job != nil { // the job has called runtime.Goexit, so another goroutine takes this one's place
+			p.wg.Go(func() { p.work(func() {}) })
+		}
+	}()
 	jobs := make(chan func(), 1)
 	for dequeued := 0; job != nil; {
 		job()
+		job = nil
 		p.mu.Lock()
 		if dequeued >= jobsPerYield && len(p.queue) > 0 {
 			dequeued = 0

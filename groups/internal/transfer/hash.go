@@ -88,7 +88,7 @@ func (s *Snapshots) hashAll(views <-chan takenView, more chan<- struct{}) Event 
 			break
 		}
 		hash, err := s.hashView(v.view, &ev)
-		s.release(v.view)
+		s.ReleaseView(v.view)
 		hashed++
 		if err == nil && hashed > 1 && hash != ev.Root {
 			err = ErrUnstable
@@ -102,7 +102,7 @@ func (s *Snapshots) hashAll(views <-chan takenView, more chan<- struct{}) Event 
 	close(more)
 	for v := range views {
 		if v.err == nil {
-			s.release(v.view)
+			s.ReleaseView(v.view)
 		}
 	}
 	return ev

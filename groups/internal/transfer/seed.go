@@ -90,7 +90,7 @@ func (s *Snapshots) writeSeed(ctx context.Context, x *snapshot, m *core.Marker) 
 	if err != nil {
 		return nil, nil, err
 	}
-	defer s.release(from.View)
+	defer s.ReleaseView(from.View)
 	if state, err = core.SeedState(m.State, from.ID, from.Index, clock.FromTime(from.Time)); err != nil {
 		return nil, nil, err
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // View is an immutable state. It can be written several times, also concurrently.
@@ -35,11 +37,15 @@ func (s *Snapshots) takeView(take func() (View, error)) (v View, err error) {
 	return v, err
 }
 
-// release releases a view.
-func (s *Snapshots) release(v View) { _ = s.driver.Guard(v.Release) }
+// ReleaseView releases a view, and logs a panic.
+func (s *Snapshots) ReleaseView(v View) {
+	if p := panics.Isolate(v.Release); p != nil {
+		p.Log(s.log, "Release of the state machine's view panicked")
+	}
+}
 
 // releaseLater releases a view in the background.
-func (s *Snapshots) releaseLater(v View) { s.deferred.add(func() { s.release(v) }) }
+func (s *Snapshots) releaseLater(v View) { s.deferred.add(func() { s.ReleaseView(v) }) }
 
 // WriteView writes a view to w, and fails once ctx is done. guard is [Driver.Guard].
 func WriteView(ctx context.Context, guard func(func()) error, v View, w io.Writer) (err error) {

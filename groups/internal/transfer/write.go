@@ -38,14 +38,14 @@ func (s *Snapshots) Take(m *core.Marker) {
 	x := &snapshot{marker: m.ID, name: newName(), cancel: cancel}
 	if !s.add(x) {
 		cancel()
-		s.release(view)
+		s.ReleaseView(view)
 		return
 	}
 	s.work.Go(func() {
 		defer cancel()
 		kept, err := s.write(ctx, x, m, view)
 		if !kept {
-			s.release(view)
+			s.ReleaseView(view)
 		}
 		if ctx.Err() != nil {
 			return // the engine has dropped the snapshot

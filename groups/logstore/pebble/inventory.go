@@ -19,6 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/wal"
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // Pebble verifies the contents of its files, but not that all files are present. Without the marker that names its
@@ -79,12 +80,10 @@ func (inv *inventory) save() (err error) {
 	for _, n := range inv.present {
 		b = strconv.AppendUint(append(b, '-'), n, 10)
 	}
-	defer func() {
-		if p := recover(); p != nil { // A marker panics if a sync fails.
-			err = fmt.Errorf("marker %s: %v", inventoryMarker, p)
-		}
-	}()
-	return inv.marker.Move(string(b))
+	if p := panics.Catch(func() { err = inv.marker.Move(string(b)) }); p != nil { // A marker panics if a sync fails.
+		return fmt.Errorf("marker %s: %v", inventoryMarker, p.Value)
+	}
+	return err
 }
 
 // recordCreated records a new WAL. Its directory must already be synced.

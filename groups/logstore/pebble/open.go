@@ -12,6 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/panics"
 	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
@@ -99,15 +100,18 @@ func (s *store) runUnlessHung(do func() error) (finished bool, err error) {
 // load opens the database and reads its owner. It returns the disk errors that Pebble can report. Other errors fail the
 // store, in which case load may block forever or exit its goroutine.
 func (s *store) load(memTableSize int) (err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			var ok bool
-			err, ok = v.(error)
-			if !ok {
-				err = fmt.Errorf("database: %v", v)
-			}
-		}
-	}()
+	p := panics.Catch(func() { err = s.openDatabase(memTableSize) })
+	if p == nil {
+		return err
+	}
+	if err, ok := p.Value.(error); ok {
+		return err
+	}
+	return fmt.Errorf("database: %v", p.Value)
+}
+
+// openDatabase implements load. Pebble reports some disk errors with a panic.
+func (s *store) openDatabase(memTableSize int) error {
 	s.opening.Store(true)
 	defer s.opening.Store(false)
 	scheduler := newCompactionScheduler(s.guard.arm, s.space.isLow)

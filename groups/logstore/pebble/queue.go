@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // job is one queued write. Fields with a zero value are ignored, and fill applies the others.
@@ -198,14 +199,17 @@ func (s *store) runWriter() {
 
 // commit writes jobs as one batch and blocks until the batch is synced.
 func (s *store) commit(jobs []*job) (bytes int, err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = fmt.Errorf("database: %v", v)
-		}
-		if err != nil {
-			s.fail(err)
-		}
-	}()
+	if p := panics.Catch(func() { bytes, err = s.writeBatch(jobs) }); p != nil {
+		err = fmt.Errorf("database: %v", p.Value)
+	}
+	if err != nil {
+		s.fail(err)
+	}
+	return bytes, err
+}
+
+// writeBatch implements commit. Pebble reports some disk errors with a panic.
+func (s *store) writeBatch(jobs []*job) (bytes int, err error) {
 	b := s.db.NewBatch()
 	for _, j := range jobs {
 		if err := s.fill(b, j); err != nil {

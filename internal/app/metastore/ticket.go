@@ -42,7 +42,7 @@ func (s *Store) MapAccessible() context.Context { return s.access.Load().ctx }
 
 // watchTicket calls updateTicket until ctx is done. It runs the validators itself, because the map may not be open.
 func (s *Store) watchTicket(ctx context.Context, validators []tickets.Validator) {
-	own := admission.New(admission.Policy{Validators: validators}, func(check func(context.Context) bool) {
+	own := admission.New(admission.Policy{Validators: validators, Log: s.log}, func(check func(context.Context) bool) {
 		s.tasks.TryGo(func() { check(ctx) })
 	})
 	for {

@@ -2,12 +2,14 @@ package engine
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/panics"
 )
 
 // Online is the online condition of a producer or consumer. It is called with the peers of all open channels.
@@ -17,6 +19,8 @@ type Online func(peers []discovery.PeerInfo) bool
 // changes.
 type channelSet struct {
 	condition Online
+	log       *slog.Logger
+	reporter  panics.Reporter
 	wakeLoop  func() // wakes the loop, which calls refresh
 	online    atomic.Bool
 	dirty     atomic.Bool // online must be evaluated again
@@ -28,19 +32,18 @@ type channelSet struct {
 	closed   error         // result of all waits after close; nil before
 }
 
-func newChannelSet(condition Online, wakeLoop func()) *channelSet {
-	r := &channelSet{condition: condition, wakeLoop: wakeLoop, changed: make(chan struct{})}
+func newChannelSet(condition Online, wakeLoop func(), log *slog.Logger) *channelSet {
+	r := &channelSet{condition: condition, log: log, wakeLoop: wakeLoop, changed: make(chan struct{})}
 	r.online.Store(r.evaluate(nil))
 	return r
 }
 
+// evaluate reports whether the condition is met. A condition that panics is not met.
 func (s *channelSet) evaluate(peers []discovery.PeerInfo) (online bool) {
-	defer func() {
-		if recover() != nil {
-			online = false // the condition is user code, and a panic counts as not met
-		}
-	}()
-	return s.condition(peers)
+	if p := panics.Isolate(func() { online = s.condition(peers) }); p != nil {
+		s.reporter.Report(s.log, "the online condition of a stream panicked", p)
+	}
+	return online
 }
 
 func (s *channelSet) add(c *Channel) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"testing"
 	"time"
 
@@ -47,7 +48,7 @@ func TestChannelSetTracksOnlineState(t *testing.T) {
 			panic("too many")
 		}
 		return len(peers) == 2
-	}, func() { wakeups++ })
+	}, func() { wakeups++ }, slog.New(slog.DiscardHandler))
 	var channels []*Channel
 	for n := range 3 {
 		c := newChannel(id.ID{1}, id.PeerID{2}, id.PeerID{byte(n + 3)}, uint32(n), nil, discovery.PeerInfo{})
@@ -77,7 +78,7 @@ func TestChannelSetTracksOnlineState(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(cause)
-	if err := newChannelSet(r.condition, func() {}).WaitOnline(ctx, true); err != cause {
+	if err := newChannelSet(r.condition, func() {}, r.log).WaitOnline(ctx, true); err != cause {
 		t.Errorf("WaitOnline with a canceled context: %v", err)
 	}
 }

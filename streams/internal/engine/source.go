@@ -108,7 +108,8 @@ func newSource(svc *Service, cfg SourceConfig) *Source {
 		subs:      make(map[id.PeerID]*subscription),
 	}
 	s.started, s.predecessors = time.Now(), svc.predecessorsLocked(cfg.Stream)
-	s.channelSet = newChannelSet(cfg.Online, svc.rt.Wake)
+	s.channelSet = newChannelSet(cfg.Online, svc.rt.Wake, svc.log)
+	cfg.Admit.Log = svc.log
 	s.admission = admission.New(cfg.Admit, svc.rt.RunCheck)
 	s.releaseValidators = svc.node.UseValidators(cfg.Admit.Validators)
 	s.metrics.waiting = s.queued
