@@ -66,12 +66,13 @@ func TestIdempotentCallSurvivesShutdown(t *testing.T) {
 		late   time.Duration
 		want   string
 	}{
-		"canceled":      {context.Canceled, 0, "retried"},
-		"opaque error":  {errors.New("query aborted"), 0, "retried"},
-		"killed child":  {functions.Errorf(functions.Unavailable, "killed"), 0, "retried"},
-		"own error":     {functions.Errorf(functions.NotFound, "missing"), 0, "missing"},
-		"finished":      {nil, 0, "finished"},
-		"finished late": {nil, 10 * time.Second, "finished"},
+		"canceled":                {context.Canceled, 0, "retried"},
+		"opaque error":            {errors.New("query aborted"), 0, "retried"},
+		"killed child":            {functions.Errorf(functions.Unavailable, "killed"), 0, "retried"},
+		"own error":               {functions.Errorf(functions.NotFound, "missing"), 0, "missing"},
+		"finished":                {nil, 0, "finished"},
+		"finished late":           {nil, 2 * time.Second, "finished"},
+		"past the limit of Close": {nil, 10 * time.Second, "retried"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
