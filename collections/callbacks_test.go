@@ -284,3 +284,21 @@ func TestDecoderPanicsInReadCache(t *testing.T) {
 		})
 	}
 }
+
+// After a conflict, Update decodes a value of another type in the background.
+func TestDecoderPanicsInBatchedUpdate(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, node := t.Context(), testnet.Simulated(t, 1).Node(0)
+		untyped := must(collections.NewMap[string, any](node, "m"))
+		must(untyped.Clear(ctx))
+		m := must(collections.NewMap[string, fragile](node, "m"))
+		_, err := m.Update(ctx, "k", func(fragile, bool) (fragile, bool) {
+			must(untyped.Put(ctx, "k", ""))
+			return 1, true
+		})
+		if !errors.Is(err, collections.ErrNotApplied) || !strings.Contains(err.Error(), "panic: ") {
+			t.Errorf("Update returned %v", err)
+		}
+	})
+}
