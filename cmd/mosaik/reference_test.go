@@ -5,7 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -215,12 +214,21 @@ func newSharedFlags(title string, add func(*cobra.Command)) sharedFlags {
 	return sharedFlags{title, flagRows(cmd)}
 }
 
+// sharedHelp lists the paragraphs that the help of several commands has. Each gets its own section.
+var sharedHelp = []struct{ title, prefix string }{
+	{"Keys and values", "Keys and values are JSON."},
+	{"Import formats", "The input is the output of export. With --key"},
+	{"Group names", "GROUP is a group's name,"},
+	{"Status requests", "The command joins the network as an unlisted node"},
+}
+
 // referenceWriter describes each flag and subcommand once, and links to that section where it occurs again.
 type referenceWriter struct {
 	strings.Builder
 	shared         []sharedFlags
 	flagSection    map[flagRow]string // the heading under which a flag is described
 	commandSection map[string]string  // the heading of a subcommand, by its usage, help and flags
+	paragraphs     map[string]string  // the paragraphs of sharedHelp, by title
 }
 
 // generateReference returns the contents of docs/reference/commands.md.
@@ -232,6 +240,7 @@ func generateReference() string {
 		},
 		flagSection:    make(map[flagRow]string),
 		commandSection: make(map[string]string),
+		paragraphs:     make(map[string]string),
 	}
 	b.WriteString(strings.ReplaceAll(referenceHeader, "~", "`"))
 	for _, v := range envVars {
@@ -258,6 +267,13 @@ func generateReference() string {
 	for _, cmd := range commands {
 		b.writeCommand(cmd, "###", nil)
 	}
+
+	b.WriteString("\n## Shared help\n")
+	for _, h := range sharedHelp {
+		if text := b.paragraphs[h.title]; text != "" {
+			fmt.Fprintf(b, "\n### %s\n\n```\n%s\n```\n", h.title, text)
+		}
+	}
 	return b.String()
 }
 
@@ -265,15 +281,13 @@ func generateReference() string {
 func (b *referenceWriter) writeCommand(cmd *cobra.Command, heading string, inherited []flagRow) {
 	fmt.Fprintf(b, "\n%s %s\n\n", heading, cmd.CommandPath())
 	usage, help := cmd.UseLine(), cmp.Or(cmd.Long, cmd.Short)
-	subject := "The command"
 	if cmd.HasSubCommands() {
 		usage = cmd.CommandPath() + " COMMAND"
-		subject = "Each subcommand"
 	}
 	if strings.HasPrefix(cmd.CommandPath(), "mosaik completion") {
 		help = cmd.Short // cobra's long help consists of installation instructions
 	}
-	fmt.Fprintf(b, "```\nUsage: %s\n\n%s\n```\n", usage, strings.TrimSpace(help))
+	b.writeHelp(usage, help)
 	if strings.HasPrefix(cmd.Short, "Deprecated") && cmd.HasSubCommands() {
 		return // the replacement documents the subcommands
 	}
@@ -287,13 +301,13 @@ func (b *referenceWriter) writeCommand(cmd *cobra.Command, heading string, inher
 			own = without(own, s.rows)
 		}
 	}
-	b.writeFlags(cmd.CommandPath(), own)
-	if len(sets) > 0 {
-		fmt.Fprintf(b, "\n%s accepts the %s.\n", subject, strings.Join(sets, " and the "))
-	}
+	more := append(b.writeFlags(cmd.CommandPath(), own), sets...)
 	if len(inherited) > 0 {
 		parent := cmd.Parent().CommandPath()
-		fmt.Fprintf(b, "\nMore flags: %s.\n", link(parent, parent))
+		more = append(more, link(parent, parent))
+	}
+	if len(more) > 0 {
+		fmt.Fprintf(b, "\nMore flags: %s.\n", strings.Join(more, ", "))
 	}
 
 	var repeated []string
@@ -315,29 +329,39 @@ func (b *referenceWriter) writeCommand(cmd *cobra.Command, heading string, inher
 	}
 }
 
-// writeFlags writes the table of flags for a section, or nothing if there are no rows. Several flags that one earlier
-// section describes share a row with a link. A single such flag is repeated, because a link would save nothing.
-func (b *referenceWriter) writeFlags(section string, rows []flagRow) {
-	if len(rows) == 0 {
-		return
-	}
-	names := make(map[string][]string) // by the section that describes the flags
-	for _, row := range rows {
-		first := cmp.Or(b.flagSection[row], section)
-		b.flagSection[row] = first
-		names[first] = append(names[first], "`--"+row.name+"`")
-	}
-	maps.DeleteFunc(names, func(first string, flags []string) bool { return first == section || len(flags) == 1 })
-
-	b.WriteString("\n| flag | default | meaning |\n|---|---|---|\n")
-	for _, row := range rows {
-		if names[b.flagSection[row]] == nil {
-			fmt.Fprintf(b, "| `%s` | %s | %s |\n", row.syntax, row.defaultValue, row.meaning)
+// writeHelp writes the usage and the help of a command, with links in place of the shared paragraphs.
+func (b *referenceWriter) writeHelp(usage, help string) {
+	own := strings.Split(strings.TrimSpace(help), "\n\n")
+	var links []string
+	for _, h := range sharedHelp {
+		i := slices.IndexFunc(own, func(p string) bool {
+			return strings.HasPrefix(p, h.prefix) && p == cmp.Or(b.paragraphs[h.title], p)
+		})
+		if i >= 0 {
+			b.paragraphs[h.title] = own[i]
+			own = slices.Delete(own, i, i+1)
+			links = append(links, link(h.title, h.title))
 		}
 	}
-	for _, first := range slices.Sorted(maps.Keys(names)) {
-		fmt.Fprintf(b, "| %s |  | see %s |\n", strings.Join(names[first], ", "), link(first, first))
+	fmt.Fprintf(b, "```\nUsage: %s\n\n%s\n```\n", usage, strings.Join(own, "\n\n"))
+	if len(links) > 0 {
+		fmt.Fprintf(b, "\nSee %s.\n", strings.Join(links, " and "))
 	}
+}
+
+// writeFlags writes a table of the flags that no earlier section describes, and returns links to the other flags.
+func (b *referenceWriter) writeFlags(section string, rows []flagRow) (links []string) {
+	header := "\n| flag | default | meaning |\n|---|---|---|\n"
+	for _, row := range rows {
+		if first, ok := b.flagSection[row]; ok {
+			links = append(links, link("`--"+row.name+"`", first))
+			continue
+		}
+		b.flagSection[row] = section
+		fmt.Fprintf(b, "%s| `%s` | %s | %s |\n", header, row.syntax, row.defaultValue, row.meaning)
+		header = ""
+	}
+	return links
 }
 
 // visibleCommands returns the subcommands that the help of cmd lists, sorted by name.
