@@ -230,6 +230,11 @@ func (a *applier) applyPart(part []core.Item, term uint64, commands, bytes int) 
 			p.Log(a.log, "the state machine panicked after the group had stopped")
 		}
 		a.supervisor.fail(failure)
+		if p.Exited() { // run will not reach the dequeue that ends the role
+			a.mu.Lock()
+			a.applyQueue.applying = false
+			a.mu.Unlock()
+		}
 	})
 	last := &part[len(part)-1]
 	user := last.First + core.Index(last.Count) - 1

@@ -299,6 +299,17 @@ func queuedCalls(g *Group) int {
 	return len(g.mailbox.window.queue) - g.mailbox.window.first
 }
 
+// After runtime.Goexit in Apply, Close and Join must not mistake a slow store for a busy state machine.
+func TestGoexitEndsApplier(t *testing.T) {
+	t.Parallel()
+	g := newTestGroup(t, &fakeEngine{}, &sumMachine{hook: func(core.Item) { runtime.Goexit() }}, GroupConfig{})
+	g.Do(t.Context(), newTestCall("x"))
+	g.roles.wg.Wait()
+	if g.Err() == nil || g.applyPending() {
+		t.Errorf("got error %v and a pending Apply %v, want a failed and idle group", g.Err(), g.applyPending())
+	}
+}
+
 // A panic or a fatal error in the engine stops the group.
 func TestEngineFailure(t *testing.T) {
 	t.Parallel()
