@@ -10,7 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -44,7 +44,7 @@ func TestIgnoredOptionsAreLogged(t *testing.T) {
 		opened(shared.Reader(node))
 		opened(shared.Client(node))
 		opened(collections.DefineLog[int]("shared", collections.ExpectMembers(1)).Client(node))
-		opened(jsoncollection.Maps.Connect(node, "gateway", quota))
+		opened(collections.NewMapClient[int, int](node, "gateway", quota, clientopt.Passive[collections.Option]()))
 
 		got := regexp.MustCompile(`\w+ does not apply to (a )?\w+`).FindAllString(log.String(), -1)
 		want := []string{

@@ -33,11 +33,13 @@ func TestRecompilation(t *testing.T) {
 	t.Parallel()
 	allowed := map[string][]string{
 		// Examples must be in the directory of the package that they document.
+		"collections": {"jobs"},
 		"discovery":   {".", "internal/node"},
 		"groups":      {"groups/machinetest"},
 		"tickets/jwt": {".", "streams"},
-		// These tests change the manager's private state inside real hosts.
-		"internal/transport/nat": {"internal/transport/p2p"},
+		// These tests need the private state of real handles and hosts.
+		"collections/internal/member": {"collections"},
+		"internal/transport/nat":      {"internal/transport/p2p"},
 	}
 	const format = "{{if .ForTest}}{{.ForTest}} {{.ImportPath}}{{end}}"
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-test", "-deps", "-f", format, Module+"/...").Output()

@@ -1,4 +1,4 @@
-package sentinel_test
+package mosaik_test
 
 import (
 	"context"
