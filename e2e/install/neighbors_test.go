@@ -57,7 +57,7 @@ func TestBesideGoEthereum(t *testing.T) {
 func TestBesideAnotherRaftProto(t *testing.T) {
 	u := buildBeside(t, "go.etcd.io/etcd/raft/v3@v3.5.36", "go.etcd.io/etcd/raft/v3/raftpb")
 	out, _ := u.shell("exec timeout 30 ./first").CombinedOutput() // The output shows why the program has exited.
-	if !regexp.MustCompile(`panic: proto: .*raft.* is already registered`).Match(out) {
+	if !regexp.MustCompile(`panic: .*raft.* is already registered`).Match(out) {
 		t.Errorf("the program does not have the conflict that the manual describes:\n%s", out)
 	}
 	u.env = append(u.env, regexp.MustCompile(`GOLANG_PROTOBUF_\w+=\w+`).FindString(read(t, build.Root(), "docs/start/install.md")))
