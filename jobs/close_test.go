@@ -296,3 +296,42 @@ func TestConcurrentClose(t *testing.T) {
 		})
 	}
 }
+
+// The items that the HTTP API has accepted reach a slow consumer, even if that takes longer than the usual limit of Close.
+func TestCloseDeliversPublishedItems(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const items = 100
+		net := testnet.Simulated(t, 2, testnet.Links(testnet.Link{Delay: time.Millisecond, Bandwidth: 20_000}))
+		net.DiscoverAll(t.Context())
+		// The program uses streams first, so they close after the HTTP API.
+		_, errOther := streams.ConsumeJSON(net.Node(0), "other")
+		consumer, err := streams.ConsumeJSON(net.Node(1), "items")
+		if err := errors.Join(errOther, err); err != nil {
+			t.Fatal(err)
+		}
+		api := web.Handler(net.Node(0), web.Authorize(func(*http.Request) error { return nil }))
+		for range items {
+			body := strings.NewReader(`"` + strings.Repeat("x", 4000) + `"`)
+			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "http://localhost/api/streams/items?timeout=10s", body)
+			r.Header.Set("Content-Type", "application/json")
+			if api.ServeHTTP(w, r); w.Code != http.StatusOK {
+				t.Fatalf("publish: %d %s", w.Code, w.Body)
+			}
+		}
+		var closing sync.WaitGroup
+		defer closing.Wait()
+		closing.Go(func() {
+			if err := net.Node(0).Close(); err != nil {
+				t.Errorf("Close: %v", err)
+			}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for i := range items {
+			if _, err := consumer.Recv(ctx); err != nil {
+				t.Fatalf("received %d of %d items: %v", i, items, err)
+			}
+		}
+	})
+}

@@ -147,7 +147,7 @@ func (s *server) sweepLoop() {
 		}
 		s.hub.sweep(closed)
 		s.idempotency.sweep()
-		s.producers.sweep(closed)
+		s.producers.sweep(false) // stop closes the rest
 		s.handles.sweep(closed)
 	}
 }
@@ -167,15 +167,38 @@ func (s *server) Describe(out *status.Node) {
 	}
 }
 
+// Limits of Close, which apply if the program's code blocks.
+const (
+	producerCloseTimeout = 32 * time.Second        // slightly above the limit of a producer's Close
+	taskCloseGrace       = 2500 * time.Millisecond // for the other goroutines, after the deadline
+)
+
+// SelfTimed implements node.SelfTimed, because Close may be sending items that the server has acknowledged to their publishers.
+func (*server) SelfTimed() {}
+
 // Close implements node.Service. Pending requests fail and subscribers are disconnected.
-func (s *server) Close(context.Context) error {
-	s.Kill()
+func (s *server) Close(ctx context.Context) error {
+	flushed := make(chan struct{})
+	stopped := node.Of(s.net).StartCloseStep("the HTTP API", func() error {
+		s.stop()
+		close(flushed)
+		s.tasks.Wait()
+		return nil
+	})
+	chans.WaitFor(producerCloseTimeout, flushed)
+	chans.WaitGrace(ctx, taskCloseGrace, stopped)
 	return nil
 }
 
 // Kill implements node.Service.
 func (s *server) Kill() {
+	s.stop()
+	s.tasks.Wait()
+}
+
+// stop cancels all requests and tasks, and closes the producers, which wait for slow consumers.
+func (s *server) stop() {
 	s.tasks.Close()
 	s.cancel(node.ErrClosed)
-	s.tasks.Wait()
+	s.producers.sweep(true)
 }
