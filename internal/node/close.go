@@ -48,12 +48,21 @@ func (n *Node) Close() error {
 		}
 	}
 	n.runStep("discovery", n.ShutdownGrace/4, n.Agent.Close) // regardless of how long the services took
-	n.runStep("transport", remaining(), func(context.Context) error { return n.Host.Close() })
+	n.runStep("transport", remaining()+n.longestRoundTrip(), func(context.Context) error { return n.Host.Close() })
 	n.closeErr = n.stepErrors()
 	n.metrics.closed()
 	n.Tracer.Flush()
 	n.LogQueue.Flush()
 	return n.closeErr
+}
+
+// longestRoundTrip returns the round-trip time to the most distant connected peer, for which a closing transport waits.
+func (n *Node) longestRoundTrip() (longest time.Duration) {
+	for _, peer := range n.Host.Peers() {
+		rtt, _ := n.Host.RTT(peer)
+		longest = max(longest, rtt)
+	}
+	return longest
 }
 
 // overrunLimit returns how long a shutdown waits for a service after the deadline of that service.

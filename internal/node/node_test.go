@@ -343,3 +343,38 @@ func TestOpenErrors(t *testing.T) {
 		n.Close()
 	})
 }
+
+// congestedHost has one peer behind a long queue. Like a real host, it waits a round trip for that peer when it closes.
+type congestedHost struct{ transport.Host }
+
+const congestedRoundTrip = 4 * time.Second
+
+func (congestedHost) Peers() []id.PeerID                  { return []id.PeerID{{1}} }
+func (congestedHost) RTT(id.PeerID) (time.Duration, bool) { return congestedRoundTrip, true }
+
+func (h congestedHost) Close() error {
+	time.Sleep(congestedRoundTrip)
+	return h.Host.Close()
+}
+
+// A long round trip is not reported as a blocked transport, even if the services have used up their time.
+func TestCloseWaitsForCongestedLink(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fabric := simnet.New(simnet.Options{})
+		cfg := config(fabric, nil)
+		cfg.NewHost = func(cfg transport.Config) (transport.Host, error) {
+			h, err := fabric.NewHost(cfg)
+			return congestedHost{h}, err
+		}
+		n, err := node.Open(t.Context(), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer n.AwaitCloseSteps()
+		attach(t, n, &service{name: "slow", hang: true})
+		if err := n.Close(); errors.Is(err, node.ErrStillRunning) {
+			t.Error(err)
+		}
+	})
+}
