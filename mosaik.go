@@ -264,8 +264,9 @@ func (n *Network) StatusOf(ctx context.Context, peer PeerID) (status.Node, error
 // announced, and the connections are closed. Afterwards, operations on the node's handles fail.
 //
 // Close usually takes at most about ten seconds. It takes a few seconds longer for each component that the program's code
-// blocks, and can take much longer while it transfers the last copy of a group's state. It is idempotent, and every call
-// waits until the node has stopped. Close also waits for handlers, so a handler must call it in a new goroutine.
+// blocks, and can take much longer while it transfers the last copy of a group's state or items that were published over HTTP.
+// It is idempotent, and every call waits until the node has stopped. Close also waits for handlers, so a handler must call
+// it in a new goroutine.
 //
 // When Close returns, the node's goroutines have exited, except those that are blocked in the program's code or in a store.
 // The error then names the blocked function or component, and wraps groups.ErrMachineBusy if a group cannot release its log.
