@@ -315,7 +315,8 @@ func TestCloseDeliversPublishedItems(t *testing.T) {
 			body := strings.NewReader(`"` + strings.Repeat("x", 4000) + `"`)
 			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "http://localhost/api/streams/items?timeout=10s", body)
 			r.Header.Set("Content-Type", "application/json")
-			if api.ServeHTTP(w, r); w.Code != http.StatusOK {
+			api.ServeHTTP(w, r)
+			if w.Code != http.StatusOK {
 				t.Fatalf("publish: %d %s", w.Code, w.Body)
 			}
 		}
