@@ -226,6 +226,9 @@ func (h *Handler) Status() HandlerStatus {
 // Close withdraws the function and waits for the running calls. Queued calls are rejected, and their callers retry with
 // other handlers. Use [Handler.CloseWithin] if a streaming call may be endless. A function that closes its own handler
 // must do so in a new goroutine. Close is idempotent.
+//
+// Close has no time limit, even after the node has closed. At shutdown, call only [mosaik.Network.Close], which also
+// withdraws the function and returns even if a call is blocked.
 func (h *Handler) Close() error { return h.CloseWithin(context.Background()) }
 
 // CloseWithin is like Close, but cancels the running calls when ctx is done. It still waits for them to return.
