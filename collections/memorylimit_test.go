@@ -15,10 +15,10 @@ import (
 )
 
 // limitedMaps adds nodes with memory limits, and opens a map on each.
-func limitedMaps[V any](t *testing.T, net *testnet.Sim, n int) (heaps []memorytest.Heap, maps []*collections.Map[string, V]) {
+func limitedMaps[V any](t *testing.T, net *testnet.Sim, n int, opts ...collections.Option) (heaps []memorytest.Heap, maps []*collections.Map[string, V]) {
 	heaps = make([]memorytest.Heap, n)
 	for i := range heaps {
-		maps = append(maps, must(collections.NewMap[string, V](net.Add(heaps[i].Option), "m", collections.ExpectMembers(n))))
+		maps = append(maps, must(collections.NewMap[string, V](net.Add(heaps[i].Option), "m", append(opts, collections.ExpectMembers(n))...)))
 	}
 	net.DiscoverAll(t.Context())
 	for _, m := range maps {
@@ -93,7 +93,7 @@ func TestCachesShrinkWithMemory(t *testing.T) {
 		withSim(t, 0, func(t *testing.T, net *testnet.Sim) {
 			const keys = 120
 			ctx, value := t.Context(), []byte(strings.Repeat("x", 100<<10))
-			heaps, maps := limitedMaps[[]byte](t, net, members)
+			heaps, maps := limitedMaps[[]byte](t, net, members, collections.ShareValues()) // the read cache holds copies
 			m := maps[0]
 			var resume collections.Version
 			for i := range keys {

@@ -68,12 +68,13 @@ func TestChangeInPlace(t *testing.T) {
 		check("Put", 100)
 		checkIs(t, transact(maps[0], errors.New("abort")), collections.ErrNotApplied)
 		check("an aborted Tx", 100)
+		increment(present(maps[1].Get(key)))
+		check("Get", 100)
 
 		net.Isolate(0)
 		time.Sleep(30 * time.Second)
 		checkIs(t, errorOf(maps[0].Put(ctx, key, increment(present(maps[0].Get(key))))), collections.ErrNotApplied)
 		net.Heal()
-		checkNoError(t, maps[0].When().Online(ctx))
 		must(maps[0].Put(ctx, key, increment(present(maps[0].Get(key)))))
 		check("a retried Get and Put", 101)
 
