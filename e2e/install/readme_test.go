@@ -63,9 +63,6 @@ func TestREADMECommands(t *testing.T) {
 		case strings.HasPrefix(command, "go test "):
 			// CI runs these tests anyway. A dry run checks the flags and the packages.
 			proctest.MustRun(t, u.shell(strings.Replace(command, "go test", "go test -n", 1)))
-		case strings.HasPrefix(command, "go install ") && tier.Current() < tier.Long:
-			// The tag would compile pebble again. TestCommandNeedsNoCompiler checks its effect.
-			proctest.MustRun(t, u.shell(strings.Replace(command, "-tags pebblegozstd", "", 1)))
 		case command == "go run ./examples/visits":
 			runTwice(command, `^home 1$`, `^home 2$`)
 		case command == "go run ./examples/statemachine":
