@@ -7,9 +7,9 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/net/agent"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/dht"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/rendezvous/dht"
 	"github.com/mosaik-go/mosaik/internal/testutil/dhttest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )

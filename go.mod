@@ -14,7 +14,7 @@ require (
 	github.com/golang-jwt/jwt/v5 v5.4.0 // tokens in tickets/jwt: small, no dependencies, and each algorithm can be used without its global table
 	github.com/google/nftables v0.3.0 // tests: NAT routers in internal/testutil/netlab, without depending on the nft program
 	github.com/insomniacslk/dhcp v0.0.0-20260901064844-234b97448fae // DHCP client, only in the init process of TDX images (cmd/mosaik/internal/guest/init): maintained, pure Go; no library package imports it
-	github.com/libp2p/go-libp2p v0.55.0 // connections, only in internal/transport/p2p: TCP and QUIC behind one interface, with per-peer resource limits
+	github.com/libp2p/go-libp2p v0.55.0 // connections, only in internal/net/transport/p2p: TCP and QUIC behind one interface, with per-peer resource limits
 	github.com/libp2p/go-yamux/v5 v5.1.0 // configures the multiplexer that libp2p uses on TCP
 	github.com/multiformats/go-multiaddr v0.16.1 // libp2p's address type
 	github.com/netresearch/go-cron v0.15.1 // collections.Cron: the maintained fork of robfig/cron, with no dependencies; v0.18 rejects expressions that may be stored, such as the hours 24-6
@@ -33,7 +33,7 @@ require (
 	go.uber.org/goleak v1.3.0 // tests: no goroutine outlives Close
 	go.yaml.in/yaml/v3 v3.0.6 // tests: strict parsing of the Kubernetes manifest in the manual
 	golang.org/x/crypto v0.62.0 // Argon2id for the network secret
-	golang.org/x/net v0.65.0 // Multicast DNS messages, only in internal/rendezvous/mdns: a parser with bounded allocations on hostile input
+	golang.org/x/net v0.65.0 // Multicast DNS messages, only in internal/net/rendezvous/mdns: a parser with bounded allocations on hostile input
 	golang.org/x/sync v0.25.0 // errgroup: concurrent syncs in the durable log store
 	golang.org/x/sys v0.51.0 // the host's addresses without netlink; socket options; tests: network namespaces
 	golang.org/x/term v0.49.0 // terminal detection

@@ -7,9 +7,9 @@ import (
 	"os"
 	"strconv"
 
-	"github.com/mosaik-go/mosaik/internal/fileutil"
-	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/base/fileutil"
+	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // incarnationFile is the path of a file next to the key file that stores the node's last incarnation as a decimal

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/fileutil"
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/fileutil"
+	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/mosaik-go/mosaik/internal/logqueue"
-	"github.com/mosaik-go/mosaik/internal/metric"
-	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/base/logqueue"
+	"github.com/mosaik-go/mosaik/internal/base/metric"
+	"github.com/mosaik-go/mosaik/internal/base/names"
 )
 
 // defaultLogHandler forwards warnings and errors to the default logger. It looks the logger up for each record, so

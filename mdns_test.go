@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 func TestMDNSSwitch(t *testing.T) {

@@ -3,8 +3,8 @@ package mosaik
 import (
 	"fmt"
 
-	"github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/memory"
 )
 
 // MemoryLimitEnv is the environment variable that sets the memory limit, as a size such as 512MiB. It applies without

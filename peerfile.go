@@ -7,9 +7,9 @@ import (
 	"os"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/agent"
-	"github.com/mosaik-go/mosaik/internal/fileutil"
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/fileutil"
+	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/net/agent"
 )
 
 // maxPeerFileSize limits how many bytes of a file are read. It is more than a node writes.

@@ -1,11 +1,11 @@
 package mosaik
 
 import (
-	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/net/agent"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/dht"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/mdns"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/rendezvous/dht"
-	"github.com/mosaik-go/mosaik/internal/rendezvous/mdns"
-	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // sources returns the discovery sources that the node's reach enables, in addition to the same-host registry. A node

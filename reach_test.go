@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // sourceNames returns the discovery sources that New selects. It makes the transport fail, so the sources never start.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	inner "github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // relayingTransport gives only the transport the reach Internet, so that a node relays on loopback and does not use the

@@ -5,9 +5,9 @@ import (
 	"os"
 	"slices"
 
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // SecretEnv is the environment variable that sets the network secret if [WithSecret] is not used. If it is set but

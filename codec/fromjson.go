@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 )
 
 // maxMissingBytes limits the encoding of the fields that are missing from one JSON value. Without it, a list of empty

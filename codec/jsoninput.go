@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 )
 
 // readJSON checks that text is a single JSON value.

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/ephemeral"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
-	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
 // clientHandle provides the methods that are common to the clients of all kinds. It is embedded like a handle.

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/eventlog"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/internal/clientopt"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // Cursor is a named position that is stored in a [Log], so that a reader continues where it or its predecessor stopped. One

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/member"
-	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
 // CountExpired implements collectionadmin.CountExpired.

@@ -13,9 +13,9 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/clientopt"
-	"github.com/mosaik-go/mosaik/internal/collectionadmin"
-	"github.com/mosaik-go/mosaik/internal/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
+	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
 )
 
 // This file implements the functions of package clientopt that the HTTP server needs.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
 // SetPaused pauses or resumes the queue for all workers. A paused queue accepts jobs, and running jobs can be settled, but Take

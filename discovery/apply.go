@@ -5,7 +5,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // forwardBudget limits how many updates from one exchange are gossiped individually. Beyond the limit, the node syncs

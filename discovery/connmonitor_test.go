@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // blockingHost is a host whose dials to one peer block until they are released, and then fail.

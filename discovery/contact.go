@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/overlay"
-	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // resolveTimeout bounds a DNS lookup.

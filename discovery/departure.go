@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/chans"
-	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
 // minDepartureFanout is the minimum number of peers that receive the departure directly, if that many exist.

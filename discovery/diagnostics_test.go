@@ -3,7 +3,7 @@ package discovery
 import (
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
 )
 
 // A peer with only loopback addresses has exited if the registry does not list it. The registry proves nothing about a

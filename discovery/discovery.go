@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/overlay"
-	"github.com/mosaik-go/mosaik/internal/agent"
-	"github.com/mosaik-go/mosaik/internal/metric"
-	"github.com/mosaik-go/mosaik/internal/monotime"
-	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/sentinel"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/base/metric"
+	"github.com/mosaik-go/mosaik/internal/base/monotime"
+	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/base/sentinel"
+	"github.com/mosaik-go/mosaik/internal/net/agent"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // ErrClosed reports that discovery is closed.

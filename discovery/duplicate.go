@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // handleConflict handles an update that carries this node's identity but was not signed by this incarnation. If the

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"weak"
 
-	"github.com/mosaik-go/mosaik/internal/chans"
-	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/base/names"
 )
 
 // Event is a change to the catalog, or a condition that an operator should know about.

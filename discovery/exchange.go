@@ -7,8 +7,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery/internal/antientropy"
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // exchange is one round of the anti-entropy protocol on one stream.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/agent"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/agent"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // funcSource is a source that runs a function.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // MaxJoinedGroups is the number of groups that a node can join. Its entry holds [MaxGroups] of them, and its peers fetch

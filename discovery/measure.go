@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // Limits for the round-trip measurements that services request.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/internal/base/metric"
 )
 
 // metrics holds one node's metrics. Nodes with the same network and registerer share the series, and their values are

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // maxExitWatches limits how many local processes are watched at a time, and how many peers in each process.

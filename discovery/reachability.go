@@ -3,9 +3,9 @@ package discovery
 import (
 	"strings"
 
-	"github.com/mosaik-go/mosaik/internal/humanize"
-	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // describeReachability explains in one sentence whether and how other nodes can reach this node. It returns an empty

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/chans"
-	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
 )
 
 // Poll intervals of the same-host registry, without and with neighbors.

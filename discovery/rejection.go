@@ -3,8 +3,8 @@ package discovery
 import (
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // warnRepeatInterval is the minimum time between two warnings of the same kind. The counters still record every

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // Nodes with incompatible versions report both version ranges in the log and in the status.

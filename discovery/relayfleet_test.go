@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport/nat/relay"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
-	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
 // relayedHost models a host whose connections are all relayed. It records their use, so that a test can close the idle ones.

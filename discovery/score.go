@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
 // Penalties for misbehaving peers. A forged signature is never accidental and causes an immediate ban. A malformed

@@ -2,7 +2,7 @@ package discovery
 
 import (
 	"github.com/mosaik-go/mosaik/discovery/internal/overlay"
-	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/net/agent"
 )
 
 // Seeds implements [agent.Agent].

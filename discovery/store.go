@@ -10,8 +10,8 @@ import (
 	"github.com/mosaik-go/mosaik/discovery/internal/rtt"
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/chans"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // Delays before changes appear in the snapshot. Building a snapshot takes time proportional to the number of peers, so

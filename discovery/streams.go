@@ -3,8 +3,8 @@ package discovery
 import (
 	"sync"
 
-	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // maxStreamsPerPeer limits the inbound and outbound discovery streams of one peer. A correct peer needs only a few.

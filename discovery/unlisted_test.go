@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
 )
 
 // An unlisted node learns of all peers, but never appears in their catalogs, events or status.

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/humanize"
-	"github.com/mosaik-go/mosaik/internal/reason"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/status"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 

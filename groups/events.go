@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/host"
-	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/base/names"
 )
 
 // Event describes a change in a group, as observed by this member.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/groups/internal/host"
-	"github.com/mosaik-go/mosaik/internal/sentinel"
+	"github.com/mosaik-go/mosaik/internal/base/sentinel"
 )
 
 // Execute submits a command, waits until a quorum has committed it and this member has applied it, and returns the

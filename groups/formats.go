@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
 )
 
 // A format guard is stored as a suffix of the codec's name, because v0.2 to v0.7 refuse a log with another codec and print its

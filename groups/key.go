@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/handshake"
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/net/handshake"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
-	"github.com/mosaik-go/mosaik/internal/panics"
+	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
 // PanicError describes a panic in the state machine, usually in Apply. The panic does not propagate to the program.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/input"
 )
 
 // Preference determines whether a member votes and whether it becomes the leader.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/mosaik-go/mosaik/groups/internal/host"
-	"github.com/mosaik-go/mosaik/internal/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
 )
 
 // ReleaseState implements transfer.Releaser. An empty state machine, which no query sees, replaces the current one.

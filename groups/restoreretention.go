@@ -10,7 +10,7 @@ import (
 
 	format "github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
-	"github.com/mosaik-go/mosaik/internal/rollback"
+	"github.com/mosaik-go/mosaik/internal/bridge/rollback"
 )
 
 // withInspection returns a writer that passes a backup without parts to dst, and to the rollback.Retention of ctx. The caller

@@ -18,7 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/rollback"
+	"github.com/mosaik-go/mosaik/internal/bridge/rollback"
 )
 
 // Source provides the initial state of a group. See [StartFrom].

@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/sentinel"
+	"github.com/mosaik-go/mosaik/internal/base/sentinel"
 )
 
 // PeerID is the identity of a node. See [id.PeerID].

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/writeid"
+	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
 type (

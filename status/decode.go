@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/base/names"
 )
 
 // These limits apply to the status that another node sends.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
 )
 
 // Network combines the status of all nodes of a network. [Merge] leaves ID, Name, At and the notes to its caller.

@@ -3,7 +3,7 @@ package streams
 import (
 	"fmt"
 
-	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/discovery"
-	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 

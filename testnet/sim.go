@@ -13,8 +13,8 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
 // SeedEnv is the environment variable that sets the seed of simulated networks without a [Seed] option. Use it to

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/tokentext"
+	"github.com/mosaik-go/mosaik/internal/base/tokentext"
 )
 
 // contentSecurityPolicy restricts the page to resources from its own origin and forbids embedding it in a frame.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups/backup"
-	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/scope"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
 // Backups serves GET api/backup, which responds with the archive of [backup.Write]. The archive holds all groups of the

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // memoryUse is a purpose for which a client's request holds memory.

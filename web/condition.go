@@ -10,7 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/fingerprint"
+	"github.com/mosaik-go/mosaik/internal/bridge/fingerprint"
 )
 
 type writeResult = collections.Outcome[collections.JSON]

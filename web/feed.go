@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/chans"
-	nodememory "github.com/mosaik-go/mosaik/internal/memory"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	nodememory "github.com/mosaik-go/mosaik/internal/policy/memory"
 )
 
 // feed is a bounded buffer of recent events, encoded once for all subscribers. Events have consecutive sequence

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/humanize"
-	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/jsonvalue"
-	"github.com/mosaik-go/mosaik/internal/scope"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/base/scope"
 	"github.com/mosaik-go/mosaik/web/internal/callbroker"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/clientopt"
-	displaynames "github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/scope"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	displaynames "github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/base/scope"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // job is an entry that a client has claimed.

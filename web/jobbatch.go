@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/clientopt"
-	"github.com/mosaik-go/mosaik/internal/scope"
+	"github.com/mosaik-go/mosaik/internal/base/scope"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // Limits of a jobBatch.

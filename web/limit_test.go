@@ -13,8 +13,8 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/base/platform"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/platform"
 	"github.com/mosaik-go/mosaik/internal/testutil/memorytest"
 	"github.com/mosaik-go/mosaik/testnet"
 )

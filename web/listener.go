@@ -3,7 +3,7 @@ package web
 import (
 	"net"
 
-	"github.com/mosaik-go/mosaik/internal/platform"
+	"github.com/mosaik-go/mosaik/internal/base/platform"
 )
 
 // maxUnsentBytes limits the output that waits in the kernel for the client's receive window.

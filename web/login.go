@@ -8,7 +8,7 @@ import (
 	"net/http"
 
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/scope"
+	"github.com/mosaik-go/mosaik/internal/base/scope"
 )
 
 // loginPage asks a browser for the token. Its argument is HTML.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
-	"github.com/mosaik-go/mosaik/internal/clientopt"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // prefixSegment is the third segment of the subscription maps/NAME/prefix/PREFIX.

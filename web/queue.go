@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/scope"
+	"github.com/mosaik-go/mosaik/internal/base/scope"
 )
 
 // queued is an entry of a queue. See [collections.JobInfo].

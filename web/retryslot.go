@@ -10,8 +10,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/writeid"
 )
 
 // This file handles the idempotency keys that name a slot. A client uses a slot for one request at a time, so only the latest

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/clientopt"
-	"github.com/mosaik-go/mosaik/internal/scope"
+	"github.com/mosaik-go/mosaik/internal/base/scope"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // route is one operation of the API. The OpenAPI document is generated from the routes.

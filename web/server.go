@@ -12,11 +12,11 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
-	"github.com/mosaik-go/mosaik/internal/chans"
-	nodememory "github.com/mosaik-go/mosaik/internal/memory"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/reason"
-	"github.com/mosaik-go/mosaik/internal/service"
+	"github.com/mosaik-go/mosaik/internal/node/service"
+	nodememory "github.com/mosaik-go/mosaik/internal/policy/memory"
 	"github.com/mosaik-go/mosaik/status"
 )
 

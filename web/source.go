@@ -10,7 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/input"
 )
 
 // This file handles the writes that a sequence number, a batch or the item of a worker group identifies, and the sources that record them.

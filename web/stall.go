@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	nodememory "github.com/mosaik-go/mosaik/internal/memory"
+	nodememory "github.com/mosaik-go/mosaik/internal/policy/memory"
 )
 
 // stallTimeout replaces the write timeout of a subscriber while the memory is full. The memory that a stalled subscriber

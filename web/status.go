@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/internal/app/monitor"
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // statusWatcher holds the watcher of the network's status, which starts with the handler.

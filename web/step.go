@@ -8,8 +8,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/clientopt"
-	"github.com/mosaik-go/mosaik/internal/fingerprint"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
+	"github.com/mosaik-go/mosaik/internal/bridge/fingerprint"
 )
 
 // This file serves collections.Step. The server keeps no state for a handler, so each write names the handler's lease.

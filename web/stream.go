@@ -14,9 +14,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/scope"
-	"github.com/mosaik-go/mosaik/internal/streamkey"
+	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/base/scope"
+	"github.com/mosaik-go/mosaik/internal/bridge/streamkey"
 	"github.com/mosaik-go/mosaik/streams"
 )
 

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/chans"
-	"github.com/mosaik-go/mosaik/internal/streamkey"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/bridge/streamkey"
 	"github.com/mosaik-go/mosaik/streams"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/streamkey"
+	"github.com/mosaik-go/mosaik/internal/bridge/streamkey"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/streams"
 )

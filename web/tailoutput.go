@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // tailOutput sends the events of a tail from its own goroutine, so that a slow client does not block the reader of the log.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
-	"github.com/mosaik-go/mosaik/internal/groupaccess"
-	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/scope"
+	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/base/scope"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
 )
 
 // A server whose own ticket is rejected learns of no writes and revocations that require the ticket, so it sends the

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/base/panics"
+	"github.com/mosaik-go/mosaik/internal/base/scope"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/panics"
-	"github.com/mosaik-go/mosaik/internal/scope"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 

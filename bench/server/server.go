@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
 )
 
 // startTimeout limits the wait for a server.

@@ -7,10 +7,10 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/net/agent"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/dht"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/dht/krpc"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/rendezvous/dht"
-	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 	"github.com/mosaik-go/mosaik/internal/testutil/dhttest"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/streams"

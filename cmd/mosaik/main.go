@@ -78,8 +78,8 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/restorecmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/storecmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/tdxcmd"
-	"github.com/mosaik-go/mosaik/internal/chans"
-	"github.com/mosaik-go/mosaik/internal/transport/p2p"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/net/transport/p2p"
 )
 
 // Exit codes of all commands. They follow the shell convention of 128 plus the signal number.

@@ -19,7 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/storecmd"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/logqueue"
+	"github.com/mosaik-go/mosaik/internal/base/logqueue"
 )
 
 func nodeCommand() *cobra.Command {

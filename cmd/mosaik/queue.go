@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
 )
 
 // addSubcommandFunc adds a subcommand with the flags that all subcommands of a collection share.

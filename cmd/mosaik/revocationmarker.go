@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
-	"github.com/mosaik-go/mosaik/internal/fileutil"
+	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 )
 
 // revocationMarker is a file that records that a network has revocations. "mosaik web" has no store, so it could not

@@ -5,9 +5,9 @@ import (
 	"io"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport/nat/relay"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
 // relayFaults opens as many circuits to one node as its relay allows.

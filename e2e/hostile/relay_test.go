@@ -13,7 +13,7 @@ import (
 	"github.com/libp2p/go-yamux/v5"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
 // relay is a man in the middle that honest nodes dial. It forwards their handshake to a second node and keeps a copy.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/rendezvous/mdns"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/mdns"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/rendezvous/mdns"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/mdns"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 

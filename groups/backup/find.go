@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	userinput "github.com/mosaik-go/mosaik/internal/input"
+	userinput "github.com/mosaik-go/mosaik/internal/base/input"
 )
 
 // maxListedGroups limits the groups that an error of Find names.

@@ -14,8 +14,8 @@ import (
 
 	format "github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/humanize"
-	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/names"
 )
 
 // ErrDamaged indicates that a backup is corrupt, truncated or incomplete, or that the input is not a backup. It is the

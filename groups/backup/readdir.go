@@ -14,7 +14,7 @@ import (
 	format "github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/platform"
+	"github.com/mosaik-go/mosaik/internal/base/platform"
 )
 
 // directory is the path of a backup directory. It implements input.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/capture"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/base/names"
 )
 
 // notRunning returns the groups that a provider has stored and no provider has joined.

@@ -39,7 +39,7 @@ func TestRecompilation(t *testing.T) {
 		"tickets/jwt": {".", "streams"},
 		// These tests need the private state of real handles and hosts.
 		"collections/internal/member": {"collections"},
-		"internal/transport/nat":      {"internal/transport/p2p"},
+		"internal/net/transport/nat":  {"internal/net/transport/p2p"},
 	}
 	const format = "{{if .ForTest}}{{.ForTest}} {{.ImportPath}}{{end}}"
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-test", "-deps", "-f", format, Module+"/...").Output()
@@ -95,11 +95,12 @@ func TestCheckReportsViolations(t *testing.T) {
 		{"allowed", Package{"groups", "Package groups.", []string{"fmt", Module, Module + "/id", Module + "/groups/internal/host"}}, ""},
 		{"upwards", Package{"discovery", "x", []string{Module + "/groups"}}, "is in a higher layer"},
 		{"sideways", Package{"streams", "x", []string{Module + "/groups"}}, "is at the same height"},
+		{"impure", Package{"groups/internal/core", "x", []string{Module + "/internal/net/transport"}}, "is not pure"},
 		{"inside a tree", Package{"cmd/mosaik", "x", []string{Module + "/cmd/mosaik/internal/demo"}}, ""},
 		{"new package", Package{"helpers", "x", nil}, "is in no layer"},
 		{"import of a new package", Package{"groups", "x", []string{Module + "/helpers"}}, "is in no layer"},
-		{"libp2p outside", Package{"discovery", "x", []string{"github.com/libp2p/go-libp2p/core/host"}}, "only internal/transport/p2p may import"},
-		{"libp2p inside", Package{"internal/transport/p2p", "x", []string{"github.com/libp2p/go-libp2p"}}, ""},
+		{"libp2p outside", Package{"discovery", "x", []string{"github.com/libp2p/go-libp2p/core/host"}}, "only internal/net/transport/p2p may import"},
+		{"libp2p inside", Package{"internal/net/transport/p2p", "x", []string{"github.com/libp2p/go-libp2p"}}, ""},
 		{"raft outside", Package{"groups", "x", []string{"go.etcd.io/raft/v3/raftpb"}}, "raft is confined to"},
 		{"raft inside", Package{"groups/internal/core", "x", []string{"go.etcd.io/raft/v3"}}, ""},
 		{"raft in a log store", Package{"groups/logstore/pebble", "x", []string{"go.etcd.io/raft/v3/raftpb"}}, ""},

@@ -16,7 +16,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		minCount int
 	}{
 		{"mosaik_node_", []string{"internal/node/metrics.go"}, 2},
-		{"mosaik_network_", []string{"internal/transport/p2p/metrics.go"}, 5},
+		{"mosaik_network_", []string{"internal/net/transport/p2p/metrics.go"}, 5},
 		{"mosaik_discovery_", []string{"discovery/metrics.go"}, 5},
 		{"mosaik_streams_", []string{"streams/internal/engine/metrics.go"}, 5},
 		{"mosaik_functions_", []string{"functions/internal/engine/metrics.go"}, 5},

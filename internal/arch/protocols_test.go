@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 var protocolName = regexp.MustCompile(`(?m)^\s*(?:const )?\w*[pP]rotocol\w*\s*=\s*"([a-z/-]+/[0-9]+)"`)

@@ -1,6 +1,6 @@
 package node
 
-import "github.com/mosaik-go/mosaik/internal/transport"
+import "github.com/mosaik-go/mosaik/internal/net/transport"
 
 // DiscoveryAdvice returns what an operator should check if this node does not discover other running nodes by the
 // network name.

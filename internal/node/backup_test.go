@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
-	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
 // fakeGroups is a service that supports backups and merges.

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // protocolBackupSession opens a session in which a node provides the states of its groups. The request is a line with

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // ErrStillRunning reports that Close has stopped waiting for a part of the node, which finishes in the background.

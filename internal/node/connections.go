@@ -3,7 +3,7 @@ package node
 import (
 	"math"
 
-	"github.com/mosaik-go/mosaik/internal/platform"
+	"github.com/mosaik-go/mosaik/internal/base/platform"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/mosaik-go/mosaik/internal/memory"
+	"github.com/mosaik-go/mosaik/internal/policy/memory"
 	"github.com/mosaik-go/mosaik/status"
 )
 

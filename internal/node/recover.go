@@ -6,7 +6,7 @@ import (
 	"io"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // protocolRecover is the protocol for asking a node to continue a group without its lost members. The request is a

@@ -6,7 +6,7 @@ import (
 	"io"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // protocolTime is the protocol for asking a node to advance the time of a group. The request is a [groupRequest] in JSON.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/mosaik-go/mosaik/internal/panics"
-	"github.com/mosaik-go/mosaik/internal/reason"
+	"github.com/mosaik-go/mosaik/internal/base/panics"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/tickets"
 )

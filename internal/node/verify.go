@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // protocolVerify is the protocol for asking a node to compare the states of a group's members. The request is a

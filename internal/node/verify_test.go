@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
 )
 
 func (fakeGroups) Verify(ctx context.Context, _ id.ID) error {

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/input"
 )
 
 // Profile holds the expected measurements of a program. A profile file contains its JSON encoding.

@@ -10,7 +10,7 @@ import (
 	jose "github.com/golang-jwt/jwt/v5"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/decred/dcrd/dcrec/secp256k1/v4"
 	jose "github.com/golang-jwt/jwt/v5"
 
-	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
 )
 
 // minRSABits is the minimum size of an RSA key (RFC 7518, section 3.3).

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/fileutil"
+	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 )
 
 // emptyGrace is how long a key file may be empty before its keys are removed. With

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/fileutil"
+	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 )
 
 func keyFileWith(t *testing.T, name, text string) string {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/fileutil"
+	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 )
 
 // Option configures an issuer or a validator. [Issuer], [Audience], [Subject] and [Claim] apply to both. [TokenID],

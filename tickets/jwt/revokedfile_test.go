@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/fileutil"
-	"github.com/mosaik-go/mosaik/internal/revocation"
+	"github.com/mosaik-go/mosaik/internal/base/fileutil"
+	"github.com/mosaik-go/mosaik/internal/base/revocation"
 )
 
 // The revocation file is parsed in all variants that editors and spreadsheets produce.

@@ -13,7 +13,7 @@ import (
 	"unicode"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fileutil"
+	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 

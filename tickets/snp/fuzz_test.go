@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/fileutil"
+	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 	"github.com/mosaik-go/mosaik/internal/testutil/alloc"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )

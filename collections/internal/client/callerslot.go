@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/internal/writeid"
+	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
 // This file handles the writes with a writeid.Slot. A slot records every result, whereas a key stays unused after a rejection.

@@ -13,11 +13,11 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/remote"
 	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/sentinel"
-	"github.com/mosaik-go/mosaik/internal/tracing"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/sentinel"
+	"github.com/mosaik-go/mosaik/internal/base/tracing"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
 // Perform implements engine.Backend. If the member fails, it repeats the exchange at another member as far as the mode allows,

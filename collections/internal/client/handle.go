@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/fingerprint"
+	"github.com/mosaik-go/mosaik/internal/bridge/fingerprint"
 )
 
 // Handle is the untyped interface of a *Client; see engine.Handle.

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
 )
 
 // Backend executes the commands of a collection, and provides the state that they are built from. Each role of a handle has

@@ -22,10 +22,10 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/chans"
-	"github.com/mosaik-go/mosaik/internal/panics"
-	"github.com/mosaik-go/mosaik/internal/service"
-	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/base/panics"
+	"github.com/mosaik-go/mosaik/internal/base/tracing"
+	"github.com/mosaik-go/mosaik/internal/node/service"
 )
 
 // Collection is the part of an untyped handle that all roles share. It encodes requests, builds commands from them and

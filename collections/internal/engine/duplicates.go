@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/sentinel"
+	"github.com/mosaik-go/mosaik/internal/base/sentinel"
 )
 
 // A collection cannot tell whether a duplicate of ExactlyOnce or WithBatch repeats a write or loses one. The sender knows more. It

@@ -13,9 +13,9 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/fingerprint"
-	"github.com/mosaik-go/mosaik/internal/writeid"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/bridge/fingerprint"
+	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
 // DuplicateKey is the context key of the *atomic.Bool of DetectDuplicate.

@@ -15,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/groupaccess"
-	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/internal/base/metric"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/internal/metric"
-	"github.com/mosaik-go/mosaik/internal/sentinel"
+	"github.com/mosaik-go/mosaik/internal/base/metric"
+	"github.com/mosaik-go/mosaik/internal/base/sentinel"
 )
 
 // This file reports the writes that steps cannot make safe, such as a retry that differs from the write that has the outcome.

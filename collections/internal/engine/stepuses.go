@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/sentinel"
+	"github.com/mosaik-go/mosaik/internal/base/sentinel"
 )
 
 // StepUses tracks the writes of one attempt by step. A collection cannot tell a second write with a step from the first write of

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/timeouts"
+	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
 // Timeout returns d, or a longer timeout if the quorum is too distant or its disks are too slow for d.

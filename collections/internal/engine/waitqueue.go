@@ -12,7 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
 )
 
 // Turns issues the turns of a handle's callers, which order them in the collection's wait queue; see [replica.NewTurn].

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/writeid"
+	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
 // Reject is like fault.NotApplied, and also aborts the handle's transaction.

@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/claiming"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // AwaitJobs waits until jobs are ready.

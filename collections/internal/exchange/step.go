@@ -2,7 +2,7 @@ package exchange
 
 import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // ReadStepMark serves replica.MarkOf.

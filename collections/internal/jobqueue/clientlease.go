@@ -12,9 +12,9 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/clientopt"
-	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/writeid"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
+	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // This file takes jobs for the bearer of a lease token, in one command. Nothing in the process

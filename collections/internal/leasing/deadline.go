@@ -5,8 +5,8 @@ package leasing
 import (
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/groupaccess"
-	"github.com/mosaik-go/mosaik/internal/timeouts"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
 // The group measures a lease from the time it applies the grant or renewal. The holder measures it from the earlier

@@ -18,8 +18,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/monotime"
-	"github.com/mosaik-go/mosaik/internal/sentinel"
+	"github.com/mosaik-go/mosaik/internal/base/monotime"
+	"github.com/mosaik-go/mosaik/internal/base/sentinel"
 )
 
 // lock implements Lock and KeyedLock. Each held key is a row of a table. A Lock has only the empty key.

@@ -1,6 +1,6 @@
 package logread
 
-import "github.com/mosaik-go/mosaik/internal/wirefmt"
+import "github.com/mosaik-go/mosaik/internal/base/wirefmt"
 
 // Locate resolves a position. It needs a quorum only if the result depends on items that the member may lack.
 type Locate struct {

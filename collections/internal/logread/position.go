@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Position is a place in a log, between two items.

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/timeouts"
+	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
 // silenceLimit returns waiterFacts.limit. The limit also allows for the round trips of the given bonds.

@@ -3,7 +3,7 @@ package member
 import (
 	"sync/atomic"
 
-	"github.com/mosaik-go/mosaik/internal/memory"
+	"github.com/mosaik-go/mosaik/internal/policy/memory"
 )
 
 // caches holds the accounts of a collection in the node's memory budget. They are nil without a limit, and before the first

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
 // CountExpired counts the data in a snapshot that expires between two times. It is not inlined, because the caller's package

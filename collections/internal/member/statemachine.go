@@ -11,9 +11,9 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/collectionadmin"
-	"github.com/mosaik-go/mosaik/internal/inplace"
-	"github.com/mosaik-go/mosaik/internal/overload"
+	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/bridge/inplace"
+	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // stateMachine is the state machine of a collection's group. It consists of a replica and the indexes of its decoded

@@ -12,8 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/groupaccess"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // Earlier releases skip the commands that they cannot decode, and would diverge without an error. The first command

@@ -10,11 +10,11 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/admission"
-	"github.com/mosaik-go/mosaik/internal/chans"
-	"github.com/mosaik-go/mosaik/internal/groupaccess"
-	"github.com/mosaik-go/mosaik/internal/handshake"
-	"github.com/mosaik-go/mosaik/internal/service"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/net/handshake"
+	"github.com/mosaik-go/mosaik/internal/node/admission"
+	"github.com/mosaik-go/mosaik/internal/node/service"
 )
 
 // proofPurpose is the domain separator of the proofs. Its version changes with the handshake.

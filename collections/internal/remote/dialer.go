@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/handshake"
-	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/net/handshake"
+	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/service"
-	"github.com/mosaik-go/mosaik/internal/timeouts"
-	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/node/service"
+	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
 // ErrEarlierRelease reports a member whose release does not serve clients.

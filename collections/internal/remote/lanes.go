@@ -3,9 +3,9 @@ package remote
 import (
 	"sync"
 
-	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // lanes are the lanes of one session in one direction. Small calls have their own lane, so that they do not wait for the

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // A member with little memory delays large requests instead of rejecting them. Calls that do not finish delay others only briefly.

@@ -3,8 +3,8 @@ package remote
 import (
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/flow"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/policy/flow"
 )
 
 const (

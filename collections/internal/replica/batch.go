@@ -1,6 +1,6 @@
 package replica
 
-import "github.com/mosaik-go/mosaik/internal/wirefmt"
+import "github.com/mosaik-go/mosaik/internal/base/wirefmt"
 
 // BatchMark makes an [Identity] cover all numbers from First to its Sequence, which are the offsets of a batch of items. The
 // command is executed only if the source has accepted none of them, and is a repetition only if it has accepted all of them.

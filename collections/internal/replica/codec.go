@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/codec"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Codec returns the codec of commands. Except for [Command.Managed], [Command.Identity] and [Command.Format], it writes and reads the same bytes as codec.For.

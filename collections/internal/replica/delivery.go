@@ -3,7 +3,7 @@ package replica
 import (
 	"encoding/binary"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // These actions need Format7. The numbers are stored in logs and must not change.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
 // This file handles the data that expires between a backup and its restore: after the time then, and not after the time now.

@@ -1,6 +1,6 @@
 package replica
 
-import "github.com/mosaik-go/mosaik/internal/wirefmt"
+import "github.com/mosaik-go/mosaik/internal/base/wirefmt"
 
 // Format is the level of a collection's state and commands. It only increases, with a command that has a higher
 // [Command.Format]. A release that does not know the format can neither apply that command nor read later snapshots, so package

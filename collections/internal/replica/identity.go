@@ -5,7 +5,7 @@ import (
 
 	"github.com/zeebo/blake3"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // IdentityMode selects how a collection recognizes a repeated command.

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/mosaik-go/mosaik/codec"
-	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 )
 
 // Earlier releases treat JSON values as opaque. A replica therefore looks into them only if it deduplicates, which keeps

@@ -4,7 +4,7 @@ import (
 	"iter"
 
 	"github.com/mosaik-go/mosaik/collections/internal/list"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // List holds values by position.

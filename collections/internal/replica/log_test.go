@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // memoryParts is a PartStore.

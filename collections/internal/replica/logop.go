@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // The actions on logs. The numbers are stored in logs and must not change. The constructors below are the only place that

@@ -5,7 +5,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // A queue becomes managed with its first command that has Command.Managed, and stays managed. Until then it behaves exactly as in

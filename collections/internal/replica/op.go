@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // All actions share the fields of Op, whose encoding is fixed. This table shows what At and With

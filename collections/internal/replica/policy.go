@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Policy is the retry and retention policy of a managed queue. It uses only integers, so that replicas on all

@@ -1,6 +1,6 @@
 package replica
 
-import "github.com/mosaik-go/mosaik/internal/wirefmt"
+import "github.com/mosaik-go/mosaik/internal/base/wirefmt"
 
 // These actions of queues need Format6. The numbers are stored in logs and must not change.
 const (

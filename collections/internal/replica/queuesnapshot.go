@@ -3,7 +3,7 @@ package replica
 import (
 	"math"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // fields reads or writes the rows in priority order. Restore adds them as ready rows, and jobFields sets their states.

@@ -9,7 +9,7 @@ package replica
 import (
 	"errors"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Kind is the data structure of a collection.

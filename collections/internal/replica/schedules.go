@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Replicas do not compute the ticks of a stored schedule, because their time zone databases may differ. Members do that, and

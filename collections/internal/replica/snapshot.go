@@ -6,7 +6,7 @@ import (
 	"iter"
 	"math"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Frozen is an immutable copy of a collection at one version. It is safe for concurrent use.

@@ -7,7 +7,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // From Format5 on, a source has two sets of numbers. A number in dedupTable.accepted was applied. Any other number in

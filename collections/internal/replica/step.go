@@ -5,7 +5,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // This file holds what the target of a step stores; delivery.go holds what the queue or the log contributes.

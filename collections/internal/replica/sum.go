@@ -5,7 +5,7 @@ import (
 	"math"
 
 	"github.com/mosaik-go/mosaik/codec"
-	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 )
 
 // adders maps the TypeString of each number type to a function that adds two encoded numbers. An empty string counts as

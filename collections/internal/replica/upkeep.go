@@ -1,6 +1,6 @@
 package replica
 
-import "github.com/mosaik-go/mosaik/internal/overload"
+import "github.com/mosaik-go/mosaik/internal/policy/overload"
 
 // IsUpkeep reports whether the command renews or ends a lease, or fences an earlier command. lock is true if the collection
 // is a lock.

@@ -3,7 +3,7 @@ package replica
 import (
 	"math"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // This file defines how parts of a replica are sent to clients.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/netresearch/go-cron"
 
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/input"
 )
 
 // minInterval is the shortest interval of Every.

@@ -2,8 +2,8 @@ package wire
 
 import (
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // maxTime is the largest time on the wire, in Unix milliseconds. It lies in the year 37648.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Maximum sizes of frame bodies, in bytes.

@@ -5,7 +5,7 @@ import (
 	"math/bits"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // PrefixSize is the number of bytes of a peer ID that identify the peer in a sync.

@@ -2,7 +2,7 @@ package wire
 
 import (
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Update is one gossip message about one peer: an entry with or without its latest heartbeat, a heartbeat alone, or a

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // attempt is one transmission of a call to a handler.

@@ -15,10 +15,10 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/admission"
-	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/metric"
-	"github.com/mosaik-go/mosaik/internal/reason"
+	"github.com/mosaik-go/mosaik/internal/base/metric"
+	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
+	"github.com/mosaik-go/mosaik/internal/node/admission"
 	"github.com/mosaik-go/mosaik/status"
 )
 

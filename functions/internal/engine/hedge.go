@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/timeouts"
+	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
 // errHedgeLost cancels the slower attempt of a hedged call. That is not a failure of its handler.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync"
 
-	"github.com/mosaik-go/mosaik/internal/chans"
-	"github.com/mosaik-go/mosaik/internal/flow"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/policy/flow"
 )
 
 // itemQueue buffers the received items of a stream.

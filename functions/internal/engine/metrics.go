@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/internal/base/metric"
 )
 
 // metrics holds the metrics of all functions of a node. Every series has the constant label network.

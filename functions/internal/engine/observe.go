@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/health"
+	"github.com/mosaik-go/mosaik/internal/policy/health"
 )
 
 // untimed replaces the duration of a stream, which says nothing about the speed of its handler.

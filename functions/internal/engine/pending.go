@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
 // pending is the caller's state of a call in flight.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/health"
-	"github.com/mosaik-go/mosaik/internal/metric"
-	"github.com/mosaik-go/mosaik/internal/reason"
+	"github.com/mosaik-go/mosaik/internal/base/metric"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
+	"github.com/mosaik-go/mosaik/internal/policy/health"
 	"github.com/mosaik-go/mosaik/status"
 )
 

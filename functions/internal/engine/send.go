@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/memory"
-	"github.com/mosaik-go/mosaik/internal/peerlink"
+	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/peerlink"
+	"github.com/mosaik-go/mosaik/internal/policy/memory"
 )
 
 // smallMessage is the size in bytes up to which a request or a response is sent whole even on a busy link.

@@ -8,9 +8,9 @@ import (
 	"errors"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/tracing"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/tracing"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
 // Protocol is the protocol id of the links. The first frame carries the version.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Digest identifies the content of a file.

@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // WritePart appends a part, whose content the given function writes. The parts must precede the state, and must be

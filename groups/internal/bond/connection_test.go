@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/transport/simnet"
+	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
 )
 
 // A bond is restored as soon as either side reconnects, regardless of how long or how often the peer was unreachable.

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // A message from a peer shows only that one direction of the link works. An echo shows that both do, once for all groups on

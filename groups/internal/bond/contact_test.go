@@ -7,7 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/transport/simnet"
+	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
 )
 
 // The bonds on a link share its echoes, but each bond has its own silence, also while it is parked.

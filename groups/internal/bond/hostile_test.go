@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/handshake"
-	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/transport/simnet"
+	"github.com/mosaik-go/mosaik/internal/net/handshake"
+	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
 )
 
 // rawStream opens a stream to a node from a new peer, on which the test writes frames directly.

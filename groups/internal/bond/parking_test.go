@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/transport/simnet"
+	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
 )
 
 // Parked bonds exchange pulses without their groups, until a pulse is unexpected or late, or the peer is silent.

@@ -2,7 +2,7 @@ package bond
 
 import (
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/handshake"
+	"github.com/mosaik-go/mosaik/internal/net/handshake"
 )
 
 // proofPurpose is the domain separator of bond proofs. Its version changes with the handshake.

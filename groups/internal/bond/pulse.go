@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // PulseCounters counts the sent pulses and pulse responses, and the frames that carried them. A pulse is the heartbeat

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/transport/simnet"
+	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
 )
 
 // The pulses of many groups share one frame per peer and reach the right groups. The responses also share one frame.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/transport/simnet"
+	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
 )
 
 // A message that takes 16 s delays neither another group nor the urgent messages of its own group.

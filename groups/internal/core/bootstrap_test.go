@@ -6,7 +6,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/bootstrap"
+	"github.com/mosaik-go/mosaik/internal/policy/bootstrap"
 )
 
 // An unjoined member joins a history if a peer has one. Otherwise it bootstraps a history after the bootstrap delay,

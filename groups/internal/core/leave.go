@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/timeouts"
+	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
 // Timeouts and intervals of a departure. On a slow link, round trips are added to the short timeouts.

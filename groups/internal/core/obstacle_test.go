@@ -7,7 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/bootstrap"
+	"github.com/mosaik-go/mosaik/internal/policy/bootstrap"
 )
 
 // bootstrapsDespite gives a lone member the obstacles for two minutes. It reports whether the member bootstraps a group

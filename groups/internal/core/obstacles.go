@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/bootstrap"
+	"github.com/mosaik-go/mosaik/internal/policy/bootstrap"
 	"github.com/mosaik-go/mosaik/status"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Phase is the phase of a history.

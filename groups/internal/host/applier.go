@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/panics"
+	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
 // applyTask is a unit of work for the applier: a reset of the state machine, a batch of commands or a function call.

@@ -3,7 +3,7 @@ package host
 import (
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/memory"
+	"github.com/mosaik-go/mosaik/internal/policy/memory"
 )
 
 func TestLogShares(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
-	"github.com/mosaik-go/mosaik/internal/chans"
-	"github.com/mosaik-go/mosaik/internal/overload"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // ErrUnconfirmed reports that no leader confirmed a strong read in time.

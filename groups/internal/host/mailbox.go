@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/memory"
+	"github.com/mosaik-go/mosaik/internal/policy/memory"
 )
 
 // maxUnreadBytes limits the bytes of one peer's messages in a mailbox. Beyond it, the reader of that peer's link

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/bond"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/memory"
+	"github.com/mosaik-go/mosaik/internal/policy/memory"
 )
 
 // newTestMailbox returns a mailbox with a window of maxCalls calls, and the mutex that guards it.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
-	"github.com/mosaik-go/mosaik/internal/memory"
+	"github.com/mosaik-go/mosaik/internal/policy/memory"
 )
 
 // entryMemory estimates the bytes that an entry or an applied command needs besides its data.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
-	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
 )
 
 // failedLate is the outcome of a call that the window has dropped because it would miss its deadline. [Group.Do] replaces it.

@@ -3,7 +3,7 @@ package host
 import (
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/overload"
+	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 const (

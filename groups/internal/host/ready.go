@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
-	"github.com/mosaik-go/mosaik/internal/bootstrap"
+	"github.com/mosaik-go/mosaik/internal/policy/bootstrap"
 	"github.com/mosaik-go/mosaik/status"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // roles runs the loop and the applier of a group on goroutines from the node's worker pool. At most one goroutine is in

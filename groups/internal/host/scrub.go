@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
-	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/humanize"
-	"github.com/mosaik-go/mosaik/internal/reason"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
 	"github.com/mosaik-go/mosaik/status"
 )
 

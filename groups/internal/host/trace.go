@@ -9,7 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/base/tracing"
 )
 
 // A traced call has up to three spans. The caller's goroutine creates the spans for the call and for its application to

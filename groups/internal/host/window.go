@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
-	"github.com/mosaik-go/mosaik/internal/overload"
+	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // window limits this member's calls in flight by count and by size, so that the limits of the engine's session are

@@ -3,7 +3,7 @@ package member
 import (
 	"math"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Fields implements [wirefmt.Message]. The encoding consists of three lists:

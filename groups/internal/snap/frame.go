@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Protocol is the protocol of the streams that carry snapshots. A stream belongs to one fetch. The side that opened it

@@ -8,7 +8,7 @@ import (
 	"github.com/zeebo/blake3"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Manifest describes a snapshot as a list of chunk hashes. All chunks have the same size, except that the last chunk

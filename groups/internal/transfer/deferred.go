@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // maxDeferredCalls is the number of deferred calls above which no new snapshot is written or fetched.

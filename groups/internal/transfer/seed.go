@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/rollback"
+	"github.com/mosaik-go/mosaik/internal/bridge/rollback"
 )
 
 // InitialState is the state that a new history starts with.

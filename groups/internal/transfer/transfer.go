@@ -21,7 +21,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // ErrNotSnapshotter reports a state machine that does not support snapshots.

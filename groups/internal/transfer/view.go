@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/mosaik-go/mosaik/internal/panics"
+	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
 // View is an immutable state. It can be written several times, also concurrently.

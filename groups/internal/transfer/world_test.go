@@ -18,9 +18,9 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/net/transport/simnet"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
-	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }

@@ -3,7 +3,7 @@ package wire
 import (
 	"math"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Ancestry describes the origin of a history. It is identical on all members of the history.

@@ -3,7 +3,7 @@ package wire
 import (
 	"math"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // AncestryV1 is [Ancestry.Fields] for storage format 1, which has no [Policy]. Package core defines the formats.

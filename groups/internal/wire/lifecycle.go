@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Ballot identifies an attempt to bootstrap a history. Ballots are ordered by round and then by proposer.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // HistoryID identifies a history of a group. It consists of 8 random bytes, the two bytes of createdMark, and the time

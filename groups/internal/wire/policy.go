@@ -3,7 +3,7 @@ package wire
 import (
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Policy holds the settings that all members of a history share. The bootstrapping member sets the initial policy. Each

@@ -2,7 +2,7 @@ package wire
 
 import (
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 const kindNoMajority byte = 26

@@ -1,6 +1,6 @@
 package wire
 
-import "github.com/mosaik-go/mosaik/internal/wirefmt"
+import "github.com/mosaik-go/mosaik/internal/base/wirefmt"
 
 const (
 	kindStored             byte = 64

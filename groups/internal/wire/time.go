@@ -2,7 +2,7 @@ package wire
 
 import (
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 const kindAdvanceTime byte = 70

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
 // Types lists the past and current command types of a history. It is a sequence of length-prefixed type descriptions,

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // Each of Pebble's compactions rewrites the live entries of a busy log, although the group deletes them seconds later.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/mosaik-go/mosaik/internal/platform"
+	"github.com/mosaik-go/mosaik/internal/base/platform"
 )
 
 // Open opens a file so that it can be removed or replaced while it is open, as logstore.Images requires. The default file

@@ -19,7 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/wal"
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
-	"github.com/mosaik-go/mosaik/internal/panics"
+	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
 // Pebble verifies the contents of its files, but not that all files are present. Without the marker that names its

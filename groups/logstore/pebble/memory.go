@@ -3,8 +3,8 @@ package pebble
 import (
 	"fmt"
 
-	"github.com/mosaik-go/mosaik/internal/memory"
-	"github.com/mosaik-go/mosaik/internal/platform"
+	"github.com/mosaik-go/mosaik/internal/base/platform"
+	"github.com/mosaik-go/mosaik/internal/policy/memory"
 )
 
 // WithMemoryLimit sizes the store's buffers for a process that would be killed at the given size in bytes; see

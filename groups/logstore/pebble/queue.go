@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/mosaik-go/mosaik/internal/chans"
-	"github.com/mosaik-go/mosaik/internal/panics"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
 // job is one queued write. Fields with a zero value are ignored, and fill applies the others.

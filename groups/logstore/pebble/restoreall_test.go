@@ -18,7 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/backup"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/restoring"
+	"github.com/mosaik-go/mosaik/internal/node/restoring"
 )
 
 // RestoreAll restores no group if one is damaged. A log with parts then starts from the store, and under another name.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/mosaik-go/mosaik/internal/restoring"
+	"github.com/mosaik-go/mosaik/internal/node/restoring"
 )
 
 // checkNoRestore prevents the creation of an empty store in dir if "mosaik restore" was meant to create that store.

@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
-	"github.com/mosaik-go/mosaik/internal/platform"
+	"github.com/mosaik-go/mosaik/internal/base/platform"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"

@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
 )
 
 // summary is the outcome of a run.

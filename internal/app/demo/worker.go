@@ -16,7 +16,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // WorkerCommand is the first argument with which [Run] starts its own executable as a worker. The flags --network and

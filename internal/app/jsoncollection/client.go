@@ -10,7 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/clientopt"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 type text = collections.JSON

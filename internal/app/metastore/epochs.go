@@ -9,7 +9,7 @@ import (
 	"os"
 	"sync"
 
-	"github.com/mosaik-go/mosaik/internal/fileutil"
+	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 )
 
 // epochFile records the epoch of each run-time collection in a node's store. A node that was down compares it with the

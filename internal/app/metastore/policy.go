@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
-	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
 // changeProgramPolicy applies a change directly to a queue whose policy a program has set, and reports whether it did. The nodes

@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
-	"github.com/mosaik-go/mosaik/internal/bootstrap"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/bootstrap"
 )
 
 // This file implements the rows for "mosaik node" of the table in docs/internals/membership.md. Each group decides its

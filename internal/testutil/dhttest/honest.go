@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/dht/krpc"
 )
 
 // Error codes of BEP 5 and BEP 44.

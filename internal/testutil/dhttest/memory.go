@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/dht/krpc"
 )
 
 // Memory is an in-memory UDP network, which lets a [DHT] run in the virtual time of a synctest bubble. The zero value

@@ -5,7 +5,7 @@ package isolate
 import (
 	"os"
 
-	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
 )
 
 // Run runs the tests and returns the exit code. m is the [testing.M].

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
 )
 
 // Entry is an item of the log.

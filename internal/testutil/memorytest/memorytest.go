@@ -4,8 +4,8 @@ package memorytest
 import (
 	"sync/atomic"
 
-	"github.com/mosaik-go/mosaik/internal/memory"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/memory"
 )
 
 // Limit is the memory limit in bytes. It gives a capacity of 195 MiB.

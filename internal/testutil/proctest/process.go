@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // Timeout bounds each wait for the output or the exit of a child process. It is long enough for a busy host.

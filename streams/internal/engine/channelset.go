@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/discovery"
-	"github.com/mosaik-go/mosaik/internal/chans"
-	"github.com/mosaik-go/mosaik/internal/panics"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
 // Online is the online condition of a producer or consumer. It is called with the peers of all open channels.

@@ -4,8 +4,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/internal/base/metric"
+	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
 // metrics holds the metrics of all streams of a node. Every series has the constant label network. The series of a

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/humanize"
-	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
 // Backoff configures the delay between attempts to subscribe.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/timeouts"
+	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
 // allowance returns the time to add to a wait for a peer. It is zero for this node and for a peer whose round-trip time

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
 // runInLoop runs fn in the loop and waits for it to return. If the loop has exited, fn may not run.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // Undelivered reads the items that were not added to any consumer's queue. It buffers as many items as a consumer's

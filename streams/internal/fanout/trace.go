@@ -3,7 +3,7 @@ package fanout
 import (
 	"sort"
 
-	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/base/tracing"
 )
 
 // Limits on the trace contexts of one batch, so that they fit into one frame.

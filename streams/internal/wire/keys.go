@@ -1,7 +1,7 @@
 package wire
 
 import (
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 )
 

@@ -3,8 +3,8 @@ package wire
 import (
 	"cmp"
 
-	"github.com/mosaik-go/mosaik/internal/tracing"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/base/tracing"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/health"
+	"github.com/mosaik-go/mosaik/internal/policy/health"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
-	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 )
 
 // parseArgs converts the arguments of a subcommand to JSON according to the collection's types. use names the arguments

@@ -10,8 +10,8 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/mosaik-go/mosaik/internal/clientopt"
-	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // Export prints all elements in the format that Import reads. It includes the states of a queue's jobs only if

@@ -15,9 +15,9 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/records"
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
-	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/jsonvalue"
-	"github.com/mosaik-go/mosaik/internal/spool"
+	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/base/spool"
 )
 
 // Import writes the elements that it reads from c.In: an export or, if fields is not nil, CSV or JSON records. It returns

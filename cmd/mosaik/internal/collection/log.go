@@ -15,8 +15,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
-	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // LogKind describes logs. [Kinds] does not list it, because logs have other subcommands.

@@ -8,9 +8,9 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
-	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/clientopt"
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // pollInterval is the time between checks of a condition that has no notification.

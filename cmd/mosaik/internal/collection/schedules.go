@@ -10,7 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/base/names"
 )
 
 // ScheduleJob is the template of a schedule as the command line gives it. An empty Key stands for the schedule's name.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
-	"github.com/mosaik-go/mosaik/internal/chans"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // A node starts and stops although nothing reads its log or the rest of its announcement.

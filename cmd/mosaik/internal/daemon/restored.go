@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
-	"github.com/mosaik-go/mosaik/internal/collectionadmin"
-	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/base/names"
+	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 

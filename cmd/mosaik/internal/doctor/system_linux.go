@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/mosaik-go/mosaik/internal/platform"
+	"github.com/mosaik-go/mosaik/internal/base/platform"
 )
 
 // fileLimit returns the maximum number of file descriptors per process. The Go runtime raises the soft limit to the

@@ -16,7 +16,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 	"github.com/mosaik-go/mosaik/tickets/tdx/image"
 )

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/spool"
+	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
-	"github.com/mosaik-go/mosaik/internal/spool"
-	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // NotFound returns the error for a node that has found no peer within wait. The error lists the known causes, where the

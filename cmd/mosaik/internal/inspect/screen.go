@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/mosaik-go/mosaik/internal/humanize"
-	"github.com/mosaik-go/mosaik/internal/platform"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/platform"
 )
 
 // screen prints successive pages. On a terminal each page replaces the previous page; otherwise pages are appended.

@@ -24,7 +24,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/subprocess"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/input"
 )
 
 // Exit codes of "mosaik lock" for the cases in which the child's exit code does not apply. Codes 124 and above match

@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/input"
 )
 
 // These environment variables hold the secrets of the collections and locks that a command opens.

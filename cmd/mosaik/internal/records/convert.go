@@ -12,8 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
-	"github.com/mosaik-go/mosaik/internal/jsonvalue"
-	"github.com/mosaik-go/mosaik/internal/spool"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/base/spool"
 )
 
 // Types holds the type strings of a collection, as in collections.Status. A type is empty if the kind of collection has

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/mosaik-go/mosaik/internal/humanize"
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/input"
 )
 
 // maxTitleLines is the number of lines that may precede the header.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/mosaik-go/mosaik/internal/spool"
+	"github.com/mosaik-go/mosaik/internal/base/spool"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"unicode/utf16"
 
 	"github.com/mosaik-go/mosaik/codec"
-	"github.com/mosaik-go/mosaik/internal/jsonvalue"
-	"github.com/mosaik-go/mosaik/internal/spool"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/base/spool"
 )
 
 func typeOf[T any]() string {

@@ -19,8 +19,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
-	"github.com/mosaik-go/mosaik/internal/fileutil"
-	"github.com/mosaik-go/mosaik/internal/rollback"
+	"github.com/mosaik-go/mosaik/internal/base/fileutil"
+	"github.com/mosaik-go/mosaik/internal/bridge/rollback"
 )
 
 // restoreRunning restores one collection into the storage nodes of a network.

@@ -1,0 +1,71 @@
+package clientopt
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
+)
+
+// JobBatch completes and claims jobs of a queue with one call of its group. It can be repeated at any member.
+type JobBatch struct {
+	// Worker names the sender, which has one batch in flight at a time.
+	Worker string
+	// Take has a sequence number for each claim. A claim takes effect once for its Worker, index and number.
+	Take  []uint64
+	Lease time.Duration
+	Done  []Completion
+}
+
+// Completion is a job to complete, with its optional result.
+type Completion struct {
+	Token  string
+	Result json.RawMessage
+}
+
+// CompletionState is the outcome of a [Completion].
+type CompletionState string
+
+// The outcomes. A rejected completion has had no effect, and the reason is reported if it is sent separately.
+const (
+	Completed CompletionState = "completed"
+	Lost      CompletionState = "lost"
+	Rejected  CompletionState = "rejected"
+)
+
+// JobBatchResult is the result of a [JobBatch]. J is a collections.LeasedJob with JSON values.
+type JobBatchResult[J any] struct {
+	Jobs []J
+	Done []CompletionState
+	// Ready is the number of jobs that a further batch can claim, up to a limit. It is zero if this batch had no claims.
+	Ready int
+}
+
+// JobBatcher is the backend of a queue's client.
+type JobBatcher[J any] interface {
+	RunJobBatch(context.Context, JobBatch) (JobBatchResult[J], error)
+	// ReadyJobs returns the number of ready jobs after the latest call of TakeLease, up to a limit.
+	ReadyJobs() int
+}
+
+// Jobs returns the backend of a queue's client with JSON values.
+func Jobs[J any](client any) JobBatcher[J] { return collectionadmin.Backend[JobBatcher[J]](client) }
+
+type workerKey struct{}
+
+// WithWorker returns a context whose calls of TakeLease and RunJobBatch record name as the worker, unless name is empty.
+func WithWorker(ctx context.Context, name string) context.Context {
+	if name == "" {
+		return ctx
+	}
+	return context.WithValue(ctx, workerKey{}, name)
+}
+
+// Worker returns the name from [WithWorker], or fallback if ctx has none.
+func Worker(ctx context.Context, fallback string) string {
+	if name, ok := ctx.Value(workerKey{}).(string); ok {
+		return name
+	}
+	return fallback
+}

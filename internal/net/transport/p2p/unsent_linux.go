@@ -1,0 +1,76 @@
+package p2p
+
+import (
+	"net"
+	"os"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mosaik-go/mosaik/internal/net/link"
+)
+
+// maxSocketSegment is the size up to which Linux extends the last segment in a socket's buffer without checking
+// TCP_NOTSENT_LOWAT.
+const maxSocketSegment = 64 << 10
+
+// limitUnsent returns a function that writes to c, and that blocks while the socket holds about two quanta that it has
+// not sent; see [link.Meter]. It does not limit the data in flight. The function is not safe for concurrent use.
+func limitUnsent(c net.Conn) (write func([]byte) (int, error)) {
+	socket, ok := c.(syscall.Conn)
+	if !ok {
+		return c.Write
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return c.Write
+	}
+	return (&unsentLimiter{conn: c, raw: raw}).write
+}
+
+type unsentLimiter struct {
+	conn    net.Conn
+	raw     syscall.RawConn
+	meter   link.Meter
+	limit   int // the value of TCP_NOTSENT_LOWAT
+	segment int // bytes since the last segment was ended
+}
+
+func (u *unsentLimiter) write(b []byte) (int, error) {
+	quantum := u.meter.Add(time.Duration(monoNow()), len(b))
+	if u.limit <= quantum || u.limit >= 4*quantum {
+		u.limit = 2 * quantum
+		// If the kernel lacks the option, the connection still works.
+		u.raw.Control(func(fd uintptr) { unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, u.limit) })
+	}
+	u.segment = min(u.segment+len(b), maxSocketSegment)
+	if u.segment < quantum {
+		return u.conn.Write(b)
+	}
+	u.segment = 0
+	return u.endSegment(b)
+}
+
+// endSegment writes b, and makes the next write start a new segment.
+func (u *unsentLimiter) endSegment(b []byte) (n int, err error) {
+	waitErr := u.raw.Write(func(fd uintptr) (done bool) {
+		for n < len(b) && err == nil {
+			sent, errno := unix.SendmsgN(int(fd), b[n:], nil, nil, unix.MSG_EOR|unix.MSG_NOSIGNAL)
+			switch errno {
+			case nil:
+				n += sent
+			case unix.EINTR:
+			case unix.EAGAIN:
+				return false
+			default:
+				err = os.NewSyscallError("sendmsg", errno)
+			}
+		}
+		return true
+	})
+	if err != nil {
+		return n, err
+	}
+	return n, waitErr
+}
