@@ -51,9 +51,11 @@ func TestManualSyncTrigger(t *testing.T) {
 	counts := func(d *discovery.Discovery) [3]int {
 		c := d.Catalog()
 		signed, unsigned := 0, 0
+		//lint:ignore SA1019 The test covers this method.
 		for range c.Signed() {
 			signed++
 		}
+		//lint:ignore SA1019 The test covers this method.
 		for range c.Unsigned() {
 			unsigned++
 		}
@@ -69,6 +71,7 @@ func TestManualSyncTrigger(t *testing.T) {
 		}
 	}
 	expect("at first", [3]int{}, [3]int{})
+	//lint:ignore SA1019 The test covers this method.
 	if !n1.Insert(n0.Me()) {
 		t.Fatal("the unsigned entry was rejected")
 	}
