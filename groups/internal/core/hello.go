@@ -41,6 +41,8 @@ func (r *Replica) PeerUp(now time.Duration, peerID id.PeerID, commands string) {
 		p = new(peer)
 		r.peers[peerID] = p
 	}
+	// Unsent messages belong to the previous bond. The peer may now run an earlier release, which cannot decode them.
+	r.out.Send = slices.DeleteFunc(r.out.Send, func(e Envelope) bool { return e.To == peerID })
 	r.lastBond++
 	*p = peer{up: true, bond: r.lastBond, upSince: r.now, lastSeen: r.now, commandType: commands,
 		condition: p.condition, preference: p.preference, zone: p.zone}

@@ -99,3 +99,23 @@ func TestLearnCommitted(t *testing.T) {
 		})
 	}
 }
+
+// A peer can reconnect between two flushes, for example after a rollback.
+func TestNewBondGetsNoEarlierMessages(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	c.formGroup("a", "b", "c")
+	r, restarted, other := c.node("a").eng, c.node("b").peer, c.node("c").peer
+	r.send(restarted, new(wire.Stored))
+	r.send(other, new(wire.Stored))
+	r.PeerDown(c.now, restarted, true)
+	r.PeerUp(c.now, restarted, r.cfg.Type)
+	queued := make(map[id.PeerID]int)
+	for _, e := range r.out.Send {
+		if _, ok := e.Message.(*wire.Stored); ok {
+			queued[e.To]++
+		}
+	}
+	expect(t, "announcements on the new bond", queued[restarted], 0)
+	expect(t, "announcements on the other bond", queued[other], 1)
+}
