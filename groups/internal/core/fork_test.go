@@ -121,3 +121,99 @@ func TestMayRecover(t *testing.T) {
 		}
 	}
 }
+
+// forkWithoutB recovers a group of three durable voters on a, while b is disconnected and c has lost its disk. The fork
+// records the given reason. The command x precedes the fork, and y follows it.
+func forkWithoutB(t *testing.T, reason wire.Reason) (c *cluster, a, b *testNode) {
+	t.Helper()
+	cryptotest.SetGlobalRandom(t, 1)
+	c = newCluster()
+	c.configure = func(cfg *Config) { cfg.Durable = true }
+	c.formGroup("a", "b", "c")
+	a, b = c.node("a"), c.node("b")
+	a.submit("x", 1, false)
+	c.advance(time.Second)
+	c.crash(c.node("c"), true)
+	c.unbond(a, b, true)
+	c.advance(10 * time.Second)
+	a.eng.rounds.start(reason, nil, nil)
+	c.bond(a, c.start("c", nil))
+	c.advance(5 * time.Second)
+	a.submit("y", 1, false)
+	c.advance(time.Second)
+	if log := c.node("c").log; !slices.Equal(log, []string{"x", "y"}) {
+		t.Fatalf("c has not joined the fork: log = %q", log)
+	}
+	b.dead = true
+	b = &testNode{name: b.name, peer: b.peer, cluster: c, eng: reopenEngine(t, b.eng)}
+	c.nodes = append(c.nodes, b)
+	c.advance(testTick)
+	return c, a, b
+}
+
+// reopenEngine returns a new engine on the log of r.
+func reopenEngine(t *testing.T, r *Replica) *Replica {
+	t.Helper()
+	cfg := r.cfg
+	cfg.BootNonce += 1 << 32
+	r, err := New(cfg, r.log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// The hellos of a fork prove to a returning member that its quorum is lost. It must follow that fork instead of creating a
+// second one, although the ancestry arrives later than the proof.
+func TestLateSurvivorFollowsFork(t *testing.T) {
+	isAncestry := func(p packet) bool { _, ok := p.m.(*wire.Founded); return ok }
+	for kind, reason := range map[string]wire.Reason{"proven": wire.Proven, "ordered": wire.Ordered} {
+		for _, tt := range []struct {
+			name    string
+			lose    func(packet) bool
+			lasts   time.Duration
+			follows bool // b follows while messages are still lost
+		}{
+			{"no loss", func(packet) bool { return false }, time.Second, true},
+			{"late ancestry", isAncestry, time.Second, false},
+			{"late hello", func(p packet) bool { return p.from.name == "b" }, 10 * time.Second, false},
+			{"a does not respond", func(p packet) bool { return p.from.name == "b" && p.to.name == "a" }, time.Second, true},
+			{"c does not respond", func(p packet) bool { return p.from.name == "b" && p.to.name == "c" }, time.Second, true},
+		} {
+			t.Run(kind+"/"+tt.name, func(t *testing.T) {
+				c, a, b := forkWithoutB(t, reason)
+				parent, fork := b.eng.historyID, a.eng.historyID
+				var sent packet
+				c.onSend = func(from *testNode, e Envelope) {
+					sent = packet{from, c.byPeer(e.To), e.Message}
+					if h := b.eng.historyID; h != parent && h != fork {
+						t.Fatal("b is neither in its history nor in the first fork")
+					}
+				}
+				c.drop = func(wire.Message) bool { return tt.lose(sent) }
+				c.bond(b, a)
+				c.bond(b, c.node("c"))
+				c.advance(tt.lasts)
+				expect(t, "b has followed", b.eng.historyID == fork, tt.follows)
+				c.drop = nil
+				if !c.runUntil(20*time.Second, func() bool { return c.converged(3) }) || !slices.Equal(b.log, []string{"x", "y"}) {
+					t.Errorf("log = %q: %+v", b.log, b.status)
+				}
+				expect(t, "resets", b.resets, 0)
+			})
+		}
+	}
+}
+
+// Members of early releases never send the ancestry, so a returning member must stop waiting for it.
+func TestLateSurvivorWithoutAncestry(t *testing.T) {
+	for _, reason := range []wire.Reason{wire.Proven, wire.Ordered} {
+		c, a, b := forkWithoutB(t, reason)
+		c.drop = func(m wire.Message) bool { _, ok := m.(*wire.Founded); return ok }
+		c.bond(b, a)
+		c.bond(b, c.node("c"))
+		if !c.runUntil(30*time.Second, func() bool { return c.converged(3) }) || !slices.Equal(b.log, []string{"x", "y"}) {
+			t.Errorf("%s: log = %q: %+v", reasonText(reason), b.log, b.status)
+		}
+	}
+}

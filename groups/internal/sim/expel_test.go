@@ -101,15 +101,3 @@ func TestRemovalCommittedAfterLag(t *testing.T) {
 func TestSameSnapshotFetchedTwice(t *testing.T) {
 	replayRemovals(t, 1798481186)
 }
-
-// A survivor misses the end of a recovery round, and reconnects on a slow link. The hello of the fork proves that its quorum is
-// lost, and arrives before the fork's ancestry. The survivor must not create a second fork in between.
-func TestLateSurvivorWaitsForAncestry(t *testing.T) {
-	s, err := runRemovals(t, 676, SomeDisks, Bugs{}, 10*time.Second)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if s.Stats.Forks == 0 {
-		t.Error("the seed no longer leads to a recovery")
-	}
-}
