@@ -105,6 +105,7 @@ var Protocols = map[string]uint8{
 	"reach/1":            3,
 	"punch/1":            3,
 	"moved/1":            16,
+	"renew/1":            16,
 	"collections/1":      7,
 	"merge/1":            5,
 	"functions-report/1": 7,

@@ -249,7 +249,7 @@ func (h *host) Open(ctx context.Context, p id.PeerID, protocol string) (transpor
 		if err != nil {
 			return nil, err
 		}
-		s, err := c.open(ctx, protocol)
+		s, err := c.openRenewed(ctx, protocol)
 		if err == nil {
 			return s, nil
 		}

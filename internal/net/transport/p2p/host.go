@@ -105,7 +105,7 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 		addrsChanged:     make(chan struct{}, 1),
 		refresh:          make(chan struct{}, 1),
 		done:             make(chan struct{}),
-		handlers:         make(map[string]func(transport.Stream)),
+		handlers:         map[string]func(transport.Stream){renewProtocol: serveRenewal},
 		conns:            make(map[peer.ID][]*conn),
 		peers:            make(map[id.PeerID]*peerState),
 		bans:             make(map[id.PeerID]time.Time),

@@ -70,8 +70,8 @@ func (h *host) surplusIdleConns() []*conn {
 	return idle[:extra]
 }
 
-// expiredCircuits returns the relayed connections that have been idle for half a maintenance interval. Neither side opens
-// streams on an idle relayed connection, so after this margin no new stream is in flight; see [host.closeIdleCircuits].
+// expiredCircuits returns the relayed connections that have been idle for half a maintenance interval. The margin lets
+// streams in flight arrive; see also [host.closeIdleCircuits] and [conn.openRenewed].
 func (h *host) expiredCircuits() (expired []*conn) {
 	h.mu.Lock()
 	for _, st := range h.peers {
@@ -125,9 +125,9 @@ func (c *conn) unusedFor(d time.Duration) bool {
 }
 
 // markUsed records that a stream has opened or closed. Hole punching does not count, because it is repeated for as long
-// as a relayed connection exists.
+// as a relayed connection exists. A renewal does not count either, so that concurrent streams also wait for the peer.
 func (c *conn) markUsed(protocol string) {
-	if protocol != nat.HolePunchProtocol && protocol != nat.AddrChangeProtocol {
+	if protocol != nat.HolePunchProtocol && protocol != nat.AddrChangeProtocol && protocol != renewProtocol {
 		c.lastUsedAt.Store(monoNow())
 	}
 }

@@ -84,11 +84,15 @@ func TestIdleCircuits(t *testing.T) {
 	t.Run("not used for new streams", func(t *testing.T) {
 		from := openHost(t, network, "127.0.0.1:0", func(c *transport.Config) { c.Transient = true })
 		connectTo(t, from, at)
-		idle := backdate(t, from, at.ID)
-		eventually(t, "an echo", func() bool { return echo(t.Context(), from, at.ID, "again") == nil })
-		if idle.closeReason() == nil {
-			t.Error("the stream used a connection that the peer may be closing")
+		for range 3 { // The stream of a hole punch briefly keeps the connection open.
+			idle := backdate(t, from, at.ID)
+			eventually(t, "an echo", func() bool { return echo(t.Context(), from, at.ID, "again") == nil })
+			if idle.closeReason() != nil {
+				return
+			}
+			eventually(t, "no stream", func() bool { return idle.streams.Load() == 0 })
 		}
+		t.Error("the stream used a connection that the peer may be closing")
 	})
 
 	t.Run("kept if the dialer has no relay", func(t *testing.T) {
@@ -110,6 +114,36 @@ func TestIdleCircuits(t *testing.T) {
 			t.Error("the only path to the dialer has expired")
 		}
 	})
+}
+
+// A new stream works even if only the peer considers the relayed connection idle.
+func TestOpenWhilePeerClosesIdleCircuit(t *testing.T) {
+	t.Parallel()
+	for name, handler := range map[string]func(transport.Stream){
+		"renewed":  serveRenewal,
+		"too late": func(s transport.Stream) { s.(*stream).conn.close(link.CodeUnneeded) },
+		"rejected": nil,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			middle, target, at := relayWithTarget(t)
+			target.Handle(renewProtocol, handler)
+			from := openHost(t, middle.cfg.Network, "127.0.0.1:0", func(c *transport.Config) { c.Transient = true })
+			from.Protect(at.ID, "test")
+			connectTo(t, from, at)
+			backdate(t, from, at.ID)
+			remote := backdate(t, target, from.ID())
+			s, err := from.Open(t.Context(), at.ID, "echo")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer s.Close()
+			if handler != nil && remote.unusedFor(time.Hour) {
+				remote.close(link.CodeUnneeded)
+			}
+			echoOn(t, s, "first request")
+		})
+	}
 }
 
 // A protected peer keeps only the relayed connection that is in use, unless it runs an earlier release.
