@@ -75,6 +75,7 @@ func TestChangeInPlace(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		checkIs(t, errorOf(maps[0].Put(ctx, key, increment(present(maps[0].Get(key))))), collections.ErrNotApplied)
 		net.Heal()
+		checkNoError(t, maps[0].When().Online(ctx)) // the dial backoff can exceed the timeout of a write
 		must(maps[0].Put(ctx, key, increment(present(maps[0].Get(key)))))
 		check("a retried Get and Put", 101)
 
