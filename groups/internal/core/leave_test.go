@@ -1,6 +1,7 @@
 package core
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -77,5 +78,32 @@ func TestCancelDeparture(t *testing.T) {
 	v.finish()
 	if v.cancel() {
 		t.Error("a completed departure was canceled")
+	}
+}
+
+// The successor of a departing leader hears from a distant spare last. It must still promote the spare before the removal, unless the
+// spare does not respond.
+func TestSpareReplacesDepartingLeaderFirst(t *testing.T) {
+	t.Parallel()
+	for responds, want := range map[bool]int{true: 3, false: 2} {
+		c := newCluster()
+		c.formGroup("a", "b", "c", "d")
+		leaver := c.leader()
+		spare := c.nodes[slices.IndexFunc(c.nodes, func(n *testNode) bool { return !n.eng.isVoter() })]
+		leaver.eng.Leave(c.now)
+		leaver.flush()
+		start, fewest := c.now, 3
+		c.stepUntil(t, "the departure", func() bool {
+			fromSpare := func(p packet) bool { return p.from == spare }
+			delayed := slices.DeleteFunc(slices.Clone(c.queue), func(p packet) bool { return !responds || !fromSpare(p) })
+			c.queue = append(slices.DeleteFunc(c.queue, fromSpare), delayed...)
+			for _, n := range c.nodes {
+				fewest = min(fewest, n.eng.table.Voters())
+			}
+			return leaver.left
+		})
+		if took := c.now - start; fewest != want || took > 2*planInterval {
+			t.Errorf("spare responds=%v: the departure took %v and left %d voters, want %d", responds, took, fewest, want)
+		}
 	}
 }

@@ -27,7 +27,7 @@ func (c *confChanger) confirmed(op member.Op) bool {
 		return true
 	}
 	if c.probe.intent == op {
-		if again, ok := member.Plan(c.probedStates(), c.policy.MaxVoters); ok && again == op && c.delivered >= c.probe.entry {
+		if again, ok := member.Plan(c.probedStates(), c.policy.MaxVoters); ok && again == op && c.delivered >= c.probe.entry && !c.awaitsReplacement() {
 			c.probe = probe{}
 			return true
 		}
@@ -45,6 +45,14 @@ func (c *confChanger) confirmed(op member.Op) bool {
 		c.r.hellos.sendHello(peerID, true)
 	}
 	return false
+}
+
+// awaitsReplacement reports whether the removal of a healthy voter must wait for a learner that may be about to catch up. A new leader
+// does not know the logs of the learners yet, and would leave the group with fewer voters than necessary.
+func (c *confChanger) awaitsReplacement() bool {
+	op := c.probe.intent
+	return op.Kind == member.Remove && c.now-c.probe.startedAt < planInterval+c.groupLatency() &&
+		member.ReplacementPending(c.r.monitor.states(0), op.Member.ID)
 }
 
 // Intent returns the change for which this leader is probing the members, or the zero value.

@@ -231,6 +231,16 @@ func promotionCandidate(all []State) *State {
 	return pick
 }
 
+// ReplacementPending reports whether a voter is healthy, and a learner could replace it if it had caught up.
+func ReplacementPending(all []State, voter uint64) bool {
+	healthy, pending := false, false
+	for _, m := range all {
+		healthy = healthy || (m.ID == voter && m.Healthy)
+		pending = pending || (!m.Voter && m.Healthy && !m.CaughtUp && !m.Closing && m.staying())
+	}
+	return healthy && pending
+}
+
 // closingVoter returns a healthy voter that is shutting down, or nil.
 func closingVoter(all []State) *State {
 	for i := range all {
