@@ -70,8 +70,8 @@ type Node struct {
 	diskNames      map[uint64]uint64    // name of each snapshot on the disk, by marker
 	fetchedName    uint64               // name of fetched on the disk
 	fetch          core.Fetch
-	startSnapshot  *snapshot        // the saved snapshot from which the engine starts
-	fetched        *snapshot        // fetched but not yet installed
+	fetched        *snapshot        // fetched but not yet accepted by the engine
+	installQ       []*snapshot      // one for each Install in applyQ
 	seeding        uint64           // marker of the seed snapshot that is being written; zero if none
 	Events         []core.Event     // all events that the engine has reported
 	Comparison     *wire.Comparison // the latest result, or nil
@@ -325,8 +325,8 @@ func (n *Node) flush() {
 	var retryReads []core.ReadReady
 	runs := out.Apply
 	for _, run := range runs {
-		if run.Install != nil && run.Install.Saved != 0 {
-			n.startSnapshot = n.snapshots[run.Install.Saved] // the snapshot may be dropped before it is installed
+		if run.Install != nil {
+			n.prepareInstall(run.Install)
 		}
 	}
 	if out.Reset {

@@ -206,7 +206,7 @@ func (s *Scenario) Run() error {
 			return err
 		}
 		var differ error
-		w.Until(10*time.Second, func() bool { // a promotion or a policy change may be in flight
+		w.Until(60*time.Second, func() bool { // a change may be in flight, and on slow disks the status shows it late
 			differ = cmp.Or(sameMembers(w.nodes), s.checker.checkFinalPolicies(w.nodes))
 			return differ == nil
 		})

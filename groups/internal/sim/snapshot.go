@@ -141,17 +141,22 @@ func (n *Node) snapshotOf(root core.Root) (uint64, *snapshot) {
 	return 0, nil
 }
 
-// install replaces the state machine with a fetched or saved snapshot.
-func (n *Node) install(i *core.Install) {
-	n.w.tracef("%v installs a snapshot of %d commands", n, i.UserIndex)
-	n.w.Installed++
+// prepareInstall takes the snapshot for an Install. The engine may drop it, or fetch another one, before it is installed.
+func (n *Node) prepareInstall(i *core.Install) {
 	if i.Saved != 0 {
-		n.fetched = n.startSnapshot.clone()
+		n.fetched = n.snapshots[i.Saved].clone()
 	} else if i.Marker != 0 {
 		n.snapshots[i.Marker] = n.disk.snapshots[n.fetchedName]
 		n.diskNames[i.Marker] = n.fetchedName
 	}
-	n.State, n.Log, n.fetched = n.fetched.state, n.fetched.log, nil
+	n.installQ, n.fetched = append(n.installQ, n.fetched), nil
+}
+
+// install replaces the state machine with a fetched or saved snapshot.
+func (n *Node) install(i *core.Install) {
+	n.w.tracef("%v installs a snapshot of %d commands", n, i.UserIndex)
+	n.w.Installed++
+	n.State, n.Log, n.installQ = n.installQ[0].state, n.installQ[0].log, n.installQ[1:]
 	n.w.addToDigest(nil, n.Index, int(i.UserIndex))
 	if n.w.OnSnapshotLoad != nil {
 		n.w.OnSnapshotLoad(n)
