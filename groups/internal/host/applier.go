@@ -280,14 +280,7 @@ func (a *applier) recordApplied(part []core.Item, commands, bytes int, user core
 func (a *applier) advanceWindowLocked(items []core.Item, commands int, now, took time.Duration) {
 	w := &a.mailbox.window
 	w.now = now
-	for i := range items {
-		if items[i].Call != nil {
-			c := items[i].Call.Host.(*Call)
-			w.served(c)
-			w.release(c)
-			w.lastProgress = now
-		}
-	}
+	w.releaseApplied(items)
 	w.pacer.applied(commands, took)
 	if now < w.pacer.until { // queued calls also wait for the commands of other members
 		w.lastProgress = now

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"math"
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/policy/overload"
@@ -98,7 +99,8 @@ func (p *pacer) allows(now time.Duration, c overload.Call, inFlight int) bool {
 	return false
 }
 
-// served adapts the limit after a local call was applied. A full round of calls at most doubles it.
+// served adapts the limit after a local call was applied. A full round of calls scales the limit by at most two. A small limit
+// grows by the square root of the commands that the backlog has room for instead, so that the shares of the members converge.
 func (p *pacer) served(now time.Duration, c overload.Call, inFlight int) {
 	backlog, target := p.backlog(), c.Timeout/3+1
 	if backlog > target && now-c.Started > c.Timeout-c.Timeout/10 {
@@ -108,6 +110,8 @@ func (p *pacer) served(now time.Duration, c overload.Call, inFlight int) {
 		step := float64(target-backlog) / float64(max(target, backlog))
 		if step < 0 {
 			p.limit = min(p.limit, float64(inFlight+1))
+		} else if cost := p.cost(); cost > 0 {
+			step = max(step, math.Sqrt(float64(target-backlog)/float64(cost))/p.limit)
 		}
 		p.limit = max(p.limit+step, 1)
 	}

@@ -91,6 +91,22 @@ func (w *window) release(c *Call) {
 	c.prev, c.next = nil, nil
 }
 
+// releaseApplied removes the local calls among a batch of applied items. The pacer sees all of them as in flight, or it would cut its
+// limit to the few calls that were not in the batch.
+func (w *window) releaseApplied(items []core.Item) {
+	for i := range items {
+		if c := items[i].Call; c != nil {
+			w.served(c.Host.(*Call))
+			w.lastProgress = w.now
+		}
+	}
+	for i := range items {
+		if c := items[i].Call; c != nil {
+			w.release(c.Host.(*Call))
+		}
+	}
+}
+
 // served records that a call in flight has its result. It must be called before release.
 func (w *window) served(c *Call) {
 	if c.times.Timeout > 0 {
