@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -138,7 +137,7 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 		}
 		queued = true
 		if responseLost {
-			lease, err := l.recoverGrant(ctx, call, ttl)
+			lease, err := l.recoverGrant(ctx, call, holder, ttl)
 			if lease != nil {
 				return lease, nil
 			}
@@ -175,12 +174,9 @@ func (l *lock) renewIfLate(ctx context.Context, key replica.Text, token uint64, 
 
 // recoverGrant returns a lease if the key is held by a grant to the call whose response was lost. Otherwise it returns
 // nil, and the call may have left the wait queue.
-func (l *lock) recoverGrant(ctx context.Context, call engine.QueuedTurn, ttl time.Duration) (Lease, error) {
+func (l *lock) recoverGrant(ctx context.Context, call engine.QueuedTurn, holder replica.Text, ttl time.Duration) (Lease, error) {
 	row, _, err := l.Backend.ReadRow(ctx, []replica.Check{{Key: call.Key}})
-	if err != nil {
-		return nil, err
-	}
-	if own, err := l.encodeRow(0); err != nil || !strings.HasSuffix(row.Value.Data, string(own[8:])) { // held by another node
+	if err != nil || !strings.HasSuffix(row.Value.Data, string(holder)) { // held by another node
 		return nil, err
 	}
 	a, _, err := l.Apply(ctx, replica.LeaveCommand(call.Turn, call.Key))
@@ -221,20 +217,16 @@ func (l *lock) trackCall(call engine.QueuedTurn, active bool) {
 	}
 }
 
-func keysOfTurns(calls map[engine.QueuedTurn]bool) (keys []replica.Text) {
-	for call := range calls {
-		keys = append(keys, call.Key)
-	}
-	slices.Sort(keys)
-	return slices.Compact(keys)
-}
-
 // abandonAll removes all callers of the handle from the wait queues of the calls' keys, and releases each key that was
 // granted to one of the calls. The turn must be checked because another handle can have the same handle number.
 func (l *lock) abandonAll(ctx context.Context, calls map[engine.QueuedTurn]bool) {
+	keys := make(map[replica.Text]bool)
+	for call := range calls {
+		keys[call.Key] = true
+	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, key := range keysOfTurns(calls) {
+	for key := range keys {
 		wg.Go(func() {
 			// The group applies a node's commands in order, so the callers' commands are applied before this command or never.
 			res, _, err := l.Apply(ctx, replica.LeaveCommand(replica.NewTurn(0, l.Turns.Handle), key))
@@ -264,7 +256,7 @@ func (l *lock) renewToken(ctx context.Context, key replica.Text, token uint64, t
 }
 
 // applyIfRow executes an operation if its key has the given row, whose type has the given digest. Otherwise it fails
-// with ErrLost. once may be nil.
+// with ErrLost. identity may be nil.
 func (l *lock) applyIfRow(ctx context.Context, digest uint64, row replica.Text, op replica.Op, identity *replica.Identity) error {
 	cmd := replica.NewCommand(digest, op)
 	cmd.If, cmd.Identity = []replica.Check{{Key: op.Key, Value: &row}}, identity

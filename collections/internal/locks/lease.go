@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/sentinel"
 )
 
@@ -31,12 +32,10 @@ type heldLease struct {
 	// expiry ends the lease at the deadline. keepAlive sets it.
 	expiry *time.Timer
 
-	// mu guards the following fields.
+	// mu guards the following fields, and is held to close done.
 	mu sync.Mutex
 	// deadline is the reading of the lock's clock until which the lock is guaranteed to be held.
 	deadline time.Duration
-	// doneClosed reports whether done is closed.
-	doneClosed bool
 	// release is the result of the command that releases the lock. It is nil until the release starts.
 	release *engine.Future
 	// reported is set once Release has returned the result of that command.
@@ -74,15 +73,14 @@ func (ls *heldLease) remaining() time.Duration {
 	if now >= ls.deadline {
 		ls.closeDoneLocked()
 	}
-	if ls.doneClosed {
+	if chans.Ready(ls.done) {
 		return 0
 	}
 	return ls.deadline - now
 }
 
 func (ls *heldLease) closeDoneLocked() {
-	if !ls.doneClosed {
-		ls.doneClosed = true
+	if !chans.Ready(ls.done) {
 		close(ls.done)
 	}
 }
@@ -140,8 +138,7 @@ func (l *lock) removeLease(lease *heldLease) {
 
 // renew renews the lease unless it has expired.
 func (ls *heldLease) renew(ctx context.Context) leasing.Result {
-	left := ls.remaining()
-	if left == 0 {
+	if ls.remaining() == 0 {
 		return leasing.Ended
 	}
 	ctx, cancel := context.WithTimeout(ctx, ls.lock.ttl) // an earlier attempt may still extend the deadline

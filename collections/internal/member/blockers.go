@@ -90,7 +90,7 @@ func (c *member) heartbeatsAround(ctx context.Context, cmds ...replica.Command) 
 			continue
 		}
 		// In a slow group, a writer may have joined the queue long before the local replica shows it.
-		if ahead, _ := c.waitStatus(cmd); ahead.Handles == 0 && (c.Kind.IsLock() || c.silenceLimit() == maxSilence) {
+		if ahead, _ := c.waitStatus(cmd); ahead.First == 0 && (c.Kind.IsLock() || c.silenceLimit() == maxSilence) {
 			continue
 		}
 		if v, _ := c.judgeBlockers(ctx, cmd, false); v == probeWaiter || (v == removeWaiter && cmd.TriesGrant()) {
