@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -9,6 +10,7 @@ import (
 // handle whose calls keep timing out therefore admits only as many as the key serves in a part of their timeout.
 const (
 	// sustainedMisses is the number of grants that must each be followed by a timeout, so that one stall or burst sets no limit.
+	// It is also the threshold of backlog.abandoned.
 	sustainedMisses = 10
 	// waitDivisor is the ratio of a call's timeout to the wait that the limit allows.
 	waitDivisor = 3
@@ -16,6 +18,8 @@ const (
 	minLimit = 3
 	// limitTimeouts is the lifetime of a limit, as a multiple of the calls' timeout.
 	limitTimeouts = 10
+	// minLatencies is the timeout that a call needs to join the wait queue and leave it in time, as a multiple of the latency.
+	minLatencies = 4
 )
 
 // backlog describes the calls with a deadline that wait for one key on one handle. It exists only while there are such calls.
@@ -28,12 +32,17 @@ type backlog struct {
 	limit      int
 	maxTimeout time.Duration
 	expires    time.Time
+	// abandoned counts the calls that have left their turn behind in the queue of a busy key, where it blocks later calls.
+	abandoned int
+	// latency is the latest waiter.latency of the calls that have left.
+	latency time.Duration
 	// drained is closed when no call is left.
 	drained chan struct{}
 }
 
 // admit starts a call that waits until ctx is done. A call above the limit is rejected unless the backlog drains within half of
-// its timeout. It then makes only a last attempt. The caller must call leaveBacklog.
+// its timeout. It then makes only a last attempt. If calls keep abandoning their turns, a call whose timeout is too short for the
+// wait queue starts with its last attempt. The caller must call leaveBacklog.
 func (w *waiter) admit(ctx context.Context) {
 	end, ok := ctx.Deadline()
 	if !ok {
@@ -43,6 +52,7 @@ func (w *waiter) admit(ctx context.Context) {
 	w.lock.leaseMu.Lock()
 	b := w.lock.backlogs[w.key]
 	full := b != nil && b.calls >= b.limit && w.timeout <= b.maxTimeout && time.Now().Before(b.expires)
+	w.last = b != nil && !full && b.abandoned >= sustainedMisses && w.timeout < minLatencies*b.latency
 	w.lock.leaseMu.Unlock()
 	if full {
 		select {
@@ -93,12 +103,15 @@ func (w *waiter) leaveBacklog(why departure) {
 	switch {
 	case why == granted:
 		b.grants++
+	case why == returned && (w.busy || w.timeout < 2*w.latency): // a distant call needs that time to learn that the key is busy
+		b.abandoned++
 	case why == timedOut && b.grants > b.lastMiss:
 		b.misses, b.lastMiss = b.misses+1, b.grants
 		if limit := 1 + (b.grants-w.grantsBefore)/waitDivisor; b.misses >= sustainedMisses && limit >= minLimit {
 			b.limit, b.maxTimeout, b.expires = limit, w.timeout+w.timeout/8, time.Now().Add(limitTimeouts*w.timeout)
 		}
 	}
+	b.latency = cmp.Or(w.latency, b.latency)
 	b.calls--
 	if b.calls == 0 {
 		delete(w.lock.backlogs, w.key)

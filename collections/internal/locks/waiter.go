@@ -29,7 +29,7 @@ type waiter struct {
 	// end is when the call stops waiting, and timeout is how long that is after its start. Without end, there is no last attempt.
 	end     time.Time
 	timeout time.Duration
-	// latency is the duration of the latest attempt.
+	// latency is the duration of the latest attempt that had a response.
 	latency time.Duration
 
 	busy     bool // the key has been free or has changed its holder during the call
@@ -55,11 +55,15 @@ func (w *waiter) attempt(ctx context.Context, cmd *replica.Command) (res *exchan
 	if !w.last {
 		res, _, err = w.lock.Apply(ctx, *cmd)
 	}
-	w.last, w.latency = false, max(time.Since(start), minLatency)
-	if err == nil && res.Token != 0 {
+	w.last = false
+	if err != nil {
+		return res, err
+	}
+	w.latency = max(time.Since(start), minLatency)
+	if res.Token != 0 {
 		w.leaveBacklog(granted)
 	}
-	return res, err
+	return res, nil
 }
 
 func (w *waiter) attemptAndLeave(ctx context.Context, cmd *replica.Command) (*exchange.Reply, error) {
