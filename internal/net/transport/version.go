@@ -72,7 +72,8 @@ const VersionFetchByClaim = 15
 // VersionDeferredAcks is the first version whose relayed connections allow for deferred acknowledgments in their pacing.
 const VersionDeferredAcks = 16
 
-// VersionIdleCircuits is the first version whose nodes open no stream on an idle relayed connection, so that the peer can close it.
+// VersionIdleCircuits is the first version whose nodes close or renew an idle relayed connection before a service opens a stream,
+// so that the peer can close it.
 const VersionIdleCircuits = 16
 
 // VersionFragments is the first version whose links accept split frames; see [link.WriterConfig.Split].

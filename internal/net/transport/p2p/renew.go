@@ -23,7 +23,7 @@ func (c *conn) needsRenewal(protocol string) bool {
 }
 
 // openRenewed is like [conn.open], but first renews the connection if necessary. If the peer is closing the connection, it
-// fails before the caller can send a request whose outcome would be unknown.
+// fails before the caller can send a request whose outcome would be unknown. ctx must have a deadline, which bounds the renewal.
 func (c *conn) openRenewed(ctx context.Context, protocol string) (*stream, error) {
 	if !c.needsRenewal(protocol) {
 		return c.open(ctx, protocol)
