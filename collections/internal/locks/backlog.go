@@ -32,8 +32,10 @@ type backlog struct {
 	limit      int
 	maxTimeout time.Duration
 	expires    time.Time
-	// abandoned counts the calls that have left their turn behind in the queue of a busy key, where it blocks later calls.
-	abandoned int
+	// abandoned counts the calls that have left their turn behind in the queue of a busy key, where it blocks later calls. Calls that
+	// joined before the first of them had left do not count, so a burst counts once. abandonedTimeout is the timeout of the latest.
+	abandoned        int
+	abandonedTimeout time.Duration
 	// latency is the latest waiter.latency of the calls that have left.
 	latency time.Duration
 	// drained is closed when no call is left.
@@ -52,7 +54,7 @@ func (w *waiter) admit(ctx context.Context) {
 	w.lock.leaseMu.Lock()
 	b := w.lock.backlogs[w.key]
 	full := b != nil && b.calls >= b.limit && w.timeout <= b.maxTimeout && time.Now().Before(b.expires)
-	w.last = b != nil && !full && b.abandoned >= sustainedMisses && w.timeout < minLatencies*b.latency
+	w.last = b != nil && !full && b.abandoned >= sustainedMisses && w.timeout < min(minLatencies*b.latency, b.abandonedTimeout+b.abandonedTimeout/8)
 	w.lock.leaseMu.Unlock()
 	if full {
 		select {
@@ -79,7 +81,7 @@ func (w *waiter) joinBacklog() {
 		w.lock.backlogs[w.key] = b
 	}
 	b.calls++
-	w.backlog, w.grantsBefore = b, b.grants
+	w.backlog, w.grantsBefore, w.abandonedBefore = b, b.grants, b.abandoned
 }
 
 // departure is the reason for which a call leaves its backlog.
@@ -104,7 +106,9 @@ func (w *waiter) leaveBacklog(why departure) {
 	case why == granted:
 		b.grants++
 	case why == returned && (w.busy || w.timeout < 2*w.latency): // a distant call needs that time to learn that the key is busy
-		b.abandoned++
+		if b.abandoned == 0 || w.abandonedBefore > 0 {
+			b.abandoned, b.abandonedTimeout = b.abandoned+1, w.timeout
+		}
 	case why == timedOut && b.grants > b.lastMiss:
 		b.misses, b.lastMiss = b.misses+1, b.grants
 		if limit := 1 + (b.grants-w.grantsBefore)/waitDivisor; b.misses >= sustainedMisses && limit >= minLimit {

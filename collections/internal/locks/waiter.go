@@ -37,9 +37,9 @@ type waiter struct {
 	left     bool // the latest attempt has left the wait queue
 	rejected bool // the call must not join the wait queue; see admit
 
-	// backlog is set while it counts the call, and grantsBefore is its number of grants when the call joined.
-	backlog      *backlog
-	grantsBefore int
+	// backlog is set while it counts the call. The other fields are its counts when the call joined.
+	backlog                       *backlog
+	grantsBefore, abandonedBefore int
 }
 
 // attempt executes a command with a Grant.

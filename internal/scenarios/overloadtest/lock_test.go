@@ -176,6 +176,23 @@ func TestOverloadedLockWithShortTimeouts(t *testing.T) {
 	})
 }
 
+// Calls that have timed out behind one holder must not keep a later call with more time from waiting for the key.
+func TestShortTimeoutsDoNotAffectLongerOnes(t *testing.T) {
+	lockLoad{"client", 1, 100 * ms, 0, 0}.run(t, func(t *testing.T, c *lockCallers) {
+		lease := must(c.members[0].Acquire(c.ctx, "k"))
+		c.tasks.Go(func() { c.use(2020 * ms) }) // keeps the backlog
+		for range 20 {
+			time.Sleep(50 * ms)
+			c.tasks.Go(func() { c.use(180 * ms) })
+		}
+		time.Sleep(time.Second)
+		time.AfterFunc(100*ms, func() { lease.Release(c.ctx) })
+		if !c.use(390 * ms) {
+			t.Error("the call did not get the free key")
+		}
+	})
+}
+
 // The metric counts the calls that a busy key rejects, but not those that time out behind a single holder.
 func TestLockRejectionMetric(t *testing.T) {
 	simulate(t, "replica", func(t *testing.T, l *lab) {
