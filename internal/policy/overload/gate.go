@@ -165,8 +165,8 @@ func (g *Gate) admit(now time.Duration) {
 		switch w := next.Value.(*waiter); {
 		case w.queue == &g.waiting && g.detector.Skip(now, w.call):
 			w.moveTo(&g.late)
-		case w.queue == &g.late && w.call.Deadline-now < min(g.detector.latency, w.call.Timeout/4*3):
-			return // its outcome would be unknown
+		case w.queue == &g.late && w.call.Deadline-now < min(2*g.detector.latency, w.call.Timeout/4*3):
+			return // its outcome might be unknown, and fencing it would make further calls late
 		case g.hasRoom(now, w.call):
 			w.moveTo(nil)
 			w.call.Started, w.limit = now, g.limit

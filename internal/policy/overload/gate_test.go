@@ -50,3 +50,19 @@ func TestGateLowersLimitOncePerRound(t *testing.T) {
 		}
 	})
 }
+
+// Under overload, a call needs more time than the latest calls took, because the latency varies.
+func TestGateStartsLateCallsOnlyWithMargin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 10 * time.Second
+		g := NewGate(1000, func() {})
+		g.detector = Detector{sustained: true, until: time.Hour, latency: 5 * time.Second}
+		for left, want := range map[time.Duration]bool{6 * time.Second: false, 8 * time.Second: true} {
+			ctx, cancel := context.WithTimeout(t.Context(), left)
+			if _, started := g.Enter(ctx, nil, timeout-left, false); started != want {
+				t.Errorf("with %v left, started=%v", left, started)
+			}
+			cancel()
+		}
+	})
+}
