@@ -12,6 +12,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
+// longQueue is the position in a lock's queue from which only the first waiter of a handle checks the queue after each command.
+// Otherwise the cost of a command would grow with the square of the queue's length.
+const longQueue = 8
+
 // AwaitTurn waits until a rejected command should be sent again: when no caller is ahead of it, or when the queue has stalled and
 // the caller must show that it is alive. A Grant also waits until its key is free.
 func (c *replicaView) AwaitTurn(ctx context.Context, cmd *replica.Command) error {
@@ -28,6 +32,8 @@ func (c *replicaView) AwaitTurn(ctx context.Context, cmd *replica.Command) error
 		defer stop()
 		keyEvents = events
 	}
+	turnEvents, stop := c.instance.Keys.Watch(replica.TurnEvent(cmd.Turn))
+	defer stop()
 	for {
 		committed := c.group.When().Committed()
 		ahead, left := c.waitStatus(*cmd)
@@ -59,8 +65,12 @@ func (c *replicaView) AwaitTurn(ctx context.Context, cmd *replica.Command) error
 				return nil
 			}
 		}
-		if keyEvents != nil {
-			backoff.SleepOrWake(ctx, min(left, engine.PollInterval), keyEvents)
+		events, poll := keyEvents, engine.PollInterval
+		if c.Kind.IsLock() && ahead.SameHandle && ahead.Waiters >= longQueue {
+			events, poll = turnEvents, resendInterval
+		}
+		if events != nil {
+			backoff.SleepOrWake(ctx, min(left, poll), events)
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}

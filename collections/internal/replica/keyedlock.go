@@ -59,7 +59,7 @@ func (r *Replica) storeKeyQueue(key string, q waitQueue) {
 	case len(q.waiters) == 0:
 		r.keyQueues.remove(key)
 	default:
-		r.keyQueues.set(key, waitQueue{waiters: q.waiters}, r.deadline(abandonedQueueTTL))
+		r.keyQueues.set(key, waitQueue{waiters: q.waiters, owner: q.owner}, r.deadline(abandonedQueueTTL))
 	}
 	r.notify(key)
 }

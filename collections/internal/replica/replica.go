@@ -67,6 +67,8 @@ type Replica struct {
 	waitQueue waitQueue
 	// keyQueues replaces waitQueue in a keyed lock.
 	keyQueues expiringMap[waitQueue]
+	// waitersOwner marks the wait queues that were copied since the last Freeze. It is nil if there are none.
+	waitersOwner *owner
 
 	// dedup is nil until the first command with an Identity or a Format.
 	dedup *dedupTable
@@ -91,7 +93,7 @@ type Replica struct {
 	// change.
 	Sink func(*Change)
 	// Notify is called by Apply with the key of a taken job that is replaced or removed, with a free key of a keyed
-	// lock whose waiters may have to act, with an Op.LeaseEvent, and with ScheduleEvent. It may be nil.
+	// lock whose waiters may have to act, with an Op.LeaseEvent or a TurnEvent, and with ScheduleEvent. It may be nil.
 	Notify func(key string)
 	// Finished is called by Apply with the key of a job that has failed or is removed, except by a Clear. It may be nil.
 	Finished func(key string)

@@ -22,6 +22,7 @@ func (r *Replica) Freeze() *Frozen {
 		size: r.size, quota: r.quota, schema: r.schema, rows: r.rows.frozen(), history: r.history,
 		waitQueue: waitQueue{waiters: r.waitQueue.waiters},
 	}}
+	r.waitersOwner = nil
 	if r.kind == KindKeyedLock {
 		f.keyQueues = r.keyQueues.copy()
 	}

@@ -29,8 +29,9 @@ type waiter struct {
 
 // waitQueue orders the callers that compete for the rows of a collection, or for one key of a keyed lock.
 type waitQueue struct {
-	// waiters is ordered by turn. The slice is immutable, because snapshots share it.
+	// waiters is ordered by turn. Frozen copies may share the slice unless owner is the replica's waitersOwner.
 	waiters   []waiter
+	owner     *owner
 	lastGrant lastGrant
 }
 
@@ -123,8 +124,8 @@ func (w *waiter) precedes(turn uint64, deps []uint64) bool {
 type WaitStatus struct {
 	// First is the turn of the first waiter ahead. Zero means that no waiter is ahead.
 	First uint64
-	// Handles is the number of distinct handles among the waiters ahead.
-	Handles int
+	// Waiters is the number of waiters ahead, and Handles is the number of their distinct handles.
+	Waiters, Handles int
 	// Deadline is the time from which another probe removes the first waiter. Zero means that it has not been probed.
 	Deadline int64
 	// ProbedAt is the time of the first waiter's outstanding probe, or zero.
@@ -147,8 +148,8 @@ func (r *Replica) WaitStatus(c *Command) (a WaitStatus) {
 		return a
 	}
 	deps := c.deps()
-	var seen []uint64
-	responded := c.Turn == 0 // set if no response is needed or another caller responds
+	var seen [1 << handleBits / 64]uint64 // a set of handles
+	responded := c.Turn == 0              // set if no response is needed or another caller responds
 	for i := range waiters {
 		w := &waiters[i]
 		if !responded && w.probedAt != 0 && sameHandle(w.turn, c.Turn) {
@@ -168,11 +169,13 @@ func (r *Replica) WaitStatus(c *Command) (a WaitStatus) {
 				a.Deadline = w.probedAt + probeTimeout
 			}
 		}
-		if !slices.ContainsFunc(seen, func(turn uint64) bool { return sameHandle(turn, w.turn) }) {
-			seen = append(seen, w.turn)
+		a.Waiters++
+		if h := handleOf(w.turn); seen[h/64]&(1<<(h%64)) == 0 {
+			seen[h/64] |= 1 << (h % 64)
+			a.Handles++
 		}
 	}
-	a.Handles, a.LastGrant = len(seen), q.lastGrant.token
+	a.LastGrant = q.lastGrant.token
 	return a
 }
 
@@ -195,8 +198,14 @@ func (r *Replica) CompetingTurns(c *Command) (handles [][]uint64) {
 
 // executeInTurn executes a command with a Turn, unless another caller in q must go first.
 func (r *Replica) executeInTurn(c *Command, q *waitQueue) Result {
+	if r.waitersOwner == nil {
+		r.waitersOwner = new(owner)
+	}
+	if q.owner != r.waitersOwner {
+		q.waiters, q.owner = slices.Clone(q.waiters), r.waitersOwner
+	}
 	if len(c.Do) == 0 {
-		q.remove(c.Turn)
+		r.removeWaiter(q, c.Turn)
 		if covers(c.Turn, q.lastGrant.turn) {
 			return Result{Token: q.lastGrant.token, Turn: q.lastGrant.turn}
 		}
@@ -215,7 +224,7 @@ func (r *Replica) executeInTurn(c *Command, q *waitQueue) Result {
 	}
 	switch {
 	case a.Problem == None:
-		q.remove(c.Turn)
+		r.removeWaiter(q, c.Turn)
 	case a.Conflicted() && (!grant || c.Do[0].waits()):
 		q.add(waiter{turn: c.Turn, deps: deps})
 	}
@@ -250,7 +259,7 @@ func (q *waitQueue) probe(turn uint64, deps []uint64, now int64) bool {
 		return blocked
 	}
 	blocked = false
-	q.waiters = slices.DeleteFunc(slices.Clone(q.waiters), func(w waiter) bool { return timedOut[handleOf(w.turn)] })
+	q.waiters = slices.DeleteFunc(q.waiters, func(w waiter) bool { return timedOut[handleOf(w.turn)] })
 	for i := range q.waiters {
 		w := &q.waiters[i]
 		if !w.precedes(turn, deps) {
@@ -267,32 +276,36 @@ func (q *waitQueue) probe(turn uint64, deps []uint64, now int64) bool {
 // add adds a caller to the wait queue or updates its entry, and clears the outstanding probes of its handle.
 func (q *waitQueue) add(w waiter) {
 	i, found := slices.BinarySearchFunc(q.waiters, w.turn, func(o waiter, turn uint64) int { return cmp.Compare(o.turn, turn) })
-	waiters := slices.Clone(q.waiters) // snapshots share the slice
 	switch {
 	case found:
-		waiters[i] = w
-	case len(waiters) < maxWaiters:
-		waiters = slices.Insert(waiters, i, w)
+		q.waiters[i] = w
+	case len(q.waiters) < maxWaiters:
+		q.waiters = slices.Insert(q.waiters, i, w)
 	}
-	for i := range waiters {
-		if sameHandle(waiters[i].turn, w.turn) {
-			waiters[i].probedAt = 0
+	for i := range q.waiters {
+		if sameHandle(q.waiters[i].turn, w.turn) {
+			q.waiters[i].probedAt = 0
 		}
 	}
-	q.waiters = waiters
 }
 
-// remove removes a caller from the wait queue. It clears all outstanding probes, because the next caller needs
+// removeWaiter removes a caller from a wait queue. It clears all outstanding probes, because the next caller needs
 // time to proceed.
-func (q *waitQueue) remove(turn uint64) {
+func (r *Replica) removeWaiter(q *waitQueue, turn uint64) {
+	q.waiters = slices.DeleteFunc(q.waiters, func(w waiter) bool { return covers(turn, w.turn) })
 	if len(q.waiters) == 0 {
-		return
+		q.waiters = nil
 	}
-	q.waiters = slices.DeleteFunc(slices.Clone(q.waiters), func(w waiter) bool { return covers(turn, w.turn) })
 	for i := range q.waiters {
 		q.waiters[i].probedAt = 0
 	}
+	if i := slices.IndexFunc(q.waiters, func(w waiter) bool { return sameHandle(w.turn, turn) }); i >= 0 {
+		r.notify(TurnEvent(q.waiters[i].turn))
+	}
 }
+
+// TurnEvent returns the argument of Replica.Notify when a waiter may have become the first of its handle.
+func TurnEvent(turn uint64) string { return dueKey(int64(turn), "turn") }
 
 // waitQueueFields reads or writes a wait queue.
 func waitQueueFields(c *wirefmt.Coder, waiters *[]waiter) {

@@ -191,3 +191,30 @@ func TestTokenFloor(t *testing.T) {
 		s.apply(i, release)
 	}
 }
+
+// A replica copies a wait queue once after Freeze, and then changes it in place.
+func TestWaitQueueIsCopiedOnWrite(t *testing.T) {
+	for _, kind := range []Kind{KindTable, KindKeyedLock} {
+		r, typ := newDeclared(kind, 0)
+		apply := func(cmd Command) {
+			cmd.Type = typ
+			r.Apply(LogPosition{r.applied.Version + 1, 1}, &cmd)
+		}
+		for i := range uint64(10) {
+			apply(acquire(NewTurn(1+i, 1)))
+		}
+		frozen := &r.Freeze().Replica
+		before := snapshotOf(t, frozen)
+		apply(LeaveCommand(NewTurn(2, 1), ""))
+		first := &r.waitQueueFor(&release).waiters[0]
+		apply(release)
+		apply(acquire(NewTurn(5, 1)))
+		apply(LeaveCommand(NewTurn(3, 1), ""))
+		if snapshotOf(t, frozen) != before {
+			t.Errorf("kind %d: the frozen copy has changed", kind)
+		}
+		if first != &r.waitQueueFor(&release).waiters[0] {
+			t.Errorf("kind %d: the queue was copied again", kind)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -189,6 +190,49 @@ func TestShortTimeoutsDoNotAffectLongerOnes(t *testing.T) {
 		time.AfterFunc(100*ms, func() { lease.Release(c.ctx) })
 		if !c.use(390 * ms) {
 			t.Error("the call did not get the free key")
+		}
+	})
+}
+
+// Virtual time hides the CPU time of a handover, so allocations stand in for it.
+func TestCostOfHandoverInLongQueue(t *testing.T) {
+	lockLoad{"replica", 2, 2 * ms, 0, 0}.run(t, func(t *testing.T, c *lockCallers) {
+		drain := func(waiters uint64) (allocs uint64, took time.Duration) {
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			start := time.Now()
+			for range waiters {
+				c.tasks.Go(func() { c.use(time.Minute) })
+			}
+			c.tasks.Wait()
+			runtime.ReadMemStats(&after)
+			return (after.Mallocs - before.Mallocs) / waiters, time.Since(start) / time.Duration(waiters)
+		}
+		short, _ := drain(20)
+		long, took := drain(400)
+		t.Logf("a handover takes %v and %d allocations, and %d in a short queue", took, long, short)
+		if long > short*3/2 || took > c.each*3/2 {
+			t.Errorf("a long queue is expensive; an uncontended use takes %v", c.each)
+		}
+	})
+}
+
+// An HTTP client can disconnect while its grant is being committed.
+func TestCanceledAcquireLeaseFreesKey(t *testing.T) {
+	lockLoad{"client", 1, 2 * ms, 50 * ms, 0}.run(t, func(t *testing.T, c *lockCallers) {
+		lock := must(collections.NewKeyedLockClient(c.servers[0], "l"))
+		acquire := func(key string) func(context.Context) error {
+			return func(ctx context.Context) error {
+				_, _, err := lock.AcquireLease(ctx, key, time.Hour, time.Minute)
+				return err
+			}
+		}
+		must(0, acquire("other")(c.ctx))
+		if _, err := c.timed(20*ms, acquire("k")); !errors.Is(err, collections.ErrOutcomeUnknown) {
+			t.Fatalf("AcquireLease returned %v", err)
+		}
+		if !c.use(5 * time.Second) {
+			t.Error("the key is still held")
 		}
 	})
 }
