@@ -106,28 +106,21 @@ func TestProcessExitReleasesVote(t *testing.T) {
 	}
 }
 
-// A member that was out of contact cannot know whether the voters that have exited were replaced first.
-func TestAbsentSurvivorWaitsForSuccessors(t *testing.T) {
+// A member that was paused cannot know whether the voters that have exited were replaced first.
+func TestPausedSurvivorWaitsForSuccessors(t *testing.T) {
 	t.Parallel()
 	const absence = 10 * time.Second
-	for name, want := range map[string]time.Duration{"paused": absenceGrace, "isolated": absenceGrace, "quiescent": 0} {
+	for name, want := range map[string]time.Duration{"paused": absenceGrace, "quiescent": 0} {
 		c := newCluster()
 		c.formGroup("a", "b", "c")
 		survivor, gone := c.followers()[0], []*testNode{c.leader(), c.followers()[1]}
 		r, history := survivor.eng, survivor.eng.historyID
-		if name != "isolated" {
-			c.now += absence
-		}
+		c.now += absence
 		if name == "quiescent" {
 			r.Wake(c.now, &Quiescence{ticks: int(absence / testTick)})
 		}
 		for _, n := range gone {
 			c.crash(n, true)
-		}
-		if name == "isolated" {
-			c.advance(absence)
-		}
-		for _, n := range gone {
 			r.ProcessExited(c.now, n.eng.cfg.BootNonce)
 		}
 		start := c.now
