@@ -106,7 +106,7 @@ func TestStrongQuery(t *testing.T) {
 		equal(t, "weak on the follower", query(t, g[1], groups.Weak), strong)
 		equal(t, "strong on the follower", query(t, g[1], groups.Strong), strong)
 
-		// A strong read on a follower takes one more round trip than on the leader, and a weak read takes none. Compare the
+		// A strong read takes one round trip on any of three voters, and a weak read takes none. Compare the
 		// minimum of many measurements, because single measurements are noisy.
 		fastest := func(best time.Duration, g *counterGroup, c groups.Consistency) time.Duration {
 			for range 30 {
@@ -117,7 +117,7 @@ func TestStrongQuery(t *testing.T) {
 			return best
 		}
 		onLeader, onFollower, weak := time.Hour, time.Hour, time.Hour
-		for started := time.Now(); onFollower <= onLeader || onFollower <= weak; {
+		for started := time.Now(); onLeader <= weak || onFollower <= weak; {
 			if onLeader < time.Hour && time.Since(started) > longTimeout {
 				t.Fatalf("strong on the follower took %v, on the leader %v, weak %v", onFollower, onLeader, weak)
 			}
