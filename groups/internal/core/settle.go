@@ -15,6 +15,8 @@ import (
 // voters, which a quorum of an odd number of new voters may not include. The leader therefore follows such a change with an empty
 // entry. Every member stores that entry together with a commit index that covers the change. Once the entry is committed, each
 // quorum has a member that knows of the change, also after a crash of all members.
+//
+// A removed member receives no further entries. If it leaves a single voter on disk, it waits for that voter to confirm the departure.
 type voterChange struct {
 	component
 	previous *member.Row   // the changed member as it was before; nil if the change has settled
@@ -25,16 +27,23 @@ type voterChange struct {
 // onChange handles a committed entry that has changed the vote of a member.
 func (v *voterChange) onChange(previous member.Row) {
 	settles := v.isLeader() || v.peers[v.leaderPeer()].announces(wire.SettlesVoters)
-	stays := v.table.Get(v.self) != nil // a removed member receives no further entries
-	if settles && stays && v.table.Voters()%2 == 1 && !v.cfg.Bugs.ForgetPromotions {
+	if v.isRemoved() {
+		settles = v.r.departure.isLeaving() && !v.r.departure.confirmed && v.table.Voters() == 1 && v.table.Durable()
+	}
+	if settles && v.table.Voters()%2 == 1 && !v.cfg.Bugs.ForgetPromotions {
 		v.previous = &previous
 	}
 }
 
-// work appends the empty entry on the leader, and ends the leader's wait as soon as a quorum has stored it.
+func (v *voterChange) isRemoved() bool { return v.table.Get(v.self) == nil }
+
+// work appends the empty entry on the leader, and ends the wait as soon as a quorum has stored it or the departure is confirmed.
 func (v *voterChange) work() {
 	switch {
-	case v.previous == nil || !v.isLeader():
+	case v.previous == nil:
+	case v.isRemoved() && v.r.departure.confirmed:
+		v.settle()
+	case !v.isLeader():
 	case v.entry == 0 && !v.r.rounds.paused():
 		appended := v.rn.Propose(nil) && v.r.syncRaft()
 		if appended && v.previous != nil {
@@ -58,7 +67,7 @@ func (v *voterChange) onEmptyEntry(e *raftpb.Entry) {
 
 // tick ends the wait of a follower whose leader appends no empty entry, as after a restart.
 func (v *voterChange) tick() {
-	if v.previous == nil || !v.following() || v.delivered < v.leaderCommit {
+	if v.previous == nil || v.isRemoved() || !v.following() || v.delivered < v.leaderCommit {
 		return
 	}
 	v.waited += v.cfg.Tick

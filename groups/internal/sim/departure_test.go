@@ -90,3 +90,46 @@ func TestLaggingObserverProvesDeparture(t *testing.T) {
 		t.Fatalf("read returned %s", got)
 	}
 }
+
+// One of two voters leaves, and the other's disk hangs before it has synced the commit of the removal. After a power failure, it would
+// need both voters, so both report two voters until the disk recovers.
+func TestDepartingVoterReportsRemovalOnceDurable(t *testing.T) {
+	for seed := uint64(1); seed <= sample(20); seed++ {
+		cryptotest.SetGlobalRandom(t, seed)
+		s := emptyFixture(t, seed)
+		for i, expect := range []int{1, joinOnly} {
+			s.Disks[i] = s.newDisk()
+			s.Start(i, core.Normal, expect)
+			s.within(20*time.Second, "a member that is online", func() bool { return s.nodes[i].Status.Online })
+		}
+		stays, gone := s.nodes[0], s.nodes[1]
+		s.within(10*time.Second, "two voters", func() bool { return gone.Status.Voters == 2 && s.leader() == stays })
+		s.Run(time.Second)
+
+		const hang = 30 * time.Second // longer than a follower waits for other changes to settle
+		var removal uint64
+		hung := false
+		s.Filter = func(from, _ *Node, m wire.Message) bool {
+			if x, ok := m.(*wire.Raft); ok && from == stays && !hung {
+				for _, e := range x.Msg.Entries {
+					if e.GetType() == raftpb.EntryConfChangeV2 {
+						removal = e.GetIndex()
+					}
+				}
+				if hung = removal != 0 && x.Msg.GetCommit() >= removal; hung {
+					s.HangDisk(stays.Index, hang)
+				}
+			}
+			return true
+		}
+		gone.do(func() { gone.eng.RequestLeave(gone.clock()) })
+		s.within(10*time.Second, "the commit of the removal", func() bool { return hung })
+		if s.Until(hang-time.Second, func() bool { return gone.Left || gone.Status.Voters != 2 || stays.Status.Voters != 2 }) {
+			t.Fatalf("seed %d: before the sync, left=%v with %d and %d voters", seed, gone.Left, gone.Status.Voters, stays.Status.Voters)
+		}
+		s.within(10*time.Second, "departure", func() bool { return gone.Left })
+		if gone.Status.Voters != 1 || len(gone.Status.Members) != 1 {
+			t.Fatalf("seed %d: after the departure, the members are %v", seed, gone.Status.Members)
+		}
+	}
+}

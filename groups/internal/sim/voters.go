@@ -60,9 +60,6 @@ func isQuorumOfAll(nodes []*Node, sets []voterSet) bool {
 
 // recordStatus keeps the status that has reported the latest voters.
 func (w *World) recordStatus(s *core.Status) {
-	if s.Voters == 1 && !slices.ContainsFunc(s.Members, func(m core.Member) bool { return m.ID == s.Member }) {
-		return // a departing voter shows its removal before the last voter has stored and confirmed it
-	}
 	last := w.reported
 	if s.Online && (last == nil || (s.HistoryID == last.HistoryID && s.RaftIndex > last.RaftIndex) ||
 		len(s.Ancestry.Parents) > len(last.Ancestry.Parents)) {
