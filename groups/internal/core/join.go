@@ -308,6 +308,8 @@ func (j *joiner) onRemoved(from id.PeerID, m *wire.Removed) {
 		j.r.hellos.announce()
 		j.joinBest()
 	case m.HistoryID != j.historyID:
+	case j.r.departure.isLeaving() && h.Leader != from && j.r.voterChange.reportsVote() && j.r.voterChange.leavesOneVoterOnDisk():
+		// Only the leader knows whether it has synced the removal.
 	case j.r.departure.active:
 		j.r.departure.confirm()
 	default:

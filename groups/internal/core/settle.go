@@ -1,6 +1,7 @@
 package core
 
 import (
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -28,7 +29,7 @@ type voterChange struct {
 func (v *voterChange) onChange(previous member.Row) {
 	settles := v.isLeader() || v.peers[v.leaderPeer()].announces(wire.SettlesVoters)
 	if v.isRemoved() {
-		settles = v.r.departure.isLeaving() && !v.r.departure.confirmed && v.table.Voters() == 1 && v.table.Durable()
+		settles = v.r.departure.isLeaving() && !v.r.departure.confirmed && v.leavesOneVoterOnDisk()
 	}
 	if settles && v.table.Voters()%2 == 1 && !v.cfg.Bugs.ForgetPromotions {
 		v.previous = &previous
@@ -36,6 +37,13 @@ func (v *voterChange) onChange(previous member.Row) {
 }
 
 func (v *voterChange) isRemoved() bool { return v.table.Get(v.self) == nil }
+
+// leavesOneVoterOnDisk reports whether there is only one other voter, and it has a durable log. That voter needs this member's vote
+// after a power failure, until it has synced the commit of the removal.
+func (v *voterChange) leavesOneVoterOnDisk() bool {
+	others := slices.DeleteFunc(v.table.All(), func(row *member.Row) bool { return !row.Voter || row.ID == v.self })
+	return len(others) == 1 && others[0].Durable
+}
 
 // work appends the empty entry on the leader, and ends the wait as soon as a quorum has stored it or the departure is confirmed.
 func (v *voterChange) work() {

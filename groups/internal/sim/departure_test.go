@@ -92,14 +92,14 @@ func TestLaggingObserverProvesDeparture(t *testing.T) {
 }
 
 // One of two voters leaves, and the other's disk hangs before it has synced the commit of the removal. After a power failure, it would
-// need both voters, so both report two voters until the disk recovers.
+// need both voters, so both report two voters until the disk recovers. An observer that has synced the commit does not change that.
 func TestDepartingVoterReportsRemovalOnceDurable(t *testing.T) {
 	for seed := uint64(1); seed <= sample(20); seed++ {
 		cryptotest.SetGlobalRandom(t, seed)
 		s := emptyFixture(t, seed)
-		for i, expect := range []int{1, joinOnly} {
+		for i, pref := range []core.Preference{core.Normal, core.Normal, core.Observer}[:2+seed%2] {
 			s.Disks[i] = s.newDisk()
-			s.Start(i, core.Normal, expect)
+			s.Start(i, pref, []int{1, joinOnly, joinOnly}[i])
 			s.within(20*time.Second, "a member that is online", func() bool { return s.nodes[i].Status.Online })
 		}
 		stays, gone := s.nodes[0], s.nodes[1]
@@ -128,7 +128,7 @@ func TestDepartingVoterReportsRemovalOnceDurable(t *testing.T) {
 			t.Fatalf("seed %d: before the sync, left=%v with %d and %d voters", seed, gone.Left, gone.Status.Voters, stays.Status.Voters)
 		}
 		s.within(10*time.Second, "departure", func() bool { return gone.Left })
-		if gone.Status.Voters != 1 || len(gone.Status.Members) != 1 {
+		if gone.Status.Voters != 1 || len(gone.Status.Members) != len(s.nodes)-1 {
 			t.Fatalf("seed %d: after the departure, the members are %v", seed, gone.Status.Members)
 		}
 	}
