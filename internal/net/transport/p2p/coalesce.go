@@ -30,7 +30,7 @@ func (t coalescingTransport) SecureOutbound(ctx context.Context, insecure net.Co
 }
 
 func secureCoalesced(insecure net.Conn, secure func(net.Conn) (sec.SecureConn, error)) (sec.SecureConn, error) {
-	raw := &coalescer{Conn: insecure, write: limitUnsent(insecure)}
+	raw := &coalescer{Conn: insecure, read: insecure.Read, write: limitUnsent(insecure)}
 	c, err := secure(raw)
 	if err != nil {
 		return nil, err
@@ -41,6 +41,7 @@ func secureCoalesced(insecure net.Conn, secure func(net.Conn) (sec.SecureConn, e
 			return nil, err
 		}
 	}
+	raw.read = socketReader(insecure) // only now, because a pipelinedConn must see the first bytes
 	return &coalescedConn{SecureConn: c, raw: raw}, nil
 }
 
@@ -81,6 +82,7 @@ func (c *coalescedConn) Close() error {
 // handshake, it passes them through.
 type coalescer struct {
 	net.Conn
+	read func([]byte) (int, error) // reads from Conn
 
 	mu    sync.Mutex                // held while writing; guards the following fields
 	write func([]byte) (int, error) // writes to Conn
@@ -92,6 +94,8 @@ var coalesceBuffers = sync.Pool{New: func() any {
 	b := make([]byte, 0, coalesceBufferSize)
 	return &b
 }}
+
+func (c *coalescer) Read(b []byte) (int, error) { return c.read(b) }
 
 func (c *coalescer) cork() {
 	c.mu.Lock()

@@ -18,23 +18,29 @@ const maxSocketSegment = 64 << 10
 // limitUnsent returns a function that writes to c, and that blocks while the socket holds about two quanta that it has
 // not sent; see [link.Meter]. It does not limit the data in flight. The function is not safe for concurrent use.
 func limitUnsent(c net.Conn) (write func([]byte) (int, error)) {
-	socket, ok := c.(syscall.Conn)
-	if !ok {
+	raw := rawConnOf(c)
+	if raw == nil {
 		return c.Write
 	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return c.Write
+	return (&unsentLimiter{extendSegment: socketWriter(c), raw: raw}).write
+}
+
+// rawConnOf returns the socket of c, or nil if it has none.
+func rawConnOf(c net.Conn) syscall.RawConn {
+	if socket, ok := c.(syscall.Conn); ok {
+		if raw, err := socket.SyscallConn(); err == nil {
+			return raw
+		}
 	}
-	return (&unsentLimiter{conn: c, raw: raw}).write
+	return nil
 }
 
 type unsentLimiter struct {
-	conn    net.Conn
-	raw     syscall.RawConn
-	meter   link.Meter
-	limit   int // the value of TCP_NOTSENT_LOWAT
-	segment int // bytes since the last segment was ended
+	extendSegment func([]byte) (int, error)
+	raw           syscall.RawConn
+	meter         link.Meter
+	limit         int // the value of TCP_NOTSENT_LOWAT
+	segment       int // bytes since the last segment was ended
 }
 
 func (u *unsentLimiter) write(b []byte) (int, error) {
@@ -46,7 +52,7 @@ func (u *unsentLimiter) write(b []byte) (int, error) {
 	}
 	u.segment = min(u.segment+len(b), maxSocketSegment)
 	if u.segment < quantum {
-		return u.conn.Write(b)
+		return u.extendSegment(b)
 	}
 	u.segment = 0
 	return u.endSegment(b)

@@ -4,5 +4,5 @@ package p2p
 
 import "net"
 
-// limitUnsent returns c.Write. The unsent data in a socket's buffer is limited only on Linux.
-func limitUnsent(c net.Conn) (write func([]byte) (int, error)) { return c.Write }
+// limitUnsent sets no limit. The unsent data in a socket's buffer is limited only on Linux.
+func limitUnsent(c net.Conn) (write func([]byte) (int, error)) { return socketWriter(c) }

@@ -41,7 +41,7 @@ func (u tcpUpgrader) Upgrade(
 	return u.Upgrader.Upgrade(ctx, t, c, dir, p, scope)
 }
 
-// socketConn is a connection that exposes its socket, which limitUnsent needs.
+// socketConn is a connection that exposes its socket, which limitUnsent and socketReader need.
 type socketConn interface {
 	manet.Conn
 	syscall.Conn
