@@ -291,7 +291,7 @@ func (j *joiner) onAdmitted(from id.PeerID, m *wire.Admitted) {
 	j.r.hellos.announce()
 }
 
-// onRemoved handles the notice that this member was removed. Any member of the same history may send it, because all
+// onRemoved handles the notice that this member was removed. Usually, any member of the same history may send it, because all
 // members that this member knows may be gone.
 func (j *joiner) onRemoved(from id.PeerID, m *wire.Removed) {
 	if m.Member != j.self {
@@ -308,8 +308,7 @@ func (j *joiner) onRemoved(from id.PeerID, m *wire.Removed) {
 		j.r.hellos.announce()
 		j.joinBest()
 	case m.HistoryID != j.historyID:
-	case j.r.departure.isLeaving() && h.Leader != from && j.r.voterChange.reportsVote() && j.r.voterChange.leavesOneVoterOnDisk():
-		// Only the leader knows whether it has synced the removal.
+	case h.Leader != from && j.r.voterChange.needsLeaderConfirmation():
 	case j.r.departure.active:
 		j.r.departure.confirm()
 	default:

@@ -372,7 +372,7 @@ func (d *departure) anyVoterStaying() bool {
 // leader makes that change if its release supports the Closing condition.
 func (d *departure) awaitsSpare() bool {
 	if !d.isShuttingDown() || !d.isVoter() {
-		return d.isShuttingDown() && d.r.voterChange.reportsVote() && !d.r.voterChange.isRemoved()
+		return d.isShuttingDown() && d.r.voterChange.reportsVote() && !d.r.voterChange.removesSelf()
 	}
 	if !d.isLeader() {
 		leader, ok := d.reachableLeader()

@@ -173,7 +173,7 @@ func (r *Replica) onMemberRemoved(row *member.Row) {
 	case row.ID == r.self && r.cfg.offline:
 		r.cfg.Self = row.Peer // the table no longer has it
 	case row.ID == r.self:
-		r.evicted = true
+		r.evicted = !r.voterChange.removesSelf() // otherwise it rejoins when the leader confirms the removal
 	case r.isLeader():
 		r.afterRecordSync(func() { r.send(row.Peer, &wire.Left{HistoryID: r.historyID, Member: row.ID}) })
 	}

@@ -17,7 +17,8 @@ import (
 // entry. Every member stores that entry together with a commit index that covers the change. Once the entry is committed, each
 // quorum has a member that knows of the change, also after a crash of all members.
 //
-// A removed member receives no further entries. If it leaves a single voter on disk, it waits for that voter to confirm the departure.
+// A removed member receives no further entries. If only one voter remains and that voter is durable, the removed member
+// keeps its ID and its log until the leader confirms the removal.
 type voterChange struct {
 	component
 	previous *member.Row   // the changed member as it was before; nil if the change has settled
@@ -28,30 +29,36 @@ type voterChange struct {
 // onChange handles a committed entry that has changed the vote of a member.
 func (v *voterChange) onChange(previous member.Row) {
 	settles := v.isLeader() || v.peers[v.leaderPeer()].announces(wire.SettlesVoters)
-	if v.isRemoved() {
-		settles = v.r.departure.isLeaving() && !v.r.departure.confirmed && v.leavesOneVoterOnDisk()
+	if v.table.Get(v.self) == nil {
+		settles = previous.ID == v.self && !v.r.departure.confirmed && v.hasSoleDurablePartner()
 	}
 	if settles && v.table.Voters()%2 == 1 && !v.cfg.Bugs.ForgetPromotions {
 		v.previous = &previous
 	}
 }
 
-func (v *voterChange) isRemoved() bool { return v.table.Get(v.self) == nil }
+// removesSelf reports whether the change that has not settled is this member's removal.
+func (v *voterChange) removesSelf() bool { return v.previous != nil && v.table.Get(v.self) == nil }
 
-// leavesOneVoterOnDisk reports whether there is only one other voter, and it has a durable log. That voter needs this member's vote
+// hasSoleDurablePartner reports whether there is only one other voter, and it has a durable log. That voter needs this member's vote
 // after a power failure, until it has synced the commit of the removal.
-func (v *voterChange) leavesOneVoterOnDisk() bool {
+func (v *voterChange) hasSoleDurablePartner() bool {
 	others := slices.DeleteFunc(v.table.All(), func(row *member.Row) bool { return !row.Voter || row.ID == v.self })
 	return len(others) == 1 && others[0].Durable
+}
+
+// needsLeaderConfirmation reports whether this member must ignore other members' notices of its removal. They cannot know whether
+// the last voter has synced it.
+func (v *voterChange) needsLeaderConfirmation() bool {
+	return v.reportsVote() && (v.r.departure.isLeaving() || v.removesSelf()) && v.hasSoleDurablePartner()
 }
 
 // work appends the empty entry on the leader, and ends the wait as soon as a quorum has stored it or the departure is confirmed.
 func (v *voterChange) work() {
 	switch {
-	case v.previous == nil:
-	case v.isRemoved() && v.r.departure.confirmed:
+	case v.removesSelf() && v.r.departure.confirmed:
 		v.settle()
-	case !v.isLeader():
+	case v.previous == nil || !v.isLeader():
 	case v.entry == 0 && !v.r.rounds.paused():
 		appended := v.rn.Propose(nil) && v.r.syncRaft()
 		if appended && v.previous != nil {
@@ -75,7 +82,7 @@ func (v *voterChange) onEmptyEntry(e *raftpb.Entry) {
 
 // tick ends the wait of a follower whose leader appends no empty entry, as after a restart.
 func (v *voterChange) tick() {
-	if v.previous == nil || v.isRemoved() || !v.following() || v.delivered < v.leaderCommit {
+	if v.previous == nil || v.removesSelf() || !v.following() || v.delivered < v.leaderCommit {
 		return
 	}
 	v.waited += v.cfg.Tick

@@ -92,44 +92,60 @@ func TestLaggingObserverProvesDeparture(t *testing.T) {
 }
 
 // One of two voters leaves, and the other's disk hangs before it has synced the commit of the removal. After a power failure, it would
-// need both voters, so both report two voters until the disk recovers. An observer that has synced the commit does not change that.
+// need both voters, so both report two voters until the disk recovers. That also holds if an observer has synced the commit, and if
+// the departure is canceled before or after the member applies its removal.
 func TestDepartingVoterReportsRemovalOnceDurable(t *testing.T) {
-	for seed := uint64(1); seed <= sample(20); seed++ {
-		cryptotest.SetGlobalRandom(t, seed)
-		s := emptyFixture(t, seed)
-		for i, pref := range []core.Preference{core.Normal, core.Normal, core.Observer}[:2+seed%2] {
-			s.Disks[i] = s.newDisk()
-			s.Start(i, pref, []int{1, joinOnly, joinOnly}[i])
-			s.within(20*time.Second, "a member that is online", func() bool { return s.nodes[i].Status.Online })
-		}
-		stays, gone := s.nodes[0], s.nodes[1]
-		s.within(10*time.Second, "two voters", func() bool { return gone.Status.Voters == 2 && s.leader() == stays })
-		s.Run(time.Second)
+	const never, hang = time.Hour, 30 * time.Second // the hang is longer than a follower waits for other changes to settle
+	for _, cancelAfter := range []time.Duration{never, 0, time.Second} {
+		for seed := uint64(1); seed <= sample(10); seed++ {
+			t.Run(fmt.Sprintf("cancel after %v, seed %d", cancelAfter, seed), func(t *testing.T) {
+				cryptotest.SetGlobalRandom(t, seed)
+				s := emptyFixture(t, seed)
+				for i, pref := range []core.Preference{core.Normal, core.Normal, core.Observer}[:2+seed%2] {
+					s.Disks[i] = s.newDisk()
+					s.Start(i, pref, []int{1, joinOnly, joinOnly}[i])
+					s.within(20*time.Second, "a member that is online", func() bool { return s.nodes[i].Status.Online })
+				}
+				stays, gone := s.nodes[0], s.nodes[1]
+				s.within(10*time.Second, "two voters", func() bool { return gone.Status.Voters == 2 && s.leader() == stays })
+				s.Run(time.Second)
 
-		const hang = 30 * time.Second // longer than a follower waits for other changes to settle
-		var removal uint64
-		hung := false
-		s.Filter = func(from, _ *Node, m wire.Message) bool {
-			if x, ok := m.(*wire.Raft); ok && from == stays && !hung {
-				for _, e := range x.Msg.Entries {
-					if e.GetType() == raftpb.EntryConfChangeV2 {
-						removal = e.GetIndex()
-					}
+				member, hung := gone.Status.Member, hangAtChange(s.World, stays, hang)
+				gone.do(func() { gone.eng.RequestLeave(gone.clock()) })
+				s.within(10*time.Second, "the commit of the removal", hung)
+				s.After(cancelAfter, func() { gone.do(func() { gone.eng.CancelLeave(gone.clock()) }) })
+				if s.Until(hang-time.Second, func() bool { return gone.Left || gone.Status.Voters != 2 || stays.Status.Voters != 2 }) {
+					t.Fatalf("before the sync, left=%v with %d and %d voters", gone.Left, gone.Status.Voters, stays.Status.Voters)
 				}
-				if hung = removal != 0 && x.Msg.GetCommit() >= removal; hung {
-					s.HangDisk(stays.Index, hang)
+				if cancelAfter != never {
+					s.within(20*time.Second, "a new membership", func() bool { return gone.Status.Member != member && s.Converged() })
+					return
 				}
-			}
-			return true
-		}
-		gone.do(func() { gone.eng.RequestLeave(gone.clock()) })
-		s.within(10*time.Second, "the commit of the removal", func() bool { return hung })
-		if s.Until(hang-time.Second, func() bool { return gone.Left || gone.Status.Voters != 2 || stays.Status.Voters != 2 }) {
-			t.Fatalf("seed %d: before the sync, left=%v with %d and %d voters", seed, gone.Left, gone.Status.Voters, stays.Status.Voters)
-		}
-		s.within(10*time.Second, "departure", func() bool { return gone.Left })
-		if gone.Status.Voters != 1 || len(gone.Status.Members) != len(s.nodes)-1 {
-			t.Fatalf("seed %d: after the departure, the members are %v", seed, gone.Status.Members)
+				s.within(10*time.Second, "departure", func() bool { return gone.Left })
+				if gone.Status.Voters != 1 || len(gone.Status.Members) != len(s.nodes)-1 {
+					t.Fatalf("after the departure, the members are %v", gone.Status.Members)
+				}
+			})
 		}
 	}
+}
+
+// hangAtChange hangs the leader's disk when it announces the commit of its next configuration change.
+func hangAtChange(w *World, leader *Node, d time.Duration) (hung func() bool) {
+	var change uint64
+	w.Filter = func(from, _ *Node, m wire.Message) bool {
+		if x, ok := m.(*wire.Raft); ok && from == leader {
+			for _, e := range x.Msg.Entries {
+				if e.GetType() == raftpb.EntryConfChangeV2 {
+					change = e.GetIndex()
+				}
+			}
+			if change != 0 && x.Msg.GetCommit() >= change {
+				w.HangDisk(leader.Index, d)
+				w.Filter = nil
+			}
+		}
+		return true
+	}
+	return func() bool { return w.Filter == nil }
 }

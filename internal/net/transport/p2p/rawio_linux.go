@@ -16,11 +16,11 @@ import (
 // which the runtime does not see.
 //
 // The monitor thread also preempts goroutines, and otherwise sleeps until the next timer. A message may start a long
-// computation, so reads are raw only while a timer limits that sleep.
+// computation, so reads are raw only while a timer limits that sleep. Writes start no work, so they need no timer.
 
 const (
 	rawInterval = 10 * time.Millisecond // the longest delay that raw reads add to a preemption
-	busyReads   = 16                    // system calls per rawInterval from which a timer costs less than it saves
+	busyReads   = 16                    // read attempts per rawInterval from which a timer costs less than it saves
 )
 
 // socketReader returns a function that works like c.Read, but reads directly from the socket if c has one. c must not
