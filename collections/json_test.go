@@ -240,3 +240,14 @@ func TestTwoVersionsOfATypeOnOneNode(t *testing.T) {
 		}
 	})
 }
+
+// A typed handle declares its types in the background. A JSON handle on its node can write before that has finished.
+func TestJSONHandleWritesBeforeDeclaration(t *testing.T) {
+	t.Parallel()
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
+		typed := mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(0), "m"))
+		json := mustOpen[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(0), "m"))
+		mustWrite[text](t)(json.Put(t.Context(), "1", "10"))
+		checkEntries(t, typed.All(), map[int]int{1: 10})
+	})
+}

@@ -38,6 +38,8 @@ type member struct {
 	earlyClaims earlyClaims
 	// lengthConfirmed is set once a strong read has confirmed the length of a list; see preserveOverfull.
 	lengthConfirmed atomic.Bool
+	// declaresTypes is set once a writer that has types is fully open.
+	declaresTypes atomic.Bool
 	// resultWarningMinute is the Unix time of the last warning about dropped results, in minutes.
 	resultWarningMinute atomic.Uint32
 	// losses is not enabled in a proxy, whose clients have their own.
@@ -118,6 +120,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 			c.startMaintenance(logger)
 		}
 	})
+	c.declaresTypes.Store(!reader && c.Types.Current.Load() != nil)
 	c.startServing()
 	return c, nil
 }
@@ -160,6 +163,28 @@ func (c *member) inspect(f func(*stateMachine)) {
 
 func (c *member) Perform(ctx context.Context, x exchange.Exchange, _ exchange.CallMode) error {
 	return serveExchange(ctx, c, x, nil)
+}
+
+// PrepareUndeclared implements engine.Backend. A JSON handle without types waits for the types of another writer on this node,
+// whose declaration in the background may not have finished.
+func (c *member) PrepareUndeclared(ctx context.Context) error {
+	if c.Types.Current.Load() != nil {
+		return nil
+	}
+	for _, other := range c.instance.handles() {
+		if !other.declaresTypes.Load() {
+			continue
+		}
+		err := other.EnsureDeclared(ctx)
+		c.Types.AdoptSchema(new(c.Schema()))
+		if c.Types.Current.Load() != nil {
+			return nil
+		}
+		if !errors.Is(err, groups.ErrClosed) {
+			return err
+		}
+	}
+	return nil
 }
 
 func (c *member) Declare(ctx context.Context) error {
