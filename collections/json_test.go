@@ -244,10 +244,23 @@ func TestTwoVersionsOfATypeOnOneNode(t *testing.T) {
 // A typed handle declares its types in the background. A JSON handle on its node can write before that has finished.
 func TestJSONHandleWritesBeforeDeclaration(t *testing.T) {
 	t.Parallel()
-	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
-		typed := mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(0), "m"))
-		json := mustOpen[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(0), "m"))
-		mustWrite[text](t)(json.Put(t.Context(), "1", "10"))
-		checkEntries(t, typed.All(), map[int]int{1: 10})
-	})
+	for _, method := range []string{"Put", "Update"} {
+		t.Run(method, func(t *testing.T) {
+			withNet(t, 1, func(t *testing.T, net *testnet.Net) {
+				typed, typedErr := collections.NewMap[int, int](net.Node(0), "m")
+				json, jsonErr := collections.NewMap[text, text](net.Node(0), "m")
+				if err := errors.Join(typedErr, jsonErr); err != nil {
+					t.Fatal(err)
+				}
+				defer typed.Close()
+				defer json.Close()
+				if method == "Put" {
+					mustWrite[text](t)(json.Put(t.Context(), "1", "10"))
+				} else {
+					mustWrite[text](t)(json.Update(t.Context(), "1", func(text, bool) (text, bool) { return "10", true }))
+				}
+				checkEntries(t, typed.All(), map[int]int{1: 10})
+			})
+		})
+	}
 }

@@ -15,6 +15,11 @@ import (
 
 // Update implements Handle.
 func (c *Collection) Update(ctx context.Context, key any, e UpdateFunc) (out Outcome, err error) {
+	if c.Types.Current.Load() == nil { // other handles need no schema to encode the key
+		if err := c.PrepareWrite(ctx); err != nil {
+			return out, err
+		}
+	}
 	if err := c.settleTypes(ctx, key, nil); err != nil {
 		return out, err
 	}

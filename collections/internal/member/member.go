@@ -168,7 +168,7 @@ func (c *member) Perform(ctx context.Context, x exchange.Exchange, _ exchange.Ca
 // PrepareUndeclared implements engine.Backend. A JSON handle without types waits for the types of another writer on this node,
 // whose declaration in the background may not have finished.
 func (c *member) PrepareUndeclared(ctx context.Context) error {
-	if c.Types.Current.Load() != nil {
+	if c.Types.Current.Load() != nil || c.closing.Err() != nil {
 		return nil
 	}
 	for _, other := range c.instance.handles() {
