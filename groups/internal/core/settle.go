@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/mosaik-go/mosaik/groups/internal/member"
+	"github.com/mosaik-go/mosaik/groups/internal/recovery"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
@@ -18,7 +19,8 @@ import (
 // quorum has a member that knows of the change, also after a crash of all members.
 //
 // A removed member receives no further entries. If only one voter remains and that voter is durable, the removed member
-// keeps its ID and its log until the leader confirms the removal.
+// keeps its ID and its log until it restarts or the leader confirms the removal. Meanwhile, it handles a quorum loss like any
+// other member.
 type voterChange struct {
 	component
 	previous *member.Row   // the changed member as it was before; nil if the change has settled
@@ -48,9 +50,13 @@ func (v *voterChange) hasSoleDurablePartner() bool {
 }
 
 // needsLeaderConfirmation reports whether this member must ignore other members' notices of its removal. They cannot know whether
-// the last voter has synced it.
+// the last voter has synced it. After a canceled departure, the entry that takes this member's vote may not be applied here yet.
 func (v *voterChange) needsLeaderConfirmation() bool {
-	return v.reportsVote() && (v.r.departure.isLeaving() || v.removesSelf()) && v.hasSoleDurablePartner()
+	if !v.reportsVote() || !v.hasSoleDurablePartner() {
+		return false
+	}
+	pending, _, _ := v.r.recoverer.pendingChanges() // a failed log stops the engine
+	return v.r.departure.isLeaving() || v.removesSelf() || slices.Contains(pending, recovery.Change{Member: v.self})
 }
 
 // work appends the empty entry on the leader, and ends the wait as soon as a quorum has stored it or the departure is confirmed.

@@ -99,17 +99,7 @@ func TestDepartingVoterReportsRemovalOnceDurable(t *testing.T) {
 	for _, cancelAfter := range []time.Duration{never, 0, time.Second} {
 		for seed := uint64(1); seed <= sample(10); seed++ {
 			t.Run(fmt.Sprintf("cancel after %v, seed %d", cancelAfter, seed), func(t *testing.T) {
-				cryptotest.SetGlobalRandom(t, seed)
-				s := emptyFixture(t, seed)
-				for i, pref := range []core.Preference{core.Normal, core.Normal, core.Observer}[:2+seed%2] {
-					s.Disks[i] = s.newDisk()
-					s.Start(i, pref, []int{1, joinOnly, joinOnly}[i])
-					s.within(20*time.Second, "a member that is online", func() bool { return s.nodes[i].Status.Online })
-				}
-				stays, gone := s.nodes[0], s.nodes[1]
-				s.within(10*time.Second, "two voters", func() bool { return gone.Status.Voters == 2 && s.leader() == stays })
-				s.Run(time.Second)
-
+				s, stays, gone := startTwoVoters(t, seed, seed%2 == 1)
 				member, hung := gone.Status.Member, hangAtChange(s.World, stays, hang)
 				gone.do(func() { gone.eng.RequestLeave(gone.clock()) })
 				s.within(10*time.Second, "the commit of the removal", hung)
@@ -128,6 +118,89 @@ func TestDepartingVoterReportsRemovalOnceDurable(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A departure is canceled, and only the observer learns that the removal is committed. The member ignores the observer's notice, so
+// the other voter still has a quorum after a power failure.
+func TestCanceledDepartureIgnoresObserver(t *testing.T) {
+	for seed := uint64(1); seed <= sample(10); seed++ {
+		s, stays, gone := startTwoVoters(t, seed, true)
+		s.add(stays, time.Second)
+		hung := hangAtChange(s.World, stays, 10*time.Second)
+		hangFilter := s.Filter
+		s.Filter = func(from, to *Node, m wire.Message) bool {
+			hangFilter(from, to, m)
+			if hung() {
+				s.Block(stays.Index, gone.Index)
+			}
+			return !hung() || to != gone
+		}
+		member := gone.Status.Member
+		gone.do(func() { gone.eng.RequestLeave(gone.clock()) })
+		s.within(10*time.Second, "the commit of the removal", hung)
+		gone.do(func() { gone.eng.CancelLeave(gone.clock()) })
+		if s.Until(9*time.Second, func() bool { return gone.Status.Member != member }) {
+			t.Fatalf("seed %d: the member gave up its vote before the sync", seed)
+		}
+		s.Crash(stays, false)
+		s.Heal()
+		s.Run(time.Second)
+		s.Start(stays.Index, core.Normal, joinOnly)
+		s.within(30*time.Second, "a new membership", func() bool { return gone.Status.Member != member && s.Converged() })
+	}
+}
+
+// The last voter is lost before it confirms a removal that outlasted its departure, and an operator recovers the observer. The removed
+// member follows while the catalog still lists that voter. It keeps its log if the observer lacks a command.
+func TestRecoveryDuringUnconfirmedRemoval(t *testing.T) {
+	for seed := uint64(1); seed <= 2*sample(10); seed++ {
+		s, lost, removed := startTwoVoters(t, seed, true)
+		observer, observerLags := s.nodes[2], seed%2 == 0
+		if observerLags {
+			s.Crash(observer, false)
+		}
+		s.add(lost, time.Second)
+		member, hung := removed.Status.Member, hangAtChange(s.World, lost, time.Hour)
+		removed.do(func() { removed.eng.RequestLeave(removed.clock()) })
+		s.within(10*time.Second, "the commit of the removal", hung)
+		s.Run(time.Second)
+		removed.do(func() { removed.eng.CancelLeave(removed.clock()) })
+
+		s.Crash(lost, false)
+		s.Crash(observer, false)
+		s.recoverStopped(observer, false)
+		s.Run(time.Second)
+		recovered := s.Start(observer.Index, core.Normal, joinOnly)
+		if observerLags {
+			if s.Until(time.Minute, func() bool { return removed.Status.Member != member }) {
+				t.Fatalf("seed %d: the member abandoned the last copy of a command", seed)
+			}
+			continue
+		}
+		s.within(12*time.Second, "a new membership", func() bool { return removed.Status.Online && recovered.Status.Voters == 2 })
+		if got := s.read(removed); got != "1" {
+			t.Fatalf("seed %d: read returned %s", seed, got)
+		}
+	}
+}
+
+// startTwoVoters returns a group on disk with two voters and, optionally, an observer.
+func startTwoVoters(t *testing.T, seed uint64, withObserver bool) (s *fixture, leader, follower *Node) {
+	cryptotest.SetGlobalRandom(t, seed)
+	s = emptyFixture(t, seed)
+	prefs := []core.Preference{core.Normal, core.Normal}
+	if withObserver {
+		prefs = append(prefs, core.Observer)
+	}
+	for i, pref := range prefs {
+		s.Disks[i] = s.newDisk()
+		s.Start(i, pref, []int{1, joinOnly, joinOnly}[i])
+		s.within(20*time.Second, "a member that is online", func() bool { return s.nodes[i].Status.Online })
+	}
+	leader, follower = s.nodes[0], s.nodes[1]
+	s.within(10*time.Second, "two voters", func() bool { return follower.Status.Voters == 2 && s.leader() == leader })
+	s.Run(time.Second)
+	return s, leader, follower
 }
 
 // hangAtChange hangs the leader's disk when it announces the commit of its next configuration change.
