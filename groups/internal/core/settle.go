@@ -19,8 +19,7 @@ import (
 // quorum has a member that knows of the change, also after a crash of all members.
 //
 // A removed member receives no further entries. If only one voter remains and that voter is durable, the removed member
-// keeps its ID and its log until it restarts or the leader confirms the removal. Meanwhile, it handles a quorum loss like any
-// other member.
+// keeps its ID and its log until it restarts or the leader confirms the removal.
 type voterChange struct {
 	component
 	previous *member.Row   // the changed member as it was before; nil if the change has settled
