@@ -177,7 +177,8 @@ type Outcome[T any] struct {
 //
 // Either all type arguments of a handle are JSON, or none is. A node can have both JSON handles and typed handles to
 // one collection, and the JSON handles need no second copy of the values. codec.JSON documents the format. Writes fail
-// with [ErrNotApplied] until a program with Go types has opened the collection for writing.
+// with [ErrNotApplied] until a program with Go types has opened the collection for writing and the group has committed
+// those types. A replica waits for that commit while the typed handle is open on its node.
 //
 // JSON handles open collections of any type. To create a collection whose values can be any JSON, use the value type
 // any; see docs/reference/types.md.

@@ -264,3 +264,15 @@ func TestJSONHandleWritesBeforeDeclaration(t *testing.T) {
 		})
 	}
 }
+
+func TestClosedJSONHandleWithoutTypes(t *testing.T) {
+	t.Parallel()
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
+		json, err := collections.NewMap[text, text](net.Node(0), "m")
+		checkNoError(t, err)
+		checkNoError(t, json.Close())
+		if _, err := json.Put(t.Context(), "1", "10"); !errors.Is(err, collections.ErrClosed) || !errors.Is(err, collections.ErrNotApplied) {
+			t.Fatalf("Put returned %v", err)
+		}
+	})
+}

@@ -168,11 +168,11 @@ func (c *member) Perform(ctx context.Context, x exchange.Exchange, _ exchange.Ca
 // PrepareUndeclared implements engine.Backend. A JSON handle without types waits for the types of another writer on this node,
 // whose declaration in the background may not have finished.
 func (c *member) PrepareUndeclared(ctx context.Context) error {
-	if c.Types.Current.Load() != nil || c.closing.Err() != nil {
+	if c.Types.Current.Load() != nil {
 		return nil
 	}
 	for _, other := range c.instance.handles() {
-		if !other.declaresTypes.Load() {
+		if !other.declaresTypes.Load() || c.closing.Err() != nil {
 			continue
 		}
 		err := other.EnsureDeclared(ctx)
@@ -180,9 +180,12 @@ func (c *member) PrepareUndeclared(ctx context.Context) error {
 		if c.Types.Current.Load() != nil {
 			return nil
 		}
-		if !errors.Is(err, groups.ErrClosed) {
+		if err != nil && !errors.Is(err, groups.ErrClosed) {
 			return err
 		}
+	}
+	if c.closing.Err() != nil {
+		return fault.NotApplied(groups.ErrClosed)
 	}
 	return nil
 }
