@@ -22,7 +22,7 @@ var comparisons = []comparison{
 	{"commands on disk, 256 callers", "dragonboat", cell{"commands on disk, 1 |", 2, 4}, cell{}},
 	{"strong reads, 1 caller", "hashicorp/raft", cell{"strong reads, 1 |", 0, 2}, cell{}},
 	{"strong reads, 16 callers", "hashicorp/raft", cell{"strong reads, 1 |", 1, 2}, cell{}},
-	{"failover, leader killed", "etcd", cell{"failover, leader killed", 0, 4}, cell{"failover, leader killed", 0, 1}},
+	{"failover, leader killed", "dragonboat", cell{"failover, leader killed", 0, 3}, cell{"failover, leader killed", 0, 1}},
 	{"failover, round trip of 80 ms", "etcd", cell{"failover, ms", 0, 3}, cell{"failover, ms", 0, 2}},
 	{"map puts, 256 callers", "NATS", cell{"put, 256", 0, 1}, cell{"put, 256", 0, 3}},
 	{"HTTP puts, 64 connections", "etcd", cell{"put, 64", 0, 3}, cell{}},
