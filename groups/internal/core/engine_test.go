@@ -402,3 +402,19 @@ func TestNewRejectsInvalidConfig(t *testing.T) {
 		}
 	}
 }
+
+// A member leaves its history while its recovery plan waits for reports.
+func TestPlanFailsWhenHistoryChanges(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	c.formGroup("a", "b", "c")
+	l, f, q := c.leader(), c.followers()[0], &Request{Kind: RequestPlan}
+	f.eng.HandleRequest(c.now, q)
+	if len(f.eng.out.Responses) != 0 {
+		t.Fatal("test setup: the plan did not wait")
+	}
+	f.eng.Receive(c.now, l.peer, &wire.Removed{HistoryID: l.eng.historyID, Member: f.eng.self})
+	if got := f.eng.out.Responses; len(got) != 1 || got[0].Request != q || got[0].Failure == "" {
+		t.Fatalf("responses %+v, want one failure", got)
+	}
+}

@@ -257,7 +257,7 @@ func (rr *recoveryRounds) finish() {
 	rr.send(plan.Forker, &wire.Fork{HistoryID: rr.historyID, Round: m.round, Reason: m.reason, Lossy: !plan.Lossless})
 }
 
-// failRequest fails the round that a user requested, because the engine is stopping.
+// failRequest fails the round that a user requested, because the engine is stopping or leaving its history.
 func (rr *recoveryRounds) failRequest(reason string) {
 	if m := rr.own; m != nil && m.request != nil {
 		rr.addResponse(Response{Request: m.request, Failure: reason})
