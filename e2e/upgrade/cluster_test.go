@@ -27,13 +27,13 @@ type release string
 const (
 	oldRelease     release = "v0.3" // the last release without managed queues
 	format6Release release = "v0.7" // the last release without steps and state comparison
-	latestRelease  release = "v0.10"
+	latestRelease  release = "v0.11"
 	currentRelease release = "current"
 )
 
 var commits = map[release]string{
 	oldRelease: "4331a76", "v0.4": "2e26e6d9", "v0.5": "d8b02154", format6Release: "dd843905", "v0.8": "186397b8", "v0.9": "b62b59ad",
-	latestRelease: "9a7c3669",
+	"v0.10": "9a7c3669", latestRelease: "a44518d5",
 }
 
 // binDir holds the source code of the earlier releases, and the programs, which are named after their releases.

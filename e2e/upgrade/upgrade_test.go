@@ -18,6 +18,7 @@ func TestRollingUpgrade(t *testing.T) {
 	t.Run(string(format6Release), func(t *testing.T) { testRollingUpgrade(t, format6Release, true) })
 	t.Run("v0.8", func(t *testing.T) { testRollingUpgrade(t, "v0.8", true) })
 	t.Run("v0.9", func(t *testing.T) { testRollingUpgrade(t, "v0.9", true) })
+	t.Run("v0.10", func(t *testing.T) { testRollingUpgrade(t, "v0.10", true) })
 	t.Run(string(latestRelease), func(t *testing.T) { testRollingUpgrade(t, latestRelease, true) })
 }
 
