@@ -284,20 +284,22 @@ func anchors(page string) map[string]bool {
 	return out
 }
 
-// TestSourcesNameExistingPages checks the pages that comments, help texts and error messages refer to.
+// TestSourcesNameExistingPages checks the pages and headings that comments, help texts, error messages, stores, clients and
+// alerts refer to. Alerts name a page as "Manual: " and its path under docs.
 func TestSourcesNameExistingPages(t *testing.T) {
 	t.Parallel()
-	page := regexp.MustCompile(`\bdocs/[\w/-]+\.md\b`)
+	page := regexp.MustCompile(`\b(?:docs/|Manual: (?:docs/)?)([\w/-]+\.md)\b(?:#([\w-]+))?`)
 	named := 0
-	for _, suffix := range []string{".go", ".py", ".mjs"} {
+	for _, suffix := range []string{".go", ".py", ".mjs", ".js", ".ts", ".mts", ".html", ".json", ".yml", ".yaml", ".service", ".timer"} {
 		walk(t, suffix, func(path, text string) {
-			for _, name := range page.FindAllString(text, -1) {
+			if strings.Contains(path, "node_modules") {
+				return
+			}
+			for _, m := range page.FindAllStringSubmatch(text, -1) {
 				named++
-				if path == filepath.Join(root, "groups/formats.go") && filepath.Base(name) == "upgrading.md" {
-					continue // Stores contain the text of the format guard, so it keeps the name of a moved page.
-				}
-				if _, err := os.Stat(filepath.Join(root, name)); err != nil {
-					t.Errorf("%s names %s, which does not exist", path, name)
+				target, err := os.ReadFile(filepath.Join(root, "docs", m[1]))
+				if err != nil || m[2] != "" && !anchors(string(target))[m[2]] {
+					t.Errorf("%s names %s, which does not exist", path, m[0])
 				}
 			}
 		})
