@@ -198,7 +198,7 @@ import (
 // The README's install command works on a host without a C compiler. On a host with a compiler, it skips the C sources
 // of zstd.
 func TestCommandNeedsNoCompiler(t *testing.T) {
-	install := regexp.MustCompile(`(?m)^go install (.*?) *#`).FindStringSubmatch(block(t, "README.md", "go install"))
+	install := regexp.MustCompile(`(?m)^go install (.*)`).FindStringSubmatch(block(t, "README.md", "go install"))
 	if install == nil {
 		t.Fatal("the README does not install the command")
 	}

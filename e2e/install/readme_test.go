@@ -24,8 +24,7 @@ func newCloneUser(t *testing.T) *user {
 		"PWD="+build.Root(), "TMPDIR="+t.TempDir(), "MOSAIK_REGISTRY="+filepath.Join(t.TempDir(), "registry"))}
 }
 
-// readmeCommands returns the commands in the README's prose and in its code blocks without a language, in order. A block
-// that changes the directory counts as one command.
+// readmeCommands returns the commands in the README's prose and in its code blocks without a language, in order.
 func readmeCommands(t *testing.T) (commands []string) {
 	t.Helper()
 	code := regexp.MustCompile("(?s)```(\\w*)\n(.*?)\n```|`((?:go|mosaik) \\w+ [^`]+)`")
@@ -34,8 +33,6 @@ func readmeCommands(t *testing.T) (commands []string) {
 		case inline != "":
 			commands = append(commands, inline)
 		case language != "":
-		case strings.Contains(lines, "\ncd "):
-			commands = append(commands, lines)
 		default:
 			commands = append(commands, strings.Split(lines, "\n")...)
 		}
@@ -57,7 +54,9 @@ func TestREADMECommands(t *testing.T) {
 		second.Expect(together)
 		first.Expect(together)
 	}
+	home := t.TempDir() // Setting HOME instead would also move Go's caches.
 	for _, command := range readmeCommands(t) {
+		command = strings.ReplaceAll(command, "$HOME", home)
 		t.Log(command)
 		switch {
 		case strings.HasPrefix(command, "go test "):
@@ -72,11 +71,9 @@ func TestREADMECommands(t *testing.T) {
 			p.Expect(`^http://127\.0\.0\.1:`)
 			p.Signal(os.Interrupt)
 			p.Finish()
-		case strings.HasSuffix(command, "\ngo run ."):
+		case command == "go run .":
 			author := newCloneUser(t)
-			out := proctest.MustRun(t, author.shell(strings.TrimSuffix(command, "go run .")+"pwd"))
-			lines := strings.Split(strings.TrimSpace(out), "\n")
-			author.dir = lines[len(lines)-1]
+			author.dir = filepath.Join(home, "mosaik-first")
 			p, stop := author.goRun("go run .")
 			p.Expect(`^home 1$`)
 			stop()

@@ -33,11 +33,13 @@ func TicketCommand() *cobra.Command {
 		Long: `A ticket is a signed credential that admits one node to the resources that require it. The holder of
 the private key issues tickets:
 
-  mosaik ticket keygen ops.key       # writes ops.key and ops.key.pub
-  mosaik ticket id node.key          # prints PEER, the id of a node
+  mosaik ticket keygen ops.key
+  mosaik ticket id node.key
   mosaik ticket issue ops.key PEER --audience orders >node.jwt
   mosaik ticket verify node.jwt --keys ops.key.pub --audience orders
   mosaik ticket revoke revoked.txt PEER
+
+keygen writes ops.key and ops.key.pub, and id prints PEER, the id of a node.
 
 Commands that join a network present a ticket with --identity node.key --ticket node.jwt.
 

@@ -32,11 +32,12 @@ func TokenCommand() *cobra.Command {
 		Long: `A scoped token gives a client of the HTTP API limited access for a limited time. The holder of the
 private key issues tokens, and the servers need only the public key:
 
-  mosaik token keygen api.key        # writes api.key and api.key.pub
+  mosaik token keygen api.key
   mosaik node shop --http :7070 --token-keys api.key.pub --token-audience shop --require-revocations
   mosaik token issue api.key --audience shop --scope consume:queue/jobs >worker.token
   mosaik token revoke shop worker.token
 
+keygen writes api.key and api.key.pub.
 TOKEN is a file name, - for standard input, or the token itself.`,
 	}
 	cmd.AddCommand(keygenCommand("tokens"), tokenIssueCommand(), tokenInspectCommand(), tokenRevokeCommand())
