@@ -18,6 +18,9 @@ const (
 	maxConnsPerIP   = 256
 	maxConnsLocal   = 768 // from loopback addresses
 
+	// The resource manager counts a dial in progress as an outbound connection.
+	maxConnsAndDialsPerPeer = maxConnsPerPeer + maxDialsPerPeer
+
 	// maxStreamsIn equals QUIC's fixed limit, so that both transports have the same limit.
 	maxStreamsIn        = 256 // opened by one peer
 	maxStreamsOut       = 1024
@@ -43,9 +46,9 @@ func newLimits() (network.ResourceManager, error) {
 			FD: maxConns, Memory: maxMemory,
 		},
 		PeerDefault: rcmgr.ResourceLimits{
-			Conns: maxConnsPerPeer, ConnsInbound: maxConnsPerPeer, ConnsOutbound: maxConnsPerPeer,
+			Conns: maxConnsAndDialsPerPeer, ConnsInbound: maxConnsPerPeer, ConnsOutbound: maxConnsAndDialsPerPeer,
 			Streams: maxStreamsIn + maxStreamsOut, StreamsInbound: maxStreamsIn, StreamsOutbound: maxStreamsOut,
-			FD: maxConnsPerPeer, Memory: maxMemoryPerPeer,
+			FD: maxConnsAndDialsPerPeer, Memory: maxMemoryPerPeer,
 		},
 	}
 	limits.Apply(rcmgr.InfiniteLimits.ToPartialLimitConfig())

@@ -95,6 +95,7 @@ func newStack(cfg transport.Config, gater connmgr.ConnectionGater) (*stack, erro
 	if err != nil {
 		return nil, err
 	}
+	raiseDialLimit(s.swarm)
 	s.closers = append([]func() error{s.swarm.Close}, s.closers...)
 	handshakes := newHandshakeTracker()
 	if err := s.addTCP(cfg, key, limits, gater, handshakes); err != nil {
