@@ -26,14 +26,18 @@ const (
 // socketReader returns a function that works like c.Read, but reads directly from the socket if c has one. c must not
 // hold buffered data. The function is not safe for concurrent use.
 func socketReader(c net.Conn) func([]byte) (int, error) {
+	return socketReaderWith(c, new(readInterval).allowsRaw)
+}
+
+// socketReaderWith is like socketReader, but calls allowsRaw before each system call to decide whether that call is raw.
+func socketReaderWith(c net.Conn, allowsRaw func(now time.Duration) bool) func([]byte) (int, error) {
 	socket := rawConnOf(c)
 	if socket == nil {
 		return c.Read
 	}
 	var call socketCall
-	var interval readInterval
 	attempt := func(fd uintptr) (done bool) {
-		call.run(syscall.SYS_READ, fd, interval.allowsRaw(time.Duration(monoNow())))
+		call.run(syscall.SYS_READ, fd, allowsRaw(time.Duration(monoNow())))
 		return call.errno != syscall.EAGAIN
 	}
 	return func(b []byte) (int, error) {

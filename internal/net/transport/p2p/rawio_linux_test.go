@@ -77,30 +77,53 @@ func TestRawIOKeepsAllBytes(t *testing.T) {
 	}
 }
 
+// A read and a write return the same errors as in package net, whether the fault precedes the read or interrupts it.
 func TestRawIOFailsLikePackageNet(t *testing.T) {
 	t.Parallel()
 	type operation = func([]byte) (int, error)
+	result := func(c net.Conn, op operation) string {
+		n, err := op(make([]byte, 1))
+		text := fmt.Sprintf("%d, %T, %v", n, err, err)
+		return strings.ReplaceAll(text, c.LocalAddr().String()+"->"+c.RemoteAddr().String(), "own->peer")
+	}
 	for name, fault := range map[string]func(own, peer *net.TCPConn){
 		"closed":   func(own, _ *net.TCPConn) { own.Close() },
 		"shutdown": func(own, peer *net.TCPConn) { own.CloseWrite(); peer.CloseWrite() },
 		"reset":    func(_, peer *net.TCPConn) { peer.SetLinger(0); peer.Close() },
 		"deadline": func(own, _ *net.TCPConn) { own.SetDeadline(time.Now()); own.Read(make([]byte, 1)) },
 	} {
-		outcome := func(open func(net.Conn) []operation) (text string) {
+		own, peer := socketPair(t)
+		fault(own, peer)
+		wantRead, wantWrite := result(own, own.Read), result(own, own.Write)
+
+		for _, mode := range []struct{ raw, interrupt bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
 			own, peer := socketPair(t)
-			addrs := strings.NewReplacer(own.LocalAddr().String()+"->"+own.RemoteAddr().String(), "own->peer")
-			operations := open(own)
-			fault(own, peer)
-			for _, op := range operations {
-				n, err := op(make([]byte, 1))
-				text += fmt.Sprintf("%d, %T, %v; ", n, err, err)
+			var faulting sync.WaitGroup
+			calls := 0
+			read := socketReaderWith(own, func(time.Duration) bool {
+				if calls++; mode.interrupt && calls == 1 {
+					faulting.Go(func() { fault(own, peer) }) // Close blocks until the read returns.
+				}
+				return mode.raw
+			})
+			write := socketWriter(own)
+			if !mode.interrupt {
+				fault(own, peer)
 			}
-			return addrs.Replace(text)
-		}
-		got := outcome(func(c net.Conn) []operation { return []operation{socketReader(c), socketWriter(c)} })
-		want := outcome(func(c net.Conn) []operation { return []operation{c.Read, c.Write} })
-		if got != want {
-			t.Errorf("%s: got %q, want %q", name, got, want)
+			// A reader that bypasses its own system call would never start the fault.
+			watchdog := time.AfterFunc(testTimeout, func() { own.Close() })
+			gotRead := result(own, read)
+			watchdog.Stop()
+			faulting.Wait()
+			if mode.interrupt && calls == 0 {
+				t.Fatalf("%s, %+v: the reader made no system call of its own", name, mode)
+			}
+			if gotRead != wantRead {
+				t.Errorf("%s, %+v: the read returned %q, want %q", name, mode, gotRead, wantRead)
+			}
+			if got := result(own, write); got != wantWrite {
+				t.Errorf("%s, %+v: the write returned %q, want %q", name, mode, got, wantWrite)
+			}
 		}
 	}
 }
