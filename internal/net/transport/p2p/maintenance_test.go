@@ -82,17 +82,24 @@ func TestIdleCircuits(t *testing.T) {
 	})
 
 	t.Run("not used for new streams", func(t *testing.T) {
+		// A host with ReachHost starts no hole punch, whose stream would keep the connection open.
 		from := openHost(t, network, "127.0.0.1:0", func(c *transport.Config) { c.Transient = true })
 		connectTo(t, from, at)
-		for range 3 { // The stream of a hole punch briefly keeps the connection open.
+		for round := range 3 {
 			idle := backdate(t, from, at.ID)
-			eventually(t, "an echo", func() bool { return echo(t.Context(), from, at.ID, "again") == nil })
-			if idle.closeReason() != nil {
-				return
+			s, err := from.Open(t.Context(), at.ID, "echo")
+			if err != nil {
+				t.Fatalf("round %d: %v", round, err)
 			}
-			eventually(t, "no stream", func() bool { return idle.streams.Load() == 0 })
+			if s.(*stream).conn == idle {
+				t.Fatalf("round %d: the stream used a connection that the peer may be closing", round)
+			}
+			if reason := idle.closeReason(); reason == nil || reason.Code != link.CodeUnneeded {
+				t.Fatalf("round %d: the idle connection has the close reason %v, want %v", round, reason, link.CodeUnneeded)
+			}
+			echoOn(t, s, "again")
+			s.Close()
 		}
-		t.Error("the stream used a connection that the peer may be closing")
 	})
 
 	t.Run("kept if the dialer has no relay", func(t *testing.T) {
