@@ -98,7 +98,8 @@ func (l *Lock) TryAcquire(ctx context.Context) (*Lease, bool, error) {
 
 // Close releases the lock if this handle holds it, and closes the handle. Waiting callers fail with [ErrClosed]. If the
 // group is unreachable for two seconds, or four round trips if that is longer, the lock becomes free after the
-// [LeaseTime]. Closing the network has the same effect.
+// [LeaseTime]. Closing the network has the same effect, but leaves the lock to expire if a handler is still running; see
+// [mosaik.Network.Close].
 func (l Lock) Close() error { return l.lock.CloseLock() }
 
 // holding is the row of a held lock. Its field names are part of the schema.

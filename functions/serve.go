@@ -228,7 +228,8 @@ func (h *Handler) Status() HandlerStatus {
 // must do so in a new goroutine. Close is idempotent.
 //
 // Close has no time limit, even after the node has closed. At shutdown, call only [mosaik.Network.Close], which also
-// withdraws the function and returns even if a call is blocked.
+// withdraws the function and returns even if a call is blocked. If the calls must return before the node closes, call
+// CloseWithin first, which also cancels them.
 func (h *Handler) Close() error { return h.CloseWithin(context.Background()) }
 
 // CloseWithin is like Close, but cancels the running calls when ctx is done. It still waits for them to return.

@@ -18,6 +18,12 @@ type Drainer interface {
 	Drain(ctx context.Context)
 }
 
+// HandlerRunner is a [Service] whose handlers are the program's code, and can therefore outlast a shutdown.
+type HandlerRunner interface {
+	// RunsHandlers reports whether a handler is running.
+	RunsHandlers() bool
+}
+
 // drainState is the state of the first phase of a graceful shutdown.
 type drainState struct {
 	started atomic.Bool        // written with Node.mu held
@@ -88,6 +94,17 @@ func (n *Node) Drain() {
 	}
 	chans.WaitGrace(ctx, n.overrunLimit(), chans.Go(draining.Wait)) // a blocked service is reported when it is closed
 	n.drain.took = time.Since(start)
+}
+
+// RunsHandlers reports whether a handler of a service or of [Node.StartWork] is running. After [Node.Drain], such a handler has
+// been canceled and may outlast the node.
+func (n *Node) RunsHandlers() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return len(n.drain.work) > 0 || slices.ContainsFunc(n.services, func(a attached) bool {
+		r, ok := a.service.(HandlerRunner)
+		return ok && r.RunsHandlers()
+	})
 }
 
 type workKey struct{}

@@ -71,7 +71,10 @@ func New(c *engine.Collection, ttl time.Duration, holding RowFunc) Handle {
 	c.Turns.ReleaseGrant = func(ctx context.Context, key replica.Text, token uint64) {
 		_ = l.releaseToken(ctx, key, token) // on failure, the lease expires
 	}
-	l.unregister = c.OnShutdown(l.shutdown)
+	l.unregister = c.OnShutdown(func(ctx context.Context) {
+		// A handler that has outlasted the drain may be in the critical section of any lease.
+		l.shutdown(ctx, !c.Local.Node.RunsHandlers())
+	})
 	return l
 }
 
@@ -278,18 +281,22 @@ func (l *lock) CloseLock() error {
 	l.unregister()
 	ctx, cancel := context.WithTimeout(context.Background(), l.Timeout(engine.ShutdownTimeout))
 	defer cancel()
-	l.shutdown(ctx)
+	l.shutdown(ctx, true)
 	return l.Backend.Close()
 }
 
-// shutdown releases the handle's leases and rejects further acquisitions.
-func (l *lock) shutdown(ctx context.Context) {
+// shutdown ends the handle's leases and rejects further acquisitions. Unless release is set, the keys stay locked until the leases expire.
+func (l *lock) shutdown(ctx context.Context, release bool) {
 	l.leaseMu.Lock()
 	waiting := maps.Clone(l.activeTurns)
 	l.stopAcquire()
 	var releases []*engine.Future
 	for e := range l.leases {
-		releases = append(releases, e.startRelease())
+		if release || e.isReleasing() {
+			releases = append(releases, e.startRelease())
+		} else {
+			e.end()
+		}
 	}
 	l.leaseMu.Unlock()
 	for _, call := range l.Turns.Pending() {

@@ -189,6 +189,13 @@ func (ls *heldLease) Release(ctx context.Context) error {
 	return err
 }
 
+// isReleasing reports whether the holder has started to release the lease.
+func (ls *heldLease) isReleasing() bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.release != nil
+}
+
 // startRelease stops the renewals and releases the lock in the background. A later call sends another command only if
 // the previous release failed.
 func (ls *heldLease) startRelease() *engine.Future {

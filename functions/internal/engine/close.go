@@ -35,6 +35,9 @@ func (s *Service) Drain(ctx context.Context) {
 	}
 }
 
+// RunsHandlers implements node.HandlerRunner.
+func (s *Service) RunsHandlers() bool { return s.running.Load() > 0 }
+
 // Close shuts down the service gracefully. It rejects the queued calls, and waits for the running calls until ctx is
 // done. The node reports the functions that do not return after their cancellation.
 func (s *Service) Close(ctx context.Context) error {
