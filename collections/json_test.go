@@ -265,6 +265,25 @@ func TestJSONHandleWritesBeforeDeclaration(t *testing.T) {
 	}
 }
 
+// An empty write sends no command, so it does not wait for the declaration of a typed handle, which needs a quorum.
+func TestEmptyJSONWritesNeedNoQuorum(t *testing.T) {
+	t.Parallel()
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
+		node, three := net.Node(0), collections.ExpectMembers(3)
+		_, typedMapErr := collections.NewMap[string, int](node, "m", three)
+		_, typedQueueErr := collections.NewPriorityQueue[int, string, int](node, "q", three)
+		m, mapErr := collections.NewMap[text, text](node, "m", three)
+		q, queueErr := collections.NewPriorityQueue[text, text, text](node, "q", three)
+		checkNoError(t, errors.Join(typedMapErr, typedQueueErr, mapErr, queueErr))
+		start := time.Now()
+		_, putErr := m.PutAll(t.Context(), maps.All(map[text]text{}))
+		_, enqueueErr := q.Enqueue(t.Context())
+		if took := time.Since(start); putErr != nil || enqueueErr != nil || took > 0 {
+			t.Errorf("after %v, PutAll returned %v, and Enqueue %v", took, putErr, enqueueErr)
+		}
+	})
+}
+
 func TestClosedJSONHandleWithoutTypes(t *testing.T) {
 	t.Parallel()
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {

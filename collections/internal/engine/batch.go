@@ -5,6 +5,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"sync"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
@@ -77,11 +78,16 @@ func fitsCommand(digest uint64, op replica.Op) bool {
 
 // WriteMany implements Handle. All requests have the action act. If a request cannot be encoded, nothing is written.
 func (c *Collection) WriteMany(ctx context.Context, act replica.Action, all iter.Seq[Request]) (Outcome, error) {
-	if err := c.PrepareWrite(ctx); err != nil {
-		return Outcome{}, err
+	// An empty write sends no command unless it is a step, so it must not wait for the types, which needs a quorum.
+	prepare := sync.OnceValue(func() error { return c.PrepareWrite(ctx) })
+	if IsStep(ctx) && prepare() != nil {
+		return Outcome{}, prepare()
 	}
 	var ops []replica.Op
 	for r := range all {
+		if err := prepare(); err != nil {
+			return Outcome{}, err
+		}
 		op, err := c.PrepareRequest(ctx, &r)
 		if err != nil {
 			return Outcome{}, err
