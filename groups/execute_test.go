@@ -129,6 +129,13 @@ func TestStrongQuery(t *testing.T) {
 			onFollower = fastest(onFollower, follower, groups.Strong)
 			weak = fastest(weak, follower, groups.Weak)
 		}
+		if vtime.Active() {
+			const roundTrip = 2 * time.Millisecond // of a simulated link; its jitter adds less than another one
+			waitForMembership(t, g)
+			equal(t, "round trips of a strong read on the leader", fastest(time.Hour, g[0], groups.Strong)/roundTrip, 1)
+			equal(t, "round trips of a strong read on the follower", fastest(time.Hour, g[1], groups.Strong)/roundTrip, 1)
+			equal(t, "duration of a weak read", weak, 0)
+		}
 	})
 }
 
