@@ -73,7 +73,7 @@ packages_with() {
 }
 
 # The simulator's scenarios that also run with fresh seeds.
-random_scenarios='^Test(Simulation|Durable|MemberRemoval|ForcedRecovery|SplitBrain|SplitBrainWithCompaction|Availability|Orchestrator|OrchestratorWithDefaults|Liveness)$'
+random_scenarios='^Test(Simulation|Durable|MemberRemoval|ForcedRecovery|SplitBrain|SplitBrainWithCompaction|Availability|Orchestrator|OrchestratorWithDefaults|OrchestratorWithRecoveries|Liveness)$'
 
 # simulate_fresh COUNT FIRST runs each of these scenarios with COUNT seeds, starting at FIRST.
 simulate_fresh() {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/logstore"
@@ -115,6 +117,7 @@ func RecoverStore(ctx context.Context, store logstore.Store, plan StoredGroup) e
 		if now.History != plan.History || now.Last != plan.Last || now.Term != plan.Term {
 			return errors.New("the log has changed since the plan was made")
 		}
+		o.SetWall(clock.FromTime(time.Now()))
 		return o.Fork()
 	})
 	if err != nil {

@@ -68,7 +68,10 @@ var built = map[release]bool{}
 // needPrograms builds testdata/server with the given releases, unless an earlier test has done so.
 func needPrograms(t *testing.T, releases ...release) {
 	t.Helper()
-	tier.Need(t, tier.Long, "builds an earlier release")
+	tier.Need(t, tier.CI, "builds a program")
+	if slices.ContainsFunc(releases, func(r release) bool { return r != currentRelease }) {
+		tier.Need(t, tier.Long, "builds an earlier release")
+	}
 	for _, r := range releases {
 		if built[r] {
 			continue
@@ -99,6 +102,9 @@ func checkOut(t *testing.T, r release) string {
 		runIn(build.Root(), "git", "archive", "-o", archive, commits[r]),
 		runIn(source, "tar", "-xf", archive),
 	)
+	if err == nil && r != latestRelease {
+		err = os.Remove(filepath.Join(server, "recover.go"))
+	}
 	if err == nil && r == oldRelease {
 		err = os.Remove(filepath.Join(server, "current.go"))
 	}

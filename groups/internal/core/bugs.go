@@ -26,6 +26,7 @@ type InjectedBugs struct {
 	ReadyWithoutVote   bool // a new member is ready before it has the vote that the group needs, as in v0.10
 	KeepSilentVoters   bool // a silent voter keeps its vote while another voter departs, as in v0.10
 	SkipClaims         bool // a member bootstraps without a claim, as in v0.10
+	UndoRecoveries     bool // a recovered history loses a merge with the history that it has replaced, as in v0.11
 
 	DirectWithFourVoters bool // one voter confirms a direct round although there are four
 	UngatedDirect        bool // a new leader allows direct rounds before an entry of its own term is committed

@@ -55,7 +55,7 @@ func (r *Replica) tickSession() {
 	if r.rn != nil {
 		r.checkSession()
 	}
-	leader, ok := r.reachableLeader()
+	leader, ok := r.leaderForCalls()
 	r.session.Tick(leader, ok && !r.awaitingMembers() && r.monitor.blocked.since == 0,
 		max(r.leaderlessSince(), r.monitor.blocked.since))
 }
@@ -142,11 +142,10 @@ func (r *Replica) isConfirmedBy(from id.PeerID, m *wire.Read) bool {
 }
 
 // startReadRound starts one read round for all pending reads. It does nothing while a round is in flight, before the
-// leader has committed an entry of its term, or while other members may still bootstrap a second history from the same
-// seed.
+// leader has committed an entry of its term, or while the member is suspended.
 func (r *Replica) startReadRound() {
 	q := &r.reads
-	if !q.HasRequests() || !r.isLeader() || r.awaitingMembers() {
+	if !q.HasRequests() || !r.isLeader() || r.suspended() {
 		return
 	}
 	r.early.onRead()

@@ -62,7 +62,7 @@ func (c *readConfirmer) formsQuorumWith(member uint64) bool {
 		maxVoters++
 	}
 	return len(c.conf.Voters) <= maxVoters && len(c.conf.VotersOutgoing) == 0 && c.isVoter() && c.canAsk(member) &&
-		!c.awaitingMembers() && (c.r.leader.ownTermCommitted() || c.cfg.Bugs.UngatedDirect)
+		!c.suspended() && (c.r.leader.ownTermCommitted() || c.cfg.Bugs.UngatedDirect)
 }
 
 // DirectPeer returns the peer that direct rounds go to, or zero if they are disabled.

@@ -167,7 +167,7 @@ func (ls *leases) onLeased(from id.PeerID, m *wire.Leased) {
 func (ls *leases) current() Lease {
 	h := &ls.held
 	if len(h.granted) == 0 || !ls.isLeader() || h.transferring || ls.fatal != nil || ls.r.stopped || ls.muted ||
-		ls.r.rounds.paused() || ls.awaitingMembers() || !ls.r.leader.ownTermCommitted() {
+		ls.r.rounds.paused() || ls.suspended() || !ls.r.leader.ownTermCommitted() {
 		return Lease{}
 	}
 	at := min(h.quorumTime(ls.self, ls.conf.Voters), h.quorumTime(ls.self, ls.conf.VotersOutgoing))

@@ -52,7 +52,11 @@ func (r *Replica) commit(m *raftpb.Message) {
 			err = r.commitControl(e, &out)
 		default:
 			r.snapshots.loggedBytes += int64(len(e.Data))
+			before := r.userIndex
 			err = r.commitItems(e.Data, &out)
+			if r.userIndex != before {
+				r.service.lastCommand = position{e.GetIndex(), e.GetTerm()}
+			}
 		}
 		if err != nil {
 			r.abort(err)

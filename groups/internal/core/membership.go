@@ -54,6 +54,7 @@ type membership struct {
 	lastLeaderContact time.Duration // time of the last message from the leader
 	grownAt           time.Duration // time at which this member last learned of another durable member
 	resumed           bool          // the member has restarted and has not had a leader since
+	superseded        bool          // see merger.updateSuperseded
 
 	deadMembers map[uint64]string // members that will never act again, with the proof
 	departed    map[uint64]bool   // members that reported having left
@@ -85,6 +86,9 @@ func (ms *membership) caughtUp() bool {
 	last, err := ms.log.LastIndex()
 	return err == nil && ms.delivered == last && ms.commitIndex == last && ms.applied == last && len(ms.applyResponses) == 0 && !ms.resumed
 }
+
+// suspended reports whether this member serves no calls or strong reads, even if the history has a leader.
+func (ms *membership) suspended() bool { return ms.superseded || ms.awaitingMembers() }
 
 func (ms *membership) fenced() bool { return ms.rn != nil && ms.mergeState.Phase == genesis.Fenced }
 
@@ -126,6 +130,14 @@ func (ms *membership) reachableLeader() (id.PeerID, bool) {
 		return id.PeerID{}, false
 	}
 	return peerID, true
+}
+
+// leaderForCalls is like reachableLeader, but returns no leader while the history is superseded, so that calls and reads wait.
+func (ms *membership) leaderForCalls() (id.PeerID, bool) {
+	if ms.superseded {
+		return id.PeerID{}, false
+	}
+	return ms.reachableLeader()
 }
 
 // pathTo returns the current path to the leader's node.

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/groups/logstore"
@@ -194,6 +195,9 @@ func (o *Offline) describe() error {
 
 // Status describes the log.
 func (o *Offline) Status() OfflineStatus { return o.status }
+
+// SetWall sets the wall-clock time, which becomes the time of a fork.
+func (o *Offline) SetWall(wall clock.Time) { o.r.SetClocks(clock.Reading{Wall: wall}) }
 
 // Fork rewrites the log so that, when its node starts, the member is the only voter of a new history that contains the
 // whole log. The change is atomic, and durable once the log has been closed without an error.

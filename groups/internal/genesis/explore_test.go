@@ -140,16 +140,17 @@ func (w *world) tick() {
 		}
 		for _, o := range w.histories {
 			if o != h && o.mergeState.Phase != Dissolved && w.rng.Float64() < 0.05 {
-				r := Rival{Key: o.key(), Frozen: o.mergeState.Phase == Frozen}
+				r := Rival{Side: Side{Key: o.key()}, Frozen: o.mergeState.Phase == Frozen}
 				w.send(func() { h.seen[r.Key.ID] = r })
 			}
 		}
-		v := &View{Now: w.now, MergeState: &h.mergeState, Busy: h.pending, Own: h.key(), Random: w.rng.Int64N}
+		v := &View{Now: w.now, MergeState: &h.mergeState, Busy: h.pending, Random: w.rng.Int64N}
 		for _, o := range w.histories {
 			r, ok := h.seen[o.id]
 			if ok && o.mergeState.Phase == Dissolved && w.rng.Float64() < 0.2 {
 				delete(h.seen, o.id)
 			} else if ok {
+				r.Local = Side{Key: h.key()}
 				v.Rivals = append(v.Rivals, r)
 			}
 		}

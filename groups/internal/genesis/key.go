@@ -5,7 +5,7 @@
 //
 // # Merging
 //
-// When two histories meet, the history with the lower [Key] loses. Its leader takes four steps:
+// When two histories meet, [Side.Outranks] selects the winner. The leader of the loser takes four steps:
 //
 //   - It freezes the history with a log entry. The history then rejects commands, so its content is final.
 //   - It asks the leader of the winning history to absorb it. That leader grants the request with an entry in its own
@@ -16,8 +16,8 @@
 //     entry. Its members join the winning history.
 //
 // A history can be reproposed only if its log reaches back to the point where the two histories diverged. Otherwise it
-// counts as compacted, and wins against a history that does not. If both are compacted, the lower key still loses, but
-// the third step is skipped and the loser's members pass its state to the application.
+// counts as compacted. If it loses nevertheless, the third step is skipped and its members pass its state to the
+// application.
 //
 // An attempt that makes no progress is aborted: the history thaws and later retries with a higher attempt number.
 // Responses to earlier attempts are ignored. A history grants requests only while it is not frozen. If two frozen
@@ -42,18 +42,47 @@ type Key struct {
 	ID        ID
 }
 
-// Outranks reports whether a history with key k absorbs a history with key o. A compacted history wins. Next, the
-// history with fewer forced forks wins, because it kept its quorum. The remaining criteria are more commands and then
-// the lower ID.
-func (k Key) Outranks(o Key) bool {
+// Side describes one of two histories that have met. Beside a leader whose release sends no standing, both sides have only
+// a Key, so that the leaders agree.
+type Side struct {
+	Key
+	Branch   Branch        // its forks since the histories diverged
+	Standing wire.Standing // what it has done beside the other side's forks
+}
+
+// Outranks reports whether the history s absorbs the history o. It is the whole rule for the winner of a merge.
+func (s Side) Outranks(o Side) bool {
 	switch {
-	case k.Compacted != o.Compacted:
-		return k.Compacted
-	case k.Forced != o.Forced:
-		return k.Forced < o.Forced
-	case k.Commands != o.Commands:
-		return k.Commands > o.Commands
+	case s.YieldsTo(o) != o.YieldsTo(s):
+		return o.YieldsTo(s)
+	case s.Compacted != o.Compacted:
+		return s.Compacted // its commands could not be reproposed
+	case s.YieldsTo(o) && s.Branch.LastRecovery != o.Branch.LastRecovery:
+		return s.Branch.LastRecovery > o.Branch.LastRecovery // that recovery has replaced the hosts of the earlier one
+	case s.Forced != o.Forced:
+		return s.Forced < o.Forced
+	case s.Commands != o.Commands:
+		return s.Commands > o.Commands
 	default:
-		return bytes.Compare(k.ID[:], o.ID[:]) < 0
+		return bytes.Compare(s.ID[:], o.ID[:]) < 0
 	}
 }
+
+// YieldsTo reports whether a forced fork of o has replaced the history s. Two forks can yield to each other.
+func (s Side) YieldsTo(o Side) bool {
+	switch {
+	case o.Branch.Reason == 0:
+		return false
+	case !s.Standing.Ahead:
+		return true // it has nothing to lose
+	case o.Branch.Reason != wire.Ordered, s.Standing.KeptQuorum:
+		return false
+	default:
+		// A forgotten recovery, such as a store that is started weeks later, must not discard all work since then.
+		wouldLoseState := s.Standing.Established && s.Compacted && !o.Compacted
+		return !wouldLoseState
+	}
+}
+
+// Outranks compares two histories of which only the keys are known.
+func (k Key) Outranks(o Key) bool { return Side{Key: k}.Outranks(Side{Key: o}) }

@@ -26,9 +26,9 @@ const (
 
 // Rival is another history whose leader is reachable.
 type Rival struct {
-	Key            Key
-	Frozen         bool
-	LocalCompacted bool // the local log is compacted past the point where it diverged from this rival
+	Side
+	Frozen bool
+	Local  Side // the local history, as compared with this rival
 }
 
 // View is the input for a leader's decision.
@@ -36,7 +36,6 @@ type View struct {
 	Now        time.Duration
 	MergeState *MergeState // state as of the commit index
 	Busy       bool        // a merge entry is in the log but not yet committed
-	Own        Key         // key of the local history; Rival.LocalCompacted overrides its Compacted field
 	Rivals     []Rival
 	Random     func(n int64) int64 // returns a random number in [0, n)
 
@@ -96,9 +95,7 @@ func (v *View) Target() (Rival, bool) {
 	var best Rival
 	found := false
 	for _, r := range v.Rivals {
-		own := v.Own
-		own.Compacted = r.LocalCompacted
-		if r.Key.ID != v.Own.ID && r.Key.Outranks(own) && (!found || r.Key.Outranks(best.Key)) {
+		if r.ID != r.Local.ID && r.Outranks(r.Local) && (!found || r.Key.Outranks(best.Key)) {
 			best, found = r, true
 		}
 	}

@@ -44,6 +44,7 @@ func (r *splitRun) forceRecovery(n *Node) (bool, error) {
 		return false, nil
 	}
 	r.w.tracef("%v is recovered by order", n)
+	o.SetWall(n.clocks().Wall)
 	if err := o.Fork(); err != nil {
 		return false, fmt.Errorf("n%d: %w", n.Index, err)
 	}

@@ -11,8 +11,9 @@ import (
 )
 
 // StateMachine is the simulated state machine, a set of named registers. The command "w name value" sets a register and
-// returns its previous value. The command "a name n" adds n and returns the sum. A call consists of a unique number, a
-// colon, and commands separated by semicolons.
+// returns its previous value. The command "a name n" adds n and returns the sum. The command "s name old,new" sets a
+// register only if it has the value old, and returns its previous value. A call consists of a unique number, a colon, and
+// commands separated by semicolons.
 type StateMachine map[string]string
 
 // Apply applies a call and returns the result of its last command.
@@ -31,6 +32,11 @@ func (c command) do(have string) (value, result string) {
 	switch c.verb {
 	case "w":
 		return c.arg, have
+	case "s":
+		if old, value, _ := strings.Cut(c.arg, ","); old == have {
+			return value, have
+		}
+		return have, have
 	case "a":
 		a, _ := strconv.Atoi(have)
 		b, _ := strconv.Atoi(c.arg)

@@ -176,6 +176,9 @@ func (m *Hello) Fields(c *wirefmt.Coder) {
 		c.Array(m.Backup.ID[:])
 		groupTime(c, &m.Backup.Taken)
 	}
+	if m.Condition&HasService != 0 {
+		m.Service.Fields(c)
+	}
 }
 
 // Fields implements [wirefmt.Message].

@@ -2,7 +2,7 @@ package wire
 
 // Level is the protocol level of this release. Members exchange their levels when they connect, so that a group can
 // have members of several releases. A release that sends no level has level 0.
-const Level = 5
+const Level = 6
 
 // Condition is a set of flags that describe the sender of a Hello. It was added in level 1. Receivers ignore unknown
 // bits.
@@ -38,10 +38,16 @@ const (
 	ClaimsBootstrap                           // the sender is unjoined, and is about to bootstrap a history
 	CommitsEarly                              // the sender understands Stored, Raft.Stored and ReadIndex.Term
 	WantsEarlyCommit                          // the sender allows announcements for forwarded calls and on disk
+	HasService                                // the hello has the field Service, and a recovery can prevail in the sender's merges; added in level 6
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
 func ForLevel(level int, m Message) Message {
+	if h, ok := m.(*Hello); ok && level < 6 && h.Condition&HasService != 0 {
+		old := *h
+		old.Condition &^= HasService
+		m = &old
+	}
 	if h, ok := m.(*Hello); ok && level < 4 && h.Condition&(HasZone|HasBackup) != 0 {
 		old := *h
 		old.Condition &^= HasZone | HasBackup

@@ -141,6 +141,8 @@ type Hello struct {
 	Zone string     // the sender's failure domain; sent only with the condition HasZone
 
 	Backup *Backup // the backup from which the sender can bootstrap a history; sent only with the condition HasBackup
+
+	Service Service // sent only with the condition HasService
 }
 
 // Backup describes a backup that was restored into the store of an unjoined member.
