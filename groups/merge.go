@@ -43,8 +43,8 @@ var ErrStateGone = transfer.ErrStateGone
 // the commands are applied to a state that their callers did not see.
 //
 // A history cannot be proposed again if compaction has removed commands that the other history lacks. If only one
-// history is in that condition, it wins. If both are, the loser is handled as with [MergeSurface], regardless of the
-// policy: its members emit a [Diverged] event and keep a [Divergence] with its final state.
+// history is in that condition, it wins, unless a recovery has replaced it. A loser in that condition is handled as with
+// [MergeSurface], regardless of the policy: its members emit a [Diverged] event and keep a [Divergence] with its final state.
 func MergeRepropose() Option {
 	return func(o *options) error {
 		o.merge, o.resolve, o.shared = core.MergeRepropose, nil, o.shared|core.PartMerge
