@@ -150,7 +150,10 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 	r.voterChange.settle()
 	// A quorum of an even number of voters includes a quorum from before the last promotion.
 	mayForget := op.Kind == member.Promote && (voters%2 == 1 || r.cfg.Bugs.ForgetPromotions)
-	replayed := r.resumed && r.lead == 0
+	// A restarted member has usually synced the changes that it delivers without a leader. The removal of one of two voters is
+	// handled in full: the last voter may have just learned of the commit from a hello, and the removed voter must resume its wait.
+	leavesOneVoter := op.Kind == member.Remove && r.table.Voters() == 1
+	replayed := r.resumed && r.lead == 0 && !leavesOneVoter
 	if r.table.Voters() != voters && !replayed && !mayForget {
 		r.saveRecord(func() {}) // sync the commit index, so that a restart does not wait for the previous voters
 		r.voterChange.onChange(previous)

@@ -19,7 +19,8 @@ import (
 // quorum has a member that knows of the change, also after a crash of all members.
 //
 // A removed member receives no further entries. If only one voter remains and that voter is durable, the removed member
-// keeps its ID and its log until it restarts or the leader confirms the removal.
+// keeps its ID and its log until the leader confirms the removal, also across restarts. If the last voter loses the commit
+// in a power failure, it learns of it again from the removed member's hello.
 type voterChange struct {
 	component
 	previous *member.Row   // the changed member as it was before; nil if the change has settled
@@ -38,6 +39,14 @@ func (v *voterChange) onChange(previous member.Row) {
 	}
 }
 
+// onResumed resumes the wait of a member whose removal is in the snapshot from which it restarts. That member was a voter,
+// because other members give up their IDs as soon as they deliver their removal.
+func (v *voterChange) onResumed() {
+	if v.table.WasRemoved(v.self) {
+		v.onChange(member.Row{Member: v.selfMember(), Voter: true})
+	}
+}
+
 // removesSelf reports whether the change that has not settled is this member's removal.
 func (v *voterChange) removesSelf() bool { return v.previous != nil && v.table.Get(v.self) == nil }
 
@@ -51,6 +60,9 @@ func (v *voterChange) hasSoleDurablePartner() bool {
 // needsLeaderConfirmation reports whether this member must ignore other members' notices of its removal. They cannot know whether
 // the last voter has synced it. After a canceled departure, the entry that takes this member's vote may not be applied here yet.
 func (v *voterChange) needsLeaderConfirmation() bool {
+	if v.resumed && v.replaying() {
+		return true // the member table is outdated, and the sender repeats its notice after each hello
+	}
 	if !v.reportsVote() || !v.hasSoleDurablePartner() {
 		return false
 	}
