@@ -57,6 +57,13 @@ func (v *voterChange) hasSoleDurablePartner() bool {
 	return len(others) == 1 && others[0].Durable
 }
 
+// awaitsLastVoter reports whether the last voter may still return and confirm this member's removal. That is not expected if the
+// voter is proven dead, or if the group continues in another history.
+func (v *voterChange) awaitsLastVoter() bool {
+	inOtherHistory := func(p *peer) bool { return p.hello != nil && v.isOutsider(p) && !p.hello.Leader.IsZero() }
+	return v.removesSelf() && !v.view().QuorumLost() && len(v.bondedIf(inOtherHistory)) == 0
+}
+
 // needsLeaderConfirmation reports whether this member must ignore other members' notices of its removal. They cannot know whether
 // the last voter has synced it. After a canceled departure, the entry that takes this member's vote may not be applied here yet.
 func (v *voterChange) needsLeaderConfirmation() bool {

@@ -196,3 +196,39 @@ func TestRestartedLastVoterSyncsRemoval(t *testing.T) {
 		g.mustResume()
 	})
 }
+
+// A member without commands has nothing to keep, but the last voter needs its commit index.
+func TestVoterWithoutCommandsAwaitsLastVoter(t *testing.T) {
+	withTwoVoters(t, sample(10), false, func(g *twoVoters) {
+		g.departUnsynced()
+		g.cancelDeparture()
+		g.losePower(g.stays)
+		g.mustWait()
+		g.mustResume()
+	})
+}
+
+// A member without commands stops waiting if the last voter has lost its log.
+func TestVoterWithoutCommandsGivesUpDeadVoter(t *testing.T) {
+	withTwoVoters(t, sample(10), false, func(g *twoVoters) {
+		g.departUnsynced()
+		g.cancelDeparture()
+		g.stays.wipe()
+		g.stays = g.restart(g.stays)
+		g.within(20*time.Second, "a new ID", g.gaveUp)
+	})
+}
+
+// A member without commands joins a recovered group, even if that group lacks the end of its log.
+func TestVoterWithoutCommandsJoinsRecovery(t *testing.T) {
+	withTwoVoters(t, sample(10), true, func(g *twoVoters) {
+		observer := g.nodes[2]
+		g.Crash(observer, false)
+		g.departUnsynced()
+		g.cancelDeparture()
+		g.Crash(g.stays, false)
+		g.recoverStopped(observer, false)
+		recovered := g.restart(observer)
+		g.within(20*time.Second, "a new membership", func() bool { return g.gone.Status.Online && recovered.Status.Voters == 2 })
+	})
+}
