@@ -94,9 +94,10 @@ func (v *voterChange) work() {
 }
 
 // onEmptyEntry handles a committed empty entry. The first entry of a term proves nothing, because its leader may not have known of
-// the commit of the change.
+// the commit of the change. Neither does any entry that a removed member receives, because it was sent before the leader applied
+// the removal.
 func (v *voterChange) onEmptyEntry(e *raftpb.Entry) {
-	if v.previous == nil {
+	if v.previous == nil || v.removesSelf() {
 		return
 	}
 	if before, err := v.log.Term(e.GetIndex() - 1); err != nil || before == e.GetTerm() {
