@@ -81,6 +81,14 @@ func (p Plan) String() string {
 	} else {
 		b.WriteString("\n  commands that only the missing voters have are lost, unless those voters return")
 	}
+	if len(p.Missing) > 0 {
+		b.WriteString("\n  if the missing voters return, what the new history has acknowledged stays")
+	}
+	if len(p.Missing) > 0 && !p.Lossless {
+		b.WriteString(", and their commands go through the merge policy" +
+			"\n  if they have kept their quorum and are still serving, their history wins, and the new commands go through the merge policy" +
+			"\n  their history can also win if either side has a leader of v0.11 or earlier")
+	}
 	for _, s := range p.Survivors {
 		fmt.Fprintf(&b, "\n  %s survives: log up to %d of term %d, %s committed", p.names.Describe(s.Peer), s.Last, s.Term, humanize.Count(s.Committed, "command"))
 	}
@@ -94,7 +102,7 @@ func (p Plan) String() string {
 }
 
 // RecoveryPlan queries the log positions of all reachable members and returns what [Group.Recover] would do. It takes
-// at most two seconds and changes nothing.
+// at most two seconds and changes nothing. [Plan.String] also says what happens if the missing voters return.
 func (g *handle) RecoveryPlan(ctx context.Context) (Plan, error) {
 	const op = "groups: plan recovery"
 	if err := g.checkUsable(ctx); err != nil {
@@ -123,9 +131,13 @@ func newPlan(g *host.Group, p *core.Plan) Plan {
 }
 
 // Recover makes the survivors of the plan continue without the missing voters. It is the last resort after quorum loss,
-// because commands that only the missing voters have are lost. If those voters are merely unreachable and also
-// continue, the two histories merge when they meet. If both have compacted their logs by then, the state of one history
-// is handed to the application; see [Group.Divergences]. An operator can run "mosaik recover" instead.
+// because commands that only the missing voters have are lost. An operator can run "mosaik recover" instead.
+//
+// If the missing voters return, the two histories merge. What the recovered history has acknowledged stays, and the
+// commands that only those voters have go through the merge policy. If they have kept their quorum and continued to serve,
+// as in a partition, their history wins instead, and the commands of the recovered history go through the merge policy.
+// Their history can also win if either side has a leader of v0.11 or earlier. If the losing commands cannot be applied
+// again because both logs were compacted, the losing state is handed to the application; see [Group.Divergences].
 //
 // Recover fails if the group has a quorum, if the survivors have changed since the plan was made, or if a survivor
 // still sees a leader. A leader that has lost its quorum remains the leader for up to one election timeout.
