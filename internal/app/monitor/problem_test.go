@@ -299,3 +299,13 @@ func TestDroppedItemsAreReported(t *testing.T) {
 	fx.after(10 * time.Second)
 	expect(t, "problems later", fx.problems())
 }
+
+func TestAdviceHasRecoveryCommand(t *testing.T) {
+	t.Parallel()
+	g := status.Group{Name: "map visits", History: "h", Code: status.CodeQuorumLost, Members: []status.Member{{Name: "db1", Answered: true, Role: "follower"}}}
+	s := &State{Groups: []Group{{Group: g}}}
+	s.Name = "market"
+	if got := newView(s, nil).offline(&s.Groups[0]).Todo; !strings.HasSuffix(got, "\n    mosaik recover market 'map visits'") {
+		t.Errorf("the advice lacks the command: %s", got)
+	}
+}

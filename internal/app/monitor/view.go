@@ -21,6 +21,7 @@ type view struct {
 	responses    []status.Node
 	histories    map[id.PeerID]nodeHistory
 	backlogs     map[id.ID]backlog
+	groups       []status.Group // the groups of State, as status.Merge has returned them
 	incidents    diagnose.Incidents
 	nameCount    map[string]int  // the number of nodes and groups with each name
 	unresponsive map[string]bool // by label: the node does not respond
@@ -40,21 +41,21 @@ func newView(s *State, responses []status.Node) *view {
 		}
 	}
 	ids := make(map[id.ID]bool)
-	groups := make([]status.Group, len(s.Groups))
+	v.groups = make([]status.Group, len(s.Groups))
 	for i, g := range s.Groups {
-		groups[i] = g.Group
+		v.groups[i] = g.Group
 		if !ids[g.ID] {
 			ids[g.ID] = true
 			v.nameCount["group "+g.Name]++
 		}
 	}
-	v.incidents = diagnose.FindIncidents(groups)
+	v.incidents = diagnose.FindIncidents(v.groups)
 	return v
 }
 
 // setCause sets the cause of a finding, and the advice for it.
 func (v *view) setCause(f *finding, code status.Code, reason string) {
-	f.Code, f.Why, f.Todo = code, reason, diagnose.ForReason(code, reason).Text(v.network)
+	f.Code, f.Why, f.Todo = code, reason, diagnose.ForReason(code, reason).Text(v.network, v.groups...)
 }
 
 // nodeName returns the display name of a node. It includes the short id if the name is not unique.

@@ -350,7 +350,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeVotersMissing: {
 		Action: "Start more members. A member that was removed joins as a new member. To keep the group smaller, lower " +
-			"ExpectMembers with Group.Configure.",
+			"ExpectMembers with Group.Configure. New and restarted nodes join a run-time collection only while map mosaik.meta is online.",
 	},
 	status.CodeStaleLeader: wait,
 	status.CodeSplitBrain: {

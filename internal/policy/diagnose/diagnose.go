@@ -2,7 +2,8 @@
 // "mosaik doctor" all take their advice from here.
 //
 // advice.go holds the table. legacy.go infers codes for nodes of releases that do not send any. lag.go combines the
-// notes of lagging members, and cause.go the reports of groups that have a common cause.
+// notes of lagging members, and cause.go the reports of groups that have a common cause. recover.go builds the
+// commands that recover groups.
 package diagnose
 
 import (
@@ -31,22 +32,35 @@ type Advice struct {
 	Transient bool
 	// Connectivity is true if the network between the nodes may be the cause, so that "mosaik doctor" can find out more.
 	Connectivity bool
+
+	code status.Code // set by For
 }
 
 // For returns the advice for a code. It returns general advice for an empty or unknown code.
 func For(code status.Code) Advice {
 	if a, ok := advice[code]; ok {
+		a.code = code
 		return a
 	}
 	return advice[status.CodeUnknown]
 }
 
 // Text returns the action, followed by the "mosaik doctor" command for the named network if that command can help.
-func (a Advice) Text(network string) string {
-	if !a.Connectivity {
-		return a.Action
+//
+// groups are all groups that [status.Merge] has returned. If the action recommends a recovery for some of them, further lines
+// have the commands for it. Callers must not wrap or indent those lines, because that could change a quoted name.
+func (a Advice) Text(network string, groups ...status.Group) string {
+	text, commands := a.Action, ""
+	if strings.Contains(text, recoverTemplate) {
+		commands = recoverCommands(a.code, network, groups)
 	}
-	return a.Action + ` Run "mosaik doctor ` + ShellQuote(network) + `" on the affected hosts to check the connection.`
+	if commands != "" {
+		text = strings.Replace(text, recoverTemplate, `"mosaik recover"`, 1)
+	}
+	if a.Connectivity {
+		text += ` Run "mosaik doctor ` + ShellQuote(network) + `" on the affected hosts to check the connection.`
+	}
+	return text + commands
 }
 
 // Note describes how a note is presented as a problem.

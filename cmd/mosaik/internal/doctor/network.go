@@ -304,10 +304,11 @@ func (chk *checker) checkGroups(groups []status.Group) (out []Result) {
 			continue
 		}
 		advice := diagnose.For(g.Code)
-		text := advice.Action
 		if advice.Connectivity {
-			text += " If the members are running, " + node.Of(chk.net).DiscoveryAdvice() + "."
+			advice.Action += " If the members are running, " + node.Of(chk.net).DiscoveryAdvice() + "."
+			advice.Connectivity = false // The text would recommend this command.
 		}
+		text := advice.Text(chk.cfg.Network, groups...)
 		for _, m := range g.Members {
 			if m.Role == "failed" {
 				text = "The group has failed on " + m.Label() + ". " + remedy(m.Code)

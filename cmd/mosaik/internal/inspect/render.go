@@ -82,7 +82,16 @@ func Overview(n status.Network) string {
 			}
 		}
 	}
-	return out + paragraph(wrap("", notes)) + paragraph(wrap("", actions(n)))
+	return out + paragraph(wrap("", notes)) + paragraph(wrapActions(actions(n)))
+}
+
+// wrapActions wraps the first line of each action. The other lines have commands, which must stay intact to be pasted.
+func wrapActions(actions []string) (out string) {
+	for _, action := range actions {
+		prose, commands, _ := strings.Cut(action+"\n", "\n")
+		out += wrap("", []string{prose}) + commands
+	}
+	return out
 }
 
 // foldLags returns a copy of n in which a lagging node has one note per cause, instead of one note in each group.
@@ -135,9 +144,14 @@ func actions(n status.Network) (out []string) {
 	if slices.Contains(codes, status.CodeRestoreBlocked) {
 		codes = slices.DeleteFunc(codes, func(c status.Code) bool { return c == status.CodeQuorumLost })
 	}
+	seen := make(map[status.Code]bool) // The text for one code covers all groups, and is too costly to build for each.
 	for _, code := range append(codes, n.NoteCodes...) {
+		if seen[code] {
+			continue
+		}
+		seen[code] = true
 		advice := diagnose.For(code)
-		if text := "-> " + advice.Text(n.Name); code != "" && !advice.Transient && !slices.Contains(out, text) {
+		if text := "-> " + advice.Text(n.Name, n.Groups...); code != "" && !advice.Transient && !slices.Contains(out, text) {
 			out = append(out, text)
 		}
 	}
