@@ -103,7 +103,7 @@ func mergeGroups(nodes []Peer, reports []Node) []Group {
 			groups[g.ID] = append(groups[g.ID], view{&reports[i], g})
 		}
 	}
-	out := []Group{}
+	out, metastoreDown := []Group{}, metastoreOffline(reports)
 	for _, views := range groups {
 		// The leader comes first, or else the most advanced member.
 		slices.SortFunc(views, func(a, b view) int {
@@ -115,7 +115,7 @@ func mergeGroups(nodes []Peer, reports []Node) []Group {
 			// Members without a history are listed under the first history.
 			sameHistory := slices.DeleteFunc(slices.Clone(views), func(v view) bool { return v.History != history && v.History != "" })
 			views = slices.DeleteFunc(views, func(v view) bool { return v.History == history || v.History == "" })
-			out = append(out, mergeViews(nodes, sameHistory))
+			out = append(out, mergeViews(nodes, sameHistory, metastoreDown))
 		}
 	}
 	noteSplitBrain(out)
@@ -124,6 +124,23 @@ func mergeGroups(nodes []Peer, reports []Node) []Group {
 			cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID), cmp.Compare(a.History, b.History))
 	})
 	return out
+}
+
+// metastoreName is the name of the group that defines the run-time collections.
+const metastoreName = "map mosaik.meta"
+
+// metastoreOffline reports whether some node has the definitions of run-time collections, and no node has them online.
+func metastoreOffline(reports []Node) (offline bool) {
+	for i := range reports {
+		for j := range reports[i].Groups {
+			g := &reports[i].Groups[j]
+			if g.Name == metastoreName && g.Online {
+				return false
+			}
+			offline = offline || g.Name == metastoreName
+		}
+	}
+	return offline
 }
 
 func (v view) isLeader() bool { return v.Role == "leader" }
@@ -138,7 +155,7 @@ func selfReported(views []view, report string) bool {
 }
 
 // mergeViews combines the views of the members of one history. The first view describes the group as a whole.
-func mergeViews(nodes []Peer, views []view) Group {
+func mergeViews(nodes []Peer, views []view, metastoreDown bool) Group {
 	first := views[0]
 	g := *first.Group
 	g.Role, g.Failed = "", ""
@@ -195,8 +212,11 @@ func mergeViews(nodes []Peer, views []view) Group {
 		}
 	}
 	if missing := g.VotersExpected - g.Voters; g.Online && missing > 0 {
-		g.addNote(CodeVotersMissing, fmt.Sprintf("the group has %d of %d expected voters: start %s",
-			g.Voters, g.VotersExpected, humanize.Count(missing, "more member")))
+		remedy := "start " + humanize.Count(missing, "more member")
+		if metastoreDown && g.Collection.Kind != "" { // The missing members may be running, and waiting for that map.
+			remedy = "bring " + metastoreName + " online first, because nodes need it to join run-time collections"
+		}
+		g.addNote(CodeVotersMissing, fmt.Sprintf("the group has %d of %d expected voters: %s", g.Voters, g.VotersExpected, remedy))
 	}
 	for _, v := range views[1:] {
 		if v.isLeader() && first.isLeader() && v.Online {

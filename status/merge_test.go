@@ -48,6 +48,24 @@ func TestMergeNotesMissingVoters(t *testing.T) {
 	}
 }
 
+// Further nodes cannot join a run-time collection while its definition is offline.
+func TestMergeNotesOfflineMetastore(t *testing.T) {
+	t.Parallel()
+	g := onlineGroup("leader", a, 1)
+	g.VotersExpected, g.Collection.Kind = 3, "map"
+	for online, want := range map[bool]string{false: "bring map mosaik.meta online", true: "start 2 more members"} {
+		n := report(a, g, a)
+		n.Groups = append(n.Groups, Group{ID: id.ID{9}, Name: "map mosaik.meta", Online: online})
+		var notes []string
+		for _, merged := range Merge([]Peer{{ID: a}}, []Node{n}).Groups {
+			notes = append(notes, merged.Notes...)
+		}
+		if got := strings.Join(notes, "; "); !strings.Contains(got, want) {
+			t.Errorf("the notes are %q, want %q", got, want)
+		}
+	}
+}
+
 func TestMergeGroups(t *testing.T) {
 	t.Parallel()
 	here := []Peer{{ID: a, Name: "alpha"}, {ID: b, Name: "beta"}, {ID: c, Name: "gamma", Problem: "it cannot be reached"}}
