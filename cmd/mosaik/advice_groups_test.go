@@ -24,6 +24,7 @@ func followQuorumLost(s *site) {
 	s.await(status.CodeQuorumLost)
 	s.until("the survivor to go offline", func() bool { return !survivor.group.Status().Online })
 	s.run("are lost, unless", "recover NETWORK stock")
+	s.run("return, what the new history has acknowledged stays", "", s.advisedRecovery(survivor.net.ID())...)
 	time.Sleep(10 * time.Second)
 	s.run("recovered stock", "recover NETWORK stock --yes")
 	s.increment(2, survivor, added)
@@ -62,6 +63,8 @@ func followBootstrapBlocked(s *site) {
 	s.run("all commands are lost", "recover NETWORK stock")
 	time.Sleep(10 * time.Second)
 	s.await(status.CodeBootstrapBlocked)
+	s.fail("has none of its data", "recover NETWORK --all --yes")
+	s.run("all commands are lost", "", s.advisedRecovery()...)
 	s.run("recovered stock", "recover NETWORK stock --yes")
 	s.increment(1, added...)
 }
@@ -75,6 +78,7 @@ func followMergeBlocked(s *site) {
 	s.await(status.CodeMergeBlocked)
 	old[0].login()
 	other.login()
+	s.run("--yes recovers stock", "", s.advisedRecovery(old[0].net.ID())...)
 	s.run("recovered stock", "recover NETWORK stock --yes")
 	s.increment(3, old[0], other)
 }

@@ -108,7 +108,7 @@ func selectMembers(byGroup [][]localMember, names []string) (selected []localMem
 		all = append(all, members[max(online, 0)])
 	}
 	if len(all) == 0 {
-		return nil, errors.New("no node of this user on this host has a group in that network" + registryHint)
+		return nil, errNoGroups
 	}
 	if len(names) == 0 {
 		return all, nil
@@ -117,7 +117,7 @@ func selectMembers(byGroup [][]localMember, names []string) (selected []localMem
 		name = input.Text(name)
 		var byName, byID []localMember
 		for _, m := range all {
-			if m.group.Name == name || m.group.Collection.Name == name {
+			if hasName(&m.group, name) {
 				byName = append(byName, m)
 			} else if strings.HasPrefix(m.group.ID.String(), name) {
 				byID = append(byID, m)
@@ -134,3 +134,6 @@ func selectMembers(byGroup [][]localMember, names []string) (selected []localMem
 	}
 	return selected, nil
 }
+
+// hasName reports whether name is the name of a group or of its collection.
+func hasName(g *status.Group, name string) bool { return g.Name == name || g.Collection.Name == name }

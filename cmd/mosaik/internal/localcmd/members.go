@@ -2,6 +2,7 @@ package localcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -17,6 +18,8 @@ import (
 // registryHint ends the errors for a node that was not found.
 const registryHint = "; if the node has a private temporary directory, as in a sandboxed systemd service, set $" + local.Env +
 	" to the same directory for the node and this command"
+
+var errNoGroups = errors.New("no node of this user on this host has a group in that network" + registryHint)
 
 // openUnlisted opens a node that can query other nodes but does not appear in their catalogs.
 func openUnlisted(ctx context.Context, flags *netflags.Network, network string) (*mosaik.Network, error) {

@@ -40,7 +40,7 @@ Without --yes the command only prints the differences.`,
 				return err
 			}
 			if len(byGroup) == 0 {
-				return errors.New("no node of this user on this host has a group in that network" + registryHint)
+				return errNoGroups
 			}
 			var errs []error
 			behind := 0
