@@ -29,6 +29,8 @@ func main() {
 		log.Fatal(err)
 	}
 	for change := range visits.Watch(ctx, 0) { // the current entries, then every change on any node
-		fmt.Println(change.Key, change.New)
+		if change.Kind != collections.Reset {
+			fmt.Println(change.Key, change.New)
+		}
 	}
 }
