@@ -332,6 +332,9 @@ const (
 	// EventDowntime reports that the group time has jumped by more than clock.MaxUnconfirmedJump to a wall clock that
 	// nothing confirms. Reason is the size of the jump.
 	EventDowntime
+	// EventReproposing reports that this member leads From, which is frozen with Commands commands, and is about to send
+	// calls to Into. The attempt may still be aborted.
+	EventReproposing
 )
 
 // Event is a change to the group's history that is reported to users.
@@ -344,4 +347,5 @@ type Event struct {
 	Lossy      bool // acknowledged commands may be missing or, in a merge, were not carried over
 	State      bool
 	Reason     string
+	Handover   *Handover // for EventDivergence and EventReproposing
 }

@@ -3,14 +3,30 @@ package core
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
 // This file applies the merge policy to the commands of a history that loses a merge.
+
+// Handover describes what a merge does with the commands of the losing history. The driver counts dropped writes from it.
+type Handover struct {
+	Shared  Index // the winning history has the commands up to this index
+	Overlap bool  // it may also have some of the later commands
+
+	// Discarded reports that the merge carries over none of the later commands. It is false on a member that cannot count them.
+	Discarded bool
+
+	// Calls holds the reproposed calls. If Resolving is set, Resolved is proposed in their place.
+	Calls     []Item
+	Resolving bool
+	Resolved  []Item
+}
 
 // surface reports to the driver the commands of this history that were not carried over, as far as the log still has
 // them. If the log was compacted, the driver saves the state as well.
@@ -22,30 +38,96 @@ func (mg *merger) surface(into wire.HistoryID) {
 	}
 	n := Event{Kind: EventDivergence, From: mg.historyID, Into: into, Commands: mg.userIndex,
 		State: compactedPast(mg.compactedIndex(), mg.commonIndex)}
-	for _, c := range calls {
-		n.Items = append(n.Items, Item{First: c.index, Count: int(c.Count), Payload: c.Payload, Types: mg.policy.Types})
-	}
+	n.Items, n.Handover = mg.itemsOf(calls), mg.discardedCommands(into)
 	mg.out.Events = append(mg.out.Events, n)
+}
+
+func (mg *merger) itemsOf(calls []loggedCall) (items []Item) {
+	for _, c := range calls {
+		items = append(items, Item{First: c.index, Count: int(c.Count), Payload: c.Payload, Types: mg.policy.Types})
+	}
+	return items
+}
+
+// discardedCommands describes the commands that this history loses in a merge that does not repropose them.
+func (mg *merger) discardedCommands(into wire.HistoryID) *Handover {
+	winner, known := mg.ancestryOf(into)
+	state := &mg.mergeState
+	// A member that has missed the freeze lacks the last commands.
+	complete := state.Into == into && (state.Phase == genesis.Frozen || state.Phase == genesis.Dissolved)
+	resolved := mg.policy.Merge == MergeResolve && !state.Key.Compacted
+	reproposedEarlier := state.Attempt > 1 && mg.policy.Merge != MergeSurface
+	h := &Handover{
+		Shared:    mg.sharedCommands(winner),
+		Overlap:   !known || reproposedEarlier,
+		Discarded: complete && !resolved && (known || mg.isLeader()),
+	}
+	// A fork inherits entries that its parent may never have committed. If the log still has them, they are in doubt unless
+	// the winner is known to have them.
+	common := wire.CommonPrefix(&mg.ancestry, winner)
+	if !compactedPast(mg.compactedIndex(), common) && !mg.inheritedBy(winner) {
+		if calls, _ := mg.callsAfter(common); len(calls) > 0 && calls[0].index <= h.Shared {
+			h.Shared, h.Overlap = calls[0].index-1, true
+		}
+	}
+	return h
+}
+
+// ancestryOf returns the parents of another history. known is false if no peer has announced that history.
+func (mg *merger) ancestryOf(other wire.HistoryID) (a *wire.Ancestry, known bool) {
+	for _, peerID := range mg.bonded() {
+		if h := mg.peers[peerID].hello; h != nil && h.HistoryID == other {
+			return &wire.Ancestry{HistoryID: other, Parents: h.Parents}, true
+		}
+	}
+	return &wire.Ancestry{HistoryID: other}, false
+}
+
+// sharedCommands returns the number of commands that this history and another have from a common ancestor.
+func (mg *merger) sharedCommands(other *wire.Ancestry) Index {
+	byCommands := func(a *wire.Ancestry) *wire.Ancestry {
+		parents := slices.Clone(a.Parents)
+		for i := range parents {
+			parents[i].Raft = parents[i].Commands
+		}
+		return &wire.Ancestry{HistoryID: a.HistoryID, Parents: parents}
+	}
+	return min(wire.CommonPrefix(byCommands(&mg.ancestry), byCommands(other)), mg.userIndex)
+}
+
+// inheritedBy reports whether another history was forked from this history at an entry that is in this member's log.
+func (mg *merger) inheritedBy(other *wire.Ancestry) bool {
+	return slices.ContainsFunc(other.Parents, func(p wire.Parent) bool {
+		term, err := mg.log.Term(p.Last)
+		return p.HistoryID == mg.historyID && err == nil && term == p.Term
+	})
 }
 
 // errCompacted reports that the log no longer reaches back to the point where the histories diverged.
 var errCompacted = errors.New("core: cannot repropose commands: the log was compacted")
 
-// toRepropose returns the calls to send to the absorbing history, according to the merge policy.
+// toRepropose returns the calls to send to the absorbing history, according to the merge policy. It reports them to the
+// driver.
 func (mg *merger) toRepropose() ([]loggedCall, error) {
-	if mg.policy.Merge == MergeSurface || (mg.policy.Merge == MergeResolve && mg.cfg.Resolve == nil) || mg.mergeState.Key.Compacted {
+	if mg.policy.Merge == MergeSurface || mg.mergeState.Key.Compacted {
+		return nil, nil
+	}
+	cannotResolve := mg.policy.Merge == MergeResolve && mg.cfg.Resolve == nil
+	if cannotResolve {
+		mg.reportHandover(&Handover{Discarded: true})
 		return nil, nil
 	}
 	if compactedPast(mg.compactedIndex(), mg.commonIndex) {
 		return nil, errCompacted // the leader that froze the history had a longer log
 	}
 	calls, err := mg.callsAfter(mg.commonIndex)
-	if err != nil || mg.policy.Merge == MergeRepropose {
-		return calls, err
+	if err != nil {
+		return nil, err
 	}
-	items := make([]Item, len(calls))
-	for i, c := range calls {
-		items[i] = Item{First: c.index, Count: int(c.Count), Payload: c.Payload, Types: mg.policy.Types}
+	items := mg.itemsOf(calls)
+	if mg.policy.Merge == MergeRepropose {
+		mg.reportHandover(&Handover{Calls: items})
+		return calls, nil
 	}
 	// The resolved calls get a separate session, derived from the history ID so that it is the same on every member.
 	session := max(binary.BigEndian.Uint64(mg.historyID[:]), 1)
@@ -55,7 +137,16 @@ func (mg *merger) toRepropose() ([]loggedCall, error) {
 			Session: session, Number: uint64(i + 1), Item: wire.Item{Count: uint32(x.Count), Payload: x.Payload},
 		}})
 	}
+	mg.reportHandover(&Handover{Calls: items, Resolving: true, Resolved: mg.itemsOf(out)})
 	return out, nil
+}
+
+// reportHandover emits an EventReproposing for the attempt in progress.
+func (mg *merger) reportHandover(h *Handover) {
+	into := mg.mergeState.Into
+	winner, known := mg.ancestryOf(into)
+	h.Shared, h.Overlap = mg.sharedCommands(winner), !known
+	mg.out.Events = append(mg.out.Events, Event{Kind: EventReproposing, From: mg.historyID, Into: into, Commands: mg.userIndex, Handover: h})
 }
 
 // callsAfter returns the calls that took effect after raft index from, up to the last delivered entry.
