@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
 )
 
 // Divergence holds the commands of a history that lost a merge and that were not applied unchanged in the winning
@@ -54,7 +55,8 @@ func MergeRepropose() Option {
 
 // MergeSurface selects the merge policy that discards the commands of the losing history. Each member of that history
 // emits a [Diverged] event and keeps the commands for [Group.Divergences]. Commands from the common past of both
-// histories are kept. The merge policy is shared by all members; see [Policy].
+// histories are kept. The status reports the discarded commands as dropped writes, even if the program executes them
+// again. The merge policy is shared by all members; see [Policy].
 func MergeSurface() Option {
 	return func(o *options) error {
 		o.merge, o.resolve, o.shared = core.MergeSurface, nil, o.shared|core.PartMerge
@@ -63,7 +65,8 @@ func MergeSurface() Option {
 }
 
 // MergeFunc selects the merge policy that proposes the result of resolve in place of the commands of the losing
-// history. Commands that resolve omits are discarded, and all commands are reported as with [MergeSurface].
+// history. Commands that resolve omits are discarded, and all commands are reported as with [MergeSurface]. The
+// status reports the commands that resolve does not return unchanged as an upper bound of the dropped writes.
 //
 // One member of the losing history calls resolve. If that member fails, another member calls it again, so the result
 // must depend only on the argument. resolve must not block. If it panics, no commands are proposed.
@@ -113,6 +116,31 @@ func guardResolver(log *slog.Logger, resolve resolver) resolver {
 		}
 		return out
 	}
+}
+
+// Effects implements host.Auditable.
+func (a *adapter[C, Q, R]) Effects() groupaccess.EffectRecorder {
+	r, _ := any(a.machine).(groupaccess.EffectRecorder)
+	return r
+}
+
+// Omitted implements host.Auditable. It compares commands in their current encoding, because the log may hold older types.
+func (a *adapter[C, Q, R]) Omitted(calls, resolved []core.Item) (n int) {
+	c, balance := a.payloads.codec, make(map[string]int)
+	count := func(items []core.Item, delta int) {
+		var d Divergence[C]
+		d.fill(c, items)
+		for i := range d.Commands {
+			encoded, _ := c.Append(nil, &d.Commands[i]) // the resolver drops a command that it cannot encode
+			balance[string(encoded)] += delta
+		}
+	}
+	count(calls, 1)
+	count(resolved, -1)
+	for _, missing := range balance {
+		n += max(missing, 0)
+	}
+	return n
 }
 
 // divergedState returns [Divergence.Snapshot].

@@ -77,6 +77,9 @@ const (
 	CodeMerging Code = "merging"
 	// CodeMergeBlocked means that the member's history cannot merge with another, because it has no quorum.
 	CodeMergeBlocked Code = "merge-blocked"
+	// CodeWritesDropped means that a merge has dropped acknowledged writes of the member's former history. The note has their
+	// number, and ends after 24 hours or when the member restarts.
+	CodeWritesDropped Code = "writes-dropped"
 	// CodeTransferStalled means that the member needs a snapshot and cannot fetch it.
 	CodeTransferStalled Code = "transfer-stalled"
 	// CodeSnapshotFailed means that the member cannot write a snapshot for other members.

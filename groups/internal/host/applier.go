@@ -116,6 +116,7 @@ type applier struct {
 
 	history *wire.Ancestry // last value passed to SetHistory; nil before the first call
 	marks   []*mark        // marks that are not reached yet
+	audit   *mergeAudit    // nil unless this member has led a history that is merging into another
 
 	batchSize int // see pacer.batchSize; zero means maxApplyBatch
 }
@@ -240,6 +241,9 @@ func (a *applier) applyPart(part []core.Item, term uint64, commands, bytes int) 
 	user := last.First + core.Index(last.Count) - 1
 	if failed || !a.recordApplied(part, commands, bytes, user, start, before) {
 		return false
+	}
+	if a.audit != nil {
+		a.audit.observe(part)
 	}
 	a.reachMarks(user)
 	return true

@@ -353,7 +353,7 @@ func (d *divergences) list() []*DivergenceRecord {
 // stateToKeep returns a FinalState if the events require the state to be captured before the reset, and nil otherwise.
 func (l *loop) stateToKeep(events []core.Event) *transfer.FinalState {
 	for i := range events {
-		if events[i].Kind == core.EventDivergence && events[i].State {
+		if keepsState(&events[i]) {
 			return l.snapshots.Final()
 		}
 	}

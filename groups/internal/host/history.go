@@ -54,11 +54,14 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 	case core.EventAbsorbed:
 		ev.Kind = Merged
 		l.metrics.merges.Inc()
-		log.Log(context.Background(), mergeLevel(n), "another history of the group was merged into this one: its commands were applied after the commands of this history", "commands", n.Commands)
+		logMerge(log, n, "another history of the group was merged into this one", "this history")
 	case core.EventMerged:
 		ev.Kind = Merged
 		l.metrics.merges.Inc()
-		log.Log(context.Background(), mergeLevel(n), "this history of the group was merged into another one: its commands were applied after the commands of the other history", "commands", n.Commands)
+		logMerge(log, n, "this history of the group was merged into another one", "the other history")
+	case core.EventReproposing:
+		l.prepareAudit(*n)
+		return
 	case core.EventDivergence:
 		ev.Kind, ev.Commands = Divergence, 0
 		for _, it := range n.Items {
@@ -66,11 +69,16 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 		}
 		u := &DivergenceRecord{Event: *n}
 		if n.State {
-			u.State, ev.Commands = state, int(n.Commands)
+			if !keepsState(n) {
+				return
+			}
+			u.State, ev.Commands = state, int(n.Commands-n.Handover.Shared)
 		}
 		l.metrics.divergedCommands.Add(ev.Commands)
 		l.divergences.add(u)
-		log.Warn("the merge did not re-apply some commands; see Group.Divergences", "commands", ev.Commands)
+		if ev.Commands > 0 {
+			log.Warn("the merge did not re-apply some commands; see Group.Divergences", "commands", ev.Commands)
+		}
 	case core.EventForked, core.EventFollowed:
 		ev.Kind = Forked
 		l.metrics.forks.Inc()
@@ -102,6 +110,20 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 		l.clearOutage()
 	}
 	l.events.emit(ev)
+}
+
+// keepsState reports whether an event asks for the final state of a history that has commands that the winner lacks.
+func keepsState(n *core.Event) bool {
+	return n.Kind == core.EventDivergence && n.State && n.Commands > n.Handover.Shared
+}
+
+// logMerge logs a merge. winner names the winning history in the message.
+func logMerge(log *slog.Logger, n *core.Event, what, winner string) {
+	how := ": its commands were applied after the commands of " + winner
+	if n.Lossy {
+		how = ": its log was compacted, so its commands were not applied again"
+	}
+	log.Log(context.Background(), mergeLevel(n), what+how, "commands", n.Commands)
 }
 
 // mergeLevel returns the log level of a merge. It is a warning if the losing history had commands, because they took

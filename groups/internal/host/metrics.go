@@ -75,6 +75,7 @@ type groupMetrics struct {
 	slow, disk                                       metric.Number // seconds
 
 	clock atomic.Pointer[groupClock] // nil once the group has stopped
+	drops atomic.Pointer[dropReport] // written by the applier; nil until a merge drops writes
 
 	calls     [len(outcomes)]metric.Number
 	latency   histogram
@@ -276,15 +277,18 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	snapshots := s.Desc("snapshots_written_total", "Snapshots written, by outcome.", "outcome")
 	rejected := s.Desc("bonds_refused_total", "Rejected bonds, by reason.", "reason")
 	ahead := s.Desc("time_ahead_seconds", "Offset of the group's time from this node's clock; negative if the group's time is behind.")
+	dropped := s.Desc("merge_dropped_writes", "Acknowledged writes that merges have dropped, or an upper bound; 0 from 24 hours after the last such merge.")
 	s.Retire = (*groupMetrics).addCounters
 	s.CollectExtra = func(key metric.Key, ms []*groupMetrics, out chan<- prometheus.Metric) {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 			out <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{key.Name, key.ID}, labels...)...)
 		}
-		total := new(groupMetrics)
+		total, droppedWrites := new(groupMetrics), 0
 		for _, m := range ms {
 			total.addCounters(m)
+			droppedWrites += m.drops.Load().current().max
 		}
+		show(dropped, prometheus.GaugeValue, float64(droppedWrites))
 		for i, o := range outcomes {
 			if n := total.calls[i].Get(); o.failure == 0 || n > 0 {
 				show(calls, prometheus.CounterValue, float64(n), o.label)

@@ -134,6 +134,10 @@ var advice = map[status.Code]Advice{
 		Action: "If a node reports an older history, follow its advice. After a restore, stop the old hosts and move their data " +
 			`directories away. Otherwise, give each installation its own network name. If the histories belong together, back up both and run "mosaik merge".`,
 	},
+	status.CodeWritesDropped: {
+		Action: "Check the data that was written while the group had two histories, and repeat the missing writes. A program " +
+			"with its own state machine finds the commands in Group.Divergences until it restarts.",
+	},
 	status.CodeOlderHistory: {
 		Action: "Stop the hosts that started empty, and move their data directories away. Recover the older history if it has " +
 			"no quorum, and start those hosts again.",
@@ -473,6 +477,7 @@ var notes = map[status.Code]Note{
 
 	status.CodeHistoryConflict:      {"history-conflict", Error, "{group} was bootstrapped more than once"},
 	status.CodeOlderHistory:         {"history-conflict", Error, "{who} has started {group} again beside an older history"},
+	status.CodeWritesDropped:        {OtherKind, Warn, "a merge has dropped acknowledged writes of {group}"},
 	status.CodeTransferStalled:      {"member-stuck", Error, "{who} cannot fetch the state of {group}"},
 	status.CodeStateDiverged:        {"state-differs", Error, "the state of {group} has diverged on {who}"},
 	status.CodeMemberDiverged:       {OtherKind, Info, "another member of {group} has diverged, according to {who}"},
