@@ -27,6 +27,9 @@ type stateMachine struct {
 	// parts holds the sealed items of a log. It is nil for other kinds.
 	parts *groups.Parts
 
+	// effects is used only by the goroutine that applies commands.
+	effects effectLog
+
 	// obsolete counts the bytes that commands have replaced or removed, under a memory limit.
 	obsolete atomic.Int64
 
@@ -94,6 +97,7 @@ func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **e
 	m.trimChanges() // first, so that watchers get all changes of a large command
 	size, replaced := m.data.Size(), m.data.ReplacedBytes()
 	res := m.data.Apply(at, c)
+	m.effects.add(at.Version, c.Effect(&res, m.kind.IsLock()))
 	if c.Turn != 0 {
 		m.instance.silences.reset(c.Turn|1, 0) // see replica.Command.Heartbeat
 	}

@@ -1,0 +1,44 @@
+package member
+
+import "github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+
+// maxEffects is the number of commands that an effectLog remembers, in 64 KiB.
+const maxEffects = 1 << 18
+
+// effectLog is a ring buffer with the effects of the latest commands, in two bits each. The zero value is empty.
+type effectLog struct {
+	first, next uint64 // the recorded versions are first to next-1; only the last maxEffects of them are kept
+	bits        []byte
+}
+
+// add records the effect of the command with a version.
+func (l *effectLog) add(version uint64, e groupaccess.Effect) {
+	if version != l.next { // a snapshot or an undecodable command has left a gap
+		l.first = version
+	}
+	l.next = version + 1
+	at, shift := l.locate(version)
+	if at == len(l.bits) {
+		l.bits = append(l.bits, 0)
+	}
+	l.bits[at] = l.bits[at]&^(3<<shift) | byte(e)<<shift
+}
+
+func (l *effectLog) get(version uint64) groupaccess.Effect {
+	kept := version >= l.first && version < l.next && l.next-version <= maxEffects
+	if !kept {
+		return groupaccess.EffectUnknown
+	}
+	at, shift := l.locate(version)
+	return groupaccess.Effect(l.bits[at] >> shift & 3)
+}
+
+func (l *effectLog) locate(version uint64) (at int, shift uint64) {
+	slot := (version - l.first) % maxEffects
+	return int(slot / 4), slot % 4 * 2
+}
+
+var _ groupaccess.EffectRecorder = (*stateMachine)(nil)
+
+// Effect implements groupaccess.EffectRecorder.
+func (m *stateMachine) Effect(index uint64) groupaccess.Effect { return m.effects.get(index) }

@@ -1,0 +1,83 @@
+package replica
+
+import "github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+
+// Effect classifies a command that was applied with a result. lock is true if the collection is a lock. The effect is not
+// part of the replicated state.
+func (c *Command) Effect(res *Result, lock bool) groupaccess.Effect {
+	ops := c.Do
+	for len(ops) > 0 && ops[0].Act.prepares() {
+		ops = ops[1:]
+	}
+	if len(ops) == 0 || ops[0].isBackground(lock) {
+		return groupaccess.EffectNoWrite
+	}
+	op := &ops[0]
+	repeated := res.Problem == Duplicate || res.Problem == ResultDropped || (res.Replayed && res.Problem == None)
+	// With several operations, Result.OK may describe any of them.
+	missedTarget := len(ops) == 1 && op.needsTarget() && !res.OK
+	notGranted := op.Act == Grant && res.Token == 0
+	switch {
+	case repeated:
+		return groupaccess.EffectNoWrite
+	case res.Problem != None, missedTarget, notGranted:
+		return groupaccess.EffectFailed
+	case c.Since != 0, len(c.If) > 0, op.needsTarget(), op.Act.hasCondition():
+		return groupaccess.EffectConditional
+	default:
+		return groupaccess.EffectWrite
+	}
+}
+
+// prepares reports whether an action only accompanies the operations that follow it.
+func (a Action) prepares() bool {
+	switch a {
+	case Declare, Activate, SetTrace, CheckAdds, NumberJobs, PinBatch, Peek:
+		return true
+	default:
+		return false
+	}
+}
+
+// isBackground reports whether a command that starts with the operation is not a user's write: it manages a lease, runs a
+// schedule, cleans up, or stores the options of a handle.
+func (o *Op) isBackground(lock bool) bool {
+	switch o.Act {
+	case Claim, ClaimItems, Extend, Detach, AcquireCursor, ReleaseCursor, RenewEntries, ExtendEntry,
+		RegisterSchedule, Tick, TickSchedule, RewritePart,
+		Configure, SetQuota, SetCapacity, SetPolicy, SetRetention, SetKeepUnread, OpenWorkers:
+		return true
+	case Put, Edit:
+		return lock // a renewal
+	case CommitCursor:
+		return new(o.plain()).offset() == 0 // a renewal
+	case Release:
+		return new(o.plain()).untried()
+	default:
+		return false
+	}
+}
+
+// needsTarget reports whether the operation does nothing, and leaves Result.OK unset, if its row, index or claim is missing.
+// A Delete has no such target, because a missing row is what its caller wants.
+func (o *Op) needsTarget() bool {
+	switch o.Act {
+	case Replace, Remove, Swap, PopMin, PopMax, SetPriority, SetValue, Retry, RetryJob, Complete, Release, Fail:
+		return true
+	case Insert:
+		index := new(o.plain()).index()
+		return index != 0 && index != Last
+	default:
+		return false
+	}
+}
+
+// hasCondition reports whether an action checks a condition of its own.
+func (a Action) hasCondition() bool {
+	switch a {
+	case Grant, PutEphemeral, UpdateEntry, AppendIf, CommitCursor, Trim:
+		return true
+	default:
+		return false
+	}
+}
