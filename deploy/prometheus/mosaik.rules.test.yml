@@ -226,6 +226,35 @@ tests:
                 name, or merge them if they belong together. After a restore, stop the old hosts instead.
                 Manual: operate/split-brain.md, Two installations meet
 
+  - name: a merge drops writes, on host2 before the first scrape
+    interval: 15s
+    input_series:
+      - {series: 'mosaik_groups_merge_dropped_writes{job="shop", instance="host1", network="shop", group="stock", group_id="1"}', values: '0x3 20x7 0x8'}
+      - {series: 'mosaik_groups_merge_dropped_writes{job="shop", instance="host2", network="shop", group="stock", group_id="1"}', values: '_x4 1500000x7 0x8'}
+      - {series: 'mosaik_groups_merge_dropped_writes{job="shop", instance="host3", network="shop", group="stock", group_id="1"}', values: '0x20'}
+    alert_rule_test:
+      - {alertname: MosaikWritesDropped, eval_time: 45s}
+      - alertname: MosaikWritesDropped
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: host1, network: shop, group: stock, group_id: "1"}
+            exp_annotations:
+              summary: "stock on host1: a merge has dropped acknowledged writes"
+              description: >-
+                Two histories of the group have merged, and up to 20 acknowledged writes of the losing history have no effect.
+                Check the data that was written during the split, and repeat the missing writes. The alert ends after 24 hours,
+                or when the node restarts.
+                Manual: operate/split-brain.md, What a merge keeps
+          - exp_labels: {severity: warning, job: shop, instance: host2, network: shop, group: stock, group_id: "1"}
+            exp_annotations:
+              summary: "stock on host2: a merge has dropped acknowledged writes"
+              description: >-
+                Two histories of the group have merged, and up to 1500000 acknowledged writes of the losing history have no effect.
+                Check the data that was written during the split, and repeat the missing writes. The alert ends after 24 hours,
+                or when the node restarts.
+                Manual: operate/split-brain.md, What a merge keeps
+      - {alertname: MosaikWritesDropped, eval_time: 3m}
+
   - name: queues without workers, a plain priority queue, and a large backlog that shrinks
     interval: 1m
     input_series:

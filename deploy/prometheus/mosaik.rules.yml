@@ -91,6 +91,19 @@ groups:
             or merge them if they belong together. After a restore, stop the old hosts instead.
             Manual: operate/split-brain.md, Two installations meet
 
+      - alert: MosaikWritesDropped
+        # The metric is a gauge, so the alert also fires if the merge precedes the first scrape.
+        expr: mosaik_groups_merge_dropped_writes > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: a merge has dropped acknowledged writes"
+          description: >-
+            Two histories of the group have merged, and up to {{ $value | printf "%.0f" }}
+            acknowledged writes of the losing history have no effect.
+            Check the data that was written during the split, and repeat the missing writes. The alert ends after 24 hours,
+            or when the node restarts.
+            Manual: operate/split-brain.md, What a merge keeps
+
       - alert: MosaikBackupOld
         expr: time() - (max by (network, group, group_id) (mosaik_groups_last_backup_timestamp_seconds) > 0) > 26 * 3600
         for: 5m

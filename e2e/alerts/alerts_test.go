@@ -55,7 +55,7 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, start := newTestEnv(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*testEnv) []fault{hostFaults, httpFaults, zoneFaults, stateMachineFaults, memberFaults, credentialFaults, diskFaults, memoryFaults, damageFaults, conflictFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, relayFaults, restartFaults} {
+	for _, prepare := range []func(*testEnv) []fault{hostFaults, httpFaults, zoneFaults, stateMachineFaults, memberFaults, credentialFaults, diskFaults, memoryFaults, damageFaults, conflictFaults, mergeFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, relayFaults, restartFaults} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
@@ -331,6 +331,29 @@ func conflictFaults(w *testEnv) []fault {
 			}
 		}
 		connect(0, 2)
+	}}}
+}
+
+// mergeFaults connects two histories whose merge policy discards the commands of the loser.
+func mergeFaults(w *testEnv) []fault {
+	s := w.service("merges", 0)
+	var members []*member[add]
+	for i := range 2 {
+		s.addOn(w.newDisk())
+		members = append(members, join[add](w, s.Node(i), "merged", new(replica), groups.ExpectMembers(1), groups.MergeSurface()))
+	}
+	return []fault{{[]string{"MosaikWritesDropped merged"}, func() {
+		for _, m := range members {
+			if err := m.When().Online(w.ctx); err != nil {
+				w.Error(err)
+			}
+			if _, err := m.Execute(w.ctx, add{1}); err != nil {
+				w.Error(err)
+			}
+		}
+		if err := s.Node(0).Discovery().Dial(w.ctx, s.Node(1).Addr()); err != nil {
+			w.Error(err)
+		}
 	}}}
 }
 
