@@ -65,10 +65,15 @@ func (mg *merger) discardedCommands(into wire.HistoryID) *Handover {
 	// A fork inherits entries that its parent may never have committed. If the log still has them, they are in doubt unless
 	// the winner is known to have them.
 	common := wire.CommonPrefix(&mg.ancestry, winner)
-	if !compactedPast(mg.compactedIndex(), common) && !mg.inheritedBy(winner) {
+	switch base := genesis.BranchOf(winner, &mg.ancestry).Base; {
+	case mg.inheritedBy(winner):
+	case !compactedPast(mg.compactedIndex(), common):
 		if calls, _ := mg.callsAfter(common); len(calls) > 0 && calls[0].index <= h.Shared {
 			h.Shared, h.Overlap = calls[0].index-1, true
 		}
+	case h.Shared == mg.userIndex && !mg.r.service.lastCommandInherited(&base, common):
+		// Commands of this history have replaced such entries. Their number is lost with the log, but it must not be zero.
+		h.Shared, h.Overlap = 0, true
 	}
 	return h
 }
@@ -77,7 +82,7 @@ func (mg *merger) discardedCommands(into wire.HistoryID) *Handover {
 func (mg *merger) ancestryOf(other wire.HistoryID) (a *wire.Ancestry, known bool) {
 	for _, peerID := range mg.bonded() {
 		if h := mg.peers[peerID].hello; h != nil && h.HistoryID == other {
-			return &wire.Ancestry{HistoryID: other, Parents: h.Parents}, true
+			return helloAncestry(h), true
 		}
 	}
 	return &wire.Ancestry{HistoryID: other}, false

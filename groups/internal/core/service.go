@@ -135,7 +135,11 @@ func (s *serviceRecord) isAhead(base *wire.Parent, common uint64) bool {
 		commands = l.Last // these commands are committed before an entry that freezes the history
 	}
 	// The number alone proves too little: the fork may have inherited uncommitted entries that this history has replaced.
+	return commands > base.Commands || !s.lastCommandInherited(base, common)
+}
+
+// lastCommandInherited reports whether a fork has the latest command that this member has delivered. The arguments are those of isAhead.
+func (s *serviceRecord) lastCommandInherited(base *wire.Parent, common uint64) bool {
 	last := s.lastCommand
-	inherited := last.index <= common || (base.HistoryID == s.historyID && last.term == base.Term && last.index <= base.Last)
-	return commands > base.Commands || !inherited
+	return last.index <= common || (base.HistoryID == s.historyID && last.term == base.Term && last.index <= base.Last)
 }

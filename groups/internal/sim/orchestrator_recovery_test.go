@@ -62,7 +62,7 @@ func runRecoveries(t *testing.T, seed uint64, undo bool) (*recoveryRun, error) {
 	if err := r.run(); err != nil {
 		return r, err
 	}
-	err := errors.Join(r.err, r.checkExactlyOnce(!r.durable))
+	err := errors.Join(r.err, r.checkExactlyOnce(!r.durable), r.checkReports())
 	if mixed { // the histories must merge, but either may win
 		return r, err
 	}
@@ -289,6 +289,24 @@ func (r *recoveryRun) checkWinner() error {
 			return fmt.Errorf("%w: %v returned %q at index %d, where the final log has %q", errUndone, o, o.Result, o.Index, results[o.Index])
 		case o.HistoryID != r.winner && !r.wrong && o.Start > r.healedAt+greeting:
 			return fmt.Errorf("%w: %v at %v in %x", errStaleServed, o, o.Start, o.HistoryID[:4])
+		}
+	}
+	return nil
+}
+
+// checkReports checks that a member reports dropped commands exactly if the winner lacks commands of its compacted history.
+func (r *recoveryRun) checkReports() error {
+	for _, n := range append(r.past, r.w.nodes...) {
+		states := n.SurfacedStates
+		for _, e := range n.Events {
+			if e.Kind != core.EventDivergence || !e.State {
+				continue
+			}
+			missing := slices.ContainsFunc(states[0], func(x Entry) bool { return r.logs[e.Into][x.Index] != x.Cmd })
+			reported, exact := e.Commands > e.Handover.Shared, !e.Handover.Overlap
+			if states = states[1:]; missing != reported && (missing || exact) {
+				return fmt.Errorf("%v reports %d dropped commands of %x, but missing is %v", n, e.Commands-e.Handover.Shared, e.From[:4], missing)
+			}
 		}
 	}
 	return nil
