@@ -16,6 +16,9 @@ func (e Entry) Watchable() bool {
 	return e.process.StartTime != "" && e.process.local() && e.process != thisProcess()
 }
 
+// PID returns the id of the process that wrote the entry.
+func (e Entry) PID() int { return e.process.PID }
+
 // SameProcess reports whether one process wrote both entries.
 func (e Entry) SameProcess(o Entry) bool { return e.process == o.process }
 

@@ -52,6 +52,7 @@ const tempPrefix = ".new-"
 type Registry struct {
 	base, dir string
 	self      id.PeerID
+	groups    groupSet // see SetGroups
 }
 
 // Entry is the content of a node's file.
@@ -59,6 +60,7 @@ type Entry struct {
 	Addr        id.PeerAddr
 	Incarnation int64     // incarnation of the node that wrote the file
 	process     process   // the process that wrote the file
+	groups      groupSet  // the node's groups
 	touched     time.Time // modification time of the file
 }
 
@@ -67,6 +69,7 @@ type record struct {
 	Addr        id.PeerAddr `json:"addr"`
 	Incarnation int64       `json:"life,omitempty"`
 	Process     process     `json:"process"`
+	Groups      groupSet    `json:"groups,omitzero"`
 }
 
 // process identifies the process that wrote a file.
@@ -160,7 +163,7 @@ func (r *Registry) Publish(addr id.PeerAddr, incarnation int64) error {
 	if addr.ID != r.self {
 		return fmt.Errorf("registry: publish: %s is not this node", addr.ID.Short())
 	}
-	data, err := json.Marshal(record{addr, incarnation, thisProcess()})
+	data, err := json.Marshal(record{addr, incarnation, thisProcess(), r.groups})
 	if err != nil {
 		return fmt.Errorf("registry: publish: %w", err)
 	}
@@ -204,6 +207,16 @@ func (r *Registry) file(p id.PeerID) string { return filepath.Join(r.dir, p.Stri
 // List returns the entries of all other nodes, sorted by peer id. It skips invalid files. It removes the files of
 // processes that are known to have exited, and abandoned temporary files.
 func (r *Registry) List() ([]Entry, error) {
+	return r.list(func(e Entry) bool { return len(e.Addr.Addrs) > 0 }) // a claim has no addresses
+}
+
+// Running is like List, but returns only the nodes whose processes are known to exist, even if they are stopped. It includes
+// nodes that have no addresses.
+func (r *Registry) Running() ([]Entry, error) {
+	return r.list(func(e Entry) bool { return e.Incarnation != 0 && e.process.running() }) // a claim has no incarnation
+}
+
+func (r *Registry) list(match func(Entry) bool) ([]Entry, error) {
 	d, err := os.Open(r.dir)
 	if err != nil {
 		return nil, fmt.Errorf("registry: list: %w", err)
@@ -228,8 +241,7 @@ func (r *Registry) List() ([]Entry, error) {
 		case err != nil:
 		case f.process.exited():
 			os.Remove(r.file(f.Addr.ID))
-		case len(f.Addr.Addrs) == 0: // claimed but not yet published
-		default:
+		case match(f):
 			out = append(out, f)
 		}
 	}
@@ -242,8 +254,23 @@ func (r *Registry) Find(p id.PeerID) (Entry, bool) {
 	return f, err == nil
 }
 
-// read reads and validates one file.
-func (r *Registry) read(name string) (Entry, error) {
+// errReplaced reports that a file was replaced while it was opened.
+var errReplaced = errors.New("the file changed while it was opened")
+
+// maxReadAttempts limits the attempts to read a file that its node keeps replacing.
+const maxReadAttempts = 100
+
+// read reads and validates one file. It retries, because a node that is publishing must not appear to be absent.
+func (r *Registry) read(name string) (e Entry, err error) {
+	for range maxReadAttempts {
+		if e, err = r.readOnce(name); !errors.Is(err, errReplaced) {
+			break
+		}
+	}
+	return e, err
+}
+
+func (r *Registry) readOnce(name string) (Entry, error) {
 	peer, err := id.ParsePeerID(name)
 	if err != nil {
 		return Entry{}, err
@@ -262,7 +289,7 @@ func (r *Registry) read(name string) (Entry, error) {
 	}
 	defer f.Close()
 	if after, err := f.Stat(); err != nil || !os.SameFile(before, after) {
-		return Entry{}, fmt.Errorf("%s changed while it was opened", path)
+		return Entry{}, errReplaced
 	}
 	data, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
 	if err != nil {
@@ -276,15 +303,19 @@ func (r *Registry) read(name string) (Entry, error) {
 	if rec.Addr.ID != peer || len(rec.Addr.Addrs) > maxAddrs || len(data) > maxFileSize {
 		return Entry{}, fmt.Errorf("%s does not describe its peer", path)
 	}
-	entry.Addr, entry.Incarnation, entry.process = rec.Addr, rec.Incarnation, rec.Process
+	entry.Addr, entry.Incarnation, entry.process, entry.groups = rec.Addr, rec.Incarnation, rec.Process, rec.Groups
 	return entry, nil
 }
 
 // Unreachable reports that the peer did not respond at its listed addresses. The peer's file is removed if it is older
-// than orphanAge.
+// than orphanAge, unless it belongs to another process that still exists. That process may only be stopped, and Running
+// must keep listing it.
 func (r *Registry) Unreachable(p id.PeerID) {
 	f, err := r.read(p.String())
-	if err == nil && time.Since(f.touched) > orphanAge {
+	if err != nil || time.Since(f.touched) <= orphanAge {
+		return
+	}
+	if mayResume := f.Watchable() && f.process.running(); !mayResume {
 		os.Remove(r.file(p))
 	}
 }

@@ -26,7 +26,7 @@ func init() {
 // writeAs writes the file of peer n as if process p had written it.
 func writeAs(t *testing.T, r *Registry, n byte, p process) {
 	t.Helper()
-	data, err := json.Marshal(record{addrOf(n), 1, p})
+	data, err := json.Marshal(record{Addr: addrOf(n), Incarnation: 1, Process: p})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,5 +174,27 @@ func TestThisProcess(t *testing.T) {
 	}
 	if _, _, err := inspect(1 << 30); err == nil {
 		t.Error("inspect succeeded for a nonexistent pid")
+	}
+}
+
+// A process may be stopped for any time, so neither the age of its file nor a failed dial makes it absent.
+func TestRunning(t *testing.T) {
+	t.Parallel()
+	dir := base(t)
+	a := publish(t, dir, 1)
+	child, alive := startChild(t)
+	writeAs(t, a, 2, alive)
+	writeAs(t, a, 3, process{PID: alive.PID, StartTime: alive.StartTime, Namespace: "an earlier boot"})
+	old := time.Now().Add(-2 * orphanAge)
+	if err := os.Chtimes(a.file(peer(2)), old, old); err != nil {
+		t.Fatal(err)
+	}
+	a.Unreachable(peer(2))
+	if got, err := a.Running(); err != nil || len(got) != 1 || got[0].Addr.ID != peer(2) || got[0].PID() != child.Pid() {
+		t.Errorf("live process: %v, %v", got, err)
+	}
+	child.Kill()
+	if got, err := a.Running(); err != nil || len(got) != 0 {
+		t.Errorf("killed process: %v, %v", got, err)
 	}
 }
