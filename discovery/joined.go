@@ -83,7 +83,10 @@ func (le *localEntry) changeGroups(what string, change func(*joinedGroups) (bool
 	if err != nil {
 		return fmt.Errorf("discovery: %s: %w", what, err)
 	}
-	g.pending = g.pending || changed
+	if changed {
+		g.pending = true
+		le.d.registry.setGroups(maps.Keys(g.names))
+	}
 	if len(g.names) <= unbatchedGroups {
 		return le.updateLocked(what)
 	}

@@ -82,6 +82,7 @@ func (r *hostRegistry) watchProcess(f local.Entry) {
 		r.d.loops.Go(func() {
 			defer stop()
 			if f.AwaitExit(ctx) {
+				r.running.invalidate()
 				r.d.conns.onProcessExit(e.remove(w))
 			}
 		})

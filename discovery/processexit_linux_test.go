@@ -100,3 +100,38 @@ func TestExitedPeersAreNotRemembered(t *testing.T) {
 		t.Error("the node keeps dialing peers that have exited")
 	}
 }
+
+// A node's file states its groups as soon as it has joined them, so the reader needs no connection to the node.
+func TestLocalMembers(t *testing.T) {
+	t.Parallel()
+	o := nodeOptions{registry: true, Config: Config{RegistryDir: registryDir(t)}}
+	w, apart := newSimNetwork(t), newSimNetwork(t)
+	apart.keys = 100
+	reader, other, group := w.start(o), apart.start(o), id.Of("group")
+	expect := func(when string, want int) {
+		t.Helper()
+		reader.registry.running.invalidate()
+		if got, err := reader.LocalMembers(group); err != nil || len(got) != want {
+			t.Errorf("%s: members %v, %v; want %d", when, got, err, want)
+		}
+	}
+	other.AddGroup(id.Of("unrelated"), "")
+	expect("in another group", 0)
+	other.AddGroup(group, "")
+	expect("in the group", 1)
+	other.RemoveGroups(group)
+	expect("after leaving", 0)
+}
+
+// The files of earlier releases state no groups. Such a node may be a member unless its entry in the catalog shows otherwise.
+func TestLocalMembersWithoutGroupsInRegistry(t *testing.T) {
+	t.Parallel()
+	server, visitors, child := watchVisitors(t, nodeOptions{})
+	group := id.Of("group")
+	visitors[0].AddGroup(group, "")
+	visitors[1].stop() // the child keeps its file, so the registry lists a node that the catalog lacks
+	eventually(t, time.Minute, "the member and the unknown node are listed", func() bool {
+		got, _ := server.LocalMembers(group)
+		return len(got) == 2 && got[0].PID == child.Pid() && got[0].Peer != visitors[2].self && got[1].Peer != visitors[2].self
+	})
+}

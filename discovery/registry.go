@@ -3,10 +3,12 @@ package discovery
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
 )
@@ -22,15 +24,22 @@ type hostRegistry struct {
 	d *Discovery
 	// regs holds the directories that were usable at startup.
 	regs []*local.Registry
-	// addrsChanged signals that the addresses or the incarnation changed. Its capacity is one.
+	// addrsChanged signals that this node's files must be written again. Its capacity is one.
 	addrsChanged chan struct{}
 	// missing receives the contacts that did not respond.
 	missing chan PeerID
 	// arrived receives newly connected peers.
 	arrived chan peerInstance
 	exits   exitWatcher
+	running runningNodes
 	// stopped is closed when run has exited.
 	stopped chan struct{}
+
+	// fileMu serializes the changes to this node's files, and guards outdated and withdrawn.
+	fileMu sync.Mutex
+	// outdated holds the directories in which the file must be written again.
+	outdated  map[*local.Registry]bool
+	withdrawn bool
 
 	// mu guards all following fields.
 	mu sync.Mutex
@@ -53,6 +62,7 @@ func (d *Discovery) openRegistry() (*hostRegistry, error) {
 		missing:      make(chan PeerID, 64),
 		arrived:      make(chan peerInstance, 64),
 		stopped:      make(chan struct{}),
+		outdated:     make(map[*local.Registry]bool),
 	}
 	wanted := local.Dirs()
 	if d.cfg.RegistryDir != "" {
@@ -71,6 +81,7 @@ func (d *Discovery) openRegistry() (*hostRegistry, error) {
 				return nil, err
 			}
 		}
+		reg.SetGroups(slices.Values([]id.ID{}))
 		s.dirs = append(s.dirs, dir)
 		s.errs = append(s.errs, nil)
 		s.regs = append(s.regs, reg)
@@ -140,10 +151,12 @@ func (r *hostRegistry) run() {
 // nodes.
 func (r *hostRegistry) poll(republish bool) {
 	for i, reg := range r.regs {
+		r.fileMu.Lock()
 		var publishErr error
-		if !r.d.env.Unlisted && (republish || !reg.Touch()) {
-			publishErr = reg.Publish(r.d.localAddr(), int64(r.d.host.Incarnation()))
+		if republish || r.outdated[reg] || !reg.Touch() {
+			publishErr = r.publishLocked(reg)
 		}
+		r.fileMu.Unlock()
 		found, err := reg.List()
 		r.setDirError(i, errors.Join(publishErr, err))
 		for _, f := range found {
@@ -152,6 +165,31 @@ func (r *hostRegistry) poll(republish bool) {
 			if !r.d.firstRound.registryRead.Load() {
 				r.d.neighbors.await(f.Addr.ID)
 			}
+		}
+	}
+}
+
+// publishLocked writes this node's file in one directory. fileMu must be held.
+func (r *hostRegistry) publishLocked(reg *local.Registry) error {
+	if r.d.env.Unlisted || r.withdrawn {
+		return nil
+	}
+	err := reg.Publish(r.d.localAddr(), int64(r.d.host.Incarnation()))
+	r.outdated[reg] = err != nil
+	return err
+}
+
+// setGroups writes this node's groups to its files. It does not leave that to the registry loop, because other nodes
+// rely on the file from the moment at which this node can join a group.
+func (r *hostRegistry) setGroups(groups iter.Seq[id.ID]) {
+	if r == nil {
+		return
+	}
+	r.fileMu.Lock()
+	defer r.fileMu.Unlock()
+	for _, reg := range r.regs {
+		if reg.SetGroups(groups) && r.publishLocked(reg) != nil {
+			r.notifyAddrsChanged() // the loop retries, and reports the error
 		}
 	}
 }
@@ -200,6 +238,9 @@ func (r *hostRegistry) close() {
 		return
 	}
 	<-r.stopped
+	r.fileMu.Lock()
+	defer r.fileMu.Unlock()
+	r.withdrawn = true
 	for _, reg := range r.regs {
 		if err := reg.Withdraw(); err != nil {
 			r.d.log.Warn("failed to remove this node from the same-host registry", "err", err)

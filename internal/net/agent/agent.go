@@ -88,6 +88,11 @@ type Agent interface {
 	// not connected, has only loopback addresses, and has no running process in the same-host registry.
 	ExitedLocally(p id.PeerAddr) bool
 
+	// LocalMembers returns the other nodes in the same-host registry whose processes exist and that may be members of the
+	// group, and dials those that the catalog lacks. It reads the registry after the latest exit that the transport has
+	// reported, and fails if no directory is readable.
+	LocalMembers(group id.ID) ([]LocalNode, error)
+
 	// OnThisHost reports whether the peer is known to run on this host. That is the case if the same-host registry lists
 	// it, or if all of its non-loopback IP addresses are also addresses of this node.
 	OnThisHost(p id.PeerAddr) bool
@@ -146,6 +151,12 @@ type Agent interface {
 
 	// Kill stops discovery as if the process had crashed. It announces no departure and leaves the registry file in place.
 	Kill()
+}
+
+// LocalNode is a node in a process on this host.
+type LocalNode struct {
+	Peer id.PeerID
+	PID  int
 }
 
 // Seeds describes the hosts that a node was configured to contact. A host is silent if it has never responded.
