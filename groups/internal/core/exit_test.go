@@ -1,11 +1,14 @@
 package core
 
 import (
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // The leader's process has exited, but its connection is still open. A volatile leader is dead then, and the other
@@ -106,27 +109,71 @@ func TestProcessExitReleasesVote(t *testing.T) {
 	}
 }
 
-// A member that was paused cannot know whether the voters that have exited were replaced first.
-func TestPausedSurvivorWaitsForSuccessors(t *testing.T) {
+// exitProcesses lets the processes of some nodes exit. The registry of the survivor then lists only the node "x", as process 42.
+func (c *cluster) exitProcesses(survivor *testNode, gone ...*testNode) {
+	survivor.eng.cfg.LocalMembers = func() ([]LocalNode, error) { return []LocalNode{{Peer: c.peerID("x"), PID: 42}}, nil }
+	for _, n := range gone {
+		c.crash(n, true)
+		survivor.eng.ProcessExited(c.now, n.eng.cfg.BootNonce)
+	}
+	survivor.flush()
+}
+
+// A survivor cannot know whether the voters that have exited were replaced first. It waits for as long as a process on its
+// host may be a successor, and no longer.
+func TestSurvivorWaitsForPossibleSuccessor(t *testing.T) {
 	t.Parallel()
-	const absence = 10 * time.Second
-	for name, want := range map[string]time.Duration{"paused": absenceGrace, "quiescent": 0} {
+	for _, name := range []string{"not connected", "no hello", "hello before the exits", "unreadable registry"} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster()
+			c.formGroup("a", "b", "c")
+			survivor, gone := c.followers()[0], []*testNode{c.leader(), c.followers()[1]}
+			r, history, x := survivor.eng, survivor.eng.historyID, c.start("x", func(cfg *Config) { cfg.Expect = 100 })
+			if name == "hello before the exits" {
+				c.bond(survivor, x)
+				c.settle()
+			}
+			c.drop = func(m wire.Message) bool { _, hello := m.(*wire.Hello); return hello }
+			if name == "no hello" {
+				c.bond(survivor, x)
+			}
+			c.exitProcesses(survivor, gone...)
+			want := "process 42 on this host"
+			if name == "unreadable registry" {
+				want = "too many open files"
+				r.cfg.LocalMembers = func() ([]LocalNode, error) { return nil, errors.New(want) }
+			}
+			forked := func() bool { return r.historyID != history }
+			if c.runUntil(time.Minute, forked) {
+				t.Fatal("the survivor has forked")
+			}
+			if s := survivor.status; s.Code != status.CodeRecoveryBlocked || !strings.Contains(s.NextStep, want) {
+				t.Errorf("status %s: %s", s.Code, s.NextStep)
+			}
+			if ended := r.recoverer.endedMembers(); len(ended) > 0 {
+				t.Errorf("the survivor would report the exits of %v to other hosts", ended)
+			}
+			c.drop = nil
+			if !r.bondedWith(x.peer) {
+				r.cfg.LocalMembers = func() ([]LocalNode, error) { return nil, nil }
+			}
+			if !c.runUntil(time.Second, forked) {
+				t.Errorf("the survivor still waits: %s", survivor.status.NextStep)
+			}
+		})
+	}
+}
+
+// One exit needs no evidence: two of three voters elect a leader, and one of two voters cannot have missed a change.
+func TestSingleExitDoesNotWait(t *testing.T) {
+	t.Parallel()
+	for _, names := range [][]string{{"a", "b"}, {"a", "b", "c"}} {
 		c := newCluster()
-		c.formGroup("a", "b", "c")
-		survivor, gone := c.followers()[0], []*testNode{c.leader(), c.followers()[1]}
-		r, history := survivor.eng, survivor.eng.historyID
-		c.now += absence
-		if name == "quiescent" {
-			r.Wake(c.now, &Quiescence{ticks: int(absence / testTick)})
-		}
-		for _, n := range gone {
-			c.crash(n, true)
-			r.ProcessExited(c.now, n.eng.cfg.BootNonce)
-		}
-		start := c.now
-		c.runUntil(time.Minute, func() bool { return r.historyID != history })
-		if took := c.now - start; took < want || took > want+time.Second {
-			t.Errorf("%s: the recovery took %v, want %v", name, took, want)
+		c.formGroup(names...)
+		survivor, gone := c.followers()[0], c.leader()
+		c.exitProcesses(survivor, gone)
+		if !c.runUntil(time.Second, func() bool { return survivor.status.Online && survivor.status.Leader != gone.peer }) {
+			t.Errorf("%d voters: %s; %s", len(names), survivor.status.Reason, survivor.status.NextStep)
 		}
 	}
 }

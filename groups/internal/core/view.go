@@ -43,7 +43,7 @@ func (ms *membership) provenDead(row *member.Row) string {
 	if reason := ms.deadMembers[row.ID]; reason != "" {
 		return reason
 	}
-	if ms.exited[row.Nonce] && !row.Durable {
+	if ms.hasExited(row) {
 		return "its process has exited"
 	}
 	if row.Peer == ms.cfg.Self {
@@ -65,6 +65,9 @@ func (ms *membership) provenDead(row *member.Row) string {
 		return "rejoined as another member"
 	}
 }
+
+// hasExited reports whether a member has lost its log because its process has exited.
+func (ms *membership) hasExited(row *member.Row) bool { return ms.exited[row.Nonce] && !row.Durable }
 
 // membersChanged invalidates everything that depends on the members and their state.
 func (r *Replica) membersChanged() {

@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
@@ -95,6 +96,23 @@ func (l *loop) processExited(key incarnationID) {
 	for _, nonce := range x.nonces {
 		l.engine.ProcessExited(l.svc.now(), nonce)
 	}
+}
+
+// localMembers implements core.Config.LocalMembers.
+func (g *Group) localMembers() ([]core.LocalNode, error) {
+	found, err := g.svc.node.Agent.LocalMembers(g.cfg.ID)
+	rejections := g.Rejections()
+	var nodes []core.LocalNode
+	for _, n := range found {
+		// If all members have the same validators, none of them admits a peer that this node denies.
+		denied := func(r bond.PeerRejection) bool {
+			return r.Peer == n.Peer && r.Code == link.CodeGroupNotAllowed && !r.Remote
+		}
+		if g.cfg.ValidatorsMayDiffer || !slices.ContainsFunc(rejections, denied) {
+			nodes = append(nodes, core.LocalNode(n))
+		}
+	}
+	return nodes, err
 }
 
 // discardObsolete drops the queued messages if the status, which may be nil, starts a new term. Entries and calls are

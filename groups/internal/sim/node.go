@@ -114,6 +114,7 @@ func (n *Node) config(pref core.Preference, expect int) core.Config {
 			cfg.LeaseError = 10 * time.Millisecond
 		}
 	}
+	cfg.LocalMembers = n.localMembers
 	cfg.FixedElectionTimeout = !n.w.Adaptive
 	cfg.RTT = func(p id.PeerID) time.Duration { return 2*n.w.delay(n.Index, int(p[0])-1) + n.w.Net.Jitter }
 	if n.program != "" {
@@ -128,6 +129,17 @@ func (n *Node) config(pref core.Preference, expect int) core.Config {
 		n.w.Tune(&cfg)
 	}
 	return cfg
+}
+
+// localMembers models the same-host registry, which lists a process until it exits, even if it is paused or unreachable.
+func (n *Node) localMembers() ([]core.LocalNode, error) {
+	var nodes []core.LocalNode
+	for _, o := range n.w.nodes {
+		if n.w.OneHost && o != n && o.Alive {
+			nodes = append(nodes, core.LocalNode{Peer: o.Peer, PID: o.Index})
+		}
+	}
+	return nodes, nil
 }
 
 // Start adds a node or restarts a crashed node. A restarted node keeps only its disk, if it has one.

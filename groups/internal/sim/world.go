@@ -55,7 +55,7 @@ type World struct {
 	// Distances holds an additional one-way delay by node index. A link has the larger value of its two nodes.
 	Distances map[int]time.Duration
 
-	// OneHost runs all nodes as processes on one host, so that each is notified when another exits.
+	// OneHost runs all nodes as processes on one host, so that each is notified when another exits, and knows which others run.
 	OneHost bool
 
 	// SnapshotsFail makes every write of a snapshot fail.
