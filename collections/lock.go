@@ -99,7 +99,7 @@ func (l *Lock) TryAcquire(ctx context.Context) (*Lease, bool, error) {
 // Close releases the lock if this handle holds it, and closes the handle. Waiting callers fail with [ErrClosed]. If the
 // group is unreachable for two seconds, or four round trips if that is longer, the lock becomes free after the
 // [LeaseTime]. Closing the network has the same effect, but leaves the lock to expire if a handler is still running; see
-// [mosaik.Network.Close].
+// [mosaik.Network.Close]. Close itself does not wait for handlers, so close the network first if they use the lock.
 func (l Lock) Close() error { return l.lock.CloseLock() }
 
 // holding is the row of a held lock. Its field names are part of the schema.

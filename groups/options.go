@@ -333,7 +333,7 @@ func WithRetention(r Retention) Option {
 //
 // This allows split brain: each side of a network partition may accept commands. Until the partition heals, commands
 // and strong queries may miss commands that were acknowledged on the other side. The histories then merge according to
-// the merge policy. Acknowledged commands are proposed again or, if both sides have compacted their logs, handed to the
+// the merge policy. Acknowledged commands are proposed again or, if the losing side has compacted its log, handed to the
 // application; see [Group.Divergences]. Commands that only members without a durable log held are lost if those members
 // stop.
 func AvailabilityFirst(after time.Duration) Option {

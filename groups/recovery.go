@@ -137,7 +137,7 @@ func newPlan(g *host.Group, p *core.Plan) Plan {
 // commands that only those voters have go through the merge policy. If they have kept their quorum and continued to serve,
 // as in a partition, their history wins instead, and the commands of the recovered history go through the merge policy.
 // Their history can also win if either side has a leader of v0.11 or earlier. If the losing commands cannot be applied
-// again because both logs were compacted, the losing state is handed to the application; see [Group.Divergences].
+// again because their log was compacted, the losing state is handed to the application; see [Group.Divergences].
 //
 // Recover fails if the group has a quorum, if the survivors have changed since the plan was made, or if a survivor
 // still sees a leader. A leader that has lost its quorum remains the leader for up to one election timeout.

@@ -39,7 +39,7 @@ func (n *Node) Close() error {
 	defer close(n.done)
 	n.Drain()
 	deadline := time.Now().Add(n.drainTimeout() - n.drain.took) // shared by all services
-	// A running function may use up the whole deadline. Its locks must still be released promptly afterwards.
+	// A running function may use up the whole deadline. The services still need time to release locks and to leave.
 	remaining := func() time.Duration { return max(time.Until(deadline), n.ShutdownGrace/10) }
 	for _, a := range n.stopAttaching() {
 		done := n.runStep(a.name, remaining(), a.service.Close)

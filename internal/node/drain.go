@@ -96,8 +96,8 @@ func (n *Node) Drain() {
 	n.drain.took = time.Since(start)
 }
 
-// RunsHandlers reports whether a handler of a service or of [Node.StartWork] is running. After [Node.Drain], such a handler has
-// been canceled and may outlast the node.
+// RunsHandlers reports whether a handler of a service is running, or work of [Node.StartWork] is unfinished. After [Node.Drain],
+// it has been canceled and may outlast the node.
 func (n *Node) RunsHandlers() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -65,7 +65,7 @@
 //	compare.go                              comparing states, with compare_hash.go and compare_judge.go
 //	reclaim.go                              the store's budget for logs, and purges
 //	merge.go, merge_tracker.go              merging two histories
-//	service.go, repropose.go                whether a recovery prevails; the commands of the loser
+//	uptime.go, repropose.go                 whether a recovery prevails; the commands of the loser
 //	conflict.go                             histories that must not merge
 //	restored*.go                            restores: old hosts, replicas in memory, different backups
 //	recover.go, recovery_round.go, fork.go  recovery from quorum loss

@@ -132,7 +132,7 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 	}
 	p.sentClocks = h.clocks
 	h.r.conflicts.annotateHello(m, p.hello)
-	h.r.service.annotateHello(m, p)
+	h.r.uptime.annotateHello(m, p)
 	m.Committed, m.CommittedTerm = h.lastCommitted()
 	if !h.historyID.IsZero() {
 		m.Time = h.settledTime()
@@ -291,7 +291,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 			h.leaderCommit = max(h.leaderCommit, m.Committed)
 		}
 		h.learnCommitted(m)
-		h.r.service.learn(m.Service.Periods)
+		h.r.uptime.learn(from, m)
 		h.clock.ObservePeer(h.clocks.Monotonic, m.Time, 0)
 	case !h.hasEnded(m.HistoryID) && h.r.conflicts.isDeleted(m):
 		h.r.recordEnded(wire.Gone{From: m.HistoryID, Into: h.historyID, Surfaced: true})

@@ -137,7 +137,7 @@ func (r *Replica) leaveHistory() {
 	r.disk.leaveHistory()
 	r.membership, r.self = membership{env: &r.env}, r.newID()
 	r.resetComponents()
-	*r.service = serviceRecord{component: r.service.component}
+	*r.uptime = uptime{component: r.uptime.component}
 	r.bootstrapper.reset()
 	r.seeder.seed = seed{}
 	r.historyID, r.muted = wire.HistoryID{}, false

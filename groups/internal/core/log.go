@@ -55,7 +55,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 			before := r.userIndex
 			err = r.commitItems(e.Data, &out)
 			if r.userIndex != before {
-				r.service.lastCommand = position{e.GetIndex(), e.GetTerm()}
+				r.uptime.lastCommand = position{e.GetIndex(), e.GetTerm()}
 			}
 		}
 		if err != nil {

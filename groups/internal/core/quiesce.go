@@ -234,7 +234,7 @@ func (q *Quiescence) MarkAlive(from id.PeerID) bool {
 // Wake implements Engine.
 func (r *Replica) Wake(now time.Duration, x *Quiescence) {
 	r.advance(now)
-	r.service.onWake(time.Duration(x.ticks) * r.cfg.Tick)
+	r.uptime.onWake(time.Duration(x.ticks) * r.cfg.Tick)
 	if r.stopped || r.fatal != nil || r.rn == nil || r.term != x.Term || x.IsLeader != r.isLeader() {
 		return
 	}

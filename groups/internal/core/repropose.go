@@ -71,7 +71,7 @@ func (mg *merger) discardedCommands(into wire.HistoryID) *Handover {
 		if calls, _ := mg.callsAfter(common); len(calls) > 0 && calls[0].index <= h.Shared {
 			h.Shared, h.Overlap = calls[0].index-1, true
 		}
-	case h.Shared == mg.userIndex && !mg.r.service.lastCommandInherited(&base, common):
+	case h.Shared == mg.userIndex && !mg.r.uptime.commandsInherited(&base, common):
 		// Commands of this history have replaced such entries. Their number is lost with the log, but it must not be zero.
 		h.Shared, h.Overlap = 0, true
 	}

@@ -42,12 +42,12 @@ type Key struct {
 	ID        ID
 }
 
-// Side describes one of two histories that have met. Beside a leader whose release sends no standing, both sides have only
-// a Key, so that the leaders agree.
+// Side describes one of two histories that have met. If either leader runs v0.11 or earlier, both sides have only a Key,
+// so that the leaders agree.
 type Side struct {
 	Key
 	Branch   Branch        // its forks since the histories diverged
-	Standing wire.Standing // what it has done beside the other side's forks
+	Standing wire.Standing // what it has done since the other side's forks
 }
 
 // Outranks reports whether the history s absorbs the history o. It is the whole rule for the winner of a merge.
@@ -55,10 +55,10 @@ func (s Side) Outranks(o Side) bool {
 	switch {
 	case s.YieldsTo(o) != o.YieldsTo(s):
 		return o.YieldsTo(s)
-	case s.Compacted != o.Compacted:
-		return s.Compacted // its commands could not be reproposed
 	case s.YieldsTo(o) && s.Branch.LastRecovery != o.Branch.LastRecovery:
 		return s.Branch.LastRecovery > o.Branch.LastRecovery // that recovery has replaced the hosts of the earlier one
+	case s.Compacted != o.Compacted:
+		return s.Compacted // its commands could not be reproposed
 	case s.Forced != o.Forced:
 		return s.Forced < o.Forced
 	case s.Commands != o.Commands:
@@ -79,8 +79,9 @@ func (s Side) YieldsTo(o Side) bool {
 		return false
 	default:
 		// A forgotten recovery, such as a store that is started weeks later, must not discard all work since then.
-		wouldLoseState := s.Standing.Established && s.Compacted && !o.Compacted
-		return !wouldLoseState
+		forgotten := s.Standing.Established || o.Commands <= o.Branch.Base.Commands
+		wouldLoseState := s.Compacted && !o.Compacted
+		return !(forgotten && wouldLoseState)
 	}
 }
 

@@ -10,7 +10,8 @@ import (
 )
 
 func TestOutranks(t *testing.T) {
-	recovered := Side{Key: Key{Forced: 1}, Branch: Branch{Reason: wire.Ordered, LastRecovery: 1}}
+	recovered := Side{Key: Key{Forced: 1, Commands: 1}, Branch: Branch{Reason: wire.Ordered, LastRecovery: 1}}
+	unused := Side{Key: Key{Forced: 1}, Branch: recovered.Branch}
 	available := Side{Key: Key{Forced: 1}, Branch: Branch{Reason: wire.Availability}}
 	old := Side{Key: Key{Commands: 100}}
 	with := func(s Side, standing wire.Standing) Side { s.Standing = standing; return s }
@@ -30,11 +31,13 @@ func TestOutranks(t *testing.T) {
 		"established hosts can repropose":        {recovered, with(old, established)},
 		"established hosts would lose state":     {compacted(with(old, established)), recovered},
 		"both would lose their state":            {compacted(recovered), compacted(with(old, established))},
+		"an unused recovery would discard state": {compacted(with(old, ahead)), unused},
+		"an earlier recovery is compacted":       {later, compacted(with(recovered, ahead))},
 		"availability, no further commands":      {available, compacted(old)},
 		"availability, further commands":         {with(old, ahead), available},
 		"the hosts of a recovery were replaced":  {later, with(recovered, ahead)},
 		"an old host was recovered to merge":     {with(recovered, kept), larger},
-		"beside a release without the standings": {old, Side{Key: recovered.Key}},
+		"with a leader of v0.11":                 {old, Side{Key: recovered.Key}},
 	} {
 		if !c.winner.Outranks(c.loser) || c.loser.Outranks(c.winner) {
 			t.Errorf("%s: %+v does not outrank %+v", name, c.winner, c.loser)

@@ -41,8 +41,10 @@ type recoveryRun struct {
 	idle    bool    // the clients pause
 
 	winner   core.HistoryID // the history whose commands must stay
-	wrong    bool           // the winner is not the recovered history
+	wrong    bool           // the operator has recovered the wrong side, so the winner is the other side
+	forkCut  bool           // the log of that recovery was compacted past the point of divergence
 	healedAt time.Duration
+	vetoEnd  time.Duration // merges are postponed until then, as in a collection that is created at run time
 }
 
 // runRecoveries runs one seed of TestOrchestratorWithRecoveries. With undo, all nodes run v0.11.
@@ -57,6 +59,7 @@ func runRecoveries(t *testing.T, seed uint64, undo bool) (*recoveryRun, error) {
 		if r.compact {
 			compactEagerly(c)
 		}
+		c.MayMerge = func() bool { return w.now >= r.vetoEnd }
 		c.Bugs.UndoRecoveries = r.released(int(c.Self[0]) - 1)
 	}
 	if err := r.run(); err != nil {
@@ -72,6 +75,12 @@ func runRecoveries(t *testing.T, seed uint64, undo bool) (*recoveryRun, error) {
 func (r *recoveryRun) run() error {
 	w := r.w
 	w.OnApply, w.OnSnapshotLoad = r.onApply, r.onSnapshotLoad
+	w.OnStatus = func(n *Node) {
+		if st := n.Status; r.wrong && st != nil && len(st.Ancestry.Parents) > 0 && st.Ancestry.Parents[0].HistoryID == r.winner {
+			first, _ := n.log.FirstIndex() // a log in memory does not fail
+			r.forkCut = r.forkCut || first-1 > st.Ancestry.Parents[0].Raft
+		}
+	}
 	w.After(0, func() { r.client(0) })
 	w.After(0, func() { r.client(1) })
 	for last := false; !last; {
@@ -171,6 +180,9 @@ func (r *recoveryRun) loseQuorum(kind outage) {
 	for _, i := range lost {
 		r.sides[i] = len(r.lost)
 	}
+	if kind == neverFailed && len(lost) > r.expect/2+1 { // one member misses the time of the recovery, and may lead later
+		r.sides[lost[0]] = -1 - lost[0]
+	}
 	r.separate()
 	if kind == failedAhead {
 		w.Run(r.between(0, 8*time.Second))
@@ -213,6 +225,14 @@ func (r *recoveryRun) recoverSurvivors(kind outage) error {
 		r.winner = replaced
 	}
 	w.Run(r.between(5*time.Second, 20*time.Second))
+	if absent := r.lost[len(r.lost)-1][0]; r.wrong && r.sides[absent] < 0 {
+		r.sides[absent] = len(r.lost)
+		w.Heal()
+		r.separate()
+		w.Run(10 * time.Second)
+		r.request(w.nodes[absent], &core.Request{Kind: core.RequestTransfer, Peer: w.nodes[absent].Peer}, func(core.Response) {})
+		w.Run(5 * time.Second)
+	}
 	if r.durable && w.Rng.IntN(3) == 0 { // the hosts of the winner restart, but only a recovered history may lose its quorum
 		hosts := r.serving
 		if r.wrong {
@@ -267,6 +287,9 @@ func (r *recoveryRun) bringBack() error {
 	}
 	w.Heal()
 	r.healedAt = w.now
+	if w.Rng.IntN(3) == 0 {
+		r.vetoEnd = w.now + 8*time.Second
+	}
 	return nil
 }
 
@@ -274,7 +297,7 @@ func (r *recoveryRun) bringBack() error {
 // their callers have received, and no other history may have served a call after its members reached the winner.
 func (r *recoveryRun) checkWinner() error {
 	final := r.w.nodes[0]
-	if r.wrong && r.compact && final.Status.HistoryID != r.winner && !r.lostCommandsOf(r.winner) {
+	if r.forkCut && final.Status.HistoryID != r.winner && !r.lostCommandsOf(r.winner) {
 		return nil // only the recovered history was compacted, so only the other could repropose its commands
 	}
 	results, state := make(map[core.Index]string), StateMachine{}

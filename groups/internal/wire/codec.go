@@ -176,8 +176,8 @@ func (m *Hello) Fields(c *wirefmt.Coder) {
 		c.Array(m.Backup.ID[:])
 		groupTime(c, &m.Backup.Taken)
 	}
-	if m.Condition&HasService != 0 {
-		m.Service.Fields(c)
+	if m.Condition&HasUptime != 0 {
+		m.Uptime.Fields(c)
 	}
 }
 

@@ -38,14 +38,14 @@ const (
 	ClaimsBootstrap                           // the sender is unjoined, and is about to bootstrap a history
 	CommitsEarly                              // the sender understands Stored, Raft.Stored and ReadIndex.Term
 	WantsEarlyCommit                          // the sender allows announcements for forwarded calls and on disk
-	HasService                                // the hello has the field Service, and a recovery can prevail in the sender's merges; added in level 6
+	HasUptime                                 // the hello has the field Uptime, and a recovery can prevail in the sender's merges; added in level 6
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
 func ForLevel(level int, m Message) Message {
-	if h, ok := m.(*Hello); ok && level < 6 && h.Condition&HasService != 0 {
+	if h, ok := m.(*Hello); ok && level < 6 && h.Condition&HasUptime != 0 {
 		old := *h
-		old.Condition &^= HasService
+		old.Condition &^= HasUptime
 		m = &old
 	}
 	if h, ok := m.(*Hello); ok && level < 4 && h.Condition&(HasZone|HasBackup) != 0 {

@@ -142,7 +142,7 @@ type Hello struct {
 
 	Backup *Backup // the backup from which the sender can bootstrap a history; sent only with the condition HasBackup
 
-	Service Service // sent only with the condition HasService
+	Uptime Uptime // sent only with the condition HasUptime
 }
 
 // Backup describes a backup that was restored into the store of an unjoined member.

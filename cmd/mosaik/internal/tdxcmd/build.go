@@ -29,7 +29,7 @@ func tdxBuildCommand() *cobra.Command {
 		Long: `Builds an image that runs PROGRAM in a TDX guest under QEMU. The output directory contains the
 kernel, the initrd, the firmware, the profile for other nodes to require, and the start script
 run.sh. PROGRAM is a Go package such as ./cmd/orders, or a static executable. The kernel and the
-firmware come from packages of Debian 13 or later, in this version or a newer one:
+firmware come from packages of Debian 13 or later; a newer kernel also works:
 
   apt-get download ovmf linux-image-6.12.117+deb13-cloud-amd64
   mosaik tdx build ./cmd/orders --name "orders 1.4.2" --out image --acpi confined \

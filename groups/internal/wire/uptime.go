@@ -7,8 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
-// Service is the part of a Hello from which two histories decide whether a recovery prevails in their merge.
-type Service struct {
+// Uptime is the part of a Hello from which two histories decide whether a recovery prevails in their merge.
+type Uptime struct {
 	// Periods lists when the sender's history has had a leader, oldest first. It is for members of that history, which may have
 	// started later.
 	Periods []Period
@@ -19,10 +19,10 @@ type Service struct {
 // Period is a time interval, given by the ages of its ends when the message was sent.
 type Period struct{ From, To time.Duration }
 
-// MaxPeriods limits the length of Service.Periods.
+// MaxPeriods limits the length of Uptime.Periods.
 const MaxPeriods = 8
 
-// Standing describes what a history has done beside a forced fork. It is zero until the sender knows of that fork, so
+// Standing describes what a history has done since a forced fork. It is zero until the sender knows of that fork, so
 // the fork never yields for lack of information.
 type Standing struct {
 	Ahead       bool // the history has commands that the fork has not inherited
@@ -31,7 +31,7 @@ type Standing struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (s *Service) Fields(c *wirefmt.Coder) {
+func (s *Uptime) Fields(c *wirefmt.Coder) {
 	const minPeriodSize = 2
 	const maxAge = math.MaxInt64 / 4 // leaves room for sums and differences
 	wirefmt.List(c, &s.Periods, MaxPeriods, minPeriodSize, func(p *Period, c *wirefmt.Coder) {
