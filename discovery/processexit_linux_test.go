@@ -101,7 +101,7 @@ func TestExitedPeersAreNotRemembered(t *testing.T) {
 	}
 }
 
-// A node's file states its groups as soon as it has joined them, so the reader needs no connection to the node.
+// A node's file lists its groups as soon as it has joined them, so the reader needs no connection to the node.
 func TestLocalMembers(t *testing.T) {
 	t.Parallel()
 	o := nodeOptions{registry: true, Config: Config{RegistryDir: registryDir(t)}}
@@ -123,7 +123,7 @@ func TestLocalMembers(t *testing.T) {
 	expect("after leaving", 0)
 }
 
-// The files of earlier releases state no groups. Such a node may be a member unless its entry in the catalog shows otherwise.
+// The files of earlier releases list no groups. Such a node may be a member unless its entry in the catalog shows otherwise.
 func TestLocalMembersWithoutGroupsInRegistry(t *testing.T) {
 	t.Parallel()
 	server, visitors, child := watchVisitors(t, nodeOptions{})

@@ -202,7 +202,7 @@ func TestUnrelatedStoppedProcess(t *testing.T) {
 	equal(t, "command on the survivor", procs[2].Ask("add"), "2 <nil>")
 	took := time.Since(killed)
 	t.Logf("the next command took %v", took)
-	if tier.Current() == tier.Long && took > 3*time.Second {
-		t.Errorf("the next command took %v, want less than a second", took)
+	if limit := 3 * time.Second; took > limit {
+		t.Errorf("the next command took %v, want at most %v", took, limit)
 	}
 }

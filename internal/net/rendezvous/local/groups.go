@@ -20,7 +20,7 @@ const groupPrefixSize = 8
 type groupSet []byte
 
 // SetGroups sets the groups that Publish writes, and reports whether the file must be published again. The file of a node
-// with more than maxGroups groups does not state them.
+// with more than maxGroups groups does not list them.
 func (r *Registry) SetGroups(groups iter.Seq[id.ID]) (changed bool) {
 	var ids []id.ID
 	for group := range groups {
@@ -39,7 +39,7 @@ func (r *Registry) SetGroups(groups iter.Seq[id.ID]) (changed bool) {
 	return changed
 }
 
-// InGroup reports whether the node is in a group. known is false if the file does not state the node's groups, because
+// InGroup reports whether the node is in a group. known is false if the file does not list the node's groups, because
 // the node has too many or runs an earlier release.
 func (e Entry) InGroup(group id.ID) (in, known bool) {
 	for prefix := range slices.Chunk(e.groups, groupPrefixSize) {

@@ -18,7 +18,7 @@ func TestGroups(t *testing.T) {
 	}
 	e, _ := reader.Find(peer(2))
 	if _, known := e.InGroup(groups[0]); known {
-		t.Error("a file without the field states its groups")
+		t.Error("a file without the field lists its groups")
 	}
 	for _, c := range []struct {
 		groups             int

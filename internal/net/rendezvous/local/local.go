@@ -48,7 +48,8 @@ const orphanAge = 2 * time.Minute
 // tempPrefix is the name prefix of temporary files.
 const tempPrefix = ".new-"
 
-// Registry is one node's handle on the registry of a network. It is not safe for concurrent use.
+// Registry is one node's handle on the registry of a network. The caller must serialize SetGroups and the methods that
+// write or remove the node's own file: Claim, Publish, Touch and Withdraw. All other methods may run concurrently with them.
 type Registry struct {
 	base, dir string
 	self      id.PeerID
