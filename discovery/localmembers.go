@@ -48,9 +48,7 @@ func (r *hostRegistry) listRunning() ([]local.Entry, error) {
 		}
 		n.entries = append(n.entries, found...)
 	}
-	if len(errs) == len(r.regs) {
-		n.err = errors.Join(errs...)
-	}
+	n.err = errors.Join(errs...) // a node may be listed in only one directory
 	for _, f := range n.entries {
 		if len(f.Addr.Addrs) > 0 {
 			r.d.addDiscovered(f.Addr)
@@ -74,19 +72,23 @@ func (na nodeAgent) LocalMembers(group id.ID) ([]agent.LocalNode, error) {
 	return nodes, err
 }
 
-// mayBeInGroup returns false if the registry or the catalog shows that a node is not in a group. The registry takes
-// precedence, because the catalog lags behind while either process is stopped.
+// mayBeInGroup reports whether the registry or the catalog lists a node in a group, or neither knows its groups. The catalog
+// lags behind while either process is stopped, and the node's file is outdated after a failed write.
 func (d *Discovery) mayBeInGroup(f local.Entry, group id.ID) bool {
-	if in, known := f.InGroup(group); known {
-		return in
+	in, known := f.InGroup(group)
+	if in {
+		return true
 	}
 	rec := d.store.record(f.Addr.ID)
 	if rec == nil || rec.Entry.Start != f.Incarnation {
-		return true
+		return !known
 	}
 	if !hasFullGroups(rec.Entry) {
 		return contains(rec.Entry.Groups, group)
 	}
 	complete := d.store.current.Load().merged[f.Addr.ID]
-	return complete == nil || contains(complete.Groups, group)
+	if complete == nil {
+		return !known || contains(rec.Entry.Groups, group)
+	}
+	return contains(complete.Groups, group)
 }

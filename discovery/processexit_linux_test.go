@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -134,4 +135,48 @@ func TestLocalMembersWithoutGroupsInRegistry(t *testing.T) {
 		got, _ := server.LocalMembers(group)
 		return len(got) == 2 && got[0].PID == child.Pid() && got[0].Peer != visitors[2].self && got[1].Peer != visitors[2].self
 	})
+}
+
+// A node that has failed to write its groups is a member if the catalog says so.
+func TestLocalMembersWithOutdatedFile(t *testing.T) {
+	t.Parallel()
+	w, dir, group := newSimNetwork(t), registryDir(t), id.Of("group")
+	server := w.start(nodeOptions{registry: true, Config: Config{RegistryDir: dir}})
+	member := w.node(server)
+	reg := openRegistryAs(t, dir, member.self)
+	reg.SetGroups(slices.Values([]id.ID{}))
+	if err := reg.Publish(PeerAddr{ID: member.self}, int64(member.host.Incarnation())); err != nil {
+		t.Fatal(err)
+	}
+	member.AddGroup(group, "")
+	eventually(t, time.Minute, "the member is listed", func() bool {
+		got, _ := server.LocalMembers(group)
+		return len(got) == 1
+	})
+}
+
+func openRegistryAs(t *testing.T, dir string, p PeerID) *local.Registry {
+	t.Helper()
+	reg, err := local.Open(dir, id.Of("discovery test"), p)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return reg
+}
+
+// A missing directory is empty, but an unreadable directory may list a member.
+func TestLocalMembersWithUnreadableDirectory(t *testing.T) {
+	t.Parallel()
+	r := new(hostRegistry)
+	for range 2 {
+		reg := openRegistryAs(t, registryDir(t), PeerID{1})
+		os.Remove(reg.Path())
+		r.regs = append(r.regs, reg)
+	}
+	if err := os.WriteFile(r.regs[1].Path(), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.listRunning(); err == nil {
+		t.Error("the list is empty without an error")
+	}
 }

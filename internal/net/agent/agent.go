@@ -90,7 +90,7 @@ type Agent interface {
 
 	// LocalMembers returns the other nodes in the same-host registry whose processes exist and that may be members of the
 	// group, and dials those that the catalog lacks. It reads the registry after the latest exit that the transport has
-	// reported, and fails if no directory is readable.
+	// reported, and fails if a directory or a file is unreadable.
 	LocalMembers(group id.ID) ([]LocalNode, error)
 
 	// OnThisHost reports whether the peer is known to run on this host. That is the case if the same-host registry lists

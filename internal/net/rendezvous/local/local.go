@@ -208,27 +208,30 @@ func (r *Registry) file(p id.PeerID) string { return filepath.Join(r.dir, p.Stri
 // List returns the entries of all other nodes, sorted by peer id. It skips invalid files. It removes the files of
 // processes that are known to have exited, and abandoned temporary files.
 func (r *Registry) List() ([]Entry, error) {
-	return r.list(func(e Entry) bool { return len(e.Addr.Addrs) > 0 }) // a claim has no addresses
+	found, _, err := r.list(func(e Entry) bool { return len(e.Addr.Addrs) > 0 }) // a claim has no addresses
+	return found, err
 }
 
-// Running is like List, but returns only the nodes whose processes are known to exist, even if they are stopped. It includes
-// nodes that have no addresses.
+// Running is like List, but returns only the nodes in this PID namespace. It includes stopped processes, processes that
+// cannot be inspected, and nodes that have no addresses. If a file is unreadable, it returns the other nodes and an error.
 func (r *Registry) Running() ([]Entry, error) {
-	return r.list(func(e Entry) bool { return e.Incarnation != 0 && e.process.running() }) // a claim has no incarnation
+	found, readErr, err := r.list(func(e Entry) bool { return e.Incarnation != 0 && e.process.local() }) // a claim has no incarnation
+	return found, errors.Join(err, readErr)
 }
 
-func (r *Registry) list(match func(Entry) bool) ([]Entry, error) {
+// list returns the matching entries whose processes are not known to have exited. readErr reports a file that may be valid
+// but could not be read, and err reports an unreadable directory.
+func (r *Registry) list(match func(Entry) bool) (out []Entry, readErr, err error) {
 	d, err := os.Open(r.dir)
 	if err != nil {
-		return nil, fmt.Errorf("registry: list: %w", err)
+		return nil, nil, fmt.Errorf("registry: list: %w", err)
 	}
 	defer d.Close()
 	names, err := d.Readdirnames(maxFiles)
 	if err != nil && err != io.EOF {
-		return nil, fmt.Errorf("registry: list: %w", err)
+		return nil, nil, fmt.Errorf("registry: list: %w", err)
 	}
 	slices.Sort(names)
-	var out []Entry
 	for _, name := range names {
 		if strings.HasPrefix(name, tempPrefix) {
 			r.removeIfAbandoned(name)
@@ -239,14 +242,16 @@ func (r *Registry) list(match func(Entry) bool) ([]Entry, error) {
 		}
 		f, err := r.read(name)
 		switch {
+		case errors.Is(err, errInvalid), errors.Is(err, fs.ErrNotExist):
 		case err != nil:
+			readErr = fmt.Errorf("registry: list: %w", err)
 		case f.process.exited():
 			os.Remove(r.file(f.Addr.ID))
 		case match(f):
 			out = append(out, f)
 		}
 	}
-	return out, nil
+	return out, readErr, nil
 }
 
 // Find returns the entry of a peer, or false if the peer has no valid file.
@@ -254,6 +259,9 @@ func (r *Registry) Find(p id.PeerID) (Entry, bool) {
 	f, err := r.read(p.String())
 	return f, err == nil
 }
+
+// errInvalid reports a file that does not describe a node.
+var errInvalid = errors.New("not a valid registry file")
 
 // errReplaced reports that a file was replaced while it was opened.
 var errReplaced = errors.New("the file changed while it was opened")
@@ -274,7 +282,7 @@ func (r *Registry) read(name string) (e Entry, err error) {
 func (r *Registry) readOnce(name string) (Entry, error) {
 	peer, err := id.ParsePeerID(name)
 	if err != nil {
-		return Entry{}, err
+		return Entry{}, errInvalid
 	}
 	path := filepath.Join(r.dir, name)
 	before, err := os.Lstat(path)
@@ -282,7 +290,7 @@ func (r *Registry) readOnce(name string) (Entry, error) {
 		return Entry{}, err
 	}
 	if !before.Mode().IsRegular() || !owned(before) || before.Size() > maxFileSize {
-		return Entry{}, fmt.Errorf("%s is not a registry file", path)
+		return Entry{}, errInvalid
 	}
 	f, err := platform.Open(path) // allows the owner to replace or remove the file while it is open
 	if err != nil {
@@ -299,10 +307,10 @@ func (r *Registry) readOnce(name string) (Entry, error) {
 	entry := Entry{touched: before.ModTime()}
 	var rec record
 	if err := json.Unmarshal(data, &rec); err != nil {
-		return Entry{}, err
+		return Entry{}, errInvalid
 	}
 	if rec.Addr.ID != peer || len(rec.Addr.Addrs) > maxAddrs || len(data) > maxFileSize {
-		return Entry{}, fmt.Errorf("%s does not describe its peer", path)
+		return Entry{}, errInvalid
 	}
 	entry.Addr, entry.Incarnation, entry.process, entry.groups = rec.Addr, rec.Incarnation, rec.Process, rec.Groups
 	return entry, nil

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -196,5 +197,36 @@ func TestRunning(t *testing.T) {
 	child.Kill()
 	if got, err := a.Running(); err != nil || len(got) != 0 {
 		t.Errorf("killed process: %v, %v", got, err)
+	}
+}
+
+// Running omits a node only if its file is invalid or its process is known to have exited. The test is not parallel, because
+// it lowers the limit on open files.
+func TestRunningWithIncompleteEvidence(t *testing.T) {
+	a := publish(t, base(t), 1)
+	writeAs(t, a, 2, process{PID: os.Getpid(), Namespace: thisProcess().Namespace})
+	if err := os.WriteFile(a.file(peer(3)), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if found, err := a.Running(); err != nil || len(found) != 1 {
+		t.Errorf("unknown start time: found %v, %v; want one node", found, err)
+	}
+
+	var limit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
+		t.Fatal(err)
+	}
+	lowestFree, err := syscall.Open(os.DevNull, syscall.O_RDONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	syscall.Close(lowestFree)
+	// The directory takes the last descriptor.
+	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: uint64(lowestFree) + 1, Max: limit.Max}); err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)
+	if found, err := a.Running(); err == nil {
+		t.Errorf("too many open files: found %v without an error", found)
 	}
 }
