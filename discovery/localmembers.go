@@ -5,64 +5,86 @@ import (
 	"io/fs"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/net/agent"
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
 )
 
-// runningMaxAge is how long a list of the running nodes is reused.
-const runningMaxAge = 100 * time.Millisecond
+const (
+	// runningRefreshAge is the age at which a request for the running nodes makes the registry loop read them again.
+	runningRefreshAge = 50 * time.Millisecond
+	// runningMaxAge is the age at which the list is no longer used.
+	runningMaxAge = time.Second
+	// runningRereadDelay is the time until a requested read is repeated. A member removes a group from its file just after
+	// it has notified the other members, so the first read may still list it.
+	runningRereadDelay = 20 * time.Millisecond
+)
 
-// runningNodes caches the running nodes of the registry, because one exit can make thousands of groups ask for them.
+// runningNodes caches the running nodes of the registry, so that the loops of the groups do no file I/O.
 type runningNodes struct {
-	mu      sync.Mutex // held while the registry is read, so that invalidate also discards a read in progress
-	entries []local.Entry
-	err     error
-	readAt  time.Time // zero if the list is invalid
+	readMu sync.Mutex // serializes the reads, so that an earlier read cannot replace a later one
+	latest atomic.Pointer[runningList]
+	// wanted signals that the registry loop must read the list again. Its capacity is one.
+	wanted chan struct{}
 }
 
-// invalidate must be called before an exit is reported. An earlier list may lack a node that has replaced the exited one.
-func (n *runningNodes) invalidate() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.readAt = time.Time{}
+// runningList is the immutable result of one read. A node that is in several directories has several entries.
+type runningList struct {
+	entries           []local.Entry
+	err               error
+	started, finished time.Time
 }
 
-// listRunning returns the running nodes of all directories, and dials those that the catalog lacks. A node that is in
-// several directories has several entries. The result must not be modified.
-func (r *hostRegistry) listRunning() ([]local.Entry, error) {
-	n := &r.running
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if time.Since(n.readAt) < runningMaxAge {
-		return n.entries, n.err
+// refreshRunning returns a list of the running nodes that was read after the call began, and dials those that the catalog
+// lacks. Concurrent calls share a read.
+func (r *hostRegistry) refreshRunning() *runningList {
+	n, called := &r.running, time.Now()
+	n.readMu.Lock()
+	defer n.readMu.Unlock()
+	if list := n.latest.Load(); list != nil && list.started.After(called) {
+		return list
 	}
-	n.entries, n.err, n.readAt = nil, nil, time.Now()
-	var errs []error
+	list := &runningList{started: time.Now()}
 	for _, reg := range r.regs {
 		found, err := reg.Running()
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			errs = append(errs, err)
+		if !errors.Is(err, fs.ErrNotExist) {
+			list.err = errors.Join(list.err, err) // a node may be listed in only one directory
 		}
-		n.entries = append(n.entries, found...)
+		list.entries = append(list.entries, found...)
 	}
-	n.err = errors.Join(errs...) // a node may be listed in only one directory
-	for _, f := range n.entries {
+	list.finished = time.Now()
+	n.latest.Store(list)
+	for _, f := range list.entries {
 		if len(f.Addr.Addrs) > 0 {
 			r.d.addDiscovered(f.Addr)
 		}
 	}
-	return n.entries, n.err
+	return list
+}
+
+// get returns the list if it was read after since and is recent. It requests the next read if one is due.
+func (n *runningNodes) get(since time.Time) ([]local.Entry, error) {
+	list := n.latest.Load()
+	if list == nil || list.started.Before(since) || time.Since(list.finished) >= runningMaxAge {
+		chans.Signal(n.wanted)
+		return nil, agent.ErrRegistryPending
+	}
+	if time.Since(list.finished) >= runningRefreshAge {
+		chans.Signal(n.wanted)
+	}
+	return list.entries, list.err
 }
 
 // LocalMembers implements [agent.Agent].
-func (na nodeAgent) LocalMembers(group id.ID) ([]agent.LocalNode, error) {
-	if na.registry == nil {
+func (na nodeAgent) LocalMembers(group id.ID, since time.Time) ([]agent.LocalNode, error) {
+	if na.registry == nil || len(na.registry.regs) == 0 {
 		return nil, nil
 	}
-	entries, err := na.registry.listRunning()
+	entries, err := na.registry.running.get(since)
 	var nodes []agent.LocalNode
 	for _, f := range entries {
 		if n := (agent.LocalNode{Peer: f.Addr.ID, PID: f.PID()}); na.mayBeInGroup(f, group) && !slices.Contains(nodes, n) {

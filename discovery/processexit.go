@@ -82,7 +82,7 @@ func (r *hostRegistry) watchProcess(f local.Entry) {
 		r.d.loops.Go(func() {
 			defer stop()
 			if f.AwaitExit(ctx) {
-				r.running.invalidate()
+				r.refreshRunning() // an earlier list may lack a node that has replaced the exited one
 				r.d.conns.onProcessExit(e.remove(w))
 			}
 		})

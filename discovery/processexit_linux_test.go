@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/net/agent"
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
@@ -111,8 +113,8 @@ func TestLocalMembers(t *testing.T) {
 	reader, other, group := w.start(o), apart.start(o), id.Of("group")
 	expect := func(when string, want int) {
 		t.Helper()
-		reader.registry.running.invalidate()
-		if got, err := reader.LocalMembers(group); err != nil || len(got) != want {
+		reader.registry.refreshRunning()
+		if got, err := reader.LocalMembers(group, time.Time{}); err != nil || len(got) != want {
 			t.Errorf("%s: members %v, %v; want %d", when, got, err, want)
 		}
 	}
@@ -132,7 +134,7 @@ func TestLocalMembersWithoutGroupsInRegistry(t *testing.T) {
 	visitors[0].AddGroup(group, "")
 	visitors[1].stop() // the child keeps its file, so the registry lists a node that the catalog lacks
 	eventually(t, time.Minute, "the member and the unknown node are listed", func() bool {
-		got, _ := server.LocalMembers(group)
+		got, _ := server.LocalMembers(group, time.Time{})
 		return len(got) == 2 && got[0].PID == child.Pid() && got[0].Peer != visitors[2].self && got[1].Peer != visitors[2].self
 	})
 }
@@ -150,7 +152,7 @@ func TestLocalMembersWithOutdatedFile(t *testing.T) {
 	}
 	member.AddGroup(group, "")
 	eventually(t, time.Minute, "the member is listed", func() bool {
-		got, _ := server.LocalMembers(group)
+		got, _ := server.LocalMembers(group, time.Time{})
 		return len(got) == 1
 	})
 }
@@ -176,7 +178,37 @@ func TestLocalMembersWithUnreadableDirectory(t *testing.T) {
 	if err := os.WriteFile(r.regs[1].Path(), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.listRunning(); err == nil {
+	if r.refreshRunning().err == nil {
 		t.Error("the list is empty without an error")
+	}
+}
+
+// LocalMembers does not wait for a slow directory, and returns no list that is older than the caller requires.
+func TestLocalMembersDuringSlowRead(t *testing.T) {
+	t.Parallel()
+	n, group := newSimNetwork(t).start(nodeOptions{registry: true, Config: Config{RegistryDir: registryDir(t)}}), id.Of("group")
+	n.registry.refreshRunning()
+	n.registry.running.readMu.Lock()
+	since := time.Now()
+	_, err := n.LocalMembers(group, since)
+	n.registry.running.readMu.Unlock()
+	if !errors.Is(err, agent.ErrRegistryPending) {
+		t.Errorf("error %v, want %v", err, agent.ErrRegistryPending)
+	}
+	eventually(t, time.Minute, "the registry loop reads the list", func() bool {
+		_, err := n.LocalMembers(group, since)
+		return err == nil
+	})
+}
+
+// The list of the running nodes is read between an exit and its report.
+func TestExitRefreshesLocalMembers(t *testing.T) {
+	t.Parallel()
+	server, _, child := watchVisitors(t, nodeOptions{})
+	server.registry.refreshRunning()
+	child.Kill()
+	eventually(t, time.Minute, "the peers are lost", func() bool { return server.log.has("has exited") })
+	if entries := server.registry.running.latest.Load().entries; len(entries) > 0 {
+		t.Errorf("the list still has %v", entries)
 	}
 }

@@ -61,6 +61,7 @@ func (d *Discovery) openRegistry() (*hostRegistry, error) {
 		addrsChanged: make(chan struct{}, 1),
 		missing:      make(chan PeerID, 64),
 		arrived:      make(chan peerInstance, 64),
+		running:      runningNodes{wanted: make(chan struct{}, 1)},
 		stopped:      make(chan struct{}),
 		outdated:     make(map[*local.Registry]bool),
 	}
@@ -120,6 +121,7 @@ func (r *hostRegistry) run() {
 	defer timer.Stop()
 	sweep := time.NewTicker(exitSweepInterval)
 	defer sweep.Stop()
+	var reread <-chan time.Time
 	for {
 		select {
 		case <-r.d.loopCtx.Done():
@@ -134,6 +136,11 @@ func (r *hostRegistry) run() {
 			if !r.watchPeer(l) {
 				timer.Reset(registryPollAlone) // the peer may be about to publish itself
 			}
+		case <-r.running.wanted:
+			r.refreshRunning()
+			reread = time.After(runningRereadDelay)
+		case <-reread:
+			r.refreshRunning()
 		case <-sweep.C:
 			r.exits.sweep(r.hasClosed)
 		case <-timer.C:

@@ -111,7 +111,7 @@ func TestProcessExitReleasesVote(t *testing.T) {
 
 // exitProcesses lets the processes of some nodes exit. The registry of the survivor then lists only the node "x", as process 42.
 func (c *cluster) exitProcesses(survivor *testNode, gone ...*testNode) {
-	survivor.eng.cfg.LocalMembers = func() ([]LocalNode, error) { return []LocalNode{{Peer: c.peerID("x"), PID: 42}}, nil }
+	survivor.eng.cfg.LocalMembers = func(time.Duration) ([]LocalNode, error) { return []LocalNode{{Peer: c.peerID("x"), PID: 42}}, nil }
 	for _, n := range gone {
 		c.crash(n, true)
 		survivor.eng.ProcessExited(c.now, n.eng.cfg.BootNonce)
@@ -141,7 +141,7 @@ func TestSurvivorWaitsForPossibleSuccessor(t *testing.T) {
 			want := "process 42 on this host"
 			if name == "unreadable registry" {
 				want = "too many open files"
-				r.cfg.LocalMembers = func() ([]LocalNode, error) { return nil, errors.New(want) }
+				r.cfg.LocalMembers = func(time.Duration) ([]LocalNode, error) { return nil, errors.New(want) }
 			}
 			forked := func() bool { return r.historyID != history }
 			if c.runUntil(time.Minute, forked) {
@@ -155,7 +155,7 @@ func TestSurvivorWaitsForPossibleSuccessor(t *testing.T) {
 			}
 			c.drop = nil
 			if !r.bondedWith(x.peer) {
-				r.cfg.LocalMembers = func() ([]LocalNode, error) { return nil, nil }
+				r.cfg.LocalMembers = func(time.Duration) ([]LocalNode, error) { return nil, nil }
 			}
 			if !c.runUntil(time.Second, forked) {
 				t.Errorf("the survivor still waits: %s", survivor.status.NextStep)

@@ -79,10 +79,10 @@ func (rr *recoveryRounds) start(reason wire.Reason, survivors []id.PeerID, q *Re
 	m.dryRun = q != nil && q.Kind == RequestPlan
 	rr.own = m
 	rr.notBefore = rr.now + roundInterval
+	ended := rr.r.recoverer.endedMembers()
 	for _, peerID := range survivors {
 		rr.send(peerID, &wire.RecoveryRound{
-			HistoryID: rr.historyID, Round: m.round, Reason: reason, Peek: m.dryRun, Known: rr.delivered,
-			Ended: rr.r.recoverer.endedMembers(),
+			HistoryID: rr.historyID, Round: m.round, Reason: reason, Peek: m.dryRun, Known: rr.delivered, Ended: ended,
 		})
 	}
 	if !m.dryRun {

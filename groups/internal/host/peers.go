@@ -1,6 +1,7 @@
 package host
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/net/agent"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
@@ -99,8 +101,11 @@ func (l *loop) processExited(key incarnationID) {
 }
 
 // localMembers implements core.Config.LocalMembers.
-func (g *Group) localMembers() ([]core.LocalNode, error) {
-	found, err := g.svc.node.Agent.LocalMembers(g.cfg.ID)
+func (g *Group) localMembers(since time.Duration) ([]core.LocalNode, error) {
+	found, err := g.svc.node.Agent.LocalMembers(g.cfg.ID, g.svc.start.Add(since))
+	if errors.Is(err, agent.ErrRegistryPending) {
+		return nil, core.ErrLocalMembersPending
+	}
 	rejections := g.Rejections()
 	var nodes []core.LocalNode
 	for _, n := range found {

@@ -132,7 +132,7 @@ func (n *Node) config(pref core.Preference, expect int) core.Config {
 }
 
 // localMembers models the same-host registry, which lists a process until it exits, even if it is paused or unreachable.
-func (n *Node) localMembers() ([]core.LocalNode, error) {
+func (n *Node) localMembers(time.Duration) ([]core.LocalNode, error) {
 	var nodes []core.LocalNode
 	for _, o := range n.w.nodes {
 		if n.w.OneHost && o != n && o.Alive {

@@ -6,6 +6,7 @@ package agent
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"log/slog"
 	"slices"
 	"time"
@@ -16,6 +17,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/names"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
+
+// ErrRegistryPending reports that a read of the same-host registry is in progress.
+var ErrRegistryPending = errors.New("the same-host registry has not been read yet")
 
 // Env holds the dependencies and per-node settings of discovery.
 type Env struct {
@@ -89,9 +93,10 @@ type Agent interface {
 	ExitedLocally(p id.PeerAddr) bool
 
 	// LocalMembers returns the other nodes in the same-host registry whose processes exist and that may be members of the
-	// group, and dials those that the catalog lacks. It reads the registry after the latest exit that the transport has
-	// reported, and fails if a directory or a file is unreadable.
-	LocalMembers(group id.ID) ([]LocalNode, error)
+	// group, and dials those that the catalog lacks. It does no I/O. The result is more recent than since and than the
+	// latest exit that the transport has reported. If there is no such result yet, it requests one and returns
+	// [ErrRegistryPending]. It also fails if a directory or a file is unreadable.
+	LocalMembers(group id.ID, since time.Time) ([]LocalNode, error)
 
 	// OnThisHost reports whether the peer is known to run on this host. That is the case if the same-host registry lists
 	// it, or if all of its non-loopback IP addresses are also addresses of this node.
