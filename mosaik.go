@@ -259,7 +259,7 @@ func (n *Network) StatusOf(ctx context.Context, peer PeerID) (status.Node, error
 
 // Close leaves the network gracefully. First, functions, worker pools, Cursor.Run and the HTTP API stop accepting work.
 // Their running handlers can still use the network, and are canceled after 7.5 s. If a function, job or batch is still running
-// a second later, Close releases none of the node's locks, which then expire as after a crash.
+// two seconds later, Close releases none of the node's locks, which then expire as after a crash.
 //
 // Then groups transfer leadership and leave, streams are closed, a signed departure is
 // announced, and the connections are closed. Afterwards, operations on the node's handles fail.

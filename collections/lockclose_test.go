@@ -1,6 +1,7 @@
 package collections_test
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -30,8 +31,13 @@ func TestNodeClosesDuringCriticalSection(t *testing.T) {
 		// start runs work on the node, and returns what the program calls before it closes the node.
 		start    func(t *testing.T, node *mosaik.Network, work func(context.Context)) (beforeClose func())
 		released bool
+		rollback time.Duration // zero means 5 s
 	}{
 		"function": {start: func(t *testing.T, node *mosaik.Network, work func(context.Context)) func() {
+			serve(t, node, work)
+			return func() {}
+		}},
+		"function that returns in time": {released: true, rollback: 1500 * time.Millisecond, start: func(t *testing.T, node *mosaik.Network, work func(context.Context)) func() {
 			serve(t, node, work)
 			return func() {}
 		}},
@@ -55,6 +61,8 @@ func TestNodeClosesDuringCriticalSection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withNet(t, 3, func(t *testing.T, net *testnet.Net) {
+				_, err := functions.NewCaller[string, string](net.Node(0), "f") // the functions then close after the collections
+				checkNoError(t, err)
 				locks := openLocks(t, net, collections.LeaseTime(leaseTime))
 				entered := make(chan *collections.Lease)
 				var inside atomic.Bool
@@ -67,7 +75,7 @@ func TestNodeClosesDuringCriticalSection(t *testing.T) {
 					defer inside.Store(false)
 					entered <- lease
 					<-ctx.Done()
-					time.Sleep(5 * time.Second)
+					time.Sleep(cmp.Or(c.rollback, 5*time.Second))
 				})
 				lease, start := <-entered, time.Now()
 				var closing sync.WaitGroup

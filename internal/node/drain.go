@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
@@ -26,10 +27,11 @@ type HandlerRunner interface {
 
 // drainState is the state of the first phase of a graceful shutdown.
 type drainState struct {
-	started atomic.Bool        // written with Node.mu held
-	work    map[*work]struct{} // guarded by Node.mu
-	done    chan struct{}      // closed when the phase is over
-	took    time.Duration      // written before done is closed
+	started  atomic.Bool        // written with Node.mu held
+	work     map[*work]struct{} // guarded by Node.mu
+	handlers atomic.Int64       // see Node.TrackHandler
+	done     chan struct{}      // closed when the phase is over
+	took     time.Duration      // written before done is closed
 }
 
 // work is a registration of [Node.StartWork].
@@ -96,12 +98,27 @@ func (n *Node) Drain() {
 	n.drain.took = time.Since(start)
 }
 
-// RunsHandlers reports whether a handler of a service is running, or work of [Node.StartWork] is unfinished. After [Node.Drain],
-// it has been canceled and may outlast the node.
-func (n *Node) RunsHandlers() bool {
+// TrackHandler makes [Node.AwaitHandlers] wait until returned is called. It is for handlers that belong to no service.
+func (n *Node) TrackHandler() (returned func()) {
+	n.drain.handlers.Add(1)
+	return func() { n.drain.handlers.Add(-1) }
+}
+
+// AwaitHandlers waits until no handler of the program is running. It returns false if ctx is done first.
+func (n *Node) AwaitHandlers(ctx context.Context) bool {
+	const pollInterval = 10 * time.Millisecond // only a shutdown with a late handler waits
+	for n.runsHandlers() {
+		if !backoff.Sleep(ctx, pollInterval) {
+			return false
+		}
+	}
+	return true
+}
+
+func (n *Node) runsHandlers() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return len(n.drain.work) > 0 || slices.ContainsFunc(n.services, func(a attached) bool {
+	return n.drain.handlers.Load() > 0 || slices.ContainsFunc(n.services, func(a attached) bool {
 		r, ok := a.service.(HandlerRunner)
 		return ok && r.RunsHandlers()
 	})

@@ -155,7 +155,7 @@ func (s *stage) process(ctx context.Context, r *cursorReader, batch []RawItem) e
 		}
 		leased, stop := r.whileLeased(ctx)
 		a := &engine.Attempt{Source: s.log.coll, Delivery: replica.BatchDelivery(r.ref, unit), Strict: s.log.coll.StrictSteps}
-		split, err := s.handle(a.Context(r.writes.Begin(leased)), batch)
+		split, err := s.callHandler(a.Context(r.writes.Begin(leased)), batch)
 		interrupted := leased.Err() != nil
 		stop()
 		secondWrite := cmp.Or(r.writes.End(), a.Steps.End())
@@ -223,4 +223,10 @@ func (r *cursorReader) whileLeased(ctx context.Context) (_ context.Context, stop
 		cancel(nil)
 		watching.Wait()
 	}
+}
+
+// callHandler runs the program's handler, during which a closing node keeps its locks.
+func (s *stage) callHandler(ctx context.Context, batch []RawItem) (undecodable int, err error) {
+	defer s.log.coll.Local.Node.TrackHandler()()
+	return s.handle(ctx, batch)
 }

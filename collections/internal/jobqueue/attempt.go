@@ -43,6 +43,7 @@ type attempt struct {
 
 // RunHandler implements Job.
 func (j *ClaimedJob) RunHandler(ctx context.Context, timeout time.Duration, handler func(context.Context) error) (report func()) {
+	defer j.claimer.Collection.Local.Node.TrackHandler()()
 	handlerCtx, endSpan := j.startSpan(ctx)
 	a := &attempt{job: j, ctx: context.WithoutCancel(handlerCtx), workerCtx: ctx}
 	handlerCtx, cancel := context.WithCancelCause(context.WithValue(handlerCtx, engine.RunningJobKey{}, &j.running))

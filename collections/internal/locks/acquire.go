@@ -71,10 +71,7 @@ func New(c *engine.Collection, ttl time.Duration, holding RowFunc) Handle {
 	c.Turns.ReleaseGrant = func(ctx context.Context, key replica.Text, token uint64) {
 		_ = l.releaseToken(ctx, key, token) // on failure, the lease expires
 	}
-	l.unregister = c.OnShutdown(func(ctx context.Context) {
-		// A handler that has outlasted the drain may be in the critical section of any lease.
-		l.shutdown(ctx, !c.Local.Node.RunsHandlers())
-	})
+	l.unregister = c.OnShutdown(l.onNodeShutdown)
 	return l
 }
 
@@ -283,6 +280,24 @@ func (l *lock) CloseLock() error {
 	defer cancel()
 	l.shutdown(ctx, true)
 	return l.Backend.Close()
+}
+
+// onNodeShutdown releases the leases once the node's handlers have returned. A handler that outlasts ctx may be in the critical section
+// of any lease, so the leases then expire instead.
+func (l *lock) onNodeShutdown(ctx context.Context) {
+	waiting, stopWaiting := context.WithCancel(ctx)
+	defer stopWaiting()
+	if l.Local.HeldLocks.Get() == 0 {
+		stopWaiting()
+	}
+	start := time.Now()
+	release := l.Local.Node.AwaitHandlers(waiting)
+	if deadline, ok := ctx.Deadline(); ok { // the wait does not shorten the time for the commands
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(time.Since(start)))
+		defer cancel()
+	}
+	l.shutdown(ctx, release)
 }
 
 // shutdown ends the handle's leases and rejects further acquisitions. Unless release is set, the keys stay locked until the leases expire.
