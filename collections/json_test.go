@@ -284,6 +284,20 @@ func TestEmptyJSONWritesNeedNoQuorum(t *testing.T) {
 	})
 }
 
+// An empty write on a new client returns the version of the collection.
+func TestEmptyWriteOfClientHasVersion(t *testing.T) {
+	t.Parallel()
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		m := mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(0), "m"))
+		written := mustWrite[int](t)(m.Put(t.Context(), 1, 1))
+		client, err := collections.NewMapClient[int, int](net.Node(1), "m")
+		checkNoError(t, err)
+		if empty := mustWrite[int](t)(client.PutAll(t.Context(), maps.All(map[int]int{}))); empty.Version < written.Version {
+			t.Errorf("the version is %d, want at least %d", empty.Version, written.Version)
+		}
+	})
+}
+
 func TestClosedJSONHandleWithoutTypes(t *testing.T) {
 	t.Parallel()
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {

@@ -78,9 +78,8 @@ func fitsCommand(digest uint64, op replica.Op) bool {
 
 // WriteMany implements Handle. All requests have the action act. If a request cannot be encoded, nothing is written.
 func (c *Collection) WriteMany(ctx context.Context, act replica.Action, all iter.Seq[Request]) (Outcome, error) {
-	// An empty write sends no command unless it is a step, so it must not wait for the types, which needs a quorum.
 	prepare := sync.OnceValue(func() error { return c.PrepareWrite(ctx) })
-	if IsStep(ctx) && prepare() != nil {
+	if !c.SkipsEmptyWrite(ctx) && prepare() != nil {
 		return Outcome{}, prepare()
 	}
 	var ops []replica.Op

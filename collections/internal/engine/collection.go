@@ -35,8 +35,8 @@ type Collection struct {
 	Name    string
 	Kind    Kind
 	Reader  bool
-	// InTxn is set if the backend is a transaction.
-	InTxn bool
+	// InTxn is set if the backend is a transaction, and IsReplica if it is a local replica.
+	InTxn, IsReplica bool
 	// Capacity is the limit requested with Bounded. Zero means that the option was not given.
 	Capacity uint64
 	// StrictSteps is set by the option of that name.
@@ -147,6 +147,10 @@ func (c *Collection) PrepareWrite(ctx context.Context) error {
 	}
 	return c.Backend.PrepareUndeclared(ctx)
 }
+
+// SkipsEmptyWrite reports whether a write without operations needs no PrepareWrite, which can wait for a quorum. It sends no command
+// unless it is a step. A client prepares it nevertheless, to learn the version of the collection.
+func (c *Collection) SkipsEmptyWrite(ctx context.Context) bool { return c.IsReplica && !IsStep(ctx) }
 
 // Apply declares the handle's types if the schema does not contain them, passes a command to the backend, and records the
 // outcome. The result is never nil.

@@ -116,7 +116,7 @@ func (c *Claimer) Enqueue(ctx context.Context, jobs []Request) (engine.Outcome, 
 
 // enqueueJobs executes an Enqueue. It calls announce before it sends ready jobs to a managed queue.
 func (w jobWriter) enqueueJobs(ctx context.Context, jobs []Request, announce func(n int)) (engine.Outcome, error) {
-	if len(jobs) == 0 && !engine.IsStep(ctx) { // there is no command, so the call needs neither the types nor a quorum
+	if len(jobs) == 0 && w.Collection.SkipsEmptyWrite(ctx) {
 		return engine.CountOutcome(0, w.Collection.Backend.Version(), false), nil
 	}
 	if err := w.Collection.PrepareWrite(ctx); err != nil {
@@ -128,7 +128,7 @@ func (w jobWriter) enqueueJobs(ctx context.Context, jobs []Request, announce fun
 		}
 	}
 	ops, err := w.appendEnqueues(nil, jobs)
-	if err != nil {
+	if err != nil || len(ops) == 0 && !engine.IsStep(ctx) {
 		return engine.CountOutcome(0, w.Collection.Backend.Version(), false), err
 	}
 	if w.Collection.Local.HasFormat(replica.FormatManaged) && len(ops) > 0 && ops[0].TTL == 0 {

@@ -96,7 +96,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 		return nil, c.OpenError(err)
 	}
 	c.service.register(c.instance, c.group.ID())
-	c.Hooks = &c.service.ShutdownHooks
+	c.Hooks, c.IsReplica = &c.service.ShutdownHooks, true
 	if p := groups.PreferenceOf(o.Groups...); votes && p != groups.Observer && c.instance.observer.CompareAndSwap(true, false) {
 		_ = c.group.SetPreference(p) // fails only if the group has stopped, which later calls report
 	}
