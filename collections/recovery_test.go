@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -129,6 +130,41 @@ var unrepeatableWorkloads = map[string]func(*testing.T, *mosaik.Network) (recove
 			}
 		}
 	},
+}
+
+// The recovered leader has more uncommitted commands than the old hosts acknowledge after their return. These commands are not
+// shared although their indices are, so the merge reports them.
+func TestOldHostsReportWritesThatReplaceUncommittedOnes(t *testing.T) {
+	t.Parallel()
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
+		var lists []*collections.Vec[int]
+		var works []unrepeatableWork
+		for _, node := range net.Nodes() {
+			list, work := unrepeatableWorkloads["list"](t, node)
+			lists, works = append(lists, list.(*collections.Vec[int])), append(works, work)
+		}
+		time.Sleep(15 * time.Second)
+		leader := net.IndexOf(lists[0].Status().Group.Leader)
+		works[leader]([]int{1})
+		net.Isolate(0, 1, 2)
+		for i := range 5 {
+			go lists[leader].PushBack(t.Context(), i)
+		}
+		time.Sleep(30 * time.Second)
+		plan, err := lists[leader].RecoveryPlan(t.Context())
+		checkNoError(t, err)
+		checkNoError(t, lists[leader].Recover(t.Context(), plan))
+		net.Heal()
+		net.Partition([]int{leader})
+		time.Sleep(15 * time.Second)
+		works[(leader+1)%3]([]int{2, 3})
+		net.Heal()
+		net.WaitFor("the report", func() bool {
+			return slices.ContainsFunc(lists, func(l *collections.Vec[int]) bool {
+				return strings.Contains(l.Status().Note, "a merge has dropped 2 acknowledged writes")
+			})
+		})
+	})
 }
 
 // An operator recovers node 0 without the two others. Its work stays when they return, unless they have served all along.

@@ -201,3 +201,20 @@ func TestSurvivingObserverPreservesState(t *testing.T) {
 		}
 	})
 }
+
+// A member is isolated and forks. If it then reaches only a follower of the idle majority, that follower keeps serving.
+func TestForkDoesNotSuspendHealthyFollower(t *testing.T) {
+	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
+		net.DiscoverAll(t.Context())
+		gs := joinAll(t, net.Net, groups.RandomKey(), groups.AvailabilityFirst(10*time.Second))
+		leader := leaderOf(t, gs)
+		follower, isolated := (leader+1)%3, (leader+2)%3
+		net.Cut(isolated, leader)
+		net.Cut(isolated, follower)
+		time.Sleep(30 * time.Second)
+		execute(t, gs[isolated], 1)
+		net.Mend(isolated, follower)
+		time.Sleep(time.Minute)
+		query(t, gs[follower], groups.Strong)
+	})
+}

@@ -51,17 +51,21 @@ func (mg *merger) itemsOf(calls []loggedCall) (items []Item) {
 
 // discardedCommands describes the commands that this history loses in a merge that does not repropose them.
 func (mg *merger) discardedCommands(into wire.HistoryID) *Handover {
-	winner, known := mg.ancestryOf(into)
-	state := &mg.mergeState
+	h, state := new(Handover), &mg.mergeState
+	known := mg.findShared(h, into)
 	// A member that has missed the freeze lacks the last commands.
 	complete := state.Into == into && (state.Phase == genesis.Frozen || state.Phase == genesis.Dissolved)
 	resolved := mg.policy.Merge == MergeResolve && !state.Key.Compacted
 	reproposedEarlier := state.Attempt > 1 && mg.policy.Merge != MergeSurface
-	h := &Handover{
-		Shared:    mg.sharedCommands(winner),
-		Overlap:   !known || reproposedEarlier,
-		Discarded: complete && !resolved && (known || mg.isLeader()),
-	}
+	h.Overlap = h.Overlap || reproposedEarlier
+	h.Discarded = complete && !resolved && (known || mg.isLeader())
+	return h
+}
+
+// findShared sets h.Shared and h.Overlap for a merge into another history. known is false if no peer has announced that history.
+func (mg *merger) findShared(h *Handover, into wire.HistoryID) (known bool) {
+	winner, known := mg.ancestryOf(into)
+	h.Shared, h.Overlap = mg.sharedCommands(winner), !known
 	// A fork inherits entries that its parent may never have committed. If the log still has them, they are in doubt unless
 	// the winner is known to have them.
 	common := wire.CommonPrefix(&mg.ancestry, winner)
@@ -75,7 +79,7 @@ func (mg *merger) discardedCommands(into wire.HistoryID) *Handover {
 		// Commands of this history have replaced such entries. Their number is lost with the log, but it must not be zero.
 		h.Shared, h.Overlap = 0, true
 	}
-	return h
+	return known
 }
 
 // ancestryOf returns the parents of another history. known is false if no peer has announced that history.
@@ -149,8 +153,7 @@ func (mg *merger) toRepropose() ([]loggedCall, error) {
 // reportHandover emits an EventReproposing for the attempt in progress.
 func (mg *merger) reportHandover(h *Handover) {
 	into := mg.mergeState.Into
-	winner, known := mg.ancestryOf(into)
-	h.Shared, h.Overlap = mg.sharedCommands(winner), !known
+	mg.findShared(h, into)
 	mg.out.Events = append(mg.out.Events, Event{Kind: EventReproposing, From: mg.historyID, Into: into, Commands: mg.userIndex, Handover: h})
 }
 

@@ -70,16 +70,19 @@ func (s Side) Outranks(o Side) bool {
 
 // YieldsTo reports whether a forced fork of o has replaced the history s. Two forks can yield to each other.
 func (s Side) YieldsTo(o Side) bool {
+	unused := o.Commands <= o.Branch.Base.Commands
 	switch {
 	case o.Branch.Reason == 0:
 		return false
+	case o.Branch.Reason == wire.Availability:
+		return !s.Standing.Ahead && !unused // a brief isolation of one member must not reset all others
 	case !s.Standing.Ahead:
 		return true // it has nothing to lose
-	case o.Branch.Reason != wire.Ordered, s.Standing.KeptQuorum:
+	case s.Standing.KeptQuorum:
 		return false
 	default:
 		// A forgotten recovery, such as a store that is started weeks later, must not discard all work since then.
-		forgotten := s.Standing.Established || o.Commands <= o.Branch.Base.Commands
+		forgotten := s.Standing.Established || unused
 		wouldLoseState := s.Compacted && !o.Compacted
 		return !(forgotten && wouldLoseState)
 	}

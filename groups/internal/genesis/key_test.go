@@ -12,7 +12,7 @@ import (
 func TestOutranks(t *testing.T) {
 	recovered := Side{Key: Key{Forced: 1, Commands: 1}, Branch: Branch{Reason: wire.Ordered, LastRecovery: 1}}
 	unused := Side{Key: Key{Forced: 1}, Branch: recovered.Branch}
-	available := Side{Key: Key{Forced: 1}, Branch: Branch{Reason: wire.Availability}}
+	available := Side{Key: Key{Forced: 1, Commands: 1}, Branch: Branch{Reason: wire.Availability}}
 	old := Side{Key: Key{Commands: 100}}
 	with := func(s Side, standing wire.Standing) Side { s.Standing = standing; return s }
 	compacted := func(s Side) Side { s.Compacted = true; return s }
@@ -34,6 +34,7 @@ func TestOutranks(t *testing.T) {
 		"an unused recovery would discard state": {compacted(with(old, ahead)), unused},
 		"an earlier recovery is compacted":       {later, compacted(with(recovered, ahead))},
 		"availability, no further commands":      {available, compacted(old)},
+		"availability, no commands at all":       {old, Side{Key: Key{Forced: 1}, Branch: available.Branch}},
 		"availability, further commands":         {with(old, ahead), available},
 		"the hosts of a recovery were replaced":  {later, with(recovered, ahead)},
 		"an old host was recovered to merge":     {with(recovered, kept), larger},

@@ -19,7 +19,7 @@ type Auditable interface {
 	// Effects returns the effects of the commands in the current state, or nil if the state machine records none.
 	Effects() groupaccess.EffectRecorder
 
-	// Omitted returns the number of commands in calls that have no equal in resolved.
+	// Omitted returns the number of commands in calls that have no identical command in resolved.
 	Omitted(calls, resolved []core.Item) int
 }
 
@@ -150,7 +150,7 @@ func (a *applier) countDiscarded(n *core.Event) (writes writeCount) {
 	return writes
 }
 
-// acknowledged returns the number of successful writes that a command with an effect stands for.
+// acknowledged returns the number of successful writes that a command with an effect represents.
 func acknowledged(e groupaccess.Effect) writeCount {
 	switch e {
 	case groupaccess.EffectWrite, groupaccess.EffectConditional:
@@ -176,7 +176,7 @@ type mergeAudit struct {
 	tallies map[commandKey]tally
 }
 
-// commandKey identifies the equal commands of equal calls.
+// commandKey identifies identical commands in identical calls.
 type commandKey struct {
 	payload uint64 // hash of the call
 	offset  int    // position in the call
@@ -280,7 +280,7 @@ func (t tally) dropped() writeCount {
 	} else if hidden {
 		return writeCount{0, min(t.succeeded.max, t.seen-t.kept)}
 	}
-	// The winner may have equal commands of its own, which cannot be told apart from the reproposed commands.
+	// The winner may have identical commands of its own, which cannot be told apart from the reproposed commands.
 	foreign := t.seen - t.reproposed
 	return writeCount{max(t.succeeded.min-t.kept, 0), max(t.succeeded.max-max(t.kept-foreign, 0), 0)}
 }

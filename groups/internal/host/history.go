@@ -54,11 +54,11 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 	case core.EventAbsorbed:
 		ev.Kind = Merged
 		l.metrics.merges.Inc()
-		logMerge(log, n, "another history of the group was merged into this one", "this history")
+		logMerge(log, n, "another history of the group was merged into this one")
 	case core.EventMerged:
 		ev.Kind = Merged
 		l.metrics.merges.Inc()
-		logMerge(log, n, "this history of the group was merged into another one", "the other history")
+		logMerge(log, n, "this history of the group was merged into another one")
 	case core.EventReproposing:
 		l.prepareAudit(*n)
 		return
@@ -69,16 +69,14 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 		}
 		u := &DivergenceRecord{Event: *n}
 		if n.State {
-			if !keepsState(n) {
-				return
-			}
 			u.State, ev.Commands = state, int(n.Commands-n.Handover.Shared)
+		}
+		if ev.Commands == 0 {
+			return
 		}
 		l.metrics.divergedCommands.Add(ev.Commands)
 		l.divergences.add(u)
-		if ev.Commands > 0 {
-			log.Warn("the merge did not re-apply some commands; see Group.Divergences", "commands", ev.Commands)
-		}
+		log.Warn("the merge did not re-apply some commands; see Group.Divergences", "commands", ev.Commands)
 	case core.EventForked, core.EventFollowed:
 		ev.Kind = Forked
 		l.metrics.forks.Inc()
@@ -117,11 +115,11 @@ func keepsState(n *core.Event) bool {
 	return n.Kind == core.EventDivergence && n.State && n.Commands > n.Handover.Shared
 }
 
-// logMerge logs a merge. winner names the winning history in the message.
-func logMerge(log *slog.Logger, n *core.Event, what, winner string) {
-	how := ": its commands were applied after the commands of " + winner
+// logMerge logs a merge, with the number of all commands in the losing history.
+func logMerge(log *slog.Logger, n *core.Event, what string) {
+	how := ": the merge policy handles the commands that only the loser had"
 	if n.Lossy {
-		how = ": its log was compacted, so its commands were not applied again"
+		how = ": the loser's log was compacted, so its commands were not applied again"
 	}
 	log.Log(context.Background(), mergeLevel(n), what+how, "commands", n.Commands)
 }

@@ -40,11 +40,11 @@ type recoveryRun struct {
 	lost    [][]int // the nodes that each outage has cut off
 	idle    bool    // the clients pause
 
-	winner   core.HistoryID // the history whose commands must stay
-	wrong    bool           // the operator has recovered the wrong side, so the winner is the other side
-	forkCut  bool           // the log of that recovery was compacted past the point of divergence
-	healedAt time.Duration
-	vetoEnd  time.Duration // merges are postponed until then, as in a collection that is created at run time
+	winner        core.HistoryID // the history whose commands must stay
+	wrong         bool           // the operator has recovered the wrong side, so the winner is the other side
+	forkCompacted bool           // the log of that recovery was compacted past the point of divergence
+	healedAt      time.Duration
+	vetoEnd       time.Duration // merges are postponed until then, as in a collection that is created at run time
 }
 
 // runRecoveries runs one seed of TestOrchestratorWithRecoveries. With undo, all nodes run v0.11.
@@ -78,7 +78,7 @@ func (r *recoveryRun) run() error {
 	w.OnStatus = func(n *Node) {
 		if st := n.Status; r.wrong && st != nil && len(st.Ancestry.Parents) > 0 && st.Ancestry.Parents[0].HistoryID == r.winner {
 			first, _ := n.log.FirstIndex() // a log in memory does not fail
-			r.forkCut = r.forkCut || first-1 > st.Ancestry.Parents[0].Raft
+			r.forkCompacted = r.forkCompacted || first-1 > st.Ancestry.Parents[0].Raft
 		}
 	}
 	w.After(0, func() { r.client(0) })
@@ -297,7 +297,7 @@ func (r *recoveryRun) bringBack() error {
 // their callers have received, and no other history may have served a call after its members reached the winner.
 func (r *recoveryRun) checkWinner() error {
 	final := r.w.nodes[0]
-	if r.forkCut && final.Status.HistoryID != r.winner && !r.lostCommandsOf(r.winner) {
+	if r.forkCompacted && final.Status.HistoryID != r.winner && !r.lostCommandsOf(r.winner) {
 		return nil // only the recovered history was compacted, so only the other could repropose its commands
 	}
 	results, state := make(map[core.Index]string), StateMachine{}
