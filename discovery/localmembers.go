@@ -3,15 +3,19 @@ package discovery
 import (
 	"errors"
 	"io/fs"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
+	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/net/agent"
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 const (
@@ -103,7 +107,7 @@ func (d *Discovery) mayBeInGroup(f local.Entry, group id.ID) bool {
 	}
 	rec := d.store.record(f.Addr.ID)
 	if rec == nil || rec.Entry.Start != f.Incarnation {
-		return !known
+		return !known && !d.registry.purged.excludes(f, group)
 	}
 	if !hasFullGroups(rec.Entry) {
 		return contains(rec.Entry.Groups, group)
@@ -113,4 +117,89 @@ func (d *Discovery) mayBeInGroup(f local.Entry, group id.ID) bool {
 		return !known || contains(rec.Entry.Groups, group)
 	}
 	return contains(complete.Groups, group)
+}
+
+// maxPurgedNodes limits the nodes whose groups are remembered.
+const maxPurgedNodes = 256
+
+// purgedNodes remembers the groups of local nodes that the catalog has purged and whose files list no groups. Otherwise such a
+// node would be a possible member of every group for as long as its process is stopped.
+type purgedNodes struct {
+	// expired passes nodes to the registry loop, which looks up their files.
+	expired chan purgedNode
+	mu      sync.Mutex
+	nodes   map[peerInstance]purgedNode
+}
+
+// purgedNode holds the last groups that the catalog listed for a node.
+type purgedNode struct {
+	instance peerInstance
+	groups   []wire.Named
+	dueAt    time.Time // time at which the catalog entry was due to expire
+}
+
+// onExpired reports the records that the catalog has purged. before is a snapshot that still has them.
+func (r *hostRegistry) onExpired(expired []catalog.Expired, before *snapshot) {
+	if r == nil {
+		return
+	}
+	for _, x := range expired {
+		e := x.Entry
+		if hasFullGroups(e) {
+			e = before.merged[e.Peer]
+		}
+		if e == nil || e.Start != x.Entry.Start || x.Signed == nil || x.Exited {
+			continue
+		}
+		l := peerInstance{e.Peer, transport.Incarnation(e.Start)}
+		select {
+		case r.purged.expired <- purgedNode{l, e.Groups, time.UnixMilli(x.LastSeen).Add(r.d.cfg.PurgeAfter)}:
+		default: // the node remains a possible member
+		}
+	}
+}
+
+// rememberPurged records the groups of a node if its file lists none.
+func (r *hostRegistry) rememberPurged(n purgedNode) {
+	if !r.lacksGroups(n.instance) {
+		return
+	}
+	p := &r.purged
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.nodes, n.instance)
+	if len(p.nodes) < maxPurgedNodes {
+		p.nodes[n.instance] = n
+	}
+}
+
+// sweepPurged forgets the nodes that have left the registry.
+func (r *hostRegistry) sweepPurged() {
+	p := &r.purged
+	p.mu.Lock()
+	instances := slices.Collect(maps.Keys(p.nodes))
+	p.mu.Unlock()
+	for _, l := range slices.DeleteFunc(instances, r.lacksGroups) {
+		p.mu.Lock()
+		delete(p.nodes, l)
+		p.mu.Unlock()
+	}
+}
+
+// lacksGroups reports whether an instance has a file that does not list its groups.
+func (r *hostRegistry) lacksGroups(l peerInstance) bool {
+	return slices.ContainsFunc(r.regs, func(reg *local.Registry) bool {
+		f, ok := reg.Find(l.peer)
+		_, known := f.InGroup(id.ID{})
+		return ok && !known && f.Incarnation == int64(l.incarnation)
+	})
+}
+
+// excludes reports whether a node was not in a group when it was purged, and has not touched its file since. A node that
+// still touches its file may have joined the group, for example while this process was stopped.
+func (p *purgedNodes) excludes(f local.Entry, group id.ID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	n, ok := p.nodes[peerInstance{f.Addr.ID, transport.Incarnation(f.Incarnation)}]
+	return ok && f.Touched().Before(n.dueAt) && !contains(n.groups, group)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -211,4 +212,36 @@ func TestExitRefreshesLocalMembers(t *testing.T) {
 	if entries := server.registry.running.latest.Load().entries; len(entries) > 0 {
 		t.Errorf("the list still has %v", entries)
 	}
+}
+
+// The last groups in the catalog remain valid for a purged node until it touches its file again.
+func TestLocalMembersAfterPurge(t *testing.T) {
+	t.Parallel()
+	var skipped atomic.Int64
+	started, group := time.Now(), id.Of("group")
+	server, visitors, _ := watchVisitors(t, nodeOptions{elapsed: func() time.Duration { return time.Since(started) + time.Duration(skipped.Load()) }})
+	expect := func(what string, want int) {
+		t.Helper()
+		eventually(t, time.Minute, what, func() bool {
+			server.registry.refreshRunning()
+			got, err := server.LocalMembers(group, time.Time{})
+			return err == nil && len(got) == want
+		})
+	}
+	visitors[0].AddGroup(group, "")
+	expect("the member is listed", 1)
+	for _, v := range visitors {
+		v.kill()
+	}
+	eventually(t, time.Minute, "the nodes are purged", func() bool {
+		skipped.Add(int64(time.Hour))
+		server.expire()
+		return server.store.size() == 0
+	})
+	expect("only the member is listed", 1)
+	later := time.Now().Add(time.Hour)
+	if err := os.Chtimes(filepath.Join(server.registry.regs[0].Path(), visitors[1].self.String()), later, later); err != nil {
+		t.Fatal(err)
+	}
+	expect("the node that has run since is listed too", 2)
 }

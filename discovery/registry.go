@@ -32,6 +32,7 @@ type hostRegistry struct {
 	arrived chan peerInstance
 	exits   exitWatcher
 	running runningNodes
+	purged  purgedNodes
 	// stopped is closed when run has exited.
 	stopped chan struct{}
 
@@ -62,6 +63,7 @@ func (d *Discovery) openRegistry() (*hostRegistry, error) {
 		missing:      make(chan PeerID, 64),
 		arrived:      make(chan peerInstance, 64),
 		running:      runningNodes{wanted: make(chan struct{}, 1)},
+		purged:       purgedNodes{expired: make(chan purgedNode, 64), nodes: make(map[peerInstance]purgedNode)},
 		stopped:      make(chan struct{}),
 		outdated:     make(map[*local.Registry]bool),
 	}
@@ -141,7 +143,10 @@ func (r *hostRegistry) run() {
 			reread = time.After(runningRereadDelay)
 		case <-reread:
 			r.refreshRunning()
+		case n := <-r.purged.expired:
+			r.rememberPurged(n)
 		case <-sweep.C:
+			r.sweepPurged()
 			r.exits.sweep(r.hasClosed)
 		case <-timer.C:
 			r.poll(false)

@@ -212,6 +212,7 @@ func (d *Discovery) expire() {
 	var released []catalog.Outcome
 	var expired []catalog.Expired
 	var forgotten []PeerID
+	before := d.store.current.Load()
 	d.store.change(func(c *catalog.Core, now int64) urgency {
 		n := flushNone
 		expired, forgotten = c.Expire(now)
@@ -232,7 +233,8 @@ func (d *Discovery) expire() {
 	for _, x := range expired {
 		d.env.Names.MarkDeparted(x.Entry.Peer)
 	}
-	d.neighbors.remember(expired)
+	d.registry.onExpired(expired, before)
+	d.neighbors.remember(expired) // modifies expired
 	for _, p := range forgotten {
 		d.host.Forget(p)
 	}

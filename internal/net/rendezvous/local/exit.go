@@ -19,6 +19,9 @@ func (e Entry) Watchable() bool {
 // PID returns the id of the process that wrote the entry.
 func (e Entry) PID() int { return e.process.PID }
 
+// Touched returns the time at which the node last wrote or touched its file.
+func (e Entry) Touched() time.Time { return e.touched }
+
 // SameProcess reports whether one process wrote both entries.
 func (e Entry) SameProcess(o Entry) bool { return e.process == o.process }
 
