@@ -177,3 +177,58 @@ func TestSingleExitDoesNotWait(t *testing.T) {
 		}
 	}
 }
+
+// A Farewell can arrive before the exit is reported. The survivor then needs a list of the local members and a hello from
+// each of them that are newer than the last Farewell.
+func TestFarewellWaitsForPossibleSuccessor(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"no successor", "not connected", "hello between the Farewells", "list between the Farewells"} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster()
+			c.formGroup("a", "b", "c")
+			survivor, gone := c.followers()[0], []*testNode{c.leader(), c.followers()[1]}
+			r, history, x := survivor.eng, survivor.eng.historyID, c.start("x", func(cfg *Config) { cfg.Expect = 100 })
+			nodes, readAt := []LocalNode{{Peer: x.peer, PID: 42}}, time.Hour
+			r.cfg.LocalMembers = func(since time.Duration) ([]LocalNode, error) {
+				if readAt < since {
+					return nil, ErrLocalMembersPending
+				}
+				return nodes, nil
+			}
+			farewell := func(n *testNode) {
+				r.Receive(c.now, n.peer, &wire.Farewell{HistoryID: history, Member: n.eng.self})
+				c.crash(n, true)
+			}
+			farewell(gone[1])
+			switch name {
+			case "no successor":
+				nodes = nil
+			case "hello between the Farewells":
+				c.bond(survivor, x)
+				r.recoverer.successorObstacle()
+				survivor.flush()
+				if !c.runUntil(time.Second, func() bool { return r.recoverer.successorObstacle() == "" }) {
+					t.Fatal("x has not responded")
+				}
+			case "list between the Farewells":
+				nodes, readAt = nil, c.now
+			}
+			c.advance(time.Second)
+			c.drop = func(m wire.Message) bool { _, hello := m.(*wire.Hello); return hello }
+			farewell(gone[0])
+			forked := func() bool { return r.historyID != history }
+			if name != "no successor" {
+				if c.runUntil(time.Minute, forked) {
+					t.Fatal("the survivor has forked")
+				}
+				if ended := r.recoverer.endedMembers(); len(ended) > 0 {
+					t.Errorf("the survivor would report the Farewells of %v to other hosts", ended)
+				}
+			}
+			nodes, readAt = nil, time.Hour
+			if !c.runUntil(200*time.Millisecond, forked) {
+				t.Errorf("the survivor still waits: %s", survivor.status.NextStep)
+			}
+		})
+	}
+}

@@ -115,8 +115,7 @@ func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound)
 	}
 	for _, id := range m.Ended {
 		if rr.table.Get(id) != nil && id != rr.self {
-			rr.deadMembers[id] = "has ended, as another member knows"
-			rr.r.membersChanged()
+			rr.r.recoverer.markDead(id, "has ended, as another member knows")
 		}
 	}
 	if !rr.r.syncRaft() { // take the latest messages into account
