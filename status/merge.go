@@ -143,6 +143,12 @@ func metastoreOffline(reports []Node) (offline bool) {
 	return offline
 }
 
+// hasMetastore reports whether the member's node has the definitions of run-time collections. A collection without such a
+// member is declared by programs.
+func (v view) hasMetastore() bool {
+	return slices.ContainsFunc(v.node.Groups, func(g Group) bool { return g.Name == metastoreName })
+}
+
 func (v view) isLeader() bool { return v.Role == "leader" }
 
 func (v view) diverged() bool { return slices.Contains(v.NoteCodes, CodeStateDiverged) }
@@ -213,7 +219,7 @@ func mergeViews(nodes []Peer, views []view, metastoreDown bool) Group {
 	}
 	if missing := g.VotersExpected - g.Voters; g.Online && missing > 0 {
 		remedy := "start " + humanize.Count(missing, "more member")
-		if metastoreDown && g.Collection.Kind != "" { // The missing members may be running, and waiting for that map.
+		if metastoreDown && g.Collection.Kind != "" && slices.ContainsFunc(views, view.hasMetastore) { // The missing members may be running, and waiting for that map.
 			remedy = "bring " + metastoreName + " online first, because nodes need it to join run-time collections"
 		}
 		g.addNote(CodeVotersMissing, fmt.Sprintf("the group has %d of %d expected voters: %s", g.Voters, g.VotersExpected, remedy))
@@ -225,6 +231,9 @@ func mergeViews(nodes []Peer, views []view, metastoreDown bool) Group {
 		for i, note := range v.Notes {
 			code := codeAt(v.NoteCodes, i)
 			redundant := code == CodeMemberDiverged && selfReported(views, note)
+			if code == CodeWritesDropped { // The members of the losing history all count the same writes.
+				redundant = slices.ContainsFunc(g.Notes, func(n string) bool { return strings.HasSuffix(n, ": "+note) })
+			}
 			if !redundant && !slices.Contains(g.Notes, note) {
 				g.addNote(code, v.node.Label()+": "+note)
 			}

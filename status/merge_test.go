@@ -66,6 +66,27 @@ func TestMergeNotesOfflineMetastore(t *testing.T) {
 	}
 }
 
+func TestDeclaredCollectionNeedsNoMetastore(t *testing.T) {
+	t.Parallel()
+	g := onlineGroup("leader", a, 1)
+	g.VotersExpected, g.Collection.Kind = 3, "map"
+	storage := Node{ID: b, Groups: []Group{{ID: id.ID{9}, Name: "map mosaik.meta"}}}
+	merged := Merge([]Peer{{ID: a}, {ID: b}}, []Node{report(a, g, a), storage}).Groups
+	if got := strings.Join(merged[1].Notes, "; "); !strings.Contains(got, "start 2 more members") {
+		t.Errorf("the notes are %q", got)
+	}
+}
+
+func TestMergeNotesDroppedWritesOnce(t *testing.T) {
+	t.Parallel()
+	loser := onlineGroup("follower", a, 1)
+	loser.Notes, loser.NoteCodes = []string{"a merge has dropped 151 acknowledged writes"}, []Code{CodeWritesDropped}
+	reports := []Node{report(a, onlineGroup("leader", a, 1), a, b, c), report(b, loser, a, b, c), report(c, loser, a, b, c)}
+	if got := Merge([]Peer{{ID: a}, {ID: b}, {ID: c}}, reports).Groups[0].Notes; len(got) != 1 {
+		t.Errorf("the notes are %q, want one", got)
+	}
+}
+
 func TestMergeGroups(t *testing.T) {
 	t.Parallel()
 	here := []Peer{{ID: a, Name: "alpha"}, {ID: b, Name: "beta"}, {ID: c, Name: "gamma", Problem: "it cannot be reached"}}
