@@ -309,3 +309,12 @@ func TestAdviceHasRecoveryCommand(t *testing.T) {
 		t.Errorf("the advice lacks the command: %s", got)
 	}
 }
+
+// The advice covers all groups, so building it for each group would take quadratic time.
+func TestAdviceIsBuiltOnce(t *testing.T) {
+	v := newView(&State{Groups: []Group{{Group: status.Group{Name: "visits", Code: status.CodeQuorumLost}}}}, nil)
+	var f finding
+	if n := testing.AllocsPerRun(100, func() { v.setCause(&f, status.CodeQuorumLost, "") }); n > 0 {
+		t.Errorf("repeated advice takes %v allocations", n)
+	}
+}

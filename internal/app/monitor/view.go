@@ -26,6 +26,8 @@ type view struct {
 	nameCount    map[string]int  // the number of nodes and groups with each name
 	unresponsive map[string]bool // by label: the node does not respond
 	settled      map[string]bool // by label: the node is past its grace period after starting
+
+	adviceText map[diagnose.Advice]string // cached, because a text can cover all groups
 }
 
 func newView(s *State, responses []status.Node) *view {
@@ -49,13 +51,18 @@ func newView(s *State, responses []status.Node) *view {
 			v.nameCount["group "+g.Name]++
 		}
 	}
+	v.adviceText = make(map[diagnose.Advice]string)
 	v.incidents = diagnose.FindIncidents(v.groups)
 	return v
 }
 
 // setCause sets the cause of a finding, and the advice for it.
 func (v *view) setCause(f *finding, code status.Code, reason string) {
-	f.Code, f.Why, f.Todo = code, reason, diagnose.ForReason(code, reason).Text(v.network, v.groups...)
+	advice := diagnose.ForReason(code, reason)
+	if v.adviceText[advice] == "" {
+		v.adviceText[advice] = advice.Text(v.network, v.groups...)
+	}
+	f.Code, f.Why, f.Todo = code, reason, v.adviceText[advice]
 }
 
 // nodeName returns the display name of a node. It includes the short id if the name is not unique.
