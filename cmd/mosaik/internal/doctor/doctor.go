@@ -108,9 +108,10 @@ func write(cfg Config, results []Result) error {
 		return out.Encode(results)
 	}
 	var b strings.Builder
-	for _, r := range results {
+	for i, r := range results {
 		fmt.Fprintf(&b, "%-8s %s: %s\n", r.State, r.Check, r.Found)
-		if r.Remedy != "" {
+		sharedWithNext := i+1 < len(results) && results[i+1].Remedy == r.Remedy
+		if r.Remedy != "" && !sharedWithNext {
 			fmt.Fprintf(&b, "         -> %s\n", r.Remedy)
 		}
 	}

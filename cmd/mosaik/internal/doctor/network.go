@@ -297,18 +297,27 @@ func slowMembers(groups []status.Group, lags diagnose.Lags) (out []Result) {
 	return out
 }
 
-// checkGroups reports the groups that are offline.
+// checkGroups reports the groups that are offline or have dropped writes. Results with the same remedy are adjacent.
 func (chk *checker) checkGroups(groups []status.Group) (out []Result) {
+	remedies := make(map[status.Code]string) // The text for one code covers all groups, and is too costly to build for each.
 	for _, g := range groups {
+		for i, note := range g.Notes {
+			if code := diagnose.CodeAt(g.NoteCodes, i); code == status.CodeWritesDropped {
+				out = append(out, Result{Warning, "group " + g.Label(), note, remedy(code)})
+			}
+		}
 		if g.Online || g.Replaced {
 			continue
 		}
-		advice := diagnose.For(g.Code)
-		if advice.Connectivity {
-			advice.Action += " If the members are running, " + node.Of(chk.net).DiscoveryAdvice() + "."
-			advice.Connectivity = false // The text would recommend this command.
+		if remedies[g.Code] == "" {
+			advice := diagnose.For(g.Code)
+			if advice.Connectivity {
+				advice.Action += " If the members are running, " + node.Of(chk.net).DiscoveryAdvice() + "."
+				advice.Connectivity = false // The text would recommend this command.
+			}
+			remedies[g.Code] = advice.Text(chk.cfg.Network, groups...)
 		}
-		text := advice.Text(chk.cfg.Network, groups...)
+		text := remedies[g.Code]
 		for _, m := range g.Members {
 			if m.Role == "failed" {
 				text = "The group has failed on " + m.Label() + ". " + remedy(m.Code)
@@ -316,5 +325,6 @@ func (chk *checker) checkGroups(groups []status.Group) (out []Result) {
 		}
 		out = append(out, Result{Problem, "group " + g.Label(), "it is offline: " + g.Reason, text})
 	}
+	slices.SortStableFunc(out, func(a, b Result) int { return strings.Compare(a.Remedy, b.Remedy) })
 	return out
 }

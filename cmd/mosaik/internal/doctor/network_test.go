@@ -8,6 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -32,6 +33,24 @@ func TestRelayAdviceIsRemedy(t *testing.T) {
 	for reach, want := range map[string]string{found: "", found + ". " + advice: advice + "."} {
 		if got := reachResult("a", reach); got != (Result{OK, "node a", found, want}) {
 			t.Errorf("%q: %+v", reach, got)
+		}
+	}
+}
+
+func TestGroupsShareRemedy(t *testing.T) {
+	t.Parallel()
+	results := new(checker).checkGroups([]status.Group{
+		{Name: "a", Code: status.CodeMergeBlocked},
+		{Name: "b", Online: true, Notes: []string{"dropped 151 writes"}, NoteCodes: []status.Code{status.CodeWritesDropped}},
+		{Name: "c", Code: status.CodeMergeBlocked},
+	})
+	var out strings.Builder
+	if err := write(Config{Out: &out}, results); err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]int{"it is offline": 2, "Start the missing members": 1, "dropped 151 writes": 1} {
+		if got := strings.Count(out.String(), text); got != want {
+			t.Errorf("%q appears %d times, want %d:\n%s", text, got, want, &out)
 		}
 	}
 }
