@@ -60,6 +60,9 @@ func (a Advice) Text(network string, groups ...status.Group) string {
 	if a.Connectivity {
 		text += ` Run "mosaik doctor ` + ShellQuote(network) + `" on the affected hosts to check the connection.`
 	}
+	if commands != "" {
+		text += " Without --yes, the following command only prints its plan."
+	}
 	return text + commands
 }
 

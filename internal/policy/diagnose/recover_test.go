@@ -34,7 +34,7 @@ func TestRecoverCommands(t *testing.T) {
 		{"shop", lost("a", "b", "c", "d", "e", "f"), "--all shop"},
 	} {
 		got := For(status.CodeQuorumLost).Text(tc.network, tc.groups...)
-		want := "\n  On the host of db (0000000000), which has the data:\n    mosaik recover " + tc.want
+		want := "Without --yes, the following command only prints its plan.\n  On the host of db (0000000000), which has the data:\n    mosaik recover " + tc.want
 		if !strings.HasSuffix(got, want) || strings.Contains(got, "NETWORK") {
 			t.Errorf("got %s\nwant the end %s", got, want)
 		}
