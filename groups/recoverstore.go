@@ -97,8 +97,8 @@ func InspectStore(ctx context.Context, store logstore.Store) ([]StoredGroup, err
 // also join if they have no quorum and their logs have no additional entries.
 //
 // Recover only one node: the node whose log has the highest term and, within that term, the highest index. If several
-// nodes are recovered, or if the lost voters return, the group has several histories, which merge when they meet. What
-// the recovered history has acknowledged stays when the lost voters return, with the exceptions that [Group.Recover] lists.
+// nodes are recovered, or if the lost voters return, the group has several histories, which merge when they meet. The
+// commands of the lost voters can then overwrite or delete newer values; see [Group.Recover].
 //
 // The change is atomic, even if the process is interrupted. After an error the store is unchanged, unless the error
 // came from the disk. In that case, inspect the store again.

@@ -82,12 +82,14 @@ func (p Plan) String() string {
 		b.WriteString("\n  commands that only the missing voters have are lost, unless those voters return")
 	}
 	if len(p.Missing) > 0 {
-		b.WriteString("\n  if the missing voters return, what the new history has acknowledged stays")
+		b.WriteString("\n  if the missing voters return, the recovered history wins")
 	}
 	if len(p.Missing) > 0 && !p.Lossless {
-		b.WriteString(", and their commands go through the merge policy" +
-			"\n  if they have kept their quorum and are still serving, their history wins, and the new commands go through the merge policy" +
-			"\n  their history can also win if either side has a leader of v0.11 or earlier")
+		b.WriteString("; by default, the commands that only they have are then applied after its own, " +
+			"and can overwrite or delete newer values, or enqueue a job again" +
+			"\n  if their log is compacted, those commands are dropped and reported instead; to avoid both, start the old hosts with empty directories" +
+			"\n  the old history wins instead if it has a quorum now and one of its members keeps running; " +
+			"for other exceptions, see docs/internals/histories.md#merging-two-histories")
 	}
 	for _, s := range p.Survivors {
 		fmt.Fprintf(&b, "\n  %s survives: log up to %d of term %d, %s committed", p.names.Describe(s.Peer), s.Last, s.Term, humanize.Count(s.Committed, "command"))
@@ -133,11 +135,13 @@ func newPlan(g *host.Group, p *core.Plan) Plan {
 // Recover makes the survivors of the plan continue without the missing voters. It is the last resort after quorum loss,
 // because commands that only the missing voters have are lost. An operator can run "mosaik recover" instead.
 //
-// If the missing voters return, the two histories merge. What the recovered history has acknowledged stays, and the
-// commands that only those voters have go through the merge policy. If they have kept their quorum and continued to serve,
-// as in a partition, their history wins instead, and the commands of the recovered history go through the merge policy.
-// Their history can also win if either side has a leader of v0.11 or earlier. If the losing commands cannot be applied
-// again because their log was compacted, the losing state is handed to the application; see [Group.Divergences].
+// If the missing voters return, the two histories merge, and the recovered history wins. By default, the commands that only
+// those voters have are then applied after its own, so they can overwrite or delete newer values, or enqueue a job again. If
+// the old log is compacted, they are dropped and reported instead; see [Group.Divergences]. To avoid both, start the old
+// hosts with empty directories.
+//
+// The old history wins instead if it had a quorum at the time of the recovery and one of its members has run since. For
+// other exceptions, see docs/internals/histories.md#merging-two-histories.
 //
 // Recover fails if the group has a quorum, if the survivors have changed since the plan was made, or if a survivor
 // still sees a leader. A leader that has lost its quorum remains the leader for up to one election timeout.
