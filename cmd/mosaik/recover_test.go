@@ -1,11 +1,14 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +17,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -108,6 +113,75 @@ func TestRecoverAll(t *testing.T) {
 	}
 }
 
+// The survivor has not noticed the loss yet when the command starts.
+func TestRecoverRightAfterLoss(t *testing.T) {
+	t.Parallel()
+	for _, selection := range []string{"--all", "stock"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t, true)
+			hosts := s.voters(3)
+			hosts[0].login()
+			for _, h := range hosts[1:] { // The connections stay open, as after a power failure.
+				s.sim.Cut(hosts[0].index, h.index)
+			}
+			kill(hosts[1:]...)
+			s.run("): recovery of history", "recover NETWORK --yes", selection)
+			s.increment(2, hosts[0])
+		})
+	}
+}
+
+func TestRecoverAllWithSilentNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, false)
+		s.voters(1)[0].login()
+		silent := s.host()
+		silent.login()
+		kill(silent)
+		s.fail("could not be checked", "recover NETWORK --all --yes")
+	})
+}
+
+// Another survivor is slow to open its run-time collections, so they may still have a quorum.
+func TestRecoverAllWaitsForOtherHosts(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, true)
+		s.daemon(t.TempDir(), "--members", "2", "--name", "survivor")
+		stop := s.daemon(t.TempDir(), "--members", "2")
+		s.run("", "collection create NETWORK map carts --wait 1m")
+		s.run("", "map put NETWORK carts old kept --wait 1m")
+		stop()
+		slow := new(openingService)
+		s.check(node.Attach(node.Of(s.host().net), "opening", func(*node.Node) (*openingService, error) { return slow, nil }))
+		time.Sleep(10 * time.Second)
+		var addr string
+		for p := range s.sim.Node(0).Discovery().Catalog().Peers() {
+			if p.Name() == "survivor" {
+				addr = p.Addr().String()
+			}
+		}
+		for range 2 { // The second run finds mosaik.meta online.
+			s.fail("have not opened their run-time collections", "recover NETWORK --all --yes --peer "+addr)
+		}
+		slow.opened.Store(true)
+		s.run("recovered map carts", "recover NETWORK --all --yes --peer", addr)
+	})
+}
+
+// openingService makes a node report that it has not opened its run-time collections.
+type openingService struct{ opened atomic.Bool }
+
+func (*openingService) Close(context.Context) error { return nil }
+func (*openingService) Kill()                       {}
+
+func (o *openingService) Describe(n *status.Node) {
+	if !o.opened.Load() {
+		n.Notes, n.NoteCodes = append(n.Notes, "not open"), append(n.NoteCodes, status.CodeDefinitionsOffline)
+	}
+}
+
 func TestRecoverOnWrongHost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -118,6 +192,35 @@ func TestRecoverOnWrongHost(t *testing.T) {
 		want := "on the host of " + new(hosts[0].net.Status()).Label()
 		s.fail(want, "recover NETWORK stock")
 		s.fail(want, "recover NETWORK --all")
+	})
+}
+
+func TestRecoverWithPeerOnOtherHost(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, false)
+		writer, reader := s.host(), s.host()
+		for _, name := range []string{"carts", "stock"} {
+			m, err := collections.NewMap[string, string](writer.net, name)
+			s.check(nil, err)
+			s.check(m.Put(t.Context(), "k", "v"))
+			r, err := collections.NewMapReader[string, string](reader.net, name)
+			s.check(nil, err)
+			s.check(nil, r.Strong(t.Context()))
+		}
+		kill(writer)
+		time.Sleep(10 * time.Second)
+		// All nodes of a test share one registry, so the real handler would accept the proof.
+		node.Of(reader.net).Host.Handle("recover/1", func(stream transport.Stream) {
+			io.Copy(io.Discard, stream)
+			fmt.Fprintln(stream, `{"error":"the node recovers groups only for processes of its user on its host"}`)
+			stream.Close()
+		})
+		got := fmt.Sprint(s.prepare(t.Context(), io.Discard, "recover NETWORK --all --peer", reader.net.Addr().String())())
+		mustContain(t, got, "run the command on the host of", reader.net.ID().Short())
+		if strings.Contains(got, "\n") {
+			t.Errorf("got several errors: %s", got)
+		}
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
-	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
@@ -26,6 +27,8 @@ const (
 	peerTimeout = 10 * time.Second // limits the wait for the nodes that --peer names
 	openTimeout = time.Minute      // limits the wait for a node to open its stored run-time collections
 	connectTime = 3 * time.Second  // allows the members of a collection that has just been opened to connect
+	lossTimeout = 8 * time.Second  // allows a node to notice a silent connection, which takes 6 s
+	lossPoll    = time.Second / 2
 )
 
 // RecoverCommand returns "mosaik recover".
@@ -43,10 +46,13 @@ the registry, give its address in --peer.
 GROUP is the name of a group or collection, or a prefix of its id. --all selects every group on this
 host that has no quorum, including mosaik.meta, which run-time collections need.
 
-Commands that only the missing voters have are lost, unless those voters return. In that case, what
-the recovered history has acknowledged stays, and their commands go through the merge policy. If
-they have kept their quorum and continued to serve, as in a partition, their history wins instead.
-It can also win if either side has a leader of v0.11 or earlier.
+Commands that only the missing voters have are lost, unless those voters return. In that case, the
+recovered history wins, and by default those commands are applied after its own, so they can
+overwrite or delete newer values, or enqueue a job again. If the old log is compacted, they are
+dropped and reported instead. To avoid both, start the old hosts with empty directories.
+
+The old history wins instead if it had a quorum at the time of the recovery and one of its members
+has run since. For other exceptions, see docs/internals/histories.md#merging-two-histories.
 
 If no member with the data is left, the command ends the wait of a new member that has no lost hosts
 among its configured peers, and the group starts empty. --all never starts a group empty.
@@ -85,13 +91,16 @@ type recovery struct {
 	out      io.Writer
 	apply    bool // execute the plans
 	askSeeds bool // --peer may name a node on this host that is not in the registry
+
+	silent  []mosaik.PeerID // the nodes that have not reported their groups
+	refused []mosaik.PeerID // the nodes that belong to another host or user
 }
 
 // recoverNamed recovers the named groups. It changes nothing unless each name identifies one group.
 func (r *recovery) recoverNamed(ctx context.Context, names []string) error {
-	survivors, err := r.survivors(ctx, func(found []localMember) bool {
-		_, _, err := selectSurvivors(found, names)
-		return err == nil
+	survivors, err := r.settledSurvivors(ctx, func(found []localMember) ([]localMember, bool) {
+		selected, _, err := selectSurvivors(found, names)
+		return selected, err == nil
 	})
 	if err != nil {
 		return err
@@ -111,63 +120,89 @@ func (r *recovery) recoverNamed(ctx context.Context, names []string) error {
 
 // recoverAll recovers every group that has no quorum, and continues after a group has failed.
 func (r *recovery) recoverAll(ctx context.Context) error {
+	offline := func(m localMember) bool { return lacksQuorum(&m.group) }
+	selectAll := func(found []localMember) ([]localMember, bool) { return found, slices.ContainsFunc(found, offline) }
+	survivors, err := r.settledSurvivors(ctx, selectAll)
+	switch {
+	case err != nil:
+		return err
+	case len(survivors) == 0:
+		return r.explainNotFound(ctx, lacksQuorum, errNoGroups)
+	case slices.ContainsFunc(survivors, offline):
+	case len(r.silent) > 0:
+		return errors.New("the groups of the nodes that responded have a quorum, but the other nodes could not be checked")
+	default:
+		fmt.Fprintln(r.out, "all groups on this host have a quorum; there is nothing to recover")
+		return nil
+	}
 	var errs []error
-	seen := make(map[id.ID]bool)
-	pending := func(m localMember) bool { return lacksQuorum(&m.group) && !seen[m.group.ID] }
-	for {
-		survivors, err := r.survivors(ctx, func(found []localMember) bool { return slices.ContainsFunc(found, pending) })
+	if i := slices.IndexFunc(survivors, isMetastore); i >= 0 {
+		// A restarted node opens its run-time collections only after this map has a quorum again. Until all survivors have
+		// done so, a collection that still has a quorum appears to lack one.
+		meta := survivors[i]
+		blocked := r.awaitsDefinitions(ctx, meta.node)
+		err := r.recoverOffline(ctx, meta)
 		switch {
-		case err != nil || len(seen) > 0 && len(survivors) == 0:
-			return errors.Join(append(errs, err)...)
-		case len(survivors) == 0:
-			return r.explainNotFound(ctx, lacksQuorum, errNoGroups)
-		}
-		var opening []mosaik.PeerID
-		for _, m := range survivors {
-			if !pending(m) {
-				continue
+		case !blocked || err != nil:
+		case !r.apply:
+			fmt.Fprintln(r.out, "some nodes have not opened their run-time collections yet; --yes waits for them after "+collectionadmin.MetastoreName)
+		default:
+			if err = r.awaitCollections(ctx, meta.node); err == nil {
+				survivors, err = r.survivors(ctx, func(found []localMember) bool { return slices.ContainsFunc(found, offline) })
 			}
-			seen[m.group.ID] = true
-			if m.group.History == "" { // The request could start the group empty, which an operator must ask for by name.
-				errs = append(errs, fmt.Errorf(`recover %s: this host has none of its data; "mosaik status" shows what to do`, m.group.Label()))
-				continue
-			}
-			// A restarted node opens its run-time collections only after this map has a quorum again.
-			blocksOthers := m.group.Collection.Name == collectionadmin.MetastoreName && r.awaitsDefinitions(ctx, m.node)
-			err := r.recoverGroup(ctx, m)
-			if blocksOthers && err == nil {
-				opening = append(opening, m.node)
-			}
-			errs = append(errs, err)
 		}
-		switch {
-		case len(seen) == 0:
-			fmt.Fprintln(r.out, "all groups on this host have a quorum; there is nothing to recover")
-		case len(opening) > 0 && !r.apply:
-			fmt.Fprintln(r.out, "the run-time collections in the store are not open yet; --yes recovers them after "+collectionadmin.MetastoreName)
-		case len(opening) > 0:
-			errs = append(errs, r.awaitCollections(ctx, opening))
-			continue
-		}
-		return errors.Join(errs...)
+		errs = append(errs, err)
+		survivors = slices.DeleteFunc(survivors, func(m localMember) bool {
+			return m.group.ID == meta.group.ID || blocked && err != nil && m.node == meta.node
+		})
+	}
+	for _, m := range survivors {
+		errs = append(errs, r.recoverOffline(ctx, m))
+	}
+	return errors.Join(errs...)
+}
+
+func isMetastore(m localMember) bool { return m.group.Collection.Name == collectionadmin.MetastoreName }
+
+// recoverOffline is like recoverGroup for a group that --all has selected.
+func (r *recovery) recoverOffline(ctx context.Context, m localMember) error {
+	switch {
+	case !lacksQuorum(&m.group):
+		return nil
+	case m.group.History == "": // The request could start the group empty, which an operator must ask for by name.
+		return fmt.Errorf(`recover %s: this host has none of its data; "mosaik status" shows what to do`, m.group.Label())
+	default:
+		return r.recoverGroup(ctx, m)
 	}
 }
 
 // lacksQuorum reports whether a group may need a recovery. Only the plan of a member can confirm that.
 func lacksQuorum(g *status.Group) bool { return !g.Online && !g.Replaced }
 
-// awaitsDefinitions reports whether a node has stored run-time collections that it has not opened yet.
-func (r *recovery) awaitsDefinitions(ctx context.Context, peer mosaik.PeerID) bool {
-	st, err := r.net.StatusOf(ctx, peer)
-	return err == nil && slices.Contains(st.NoteCodes, status.CodeDefinitionsOffline)
+// survey returns the statuses of the nodes that this command can reach, on any host.
+func (r *recovery) survey(ctx context.Context) []status.Node {
+	_ = inspect.Settle(ctx, r.net, searchTimeout, false) // Without peers, there are no responses.
+	ctx, cancel := roundtrip.WithTimeout(ctx, r.net, searchTimeout)
+	defer cancel()
+	_, responses := inspect.Ask(ctx, r.net, searchTimeout)
+	return responses
 }
 
-// awaitCollections waits until the nodes have opened their stored run-time collections.
-func (r *recovery) awaitCollections(ctx context.Context, nodes []mosaik.PeerID) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, openTimeout, errors.New("the run-time collections are not open yet; repeat the command"))
+// awaitsDefinitions reports whether the local node or any reachable node has stored run-time collections that it has not
+// opened yet.
+func (r *recovery) awaitsDefinitions(ctx context.Context, local mosaik.PeerID) bool {
+	waits := func(n status.Node) bool { return slices.Contains(n.NoteCodes, status.CodeDefinitionsOffline) }
+	st, err := r.net.StatusOf(ctx, local)
+	return err == nil && waits(st) || slices.ContainsFunc(r.survey(ctx), waits)
+}
+
+// awaitCollections waits until the local node and all reachable nodes have opened their stored run-time collections.
+func (r *recovery) awaitCollections(ctx context.Context, local mosaik.PeerID) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, openTimeout,
+		errors.New(`some nodes have not opened their run-time collections yet; check "mosaik status" and repeat the command`))
 	defer cancel()
 	for opened := false; !opened; {
-		opened = !slices.ContainsFunc(nodes, func(p mosaik.PeerID) bool { return r.awaitsDefinitions(ctx, p) })
+		opened = !r.awaitsDefinitions(ctx, local)
 		// The last wait matters too: a plan omits the logs of survivors that are not connected yet.
 		if !backoff.Sleep(ctx, connectTime) {
 			return context.Cause(ctx)
@@ -178,44 +213,100 @@ func (r *recovery) awaitCollections(ctx context.Context, nodes []mosaik.PeerID) 
 
 // recoverGroup prints the plan of a member, which also executes it if r.apply is set.
 func (r *recovery) recoverGroup(ctx context.Context, m localMember) error {
+	if slices.Contains(r.refused, m.node) { // The first error covers all groups of the node.
+		return nil
+	}
 	name := fmt.Sprintf("%s (%s)", m.group.Name, m.group.ID.Short())
 	plan, err := node.Of(r.net).RecoverOn(ctx, m.node, m.group.ID, r.apply)
 	switch {
+	case err != nil && strings.Contains(err.Error(), "only for processes of its user"): // The protocol has no error codes.
+		r.refused = append(r.refused, m.node)
+		return fmt.Errorf("%w; run the command on the host of %s", err, r.net.Discovery().Describe(m.node))
 	case err != nil:
 		return fmt.Errorf("recover %s: %w", name, err)
 	case plan == "":
 		fmt.Fprintf(r.out, "%s has a quorum; there is nothing to recover\n", name)
 	case r.apply:
-		fmt.Fprintf(r.out, "%s\nrecovered %s\n", plan, name)
+		fmt.Fprintf(r.out, "%s: %s\nrecovered %s\n", name, plan, name)
 	default:
-		fmt.Fprintf(r.out, "%s\nnothing was changed; --yes recovers %s\n", plan, name)
+		fmt.Fprintf(r.out, "%s: %s\nnothing was changed; --yes recovers %s\n", name, plan, name)
 	}
 	return nil
+}
+
+// settledSurvivors is like survivors, but waits while a selected group has a quorum that its voters do not confirm. A node
+// needs some seconds to notice that a host has failed. A quorum that outlasts lossTimeout counts as confirmed, because this
+// command may be unable to reach other hosts.
+func (r *recovery) settledSurvivors(ctx context.Context, choose func([]localMember) (selected []localMember, sufficient bool)) ([]localMember, error) {
+	deadline := time.Now().Add(lossTimeout)
+	responses := sync.OnceValue(func() []status.Node { return r.survey(ctx) })
+	unconfirmed := func(m localMember) bool {
+		g := &m.group
+		claimed := g.Online || !g.Replaced && isQuorum(g, func(v status.Member) bool { return v.Reachable })
+		return claimed && !isQuorum(g, func(v status.Member) bool { return v.ID == m.node || reportsHistory(responses(), v.ID, g) })
+	}
+	for {
+		expired := time.Now().After(deadline)
+		survivors, err := r.survivors(ctx, func(found []localMember) bool {
+			_, sufficient := choose(found)
+			return sufficient
+		})
+		if selected, _ := choose(survivors); err != nil || expired || !slices.ContainsFunc(selected, unconfirmed) {
+			return survivors, err
+		}
+		if !backoff.Sleep(ctx, lossPoll) {
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+// isQuorum reports whether more than half of the voters of g satisfy a condition.
+func isQuorum(g *status.Group, counts func(status.Member) bool) bool {
+	n := 0
+	for _, m := range g.Members {
+		if m.Voter && counts(m) {
+			n++
+		}
+	}
+	return n > g.Voters/2
+}
+
+// reportsHistory reports whether a peer has responded as a member of the history of g.
+func reportsHistory(responses []status.Node, peer mosaik.PeerID, g *status.Group) bool {
+	return slices.ContainsFunc(responses, func(n status.Node) bool {
+		return n.ID == peer && slices.ContainsFunc(n.Groups, func(x status.Group) bool { return x.ID == g.ID && x.History == g.History })
+	})
 }
 
 // survivors returns the member that would recover each group on this host. It asks the nodes that --peer names only if the
 // members in the registry are not sufficient.
 func (r *recovery) survivors(ctx context.Context, sufficient func([]localMember) bool) ([]localMember, error) {
-	choose := func(byGroup [][]localMember, err error) (best []localMember, _ error) {
-		for _, members := range byGroup {
+	choose := func(nodes []node.LocalNode, err error) (best []localMember, _ error) {
+		for _, n := range nodes {
+			if n.Err != nil && !slices.Contains(r.silent, n.ID) {
+				r.silent = append(r.silent, n.ID)
+				fmt.Fprintln(r.out, n.Err)
+			}
+		}
+		for _, members := range membersByGroup(nodes, io.Discard) {
 			best = append(best, bestSurvivor(members))
 		}
 		return best, err
 	}
-	registered, err := choose(localMembers(ctx, r.net, r.out))
+	registered, err := choose(node.Of(r.net).LocalNodes(ctx, r.net.StatusOf))
 	if err != nil || !r.askSeeds || sufficient(registered) {
 		return registered, err
 	}
-	seeds, err := choose(seedMembers(ctx, r.net, r.out))
+	seeds, err := choose(seedNodes(ctx, r.net))
 	if len(registered) > 0 && !sufficient(seeds) { // The error must be about a group that the registry lacks.
 		return registered, err
 	}
 	return seeds, err
 }
 
-// seedMembers is like localMembers for the bootstrap peers of net. It omits the peers that they lead to, because a request
+// seedNodes returns the groups of the bootstrap peers of net. It omits the peers that they lead to, because a request
 // reveals the proof of this user's authority to its receiver.
-func seedMembers(ctx context.Context, net *mosaik.Network, out io.Writer) ([][]localMember, error) {
+func seedNodes(ctx context.Context, net *mosaik.Network) ([]node.LocalNode, error) {
 	if err := inspect.Settle(ctx, net, peerTimeout, false); err != nil {
 		return nil, inspect.NotFound(net, peerTimeout)
 	}
@@ -226,7 +317,7 @@ func seedMembers(ctx context.Context, net *mosaik.Network, out io.Writer) ([][]l
 			nodes = append(nodes, node.LocalNode{ID: c.Addr.ID, Groups: st.Groups, Err: err})
 		}
 	}
-	return membersByGroup(nodes, out), nil
+	return nodes, nil
 }
 
 // selectSurvivors returns the survivor of each named group. A name must identify one group. If a name matches none, it is

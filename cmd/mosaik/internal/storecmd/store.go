@@ -196,8 +196,8 @@ that the groups continue without the lost voters. Without GROUP, it selects all 
 Recover only one node: the node whose log has the highest term and, within that term, the most
 entries. Run "mosaik store list" on each remaining store to compare them.
 
-If the lost voters return, what the recovered history has acknowledged stays, and their commands go
-through the merge policy. "mosaik recover --help" lists the exceptions.`,
+If the lost voters return, their commands can overwrite or delete newer values. To avoid that, start
+the old hosts with empty directories. "mosaik recover --help" describes the merge.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withStore(cmd, args[0], yes, func(store logstore.Store, all []groups.StoredGroup) error {
 				return recoverGroups(cmd, store, all, args[1:], yes)
