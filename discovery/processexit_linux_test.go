@@ -127,6 +127,21 @@ func TestLocalMembers(t *testing.T) {
 	expect("after leaving", 0)
 }
 
+// A node with another network secret shares the registry, but cannot have replaced a member.
+func TestLocalMembersWithAnotherSecret(t *testing.T) {
+	t.Parallel()
+	w, group := newSimNetwork(t), id.Of("group")
+	o := nodeOptions{registry: true, Config: Config{RegistryDir: registryDir(t)}}
+	reader := w.start(o)
+	o.secret = "staging"
+	w.start(o).AddGroup(group, "")
+	eventually(t, time.Minute, "the node is registered, but is no member", func() bool {
+		registered := reader.registry.refreshRunning().entries
+		got, err := reader.LocalMembers(group, time.Time{})
+		return len(registered) > 0 && len(got) == 0 && err == nil
+	})
+}
+
 // The files of earlier releases list no groups. Such a node may be a member unless its entry in the catalog shows otherwise.
 func TestLocalMembersWithoutGroupsInRegistry(t *testing.T) {
 	t.Parallel()

@@ -80,6 +80,14 @@ func (t *mismatchTable) expireLocked(now time.Time) {
 	maps.DeleteFunc(t.peers, func(_ PeerID, k *mismatch) bool { return now.Sub(k.last) > mismatchTTL })
 }
 
+// has reports whether a recent handshake with a peer has failed because of the secret.
+func (t *mismatchTable) has(p PeerID, now time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.expireLocked(now)
+	return t.peers[p] != nil
+}
+
 // count returns the number of tracked peers. If the result is maxMismatches, there may be more.
 func (t *mismatchTable) count(now time.Time) int {
 	t.mu.Lock()

@@ -32,7 +32,8 @@ func BranchOf(a, other *wire.Ancestry) (b Branch) {
 		}
 		switch p.Reason {
 		case wire.Ordered:
-			b.Reason, b.FirstRecovery, b.LastRecovery = p.Reason, child.Created(), cmp.Or(b.LastRecovery, child.Created())
+			b.Reason = p.Reason
+			b.FirstRecovery, b.LastRecovery = child.Created(), cmp.Or(b.LastRecovery, child.Created())
 		case wire.Availability:
 			b.Reason = cmp.Or(b.Reason, p.Reason)
 		}

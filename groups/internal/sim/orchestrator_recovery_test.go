@@ -174,7 +174,8 @@ func (r *recoveryRun) loseQuorum(kind outage) {
 	survivors := 1 + w.Rng.IntN(r.expect/2)
 	lost := slices.Clone(r.serving[survivors:])
 	r.serving, r.lost = r.serving[:survivors], append(r.lost, lost)
-	if r.idle = kind == failedIdle; r.idle {
+	r.idle = kind == failedIdle
+	if r.idle {
 		w.Run(3 * time.Second)
 	}
 	for _, i := range lost {
@@ -327,7 +328,8 @@ func (r *recoveryRun) checkReports() error {
 			}
 			missing := slices.ContainsFunc(states[0], func(x Entry) bool { return r.logs[e.Into][x.Index] != x.Cmd })
 			reported, exact := e.Commands > e.Handover.Shared, !e.Handover.Overlap
-			if states = states[1:]; missing != reported && (missing || exact) {
+			states = states[1:]
+			if missing != reported && (missing || exact) {
 				return fmt.Errorf("%v reports %d dropped commands of %x, but missing is %v", n, e.Commands-e.Handover.Shared, e.From[:4], missing)
 			}
 		}
@@ -355,7 +357,8 @@ func TestOrchestratorWithRecoveries(t *testing.T) {
 		if err != nil {
 			t.Errorf("seed %d: %v\nrun again: go test ./groups/internal/sim -run TestOrchestratorWithRecoveries -sim.first=%d -sim.seeds=1 -sim.trace -v",
 				seed, err, seed)
-			if failures++; failures == 5 {
+			failures++
+			if failures == 5 {
 				t.Fatal("too many failures")
 			}
 		}

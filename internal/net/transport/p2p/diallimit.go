@@ -22,7 +22,8 @@ const maxDialsPerPeer = 2 * maxAddrs
 func raiseDialLimit(s *swarm.Swarm) {
 	v := reflect.ValueOf(s)
 	for _, name := range []string{"limiter", "perPeerLimit"} {
-		if v = reflect.Indirect(v); v.Kind() != reflect.Struct {
+		v = reflect.Indirect(v)
+		if v.Kind() != reflect.Struct {
 			return
 		}
 		v = v.FieldByName(name)

@@ -101,7 +101,8 @@ func TestRawIOFailsLikePackageNet(t *testing.T) {
 			var faulting sync.WaitGroup
 			calls := 0
 			read := socketReaderWith(own, func(time.Duration) bool {
-				if calls++; mode.interrupt && calls == 1 {
+				calls++
+				if mode.interrupt && calls == 1 {
 					faulting.Go(func() { fault(own, peer) }) // Close blocks until the read returns.
 				}
 				return mode.raw
