@@ -161,7 +161,7 @@ func TestOldHostsReportWritesThatReplaceUncommittedOnes(t *testing.T) {
 		net.Heal()
 net.WaitFor("the report", func() bool {
 			return slices.ContainsFunc(lists, func(l *collections.Vec[int]) bool {
-				return strings.Contains(l.Status().Note, "a merge has dropped 2 acknowledged writes")
+				return strings.Contains(l.Status().Group.Note, "a merge has dropped 2 acknowledged writes")
 			})
 		})
 	})
