@@ -143,10 +143,11 @@ func checkRejected[P, C any](t *testing.T, net *testnet.Sim, name, want string) 
 	produce[P](t, net.Node(0), streams.Named(name))
 	c := consume[C](t, net.Node(1), streams.Named(name))
 	time.Sleep(2 * time.Second)
-	synctest.Wait()
-	if s := c.Status(); !refusedWith(s.Refused, streams.SchemaMismatch) || !strings.Contains(s.String(), want) {
-		t.Errorf("%s: the status lacks %q:\n%v", name, want, s)
-	}
+	// After each retry, the reason lacks the field for the round trip in which the consumer fetches the producer's schema.
+	net.WaitFor(name+": the status has the reason", func() bool {
+		s := c.Status()
+		return refusedWith(s.Refused, streams.SchemaMismatch) && strings.Contains(s.String(), want)
+	})
 }
 
 func TestIncompatibleTypesAreRejected(t *testing.T) {
