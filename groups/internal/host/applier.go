@@ -284,13 +284,9 @@ func (a *applier) recordApplied(part []core.Item, commands, bytes int, user core
 func (a *applier) advanceWindowLocked(items []core.Item, commands int, now, took time.Duration) {
 	w := &a.mailbox.window
 	w.now = now
-	w.releaseApplied(items)
-	w.pacer.applied(commands, took)
-	if now < w.pacer.until { // queued calls also wait for the commands of other members
-		w.lastProgress = now
-	}
+	w.applied(items, commands, took)
 	if !a.cfg.AppliesBatches {
-		a.batchSize = w.pacer.batchSize(now)
+		a.batchSize = w.pacer.batchSize()
 	}
 	a.admitQueuedLocked()
 }

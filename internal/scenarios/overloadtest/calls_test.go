@@ -114,7 +114,7 @@ func TestOverloadedStateMachine(t *testing.T) {
 		{1, 1000, 4, 100 * ms, 20 * ms, 2 * time.Second},
 		{8, 120, 7, 2 * ms, ms, 130 * ms},     // the first call times out only after five timeouts
 		{1, 1000, 7, 800 * ms, ms, 2400 * ms}, // each correction of the limit takes a third of the timeout
-		{8, 200, 7, 800 * ms, time.Second, 9 * time.Second},
+		{1, 200, 7, 800 * ms, time.Second, 9 * time.Second},
 	} {
 		simulate(t, fmt.Sprint(c.handles, c.percent, c.rtt), func(t *testing.T, l *lab) {
 			if i > 0 {
@@ -185,8 +185,8 @@ func measureCapacity(l *lab, calls []func(context.Context) error, duration time.
 // On a slow disk, the limits on the calls in flight are the bottleneck.
 func TestOverloadedWrites(t *testing.T) {
 	tier.Need(t, tier.CI, "makes 200,000 calls")
-	// The latencies are those at half of the capacity, where a client's writes also wait for their batch.
-	for name, latency := range map[string]time.Duration{"replica": 800 * ms, "client": 1200 * ms} {
+	const latency = 800 * ms
+	for _, name := range []string{"replica", "client"} {
 		simulate(t, name, func(t *testing.T, l *lab) {
 			m := serve(l, "m", collections.NewMap[string, int])[0]
 			n, put := l.servers[0], m.Put
@@ -200,9 +200,7 @@ func TestOverloadedWrites(t *testing.T) {
 			}}
 			must(0, calls[0](l.ctx))
 			l.setSync(400 * ms)
-			// A client's throughput varies by a third with the phase between its batches and the syncs, even without deadlines.
-			// A measurement in a good phase is therefore limited to 1,024 calls in flight at that latency.
-			capacity := min(measureCapacity(l, calls, 3*latency), int(1024/latency.Seconds()))
+			capacity := measureCapacity(l, calls, 3*latency)
 			expectGoodput(t, l, calls, capacity, 250, 4, 3*latency)
 			if s := fmt.Sprintf("%#v", n.Status()); !strings.Contains(s, "is overloaded") {
 				t.Error("the status does not report the overload")

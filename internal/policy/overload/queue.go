@@ -1,0 +1,175 @@
+package overload
+
+import (
+	"container/heap"
+	"time"
+)
+
+// maxMarginShare limits the margin of a call to half of its time. The other half keeps the server busy while calls are in transit.
+const maxMarginShare = 2
+
+// Call holds the times of a call on the monotonic clock of its queue.
+type Call struct {
+	Deadline time.Duration
+	Timeout  time.Duration // from its arrival until Deadline; zero if the call has no deadline
+}
+
+// Backlog describes the calls that a call would have ahead of it if it started now. Unknown times are zero.
+type Backlog struct {
+	Calls   int
+	Cost    time.Duration // time that each of them adds to the wait
+	Latency time.Duration // time that a call takes even if they add nothing
+}
+
+// inTime reports whether a call would get its result before its deadline, with a margin. late is the number of calls that were
+// found to have too little time. The margin is the time that they would take, so it vanishes with the excess: where a plain queue
+// serves all calls, they all start.
+func (b Backlog) inTime(now time.Duration, c Call, late int) bool {
+	if c.Timeout == 0 {
+		return true
+	}
+	left, position, excess := c.Deadline-now, time.Duration(b.Calls+1), time.Duration(late)
+	// Waiting cannot shorten the latency, so this test never stops a call that has all of its time left.
+	latency := min(b.Latency, c.Timeout)
+	if left < latency+min(excess*latency/position, (c.Timeout-latency)/maxMarginShare) {
+		return false
+	}
+	// A call that is alone always starts, because only its result can show that the cost has fallen.
+	return b.Calls == 0 || left >= position*b.Cost+min(excess*b.Cost, c.Timeout/maxMarginShare)
+}
+
+// class is the first criterion for the order of a Queue.
+type class uint8
+
+const (
+	notQueued class = iota
+	upkeep          // in order of arrival
+	waiting         // in order of arrival
+	late            // the latest deadline first
+)
+
+// Entry is the place of a value in a Queue.
+type Entry[T any] struct {
+	Call
+	Value T
+
+	class   class
+	arrival uint64
+	index   int // in Queue.entries
+}
+
+// Queued reports whether the entry is in a queue.
+func (e *Entry[T]) Queued() bool { return e.class != notQueued }
+
+// Late reports whether the entry is in a queue that has passed it over, because it had too little time left.
+func (e *Entry[T]) Late() bool { return e.class == late }
+
+// Queue orders the calls that have not started. They start in order of arrival, after the upkeep calls, as long as each would
+// be in time. Any other call is late: it stays behind all others until the backlog shrinks or its caller removes it. The late calls
+// are the queue's only memory of an overload.
+//
+// The zero value is an empty queue. It reads no clock, and is not safe for concurrent use.
+type Queue[T any] struct {
+	entries  entries[T]
+	arrivals uint64
+	late     int
+}
+
+// Len returns the number of calls in the queue.
+func (q *Queue[T]) Len() int { return len(q.entries) }
+
+// Late returns the number of late calls.
+func (q *Queue[T]) Late() int { return q.late }
+
+// Entries returns the entries in no particular order. The slice is valid until the queue changes.
+func (q *Queue[T]) Entries() []*Entry[T] { return q.entries }
+
+// Bypasses reports whether a new call may start without entering the queue.
+func (q *Queue[T]) Bypasses(now time.Duration, c Call, b Backlog) bool {
+	return q.Len() == q.late && b.inTime(now, c, q.late)
+}
+
+// Add adds an entry that is in no queue.
+func (q *Queue[T]) Add(e *Entry[T], isUpkeep Upkeep) {
+	q.arrivals++
+	e.class, e.arrival = waiting, q.arrivals
+	if isUpkeep {
+		e.class = upkeep
+	}
+	heap.Push(&q.entries, e)
+}
+
+// Remove removes an entry of this queue.
+func (q *Queue[T]) Remove(e *Entry[T]) {
+	if e.class == late {
+		q.late--
+	}
+	heap.Remove(&q.entries, e.index)
+	e.class = notQueued
+}
+
+// Next returns the entry that should start now, or nil. It does not remove the entry.
+func (q *Queue[T]) Next(now time.Duration, b Backlog) *Entry[T] {
+	for q.Len() > 0 {
+		e := q.entries[0]
+		if e.class == late {
+			if b.inTime(now, e.Call, q.late-1) {
+				return e
+			}
+			break
+		}
+		if b.inTime(now, e.Call, q.late) {
+			return e
+		}
+		e.class = late
+		q.late++
+		heap.Fix(&q.entries, 0)
+	}
+	return nil
+}
+
+// entries implements heap.Interface.
+type entries[T any] []*Entry[T]
+
+func (h entries[T]) Len() int { return len(h) }
+
+func (h entries[T]) Less(i, j int) bool {
+	switch a, b := h[i], h[j]; {
+	case a.class != b.class:
+		return a.class < b.class
+	case a.class == late:
+		return a.Deadline > b.Deadline
+	default:
+		return a.arrival < b.arrival
+	}
+}
+
+func (h entries[T]) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = i, j
+}
+
+func (h *entries[T]) Push(x any) {
+	e := x.(*Entry[T])
+	e.index = len(*h)
+	*h = append(*h, e)
+}
+
+func (h *entries[T]) Pop() any {
+	last := len(*h) - 1
+	(*h)[last] = nil
+	if *h = (*h)[:last]; last == 0 {
+		*h = nil // an idle group keeps no memory from a burst
+	}
+	return nil
+}
+
+// Upkeep is true for a call that renews or ends earlier work, such as a lease. Such a call does not wait behind other calls,
+// because its delay would waste that work.
+type Upkeep bool
+
+// Classifier is implemented by the state machines of this module that have upkeep commands.
+type Classifier[C any] interface {
+	// IsUpkeep classifies the first command of a call. It must not read the state.
+	IsUpkeep(*C) Upkeep
+}
