@@ -2,7 +2,6 @@ package host
 
 import (
 	"math"
-	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
@@ -35,6 +34,10 @@ type window struct {
 
 // admit adds the call to the window. If the call has to wait, it queues the call and returns false.
 func (w *window) admit(c *Call) bool {
+	if drained := w.backlog().Work+w.queue.Len() == 0; drained {
+		w.pacer = pacer{}
+	}
+	c.entry.Weight = c.Count
 	if w.fits(c) && w.queue.Bypasses(w.now, c.entry.Call, w.backlog()) {
 		w.add(c)
 		return true
@@ -47,7 +50,11 @@ func (w *window) admit(c *Call) bool {
 // backlog describes the commands that precede a call that starts now.
 func (w *window) backlog() overload.Backlog {
 	p := &w.pacer
-	return overload.Backlog{Calls: p.pending + p.uncommitted + w.detached.Calls, Cost: p.cost(), Latency: p.latency}
+	b := overload.Backlog{Work: p.pending + p.uncommitted + w.detached.Calls, Cost: p.cost()} // a detached call has at least one
+	if p.uncommitted > 0 {                                                                    // otherwise the next call must start, or nothing would measure the latency again
+		b.Latency = p.latency
+	}
+	return b
 }
 
 func (w *window) hasRoom() bool {
@@ -123,9 +130,6 @@ func (w *window) applied(items []core.Item, commands int, took time.Duration) {
 		w.lastProgress = w.now
 	}
 	w.pacer.applied(commands, took)
-	if drained := w.backlog().Calls+w.queue.Len() == 0; drained {
-		w.pacer = pacer{}
-	}
 }
 
 // withdraw removes a queued call whose caller has stopped waiting, and reports whether overload has made it miss its deadline.
@@ -151,11 +155,14 @@ func (w *window) admitQueued(out []*Call) []*Call {
 
 // expire removes the queued calls that were made at or before the given time and appends them to out.
 func (w *window) expire(before time.Duration, out []*Call) []*Call {
-	for _, e := range slices.Clone(w.queue.Entries()) {
+	first := len(out)
+	for _, e := range w.queue.Entries() {
 		if e.Value.Since <= before {
-			w.queue.Remove(e)
 			out = append(out, e.Value)
 		}
+	}
+	for _, c := range out[first:] {
+		w.queue.Remove(&c.entry)
 	}
 	return out
 }

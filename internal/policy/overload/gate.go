@@ -34,13 +34,20 @@ func NewGate(capacity int, onReject func()) *Gate {
 func (g *Gate) InFlight() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.meter.backlog.Calls
+	return g.meter.backlog.Work
+}
+
+// Fastest returns the lowest latency since the gate was last empty, or zero.
+func (g *Gate) Fastest() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.meter.fastest
 }
 
 // Enter waits until a call may start. It returns false if ctx is done or abandon is closed first. Otherwise the caller must
 // call Leave.
 func (g *Gate) Enter(ctx context.Context, abandon <-chan struct{}, upkeep Upkeep) (Pass, bool) {
-	var c Call
+	c := Call{Weight: 1}
 	now := time.Since(g.epoch)
 	if deadline, ok := ctx.Deadline(); ok && !bool(upkeep) {
 		c.Deadline = deadline.Sub(g.epoch)
@@ -99,11 +106,11 @@ func (g *Gate) Leave(p Pass, o Outcome) {
 	g.admit(now)
 }
 
-func (g *Gate) hasRoom() bool { return g.meter.backlog.Calls < g.capacity }
+func (g *Gate) hasRoom() bool { return g.meter.backlog.Work < g.capacity }
 
 // admit starts waiting calls while there is room.
 func (g *Gate) admit(now time.Duration) {
-	if drained := g.meter.backlog.Calls == 0; drained {
+	if drained := g.meter.backlog.Work == 0; drained {
 		g.meter = meter{}
 	}
 	for g.hasRoom() {

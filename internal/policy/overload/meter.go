@@ -32,7 +32,7 @@ type meter struct {
 
 // start counts a call as in flight.
 func (m *meter) start(now time.Duration, c Call) Pass {
-	m.backlog.Calls++
+	m.backlog.Work++
 	return Pass{c, now, m.served}
 }
 
@@ -42,7 +42,7 @@ func (m *meter) start(now time.Duration, c Call) Pass {
 // never rises without another miss: holding calls back also widens the spacing, which would hold back further calls.
 func (m *meter) finish(now time.Duration, p Pass, o Outcome, late int) {
 	b := &m.backlog
-	b.Calls--
+	b.Work--
 	switch {
 	case o == Served:
 		m.served++
@@ -53,7 +53,10 @@ func (m *meter) finish(now time.Duration, p Pass, o Outcome, late int) {
 		if late == 0 {
 			b.Cost = 0
 		}
-	case o == Missed && p.Timeout > m.fastest: // a shorter timeout is missed at any load
-		b.Cost = cmp.Or(m.spacing, b.Cost)
+	case o != Missed:
+	case p.Timeout <= m.fastest: // such a timeout is missed at any load
+	case m.served == p.served: // a stall says nothing about the cost
+	default:
+		b.Cost = m.spacing
 	}
 }

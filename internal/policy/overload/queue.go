@@ -5,37 +5,38 @@ import (
 	"time"
 )
 
-// maxMarginShare limits the margin of a call to half of its time. The other half keeps the server busy while calls are in transit.
-const maxMarginShare = 2
+// marginDivisor limits the margin of a call to half of its time. The other half keeps the server busy while calls are in transit.
+const marginDivisor = 2
 
 // Call holds the times of a call on the monotonic clock of its queue.
 type Call struct {
 	Deadline time.Duration
 	Timeout  time.Duration // from its arrival until Deadline; zero if the call has no deadline
+	Weight   int           // its work, in the unit of Backlog.Work
 }
 
 // Backlog describes the calls that a call would have ahead of it if it started now. Unknown times are zero.
 type Backlog struct {
-	Calls   int
-	Cost    time.Duration // time that each of them adds to the wait
-	Latency time.Duration // time that a call takes even if they add nothing
+	Work    int           // in calls or in commands
+	Cost    time.Duration // time that each unit of work adds to the wait
+	Latency time.Duration // time that a call takes even if the work adds nothing
 }
 
-// inTime reports whether a call would get its result before its deadline, with a margin. late is the number of calls that were
+// inTime reports whether a call would get its result before its deadline, with a margin. late is the work of the calls that were
 // found to have too little time. The margin is the time that they would take, so it vanishes with the excess: where a plain queue
 // serves all calls, they all start.
 func (b Backlog) inTime(now time.Duration, c Call, late int) bool {
 	if c.Timeout == 0 {
 		return true
 	}
-	left, position, excess := c.Deadline-now, time.Duration(b.Calls+1), time.Duration(late)
+	left, position, excess := c.Deadline-now, time.Duration(b.Work+c.Weight), time.Duration(late)
 	// Waiting cannot shorten the latency, so this test never stops a call that has all of its time left.
 	latency := min(b.Latency, c.Timeout)
-	if left < latency+min(excess*latency/position, (c.Timeout-latency)/maxMarginShare) {
+	if left < latency+min(excess*latency/max(position, 1), (c.Timeout-latency)/marginDivisor) {
 		return false
 	}
-	// A call that is alone always starts, because only its result can show that the cost has fallen.
-	return b.Calls == 0 || left >= position*b.Cost+min(excess*b.Cost, c.Timeout/maxMarginShare)
+	// The cost never stops a call that is alone, because only its result can show that the cost has fallen.
+	return b.Work == 0 || left >= position*b.Cost+min(excess*b.Cost, c.Timeout/marginDivisor)
 }
 
 // class is the first criterion for the order of a Queue.
@@ -73,6 +74,7 @@ type Queue[T any] struct {
 	entries  entries[T]
 	arrivals uint64
 	late     int
+	lateWork int
 }
 
 // Len returns the number of calls in the queue.
@@ -86,7 +88,7 @@ func (q *Queue[T]) Entries() []*Entry[T] { return q.entries }
 
 // Bypasses reports whether a new call may start without entering the queue.
 func (q *Queue[T]) Bypasses(now time.Duration, c Call, b Backlog) bool {
-	return q.Len() == q.late && b.inTime(now, c, q.late)
+	return q.Len() == q.late && b.inTime(now, c, q.lateWork)
 }
 
 // Add adds an entry that is in no queue.
@@ -103,6 +105,7 @@ func (q *Queue[T]) Add(e *Entry[T], isUpkeep Upkeep) {
 func (q *Queue[T]) Remove(e *Entry[T]) {
 	if e.class == late {
 		q.late--
+		q.lateWork -= e.Weight
 	}
 	heap.Remove(&q.entries, e.index)
 	e.class = notQueued
@@ -113,16 +116,17 @@ func (q *Queue[T]) Next(now time.Duration, b Backlog) *Entry[T] {
 	for q.Len() > 0 {
 		e := q.entries[0]
 		if e.class == late {
-			if b.inTime(now, e.Call, q.late-1) {
+			if b.inTime(now, e.Call, q.lateWork-e.Weight) {
 				return e
 			}
 			break
 		}
-		if b.inTime(now, e.Call, q.late) {
+		if b.inTime(now, e.Call, q.lateWork) {
 			return e
 		}
 		e.class = late
 		q.late++
+		q.lateWork += e.Weight
 		heap.Fix(&q.entries, 0)
 	}
 	return nil

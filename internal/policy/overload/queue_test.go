@@ -16,19 +16,19 @@ func TestInTime(t *testing.T) {
 		late    int
 		want    bool
 	}{
-		"an unknown cost":                  {Backlog{Calls: 1000}, 0, 0, true},
-		"a backlog that just fits":         {Backlog{Calls: 99, Cost: 10 * ms}, 0, 0, true},
-		"one call more":                    {Backlog{Calls: 100, Cost: 10 * ms}, 0, 0, false},
-		"the margin of a small excess":     {Backlog{Calls: 89, Cost: 10 * ms}, 0, 10, true},
-		"the margin of a larger excess":    {Backlog{Calls: 89, Cost: 10 * ms}, 0, 11, false},
-		"the margin has a limit":           {Backlog{Calls: 49, Cost: 10 * ms}, 0, 1000, true},
+		"an unknown cost":                  {Backlog{Work: 1000}, 0, 0, true},
+		"a backlog that just fits":         {Backlog{Work: 99, Cost: 10 * ms}, 0, 0, true},
+		"one call more":                    {Backlog{Work: 100, Cost: 10 * ms}, 0, 0, false},
+		"the margin of a small excess":     {Backlog{Work: 89, Cost: 10 * ms}, 0, 10, true},
+		"the margin of a larger excess":    {Backlog{Work: 89, Cost: 10 * ms}, 0, 11, false},
+		"the margin has a limit":           {Backlog{Work: 49, Cost: 10 * ms}, 0, 1000, true},
 		"a call that is alone":             {Backlog{Cost: time.Hour}, 0, 1000, true},
-		"a new call with a short timeout":  {Backlog{Calls: 9, Latency: time.Hour}, 0, 1000, true},
-		"a latency that just fits":         {Backlog{Calls: 9, Latency: 400 * ms}, 600 * ms, 0, true},
-		"a call that has waited too long":  {Backlog{Calls: 9, Latency: 400 * ms}, 601 * ms, 0, false},
-		"the latency also gets its margin": {Backlog{Calls: 9, Latency: 400 * ms}, 301 * ms, 1000, false},
+		"a new call with a short timeout":  {Backlog{Work: 9, Latency: time.Hour}, 0, 1000, true},
+		"a latency that just fits":         {Backlog{Work: 9, Latency: 400 * ms}, 600 * ms, 0, true},
+		"a call that has waited too long":  {Backlog{Work: 9, Latency: 400 * ms}, 601 * ms, 0, false},
+		"the latency also gets its margin": {Backlog{Work: 9, Latency: 400 * ms}, 301 * ms, 1000, false},
 	} {
-		if got := c.backlog.inTime(c.waited, Call{Deadline: timeout, Timeout: timeout}, c.late); got != c.want {
+		if got := c.backlog.inTime(c.waited, Call{timeout, timeout, 1}, c.late); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}
@@ -38,7 +38,7 @@ func TestInTime(t *testing.T) {
 func TestQueueOrder(t *testing.T) {
 	var q Queue[string]
 	add := func(name string, timeout time.Duration, isUpkeep Upkeep) {
-		q.Add(&Entry[string]{Call: Call{timeout, timeout}, Value: name}, isUpkeep)
+		q.Add(&Entry[string]{Call: Call{timeout, timeout, 1}, Value: name}, isUpkeep)
 	}
 	drain := func(b Backlog) (started []string) {
 		for e := q.Next(0, b); e != nil; e = q.Next(0, b) {
@@ -52,10 +52,10 @@ func TestQueueOrder(t *testing.T) {
 	add("long", time.Hour, false)
 	add("unlimited", 0, false)
 	add("upkeep", 0, true)
-	if got, want := drain(Backlog{Calls: 100, Cost: 10 * ms}), []string{"upkeep", "long", "unlimited"}; !slices.Equal(got, want) || q.Late() != 2 {
+	if got, want := drain(Backlog{Work: 100, Cost: 10 * ms}), []string{"upkeep", "long", "unlimited"}; !slices.Equal(got, want) || q.Late() != 2 {
 		t.Errorf("started %v with %d late calls, want %v", got, q.Late(), want)
 	}
-	if got, want := drain(Backlog{Calls: 1, Cost: 10 * ms}), []string{"longer", "short"}; !slices.Equal(got, want) || q.Late() != 0 {
+	if got, want := drain(Backlog{Work: 1, Cost: 10 * ms}), []string{"longer", "short"}; !slices.Equal(got, want) || q.Late() != 0 {
 		t.Errorf("started %v with %d late calls, want %v", got, q.Late(), want)
 	}
 }
@@ -81,8 +81,8 @@ func TestMeter(t *testing.T) {
 	} {
 		var m meter
 		for _, r := range append(slices.Clone(slow), c.results...) {
-			m.backlog.Calls++
-			m.finish(r.at, Pass{Call: Call{r.timeout, r.timeout}}, r.outcome, r.late)
+			m.backlog.Work++
+			m.finish(r.at, Pass{Call: Call{r.timeout, r.timeout, 1}}, r.outcome, r.late)
 		}
 		if m.backlog.Cost != c.want {
 			t.Errorf("%s: the cost is %v, want %v", name, m.backlog.Cost, c.want)

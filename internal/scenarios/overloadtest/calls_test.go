@@ -113,7 +113,7 @@ func TestOverloadedStateMachine(t *testing.T) {
 		{8, 1000, 4, 2 * ms, ms, 200 * ms},
 		{1, 1000, 4, 100 * ms, 20 * ms, 2 * time.Second},
 		{8, 120, 7, 2 * ms, ms, 130 * ms},     // the first call times out only after five timeouts
-		{1, 1000, 7, 800 * ms, ms, 2400 * ms}, // each correction of the limit takes a third of the timeout
+		{1, 1000, 7, 800 * ms, ms, 2400 * ms}, // a third of the timeout passes before a command is committed
 		{1, 200, 7, 800 * ms, time.Second, 9 * time.Second},
 	} {
 		simulate(t, fmt.Sprint(c.handles, c.percent, c.rtt), func(t *testing.T, l *lab) {
@@ -127,6 +127,34 @@ func TestOverloadedStateMachine(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The margin of a call grows with the commands of the late calls, not with their number.
+func TestOverloadedByBatches(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		g, _ := joinSlow(l, 1, 2*ms, ms)
+		batch := make([]time.Duration, 10)
+		call := func(ctx context.Context) error {
+			_, err := g.ExecuteMany(ctx, batch...)
+			return err
+		}
+		expectGoodput(t, l, []func(context.Context) error{call}, int(time.Second/applyTime)/len(batch), 200, 4, 1050*ms)
+	})
+}
+
+// A stall makes the first calls slow. The calls that have waited for room behind them are still in time.
+func TestBurstBeyondWindowDuringStall(t *testing.T) {
+	tier.Need(t, tier.CI, "makes 2,000 calls")
+	simulate(t, "", func(t *testing.T, l *lab) {
+		s := openGroup(l, 1)
+		l.setSync(1500 * ms)
+		time.AfterFunc(100*ms, func() { l.setSync(ms) })
+		c := offerCalls(l, s.calls, 40_000, 2500*ms, 75*ms)
+		time.Sleep(3 * time.Second)
+		if c.rejected.Load()+c.other.Load() > 0 {
+			t.Error(c)
+		}
+	})
 }
 
 // Calls that a plain queue would serve in time are not rejected.
