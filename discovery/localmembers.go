@@ -101,7 +101,7 @@ func (na nodeAgent) LocalMembers(group id.ID, since time.Time) ([]agent.LocalNod
 // mayBeInGroup reports whether the registry or the catalog lists a node in a group, or neither knows its groups. The catalog
 // lags behind while either process is stopped, and the node's file is outdated after a failed write.
 func (d *Discovery) mayBeInGroup(f local.Entry, group id.ID) bool {
-	if d.mismatches.has(f.Addr.ID, time.Now()) {
+	if d.mismatches.since(f.Addr.ID, time.UnixMilli(f.Incarnation)) {
 		return false // a node with another network secret belongs to another installation, such as staging
 	}
 	in, known := f.InGroup(group)

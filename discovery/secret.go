@@ -80,12 +80,13 @@ func (t *mismatchTable) expireLocked(now time.Time) {
 	maps.DeleteFunc(t.peers, func(_ PeerID, k *mismatch) bool { return now.Sub(k.last) > mismatchTTL })
 }
 
-// has reports whether a recent handshake with a peer has failed because of the secret.
-func (t *mismatchTable) has(p PeerID, now time.Time) bool {
+// since reports whether a handshake with a peer has failed because of the secret since the peer's start. An earlier run may have had
+// another secret.
+func (t *mismatchTable) since(p PeerID, start time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.expireLocked(now)
-	return t.peers[p] != nil
+	k := t.peers[p]
+	return k != nil && !k.last.Before(start)
 }
 
 // count returns the number of tracked peers. If the result is maxMismatches, there may be more.

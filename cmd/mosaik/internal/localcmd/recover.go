@@ -199,7 +199,7 @@ func (r *recovery) awaitsDefinitions(ctx context.Context, local mosaik.PeerID) b
 // awaitCollections waits until the local node and all reachable nodes have opened their stored run-time collections.
 func (r *recovery) awaitCollections(ctx context.Context, local mosaik.PeerID) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, openTimeout,
-		errors.New(`some nodes have not opened their run-time collections yet; check "mosaik status" and repeat the command`))
+		errors.New(`some nodes have not opened their run-time collections yet; check "mosaik status", and repeat the command or name the groups`))
 	defer cancel()
 	for opened := false; !opened; {
 		opened = !r.awaitsDefinitions(ctx, local)
