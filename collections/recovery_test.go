@@ -159,7 +159,7 @@ func TestOldHostsReportWritesThatReplaceUncommittedOnes(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		works[(leader+1)%3]([]int{2, 3})
 		net.Heal()
-net.WaitFor("the report", func() bool {
+		net.WaitFor("the report", func() bool {
 			return slices.ContainsFunc(lists, func(l *collections.Vec[int]) bool {
 				return strings.Contains(l.Status().Group.Note, "a merge has dropped 2 acknowledged writes")
 			})
