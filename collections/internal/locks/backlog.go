@@ -29,7 +29,8 @@ func (w *waiter) admit(ctx context.Context) {
 	}
 	w.end, w.timeout = end, time.Until(end)
 	w.lock.leaseMu.Lock()
-	if w.backlog = w.lock.backlogs[w.key]; w.backlog == nil {
+	w.backlog = w.lock.backlogs[w.key]
+	if w.backlog == nil {
 		w.backlog = &backlog{gate: overload.NewGate(math.MaxInt, func() {})} // a member counts the failed last attempts
 		w.lock.backlogs[w.key] = w.backlog
 	}
@@ -63,7 +64,8 @@ func (w *waiter) leaveBacklog(o overload.Outcome) {
 	}
 	w.lock.leaseMu.Lock()
 	defer w.lock.leaseMu.Unlock()
-	if b.calls--; b.calls == 0 {
+	b.calls--
+	if b.calls == 0 {
 		delete(w.lock.backlogs, w.key)
 	}
 }

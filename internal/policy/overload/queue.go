@@ -162,7 +162,8 @@ func (h *entries[T]) Push(x any) {
 func (h *entries[T]) Pop() any {
 	last := len(*h) - 1
 	(*h)[last] = nil
-	if *h = (*h)[:last]; last == 0 {
+	*h = (*h)[:last]
+	if last == 0 {
 		*h = nil // an idle group keeps no memory from a burst
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
@@ -122,8 +123,12 @@ func TestOverloadedStateMachine(t *testing.T) {
 			}
 			_, calls := joinSlow(l, c.handles, c.rtt, c.sync)
 			expectGoodput(t, l, calls, int(time.Second/applyTime), c.percent, c.warmUp, c.timeout)
-			if g := l.servers[2].Status().Groups[0]; !slices.Contains(g.NoteCodes, status.CodeOverloaded) {
-				t.Errorf("the status does not report the overload: %q", g.Notes)
+			// A small excess may reject no call on some of the members.
+			reports := func(n *mosaik.Network) bool {
+				return slices.Contains(n.Status().Groups[0].NoteCodes, status.CodeOverloaded)
+			}
+			if !slices.ContainsFunc(l.servers, reports) {
+				t.Error("no status reports the overload")
 			}
 		})
 	}

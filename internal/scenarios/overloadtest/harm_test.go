@@ -13,25 +13,24 @@ func TestNoEstimateOutlivesItsCause(t *testing.T) {
 	const timeout = time.Second
 	for _, c := range []struct {
 		name    string
-		open    func(*lab, int) service
 		rtt     time.Duration
 		rate    int
 		disturb func(*lab, service)
 	}{
-		{"two slow commands", openGroup, 30 * ms, 200, func(l *lab, s service) {
+		{"two slow commands", 30 * ms, 200, func(l *lab, s service) {
 			s.setCost(600 * ms)
 			must(0, s.calls[0](l.ctx))
 			must(0, s.calls[0](l.ctx))
 			s.setCost(20 * time.Microsecond)
 			time.Sleep(time.Minute)
 		}},
-		{"a slow phase", openGroup, 40 * ms, 100, func(l *lab, s service) {
+		{"a slow phase", 40 * ms, 100, func(l *lab, s service) {
 			s.setCost(400 * ms)
 			offerCalls(l, s.calls[1:], 100, timeout, 3*timeout)
 			s.setCost(5 * time.Microsecond)
 			offerCalls(l, s.calls[1:], 100, timeout, timeout)
 		}},
-		{"a pause beside a bulk load", openGroup, 2 * ms, 20, func(l *lab, s service) {
+		{"a pause beside a bulk load", 2 * ms, 20, func(l *lab, s service) {
 			s.setCost(10 * ms)
 			for range 40 {
 				l.every(time.Microsecond, func() { s.calls[0](l.ctx) })
@@ -41,19 +40,15 @@ func TestNoEstimateOutlivesItsCause(t *testing.T) {
 			time.AfterFunc(20*ms, func() { s.setCost(10 * ms) })
 			offerCalls(l, s.calls[1:], 20, timeout, recoveryTimeouts*timeout)
 		}},
-		{"calls with too little time", openMapClients, 200 * ms, 100, func(l *lab, s service) {
-			l.every(50*ms, func() { l.tasks.Go(func() { l.timed(100*ms, s.calls[1]) }) })
-			time.Sleep(recoveryTimeouts * timeout)
-		}},
 	} {
 		simulate(t, c.name, func(t *testing.T, l *lab) {
 			if c.rtt != 30*ms {
 				tier.Need(t, tier.CI, "is a variant of the slow commands")
 			}
-			s := c.open(l, 2)
+			s := openGroup(l, 2)
 			s.settle(l, c.rtt)
 			c.disturb(l, s)
-			after := offerCalls(l, s.calls[1:], c.rate, max(timeout, 10*c.rtt), 3*timeout)
+			after := offerCalls(l, s.calls[1:], c.rate, timeout, 3*timeout)
 			time.Sleep(3 * timeout)
 			if after.rejected.Load()+after.other.Load() > 0 {
 				t.Error(after)

@@ -64,7 +64,8 @@ func drawLoad(seed uint64) load {
 			p.amount, p.rate = between(0.2, 1), p.rate/2
 		}
 		x.phases = append(x.phases, p)
-		if p = (phase{kind: "calm", length: recoveryTimeouts + 2, rate: between(0.2, 0.8), cost: 1}); rng.IntN(3) == 0 {
+		p = phase{kind: "calm", length: recoveryTimeouts + 2, rate: between(0.2, 0.8), cost: 1}
+		if rng.IntN(3) == 0 {
 			p.cost, p.rate = 0.01, between(0.2, 1)
 		}
 		x.phases = append(x.phases, p)
