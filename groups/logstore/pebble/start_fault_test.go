@@ -71,7 +71,9 @@ func (m *soleMember) checkState(g *archiveGroup) error {
 	for key := range res.Value.next {
 		b, err := res.Value.read(ctx, key)
 		if err != nil {
-			return err
+			// If the group failed after the query, its parts only report that they are closed. A query has the cause.
+			_, cause := g.Query(ctx, struct{}{}, groups.Strong)
+			return errors.Join(err, cause)
 		}
 		got = append(got, b...)
 	}
