@@ -284,9 +284,13 @@ func (a *applier) recordApplied(part []core.Item, commands, bytes int, user core
 func (a *applier) advanceWindowLocked(items []core.Item, commands int, now, took time.Duration) {
 	w := &a.mailbox.window
 	w.now = now
-	w.applied(items, commands, took)
+	w.releaseApplied(items)
+	w.pacer.applied(commands, took)
+	if now < w.pacer.until { // queued calls also wait for the commands of other members
+		w.lastProgress = now
+	}
 	if !a.cfg.AppliesBatches {
-		a.batchSize = w.pacer.batchSize()
+		a.batchSize = w.pacer.batchSize(now)
 	}
 	a.admitQueuedLocked()
 }

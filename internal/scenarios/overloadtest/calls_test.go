@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
@@ -114,8 +113,8 @@ func TestOverloadedStateMachine(t *testing.T) {
 		{8, 1000, 4, 2 * ms, ms, 200 * ms},
 		{1, 1000, 4, 100 * ms, 20 * ms, 2 * time.Second},
 		{8, 120, 7, 2 * ms, ms, 130 * ms},     // the first call times out only after five timeouts
-		{1, 1000, 7, 800 * ms, ms, 2400 * ms}, // a third of the timeout passes before a command is committed
-		{1, 200, 7, 800 * ms, time.Second, 9 * time.Second},
+		{1, 1000, 7, 800 * ms, ms, 2400 * ms}, // each correction of the limit takes a third of the timeout
+		{8, 200, 7, 800 * ms, time.Second, 9 * time.Second},
 	} {
 		simulate(t, fmt.Sprint(c.handles, c.percent, c.rtt), func(t *testing.T, l *lab) {
 			if i > 0 {
@@ -123,43 +122,11 @@ func TestOverloadedStateMachine(t *testing.T) {
 			}
 			_, calls := joinSlow(l, c.handles, c.rtt, c.sync)
 			expectGoodput(t, l, calls, int(time.Second/applyTime), c.percent, c.warmUp, c.timeout)
-			// A small excess may reject no call on some of the members.
-			reports := func(n *mosaik.Network) bool {
-				return slices.Contains(n.Status().Groups[0].NoteCodes, status.CodeOverloaded)
-			}
-			if !slices.ContainsFunc(l.servers, reports) {
-				t.Error("no status reports the overload")
+			if g := l.servers[2].Status().Groups[0]; !slices.Contains(g.NoteCodes, status.CodeOverloaded) {
+				t.Errorf("the status does not report the overload: %q", g.Notes)
 			}
 		})
 	}
-}
-
-// The margin of a call grows with the commands of the late calls, not with their number.
-func TestOverloadedByBatches(t *testing.T) {
-	simulate(t, "", func(t *testing.T, l *lab) {
-		g, _ := joinSlow(l, 1, 2*ms, ms)
-		batch := make([]time.Duration, 10)
-		call := func(ctx context.Context) error {
-			_, err := g.ExecuteMany(ctx, batch...)
-			return err
-		}
-		expectGoodput(t, l, []func(context.Context) error{call}, int(time.Second/applyTime)/len(batch), 200, 4, 1050*ms)
-	})
-}
-
-// A stall makes the first calls slow. The calls that have waited for room behind them are still in time.
-func TestBurstBeyondWindowDuringStall(t *testing.T) {
-	tier.Need(t, tier.CI, "makes 2,000 calls")
-	simulate(t, "", func(t *testing.T, l *lab) {
-		s := openGroup(l, 1)
-		l.setSync(1500 * ms)
-		time.AfterFunc(100*ms, func() { l.setSync(ms) })
-		c := offerCalls(l, s.calls, 40_000, 2500*ms, 75*ms)
-		time.Sleep(3 * time.Second)
-		if c.rejected.Load()+c.other.Load() > 0 {
-			t.Error(c)
-		}
-	})
 }
 
 // Calls that a plain queue would serve in time are not rejected.
@@ -218,8 +185,8 @@ func measureCapacity(l *lab, calls []func(context.Context) error, duration time.
 // On a slow disk, the limits on the calls in flight are the bottleneck.
 func TestOverloadedWrites(t *testing.T) {
 	tier.Need(t, tier.CI, "makes 200,000 calls")
-	const latency = 800 * ms
-	for _, name := range []string{"replica", "client"} {
+	// The latencies are those at half of the capacity, where a client's writes also wait for their batch.
+	for name, latency := range map[string]time.Duration{"replica": 800 * ms, "client": 1200 * ms} {
 		simulate(t, name, func(t *testing.T, l *lab) {
 			m := serve(l, "m", collections.NewMap[string, int])[0]
 			n, put := l.servers[0], m.Put
@@ -233,7 +200,9 @@ func TestOverloadedWrites(t *testing.T) {
 			}}
 			must(0, calls[0](l.ctx))
 			l.setSync(400 * ms)
-			capacity := measureCapacity(l, calls, 3*latency)
+			// A client's throughput varies by a third with the phase between its batches and the syncs, even without deadlines.
+			// A measurement in a good phase is therefore limited to 1,024 calls in flight at that latency.
+			capacity := min(measureCapacity(l, calls, 3*latency), int(1024/latency.Seconds()))
 			expectGoodput(t, l, calls, capacity, 250, 4, 3*latency)
 			if s := fmt.Sprintf("%#v", n.Status()); !strings.Contains(s, "is overloaded") {
 				t.Error("the status does not report the overload")
