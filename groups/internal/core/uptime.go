@@ -157,7 +157,7 @@ func (s *uptime) isAhead(base *wire.Parent, common uint64) bool {
 }
 
 // commandsInherited reports whether a fork that has at least as many commands as this history has the same ones. The arguments
-// are those of isAhead.
+// are the same as for isAhead.
 func (s *uptime) commandsInherited(base *wire.Parent, common uint64) bool {
 	last := s.lastCommand
 	onlyCommitted := base.Last <= common

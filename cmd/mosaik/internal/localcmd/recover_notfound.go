@@ -95,7 +95,7 @@ func scanRegistry(n *mosaik.Network) (sameNetwork, otherNetwork bool) {
 }
 
 // onThisHost reports whether all addresses of a node belong to this host. One address is not enough, because hosts share
-// addresses such as those of loopback and of container bridges.
+// addresses such as loopback and container bridge addresses.
 func onThisHost(p *status.Peer) bool {
 	interfaces, _ := net.InterfaceAddrs()
 	foreign := func(addr string) bool {
