@@ -43,6 +43,28 @@ func (s *site) advisedRecovery(host ...mosaik.PeerID) []string {
 	return strings.Split(strings.TrimSuffix(string(words), "\n"), "\n")
 }
 
+// loseStorageNode starts two storage nodes, writes to the run-time map "carts", and stops the node that is not named "survivor".
+func (s *site) loseStorageNode() {
+	s.Helper()
+	s.daemon(s.TempDir(), "--members", "2", "--name", "survivor")
+	stop := s.daemon(s.TempDir(), "--members", "2")
+	s.run("", "collection create NETWORK map carts --wait 1m")
+	s.run("", "map put NETWORK carts old kept --wait 1m")
+	stop()
+}
+
+// survivorAddr returns the address of the node named "survivor".
+func (s *site) survivorAddr() string {
+	s.Helper()
+	for p := range s.sim.Node(0).Discovery().Catalog().Peers() {
+		if p.Name() == "survivor" {
+			return p.Addr().String()
+		}
+	}
+	s.Fatal("the survivor is not in the catalog")
+	return ""
+}
+
 // Only an observer has the data, and the names would break a command that is wrapped or quoted wrongly.
 func TestPasteRecoveryAdvice(t *testing.T) {
 	t.Parallel()
@@ -94,12 +116,7 @@ func TestRecoverAll(t *testing.T) {
 				start()
 			}
 			time.Sleep(10 * time.Second)
-			var addr string
-			for p := range s.sim.Node(0).Discovery().Catalog().Peers() {
-				if p.Name() == "survivor" {
-					addr = p.Addr().String()
-				}
-			}
+			addr := s.survivorAddr()
 			s.run("--yes recovers map stock", "recover NETWORK map stock --peer", addr)
 			s.run("--yes recovers map mosaik.meta", "recover NETWORK --all --peer", addr)
 			s.run("recovered map carts", "recover NETWORK --all --yes --peer", addr)
@@ -148,20 +165,11 @@ func TestRecoverAllWaitsForOtherHosts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, true)
-		s.daemon(t.TempDir(), "--members", "2", "--name", "survivor")
-		stop := s.daemon(t.TempDir(), "--members", "2")
-		s.run("", "collection create NETWORK map carts --wait 1m")
-		s.run("", "map put NETWORK carts old kept --wait 1m")
-		stop()
+		s.loseStorageNode()
 		slow := new(openingService)
 		s.check(node.Attach(node.Of(s.host().net), "opening", func(*node.Node) (*openingService, error) { return slow, nil }))
 		time.Sleep(10 * time.Second)
-		var addr string
-		for p := range s.sim.Node(0).Discovery().Catalog().Peers() {
-			if p.Name() == "survivor" {
-				addr = p.Addr().String()
-			}
-		}
+		addr := s.survivorAddr()
 		for range 2 { // The second run finds mosaik.meta online.
 			s.fail("have not opened their run-time collections", "recover NETWORK --all --yes --peer "+addr)
 		}
@@ -300,17 +308,9 @@ func TestRecoverStorageNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, true)
-		s.daemon(t.TempDir(), "--members", "2", "--name", "survivor")
-		stop := s.daemon(t.TempDir(), "--members", "2")
-		s.run("", "collection create NETWORK map carts --wait 1m")
-		s.run("", "map put NETWORK carts old kept --wait 1m")
-		stop()
+		s.loseStorageNode()
 		time.Sleep(10 * time.Second)
-		for p := range s.sim.Node(0).Discovery().Catalog().Peers() {
-			if p.Name() == "survivor" {
-				s.run("recovered map carts", "recover NETWORK mosaik.meta carts --yes --peer", p.Addr().String())
-			}
-		}
+		s.run("recovered map carts", "recover NETWORK mosaik.meta carts --yes --peer", s.survivorAddr())
 		s.run("", "map put NETWORK carts new v")
 		s.run("kept", "map get NETWORK carts old")
 	})
