@@ -109,6 +109,31 @@ func TestProcessExitReleasesVote(t *testing.T) {
 	}
 }
 
+// A member that was paused cannot know whether the voters that have exited were replaced first.
+func TestPausedSurvivorWaitsForSuccessors(t *testing.T) {
+	t.Parallel()
+	const absence = 10 * time.Second
+	for name, want := range map[string]time.Duration{"paused": absenceGrace, "quiescent": 0} {
+		c := newCluster()
+		c.formGroup("a", "b", "c")
+		survivor, gone := c.followers()[0], []*testNode{c.leader(), c.followers()[1]}
+		r, history := survivor.eng, survivor.eng.historyID
+		c.now += absence
+		if name == "quiescent" {
+			r.Wake(c.now, &Quiescence{ticks: int(absence / testTick)})
+		}
+		for _, n := range gone {
+			c.crash(n, true)
+			r.ProcessExited(c.now, n.eng.cfg.BootNonce)
+		}
+		start := c.now
+		c.runUntil(time.Minute, func() bool { return r.historyID != history })
+		if took := c.now - start; took < want || took > want+time.Second {
+			t.Errorf("%s: the recovery took %v, want %v", name, took, want)
+		}
+	}
+}
+
 // exitProcesses lets the processes of some nodes exit. The registry of the survivor then lists only the node "x", as process 42.
 func (c *cluster) exitProcesses(survivor *testNode, gone ...*testNode) {
 	survivor.eng.cfg.LocalMembers = func(time.Duration) ([]LocalNode, error) { return []LocalNode{{Peer: c.peerID("x"), PID: 42}}, nil }

@@ -233,6 +233,7 @@ func (q *Quiescence) MarkAlive(from id.PeerID) bool {
 
 // Wake implements Engine.
 func (r *Replica) Wake(now time.Duration, x *Quiescence) {
+	r.now = max(r.now, min(now, r.now+time.Duration(x.ticks)*r.cfg.Tick)) // only the remaining time is a pause
 	r.advance(now)
 	r.uptime.onWake(time.Duration(x.ticks) * r.cfg.Tick)
 	if r.stopped || r.fatal != nil || r.rn == nil || r.term != x.Term || x.IsLeader != r.isLeader() {
