@@ -218,3 +218,23 @@ func TestForkDoesNotSuspendHealthyFollower(t *testing.T) {
 		query(t, gs[follower], groups.Strong)
 	})
 }
+
+// An operator recovers an isolated member. If it then reaches only a follower of the idle majority, that follower keeps serving.
+func TestRecoveryDoesNotSuspendHealthyFollower(t *testing.T) {
+	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
+		net.DiscoverAll(t.Context())
+		gs := joinAll(t, net.Net, groups.RandomKey())
+		waitForMembership(t, gs)
+		leader := leaderOf(t, gs)
+		follower, isolated := (leader+1)%3, (leader+2)%3
+		net.Cut(isolated, leader)
+		net.Cut(isolated, follower)
+		time.Sleep(30 * time.Second)
+		plan := must(t, longTimeout, "plan", gs[isolated].RecoveryPlan)
+		within(t, longTimeout, "recover", func(ctx context.Context) error { return gs[isolated].Recover(ctx, plan) })
+		execute(t, gs[isolated], 1)
+		net.Mend(isolated, follower)
+		time.Sleep(time.Minute)
+		query(t, gs[follower], groups.Strong)
+	})
+}
