@@ -9,6 +9,19 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
+// A peer that has restarted may have another secret than at its last rejection.
+func TestSecretMismatchBelongsToOneRun(t *testing.T) {
+	t.Parallel()
+	table, peer, rejectedAt := newMismatchTable(), PeerID{1}, time.Now()
+	table.record(peer, rejectedAt)
+	if !table.since(peer, rejectedAt.Add(-time.Second)) {
+		t.Error("the mismatch does not apply to the rejected run")
+	}
+	if table.since(peer, rejectedAt.Add(time.Second)) {
+		t.Error("the mismatch applies to a later run")
+	}
+}
+
 // The number of secret mismatches that are tracked and logged is bounded, and old mismatches expire.
 func TestSecretMismatchesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
