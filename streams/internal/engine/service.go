@@ -102,6 +102,23 @@ func (s *Service) post(fn func()) {
 	s.rt.Wake()
 }
 
+// runInLoop runs fn in the loop and waits for it to return. If the loop has exited, fn may not run. fn never runs after
+// runInLoop has returned, so it may write the caller's variables.
+func (s *Service) runInLoop(fn func()) {
+	var once sync.Once
+	done := make(chan struct{})
+	s.post(func() {
+		once.Do(fn)
+		close(done)
+	})
+	select {
+	case <-done:
+	case <-s.rt.LoopDone():
+		// stop runs the functions that are still posted. This call waits for fn if it is running, and prevents it otherwise.
+		once.Do(func() {})
+	}
+}
+
 // reconcile is one pass of the loop. It runs the posted functions, and opens and closes subscriptions and links to
 // match the catalog. It returns the time of the next pass, or the zero time if only an event requires another pass.
 func (s *Service) reconcile() time.Time {

@@ -2,38 +2,16 @@ package engine
 
 import (
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
-// runInLoop runs fn in the loop and waits for it to return. If the loop has exited, fn may not run.
-func (s *Service) runInLoop(fn func()) {
-	done := make(chan struct{})
-	s.post(func() {
-		fn()
-		close(done)
-	})
-	select {
-	case <-done:
-	case <-s.rt.LoopDone():
-	}
-}
-
-// readInLoop is like runInLoop, but fn never runs after readInLoop has returned, so it may write the caller's variables.
-// Close runs the functions that are still posted after the loop has exited.
-func (s *Service) readInLoop(fn func()) {
-	var once sync.Once
-	s.runInLoop(func() { once.Do(fn) })
-	once.Do(func() {}) // This waits for fn if it is running, and prevents it otherwise.
-}
-
 // Refusals returns the reason for each producer that the consumer is not subscribed to, sorted by peer id. It omits
 // producers that are not among the nearest.
 func (s *Source) Refusals() (out []Refusal) {
-	s.svc.readInLoop(func() {
+	s.svc.runInLoop(func() {
 		for _, sub := range s.subs {
 			if sub.state == subOpen || sub.standby {
 				continue
@@ -121,7 +99,7 @@ func (sub *subscription) refusal(s *Service) Refusal {
 // Refusals returns the reason for each peer that was recently rejected and has not been accepted since, sorted by peer
 // id. For a closed producer, it includes the peers that did not respond.
 func (s *Sink) Refusals() (out []Refusal) {
-	s.svc.readInLoop(func() {
+	s.svc.runInLoop(func() {
 		for key, r := range s.svc.refusals {
 			if key.stream == s.cfg.Stream {
 				out = append(out, *r)
