@@ -137,17 +137,45 @@ func TestIncompatibleItems(t *testing.T) {
 	})
 }
 
+// The retries of a rejected consumer neither remove the field from the status nor repeat the warning.
+func TestRetriesKeepReasonOfMismatch(t *testing.T) {
+	type text struct{ Symbol, Cents string }
+	var logs bytes.Buffer // the slog handler serializes writes
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+		other := net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&logs, nil))))
+		net.DiscoverAll(t.Context())
+		produce[oldQuote](t, net.Node(0), streams.Named("s"))
+		c := consume[text](t, other, streams.Named("s"))
+		const want = "field Cents is written as int32 and read as string"
+		net.WaitFor("the status names the field", func() bool { return strings.Contains(c.Status().String(), want) })
+		for range 3000 {
+			time.Sleep(time.Millisecond) // shorter than a round trip
+			if s := c.Status(); !strings.Contains(s.String(), want) {
+				t.Errorf("the status lacks %q:\n%v", want, s)
+				break
+			}
+		}
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if s := c.Status(); !strings.Contains(s.String(), " times)") {
+			t.Errorf("the consumer did not retry:\n%v", s)
+		}
+		if n := strings.Count(logs.String(), want); n != 1 {
+			t.Errorf("the log has %d warnings, want 1", n)
+		}
+	})
+}
+
 // checkRejected checks that a producer of type P rejects a consumer of type C.
 func checkRejected[P, C any](t *testing.T, net *testnet.Sim, name, want string) {
 	t.Helper()
 	produce[P](t, net.Node(0), streams.Named(name))
 	c := consume[C](t, net.Node(1), streams.Named(name))
 	time.Sleep(2 * time.Second)
-	// After each retry, the reason lacks the field for the round trip in which the consumer fetches the producer's schema.
-	net.WaitFor(name+": the status has the reason", func() bool {
-		s := c.Status()
-		return refusedWith(s.Refused, streams.SchemaMismatch) && strings.Contains(s.String(), want)
-	})
+	synctest.Wait()
+	if s := c.Status(); !refusedWith(s.Refused, streams.SchemaMismatch) || !strings.Contains(s.String(), want) {
+		t.Errorf("%s: the status lacks %q:\n%v", name, want, s)
+	}
 }
 
 func TestIncompatibleTypesAreRejected(t *testing.T) {

@@ -50,6 +50,7 @@ type subscription struct {
 	version      discovery.Version // version of the producer's entry in the last pass
 	withdrawnAt  time.Time         // when the producer stopped announcing the stream; zero if it does
 	retry        retryState
+	rejection    string      // detail of the producer's last rejection
 	syncing      bool        // a catalog sync or a schema request is in flight
 	schema       wire.Schema // the producer's schema; zero means the consumer's schema
 	decoder      any         // decoder for schema; nil means the consumer's codec
@@ -281,7 +282,14 @@ func (s *Service) handleReject(cs *ConsumerSide, code link.Code, detail string) 
 	sub.responded = sub.responded || code != link.CodeUnknownPeer && code != link.CodeStreamSchemaMismatch && code != link.CodeStreamNotFound
 	sub.excluded = sub.excluded || code == link.CodeStreamNoCapacity || code == link.CodeStreamNotAllowed
 	sub.incompatible = sub.incompatible || code == link.CodeStreamNoKeys
-	s.recordFailure(sub, code, detail, true)
+	repeated := detail == sub.rejection
+	sub.rejection = detail
+	if last := sub.retry.last; repeated && code == link.CodeStreamSchemaMismatch && last.Code == code {
+		// Keep the reason from resolveSchema, which names the field. resolveSchema would otherwise log it after every retry.
+		s.recordFailure(sub, code, last.Detail, last.Remote)
+	} else {
+		s.recordFailure(sub, code, detail, true)
+	}
 	if code == link.CodeUnknownPeer && sub.peer != s.self {
 		s.syncCatalog(sub)
 	}
