@@ -22,12 +22,27 @@ func (c *replicaView) silenceLimit(bonds ...groups.Bond) time.Duration {
 	return limit + timeouts.WaiterTurn.ForDisk(timeouts.Latency(d.RoundTrip), d.Sync)
 }
 
-// judgeBlockers returns the verdict on the first waiter ahead of a command, and the time until its silence reaches the limit. If the
-// group has rejected the command, it also records the silence and removes all stale waiters in the background.
-func (c *replicaView) judgeBlockers(ctx context.Context, cmd replica.Command, rejected bool) (first verdict, untilLimit time.Duration) {
+// judgement describes the waiters ahead of a command.
+type judgement struct {
+	first      verdict       // on the first waiter
+	untilLimit time.Duration // until the silence of the first waiter reaches the limit
+	head       queueHead
+	handles    []blocker
+}
+
+// blocker describes the waiters of one handle.
+type blocker struct {
+	turns   []uint64
+	maxStep time.Duration // see silences.observe
+	stale   bool          // the waiters must be removed
+}
+
+// judgeBlockers judges the waiters ahead of a command. It changes nothing.
+func (c *replicaView) judgeBlockers(ctx context.Context, cmd replica.Command) judgement {
+	j := judgement{first: keepWaiter}
 	ahead, held := c.waitStatus(cmd)
 	if ahead.First == 0 || held > 0 {
-		return keepWaiter, 0
+		return j
 	}
 	var handles [][]uint64
 	c.state.inspect(func(m *stateMachine) { handles = m.data.CompetingTurns(&cmd) })
@@ -38,8 +53,10 @@ func (c *replicaView) judgeBlockers(ctx context.Context, cmd replica.Command, re
 	if deadline, ok := ctx.Deadline(); ok {
 		facts.left = time.Until(deadline)
 	}
+	j.head = queueHead{ahead.First, ahead.LastGrant}
 	for _, turns := range handles {
-		s := c.instance.silences.observe(turns[0], queueHead{ahead.First, ahead.LastGrant}, facts.limit-maxSilence/2, rejected)
+		maxStep := facts.limit - maxSilence/2
+		s := c.instance.silences.observe(turns[0], j.head, maxStep, false)
 		facts.silent = s.total
 		if !c.Kind.IsLock() {
 			facts.running, facts.removals = c.IsTurnRunning(turns[0]), s.removals
@@ -52,16 +69,28 @@ func (c *replicaView) judgeBlockers(ctx context.Context, cmd replica.Command, re
 					facts.outage, facts.online = outageWithin(&status, replica.TurnAge(cmd.Turn, now))
 				}
 			}
-			first, untilLimit = judgeWaiter(facts), facts.limit-facts.silent
+			j.first, j.untilLimit = judgeWaiter(facts), facts.limit-facts.silent
 		}
-		if rejected && first == removeWaiter && judgeWaiter(facts) == removeWaiter {
-			c.instance.silences.reset(turns[0], 1)
-			for _, turn := range turns {
-				c.AbandonTurn(engine.QueuedTurn{Turn: turn, Key: cmd.GrantKey(), KeepGrant: true})
-			}
+		j.handles = append(j.handles, blocker{turns, maxStep, j.first == removeWaiter && judgeWaiter(facts) == removeWaiter})
+	}
+	return j
+}
+
+// removeStaleBlockers records the silence of the waiters ahead of a command that the group has rejected, and removes the stale ones
+// in the background.
+func (c *replicaView) removeStaleBlockers(ctx context.Context, cmd replica.Command) judgement {
+	j := c.judgeBlockers(ctx, cmd)
+	for _, b := range j.handles {
+		c.instance.silences.observe(b.turns[0], j.head, b.maxStep, true)
+		if !b.stale {
+			continue
+		}
+		c.instance.silences.reset(b.turns[0], 1)
+		for _, turn := range b.turns {
+			c.AbandonTurn(engine.QueuedTurn{Turn: turn, Key: cmd.GrantKey(), KeepGrant: true})
 		}
 	}
-	return first, untilLimit
+	return j
 }
 
 // outageWithin splits the past period d at the time when a member came online. It returns zeros if the member's bonds to a quorum
@@ -93,7 +122,7 @@ func (c *member) heartbeatsAround(ctx context.Context, cmds ...replica.Command) 
 		if ahead, _ := c.waitStatus(cmd); ahead.First == 0 && (c.Kind.IsLock() || c.silenceLimit() == maxSilence) {
 			continue
 		}
-		if v, _ := c.judgeBlockers(ctx, cmd, false); v == probeWaiter || (v == removeWaiter && cmd.TriesGrant()) {
+		if v := c.judgeBlockers(ctx, cmd).first; v == probeWaiter || (v == removeWaiter && cmd.TriesGrant()) {
 			continue
 		}
 		before = append(before, cmd.Heartbeat())
@@ -112,6 +141,6 @@ func (c *member) removeBlockers(ctx context.Context, cmd *replica.Command, reply
 	}
 	c.sendHeartbeats(ctx, *cmd, 1)
 	if reply.Problem == replica.MustWait {
-		c.judgeBlockers(ctx, *cmd, true)
+		c.removeStaleBlockers(ctx, *cmd)
 	}
 }

@@ -56,7 +56,7 @@ func (c *replicaView) AwaitTurn(ctx context.Context, cmd *replica.Command) error
 			}
 			left = time.Until(resend)
 			if left <= 0 && stale {
-				c.judgeBlockers(ctx, *cmd, true) // the removal and the command can share a sync
+				c.removeStaleBlockers(ctx, *cmd) // the removal and the command can share a sync
 			}
 			if ahead.RespondAt != 0 {
 				left = min(left, time.Duration(ahead.RespondAt-c.Now()))
@@ -88,7 +88,8 @@ func (c *replicaView) AwaitTurn(ctx context.Context, cmd *replica.Command) error
 // resendDelay starts to measure the silence of the waiters ahead of a rejected command, and returns how long the command waits for
 // them. stale reports whether the silence of the first waiter reaches the limit in that time.
 func (c *replicaView) resendDelay(ctx context.Context, cmd replica.Command) (delay time.Duration, stale bool) {
-	if _, untilLimit := c.judgeBlockers(ctx, cmd, true); untilLimit > 0 && untilLimit <= c.silenceLimit()/2 {
+	untilLimit := c.removeStaleBlockers(ctx, cmd).untilLimit
+	if untilLimit > 0 && untilLimit <= c.silenceLimit()/2 {
 		return untilLimit, true
 	}
 	d := c.Delay()
@@ -130,7 +131,7 @@ func (c *member) sendHeartbeats(request context.Context, cmd replica.Command, ro
 			if !ahead.Queued || ahead.SameHandle {
 				return
 			}
-			if v, _ := c.judgeBlockers(c.Lifetime, cmd, false); held <= 0 && v != probeWaiter {
+			if v := c.judgeBlockers(c.Lifetime, cmd).first; held <= 0 && v != probeWaiter {
 				_, _ = c.ExecuteMany(ctx, cmd.Heartbeat()) // after a failure, the client may lose its place
 			}
 			alive = c.Sleep(ctx, time.Until(next))
