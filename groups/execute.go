@@ -18,7 +18,7 @@ import (
 // done first, the error also wraps the context's error, and a command that was already sent may still be applied. On a
 // member that cannot fetch the state, Execute fails with [ErrStuck] after [Consensus.Patience].
 //
-// Under sustained overload, a call that would miss the deadline of ctx is not sent. It fails at its deadline with
+// Under overload, a call that would miss the deadline of ctx is not sent. It fails at its deadline with
 // [ErrNotApplied] and the context's error.
 func (g *Group[C, Q, R]) Execute(ctx context.Context, cmd C) (Result[R], error) {
 	const op = "groups: execute"

@@ -18,6 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/net/link"
+	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // Perform implements engine.Backend. If the member fails, it repeats the exchange at another member as far as the mode allows,
@@ -152,11 +153,11 @@ func (cl *Client) attemptRemote(ctx context.Context, abandon <-chan struct{}, s 
 		return err
 	}
 	if _, isWrite := x.(*exchange.Write); !isWrite && class != remote.Waiting {
-		pass, ok := cl.reads.Enter(ctx, abandon, 0, false)
+		pass, ok := cl.reads.Enter(ctx, abandon, false)
 		if !ok {
 			return &remote.NotStartedError{Cause: remote.ErrAbandoned}
 		}
-		defer func() { cl.reads.Leave(pass, err == nil) }()
+		defer func() { cl.reads.Leave(pass, overload.OutcomeOf(err)) }()
 	}
 	var onChunk func([]byte) error
 	if each != nil {

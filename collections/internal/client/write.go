@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // Execute implements engine.Backend.
@@ -44,13 +45,10 @@ func (cl *Client) Execute(ctx context.Context, cmd replica.Command) (*exchange.R
 // Submit executes the commands of an exchange, each at most once. The commands of earlier calls that have returned are
 // applied before them or never, if the collection deduplicates writes.
 func (cl *Client) Submit(ctx context.Context, x *exchange.Write) error {
-	var waited time.Duration
 	if cl.slots.hasAbandoned.Load() {
-		start := time.Now()
 		if err := cl.fenceAbandoned(ctx); err != nil {
 			return err
 		}
-		waited = time.Since(start)
 	}
 	if r := cl.router.View().Route; cl.passive && r != nil && r.Local != nil { // the group limits these calls
 		return cl.submitAdmitted(ctx, x)
@@ -60,12 +58,12 @@ func (cl *Client) Submit(ctx context.Context, x *exchange.Write) error {
 			return err
 		}
 	}
-	pass, ok := cl.writes.Enter(ctx, cl.Lifetime.Done(), waited, x.Commands[0].IsUpkeep(cl.Kind.IsLock()))
+	pass, ok := cl.writes.Enter(ctx, cl.Lifetime.Done(), x.Commands[0].IsUpkeep(cl.Kind.IsLock()))
 	if !ok {
 		return cl.awaitOnline(ctx)
 	}
 	err := cl.submitAdmitted(ctx, x)
-	cl.writes.Leave(pass, err == nil)
+	cl.writes.Leave(pass, overload.OutcomeOf(err))
 	return err
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/monotime"
 	"github.com/mosaik-go/mosaik/internal/base/sentinel"
+	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // lock implements Lock and KeyedLock. Each held key is a row of a table. A Lock has only the empty key.
@@ -98,7 +99,7 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 	w := waiter{lock: l, key: key}
 	if wait {
 		w.admit(ctx)
-		defer w.leaveBacklog(returned)
+		defer w.leaveBacklog(overload.Failed)
 	}
 	call := engine.QueuedTurn{Turn: l.NewTurn(), Key: key}
 	l.trackCall(call, true)

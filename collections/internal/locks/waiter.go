@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // In an overloaded FIFO queue, the first waiter is always about to time out, so it cannot take a key that becomes free. The waiter
@@ -37,9 +38,8 @@ type waiter struct {
 	left     bool // the latest attempt has left the wait queue
 	rejected bool // the call must not join the wait queue; see admit
 
-	// backlog is set while it counts the call. The other fields are its counts when the call joined.
-	backlog                       *backlog
-	grantsBefore, abandonedBefore int
+	backlog *backlog // set while it counts the call
+	pass    overload.Pass
 }
 
 // attempt executes a command with a Grant.
@@ -61,7 +61,7 @@ func (w *waiter) attempt(ctx context.Context, cmd *replica.Command) (res *exchan
 	}
 	w.latency = max(time.Since(start), minLatency)
 	if res.Token != 0 {
-		w.leaveBacklog(granted)
+		w.leaveBacklog(overload.Served)
 	}
 	return res, nil
 }
@@ -96,11 +96,10 @@ func (w *waiter) await(ctx, waiting context.Context, cmd *replica.Command) error
 		if !w.rejected && time.Until(lastAt) > w.latency {
 			return nil // the latency was overestimated, so the call reenters the queue with the same turn
 		}
-		w.leaveBacklog(timedOut)
+		w.leaveBacklog(overload.Missed)
 		backend.Sleep(waiting, w.timeout+time.Second) // the error needs the context's cause, and callers that loop must not spin
 		return cmp.Or(context.Cause(waiting), groups.ErrClosed)
 	}
-	w.joinBacklog()
 	err := w.awaitTurn(waiting, cmd, checkAt, lastAt)
 	w.busy = w.busy || err == nil
 	now := time.Now()

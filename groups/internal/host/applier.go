@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
+	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // applyTask is a unit of work for the applier: a reset of the state machine, a batch of commands or a function call.
@@ -284,13 +285,9 @@ func (a *applier) recordApplied(part []core.Item, commands, bytes int, user core
 func (a *applier) advanceWindowLocked(items []core.Item, commands int, now, took time.Duration) {
 	w := &a.mailbox.window
 	w.now = now
-	w.releaseApplied(items)
-	w.pacer.applied(commands, took)
-	if now < w.pacer.until { // queued calls also wait for the commands of other members
-		w.lastProgress = now
-	}
+	w.applied(items, commands, took)
 	if !a.cfg.AppliesBatches {
-		a.batchSize = w.pacer.batchSize(now)
+		a.batchSize = int(min(overload.CostSample*time.Duration(commands)/max(took, 1)+1, maxApplyBatch))
 	}
 	a.admitQueuedLocked()
 }

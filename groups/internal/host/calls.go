@@ -46,11 +46,11 @@ type Call struct {
 	abortCause error
 
 	// Group.mu guards the following fields.
-	inWindow   bool  // whether the window counts the call
-	queued     bool  // whether the call is waiting for room in the window
-	size       int   // bytes counted in the window
-	prev, next *Call // links of the window's list
-	times      overload.Call
+	inWindow   bool                  // whether the window counts the call
+	size       int                   // bytes counted in the window
+	prev, next *Call                 // links of the window's list
+	flight     overload.Flight       // set while inWindow
+	entry      overload.Entry[*Call] // the deadline, and the place in the window's queue
 }
 
 // NewCall returns a new Call.
@@ -85,16 +85,12 @@ func (g *Group) Do(ctx context.Context, c *Call) (reusable bool) {
 	c.reset()
 	g.batcher.callers.Add(1)
 	defer g.batcher.callers.Add(-1)
-	c.times = overload.Call{}
-	if deadline, ok := ctx.Deadline(); ok && !bool(c.Upkeep) {
-		c.times.Deadline = deadline.Sub(g.svc.start)
+	c.entry.Call = overload.Call{}
+	// A Feed does not wait for the state machine, so its backlog does not make the Feed late.
+	if deadline, ok := ctx.Deadline(); ok && !bool(c.Upkeep) && !c.Feed {
+		c.entry.Deadline = deadline.Sub(g.svc.start)
 	}
 	g.submit(c)
-	defer func() {
-		if c.Failure == failedLate {
-			g.finishLate(ctx, c)
-		}
-	}()
 	if ctx.Done() == nil {
 		<-c.done
 	} else {

@@ -296,7 +296,7 @@ func TestPanicInApply(t *testing.T) {
 func queuedCalls(g *Group) int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return len(g.mailbox.window.queue) - g.mailbox.window.first
+	return g.mailbox.window.queue.Len()
 }
 
 // After runtime.Goexit in Apply, Close and Join must not mistake a slow store for a busy state machine.

@@ -251,7 +251,7 @@ func (l *loop) setStuck(s *transfer.Stuck) {
 func (g *Group) expireQueuedLocked(now time.Duration) (expired []*Call, failure core.Failure, cause error) {
 	before := now - g.cfg.Engine.Patience
 	if !g.mailbox.window.blocked {
-		if len(g.mailbox.window.queue) > 0 && g.Transferring() {
+		if g.mailbox.window.queue.Len() > 0 && g.Transferring() {
 			g.mailbox.window.lastProgress = now
 		}
 		if g.mailbox.window.lastProgress > before {

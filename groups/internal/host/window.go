@@ -1,7 +1,7 @@
 package host
 
 import (
-	"slices"
+	"math"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
@@ -9,57 +9,60 @@ import (
 )
 
 // window limits this member's calls in flight by count and by size, so that the limits of the engine's session are
-// never exceeded. Further calls wait in a FIFO queue. A call that has waited for Config.Patience fails as overloaded,
+// never exceeded. Further calls wait in a queue. A call that has waited for Config.Patience fails as overloaded,
 // unless earlier calls were committed or in transit during that time.
 //
-// Under overload, the window drops the queued calls that would miss their deadlines. Group.mu guards the window.
+// Under overload, the queue also holds the calls that would miss their deadlines. Group.mu guards the window.
 type window struct {
 	maxCalls int
 	maxBytes int
 
-	calls   int     // number of calls in flight
-	bytes   int     // total size of their payloads
-	head    *Call   // unordered list of the calls in flight
-	queue   []*Call // calls waiting for room
-	first   int     // index of the first waiting call in queue
-	blocked bool    // no calls are admitted, because the member is stuck
+	calls   int                   // number of calls in flight
+	bytes   int                   // total size of their payloads
+	head    *Call                 // unordered list of the calls in flight
+	queue   overload.Queue[*Call] // calls that wait for room, or for a smaller backlog
+	blocked bool                  // no calls are admitted, because the member is stuck
 
 	loopBlocked bool // no calls are admitted, because the loop is blocked; see watchdog
 
 	detached     core.Load     // released calls that the engine's session still holds
 	lastProgress time.Duration // time at which calls were last committed or in transit
 
-	now      time.Duration // set before calls are admitted
-	pacer    pacer
-	detector overload.Detector
+	now   time.Duration // set before calls are admitted
+	pacer overload.Pacer
 }
 
-// admit adds the call to the window. If the window is full, it queues the call and returns false.
+// admit adds the call to the window. If the call has to wait, it queues the call and returns false.
 func (w *window) admit(c *Call) bool {
-	position := len(w.queue)
-	if c.Upkeep {
-		position = w.first
-		for position < len(w.queue) && w.queue[position].Upkeep {
-			position++
-		}
+	if w.queue.Len() == 0 {
+		w.pacer.ForgetIfDrained()
 	}
-	if w.first < position || !w.fits(c) {
-		c.queued = true
-		w.queue = slices.Insert(w.queue, position, c)
-		return false
+	c.entry.Weight = c.Count
+	if w.fits(c) && w.queue.Bypasses(w.now, c.entry.Call, w.backlog()) {
+		w.add(c)
+		return true
 	}
-	w.add(c)
-	return true
+	c.entry.Value = c
+	w.queue.Add(&c.entry, c.Upkeep)
+	return false
+}
+
+// backlog counts each detached call as one command, because its size is unknown.
+func (w *window) backlog() overload.Backlog {
+	return w.pacer.Backlog(w.detached.Calls, w.queue.LateWork())
+}
+
+func (w *window) hasRoom() bool {
+	return !w.blocked && !w.loopBlocked && w.calls+w.detached.Calls < w.maxCalls
 }
 
 func (w *window) fits(c *Call) bool {
-	calls, bytes := w.calls+w.detached.Calls, w.bytes+w.detached.Bytes
-	return !w.blocked && !w.loopBlocked && calls < w.maxCalls && (bytes+len(c.Payload) <= w.maxBytes || calls == 0) &&
-		(c.Feed || w.pacer.allows(w.now, c.times, calls)) // a Feed does not wait for the state machine
+	alone := w.calls+w.detached.Calls == 0
+	return w.hasRoom() && (alone || w.bytes+w.detached.Bytes+len(c.Payload) <= w.maxBytes)
 }
 
 func (w *window) add(c *Call) {
-	c.times.Started = w.now
+	c.flight = w.pacer.Start(w.now, c.Count)
 	w.calls++
 	c.size = len(c.Payload)
 	w.bytes += c.size
@@ -78,6 +81,7 @@ func (w *window) release(c *Call) {
 		return // already removed by drain
 	}
 	c.inWindow = false
+	w.pacer.Finish(c.flight)
 	w.calls--
 	w.bytes -= c.size
 	if c.prev != nil {
@@ -91,98 +95,65 @@ func (w *window) release(c *Call) {
 	c.prev, c.next = nil, nil
 }
 
-// releaseApplied removes the local calls among a batch of applied items. The pacer sees all of them as in flight, or it would cut its
-// limit to the few calls that were not in the batch.
-func (w *window) releaseApplied(items []core.Item) {
-	for i := range items {
-		if c := items[i].Call; c != nil {
-			w.served(c.Host.(*Call))
-			w.lastProgress = w.now
+// committed records tasks for the applier.
+func (w *window) committed(tasks []applyTask) {
+	for i := range tasks {
+		for j := range tasks[i].run.Items {
+			it := &tasks[i].run.Items[j]
+			var local *overload.Flight
+			if it.Call != nil && it.Call.Host.(*Call).inWindow {
+				local = &it.Call.Host.(*Call).flight
+			}
+			w.pacer.Committed(w.now, it.Count, local)
 		}
 	}
+}
+
+// applied removes the local calls among a batch of applied items.
+func (w *window) applied(items []core.Item, commands int, took time.Duration) {
 	for i := range items {
 		if c := items[i].Call; c != nil {
 			w.release(c.Host.(*Call))
+			w.lastProgress = w.now
 		}
 	}
+	if w.queue.LateWork() > 0 { // these calls also wait for the commands of other members
+		w.lastProgress = w.now
+	}
+	w.pacer.Applied(commands, took)
 }
 
-// served records that a call in flight has its result. It must be called before release.
-func (w *window) served(c *Call) {
-	if c.times.Timeout > 0 {
-		w.detector.Served(w.now, c.times)
-		w.pacer.served(w.now, c.times, w.calls+w.detached.Calls)
-	} else if c.Upkeep { // these calls count toward the limit, and could otherwise occupy it forever
-		w.pacer.served(w.now, overload.Call{Timeout: w.pacer.timeout, Started: w.now}, w.calls+w.detached.Calls)
-	}
+// withdraw removes a queued call whose caller has stopped waiting, and reports whether overload has made it miss its deadline.
+func (w *window) withdraw(c *Call) (rejected bool) {
+	rejected = c.entry.Late() && w.now >= c.entry.Deadline && w.now-w.lastProgress <= c.entry.Timeout
+	w.queue.Remove(&c.entry)
+	return rejected
 }
 
-// abandoned records that the caller has stopped waiting, and reports whether overload has made the call miss its deadline.
-func (w *window) abandoned(c *Call) bool {
-	if c.times.Timeout == 0 || w.now < c.times.Deadline || w.now-w.lastProgress > c.times.Timeout {
-		return false
-	}
-	paced := w.pacer.paces(w.now, c.times)
-	if c.queued {
-		c.times.Started = w.now
-	}
-	if paced || (c.inWindow && c.times.Started > c.Since) {
-		w.detector.Missed(w.now, c.times)
-	}
-	return paced || w.detector.Overloaded(w.now)
-}
-
-// admitQueued admits as many queued calls as fit and appends them to out. It drops calls that were canceled,
-// and calls that would miss their deadlines.
+// admitQueued admits as many queued calls as may start, and appends them to out.
 func (w *window) admitQueued(out []*Call) []*Call {
-	for w.first < len(w.queue) {
-		c := w.queue[w.first]
-		if !c.completed.Load() {
-			if !w.fits(c) {
-				break
-			}
-			if w.detector.Skip(w.now, c.times) {
-				c.complete(0, failedLate, nil)
-			} else {
-				w.add(c)
-				out = append(out, c)
-			}
+	for w.hasRoom() {
+		e := w.queue.Next(w.now, w.backlog())
+		if e == nil || !w.fits(e.Value) {
+			break
 		}
-		w.pop()
+		w.queue.Remove(e)
+		w.add(e.Value)
+		out = append(out, e.Value)
 	}
 	return out
 }
 
-func (w *window) pop() {
-	w.queue[w.first].queued = false
-	w.queue[w.first] = nil
-	w.first++
-	if w.first == len(w.queue) {
-		w.queue, w.first = recycle(w.queue), 0
-	} else if w.first > 1024 && w.first > len(w.queue)/2 {
-		n := copy(w.queue, w.queue[w.first:])
-		clear(w.queue[n:])
-		w.queue, w.first = w.queue[:n], 0
-	}
-}
-
 // expire removes the queued calls that were made at or before the given time and appends them to out.
 func (w *window) expire(before time.Duration, out []*Call) []*Call {
-	for i := w.first; i < len(w.queue); i++ {
-		c := w.queue[i]
-		if !c.completed.Load() {
-			if c.Since > before && c.Upkeep {
-				continue // it may have passed older calls
-			}
-			if c.Since > before {
-				break
-			}
-			out = append(out, c)
+	first := len(out)
+	for _, e := range w.queue.Entries() {
+		if e.Value.Since <= before {
+			out = append(out, e.Value)
 		}
-		kept := copy(w.queue[w.first+1:], w.queue[w.first:i])
-		w.queue[w.first] = c
-		w.pop()
-		i = w.first + kept - 1 // pop may have moved the queue
+	}
+	for _, c := range out[first:] {
+		w.queue.Remove(&c.entry)
 	}
 	return out
 }
@@ -205,7 +176,7 @@ func (w *window) drain() (in, waiting []*Call) {
 	for _, c := range in {
 		c.prev, c.next, c.inWindow = nil, nil, false
 	}
-	waiting = append(waiting, w.queue[w.first:]...)
+	waiting = w.expire(math.MaxInt64, nil)
 	*w = window{maxCalls: w.maxCalls, maxBytes: w.maxBytes}
 	return in, waiting
 }

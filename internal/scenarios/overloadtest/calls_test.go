@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
@@ -113,20 +114,83 @@ func TestOverloadedStateMachine(t *testing.T) {
 		{8, 1000, 4, 2 * ms, ms, 200 * ms},
 		{1, 1000, 4, 100 * ms, 20 * ms, 2 * time.Second},
 		{8, 120, 7, 2 * ms, ms, 130 * ms},     // the first call times out only after five timeouts
-		{1, 1000, 7, 800 * ms, ms, 2400 * ms}, // each correction of the limit takes a third of the timeout
+		{1, 1000, 7, 800 * ms, ms, 2400 * ms}, // a third of the timeout passes before a command is committed
 		{8, 200, 7, 800 * ms, time.Second, 9 * time.Second},
+		{8, 1000, 7, 150 * ms, ms, time.Second}, // the commands in transit alone could use up the timeout
 	} {
 		simulate(t, fmt.Sprint(c.handles, c.percent, c.rtt), func(t *testing.T, l *lab) {
 			if i > 0 {
 				tier.Need(t, tier.CI, "needs many nodes or calls")
 			}
 			_, calls := joinSlow(l, c.handles, c.rtt, c.sync)
+			var rejecting atomic.Pointer[mosaik.Network] // the member that has most recently rejected a call
+			for i, call := range calls {
+				calls[i] = func(ctx context.Context) error {
+					err := call(ctx)
+					if errors.Is(err, groups.ErrNotApplied) {
+						rejecting.Store(l.servers[2+i])
+					}
+					return err
+				}
+			}
 			expectGoodput(t, l, calls, int(time.Second/applyTime), c.percent, c.warmUp, c.timeout)
-			if g := l.servers[2].Status().Groups[0]; !slices.Contains(g.NoteCodes, status.CodeOverloaded) {
+			if g := rejecting.Load().Status().Groups[0]; !slices.Contains(g.NoteCodes, status.CodeOverloaded) {
 				t.Errorf("the status does not report the overload: %q", g.Notes)
 			}
 		})
 	}
+}
+
+// Either member alone could use the whole capacity, but neither starves the other.
+func TestOverloadedMembersGetSimilarShares(t *testing.T) {
+	tier.Need(t, tier.CI, "makes 7,000 calls")
+	simulate(t, "", func(t *testing.T, l *lab) {
+		const timeout = time.Second
+		_, calls := joinSlow(l, 2, 80*ms, ms)
+		var first *tally
+		var earlier sync.WaitGroup
+		earlier.Go(func() {
+			offerCalls(l, calls[:1], 200, timeout, 14*timeout)
+			first = offerCalls(l, calls[:1], 200, timeout, 6*timeout)
+		})
+		time.Sleep(4 * timeout)
+		offerCalls(l, calls[1:], 200, timeout, 10*timeout)
+		second := offerCalls(l, calls[1:], 200, timeout, 6*timeout)
+		earlier.Wait()
+		time.Sleep(timeout)
+		t.Logf("%v; %v", first, second)
+		if min(first.succeeded.Load(), second.succeeded.Load()) < 150 {
+			t.Error("want a quarter of the capacity for each member")
+		}
+	})
+}
+
+// The margin of a call grows with the commands of the late calls, not with their number.
+func TestOverloadedByBatches(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		g, _ := joinSlow(l, 1, 2*ms, ms)
+		batch := make([]time.Duration, 10)
+		call := func(ctx context.Context) error {
+			_, err := g.ExecuteMany(ctx, batch...)
+			return err
+		}
+		expectGoodput(t, l, []func(context.Context) error{call}, int(time.Second/applyTime)/len(batch), 200, 4, 1050*ms)
+	})
+}
+
+// A stall makes the first calls slow. The calls that have waited for room behind them are still in time.
+func TestBurstBeyondWindowDuringStall(t *testing.T) {
+	tier.Need(t, tier.CI, "makes 2,000 calls")
+	simulate(t, "", func(t *testing.T, l *lab) {
+		s := openGroup(l, 1)
+		l.setSync(1500 * ms)
+		time.AfterFunc(100*ms, func() { l.setSync(ms) })
+		c := offerCalls(l, s.calls, 40_000, 2500*ms, 75*ms)
+		time.Sleep(3 * time.Second)
+		if c.rejected.Load()+c.other.Load() > 0 {
+			t.Error(c)
+		}
+	})
 }
 
 // Calls that a plain queue would serve in time are not rejected.
@@ -185,8 +249,8 @@ func measureCapacity(l *lab, calls []func(context.Context) error, duration time.
 // On a slow disk, the limits on the calls in flight are the bottleneck.
 func TestOverloadedWrites(t *testing.T) {
 	tier.Need(t, tier.CI, "makes 200,000 calls")
-	// The latencies are those at half of the capacity, where a client's writes also wait for their batch.
-	for name, latency := range map[string]time.Duration{"replica": 800 * ms, "client": 1200 * ms} {
+	const latency = 800 * ms
+	for _, name := range []string{"replica", "client"} {
 		simulate(t, name, func(t *testing.T, l *lab) {
 			m := serve(l, "m", collections.NewMap[string, int])[0]
 			n, put := l.servers[0], m.Put
@@ -200,13 +264,24 @@ func TestOverloadedWrites(t *testing.T) {
 			}}
 			must(0, calls[0](l.ctx))
 			l.setSync(400 * ms)
-			// A client's throughput varies by a third with the phase between its batches and the syncs, even without deadlines.
-			// A measurement in a good phase is therefore limited to 1,024 calls in flight at that latency.
-			capacity := min(measureCapacity(l, calls, 3*latency), int(1024/latency.Seconds()))
+			capacity := measureCapacity(l, calls, 3*latency)
 			expectGoodput(t, l, calls, capacity, 250, 4, 3*latency)
 			if s := fmt.Sprintf("%#v", n.Status()); !strings.Contains(s, "is overloaded") {
 				t.Error("the status does not report the overload")
 			}
+		})
+	}
+}
+
+// A client's link is the bottleneck, so far fewer writes than it may have in flight use up their timeout.
+func TestOverloadedUplink(t *testing.T) {
+	tier.Need(t, tier.CI, "makes 10,000 calls")
+	for _, percent := range []int{200, 1000} {
+		simulate(t, fmt.Sprint(percent), func(t *testing.T, l *lab) {
+			s := openNarrowClients(l, 1)
+			s.settle(l, 20*ms)
+			s.setCost(10 * ms)
+			expectGoodput(t, l, s.calls, 90, percent, 14, 500*ms)
 		})
 	}
 }

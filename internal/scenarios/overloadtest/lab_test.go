@@ -33,6 +33,7 @@ type lab struct {
 	servers []*mosaik.Network
 	disks   []*slowdisk.Store
 	running []*mosaik.Network
+	link    simnet.Link // set by the latest move
 	tasks   sync.WaitGroup
 }
 
@@ -73,10 +74,10 @@ func (l *lab) kill(n *mosaik.Network) {
 
 // move sets the round trip between a node and all others.
 func (l *lab) move(n *mosaik.Network, rtt time.Duration) {
+	l.link = simnet.Link{Delay: max(rtt/2, ms), Jitter: ms / 2}
 	for _, o := range l.running {
-		link := simnet.Link{Delay: max(rtt/2, ms), Jitter: ms / 2}
-		l.SetLink(n.ID(), o.ID(), link)
-		l.SetLink(o.ID(), n.ID(), link)
+		l.SetLink(n.ID(), o.ID(), l.link)
+		l.SetLink(o.ID(), n.ID(), l.link)
 	}
 }
 

@@ -1,0 +1,105 @@
+package overload
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+const ms = time.Millisecond
+
+func TestInTime(t *testing.T) {
+	const timeout = time.Second
+	for name, c := range map[string]struct {
+		backlog Backlog
+		waited  time.Duration
+		late    int
+		want    bool
+	}{
+		"an unknown cost":                  {Backlog{Work: 1000}, 0, 0, true},
+		"a backlog that just fits":         {Backlog{Work: 99, Cost: 10 * ms}, 0, 0, true},
+		"one call more":                    {Backlog{Work: 100, Cost: 10 * ms}, 0, 0, false},
+		"the margin of a small excess":     {Backlog{Work: 89, Reserve: 89, Cost: 10 * ms}, 0, 10, true},
+		"the margin of a larger excess":    {Backlog{Work: 89, Reserve: 89, Cost: 10 * ms}, 0, 11, false},
+		"the margin has a limit":           {Backlog{Work: 49, Reserve: 49, Cost: 10 * ms}, 0, 1000, true},
+		"a backlog beyond that limit":      {Backlog{Work: 50, Reserve: 50, Cost: 10 * ms}, 0, 1000, false},
+		"a call that is alone":             {Backlog{Cost: time.Hour}, 0, 1000, true},
+		"a new call with a short timeout":  {Backlog{Work: 9, Latency: time.Hour}, 0, 1000, true},
+		"a latency that just fits":         {Backlog{Work: 9, Latency: 400 * ms}, 600 * ms, 0, true},
+		"a call that has waited too long":  {Backlog{Work: 9, Latency: 400 * ms}, 601 * ms, 0, false},
+		"the latency also gets its margin": {Backlog{Work: 9, Latency: 400 * ms}, 301 * ms, 1000, false},
+	} {
+		if got := c.backlog.inTime(c.waited, Call{timeout, timeout, 1}, c.late); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
+// Late calls wait behind all others, and the one with the most time left starts first when the backlog has shrunk.
+func TestQueueOrder(t *testing.T) {
+	var q Queue[string]
+	add := func(name string, timeout time.Duration, isUpkeep Upkeep) {
+		q.Add(&Entry[string]{Call: Call{timeout, timeout, 1}, Value: name}, isUpkeep)
+	}
+	drain := func(b Backlog) (started []string) {
+		for e := q.Next(0, b); e != nil; e = q.Next(0, b) {
+			q.Remove(e)
+			started = append(started, e.Value)
+		}
+		return started
+	}
+	add("short", 100*ms, false)
+	add("longer", 200*ms, false)
+	add("long", time.Hour, false)
+	add("unlimited", 0, false)
+	add("upkeep", 0, true)
+	if got, want := drain(Backlog{Work: 100, Cost: 10 * ms}), []string{"upkeep", "long", "unlimited"}; !slices.Equal(got, want) || q.LateWork() != 2 {
+		t.Errorf("started %v with %d late calls, want %v", got, q.LateWork(), want)
+	}
+	if got, want := drain(Backlog{Work: 1, Cost: 10 * ms}), []string{"longer", "short"}; !slices.Equal(got, want) || q.LateWork() != 0 {
+		t.Errorf("started %v with %d late calls, want %v", got, q.LateWork(), want)
+	}
+}
+
+func TestMeter(t *testing.T) {
+	type result struct {
+		at, timeout time.Duration
+		outcome     Outcome
+		late        int
+	}
+	slow := []result{{100 * ms, time.Second, Served, 0}, {200 * ms, time.Second, Served, 0}}
+	miss := result{time.Second, time.Second, Missed, 0}
+	for name, c := range map[string]struct {
+		results []result // of calls that all start at zero, after the slow ones
+		want    time.Duration
+	}{
+		"no miss":                     {nil, 0},
+		"a miss":                      {[]result{miss}, 100 * ms},
+		"a failure":                   {[]result{{time.Second, time.Second, Failed, 0}}, 0},
+		"a timeout below the latency": {[]result{{200 * ms, 50 * ms, Missed, 0}}, 0},
+		"a wider spacing":             {[]result{miss, {1500 * ms, time.Hour, Served, 1}}, 100 * ms},
+		"no call is late":             {[]result{miss, {1500 * ms, time.Hour, Served, 0}}, 0},
+	} {
+		m := meter{backlog: Backlog{Work: 1}} // one call stays in flight
+		for _, r := range append(slices.Clone(slow), c.results...) {
+			m.backlog.Work++
+			m.finish(r.at, Pass{Call: Call{r.timeout, r.timeout, 1}}, r.outcome, r.late)
+		}
+		if m.backlog.Cost != c.want {
+			t.Errorf("%s: the cost is %v, want %v", name, m.backlog.Cost, c.want)
+		}
+	}
+}
+
+// A call that starts just before a result has not waited for all of it, so its latency would give half of the cost.
+func TestMeterMeasuresBetweenResults(t *testing.T) {
+	var m meter
+	first := m.start(ms, Call{})
+	second := m.start(100*ms, Call{})
+	m.start(100*ms, Call{})
+	m.finish(101*ms, first, Served, 0)
+	m.finish(201*ms, second, Served, 0)
+	if m.spacing != 100*ms {
+		t.Errorf("the spacing is %v", m.spacing)
+	}
+}

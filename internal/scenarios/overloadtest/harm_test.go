@@ -1,0 +1,86 @@
+package overloadtest
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+)
+
+// Once a disturbance is over, the control serves every call that a plain queue serves.
+func TestNoEstimateOutlivesItsCause(t *testing.T) {
+	const timeout = time.Second
+	for _, c := range []struct {
+		name    string
+		rtt     time.Duration
+		rate    int
+		disturb func(*lab, service)
+	}{
+		{"two slow commands", 30 * ms, 200, func(l *lab, s service) {
+			s.setCost(600 * ms)
+			must(0, s.calls[0](l.ctx))
+			must(0, s.calls[0](l.ctx))
+			s.setCost(20 * time.Microsecond)
+			time.Sleep(time.Minute)
+		}},
+		{"a slow phase", 40 * ms, 100, func(l *lab, s service) {
+			s.setCost(400 * ms)
+			offerCalls(l, s.calls[1:], 100, timeout, 3*timeout)
+			s.setCost(5 * time.Microsecond)
+			offerCalls(l, s.calls[1:], 100, timeout, timeout)
+		}},
+		{"a pause beside a bulk load", 2 * ms, 20, func(l *lab, s service) {
+			s.setCost(10 * ms)
+			for range 40 {
+				l.every(time.Microsecond, func() { s.calls[0](l.ctx) })
+			}
+			offerCalls(l, s.calls[1:], 20, timeout, 2*timeout)
+			s.setCost(800 * ms)
+			time.AfterFunc(20*ms, func() { s.setCost(10 * ms) })
+			offerCalls(l, s.calls[1:], 20, timeout, recoveryTimeouts*timeout)
+		}},
+	} {
+		simulate(t, c.name, func(t *testing.T, l *lab) {
+			if c.rtt != 30*ms {
+				tier.Need(t, tier.CI, "is a variant of the slow commands")
+			}
+			s := openGroup(l, 2)
+			s.settle(l, c.rtt)
+			c.disturb(l, s)
+			after := offerCalls(l, s.calls[1:], c.rate, timeout, 3*timeout)
+			time.Sleep(3 * timeout)
+			if after.rejected.Load()+after.other.Load() > 0 {
+				t.Error(after)
+			}
+		})
+	}
+}
+
+// Workers take turns on a key, whose holder sometimes stalls for a whole timeout. Each stall costs every worker at most one call.
+func TestRareStallsOfLock(t *testing.T) {
+	tier.Need(t, tier.CI, "makes thousands of calls")
+	const workers, hold, timeout = 12, 20 * ms, time.Second
+	simulate(t, "", func(t *testing.T, l *lab) {
+		s := openLockClients(l, 1)
+		s.setCost(hold)
+		var failed atomic.Int64
+		for range workers {
+			l.every(hold, func() {
+				if _, err := l.timed(timeout, s.calls[0]); err != nil {
+					failed.Add(1)
+				}
+			})
+		}
+		for stall := range 12 {
+			time.Sleep(2 * timeout)
+			s.setCost(timeout)
+			time.Sleep(timeout / 2)
+			s.setCost(hold)
+			time.Sleep(2 * timeout)
+			if n := failed.Swap(0); n > workers {
+				t.Errorf("stall %d has cost %d calls", stall, n)
+			}
+		}
+	})
+}
