@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -126,7 +127,9 @@ func (x *load) run(l *lab, s service, sc scale, control bool) [][]*callResult {
 			if p.mixed {
 				timeout = []time.Duration{sc.latency / 2, timeout, timeout, timeout, 2 * timeout}[rng.IntN(5)]
 			}
-			if timeout >= sc.timeout {
+			// If the capacity rises during its timeout, a call says nothing about either phase.
+			seesRise := i+1 < len(x.phases) && x.phases[i+1].cost < p.cost && time.Until(end) < timeout
+			if timeout >= sc.timeout && !seesRise {
 				results[i] = append(results[i], r)
 			}
 			calls.Go(func() {
@@ -180,36 +183,58 @@ type withoutDeadline struct{ context.Context }
 
 func (withoutDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
 
-// compare returns the harm that the control has done in a phase. The runs differ in the order of their goroutines, which may cost
-// a call at the limit of its timeout.
-func compare(plain, control []*callResult) (harm string) {
-	const noise = 1
-	withPlain, withControl, stale := 0, 0, 0
+// score counts the calls of a phase in some pairs of runs.
+type score struct {
+	pairs, calls   int
+	plain, control int // served calls
+	stale          int // settled calls that only the plain queue has served
+}
+
+func (s *score) add(plain, control []*callResult) {
+	s.pairs++
+	s.calls += len(plain)
 	for i := range plain {
 		if plain[i].served {
-			withPlain++
+			s.plain++
 		}
 		if control[i].served {
-			withControl++
+			s.control++
 		} else if plain[i].served && plain[i].settled {
-			stale++
+			s.stale++
 		}
 	}
-	counts := fmt.Sprintf("of %d calls, the plain queue serves %d and the control %d", len(plain), withPlain, withControl)
+}
+
+// harm describes the harm that the control has done. The runs differ in the order of their goroutines, which may cost each of them
+// one call at the limit of its timeout.
+func (s score) harm() string {
+	noise := s.pairs
 	switch {
-	case withPlain*100 >= len(plain)*99 && (withControl+noise)*100 < len(plain)*99:
-		return counts + ", want 99%"
-	case (withControl+noise)*10 < withPlain*9:
-		return counts + ", want 90% of the plain queue"
-	case stale > noise:
-		return fmt.Sprintf("%s; %d are rejected long after the overload", counts, stale)
+	case s.plain*100 >= s.calls*99 && (s.control+noise)*100 < s.calls*99:
+		return "want 99%"
+	case (s.control+noise)*10 < s.plain*9:
+		return "want 90% of the plain queue"
+	case s.stale > noise:
+		return "want no rejection long after the overload"
 	}
 	return ""
 }
 
-// maxPlainRuns limits the runs of a load without the control. Their results vary with the order of concurrent calls, so the
-// control, which has only one run, must match the worst of them in each phase.
-const maxPlainRuns = 4
+// sketch shows the results of a phase in the order of the calls, with a dot for each that was served.
+func sketch(calls []*callResult) string {
+	marks := make([]byte, len(calls))
+	for i, r := range calls {
+		marks[i] = 'x'
+		if r.served {
+			marks[i] = '.'
+		}
+	}
+	return string(marks)
+}
+
+// maxPairs limits the pairs of runs of a load. Results vary with the order of concurrent calls and the phases of the disks, so a load
+// is repeated while the sum of its results shows harm.
+const maxPairs = 10
 
 // TestRandomLoads runs each load with and without the overload control, which must do no harm.
 func TestRandomLoads(t *testing.T) {
@@ -229,21 +254,26 @@ func TestRandomLoads(t *testing.T) {
 				s.settle(l, x.rtt)
 				sc = cmp.Or(sc, x.measure(l, s, kind.name == "lock"))
 				results = x.run(l, s, sc, control)
+				for i, calls := range results {
+					t.Logf("%v: %s", x.phases[i], sketch(calls))
+				}
 			})
 			return results
 		}
-		control, harms := run(true), make(map[int]string)
-		for attempt := 0; attempt == 0 || (len(harms) > 0 && attempt < maxPlainRuns); attempt++ {
-			for i, plain := range run(false) {
-				if harm := compare(plain, control[i]); harm == "" {
-					delete(harms, i)
-				} else if attempt == 0 {
-					harms[i] = harm
-				}
+		scores := make([]score, len(x.phases))
+		for range maxPairs {
+			control, plain := run(true), run(false)
+			for i := range scores {
+				scores[i].add(plain[i], control[i])
+			}
+			if !slices.ContainsFunc(scores, func(s score) bool { return s.harm() != "" }) {
+				break
 			}
 		}
-		for i, harm := range harms {
-			t.Errorf("seed %d: %s, %d callers, round trip %v, %+v\nphase %d, %v: %s", seed, kind.name, x.callers, x.rtt.Round(ms), sc, i, x.phases[i], harm)
+		for i, s := range scores {
+			if harm := s.harm(); harm != "" {
+				t.Errorf("seed %d: %s, %d callers, round trip %v, %+v\nphase %d, %v: %+v; %s", seed, kind.name, x.callers, x.rtt.Round(ms), sc, i, x.phases[i], s, harm)
+			}
 		}
 	}
 }
