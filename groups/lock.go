@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 )
@@ -17,8 +18,15 @@ type machineLock struct {
 	waiters []chan struct{} // blocked readers; unlock grants the lock by sending on each buffered channel
 }
 
-// lock acquires the write lock. It waits for current readers, and blocks new readers until unlock.
-func (l *machineLock) lock() { l.rw.Lock() }
+// lock acquires the write lock. It waits for current readers, and blocks new readers until unlock. It returns how long it has waited.
+func (l *machineLock) lock() time.Duration {
+	if l.rw.TryLock() {
+		return 0
+	}
+	start := time.Now()
+	l.rw.Lock()
+	return time.Since(start)
+}
 
 // unlock releases the write lock and grants the read lock to all waiters, so that the writer cannot starve them.
 func (l *machineLock) unlock() {

@@ -10,7 +10,6 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
-	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // applyTask is a unit of work for the applier: a reset of the state machine, a batch of commands or a function call.
@@ -119,7 +118,8 @@ type applier struct {
 	marks   []*mark        // marks that are not reached yet
 	audit   *mergeAudit    // nil unless this member has led a history that is merging into another
 
-	batchSize int // see pacer.batchSize; zero means maxApplyBatch
+	batchSize int           // see Pacer.BatchSize; zero means maxApplyBatch
+	waited    time.Duration // time for which the latest batch has waited for queries
 }
 
 // run executes tasks until the queue is empty. It returns true if the caller must become the loop to report progress to
@@ -224,7 +224,7 @@ func (a *applier) applyPart(part []core.Item, term uint64, commands, bytes int) 
 		start = time.Now()
 	}
 	before, failed := a.svc.now(), false
-	panics.Handle(func() { a.machine.Apply(part, term) }, func(p *panics.Panic) {
+	panics.Handle(func() { a.waited = a.machine.Apply(part, term) }, func(p *panics.Panic) {
 		failed = true
 		failure := a.cfg.PanicError(p.Value, p.Stack)
 		applied, count, user := a.locatePanic(failure, part)
@@ -287,7 +287,7 @@ func (a *applier) advanceWindowLocked(items []core.Item, commands int, now, took
 	w.now = now
 	w.applied(items, commands, took)
 	if !a.cfg.AppliesBatches {
-		a.batchSize = int(min(overload.CostSample*time.Duration(commands)/max(took, 1)+1, maxApplyBatch))
+		a.batchSize = w.pacer.BatchSize((took-a.waited)/time.Duration(max(commands, 1)), maxApplyBatch)
 	}
 	a.admitQueuedLocked()
 }

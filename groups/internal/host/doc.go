@@ -47,7 +47,7 @@
 //	group.go, close.go          the life cycle of a group
 //	leave.go, remove.go         leaving, and removing other members
 //	mailbox.go, window.go       the engine's input queue, and the limit on calls in flight
-//	pacer.go, overload.go       calls with deadlines under overload
+//	overload.go                 calls with deadlines under overload
 //	loop.go, batching.go        the event loop
 //	roles.go                    the goroutines of the loop and of the applier
 //	applier.go                  the apply queue and the applier

@@ -181,10 +181,10 @@ type sumMachine struct {
 	reset int
 }
 
-func (m *sumMachine) Apply(items []core.Item, _ uint64) {
+func (m *sumMachine) Apply(items []core.Item, _ uint64) (waited time.Duration) {
 	if !m.busy.TryLock() {
 		m.t.Error("the state machine is called concurrently")
-		return
+		return 0
 	}
 	defer m.busy.Unlock()
 	for _, it := range items {
@@ -200,6 +200,7 @@ func (m *sumMachine) Apply(items []core.Item, _ uint64) {
 			*it.Call.Host.(*Call).Results.(*uint64) = m.sum
 		}
 	}
+	return 0
 }
 
 func (m *sumMachine) LocatePanic(failure error, _ []core.Item) core.Index {

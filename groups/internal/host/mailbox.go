@@ -74,7 +74,7 @@ func (m *mailbox) drain(b *batch) bool {
 	return true
 }
 
-// submit adds a call to the batch. If the window is full, it queues the call and returns false.
+// submit adds a call to the batch. If the window does not admit the call yet, it queues the call and returns false.
 func (m *mailbox) submit(c *Call) bool {
 	if !m.window.admit(c) {
 		return false

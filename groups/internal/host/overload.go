@@ -16,7 +16,7 @@ func (g *Group) withdrawLocked(c *Call) {
 	g.admitQueuedLocked() // the next call may be smaller, or need less margin
 }
 
-// OverloadNote describes the calls that were recently dropped. It returns an empty string if there are none.
+// OverloadNote describes the calls that were recently rejected. It returns an empty string if there are none.
 func (g *Group) OverloadNote() string {
 	n := g.rejected.Recent()
 	if n == 0 {

@@ -16,8 +16,9 @@ import (
 
 // StateMachine is the driver's view of the typed state machine. Apply is called by one goroutine at a time.
 type StateMachine interface {
-	// Apply applies the items in order. For an item with a Call, it sets the Call's Results or Rejected.
-	Apply(items []core.Item, term uint64)
+	// Apply applies the items in order. For an item with a Call, it sets the Call's Results or Rejected. It returns how long it has
+	// waited for queries.
+	Apply(items []core.Item, term uint64) (waited time.Duration)
 
 	// LocatePanic returns the index of the command at which the last Apply of these items panicked, and records it in
 	// failure. If several commands were applied as a batch, it returns the index of the first of them. All earlier

@@ -12,7 +12,7 @@ import (
 // never exceeded. Further calls wait in a queue. A call that has waited for Config.Patience fails as overloaded,
 // unless earlier calls were committed or in transit during that time.
 //
-// Under overload, the queue also holds the calls that would miss their deadlines. Group.mu guards the window.
+// Under overload, the queue also holds back the calls that would miss their deadlines. Group.mu guards the window.
 type window struct {
 	maxCalls int
 	maxBytes int
@@ -28,8 +28,9 @@ type window struct {
 	detached     core.Load     // released calls that the engine's session still holds
 	lastProgress time.Duration // time at which calls were last committed or in transit
 
-	now   time.Duration // set before calls are admitted
-	pacer overload.Pacer
+	now    time.Duration // set before calls are admitted
+	pacer  overload.Pacer
+	pacing bool // the queued calls wait for a shorter backlog, not for room
 }
 
 // admit adds the call to the window. If the call has to wait, it queues the call and returns false.
@@ -38,7 +39,11 @@ func (w *window) admit(c *Call) bool {
 		w.pacer.ForgetIfDrained()
 	}
 	c.entry.Weight = c.Count
-	if w.fits(c) && w.queue.Bypasses(w.now, c.entry.Call, w.backlog()) {
+	var b overload.Backlog
+	if c.entry.Timeout > 0 { // other calls do not need the estimate
+		b = w.backlog()
+	}
+	if w.fits(c) && w.queue.Bypasses(w.now, c.entry.Call, b) {
 		w.add(c)
 		return true
 	}
@@ -62,7 +67,7 @@ func (w *window) fits(c *Call) bool {
 }
 
 func (w *window) add(c *Call) {
-	c.flight = w.pacer.Start(w.now, c.Count)
+	c.flight = w.pacer.Start(w.now, c.entry.Call)
 	w.calls++
 	c.size = len(c.Payload)
 	w.bytes += c.size
@@ -117,7 +122,7 @@ func (w *window) applied(items []core.Item, commands int, took time.Duration) {
 			w.lastProgress = w.now
 		}
 	}
-	if w.queue.LateWork() > 0 { // these calls also wait for the commands of other members
+	if w.pacing { // the queued calls also wait for the commands of other members
 		w.lastProgress = w.now
 	}
 	w.pacer.Applied(commands, took)
@@ -125,15 +130,17 @@ func (w *window) applied(items []core.Item, commands int, took time.Duration) {
 
 // withdraw removes a queued call whose caller has stopped waiting, and reports whether overload has made it miss its deadline.
 func (w *window) withdraw(c *Call) (rejected bool) {
-	rejected = c.entry.Late() && w.now >= c.entry.Deadline && w.now-w.lastProgress <= c.entry.Timeout
+	rejected = c.entry.Timeout > 0 && w.now >= c.entry.Deadline && w.now-w.lastProgress <= c.entry.Timeout
 	w.queue.Remove(&c.entry)
 	return rejected
 }
 
 // admitQueued admits as many queued calls as may start, and appends them to out.
 func (w *window) admitQueued(out []*Call) []*Call {
+	w.pacing = false
 	for w.hasRoom() {
 		e := w.queue.Next(w.now, w.backlog())
+		w.pacing = e == nil && w.queue.Len() > 0
 		if e == nil || !w.fits(e.Value) {
 			break
 		}

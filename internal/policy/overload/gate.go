@@ -77,16 +77,16 @@ func (g *Gate) Enter(ctx context.Context, abandon <-chan struct{}, upkeep Upkeep
 	return Pass{}, false
 }
 
-// withdraw removes a waiter, and reports whether it has timed out as a late call while other calls were served.
+// withdraw removes a waiter, and reports whether it has timed out in the queue while other calls were served.
 func (g *Gate) withdraw(w *waiter) (rejected bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now, e := time.Since(g.epoch), &w.entry
-	rejected = e.Late() && now >= e.Deadline && now-g.lastServed < e.Timeout
+	rejected = e.Queued() && e.Timeout > 0 && now >= e.Deadline && g.lastServed > e.Deadline-e.Timeout
 	if e.Queued() {
 		g.queue.Remove(e)
 	} else {
-		g.meter.finish(now, w.pass, Failed, g.queue.LateWork())
+		g.meter.finish(now, w.pass, Failed, g.queue.Len())
 	}
 	g.admit(now)
 	return rejected
@@ -102,7 +102,7 @@ func (g *Gate) Leave(p Pass, o Outcome) {
 	} else if p.Timeout > 0 && now >= p.Deadline {
 		o = Missed
 	}
-	g.meter.finish(now, p, o, g.queue.LateWork())
+	g.meter.finish(now, p, o, g.queue.Len())
 	g.admit(now)
 }
 

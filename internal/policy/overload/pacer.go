@@ -1,13 +1,18 @@
 package overload
 
 import (
+	"cmp"
 	"math"
 	"time"
 )
 
-// CostSample is the time over which a Pacer averages the cost of a command. It is long enough that the clock's resolution and a
-// preemption matter little. A batch of slow commands should not take longer, because its calls complete only at its end.
-const CostSample = 10 * time.Millisecond
+const (
+	// costSample is the time over which the cost of a command is averaged. It is long enough that the clock's resolution and a
+	// preemption matter little.
+	costSample = 10 * time.Millisecond
+	// batchesPerTimeout limits the time of a batch of commands. Its calls complete only at its end, and only then is its cost known.
+	batchesPerTimeout = 16
+)
 
 // Pacer measures the backlog of a replicated state machine for the [Queue] of one member. A queued call can still be dropped, whereas
 // every member must apply a committed command even if its caller has given up. All members see the same committed commands, so they
@@ -18,12 +23,13 @@ type Pacer struct {
 	pending     int           // committed commands that are not applied yet
 	local       int           // commands of the local calls in flight
 	uncommitted int           // those of them that are not committed yet
-	latency     time.Duration // from the start of the latest committed local call until its commit
+	timeout     time.Duration // of the latest local call with a deadline
+	latency     estimate      // from the start of a local call until its commit
 	foreign     float64       // share of the other members in the recent commits
 
-	costs    [2]time.Duration // time per command in the last two samples
-	busy     time.Duration    // duration of the current sample
-	commands int              // commands in the current sample
+	cost     estimate      // time per command
+	busy     time.Duration // duration of the current sample
+	commands int           // commands in the current sample
 }
 
 // Flight describes a local call that a Pacer counts as in flight.
@@ -33,10 +39,11 @@ type Flight struct {
 }
 
 // Start counts a local call as in flight until Finish.
-func (p *Pacer) Start(now time.Duration, commands int) Flight {
-	p.local += commands
-	p.uncommitted += commands
-	return Flight{now, commands, commands}
+func (p *Pacer) Start(now time.Duration, c Call) Flight {
+	p.local += c.Weight
+	p.uncommitted += c.Weight
+	p.timeout = cmp.Or(c.Timeout, p.timeout)
+	return Flight{now, c.Weight, c.Weight}
 }
 
 // Finish ends a local call, whether or not it was committed.
@@ -56,7 +63,8 @@ func (p *Pacer) Committed(now time.Duration, commands int, f *Flight) {
 		return
 	}
 	p.uncommitted -= f.uncommitted
-	p.latency, f.uncommitted = now-f.started, 0
+	f.uncommitted = 0
+	p.latency.addLatency(f.started, now)
 }
 
 // Applied records that the state machine has applied commands.
@@ -65,10 +73,19 @@ func (p *Pacer) Applied(commands int, took time.Duration) {
 	p.commands += commands
 	p.busy += took
 	// Without the last condition, a few fast commands would not replace the cost of earlier slow ones.
-	if p.busy >= CostSample || p.pending == 0 {
-		p.costs = [2]time.Duration{p.costs[1], p.busy / time.Duration(max(p.commands, 1))}
+	if p.busy >= costSample || p.pending == 0 {
+		p.cost.add(p.busy / time.Duration(max(p.commands, 1)))
 		p.busy, p.commands = 0, 0
 	}
+}
+
+// BatchSize returns the number of commands, up to limit, that the state machine should apply before their calls are completed.
+// perCommand must not include waits that a batch has only once, because smaller batches would then look more expensive.
+func (p *Pacer) BatchSize(perCommand time.Duration, limit int) int {
+	if p.timeout == 0 || perCommand <= 0 {
+		return limit
+	}
+	return int(min(p.timeout/batchesPerTimeout/perCommand+1, time.Duration(limit)))
 }
 
 // ForgetIfDrained discards all measurements if no command is committed or in flight. Call it only while no call is queued.
@@ -81,17 +98,16 @@ func (p *Pacer) ForgetIfDrained() {
 // Backlog describes the commands that precede a call that starts now. detached is the number of local commands that are in transit
 // without a caller, and late is the work of the late calls.
 func (p *Pacer) Backlog(detached, late int) Backlog {
-	// The lower of two samples is not raised by a single slow command or a pause.
-	b := Backlog{Work: p.pending + p.uncommitted + detached, Cost: min(p.costs[0], p.costs[1])}
+	b := Backlog{Work: p.pending + p.uncommitted + detached, Cost: p.cost.get()}
 	if p.local == 0 { // the next call must start without regard to the latency, or nothing would measure it again
 		return b
 	}
-	b.Latency = p.latency
+	b.Latency = p.latency.get()
 	if b.Cost == 0 {
 		return b
 	}
 	// A busy state machine applies this many commands during the latency, so the members have their shares of them in transit.
-	inTransit := float64(p.latency) / float64(b.Cost)
+	inTransit := float64(b.Latency) / float64(b.Cost)
 	share := max(1-p.foreign, 1/float64(b.Work+1)) // the new call is part of the backlog
 	// Under overload, all members see the same room and fill it as this one does. Otherwise, its surplus is only a burst of its own.
 	surplus := min(max(float64(p.uncommitted)-share*inTransit, 0), float64(late))
@@ -100,4 +116,22 @@ func (p *Pacer) Backlog(detached, late int) Backlog {
 	// allows for the commands that the others start before they see its own.
 	b.Reserve = int(max(math.Sqrt(float64(p.pending)*float64(p.local)), inTransit))
 	return b
+}
+
+// estimate is the lower of the last two samples of a duration, so a single stall or slow command does not raise it.
+type estimate struct {
+	samples [2]time.Duration
+	taken   time.Duration // time of the latest sample of a latency
+}
+
+func (e *estimate) get() time.Duration { return min(e.samples[0], e.samples[1]) }
+
+func (e *estimate) add(sample time.Duration) { e.samples = [2]time.Duration{e.samples[1], sample} }
+
+// addLatency adds the latency of a call, unless the call was in flight during the latest sample, because one stall delays all such calls.
+func (e *estimate) addLatency(started, now time.Duration) {
+	if started >= e.taken {
+		e.add(now - started)
+		e.taken = now
+	}
 }

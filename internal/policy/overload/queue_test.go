@@ -35,37 +35,37 @@ func TestInTime(t *testing.T) {
 	}
 }
 
-// Late calls wait behind all others, and the one with the most time left starts first when the backlog has shrunk.
 func TestQueueOrder(t *testing.T) {
 	var q Queue[string]
-	add := func(name string, timeout time.Duration, isUpkeep Upkeep) {
-		q.Add(&Entry[string]{Call: Call{timeout, timeout, 1}, Value: name}, isUpkeep)
+	add := func(name string, at, timeout time.Duration, isUpkeep Upkeep) {
+		q.Add(&Entry[string]{Call: Call{at + timeout, timeout, 1}, Value: name}, isUpkeep)
 	}
-	drain := func(b Backlog) (started []string) {
-		for e := q.Next(0, b); e != nil; e = q.Next(0, b) {
+	expect := func(now time.Duration, work, lateWork int, want ...string) {
+		t.Helper()
+		var started []string
+		for b := (Backlog{Work: work, Cost: 10 * ms}); q.Next(now, b) != nil; {
+			e := q.Next(now, b)
 			q.Remove(e)
 			started = append(started, e.Value)
 		}
-		return started
+		if !slices.Equal(started, want) || q.LateWork() != lateWork {
+			t.Errorf("started %v with %d late calls, want %v and %d", started, q.LateWork(), want, lateWork)
+		}
 	}
-	add("short", 100*ms, false)
-	add("longer", 200*ms, false)
-	add("long", time.Hour, false)
-	add("unlimited", 0, false)
-	add("upkeep", 0, true)
-	if got, want := drain(Backlog{Work: 100, Cost: 10 * ms}), []string{"upkeep", "long", "unlimited"}; !slices.Equal(got, want) || q.LateWork() != 2 {
-		t.Errorf("started %v with %d late calls, want %v", got, q.LateWork(), want)
-	}
-	if got, want := drain(Backlog{Work: 1, Cost: 10 * ms}), []string{"longer", "short"}; !slices.Equal(got, want) || q.LateWork() != 0 {
-		t.Errorf("started %v with %d late calls, want %v", got, q.LateWork(), want)
-	}
+	add("old", 0, 200*ms, false)
+	add("new", 100*ms, 200*ms, false)
+	add("unlimited", 100*ms, 0, false)
+	add("upkeep", 100*ms, 0, true)
+	expect(100*ms, 100, 0, "upkeep")          // the backlog is too long for the first call, and the others wait behind it
+	expect(100*ms, 15, 1, "new", "unlimited") // the first call has too little time left
+	expect(100*ms, 0, 1)                      // it would now take effect after newer calls
 }
 
 func TestMeter(t *testing.T) {
 	type result struct {
 		at, timeout time.Duration
 		outcome     Outcome
-		late        int
+		queued      int
 	}
 	slow := []result{{100 * ms, time.Second, Served, 0}, {200 * ms, time.Second, Served, 0}}
 	miss := result{time.Second, time.Second, Missed, 0}
@@ -78,12 +78,12 @@ func TestMeter(t *testing.T) {
 		"a failure":                   {[]result{{time.Second, time.Second, Failed, 0}}, 0},
 		"a timeout below the latency": {[]result{{200 * ms, 50 * ms, Missed, 0}}, 0},
 		"a wider spacing":             {[]result{miss, {1500 * ms, time.Hour, Served, 1}}, 100 * ms},
-		"no call is late":             {[]result{miss, {1500 * ms, time.Hour, Served, 0}}, 0},
+		"no call is queued":           {[]result{miss, {1500 * ms, time.Hour, Served, 0}}, 0},
 	} {
 		m := meter{backlog: Backlog{Work: 1}} // one call stays in flight
 		for _, r := range append(slices.Clone(slow), c.results...) {
 			m.backlog.Work++
-			m.finish(r.at, Pass{Call: Call{r.timeout, r.timeout, 1}}, r.outcome, r.late)
+			m.finish(r.at, Pass{Call: Call{r.timeout, r.timeout, 1}}, r.outcome, r.queued)
 		}
 		if m.backlog.Cost != c.want {
 			t.Errorf("%s: the cost is %v, want %v", name, m.backlog.Cost, c.want)
@@ -91,15 +91,27 @@ func TestMeter(t *testing.T) {
 	}
 }
 
-// A call that starts just before a result has not waited for all of it, so its latency would give half of the cost.
-func TestMeterMeasuresBetweenResults(t *testing.T) {
+// A call that starts just before a result has not waited for all of it, so its latency alone would give half of the cost.
+func TestMeterDoesNotUnderestimateCost(t *testing.T) {
 	var m meter
-	first := m.start(ms, Call{})
-	second := m.start(100*ms, Call{})
-	m.start(100*ms, Call{})
-	m.finish(101*ms, first, Served, 0)
-	m.finish(201*ms, second, Served, 0)
-	if m.spacing != 100*ms {
+	first, second := m.start(0, Call{}), m.start(99*ms, Call{})
+	m.start(99*ms, Call{})
+	m.finish(100*ms, first, Served, 0)
+	m.finish(200*ms, second, Served, 0)
+	if m.spacing < 75*ms {
 		t.Errorf("the spacing is %v", m.spacing)
+	}
+}
+
+func TestOneStallDoesNotRaiseLatency(t *testing.T) {
+	var e estimate
+	e.addLatency(0, time.Second)
+	e.addLatency(ms, time.Second)
+	if e.get() != 0 {
+		t.Errorf("the latency after one stall is %v", e.get())
+	}
+	e.addLatency(time.Second, 3*time.Second)
+	if e.get() != time.Second {
+		t.Errorf("the latency after two stalls is %v", e.get())
 	}
 }

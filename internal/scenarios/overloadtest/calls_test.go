@@ -134,6 +134,9 @@ func TestOverloadedStateMachine(t *testing.T) {
 				}
 			}
 			expectGoodput(t, l, calls, int(time.Second/applyTime), c.percent, c.warmUp, c.timeout)
+			if rejecting.Load() == nil {
+				t.Fatal("no call was rejected")
+			}
 			if g := rejecting.Load().Status().Groups[0]; !slices.Contains(g.NoteCodes, status.CodeOverloaded) {
 				t.Errorf("the status does not report the overload: %q", g.Notes)
 			}

@@ -1,10 +1,14 @@
 package overloadtest
 
 import (
+	"context"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
@@ -81,6 +85,33 @@ func TestRareStallsOfLock(t *testing.T) {
 			if n := failed.Swap(0); n > workers {
 				t.Errorf("stall %d has cost %d calls", stall, n)
 			}
+		}
+	})
+}
+
+// Calls that the control has held back take effect in the order in which they were made, or not at all.
+func TestHeldCallsKeepTheirOrder(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		g, _ := joinSlow(l, 1, 2*ms, ms)
+		indexes := make([]groups.Index, 300)
+		var calls sync.WaitGroup
+		for i := range indexes {
+			calls.Go(func() {
+				ctx, cancel := context.WithTimeout(l.ctx, []time.Duration{200 * ms, 300 * ms, 200 * ms, time.Second}[i%4])
+				defer cancel()
+				if i%50 == 0 {
+					ctx = l.ctx
+				}
+				if res, err := g.Execute(ctx, 0); err == nil {
+					indexes[i] = res.Index
+				}
+			})
+			time.Sleep(applyTime / 3)
+		}
+		calls.Wait()
+		served := slices.DeleteFunc(indexes, func(i groups.Index) bool { return i == 0 })
+		if !slices.IsSorted(served) || len(served) < 80 || len(served) > 250 {
+			t.Errorf("the %d calls that were served have the indexes %v", len(served), served)
 		}
 	})
 }

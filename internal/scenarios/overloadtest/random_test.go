@@ -188,6 +188,8 @@ type score struct {
 	pairs, calls   int
 	plain, control int // served calls
 	stale          int // settled calls that only the plain queue has served
+	// followsOverload is set if the control may use its recoveryTimeouts in this phase.
+	followsOverload bool
 }
 
 func (s *score) add(plain, control []*callResult) {
@@ -205,12 +207,14 @@ func (s *score) add(plain, control []*callResult) {
 	}
 }
 
+func (s score) overloaded() bool { return s.plain*100 < s.calls*99 }
+
 // harm describes the harm that the control has done. The runs differ in the order of their goroutines, which may cost each of them
 // one call at the limit of its timeout.
 func (s score) harm() string {
 	noise := s.pairs
 	switch {
-	case s.plain*100 >= s.calls*99 && (s.control+noise)*100 < s.calls*99:
+	case !s.overloaded() && !s.followsOverload && (s.control+noise)*100 < s.calls*99:
 		return "want 99%"
 	case (s.control+noise)*10 < s.plain*9:
 		return "want 90% of the plain queue"
@@ -241,7 +245,7 @@ func TestRandomLoads(t *testing.T) {
 	if *seedCount == 0 {
 		tier.Need(t, tier.CI, "simulates hundreds of calls per seed")
 	}
-	for seed := range uint64(cmp.Or(*seedCount, tier.Pick(0, 21, 200))) {
+	for seed := range uint64(cmp.Or(*seedCount, tier.Pick(0, 24, 200))) {
 		seed += *firstSeed
 		x, kind := drawLoad(seed), services[seed%uint64(len(services))]
 		if *onlyKind != "" && *onlyKind != kind.name {
@@ -265,6 +269,7 @@ func TestRandomLoads(t *testing.T) {
 			control, plain := run(true), run(false)
 			for i := range scores {
 				scores[i].add(plain[i], control[i])
+				scores[i].followsOverload = i > 0 && scores[i-1].overloaded()
 			}
 			if !slices.ContainsFunc(scores, func(s score) bool { return s.harm() != "" }) {
 				break
