@@ -281,7 +281,7 @@ func TestOverloadedUplink(t *testing.T) {
 	tier.Need(t, tier.CI, "makes 10,000 calls")
 	for _, percent := range []int{200, 1000} {
 		simulate(t, fmt.Sprint(percent), func(t *testing.T, l *lab) {
-			s := openNarrowClients(l, 1)
+			s := openNarrowClient(l, 1)
 			s.settle(l, 20*ms)
 			s.setCost(10 * ms)
 			expectGoodput(t, l, s.calls, 90, percent, 14, 500*ms)

@@ -59,7 +59,7 @@ func drawLoad(seed uint64) load {
 	x.latencies = between(3, max(4, min(30, float64(400*ms)/float64(x.rtt)))) // minutes of idle virtual time would dominate the test
 	for range 2 {
 		p := phase{length: between(6, 10), rate: between(0.2, 0.8), cost: 1, mixed: rng.IntN(3) == 0}
-		calm := phase{kind: "calm", length: recoveryTimeouts + 2, rate: between(0.2, 0.8), cost: 1}
+		calm := phase{kind: "calm", length: recoveryTimeouts + 3, rate: between(0.2, 0.8), cost: 1}
 		switch rng.IntN(3) {
 		case 0:
 			p.bulk, p.rate = between(0.2, 0.7), p.rate/2
@@ -83,7 +83,7 @@ func drawLoad(seed uint64) load {
 
 // callResult describes a call whose timeout is at least three latencies.
 type callResult struct {
-	settled bool // the call has started recoveryTimeouts after the start of a calm phase
+	settled bool // the call is made recoveryTimeouts after the start of a calm phase, and ends in it
 	served  bool
 }
 
@@ -122,7 +122,7 @@ func (x *load) run(l *lab, s service, sc scale, control bool) [][]*callResult {
 	for i, p := range x.phases {
 		start, end := time.Now(), time.Now().Add(times(sc.timeout, p.length))
 		call := func() {
-			r := &callResult{settled: p.kind == "calm" && time.Since(start) >= recoveryTimeouts*sc.timeout}
+			r := &callResult{settled: p.kind == "calm" && time.Since(start) >= recoveryTimeouts*sc.timeout && time.Until(end) >= sc.timeout}
 			do, timeout := s.calls[rng.IntN(len(s.calls))], sc.timeout
 			if p.mixed {
 				timeout = []time.Duration{sc.latency / 2, timeout, timeout, timeout, 2 * timeout}[rng.IntN(5)]

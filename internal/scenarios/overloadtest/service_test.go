@@ -34,7 +34,7 @@ func (m costMachine) Apply(groups.ApplyContext, int) int {
 var services = []struct {
 	name string
 	open func(l *lab, callers int) service
-}{{"execute", openGroup}, {"client", openMapClients}, {"lock", openLockClients}, {"uplink", openNarrowClients}}
+}{{"execute", openGroup}, {"client", openMapClients}, {"lock", openLockClients}, {"uplink", openNarrowClient}}
 
 func openGroup(l *lab, callers int) (s service) {
 	var cost atomic.Int64
@@ -65,21 +65,17 @@ func openMapClients(l *lab, callers int) (s service) {
 	return s
 }
 
-// openNarrowClients returns clients whose links to the servers limit the rate of their writes.
-func openNarrowClients(l *lab, callers int) (s service) {
+// openNarrowClient returns a client whose link to the servers limits the rate of its writes. Further clients would not affect it.
+func openNarrowClient(l *lab, _ int) (s service) {
 	serve(l, "m", collections.NewMap[string, []byte], preferTagged)
-	value := make([]byte, 8<<10) // much larger than the other messages
-	for range callers {
-		client := must(collections.NewMapClient[string, []byte](l.add(), "m"))
-		s.calls = append(s.calls, func(ctx context.Context) error { _, err := client.Put(ctx, "k", value); return err })
-	}
+	n, value := l.add(), make([]byte, 8<<10) // much larger than the other messages
+	client := must(collections.NewMapClient[string, []byte](n, "m"))
+	s.calls = append(s.calls, func(ctx context.Context) error { _, err := client.Put(ctx, "k", value); return err })
 	s.setCost = func(d time.Duration) {
 		link := l.link
-		link.Bandwidth = max(int(float64(len(value))/d.Seconds())/callers, len(value))
-		for _, n := range l.running[len(l.servers):] {
-			for _, server := range l.servers {
-				l.SetLink(n.ID(), server.ID(), link)
-			}
+		link.Bandwidth = max(int(float64(len(value))/d.Seconds()), len(value))
+		for _, server := range l.servers {
+			l.SetLink(n.ID(), server.ID(), link)
 		}
 	}
 	s.transfer = rotateLeader(l, l.moveTag)
