@@ -91,14 +91,13 @@ func (cl *Client) runActivation(a *activation) {
 type slotPool struct {
 	activation atomic.Pointer[activation]
 
-	// hasAbandoned reports whether abandoned is not empty. It can be read without mu.
+	// hasAbandoned reports whether abandoned or rounds is not empty. It can be read without mu.
 	hasAbandoned atomic.Bool
 	mu           sync.Mutex // guards the following fields
 	free         []*replica.Identity
-	// abandoned holds the slots whose latest command has an unknown outcome.
+	// abandoned holds the slots whose latest command has an unknown outcome, unless a round is fencing them.
 	abandoned []abandonedSlot
-	fenced    uint64      // number of slots that were removed from abandoned
-	round     *fenceRound // nil unless a round is in progress
+	rounds    []*fenceRound // in progress
 }
 
 type abandonedSlot struct {
@@ -106,10 +105,14 @@ type abandonedSlot struct {
 	isClaim  bool
 }
 
-// fenceRound is an attempt to fence the oldest abandoned slots.
+// maxFenceRounds limits the rounds in progress. With only one, a write would often wait for two rounds in a row.
+const maxFenceRounds = 4
+
+// fenceRound is an attempt to fence abandoned slots.
 type fenceRound struct {
-	done chan struct{} // closed when err is set
-	err  error
+	slots []abandonedSlot
+	done  chan struct{} // closed when err is set
+	err   error
 }
 
 // assign gives each command the next sequence number of a free slot.
@@ -173,57 +176,62 @@ func (cl *Client) clearSlot(slot replica.Identity) {
 // the slot and sequence number of each, and only the first of the two takes effect. It releases the jobs that such commands
 // have claimed.
 func (cl *Client) fenceAbandoned(ctx context.Context) error {
-	p := &cl.slots
-	p.mu.Lock()
-	for needed := p.fenced + uint64(len(p.abandoned)); p.fenced < needed; {
-		starts := p.round == nil
-		if starts {
-			p.round = &fenceRound{done: make(chan struct{})}
-		}
-		round := p.round
-		p.mu.Unlock()
+	for {
+		rounds, own, complete := cl.slots.addRound()
 		// The round outlives the call, because under load the oldest call is always about to time out.
-		if starts && !cl.Background(func() { cl.runFences(cl.Lifetime, round) }) {
-			cl.runFences(ctx, round)
+		if own != nil && !cl.Background(func() { cl.runFences(cl.Lifetime, own) }) {
+			cl.runFences(ctx, own)
 		}
-		if !chans.Wait(ctx, round.done) {
-			return cl.awaitOnline(ctx)
+		for _, round := range rounds {
+			if !chans.Wait(ctx, round.done) {
+				return cl.awaitOnline(ctx)
+			}
+			if round == own && round.err != nil {
+				return cl.fenceError(ctx, round.err)
+			}
+			complete = complete && round.err == nil
 		}
-		if starts && round.err != nil {
-			return cl.fenceError(ctx, round.err)
+		if complete {
+			return nil
 		}
-		p.mu.Lock()
 	}
-	p.mu.Unlock()
-	return nil
 }
 
-// runFences executes a round. If it fails, all its slots stay abandoned.
+// addRound adds a round for the oldest abandoned slots if there are any and the limit allows it. The caller must run that round.
+// addRound also returns all rounds in progress, and whether they include every slot that needs a fence.
+func (p *slotPool) addRound() (rounds []*fenceRound, added *fenceRound, complete bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if n := min(len(p.abandoned), maxClientCalls); n > 0 && len(p.rounds) < maxFenceRounds {
+		added = &fenceRound{slots: slices.Clone(p.abandoned[:n]), done: make(chan struct{})}
+		p.abandoned, p.rounds = p.abandoned[n:], append(p.rounds, added)
+	}
+	return slices.Clone(p.rounds), added, len(p.abandoned) == 0
+}
+
+// runFences executes a round. If it fails, all its slots are abandoned again.
 func (cl *Client) runFences(ctx context.Context, round *fenceRound) {
 	defer close(round.done)
-	p := &cl.slots
-	p.mu.Lock()
-	pending := slices.Clone(p.abandoned[:min(len(p.abandoned), 4*maxClientCalls)])
-	p.mu.Unlock()
-	batches := slices.Collect(slices.Chunk(pending, maxBatchCommands))
+	batches := slices.Collect(slices.Chunk(round.slots, maxBatchCommands))
 	errs := make([]error, len(batches))
 	var senders sync.WaitGroup
 	for i, batch := range batches {
 		senders.Go(func() { errs[i] = cl.sendFences(ctx, batch) })
 	}
 	senders.Wait()
+	round.err = cmp.Or(errs...)
+	p := &cl.slots
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.round, round.err = nil, cmp.Or(errs...)
+	p.rounds = slices.DeleteFunc(p.rounds, func(r *fenceRound) bool { return r == round })
 	if round.err != nil {
+		p.abandoned = append(p.abandoned, round.slots...)
 		return
 	}
-	for _, s := range pending {
+	for _, s := range round.slots {
 		p.free = append(p.free, s.identity)
 	}
-	p.abandoned = p.abandoned[len(pending):]
-	p.fenced += uint64(len(pending))
-	p.hasAbandoned.Store(len(p.abandoned) > 0)
+	p.hasAbandoned.Store(len(p.abandoned)+len(p.rounds) > 0)
 }
 
 // sendFences fences a batch of slots.

@@ -115,3 +115,19 @@ func TestHeldCallsKeepTheirOrder(t *testing.T) {
 		}
 	})
 }
+
+// Writes with too little time are no overload, although later writes must wait for their fences.
+func TestHastyCallsBesideOthers(t *testing.T) {
+	tier.Need(t, tier.CI, "makes 3,000 calls")
+	simulate(t, "", func(t *testing.T, l *lab) {
+		s := openMapClients(l, 1)
+		s.settle(l, 40*ms)
+		latency := must(l.timed(time.Minute, s.calls[0]))
+		l.every(50*ms, func() { l.tasks.Go(func() { l.timed(latency/2, s.calls[0]) }) })
+		c := offerCalls(l, s.calls, 100, 3*latency, 25*time.Second)
+		time.Sleep(3 * latency)
+		if c.rejected.Load()+c.other.Load() > c.succeeded.Load()/100 {
+			t.Error(c)
+		}
+	})
+}
