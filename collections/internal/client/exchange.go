@@ -18,7 +18,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/net/link"
-	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // Perform implements engine.Backend. If the member fails, it repeats the exchange at another member as far as the mode allows,
@@ -157,7 +156,7 @@ func (cl *Client) attemptRemote(ctx context.Context, abandon <-chan struct{}, s 
 		if !ok {
 			return &remote.NotStartedError{Cause: remote.ErrAbandoned}
 		}
-		defer func() { cl.reads.Leave(pass, overload.OutcomeOf(err)) }()
+		defer func() { cl.reads.Leave(pass, err) }()
 	}
 	var onChunk func([]byte) error
 	if each != nil {

@@ -14,7 +14,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
-	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // Execute implements engine.Backend.
@@ -63,7 +62,7 @@ func (cl *Client) Submit(ctx context.Context, x *exchange.Write) error {
 		return cl.awaitOnline(ctx)
 	}
 	err := cl.submitAdmitted(ctx, x)
-	cl.writes.Leave(pass, overload.OutcomeOf(err))
+	cl.writes.Leave(pass, err)
 	return err
 }
 

@@ -19,7 +19,6 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/monotime"
 	"github.com/mosaik-go/mosaik/internal/base/sentinel"
-	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // lock implements Lock and KeyedLock. Each held key is a row of a table. A Lock has only the empty key.
@@ -99,7 +98,7 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 	w := waiter{lock: l, key: key}
 	if wait {
 		w.admit(ctx)
-		defer w.leaveBacklog(overload.Failed)
+		defer w.leaveBacklog(context.Canceled)
 	}
 	call := engine.QueuedTurn{Turn: l.NewTurn(), Key: key}
 	l.trackCall(call, true)

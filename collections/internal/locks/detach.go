@@ -16,7 +16,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
 // detachedHolding is the row of a lock whose lease is detached. It is a later version of the type holding, so nodes of
@@ -173,7 +172,7 @@ func (l *lock) AcquireLease(ctx context.Context, key replica.Text, lease, wait t
 	w := waiter{lock: l, key: key}
 	if wait > 0 {
 		w.admit(waiting)
-		defer w.leaveBacklog(overload.Failed)
+		defer w.leaveBacklog(context.Canceled)
 	}
 	cmd.Turn, cmd.Identity = l.NewTurn(), identity
 

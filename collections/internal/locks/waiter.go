@@ -61,7 +61,7 @@ func (w *waiter) attempt(ctx context.Context, cmd *replica.Command) (res *exchan
 	}
 	w.latency = max(time.Since(start), minLatency)
 	if res.Token != 0 {
-		w.leaveBacklog(overload.Served)
+		w.leaveBacklog(nil)
 	}
 	return res, nil
 }
@@ -96,7 +96,7 @@ func (w *waiter) await(ctx, waiting context.Context, cmd *replica.Command) error
 		if !w.rejected && time.Until(lastAt) > w.latency {
 			return nil // the latency was overestimated, so the call reenters the queue with the same turn
 		}
-		w.leaveBacklog(overload.Missed)
+		w.leaveBacklog(overload.ErrMissed)
 		backend.Sleep(waiting, w.timeout+time.Second) // the error needs the context's cause, and callers that loop must not spin
 		return cmp.Or(context.Cause(waiting), groups.ErrClosed)
 	}

@@ -7,8 +7,8 @@ import (
 
 // withdrawLocked fails a queued call whose caller has stopped waiting.
 func (g *Group) withdrawLocked(c *Call) {
-	g.mailbox.window.now = g.svc.now()
-	if rejected := g.mailbox.window.withdraw(c); rejected && g.State().Online {
+	w := &g.mailbox.window
+	if rejected := w.queue.Withdraw(g.svc.now(), &c.entry, w.lastProgress); rejected && g.State().Online {
 		g.metrics.countOutcome(core.FailedOverloaded)
 		g.rejected.Add()
 	}

@@ -251,7 +251,7 @@ func (l *loop) setStuck(s *transfer.Stuck) {
 func (g *Group) expireQueuedLocked(now time.Duration) (expired []*Call, failure core.Failure, cause error) {
 	before := now - g.cfg.Engine.Patience
 	if !g.mailbox.window.blocked {
-		if g.mailbox.window.queue.Len() > 0 && g.Transferring() {
+		if w := &g.mailbox.window; w.queue.Len() > 0 && (w.pacing || g.Transferring()) { // a paced call waits until its deadline
 			g.mailbox.window.lastProgress = now
 		}
 		if g.mailbox.window.lastProgress > before {

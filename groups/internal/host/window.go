@@ -24,13 +24,13 @@ type window struct {
 	blocked bool                  // no calls are admitted, because the member is stuck
 
 	loopBlocked bool // no calls are admitted, because the loop is blocked; see watchdog
+	pacing      bool // the queued calls wait for a shorter backlog, not for room
 
 	detached     core.Load     // released calls that the engine's session still holds
 	lastProgress time.Duration // time at which calls were last committed or in transit
 
-	now    time.Duration // set before calls are admitted
-	pacer  overload.Pacer
-	pacing bool // the queued calls wait for a shorter backlog, not for room
+	now   time.Duration // set before calls are admitted
+	pacer overload.Pacer
 }
 
 // admit adds the call to the window. If the call has to wait, it queues the call and returns false.
@@ -128,13 +128,6 @@ func (w *window) applied(items []core.Item, commands int, took time.Duration) {
 	w.pacer.Applied(commands, took)
 }
 
-// withdraw removes a queued call whose caller has stopped waiting, and reports whether overload has made it miss its deadline.
-func (w *window) withdraw(c *Call) (rejected bool) {
-	rejected = c.entry.Timeout > 0 && w.now >= c.entry.Deadline && w.now-w.lastProgress <= c.entry.Timeout
-	w.queue.Remove(&c.entry)
-	return rejected
-}
-
 // admitQueued admits as many queued calls as may start, and appends them to out.
 func (w *window) admitQueued(out []*Call) []*Call {
 	w.pacing = false
@@ -153,14 +146,11 @@ func (w *window) admitQueued(out []*Call) []*Call {
 
 // expire removes the queued calls that were made at or before the given time and appends them to out.
 func (w *window) expire(before time.Duration, out []*Call) []*Call {
-	first := len(out)
 	for _, e := range w.queue.Entries() {
 		if e.Value.Since <= before {
+			w.queue.Remove(e)
 			out = append(out, e.Value)
 		}
-	}
-	for _, c := range out[first:] {
-		w.queue.Remove(&c.entry)
 	}
 	return out
 }

@@ -42,7 +42,7 @@ func TestWindowForgetsSlowCommands(t *testing.T) {
 	if w.admit(held) {
 		t.Fatal("a call has started behind a slow command")
 	}
-	w.withdraw(held)
+	w.queue.Remove(&held.entry)
 	w.applied(nil, 2, 1200*time.Millisecond)
 	for i := range w.maxCalls {
 		if !w.admit(call()) {

@@ -31,6 +31,7 @@ func (b Backlog) inTime(now time.Duration, c Call, late int) bool {
 	if left < latency+min(time.Duration(late)*latency/time.Duration(position), (c.Timeout-latency)/2) {
 		return false
 	}
-	margin := min(late, b.Reserve+c.Weight)
-	return left >= time.Duration(position+margin)*b.Cost
+	// Nor can it shorten the call's own work, and the commands of a large batch may be much cheaper than the recent ones.
+	own, margin := min(time.Duration(c.Weight)*b.Cost, c.Timeout/2), min(late, b.Reserve+1)
+	return left >= time.Duration(b.Work+margin)*b.Cost+own
 }

@@ -2,9 +2,13 @@ package overload
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 )
+
+// ErrMissed tells [Gate.Leave] that a call has given up shortly before its deadline.
+var ErrMissed = errors.New("the call cannot meet its deadline")
 
 // Gate limits the calls in flight to a server that does not know their deadlines. Further calls wait in a [Queue], and so do
 // calls that the server would serve too late. It is safe for concurrent use.
@@ -13,16 +17,9 @@ type Gate struct {
 	onReject func()
 	epoch    time.Time
 
-	mu         sync.Mutex // guards the following fields
-	meter      meter
-	queue      Queue[*waiter]
-	lastServed time.Duration
-}
-
-type waiter struct {
-	entry Entry[*waiter]
-	pass  Pass
-	ready chan struct{} // closed when pass is set
+	mu    sync.Mutex // guards the following fields
+	meter meter
+	queue Queue[chan Pass] // each channel has room for the pass
 }
 
 // NewGate returns a gate for capacity calls. It calls onReject for each call that times out in the gate because of overload.
@@ -34,14 +31,7 @@ func NewGate(capacity int, onReject func()) *Gate {
 func (g *Gate) InFlight() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.meter.backlog.Work
-}
-
-// Fastest returns the lowest latency since the server last had no backlog, or zero.
-func (g *Gate) Fastest() time.Duration {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.meter.fastest
+	return g.meter.inFlight
 }
 
 // Enter waits until a call may start. It returns false if ctx is done or abandon is closed first. Otherwise the caller must
@@ -54,77 +44,63 @@ func (g *Gate) Enter(ctx context.Context, abandon <-chan struct{}, upkeep Upkeep
 		c.Timeout = max(c.Deadline-now, 1)
 	}
 	g.mu.Lock()
-	if g.hasRoom() && g.queue.Bypasses(now, c, g.meter.backlog) {
+	if g.meter.inFlight < g.capacity && g.queue.Bypasses(now, c, g.meter.backlog()) {
 		defer g.mu.Unlock()
 		return g.meter.start(now, c), true
 	}
-	w := &waiter{ready: make(chan struct{})}
-	w.entry = Entry[*waiter]{Call: c, Value: w}
-	g.queue.Add(&w.entry, upkeep)
+	e := &Entry[chan Pass]{Call: c, Value: make(chan Pass, 1)}
+	g.queue.Add(e, upkeep)
 	g.admit(now)
 	g.mu.Unlock()
 	select {
-	case <-w.ready:
+	case pass := <-e.Value:
 		if ctx.Err() == nil {
-			return w.pass, true
+			return pass, true
 		}
 	case <-ctx.Done():
 	case <-abandon:
 	}
-	if rejected := g.withdraw(w); rejected {
+	if rejected := g.withdraw(e); rejected {
 		g.onReject()
 	}
 	return Pass{}, false
 }
 
-// withdraw removes a waiter, and reports whether it has timed out in the queue while other calls were served.
-func (g *Gate) withdraw(w *waiter) (rejected bool) {
+// withdraw removes a call that will not be made, and reports whether it was rejected.
+func (g *Gate) withdraw(e *Entry[chan Pass]) (rejected bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	now, e := time.Since(g.epoch), &w.entry
-	rejected = e.Queued() && e.Timeout > 0 && now >= e.Deadline && g.lastServed > e.Deadline-e.Timeout
+	now := time.Since(g.epoch)
 	if e.Queued() {
-		g.queue.Remove(e)
+		rejected = g.queue.Withdraw(now, e, g.meter.served.last)
 	} else {
-		g.meter.finish(now, w.pass, Failed, g.queue.Len())
+		g.meter.fail(Pass{}, false)
 	}
 	g.admit(now)
 	return rejected
 }
 
-// Leave ends a call. A call that has failed after its deadline counts as missed.
-func (g *Gate) Leave(p Pass, o Outcome) {
-	now := time.Since(g.epoch)
+// Leave ends a call that has returned err. A call that has failed after its deadline counts as missed.
+func (g *Gate) Leave(p Pass, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if o == Served {
-		g.lastServed = now
-	} else if p.Timeout > 0 && now >= p.Deadline {
-		o = Missed
+	now := time.Since(g.epoch)
+	if err == nil {
+		g.meter.serve(now, p, g.queue.Len())
+	} else {
+		g.meter.fail(p, now >= p.Deadline || errors.Is(err, ErrMissed))
 	}
-	g.meter.finish(now, p, o, g.queue.Len())
 	g.admit(now)
 }
 
-func (g *Gate) hasRoom() bool { return g.meter.backlog.Work < g.capacity }
-
 // admit starts waiting calls while there is room.
 func (g *Gate) admit(now time.Duration) {
-	for g.hasRoom() {
-		e := g.queue.Next(now, g.meter.backlog)
+	for g.meter.inFlight < g.capacity {
+		e := g.queue.Next(now, g.meter.backlog())
 		if e == nil {
 			return
 		}
 		g.queue.Remove(e)
-		e.Value.pass = g.meter.start(now, e.Call)
-		close(e.Value.ready)
+		e.Value <- g.meter.start(now, e.Call)
 	}
-}
-
-// OutcomeOf returns the outcome of a call that has returned err.
-func OutcomeOf(err error) Outcome {
-	if err == nil {
-		return Served
-	}
-	return Failed
 }

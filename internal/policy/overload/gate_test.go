@@ -16,11 +16,11 @@ func TestGateOrder(t *testing.T) {
 			go func() {
 				pass, _ := g.Enter(t.Context(), nil, i >= 2)
 				order = append(order, i)
-				g.Leave(pass, Served)
+				g.Leave(pass, nil)
 			}()
 			synctest.Wait()
 		}
-		g.Leave(first, Served)
+		g.Leave(first, nil)
 		synctest.Wait()
 		if want := []int{2, 3, 0, 1}; !slices.Equal(order, want) || g.InFlight() != 0 {
 			t.Errorf("order %v with %d calls in flight, want %v", order, g.InFlight(), want)

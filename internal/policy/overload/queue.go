@@ -27,10 +27,10 @@ type Entry[T any] struct {
 // Queued reports whether the entry is in a queue.
 func (e *Entry[T]) Queued() bool { return e.element != nil }
 
-// Queue holds the calls that have not started. They start in order of arrival, after the upkeep calls. The first call waits while the
-// backlog is too long for its timeout. If the backlog then fits its timeout, but not the time that it has left, the call is late. A late
-// call never starts, because it would take effect after newer calls. It stays in the queue until its caller removes it, and the late
-// calls are the queue's only memory of an overload.
+// Queue holds the calls that have not started. They start in order of arrival, after the upkeep calls. A call that would miss its
+// deadline waits, because the estimate may be wrong, until a new call with a deadline would be in time. It is then late, and never starts,
+// because it would take effect after newer calls. It stays in the queue until its caller removes it, and the late calls are the queue's
+// only memory of an overload.
 //
 // The zero value is an empty queue. It reads no clock, and is not safe for concurrent use.
 type Queue[T any] struct {
@@ -86,13 +86,22 @@ func (q *Queue[T]) Remove(e *Entry[T]) {
 	}
 }
 
+// Withdraw removes an entry whose caller has stopped waiting. It reports whether overload has made the call miss its deadline, which
+// is the case if other calls were served while it waited.
+func (q *Queue[T]) Withdraw(now time.Duration, e *Entry[T], lastServed time.Duration) (rejected bool) {
+	q.Remove(e)
+	return e.Timeout > 0 && now >= e.Deadline && lastServed > e.Deadline-e.Timeout
+}
+
 // Next returns the entry that should start now, or nil. It does not remove the entry.
 func (q *Queue[T]) Next(now time.Duration, b Backlog) *Entry[T] {
 	for e := q.first(); e != nil; e = q.first() {
 		if b.inTime(now, e.Call, q.lateWork) {
 			return e
 		}
-		if arrival := e.Deadline - e.Timeout; !b.inTime(arrival, e.Call, q.lateWork) {
+		newest := q.lists[waiting].Back().Value.(*Entry[T])
+		delaysNewest := newest.Timeout > 0 && b.inTime(now, newest.Call, q.lateWork)
+		if fitsTimeout := b.inTime(e.Deadline-e.Timeout, e.Call, q.lateWork); !fitsTimeout && !delaysNewest {
 			break
 		}
 		q.lists[e.class].Remove(e.element)

@@ -33,6 +33,9 @@ func TestInTime(t *testing.T) {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}
+	if !(Backlog{Work: 16, Cost: 10 * ms}).inTime(0, Call{timeout, timeout, 1000}, 0) {
+		t.Error("a large batch waits although the backlog is short")
+	}
 }
 
 func TestQueueOrder(t *testing.T) {
@@ -58,35 +61,43 @@ func TestQueueOrder(t *testing.T) {
 	add("upkeep", 100*ms, 0, true)
 	expect(100*ms, 100, 0, "upkeep")          // the backlog is too long for the first call, and the others wait behind it
 	expect(100*ms, 15, 1, "new", "unlimited") // the first call has too little time left
-	expect(100*ms, 0, 1)                      // it would now take effect after newer calls
+	add("hasty", 100*ms, 50*ms, false)
+	add("patient", 100*ms, time.Second, false)
+	expect(100*ms, 15, 2, "patient") // a call with a deadline does not wait for a hopeless one
+	expect(100*ms, 0, 2)             // the late calls would now take effect after newer calls
 }
 
 func TestMeter(t *testing.T) {
+	const served, missed, failed = 0, 1, 2
 	type result struct {
 		at, timeout time.Duration
-		outcome     Outcome
+		outcome     int
 		queued      int
 	}
-	slow := []result{{100 * ms, time.Second, Served, 0}, {200 * ms, time.Second, Served, 0}}
-	miss := result{time.Second, time.Second, Missed, 0}
+	slow := []result{{100 * ms, time.Second, served, 0}, {200 * ms, time.Second, served, 0}}
+	miss := result{time.Second, time.Second, missed, 0}
 	for name, c := range map[string]struct {
 		results []result // of calls that all start at zero, after the slow ones
 		want    time.Duration
 	}{
 		"no miss":                     {nil, 0},
 		"a miss":                      {[]result{miss}, 100 * ms},
-		"a failure":                   {[]result{{time.Second, time.Second, Failed, 0}}, 0},
-		"a timeout below the latency": {[]result{{200 * ms, 50 * ms, Missed, 0}}, 0},
-		"a wider spacing":             {[]result{miss, {1500 * ms, time.Hour, Served, 1}}, 100 * ms},
-		"no call is queued":           {[]result{miss, {1500 * ms, time.Hour, Served, 0}}, 0},
+		"a failure":                   {[]result{{time.Second, time.Second, failed, 0}}, 0},
+		"a timeout below the latency": {[]result{{200 * ms, 50 * ms, missed, 0}}, 0},
+		"a wider spacing":             {[]result{miss, {1500 * ms, time.Hour, served, 1}}, 100 * ms},
+		"no call is queued":           {[]result{miss, {1500 * ms, time.Hour, served, 0}}, 0},
 	} {
-		m := meter{backlog: Backlog{Work: 1}} // one call stays in flight
+		m := meter{inFlight: 1} // one call stays in flight
 		for _, r := range append(slices.Clone(slow), c.results...) {
-			m.backlog.Work++
-			m.finish(r.at, Pass{Call: Call{r.timeout, r.timeout, 1}}, r.outcome, r.queued)
+			m.inFlight++
+			if p := (Pass{Call: Call{r.timeout, r.timeout, 1}}); r.outcome == served {
+				m.serve(r.at, p, r.queued)
+			} else {
+				m.fail(p, r.outcome == missed)
+			}
 		}
-		if m.backlog.Cost != c.want {
-			t.Errorf("%s: the cost is %v, want %v", name, m.backlog.Cost, c.want)
+		if m.cost != c.want {
+			t.Errorf("%s: the cost is %v, want %v", name, m.cost, c.want)
 		}
 	}
 }
@@ -96,8 +107,8 @@ func TestMeterDoesNotUnderestimateCost(t *testing.T) {
 	var m meter
 	first, second := m.start(0, Call{}), m.start(99*ms, Call{})
 	m.start(99*ms, Call{})
-	m.finish(100*ms, first, Served, 0)
-	m.finish(200*ms, second, Served, 0)
+	m.serve(100*ms, first, 0)
+	m.serve(200*ms, second, 0)
 	if m.spacing < 75*ms {
 		t.Errorf("the spacing is %v", m.spacing)
 	}

@@ -131,3 +131,19 @@ func TestHastyCallsBesideOthers(t *testing.T) {
 		}
 	})
 }
+
+// A held call has its own deadline, so it does not fail with ErrOverloaded while a slow command exceeds the group's patience.
+func TestHeldCallOutlastsPatience(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		g, calls := joinSlow(l, 1, 2*ms, ms)
+		for _, pause := range []time.Duration{5 * time.Second, 5 * time.Second, 30 * time.Second} {
+			must(g.Feed(l.ctx, pause))
+			time.Sleep(100 * ms)
+		}
+		must(g.FeedMany(l.ctx, make([]time.Duration, 20)...))
+		time.Sleep(11 * time.Second)
+		if _, err := l.timed(time.Minute, calls[0]); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -286,3 +286,23 @@ func TestLockServesBurst(t *testing.T) {
 		})
 	}
 }
+
+// Close ends the calls that wait in the gate of an overloaded key.
+func TestCloseEndsHeldAcquireLease(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		const wait = 10 * time.Second
+		serve(l, "l", collections.NewKeyedLock)
+		lock := must(collections.NewKeyedLockClient(l.add(), "l"))
+		var calls sync.WaitGroup
+		for range 100 {
+			calls.Go(func() { lock.AcquireLease(l.ctx, "k", time.Second, wait) })
+			time.Sleep(200 * ms)
+		}
+		start := time.Now()
+		must(0, lock.Close())
+		calls.Wait()
+		if took := time.Since(start); took > time.Second {
+			t.Errorf("the last call has returned %v after Close", took)
+		}
+	})
+}
