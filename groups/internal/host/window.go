@@ -39,11 +39,8 @@ func (w *window) admit(c *Call) bool {
 		w.pacer.ForgetIfDrained()
 	}
 	c.entry.Weight = c.Count
-	var b overload.Backlog
-	if c.entry.Timeout > 0 { // other calls do not need the estimate
-		b = w.backlog()
-	}
-	if w.fits(c) && w.queue.Bypasses(w.now, c.entry.Call, b) {
+	unhindered := c.entry.Timeout == 0 && w.queue.Len() == 0 // saves the estimate
+	if w.fits(c) && (unhindered || w.queue.Bypasses(w.now, c.entry.Call, w.backlog())) {
 		w.add(c)
 		return true
 	}

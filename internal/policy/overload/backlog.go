@@ -21,11 +21,11 @@ type Backlog struct {
 // found to have too little time. The margin is at most the time that they would take, so it vanishes with the excess: where a plain
 // queue serves all calls, they all start.
 func (b Backlog) inTime(now time.Duration, c Call, late int) bool {
-	// A call that is alone always starts, because only its result can show that the estimates are outdated.
-	if c.Timeout == 0 || b.Work <= 0 {
-		return true
-	}
+	// A call that is alone needs at most half of its timeout, because only its result can show that the estimates are outdated.
 	left, position := c.Deadline-now, b.Work+c.Weight
+	if c.Timeout == 0 || b.Work <= 0 {
+		return c.Timeout == 0 || left >= min(b.Latency+b.Cost, c.Timeout/2)
+	}
 	// Waiting cannot shorten the latency, so this test never stops a call that has all of its time left.
 	latency := min(b.Latency, c.Timeout)
 	if left < latency+min(time.Duration(late)*latency/time.Duration(position), (c.Timeout-latency)/2) {

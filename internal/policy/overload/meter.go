@@ -58,8 +58,7 @@ func (m *meter) serve(now time.Duration, p Pass, queued int) {
 // fail ends a call without a result. A missed deadline shows no overload during a stall, or if the timeout is too short at any load.
 func (m *meter) fail(p Pass, missed bool) {
 	m.inFlight--
-	stalled := m.served == p.before
-	if missed && !stalled && p.Timeout > m.fastest {
+	if stalled := m.served == p.before; missed && !stalled && p.Timeout > m.fastest {
 		m.cost = m.spacing
 	}
 }

@@ -24,6 +24,7 @@ func TestInTime(t *testing.T) {
 		"the margin has a limit":           {Backlog{Work: 49, Reserve: 49, Cost: 10 * ms}, 0, 1000, true},
 		"a backlog beyond that limit":      {Backlog{Work: 50, Reserve: 50, Cost: 10 * ms}, 0, 1000, false},
 		"a call that is alone":             {Backlog{Cost: time.Hour}, 0, 1000, true},
+		"a lone call without time left":    {Backlog{Cost: time.Hour}, 501 * ms, 0, false},
 		"a new call with a short timeout":  {Backlog{Work: 9, Latency: time.Hour}, 0, 1000, true},
 		"a latency that just fits":         {Backlog{Work: 9, Latency: 400 * ms}, 600 * ms, 0, true},
 		"a call that has waited too long":  {Backlog{Work: 9, Latency: 400 * ms}, 601 * ms, 0, false},
