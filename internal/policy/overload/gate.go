@@ -74,7 +74,7 @@ func (g *Gate) withdraw(e *Entry[chan Pass]) (rejected bool) {
 	if e.Queued() {
 		rejected = g.queue.Withdraw(now, e, g.meter.served.last)
 	} else {
-		g.meter.fail(Pass{}, false)
+		g.meter.inFlight--
 	}
 	g.admit(now)
 	return rejected
@@ -85,10 +85,11 @@ func (g *Gate) Leave(p Pass, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Since(g.epoch)
+	g.meter.inFlight--
 	if err == nil {
 		g.meter.serve(now, p, g.queue.Len())
-	} else {
-		g.meter.fail(p, now >= p.Deadline || errors.Is(err, ErrMissed))
+	} else if now >= p.Deadline || errors.Is(err, ErrMissed) {
+		g.meter.miss(now, p)
 	}
 	g.admit(now)
 }

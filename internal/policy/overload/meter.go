@@ -20,13 +20,14 @@ type Pass struct {
 
 // meter estimates the backlog of a server from the results of the calls in flight. The zero value has none in flight.
 //
-// The spacing of results equals the cost of a call only if the server is the bottleneck, so it counts only after a miss. It then
-// never rises without another miss: holding calls back also widens the spacing, which would hold back further calls.
+// The spacing of results equals the cost of a call only if the server is the bottleneck, so it counts only if calls keep missing
+// their deadlines. It never rises without another miss: holding calls back also widens the spacing, which would hold back further calls.
 type meter struct {
 	inFlight      int
 	served        results
 	spacing       time.Duration // average time between results while the latest served call was in flight
 	fastest       time.Duration // lowest latency of a served call
+	firstMiss     time.Duration // zero if no call has missed its deadline
 	cost, latency time.Duration // zero unless there is an overload
 }
 
@@ -39,9 +40,8 @@ func (m *meter) start(now time.Duration, c Call) Pass {
 	return Pass{c, now, m.served}
 }
 
-// serve ends a call that has its result. queued is the number of calls that have not started.
+// serve records the result of a call that is no longer in flight. queued is the number of calls that have not started.
 func (m *meter) serve(now time.Duration, p Pass, queued int) {
-	m.inFlight--
 	m.served = results{m.served.count + 1, now}
 	took, count := now-p.started, time.Duration(m.served.count-p.before.count)
 	// The server has also worked on the first of these results before the call started, unless it was idle.
@@ -55,10 +55,13 @@ func (m *meter) serve(now time.Duration, p Pass, queued int) {
 	}
 }
 
-// fail ends a call without a result. A missed deadline shows no overload during a stall, or if the timeout is too short at any load.
-func (m *meter) fail(p Pass, missed bool) {
-	m.inFlight--
-	if stalled := m.served == p.before; missed && !stalled && p.Timeout > m.fastest {
+// miss records that a call has missed its deadline. A pause also causes misses, but not of calls that start after the first of them.
+func (m *meter) miss(now time.Duration, p Pass) {
+	switch {
+	case p.Timeout <= m.fastest: // such a timeout is missed at any load
+	case m.firstMiss == 0:
+		m.firstMiss = now
+	case p.started > m.firstMiss:
 		m.cost = m.spacing
 	}
 }

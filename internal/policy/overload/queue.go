@@ -28,7 +28,7 @@ type Entry[T any] struct {
 func (e *Entry[T]) Queued() bool { return e.element != nil }
 
 // Queue holds the calls that have not started. They start in order of arrival, after the upkeep calls. A call that would miss its
-// deadline waits, because the estimate may be wrong, until a new call with a deadline would be in time. It is then late, and never starts,
+// deadline waits, because the estimate may be wrong, until the newest call would be in time. It is then late, and never starts,
 // because it would take effect after newer calls. It stays in the queue until its caller removes it, and the late calls are the queue's
 // only memory of an overload.
 //
@@ -99,9 +99,11 @@ func (q *Queue[T]) Next(now time.Duration, b Backlog) *Entry[T] {
 		if b.inTime(now, e.Call, q.lateWork) {
 			return e
 		}
-		newest := q.lists[waiting].Back().Value.(*Entry[T])
-		delaysNewest := newest.Timeout > 0 && b.inTime(now, newest.Call, q.lateWork)
-		if fitsTimeout := b.inTime(e.Deadline-e.Timeout, e.Call, q.lateWork); !fitsTimeout && !delaysNewest {
+		rival := q.lists[waiting].Back().Value.(*Entry[T]).Call
+		if rival.Timeout == 0 { // it can wait, so it has no more claim than a new call with the same timeout
+			rival = Call{now + e.Timeout, e.Timeout, e.Weight}
+		}
+		if !b.inTime(now, rival, q.lateWork) {
 			break
 		}
 		q.lists[e.class].Remove(e.element)

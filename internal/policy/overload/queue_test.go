@@ -69,32 +69,30 @@ func TestQueueOrder(t *testing.T) {
 }
 
 func TestMeter(t *testing.T) {
-	const served, missed, failed = 0, 1, 2
 	type result struct {
-		at, timeout time.Duration
-		outcome     int
-		queued      int
+		started, at, timeout time.Duration
+		missed               bool
+		queued               int
 	}
-	slow := []result{{100 * ms, time.Second, served, 0}, {200 * ms, time.Second, served, 0}}
-	miss := result{time.Second, time.Second, missed, 0}
+	slow := []result{{0, 100 * ms, time.Second, false, 0}, {0, 200 * ms, time.Second, false, 0}}
+	first, second := result{0, time.Second, time.Second, true, 0}, result{1100 * ms, 2100 * ms, time.Second, true, 0}
 	for name, c := range map[string]struct {
-		results []result // of calls that all start at zero, after the slow ones
+		results []result // after the slow ones
 		want    time.Duration
 	}{
 		"no miss":                     {nil, 0},
-		"a miss":                      {[]result{miss}, 100 * ms},
-		"a failure":                   {[]result{{time.Second, time.Second, failed, 0}}, 0},
-		"a timeout below the latency": {[]result{{200 * ms, 50 * ms, missed, 0}}, 0},
-		"a wider spacing":             {[]result{miss, {1500 * ms, time.Hour, served, 1}}, 100 * ms},
-		"no call is queued":           {[]result{miss, {1500 * ms, time.Hour, served, 0}}, 0},
+		"the misses of one pause":     {[]result{first, first}, 0},
+		"a later miss":                {[]result{first, second}, 100 * ms},
+		"a timeout below the latency": {[]result{first, {1100 * ms, 1150 * ms, 50 * ms, true, 0}}, 0},
+		"a wider spacing":             {[]result{first, second, {0, 2500 * ms, time.Hour, false, 1}}, 100 * ms},
+		"no call is queued":           {[]result{first, second, {0, 2500 * ms, time.Hour, false, 0}}, 0},
 	} {
-		m := meter{inFlight: 1} // one call stays in flight
+		m := meter{inFlight: 1}
 		for _, r := range append(slices.Clone(slow), c.results...) {
-			m.inFlight++
-			if p := (Pass{Call: Call{r.timeout, r.timeout, 1}}); r.outcome == served {
-				m.serve(r.at, p, r.queued)
+			if p := (Pass{Call: Call{Timeout: r.timeout}, started: r.started}); r.missed {
+				m.miss(r.at, p)
 			} else {
-				m.fail(p, r.outcome == missed)
+				m.serve(r.at, p, r.queued)
 			}
 		}
 		if m.cost != c.want {

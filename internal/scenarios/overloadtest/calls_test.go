@@ -284,7 +284,7 @@ func TestOverloadedUplink(t *testing.T) {
 			s := openNarrowClient(l, 1)
 			s.settle(l, 20*ms)
 			s.setCost(10 * ms)
-			expectGoodput(t, l, s.calls, 90, percent, 14, 500*ms)
+			expectGoodput(t, l, s.calls, 90, percent, 4*percent/100+4, 500*ms)
 		})
 	}
 }
