@@ -173,6 +173,9 @@ func (l *lock) AcquireLease(ctx context.Context, key replica.Text, lease, wait t
 	if wait > 0 {
 		w.admit(waiting)
 		defer w.leaveBacklog(context.Canceled)
+		if w.rejected && l.acquireCtx.Err() != nil { // Close has ended the wait, and could cut off the response to a grant
+			return "", fault.NotApplied(groups.ErrClosed)
+		}
 	}
 	cmd.Turn, cmd.Identity = l.NewTurn(), identity
 

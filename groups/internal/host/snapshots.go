@@ -251,10 +251,10 @@ func (l *loop) setStuck(s *transfer.Stuck) {
 func (g *Group) expireQueuedLocked(now time.Duration) (expired []*Call, failure core.Failure, cause error) {
 	before := now - g.cfg.Engine.Patience
 	if !g.mailbox.window.blocked {
-		if w := &g.mailbox.window; w.queue.Len() > 0 && (w.pacing || g.Transferring()) { // a paced call waits until its deadline
+		if g.mailbox.window.queue.Len() > 0 && g.Transferring() {
 			g.mailbox.window.lastProgress = now
 		}
-		if g.mailbox.window.lastProgress > before {
+		if g.mailbox.window.pacing || g.mailbox.window.lastProgress > before { // a paced call waits until its deadline
 			return nil, 0, nil
 		}
 		return g.mailbox.window.expire(before, nil), core.FailedOverloaded, nil

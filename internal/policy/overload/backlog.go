@@ -31,7 +31,7 @@ func (b Backlog) inTime(now time.Duration, c Call, late int) bool {
 	if left < latency+min(time.Duration(late)*latency/time.Duration(position), (c.Timeout-latency)/2) {
 		return false
 	}
-	// Nor can it shorten the call's own work, and the commands of a large batch may be much cheaper than the recent ones.
+	// Waiting cannot shorten the call's own work either, and the commands of a large batch may be much cheaper than the recent ones.
 	own, margin := min(time.Duration(c.Weight)*b.Cost, c.Timeout/2), min(late, b.Reserve+1)
 	return left >= time.Duration(b.Work+margin)*b.Cost+own
 }

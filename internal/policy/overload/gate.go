@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// ErrMissed tells [Gate.Leave] that a call has given up shortly before its deadline.
+// ErrMissed reports to [Gate.Leave] that a call has given up shortly before its deadline.
 var ErrMissed = errors.New("the call cannot meet its deadline")
 
 // Gate limits the calls in flight to a server that does not know their deadlines. Further calls wait in a [Queue], and so do
@@ -80,7 +80,7 @@ func (g *Gate) withdraw(e *Entry[chan Pass]) (rejected bool) {
 	return rejected
 }
 
-// Leave ends a call that has returned err. A call that has failed after its deadline counts as missed.
+// Leave records that a call has returned err. A call that has failed after its deadline counts as missed.
 func (g *Gate) Leave(p Pass, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

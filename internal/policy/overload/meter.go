@@ -27,7 +27,7 @@ type meter struct {
 	served        results
 	spacing       time.Duration // average time between results while the latest served call was in flight
 	fastest       time.Duration // lowest latency of a served call
-	firstMiss     time.Duration // zero if no call has missed its deadline
+	firstMiss     time.Duration // start of the current series of missed deadlines, or zero
 	cost, latency time.Duration // zero unless there is an overload
 }
 
@@ -52,10 +52,13 @@ func (m *meter) serve(now time.Duration, p Pass, queued int) {
 		*m = meter{served: m.served}
 	} else if m.cost == 0 || queued == 0 {
 		m.cost, m.latency = 0, 0
+		if p.Timeout > 0 && p.before.last > m.firstMiss+p.Timeout { // the misses have not persisted
+			m.firstMiss = 0
+		}
 	}
 }
 
-// miss records that a call has missed its deadline. A pause also causes misses, but not of calls that start after the first of them.
+// miss records that a call has missed its deadline. A pause of up to two timeouts affects no call that starts after its first miss.
 func (m *meter) miss(now time.Duration, p Pass) {
 	switch {
 	case p.Timeout <= m.fastest: // such a timeout is missed at any load

@@ -22,7 +22,7 @@ const (
 type Pacer struct {
 	pending     int           // committed commands that are not applied yet
 	local       int           // commands of the local calls in flight
-	uncommitted int           // those of them that are not committed yet
+	uncommitted int           // local commands that are not committed yet
 	timeout     time.Duration // of the latest local call with a deadline
 	latency     estimate      // from the start of a local call until its commit
 	foreign     float64       // share of the other members in the recent commits
@@ -46,7 +46,7 @@ func (p *Pacer) Start(now time.Duration, c Call) Flight {
 	return Flight{now, c.Weight, c.Weight}
 }
 
-// Finish ends a local call, whether or not it was committed.
+// Finish removes a local call, whether or not it was committed.
 func (p *Pacer) Finish(f Flight) {
 	p.local -= f.commands
 	p.uncommitted -= f.uncommitted
@@ -109,7 +109,7 @@ func (p *Pacer) Backlog(detached, late int) Backlog {
 	// A busy state machine applies this many commands during the latency, so the members have their shares of them in transit.
 	inTransit := float64(b.Latency) / float64(b.Cost)
 	share := max(1-p.foreign, 1/float64(b.Work+1)) // the new call is part of the backlog
-	// Under overload, all members see the same room and fill it as this one does. Otherwise, its surplus is only a burst of its own.
+	// Under overload, all members see the same room and fill it as this one does. Otherwise, the surplus is only a local burst.
 	surplus := min(max(float64(p.uncommitted)-share*inTransit, 0), float64(late))
 	b.Work += int((1 - share) * (inTransit + surplus/share))
 	// A member with a smaller share leaves less time free, so it gains on the others until the shares are similar. Every member

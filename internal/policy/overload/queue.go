@@ -96,14 +96,15 @@ func (q *Queue[T]) Withdraw(now time.Duration, e *Entry[T], lastServed time.Dura
 // Next returns the entry that should start now, or nil. It does not remove the entry.
 func (q *Queue[T]) Next(now time.Duration, b Backlog) *Entry[T] {
 	for e := q.first(); e != nil; e = q.first() {
-		if b.inTime(now, e.Call, q.lateWork) {
+		idle := b.Work <= 0 // the newest call then starts in any case
+		if b.inTime(now, e.Call, q.lateWork) || idle && e.element.Next() == nil {
 			return e
 		}
 		rival := q.lists[waiting].Back().Value.(*Entry[T]).Call
-		if rival.Timeout == 0 { // it can wait, so it has no more claim than a new call with the same timeout
+		if rival.Timeout == 0 { // that call can wait, so compare with a new call that has the timeout of e
 			rival = Call{now + e.Timeout, e.Timeout, e.Weight}
 		}
-		if !b.inTime(now, rival, q.lateWork) {
+		if !idle && !b.inTime(now, rival, q.lateWork) {
 			break
 		}
 		q.lists[e.class].Remove(e.element)
@@ -123,7 +124,7 @@ func (q *Queue[T]) first() *Entry[T] {
 	return nil
 }
 
-// Upkeep is true for a call that renews or ends earlier work, such as a lease. Such a call does not wait behind other calls,
+// Upkeep is true for a call that renews or releases earlier work, such as a lease. Such a call does not wait behind other calls,
 // because its delay would waste that work.
 type Upkeep bool
 

@@ -66,6 +66,9 @@ func TestQueueOrder(t *testing.T) {
 	add("patient", 100*ms, time.Second, false)
 	expect(100*ms, 15, 2, "patient") // a call with a deadline does not wait for a hopeless one
 	expect(100*ms, 0, 2)             // the late calls would now take effect after newer calls
+	add("first", 100*ms, 10*ms, false)
+	add("last", 100*ms, 10*ms, false)
+	expect(108*ms, 0, 3, "last") // an idle server gets the newest call, although it seems to have too little time
 }
 
 func TestMeter(t *testing.T) {
@@ -84,12 +87,17 @@ func TestMeter(t *testing.T) {
 		"the misses of one pause":     {[]result{first, first}, 0},
 		"a later miss":                {[]result{first, second}, 100 * ms},
 		"a timeout below the latency": {[]result{first, {1100 * ms, 1150 * ms, 50 * ms, true, 0}}, 0},
+		"two distant pauses":          {[]result{first, {5000 * ms, 5100 * ms, time.Second, false, 0}, {5100 * ms, 5200 * ms, time.Second, false, 0}, {6000 * ms, 7000 * ms, time.Second, true, 0}}, 0},
 		"a wider spacing":             {[]result{first, second, {0, 2500 * ms, time.Hour, false, 1}}, 100 * ms},
 		"no call is queued":           {[]result{first, second, {0, 2500 * ms, time.Hour, false, 0}}, 0},
 	} {
 		m := meter{inFlight: 1}
 		for _, r := range append(slices.Clone(slow), c.results...) {
-			if p := (Pass{Call: Call{Timeout: r.timeout}, started: r.started}); r.missed {
+			p := Pass{Call: Call{Timeout: r.timeout}, started: r.started}
+			if r.started > 0 {
+				p.before = m.served
+			}
+			if r.missed {
 				m.miss(r.at, p)
 			} else {
 				m.serve(r.at, p, r.queued)

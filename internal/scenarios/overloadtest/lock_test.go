@@ -287,7 +287,7 @@ func TestLockServesBurst(t *testing.T) {
 	}
 }
 
-// Close ends the calls that wait in the gate of an overloaded key.
+// Close cancels the calls that wait in the gate of an overloaded key.
 func TestCloseEndsHeldAcquireLease(t *testing.T) {
 	simulate(t, "", func(t *testing.T, l *lab) {
 		const wait = 10 * time.Second

@@ -127,7 +127,7 @@ func (x *load) run(l *lab, s service, sc scale, control bool) [][]*callResult {
 			if p.mixed {
 				timeout = []time.Duration{sc.latency / 2, timeout, timeout, timeout, 2 * timeout}[rng.IntN(5)]
 			}
-			// If the capacity rises during its timeout, a call says nothing about either phase.
+			// If the capacity rises during its timeout, a call belongs to neither phase.
 			seesRise := i+1 < len(x.phases) && x.phases[i+1].cost < p.cost && time.Until(end) < timeout
 			if timeout >= sc.timeout && !seesRise {
 				results[i] = append(results[i], r)
