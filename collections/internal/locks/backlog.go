@@ -39,7 +39,7 @@ func (w *waiter) admit(ctx context.Context) {
 	w.pass, ok = gate.Enter(ctx, held.Done(), false)
 	if !ok {
 		w.rejected, w.last = true, true
-		w.leaveBacklog(overload.ErrMissed)
+		w.leaveBacklog(context.DeadlineExceeded)
 	}
 }
 

@@ -96,7 +96,7 @@ func (w *waiter) await(ctx, waiting context.Context, cmd *replica.Command) error
 		if !w.rejected && time.Until(lastAt) > w.latency {
 			return nil // the latency was overestimated, so the call reenters the queue with the same turn
 		}
-		w.leaveBacklog(overload.ErrMissed)
+		w.leaveBacklog(context.DeadlineExceeded)
 		backend.Sleep(waiting, w.timeout+time.Second) // the error needs the context's cause, and callers that loop must not spin
 		return cmp.Or(context.Cause(waiting), groups.ErrClosed)
 	}

@@ -164,13 +164,10 @@ func (w *window) olderThan(before time.Duration) (out []*Call) {
 
 // drain empties the window and returns the calls in flight and the queued calls.
 func (w *window) drain() (in, waiting []*Call) {
-	for c := w.head; c != nil; c = c.next {
-		in = append(in, c)
-	}
+	in, waiting = w.olderThan(math.MaxInt64), w.expire(math.MaxInt64, nil)
 	for _, c := range in {
 		c.prev, c.next, c.inWindow = nil, nil, false
 	}
-	waiting = w.expire(math.MaxInt64, nil)
 	*w = window{maxCalls: w.maxCalls, maxBytes: w.maxBytes}
 	return in, waiting
 }

@@ -7,9 +7,6 @@ import (
 	"time"
 )
 
-// ErrMissed reports to [Gate.Leave] that a call has given up shortly before its deadline.
-var ErrMissed = errors.New("the call cannot meet its deadline")
-
 // Gate limits the calls in flight to a server that does not know their deadlines. Further calls wait in a [Queue], and so do
 // calls that the server would serve too late. It is safe for concurrent use.
 type Gate struct {
@@ -80,7 +77,7 @@ func (g *Gate) withdraw(e *Entry[chan Pass]) (rejected bool) {
 	return rejected
 }
 
-// Leave records that a call has returned err. A call that has failed after its deadline counts as missed.
+// Leave records that a call has returned err. A call that gives up just before its deadline passes context.DeadlineExceeded.
 func (g *Gate) Leave(p Pass, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -88,7 +85,7 @@ func (g *Gate) Leave(p Pass, err error) {
 	g.meter.inFlight--
 	if err == nil {
 		g.meter.serve(now, p, g.queue.Len())
-	} else if now >= p.Deadline || errors.Is(err, ErrMissed) {
+	} else if now >= p.Deadline || errors.Is(err, context.DeadlineExceeded) {
 		g.meter.miss(now, p)
 	}
 	g.admit(now)
