@@ -132,6 +132,35 @@ func TestHastyCallsBesideOthers(t *testing.T) {
 	})
 }
 
+// Slow commands make the cheap ones behind them seem slow. The calls that are held for that reason start later, and in order.
+func TestWronglyHeldCallsStartInOrder(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		g, _ := joinSlow(l, 1, 2*ms, ms)
+		for _, pause := range slices.Concat([]time.Duration{300 * ms, 300 * ms, 300 * ms}, make([]time.Duration, 10)) {
+			l.tasks.Go(func() { must(g.Execute(l.ctx, pause)) })
+			time.Sleep(10 * ms)
+		}
+		time.Sleep(550 * ms)
+		indexes := make([]groups.Index, 4)
+		for i := range indexes {
+			l.tasks.Go(func() {
+				ctx, cancel := context.WithTimeout(l.ctx, 2*time.Second)
+				defer cancel()
+				if i == len(indexes)-1 {
+					ctx = l.ctx
+				}
+				res, _ := g.Execute(ctx, 0) // the index of a failed call is zero
+				indexes[i] = res.Index
+			})
+			time.Sleep(10 * ms)
+		}
+		l.tasks.Wait()
+		if !slices.IsSorted(indexes) || indexes[0] == 0 {
+			t.Errorf("the calls have the indexes %v", indexes)
+		}
+	})
+}
+
 // A held call has its own deadline, so it does not fail with ErrOverloaded while a slow command exceeds the group's patience.
 func TestHeldCallOutlastsPatience(t *testing.T) {
 	simulate(t, "", func(t *testing.T, l *lab) {

@@ -294,7 +294,7 @@ func TestCloseEndsHeldAcquireLease(t *testing.T) {
 		serve(l, "l", collections.NewKeyedLock)
 		lock := must(collections.NewKeyedLockClient(l.add(), "l"))
 		var calls sync.WaitGroup
-		for range 100 {
+		for range 250 {
 			calls.Go(func() { lock.AcquireLease(l.ctx, "k", time.Second, wait) })
 			time.Sleep(200 * ms)
 		}
