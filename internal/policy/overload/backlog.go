@@ -9,9 +9,6 @@ type Call struct {
 	Weight   int           // its work, in the unit of Backlog.Work
 }
 
-// timed returns the weight of a call with a deadline, and otherwise zero. Holding calls back can shrink only that part of a backlog.
-func (c Call) timed() int { return c.Weight * int(min(c.Timeout, 1)) }
-
 // Backlog describes the calls that a call would have ahead of it if it started now. Unknown times are zero.
 type Backlog struct {
 	Work    int           // in calls or in commands
@@ -35,6 +32,6 @@ func (b Backlog) inTime(now time.Duration, c Call, late int) bool {
 		return false
 	}
 	// Waiting cannot shorten the call's own work either, and the commands of a large batch may be much cheaper than the recent ones.
-	own, margin := min(time.Duration(c.Weight)*b.Cost, c.Timeout/2), min(late, b.Reserve)
+	own, margin := min(time.Duration(c.Weight)*b.Cost, c.Timeout/2), min(late, b.Reserve+1)
 	return left >= time.Duration(b.Work+margin)*b.Cost+own
 }

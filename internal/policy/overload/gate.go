@@ -72,7 +72,6 @@ func (g *Gate) withdraw(e *Entry[chan Pass]) (rejected bool) {
 		rejected = g.queue.Withdraw(now, e, g.meter.served.last)
 	} else {
 		g.meter.inFlight--
-		g.meter.timed -= e.timed()
 	}
 	g.admit(now)
 	return rejected
@@ -84,7 +83,6 @@ func (g *Gate) Leave(p Pass, err error) {
 	defer g.mu.Unlock()
 	now := time.Since(g.epoch)
 	g.meter.inFlight--
-	g.meter.timed -= p.timed()
 	if err == nil {
 		g.meter.serve(now, p, g.queue.Len())
 	} else if now >= p.Deadline || errors.Is(err, context.DeadlineExceeded) {

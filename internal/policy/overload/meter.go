@@ -23,21 +23,20 @@ type Pass struct {
 // The spacing of results equals the cost of a call only if the server is the bottleneck, so it counts only if calls keep missing
 // their deadlines. It never rises without another miss: holding calls back also widens the spacing, which would hold back further calls.
 type meter struct {
-	inFlight, timed int // calls in flight, and those with a deadline
-	served          results
-	spacing         time.Duration // average time between results while the latest served call was in flight
-	fastest         time.Duration // lowest latency of a served call
-	firstMiss       time.Duration // start of the current series of missed deadlines, or zero
-	cost, latency   time.Duration // zero unless there is an overload
+	inFlight      int
+	served        results
+	spacing       time.Duration // average time between results while the latest served call was in flight
+	fastest       time.Duration // lowest latency of a served call
+	firstMiss     time.Duration // start of the current series of missed deadlines, or zero
+	cost, latency time.Duration // zero unless there is an overload
 }
 
-// backlog reserves as much as the calls with a deadline use, so under overload they take half of their timeout.
-func (m *meter) backlog() Backlog { return Backlog{m.inFlight, m.timed, m.cost, m.latency} }
+// backlog reserves as much as is in flight, so under overload calls take half of their timeout.
+func (m *meter) backlog() Backlog { return Backlog{m.inFlight, m.inFlight, m.cost, m.latency} }
 
 // start counts a call as in flight.
 func (m *meter) start(now time.Duration, c Call) Pass {
 	m.inFlight++
-	m.timed += c.timed()
 	return Pass{c, now, m.served}
 }
 

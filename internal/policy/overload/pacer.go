@@ -22,7 +22,6 @@ const (
 type Pacer struct {
 	pending     int           // committed commands that are not applied yet
 	local       int           // commands of the local calls in flight
-	timed       int           // local commands with a deadline
 	uncommitted int           // local commands that are not committed yet
 	timeout     time.Duration // of the latest local call with a deadline
 	latency     estimate      // from the start of a local call until its commit
@@ -35,23 +34,21 @@ type Pacer struct {
 
 // Flight describes a local call that a Pacer counts as in flight.
 type Flight struct {
-	started                      time.Duration
-	commands, timed, uncommitted int
+	started               time.Duration
+	commands, uncommitted int
 }
 
 // Start counts a local call as in flight until Finish.
 func (p *Pacer) Start(now time.Duration, c Call) Flight {
 	p.local += c.Weight
-	p.timed += c.timed()
 	p.uncommitted += c.Weight
 	p.timeout = cmp.Or(c.Timeout, p.timeout)
-	return Flight{now, c.Weight, c.timed(), c.Weight}
+	return Flight{now, c.Weight, c.Weight}
 }
 
 // Finish removes a local call, whether or not it was committed.
 func (p *Pacer) Finish(f Flight) {
 	p.local -= f.commands
-	p.timed -= f.timed
 	p.uncommitted -= f.uncommitted
 }
 
@@ -117,7 +114,7 @@ func (p *Pacer) Backlog(detached, late int) Backlog {
 	b.Work += int((1 - share) * (inTransit + surplus/share))
 	// A member with a smaller share leaves less time free, so it gains on the others until the shares are similar. Every member
 	// allows for the commands that the others start before they see its own.
-	b.Reserve = int(max(math.Sqrt(float64(p.pending)*float64(p.timed)), inTransit))
+	b.Reserve = int(max(math.Sqrt(float64(p.pending)*float64(p.local)), inTransit))
 	return b
 }
 

@@ -15,11 +15,10 @@ func TestPacerBacklog(t *testing.T) {
 	}{
 		"a single slow sample":       {Pacer{pending: 9, cost: estimate{samples: [2]time.Duration{ms, time.Hour}}}, 0, Backlog{Work: 9, Cost: ms}},
 		"a latency without a call":   {Pacer{pending: 9, latency: steady(time.Hour), foreign: 0.5, cost: cost}, 0, Backlog{Work: 9, Cost: 10 * ms}},
-		"the only caller":            {Pacer{pending: 40, local: 40, timed: 40, latency: steady(100 * ms), cost: cost}, 0, Backlog{40, 40, 10 * ms, 100 * ms}},
-		"a local bulk load":          {Pacer{pending: 40, local: 40, latency: steady(100 * ms), cost: cost}, 0, Backlog{40, 10, 10 * ms, 100 * ms}},
-		"a quarter of the commands":  {Pacer{pending: 64, local: 16, timed: 16, latency: steady(80 * ms), foreign: 0.75, cost: cost}, 0, Backlog{64 + 6, 32, 10 * ms, 80 * ms}},
-		"a burst of this member":     {Pacer{pending: 4, local: 16, timed: 16, uncommitted: 12, latency: steady(80 * ms), foreign: 0.75, cost: cost}, 0, Backlog{16 + 6, 8, 10 * ms, 80 * ms}},
-		"a burst of all the members": {Pacer{pending: 4, local: 16, timed: 16, uncommitted: 12, latency: steady(80 * ms), foreign: 0.75, cost: cost}, 99, Backlog{16 + 36, 8, 10 * ms, 80 * ms}},
+		"the only caller":            {Pacer{pending: 40, local: 40, latency: steady(100 * ms), cost: cost}, 0, Backlog{40, 40, 10 * ms, 100 * ms}},
+		"a quarter of the commands":  {Pacer{pending: 64, local: 16, latency: steady(80 * ms), foreign: 0.75, cost: cost}, 0, Backlog{64 + 6, 32, 10 * ms, 80 * ms}},
+		"a burst of this member":     {Pacer{pending: 4, local: 16, uncommitted: 12, latency: steady(80 * ms), foreign: 0.75, cost: cost}, 0, Backlog{16 + 6, 8, 10 * ms, 80 * ms}},
+		"a burst of all the members": {Pacer{pending: 4, local: 16, uncommitted: 12, latency: steady(80 * ms), foreign: 0.75, cost: cost}, 99, Backlog{16 + 36, 8, 10 * ms, 80 * ms}},
 	} {
 		if got := c.pacer.Backlog(0, c.late); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
