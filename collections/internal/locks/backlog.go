@@ -11,10 +11,13 @@ import (
 // Last attempts keep an overloaded key in use, but its wait queue is long, and its holders have no time left for their work. The calls
 // with a deadline therefore pass a gate before they join the wait queue.
 
-// backlog is the gate of one key on one handle. It exists only while it has calls.
+// backlog is the gate of one key on one handle. It exists only while it has calls. lock.leaseMu guards it.
 type backlog struct {
 	gate  *overload.Gate
-	calls int // in the gate or past it; guarded by lock.leaseMu
+	calls int // in the gate or past it
+	// A call with less time than minTime starts with its last attempt. Another call had no time for that attempt, and has left its
+	// turn behind in the wait queue, where it keeps later calls from a free key.
+	minTime time.Duration
 }
 
 // admit starts a call that waits until ctx is done. If the gate holds the call for half of its timeout, the call is rejected, and
@@ -32,15 +35,16 @@ func (w *waiter) admit(ctx context.Context) {
 		w.lock.backlogs[w.key] = w.backlog
 	}
 	w.backlog.calls++
-	gate := w.backlog.gate
+	minTime, hold := w.backlog.minTime, w.timeout/2 // the other half is for the last attempt
 	w.lock.leaseMu.Unlock()
-	held, cancel := context.WithTimeout(w.lock.acquireCtx, w.timeout/2) // the other half is for the last attempt
-	defer cancel()
-	w.pass, ok = gate.Enter(ctx, held.Done(), false)
-	if !ok {
-		w.rejected, w.last = true, true
-		w.leaveBacklog(context.DeadlineExceeded)
+	if w.timeout < minTime {
+		hold = 0
 	}
+	held, cancel := context.WithTimeout(w.lock.acquireCtx, hold)
+	defer cancel()
+	w.pass, ok = w.backlog.gate.Enter(ctx, held.Done(), false)
+	w.timeout, w.rejected = time.Until(end), !ok
+	w.last = w.rejected || w.timeout < minTime
 }
 
 // leaveBacklog removes the call from its backlog, if it has one. err is nil if the call has the key.
@@ -55,6 +59,10 @@ func (w *waiter) leaveBacklog(err error) {
 	}
 	w.lock.leaseMu.Lock()
 	defer w.lock.leaseMu.Unlock()
+	// A call needs one latency each to join the queue, to learn that the key is busy, and for its last attempt and its margin.
+	if abandoned := err != nil && !w.left && (w.busy || w.timeout < 2*w.latency); abandoned {
+		b.minTime = min(w.timeout+w.latency/2, 4*w.latency)
+	}
 	b.calls--
 	if b.calls == 0 {
 		delete(w.lock.backlogs, w.key)

@@ -27,7 +27,7 @@ const minLatency = 3 * time.Millisecond
 type waiter struct {
 	lock *lock
 	key  replica.Text
-	// end is when the call stops waiting, and timeout is how long that is after its start. Without end, there is no last attempt.
+	// end is when the call stops waiting, and timeout is how long that is after it has passed the gate. Without end, there is no last attempt.
 	end     time.Time
 	timeout time.Duration
 	// latency is the duration of the latest attempt that had a response.

@@ -164,6 +164,32 @@ func TestOverloadedLock(t *testing.T) {
 	}
 }
 
+// Calls that have time for only one command must not keep each other from a free key.
+func TestOverloadedLockWithShortTimeouts(t *testing.T) {
+	lockLoad{"client", 1, 100 * ms, 0, 1000}.run(t, func(t *testing.T, c *lockCallers) {
+		c.every(c.each/10, func() { c.tasks.Go(func() { c.use(c.each * 9 / 10) }) })
+		time.Sleep(20 * c.each)
+		c.grants.Store(0)
+		time.Sleep(20 * c.each)
+		if got := c.grants.Load(); got < 16 {
+			t.Errorf("%d grants in the time of 20 uses", got)
+		}
+	})
+}
+
+// A call that passes the gate late has no more time than a call with a short timeout.
+func TestOverloadedLockAfterWaitInGate(t *testing.T) {
+	lockLoad{"client", 1, 100 * ms, 0, 1000}.run(t, func(t *testing.T, c *lockCallers) {
+		c.every(c.each/10, func() { c.tasks.Go(func() { c.use(c.each * 22 / 10) }) })
+		time.Sleep(20 * c.each)
+		c.grants.Store(0)
+		time.Sleep(20 * c.each)
+		if got := c.grants.Load(); got < 14 {
+			t.Errorf("%d grants in the time of 20 uses", got)
+		}
+	})
+}
+
 // Calls that have timed out behind one holder must not keep a later call with more time from waiting for the key.
 func TestShortTimeoutsDoNotAffectLongerOnes(t *testing.T) {
 	lockLoad{"client", 1, 100 * ms, 0, 0}.run(t, func(t *testing.T, c *lockCallers) {
