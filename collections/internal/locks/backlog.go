@@ -20,8 +20,8 @@ type backlog struct {
 	minTime time.Duration
 }
 
-// admit starts a call that waits until ctx is done. If the gate holds the call for half of its timeout, the call is rejected, and
-// makes only a last attempt. The caller must call leaveBacklog.
+// admit starts a call that waits until ctx is done. The gate rejects a call after half of its timeout, or at once if the call has
+// less than minTime. A rejected call makes only a last attempt. The caller must call leaveBacklog.
 func (w *waiter) admit(ctx context.Context) {
 	end, ok := ctx.Deadline()
 	if !ok {
@@ -59,8 +59,9 @@ func (w *waiter) leaveBacklog(err error) {
 	}
 	w.lock.leaseMu.Lock()
 	defer w.lock.leaseMu.Unlock()
-	// A call needs one latency each to join the queue, to learn that the key is busy, and for its last attempt and its margin.
-	if abandoned := err != nil && !w.left && (w.busy || w.timeout < 2*w.latency); abandoned {
+	// A call needs a latency to join the queue, another to learn that the key is busy, and two for its last attempt.
+	timedOutInQueue := err != nil && !w.left && time.Until(w.end) <= 0
+	if timedOutInQueue && (w.busy || w.timeout < 2*w.latency) {
 		b.minTime = min(w.timeout+w.latency/2, 4*w.latency)
 	}
 	b.calls--

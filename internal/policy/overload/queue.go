@@ -96,8 +96,8 @@ func (q *Queue[T]) Withdraw(now time.Duration, e *Entry[T], lastServed time.Dura
 // Next returns the entry that should start now, or nil. It does not remove the entry.
 func (q *Queue[T]) Next(now time.Duration, b Backlog) *Entry[T] {
 	for e := q.first(); e != nil; e = q.first() {
-		idle := b.Work <= 0 // the newest call then starts in any case
-		if b.inTime(now, e.Call, q.lateWork) || idle && e.element.Next() == nil {
+		idle := b.Work <= 0 // the newest call then starts until its deadline
+		if b.inTime(now, e.Call, q.lateWork) || idle && e.element.Next() == nil && now < e.Deadline {
 			return e
 		}
 		rival := q.lists[waiting].Back().Value.(*Entry[T]).Call
