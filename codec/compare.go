@@ -8,6 +8,8 @@ type Comparison struct {
 	root *shape
 	// loss is the result of Loss.
 	loss error
+	// unread is the result of Unread.
+	unread []string
 }
 
 // Compare compares two types, given their descriptions. It fails with [ErrIncompatible] if [Resolve] would.
@@ -23,7 +25,21 @@ func Compare(writer, reader string) (*Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Comparison{root, x.loss}, nil
+	return &Comparison{root, x.loss, x.unread}, nil
+}
+
+// CompareCodec is like [Compare] for the values that c encodes. Its Check also recognizes the zero value of a type with
+// binary methods, which a description does not specify.
+func CompareCodec[T any](c Codec[T], reader string) (*Comparison, error) {
+	own, ok := c.(*postcard[T])
+	if !ok || own.description == reader {
+		return Compare(Description(c), reader)
+	}
+	root, x, err := resolveShape(own.root, reader)
+	if err != nil {
+		return nil, err
+	}
+	return &Comparison{root, x.loss, x.unread}, nil
 }
 
 // resolveDescriptions parses both descriptions and returns the shape that reads values of the writer's type as the
@@ -33,6 +49,11 @@ func resolveDescriptions(writer, reader string) (*shape, *resolver, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
 	}
+	return resolveShape(from, reader)
+}
+
+// resolveShape is resolveDescriptions for a writer's type that is already parsed or compiled.
+func resolveShape(from *shape, reader string) (*shape, *resolver, error) {
 	to, err := parse(reader)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
@@ -48,6 +69,10 @@ func resolveDescriptions(writer, reader string) (*shape, *resolver, error) {
 // Loss returns nil if the reader's type can represent every value of the writer's type. Otherwise it returns an
 // [ErrLoss] that names an affected field.
 func (c *Comparison) Loss() error { return c.loss }
+
+// Unread returns the paths of the fields that the writer's type has and the reader's type lacks, such as Items[].Price. A
+// struct type that occurs in several places contributes only the first. The caller must not modify the result.
+func (c *Comparison) Unread() []string { return c.unread }
 
 // Check returns nil if the reader's type can represent value, which is an encoded value of the writer's type. This
 // requires that all fields that the reader lacks are zero, that all integers are in the reader's range, and that the

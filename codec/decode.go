@@ -194,11 +194,19 @@ func (r *reader) readSteps(steps []step, base unsafe.Pointer, depth int) error {
 			r.pos += n
 		default:
 			if err := r.readComposite(s, p, depth); err != nil {
-				return err
+				return s.nameField(err)
 			}
 		}
 	}
 	return nil
+}
+
+// nameField adds the field to the error of a step.
+func (s *step) nameField(err error) error {
+	if s.field == "" || err == errDepth { // that error would repeat the field for each level
+		return err
+	}
+	return fmt.Errorf("field %s: %w", s.field, err)
 }
 
 func (r *reader) readComposite(s *step, p unsafe.Pointer, depth int) error {

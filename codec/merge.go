@@ -14,7 +14,8 @@ import (
 // does not know. A Merger is safe for concurrent use.
 //
 // Slice elements have no identity, so they are matched by content and position. An element keeps its unknown fields if
-// its known fields are unchanged, even if it has moved, or if it was modified in place.
+// its known fields are unchanged, even if it has moved. A modified element keeps them if the number of elements between
+// its unchanged neighbors stays the same. [Merger.Check] detects other modified elements.
 type Merger struct {
 	// MaxBytes is the maximum size of a merged value. New slice elements get the fields that the source type lacks,
 	// which can make a small value very large. If MaxBytes is zero, Most applies, which [Merge] sets to
@@ -33,6 +34,8 @@ type Merger struct {
 	reverse *Converter
 	// reverseShape maps each shape of Converter to the corresponding shape of reverse.
 	reverseShape map[*shape]*shape
+	// checks is set in the copy that Check uses.
+	checks bool
 }
 
 // Merge returns a merger from the source type from to the target type to, given the name of their codec and the
@@ -263,7 +266,13 @@ func (m *Merger) mergeElems(dst []byte, s, to *shape, r, oldReader *reader, n, k
 			return dst, errConvertedSize
 		}
 	}
-	for i, from := range matchElems(elems, oldAsSource) {
+	matches := matchElems(elems, oldAsSource)
+	if m.checks {
+		if err := m.checkUnmatched(s, elems, old, matches, depth); err != nil {
+			return dst, err
+		}
+	}
+	for i, from := range matches {
 		var before []byte
 		if from >= 0 {
 			before = old[from]

@@ -24,6 +24,8 @@ type step struct {
 	kind   kind
 	offset uintptr
 	shape  *shape
+	// field is the path of the part, for error messages. It is empty unless the value is a struct.
+	field string
 }
 
 // compile builds the program for a type.
@@ -51,7 +53,7 @@ func compile(t reflect.Type, cfg config) (*program, error) {
 // link builds the steps of all shapes, whose minimum sizes must be known. It fails if a shape exceeds maxInflation.
 func link[K comparable](all map[K]*shape) error {
 	for _, s := range all {
-		s.steps = s.flatten(0, nil)
+		s.steps = s.flatten(0, "", nil)
 	}
 	for _, s := range all {
 		if part := s.inflatedChild(); part != nil {
@@ -105,15 +107,15 @@ func (s *shape) exceedsInflation(overhead int) bool {
 
 // flatten appends the steps for a value at offset, or nothing if its encoding is empty. The recursion terminates
 // because no Go type contains itself by value.
-func (s *shape) flatten(offset uintptr, out []step) []step {
+func (s *shape) flatten(offset uintptr, path string, out []step) []step {
 	if s.min == 0 {
 		return out
 	}
 	if s.kind != kStruct {
-		return append(out, step{s.kind, offset, s})
+		return append(out, step{s.kind, offset, s, path})
 	}
 	for _, f := range s.fields {
-		out = f.shape.flatten(offset+f.offset, out)
+		out = f.shape.flatten(offset+f.offset, joinPath(path, f.name), out)
 	}
 	return out
 }

@@ -111,7 +111,7 @@ func (prog *program) resolve(description string) (*program, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
 	}
-	p := &program{typ: prog.typ, steps: root.flatten(0, nil), anyOrder: prog.anyOrder}
+	p := &program{typ: prog.typ, steps: root.flatten(0, "", nil), anyOrder: prog.anyOrder}
 	if len(*all) == maxResolved {
 		*all = slices.Delete(*all, 0, 1)
 	}
@@ -136,6 +136,8 @@ type resolver struct {
 	done map[match]*shape
 	// loss names the first field that the reader's type cannot always represent. It is nil if there is none.
 	loss error
+	// unread holds the paths of the fields that the reader's type lacks.
+	unread []string
 }
 
 func (r *resolver) build(m match, path string) (*shape, error) {
@@ -227,6 +229,7 @@ func (r *resolver) fillStruct(s *shape, m match, path string) error {
 				return fmt.Errorf("field %s is written and not read, which makes different map keys equal", at)
 			}
 			r.recordLoss(at, "is written and not read")
+			r.unread = append(r.unread, at)
 			if skipped == nil {
 				skipped = &shape{kind: kSkip, name: path}
 				s.fields = append(s.fields, field{shape: skipped})
