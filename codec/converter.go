@@ -244,6 +244,9 @@ func (conv *conversion) convertStruct(s *shape, depth int) error {
 		} else {
 			err = conv.value(f.shape, depth)
 		}
+		if errors.Is(err, ErrLoss) {
+			return fmt.Errorf("field %s: %w", f.name, err)
+		}
 		if err != nil {
 			return err
 		}

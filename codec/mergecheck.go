@@ -45,7 +45,7 @@ func (m *Merger) checkUnmatched(s *shape, elems, old [][]byte, matches []int, de
 		before, after := indexByField(target, f.name, old, depth), indexByField(target, f.name, converted, depth)
 		for identifier, k := range before {
 			if at, found := after[identifier]; found && matches[at] < 0 && losses[k] != nil {
-				return fmt.Errorf("the slice element with the same %s is modified while elements are added, removed or moved: %w", f.name, losses[k])
+				return fmt.Errorf("modify slice elements in one write, and add, remove or move them in another; in the element with the same %s: %w", f.name, losses[k])
 			}
 		}
 	}

@@ -25,7 +25,7 @@ type Status struct {
 	Values     []string // versions of the value type, in the order of their first use
 	Bound      int      // capacity of a queue or a list; zero means unlimited
 	Refused    string   // time (UTC) and reason of the latest rejected type declaration; usually empty
-	Note       string   // which option of this handle is not in effect and why, or which limit is close or exceeded; usually empty
+	Note       string   // an option that is not in effect, a limit that is close or exceeded, or values that this program skips; usually empty
 	Jobs       JobStats // only for queues
 	Log        LogInfo  // only for logs
 	Group      groups.Status

@@ -95,7 +95,7 @@ func newResolver[C any](chosen any, c codec.Codec[C], log *slog.Logger) (resolve
 	if !ok {
 		return nil, fmt.Errorf("%w: MergeFunc was given a %T, but the command type is %T", ErrTypeMismatch, chosen, *new(C))
 	}
-	header := newPayloadWriter("", schemaOf(c, id.ID{})).header
+	header := newPayloadWriter("", schemaOf(c, id.ID{}), nil).header
 	return guardResolver(log, func(items []core.Item) (out []core.Resolved) {
 		d := Divergence[C]{First: 1}
 		d.fill(c, items)

@@ -60,10 +60,8 @@ func eachCommand(commands []byte, count int, do func(raw []byte) error) error {
 	return nil
 }
 
-// newLossCheck returns a check for whether a command of type writer is representable in type active. It returns nil if
-// every command is.
-func newLossCheck(active, writer string) (*codec.Comparison, error) {
-	c, err := codec.Compare(writer, active)
+// lossCheckOf returns the comparison of a writer's type with the active type, or nil if that type can represent every command.
+func lossCheckOf(c *codec.Comparison, err error) (*codec.Comparison, error) {
 	if err != nil || c.Loss() == nil {
 		return nil, err
 	}
@@ -78,18 +76,19 @@ type payloadWriter struct {
 	types     wire.Types
 	header    []byte
 	lossCheck *codec.Comparison // nil if the active type can represent every command
-	converter *codec.Converter  // converts commands to the active type; nil if newLossCheck is nil
+	converter *codec.Converter  // converts commands to the active type; nil if lossCheck is nil
 	err       error             // non-nil if the active type can represent no command
 }
 
-func newPayloadWriter(types wire.Types, own schema) *payloadWriter {
+// newPayloadWriter returns a writer for the type of own. compare compares that type with the active type.
+func newPayloadWriter(types wire.Types, own schema, compare func(active string) (*codec.Comparison, error)) *payloadWriter {
 	w := &payloadWriter{types: types}
 	if own.description == "" {
 		return w
 	}
 	w.header = types.Head(own.description)
 	if active := types.Last(); active != "" {
-		w.lossCheck, w.err = newLossCheck(active, own.description)
+		w.lossCheck, w.err = lossCheckOf(compare(active))
 		if w.lossCheck != nil {
 			w.converter, w.err = codec.Convert(own.codec, own.description, active)
 		}
@@ -125,7 +124,7 @@ func (w *payloadWriter) convert(payload []byte, count int) ([]byte, error) {
 }
 
 // payloadRewriter returns the engine's Rewrite function for a codec. The function is not safe for concurrent use.
-func payloadRewriter(codec string) func(payload []byte, count int, from, to wire.Types) []byte {
+func payloadRewriter(codecName string) func(payload []byte, count int, from, to wire.Types) []byte {
 	var w *payloadWriter
 	var writer string // the type that w converts from
 	return func(payload []byte, count int, from, to wire.Types) []byte {
@@ -138,7 +137,8 @@ func payloadRewriter(codec string) func(payload []byte, count int, from, to wire
 			return nil
 		}
 		if w == nil || w.types != to || writer != written {
-			w, writer = newPayloadWriter(to, schema{codec: codec, description: written}), written
+			compare := func(active string) (*codec.Comparison, error) { return codec.Compare(written, active) }
+			w, writer = newPayloadWriter(to, schema{codec: codecName, description: written}, compare), written
 		}
 		out, err := w.convert(slices.Concat(w.header, commands), count)
 		if err != nil {
@@ -204,7 +204,7 @@ func (r *payloadReader[C]) newReader(header []byte) *commandReader[C] {
 		w.err = errors.New("the type of the command is no longer in the log")
 		return w
 	}
-	if w.lossCheck, w.err = newLossCheck(r.types.Last(), written); w.err != nil {
+	if w.lossCheck, w.err = lossCheckOf(codec.Compare(written, r.types.Last())); w.err != nil {
 		return w
 	}
 	var err error

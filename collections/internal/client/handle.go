@@ -193,6 +193,7 @@ func (cl *Client) Status(ctx context.Context) (exchange.Status, error) {
 	if err := cl.Types.CheckSchema(&x.Schema); err != nil {
 		x.Status.Reason = err.Error()
 	}
+	x.Status.AddNote(cl.Types.Skipped.Note())
 	return *x.Status, nil
 }
 

@@ -76,7 +76,26 @@ func (AnyCoder) NewValue() any { return new(any) }
 // convertingCoder stores the values of a Go type as JSON. It embeds the coder of the Go type.
 type convertingCoder struct {
 	coder
-	json codec.Codec[json.RawMessage] // converts between JSON and the encoding of the Go type
+	json codec.Codec[json.RawMessage] // converts the encoding of the Go type to JSON
+
+	// Stored JSON may lack fields with binary methods, so it is converted to the codec.Optional form of the Go type.
+	optionalType   string
+	optional       codec.Codec[json.RawMessage]
+	decodeOptional Decoder
+}
+
+func newConvertingCoder(own coder) (c convertingCoder, err error) {
+	format, description := own.description()
+	optional := codec.Optional(description)
+	c = convertingCoder{coder: own, optionalType: replica.TypeString(format, optional)}
+	if c.json, err = codec.JSON(format, description); err != nil {
+		return c, err
+	}
+	if c.optional, err = codec.LenientJSON(format, optional); err != nil {
+		return c, err
+	}
+	c.decodeOptional, err = own.resolve(optional)
+	return c, err
 }
 
 func (convertingCoder) description() (name, text string) {
@@ -96,9 +115,9 @@ func (c convertingCoder) Append(dst []byte, v any) ([]byte, error) {
 }
 
 func (c convertingCoder) decode(src []byte, v any) error {
-	encoded, err := c.json.Append(nil, (*json.RawMessage)(&src))
+	encoded, err := c.optional.Append(nil, (*json.RawMessage)(&src))
 	if err == nil {
-		err = c.coder.decode(encoded, v)
+		err = c.decodeOptional(encoded, v)
 	}
 	return cannotHold(err)
 }
@@ -131,11 +150,10 @@ func (t *Types) adoptJSONValues() {
 	}
 	var value coder = coderOf[json.RawMessage]{newCanonicalJSON()}
 	if _, raw := t.Value.(coderOf[json.RawMessage]); !raw {
-		j, err := codec.LenientJSON(t.Value.description())
-		if err != nil {
+		var err error
+		if value, err = newConvertingCoder(t.Value); err != nil {
 			return // CheckSchema reports the mismatch
 		}
-		value = convertingCoder{t.Value, j}
 	}
 	_ = t.setCodecs(t.key, value, t.Current.Load().Row.Priority) // it has accepted this key before
 }
@@ -165,7 +183,7 @@ func (t *Types) Preserve(typ, stored, encoded string) string {
 	if typ == "" || !t.Converts() {
 		return encoded
 	}
-	seen, err := t.reencode(typ, stored)
+	seen, err := t.Reencode(typ, stored)
 	if err != nil || seen == stored {
 		return encoded
 	}
@@ -178,7 +196,7 @@ func (t *Types) GoType() replica.Text {
 	if !t.Converts() {
 		return ""
 	}
-	return replica.Text(replica.TypeString(t.Value.description()))
+	return replica.Text(t.Current.Load().Value.(convertingCoder).optionalType)
 }
 
 // jsonCodec adapts a codec for json.RawMessage to a string type.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -31,6 +32,9 @@ type Types struct {
 	Current atomic.Pointer[Codecs]
 	// ownDigest is the digest of the Go types. It is zero for JSON.
 	ownDigest uint64
+	// hasMethods is set if a part of the Go type of the values has binary methods.
+	hasMethods bool
+	Skipped    Skipped
 
 	// mu guards decoders, and writes to current and pinned.
 	mu sync.RWMutex
@@ -74,6 +78,8 @@ func TypesOf(p Pair, priorityType string) (*Types, error) {
 		return t, nil
 	}
 	t.DecodesEachRead = HasReferences(reflect.TypeOf(t.Value.NewValue()).Elem())
+	_, description := t.Value.description()
+	t.hasMethods = description != jsonvalue.Description && strings.Contains(description, "binary(")
 	err = t.setCodecs(t.key, t.Value, priorityType)
 	t.ownDigest = t.Digest()
 	return t, err
@@ -147,6 +153,19 @@ func (t *Types) Encode(k, v any) (key, value string, err error) {
 	return both[:end], both[end:], nil
 }
 
+// CheckDecodes returns an error if the handle could not read a value that it has encoded for a write. Only binary methods can reject
+// their own output.
+func CheckDecodes[T string | []byte](t *Types, encoded T) error {
+	if !t.hasMethods {
+		return nil
+	}
+	c := t.Pin()
+	if err := t.DecodeValue(c.Row.Value, string(encoded), c.Value.NewValue()); err != nil {
+		return fmt.Errorf("%w: its type cannot decode it: %s", codec.ErrValue, err)
+	}
+	return nil
+}
+
 // appendKey appends scratch data to dst, and then the ordered encoding of a key, which starts at the index from.
 func (c *Codecs) appendKey(dst []byte, k any) (b []byte, from int, err error) {
 	if b, err = c.Key.Append(dst, k); err != nil {
@@ -207,6 +226,26 @@ func (t *Types) DecodeValue(typ, data string, v any) error {
 	return err
 }
 
+// DecodeEntry is DecodeValue for a read that skips the entry after an error. It records the entry in Skipped.
+func (t *Types) DecodeEntry(key, typ, data string, v any) error {
+	err := t.DecodeValue(typ, data, v)
+	if err != nil {
+		t.Skipped.Add(key, data, err)
+	}
+	return err
+}
+
+// OptionalType returns the type string with which JSON is encoded for the handle. It lets the JSON omit fields with binary methods, if
+// the handle has their Go types. Reencode converts such a value to the handle's type.
+func (t *Types) OptionalType() string {
+	typ := t.Pin().Row.Value
+	if !t.hasMethods {
+		return typ
+	}
+	format, description := replica.SplitType(typ)
+	return replica.TypeString(format, codec.Optional(description))
+}
+
 // SetZero sets *v to its zero value.
 func SetZero(v any) { reflect.ValueOf(v).Elem().SetZero() }
 
@@ -229,8 +268,8 @@ func (t *Types) Equals(typ, data, encoded string) bool {
 	c := t.Current.Load()
 	switch {
 	case typ == jsonvalue.Type && t.Converts():
-		a, errA := t.reencode(typ, data)
-		b, errB := t.reencode(typ, encoded) // in a repeated check, it is a stored value
+		a, errA := t.Reencode(typ, data)
+		b, errB := t.Reencode(typ, encoded) // in a repeated check, it is a stored value
 		return errA == nil && errB == nil && a == b
 	case typ == jsonvalue.Type:
 		return jsonvalue.Equal(data, encoded) // earlier releases do not write the canonical form
@@ -241,12 +280,12 @@ func (t *Types) Equals(typ, data, encoded string) bool {
 	if err != nil || string(text) == encoded {
 		return err == nil
 	}
-	again, err := t.reencode(typ, data)
+	again, err := t.Reencode(typ, data)
 	return err == nil && again == encoded
 }
 
-// reencode decodes a stored value into the handle's type, and encodes it again.
-func (t *Types) reencode(typ, data string) (string, error) {
+// Reencode decodes a stored value into the handle's type, and encodes it again.
+func (t *Types) Reencode(typ, data string) (string, error) {
 	v := t.Pin().Value.NewValue()
 	if err := t.DecodeValue(typ, data, v); err != nil {
 		return "", err

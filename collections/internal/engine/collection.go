@@ -83,6 +83,7 @@ func New(net *mosaik.Network, k Kind, o *Config, pair, priorityPair coding.Pair,
 		Name: o.Name, Kind: k, Capacity: o.Capacity, StrictSteps: o.StrictSteps, Types: t, PriorityTypes: priorities, Local: own,
 		Tracer: own.Node.Tracer, Tasks: new(service.TaskGroup),
 	}
+	t.Skipped.Logger = own.newLogger
 	c.Turns.Handle = NewHandleNumber()
 	return c, nil
 }
@@ -105,12 +106,11 @@ func (c *Collection) StopTasks() {
 	c.Tasks.Close()
 	c.Cancel()
 	c.Tasks.Wait()
+	c.Types.Skipped.Flush()
 }
 
 // NewLogger returns a logger that names the collection.
-func (c *Collection) NewLogger() *slog.Logger {
-	return c.Local.Node.Logger.With("collection", c.Name, "kind", c.Kind.Name)
-}
+func (c *Collection) NewLogger() *slog.Logger { return c.Local.newLogger() }
 
 // ReportDecoderPanic logs a panic in a decoding method of the handle's types.
 func (c *Collection) ReportDecoderPanic(p *panics.Panic) {
@@ -212,7 +212,11 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 	if own == nil {
 		return fault.NotApplied(coding.ErrUndeclared)
 	}
-	cmd := replica.Command{Do: []replica.Op{replica.DeclareOp(own.Row, c.Capacity)}}
+	d, err := new(c.Backend.Schema()).Declaration(own.Row, c.Capacity, c.Kind != KindLog && !c.Kind.IsLock())
+	if err != nil {
+		return fault.NotApplied(fmt.Errorf("%w: %w", fault.ErrTypeMismatch, err))
+	}
+	cmd := replica.Command{Do: d.Ops}
 	results, err := c.Backend.ExecuteMany(c.WithSpanName(ctx, &cmd), cmd)
 	if err == nil {
 		err = refreshSchema(ctx)
@@ -234,9 +238,13 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 		return fault.NotApplied(cmp.Or(err, fault.ErrTypeMismatch))
 	case replica.TooManyTypes:
 		return fault.NotApplied(coding.ErrTooManyTypes)
-	default:
-		return nil
 	}
+	mayRename := len(d.Removed) > 0 && len(d.Added) > 0
+	if mayRename && c.Local.warnedOfType.Swap(own.Digest) != own.Digest {
+		c.NewLogger().Warn("the value type removes fields and adds others, which are zero in the stored values; "+
+			"if a field or an embedded struct was renamed, keep its old name with the tag `mosaik:\"OldName\"`", "removed", d.Removed, "added", d.Added)
+	}
+	return nil
 }
 
 // TimeOrZero converts Unix nanoseconds to a time in UTC. It converts zero to the zero time.

@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/base/sentinel"
 )
 
@@ -133,7 +134,7 @@ func (c *Collection) ImportLines(ctx context.Context, r io.Reader) (Outcome, err
 // parseExport reads an export and appends the operations that add its elements to ops. start is the group's time.
 func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) error {
 	own := c.Types.Pin()
-	conv := newJSONConverter(&replica.Schema{Key: own.Row.Key, Priority: own.Row.Priority, Types: []string{own.Row.Value}})
+	conv := newJSONConverter(&replica.Schema{Key: own.Row.Key, Priority: own.Row.Priority, Types: []string{c.Types.OptionalType()}})
 	lines := bufio.NewScanner(input.Reader(r))
 	maxLine := maxExportLine(own.Row.Key, own.Row.Value)
 	lines.Buffer(nil, maxLine)
@@ -177,6 +178,9 @@ func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) err
 		}
 		elements++
 		op, err := conv.op(c.Kind, &e)
+		if err == nil && c.Kind.Valued {
+			op.Value, err = c.importedValue(conv.schema.Types[0], string(op.Value))
+		}
 		if err == nil {
 			err = e.restoreJob(&op, start)
 		}
@@ -209,6 +213,18 @@ func (c *Collection) parseExport(r io.Reader, start time.Time, ops *opSpool) err
 		return errors.New("the input is truncated: the trailer is missing")
 	}
 	return nil
+}
+
+// importedValue converts a value from the handle's OptionalType to its own type.
+func (c *Collection) importedValue(typ, data string) (_ replica.Text, err error) {
+	own := c.Types.Pin().Row.Value
+	if typ != own {
+		data, err = c.Types.Reencode(typ, data)
+	}
+	if err == nil && own != jsonvalue.Type { // JSON values are imported for all programs
+		err = coding.CheckDecodes(c.Types, data)
+	}
+	return replica.Text(data), err
 }
 
 // maxExportLine returns a size in bytes that no line of an export with these types exceeds. The JSON for one encoded byte

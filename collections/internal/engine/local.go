@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -44,6 +45,8 @@ type Local struct {
 	HeldLocks, WaitingCalls metric.Number
 	// runningTurns has a key for each turn between BeginTurn and EndTurn.
 	runningTurns sync.Map
+	// warnedOfType is the digest of the latest declaration with a warning, which concurrent first writes must not repeat.
+	warnedOfType atomic.Uint64
 }
 
 // init sets the constant fields for a new handle. A replica handle uses it only if it is the node's first.
@@ -57,6 +60,10 @@ func (i *Local) init(net *mosaik.Network, k Kind, o *Config) error {
 	}
 	i.Kind, i.Name, i.Access, i.Node, i.Describe = k, o.Name, access, node.Of(net), net.Discovery().Describe
 	return nil
+}
+
+func (i *Local) newLogger() *slog.Logger {
+	return i.Node.Logger.With("collection", i.Name, "kind", i.Kind.Name)
 }
 
 // isSame reports whether two states belong to the same collection on the same node.

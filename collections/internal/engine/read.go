@@ -30,18 +30,26 @@ func (c *Collection) NewRow(key, priority, value, typ string) Row {
 	return Row{c, key, priority, value, typ}
 }
 
-// DecodeValue decodes the row's value, if it has one.
+// DecodeValue decodes the row's value, if it has one. After an error, the row counts as skipped.
 func (r *Row) DecodeValue(v any) error {
-	return r.coll.(*Collection).Types.DecodeValue(r.Type, r.value, v)
+	return r.coll.(*Collection).Types.DecodeEntry(r.Key, r.Type, r.value, v)
 }
 
 // Read decodes the key, priority and value into the pointers that are not nil. It returns false if the handle's types
 // cannot decode a part.
 func (r *Row) Read(key, priority, value any) bool {
 	c := r.coll.(*Collection)
-	return (key == nil || c.Types.DecodeKey(r.Key, key) == nil) &&
-		(priority == nil || c.PriorityTypes.DecodeKey(r.priority, priority) == nil) &&
-		(value == nil || c.Types.DecodeValue(r.Type, r.value, value) == nil)
+	var err error
+	if key != nil {
+		err = c.Types.DecodeKey(r.Key, key)
+	}
+	if err == nil && priority != nil {
+		err = c.PriorityTypes.DecodeKey(r.priority, priority)
+	}
+	if err != nil {
+		c.Types.Skipped.Add(r.Key, r.value, err)
+	}
+	return err == nil && (value == nil || r.DecodeValue(value) == nil)
 }
 
 // ReadJob is like Read for a claimed job. If a decoder panics, it logs the panic and returns false, so that the caller

@@ -100,6 +100,9 @@ func (c *Collection) computeStep(key replica.Text, row exchange.Reply, e *Update
 		return updateStep{op: replica.Op{Act: replica.Delete, Key: key}}
 	}
 	value, err := c.EncodeValue(e.NewValue)
+	if err == nil {
+		err = c.Reject(coding.CheckDecodes(c.Types, string(value)))
+	}
 	s := c.putStep(key, row.OK, replica.Text(c.Types.Preserve(row.Type, row.Value.Data, string(value))))
 	s.err = err
 	return s

@@ -173,7 +173,8 @@ func (c *Collection) commitUpdates(key replica.Text, turn uint64, calls []*updat
 		c.updates.add(key, true, calls...)
 		return true
 	}
-	if len(calls) > 1 && (errors.Is(err, fault.ErrQuotaExceeded) || fault.IsFull(err)) {
+	mayConcernSome := errors.Is(err, fault.ErrQuotaExceeded) || fault.IsFull(err) || errors.Is(err, fault.ErrTypeMismatch)
+	if len(calls) > 1 && mayConcernSome {
 		return c.commitUpdatesSingly(key, turn, calls)
 	}
 	if err != nil {
@@ -183,8 +184,8 @@ func (c *Collection) commitUpdates(key replica.Text, turn uint64, calls []*updat
 	return false
 }
 
-// commitUpdatesSingly is like commitUpdates with one command per call, so that the quota or a full disk rejects only the
-// calls that need more space.
+// commitUpdatesSingly is like commitUpdates with one command per call, so that only the calls fail that need more space
+// or would lose fields.
 func (c *Collection) commitUpdatesSingly(key replica.Text, turn uint64, calls []*updateCall) (lost bool) {
 	for _, x := range calls {
 		x.sent.Store(false)

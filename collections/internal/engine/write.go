@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -43,6 +44,9 @@ func (c *Collection) EncodeRequest(r *Request) (op replica.Op, err error) {
 		op = replica.Op{Act: r.Act, TTL: r.TTL}
 	}
 	k, v, err := c.Types.Encode(r.Key, r.Value)
+	if err == nil && r.Value != nil {
+		err = coding.CheckDecodes(c.Types, v)
+	}
 	op.Key, op.Value, err = replica.Text(k), replica.Text(v), c.Reject(err)
 	if err == nil && r.Priority != nil {
 		op.To, err = c.encodePriority(r.Priority)

@@ -179,7 +179,10 @@ func (l *Log) encodeItems(n int, item func(i int) any) (_ replica.Text, err erro
 	var all strings.Builder
 	var scratch [binary.MaxVarintLen64]byte
 	for i := range n {
-		if *value, err = codecs.Value.Append((*value)[:0], item(i)); err != nil {
+		if *value, err = codecs.Value.Append((*value)[:0], item(i)); err == nil {
+			err = coding.CheckDecodes(l.coll.Types, *value)
+		}
+		if err != nil {
 			return "", fault.NotApplied(fmt.Errorf("item %d of %d: %w", i+1, n, err))
 		}
 		prefix := replica.AppendItemPrefix(scratch[:0], *value)

@@ -34,6 +34,14 @@ type Status struct {
 	Steps bool
 }
 
+// AddNote appends a note, which may be empty.
+func (s *Status) AddNote(note string) {
+	if s.Note != "" && note != "" {
+		s.Note += "; "
+	}
+	s.Note += note
+}
+
 // JobStats mirrors the type of package collections, which documents the fields. LastError includes the traceback.
 type JobStats struct {
 	Managed                       bool

@@ -61,6 +61,11 @@ var ErrStopped = errors.New("the consumer has stopped")
 // ErrCannotHold rejects a write that would remove a value that the caller cannot decode, and so lose it.
 var ErrCannotHold = fmt.Errorf("%w: the type of this program cannot hold the element", ErrTypeMismatch)
 
+// FieldLoss returns the error for a write that would lose fields that the writer's type lacks.
+func FieldLoss(cause error) error {
+	return NotApplied(fmt.Errorf("%w: the write would lose fields that this program does not know: %s", ErrTypeMismatch, cause))
+}
+
 // ErrNoRoom is the ErrQueueFull of an Enqueue, which also fails if the queue is full of waiting jobs.
 var ErrNoRoom error = noRoomError{}
 

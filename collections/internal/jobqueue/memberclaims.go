@@ -31,8 +31,9 @@ type memberClaims struct {
 type LocalQueue interface {
 	// Committed returns a watch for the next commit.
 	Committed() groups.Watch
-	// ClaimableJobs is replica.Replica.Claimable for the current time and the handle's types.
-	ClaimableJobs(limit int) (n int, next int64, unreadable bool)
+	// ClaimableJobs returns how many jobs the handle can claim now, up to limit, and the group's time at which the next job becomes
+	// ready. That time is zero if no job is due.
+	ClaimableJobs(limit int) (n int, next int64)
 	// ClaimLock returns the semaphore that serializes the claims of the node's handles.
 	ClaimLock() chan struct{}
 	// AppliedPosition returns the position of the latest command.
@@ -56,7 +57,7 @@ func (c *memberClaims) Await(ctx context.Context, waiting int) (ready int, err e
 		return 0, c.failure(nil)
 	}
 	committed := c.local.Committed()
-	ready, next := c.available(min(waiting, claiming.MaxBatch))
+	ready, next := c.local.ClaimableJobs(min(waiting, claiming.MaxBatch))
 	c.early = ready == 0
 	if c.early {
 		ready, err = c.awaitJobs(committed, next)
@@ -75,16 +76,6 @@ func (c *memberClaims) Claim(_ context.Context, calls []*claiming.Call[ClaimResp
 		claiming.Gather(c.calls.Len)
 	}
 	return remaining, len(remaining) == len(calls) && !c.early, nil
-}
-
-// available returns how many jobs can be claimed now, up to limit, and the group's time at which the next job becomes ready.
-// That time is zero if no job is due.
-func (c *memberClaims) available(limit int) (n int, next int64) {
-	n, next, unreadable := c.local.ClaimableJobs(limit)
-	if unreadable {
-		c.warnUnreadable()
-	}
-	return n, next
 }
 
 // awaitJobs waits until the queue changes, the group's time reaches next, or expectJobs is called. In the last case, it

@@ -105,7 +105,7 @@ func (x *index) apply(s *replica.Schema, c *replica.Change, add bool) {
 	}
 	key, value := x.scratch.Pointers()
 	if x.types.DecodeKey(c.Key, key) == nil && (add || x.values.Has(x.scratch)) {
-		if c.Kind == replica.ChangePut && x.types.DecodeValue(s.Type(c.New.Type), c.New.Data, value) == nil {
+		if c.Kind == replica.ChangePut && x.types.DecodeEntry(c.Key, s.Type(c.New.Type), c.New.Data, value) == nil {
 			shareString(value, c.New.Data)
 			x.values.Set(x.scratch, coding.EncodedValue{Type: s.Type(c.New.Type), Data: c.New.Data}, c.Expires)
 			if !add {
@@ -144,7 +144,7 @@ func (m *stateMachine) lookupRow(t *coding.Types, s coding.EntryBuffer) (has boo
 		return false, 0
 	}
 	row, has := m.data.Table().Get(string(k)) // a short key stays on the stack
-	return has && t.DecodeValue(m.data.Schema().Type(row.Value.Type), row.Value.Data, value) == nil, row.Expires
+	return has && t.DecodeEntry(row.Key, m.data.Schema().Type(row.Value.Type), row.Value.Data, value) == nil, row.Expires
 }
 
 // Get implements Handle.

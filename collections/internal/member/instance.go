@@ -42,6 +42,10 @@ type instance struct {
 	parked   parkedMaintainers
 	// watches is the latest stateMachine.watches, or nil.
 	watches atomic.Pointer[watchIndex]
+	// versions is the replica.Schema.Versions of the local replica.
+	versions atomic.Pointer[replica.Versions]
+	// skippedJobs counts the jobs that the types of local workers or of clients cannot hold.
+	skippedJobs coding.Skipped
 	// sources is the number of sources in the local replica.
 	sources metric.Number
 	// formatFailedAt is when the members were last found not to support a higher format, or nil.
@@ -148,6 +152,9 @@ func (i *instance) handles() []*member {
 func (m *stateMachine) publish() {
 	for _, v := range typesOrNil(m.instance.handleTypes.Load()) {
 		v.AdoptSchema(m.data.Schema())
+	}
+	if versions := m.data.Schema().Versions(); versions != m.instance.versions.Load() {
+		m.instance.versions.Store(versions)
 	}
 	m.instance.SetFormat(m.data.Format())
 	if mayDrop := m.data.MayDrop(); mayDrop != m.instance.MayDrop.Load() {

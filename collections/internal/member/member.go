@@ -70,6 +70,7 @@ func Open(net *mosaik.Network, k engine.Kind, o *engine.Config, reader bool, pai
 	own.observer.Store(!votes)
 	own.neverVotes = votes && groups.PreferenceOf(o.Groups...) == groups.Observer
 	own.memory.log, own.memory.budget = logger, node.Of(net).Memory
+	own.skippedJobs.Logger = t.Skipped.Logger
 	if k == engine.KindLog {
 		c.group, err = joinLog(net, o.Key, own, append(group, o.Groups...))
 	} else {
@@ -140,6 +141,7 @@ func (c *member) Close() error {
 			})
 		}
 		if last {
+			c.instance.skippedJobs.Flush()
 			c.instance.awaitUnguarded(context.Background())
 			c.service.unregister(c.instance, c.group.ID())
 		}
@@ -191,6 +193,11 @@ func (c *member) PrepareUndeclared(ctx context.Context) error {
 }
 
 func (c *member) Declare(ctx context.Context) error {
+	if !c.group.Status().Online { // the declaration depends on the types that the replica has not received yet
+		if err := c.Strong(ctx); err != nil {
+			return fault.AsNotApplied(err)
+		}
+	}
 	return c.SendDeclare(ctx, func(context.Context) error { return nil }) // the local replica has applied the command
 }
 

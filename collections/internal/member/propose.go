@@ -109,7 +109,7 @@ func (c *member) sendProposal(ctx context.Context, p *proposal) (res proposalRes
 	return res, err
 }
 
-// admit checks a proposal against the members' releases and the quota, and sets the format of its commands. The caller must
+// admit checks a proposal against the members' releases, the versions of the value type and the quota, and sets the format of its commands. The caller must
 // release the reserved bytes.
 func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err error) {
 	switch p.kind {
@@ -120,10 +120,18 @@ func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err er
 			if err := c.checkSupported(ctx, &p.batch[i]); err != nil {
 				return 0, err
 			}
+			if err := c.protectFields(ctx, &p.batch[i]); errors.Is(err, fault.ErrTypeMismatch) && len(p.batch) > 1 {
+				return 0, fault.NotApplied(fault.ErrBatchRejected)
+			} else if err != nil {
+				return 0, err
+			}
 		}
 		return c.reserveForBatch(p.batch)
 	default:
 		if err := c.checkSupported(ctx, &p.command); err != nil {
+			return 0, err
+		}
+		if err := c.protectFields(ctx, &p.command); err != nil {
 			return 0, err
 		}
 		if err := c.preserveOverfull(ctx, &p.command); err != nil {

@@ -31,7 +31,7 @@ func claimedJob(m *stateMachine, claim replica.JobRef) (origin replica.Origin, l
 func (c *member) claimable(ctx context.Context, consistency groups.Consistency) (n int, next time.Duration, err error) {
 	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) {
 		now, due := c.Now(), int64(0)
-		n, due, _ = m.data.Claimable(now, c.Types.Digest(), claiming.MaxBatch)
+		n, due = m.claimable(now, c.Types.Digest(), claiming.MaxBatch)
 		if due != 0 {
 			next = time.Duration(max(due-now, 0)) + claiming.ContentionDelay
 		}
@@ -266,10 +266,15 @@ func (q queueReplica) Committed() groups.Watch { return q.group.When().Committed
 
 func (q queueReplica) ClaimLock() chan struct{} { return q.instance.claimSem }
 
-func (q queueReplica) ClaimableJobs(limit int) (n int, next int64, unreadable bool) {
+func (q queueReplica) ClaimableJobs(limit int) (n int, next int64) {
 	now := q.Now()
-	q.inspect(func(m *stateMachine) { n, next, unreadable = m.data.Claimable(now, q.Types.Digest(), limit) })
-	return n, next, unreadable
+	q.inspect(func(m *stateMachine) { n, next = m.claimable(now, q.Types.Digest(), limit) })
+	return n, next
+}
+
+// claimable is replica.Replica.Claimable. It reports the skipped jobs on this node, because an idle client never learns of them.
+func (m *stateMachine) claimable(now int64, digest uint64, limit int) (n int, next int64) {
+	return m.data.Claimable(now, digest, limit, func(key string, cause error) { m.instance.skippedJobs.Add(key, "", cause) })
 }
 
 func (q queueReplica) AppliedPosition() (at replica.LogPosition) {

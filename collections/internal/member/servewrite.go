@@ -48,7 +48,7 @@ func describeClaims(x *exchange.Write, m *member, first int) {
 			r := &x.Results[i]
 			r.Origin, r.LastError = claimedJob(sm, replica.JobRef{Key: r.Key, Token: r.Token})
 		}
-		x.ReadyJobs, _, _ = sm.data.Claimable(now, x.Commands[first].Type, claiming.MaxBatch)
+		x.ReadyJobs, _ = sm.claimable(now, x.Commands[first].Type, claiming.MaxBatch)
 	})
 }
 

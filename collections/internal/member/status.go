@@ -26,6 +26,7 @@ func (c *replicaView) Status() exchange.Status {
 	if err := c.CheckSchema(); err != nil {
 		s.Reason = err.Error()
 	}
+	s.AddNote(c.Types.Skipped.Note())
 	return s
 }
 
@@ -85,6 +86,7 @@ func (c *replicaView) replicaStatus() exchange.Status {
 	if overfull {
 		s.Note = fmt.Sprintf("the limit of %d elements is not enforced while the list is larger, because v0.2 ignored it; remove elements to enable it", schema.Capacity)
 	}
+	s.AddNote(c.instance.skippedJobs.Note())
 	return s
 }
 

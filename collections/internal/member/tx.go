@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
@@ -90,6 +89,9 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 		if err := c.EnsureDeclared(ctx); err != nil {
 			return 0, err
 		}
+		if err := c.completeSchema(ctx); err != nil { // fieldLoss needs the types with which the commit is applied
+			return 0, err
+		}
 		t := c.beginTx()
 		if t == nil {
 			return 0, fault.NotApplied(groups.ErrClosed)
@@ -116,8 +118,8 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 			return version, err
 		}
 		cmd := t.addConditions(c.Command(t.writes...))
-		if t.dropsFields(&cmd) {
-			_, version, err := c.RecordedOr(ctx, identity, fault.NotApplied(errDropsFields))
+		if loss := t.fieldLoss(&cmd); loss != nil {
+			_, version, err := c.RecordedOr(ctx, identity, fault.FieldLoss(loss))
 			return version, err
 		}
 		if t.base.WaitStatus(&cmd).First != 0 && turn == 0 {
@@ -168,15 +170,12 @@ func (c *member) beginTx() (t *txn) {
 	return t
 }
 
-var errDropsFields = fmt.Errorf("the transaction removes more than %d elements and adds one of them again, "+
-	"which would lose the fields that this program does not know; use smaller transactions", replica.MaxRemoved)
-
-// dropsFields reports whether the commit would lose fields that the handle's type lacks.
-func (t *txn) dropsFields(cmd *replica.Command) bool {
+// fieldLoss returns an error if the commit would lose fields that the handle's type lacks.
+func (t *txn) fieldLoss(cmd *replica.Command) error {
 	if t.spare == nil {
-		return false
+		return nil
 	}
-	return t.spare.DropsFields(replica.LogPosition{Version: t.base.Applied().Version + 1, Time: t.Now()}, t.compatible(cmd))
+	return t.spare.TxnFieldLoss(replica.LogPosition{Version: t.base.Applied().Version + 1, Time: t.Now()}, t.compatible(cmd))
 }
 
 // addConditions makes cmd conditional on everything that the transaction has read.

@@ -26,23 +26,23 @@ func (r *Replica) Readable(v Value, digest uint64) bool {
 }
 
 // Claimable is like [Queue.Available], but counts only the rows that the types with the given digest can decode, up to
-// limit. unreadable reports whether it found other rows. A paused queue has no claimable rows.
-func (r *Replica) Claimable(now int64, digest uint64, limit int) (n int, next int64, unreadable bool) {
+// limit. It calls skip for the other rows that it finds. A paused queue has no claimable rows.
+func (r *Replica) Claimable(now int64, digest uint64, limit int, skip func(key string, cause error)) (n int, next int64) {
 	q := r.Queue()
 	if q.Paused() {
-		return 0, 0, false
+		return 0, 0
 	}
 	now -= now % millisecond // the time of a Claim has this resolution, so it would not find a job that became due since
 	n, next = q.Available(now)
 	if len(r.schema.Types) < 2 {
-		return min(n, limit), next, false
+		return min(n, limit), next
 	}
 	n = 0
 	count := func(p queueItem) bool {
-		if r.Readable(p.Value, digest) {
-			n++
+		if err := r.schema.decodeError(p.Value, r.schema.find(digest)); err != nil {
+			skip(p.key, err)
 		} else {
-			unreadable = true
+			n++
 		}
 		return n < limit
 	}
@@ -56,7 +56,7 @@ func (r *Replica) Claimable(now int64, digest uint64, limit int) (n int, next in
 			break
 		}
 	}
-	return min(n, limit), next, unreadable
+	return min(n, limit), next
 }
 
 // Blocking returns the number of ready rows that Claim would select before the first row that the given types can

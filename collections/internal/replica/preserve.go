@@ -20,21 +20,6 @@ type removedValue struct {
 // MaxRemoved is the number of removed values that a command remembers.
 const MaxRemoved = 64
 
-// fieldProbe follows the values that a command has removed beyond MaxRemoved, if its type cannot hold them.
-type fieldProbe struct {
-	typ     string
-	removed []removedValue
-	dropped bool
-}
-
-// DropsFields applies a command to a copy that the caller then discards. It reports whether the command adds a value again
-// without its unknown fields, because it has removed more than MaxRemoved values.
-func (r *Replica) DropsFields(at LogPosition, c *Command) bool {
-	r.probe = &fieldProbe{typ: r.schema.Type(r.schema.find(c.Type))}
-	r.Apply(at, c)
-	return r.probe.dropped
-}
-
 // noteRemoved records a value that the current command has removed.
 func (r *Replica) noteRemoved(v removedValue) {
 	switch {
@@ -62,23 +47,35 @@ func (r *Replica) preserveFields(key string, old, next Value) Value {
 		}
 		i := slices.IndexFunc(r.removed, isSame)
 		if i < 0 {
-			if r.probe != nil && !r.probe.dropped {
-				r.probe.dropped = slices.ContainsFunc(r.probe.removed, isSame)
+			if r.probe != nil && slices.ContainsFunc(r.probe.removed, isSame) {
+				r.probe.err = errTooManyRemoved
 			}
 			return next
 		}
 		old = r.removed[i].Value
 		r.removed = slices.Delete(r.removed, i, i+1)
 	}
-	return r.schema.mergeFields(old, next)
+	if r.probe != nil && r.probe.outdated && r.probe.err == nil {
+		_, r.probe.err = r.schema.checkedMerge(old, next)
+	}
+	return r.schema.mergeFields(old, next).Value
+}
+
+// merged is the result of mergeFields.
+type merged struct {
+	Value
+	dropsFields bool
+	// merger has produced Value from the old value in the form before. It is nil if Value is the new value.
+	merger *codec.Merger
+	before string
 }
 
 // mergeFields returns next, extended by the fields of old that the type of next cannot hold. The result has a type that
 // can hold all fields. If the schema has no such type, mergeFields returns next unchanged.
-func (s *Schema) mergeFields(old, next Value) Value {
+func (s *Schema) mergeFields(old, next Value) merged {
 	oldType, nextType := s.Type(old.Type), s.Type(next.Type)
 	if conv := conversionOf(oldType, nextType); old.Type == next.Type || conv.err != nil || conv.fits(old.Data) {
-		return next
+		return merged{Value: next}
 	}
 	for i := len(s.Types); i >= 0; i-- {
 		typ := uint16(i)
@@ -107,10 +104,10 @@ func (s *Schema) mergeFields(old, next Value) Value {
 		}
 		b, err := into.merge.Append(nil, []byte(next.Data), []byte(before))
 		if err == nil && len(b) <= maxTextSize {
-			return Value{string(b), typ}
+			return merged{Value: Value{string(b), typ}, merger: into.merge, before: before}
 		}
 	}
-	return next
+	return merged{Value: next, dropsFields: true}
 }
 
 // conversion converts values from one type to another.

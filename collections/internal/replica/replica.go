@@ -87,7 +87,7 @@ type Replica struct {
 	v3      bool           // Command.V3 of the current command
 	trace   string         // set by a SetTrace of the current command
 	removed []removedValue // values that the current command removed; see preserveFields
-	probe   *fieldProbe    // nil except during DropsFields
+	probe   *fieldProbe    // nil except during TxnFieldLoss
 
 	// Sink is called by Apply for each change, in order. It may be nil. It must not retain or modify the
 	// change.

@@ -32,6 +32,8 @@ type Schema struct {
 
 	// digests holds the RowType digest for each element of Types.
 	digests []uint64
+	// versions is the result of Versions.
+	versions *Versions
 }
 
 // RowType holds the key, priority and value types of one program, each as a TypeString.
@@ -87,6 +89,9 @@ func (s *Schema) fields(c *wirefmt.Coder) {
 
 func (s *Schema) add(value string) {
 	s.Types, s.digests = append(s.Types, value), append(s.digests, RowType{s.Key, s.Priority, value}.Digest())
+	if len(s.Types) > 1 {
+		s.versions = &Versions{schema: Schema{Key: s.Key, Priority: s.Priority, Types: s.Types, digests: s.digests}}
+	}
 }
 
 // CheckTypes returns an error that names both types if t is incompatible with the schema. Every program must be able to
@@ -157,14 +162,20 @@ func (s *Schema) equal(stored, expected Value) bool {
 // canDecode reports whether the type typ can hold a stored value. If it cannot, canDecode sets the result's Problem to
 // [Undecodable].
 func (s *Schema) canDecode(stored Value, typ uint16, res *Result) bool {
-	if stored.Type == typ || stored.Type == 0 || typ == 0 {
-		return true
-	}
-	_, err := ConvertValue(s.Type(stored.Type), stored.Data, s.Type(typ))
+	err := s.decodeError(stored, typ)
 	if err != nil {
 		res.Problem = Undecodable
 	}
 	return err == nil
+}
+
+// decodeError returns an error if the type typ cannot hold a stored value.
+func (s *Schema) decodeError(stored Value, typ uint16) error {
+	if stored.Type == typ || stored.Type == 0 || typ == 0 {
+		return nil
+	}
+	_, err := ConvertValue(s.Type(stored.Type), stored.Data, s.Type(typ))
+	return err
 }
 
 // ConvertValue converts a stored value from the type typ to the writer's type, which yields the encoding that a Check

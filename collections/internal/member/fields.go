@@ -1,0 +1,44 @@
+package member
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// protectFields ensures that a command preserves the fields that its type lacks, or returns an error. It also covers the clients of
+// earlier releases.
+func (c *member) protectFields(ctx context.Context, cmd *replica.Command) error {
+	versions := c.instance.versions.Load()
+	replaces := func(op replica.Op) bool { return op.Act.ReplacesValue() }
+	if versions == nil || c.Kind.IsLock() || !slices.ContainsFunc(cmd.Do, replaces) {
+		return nil
+	}
+	if err := c.completeSchema(ctx); err != nil || !versions.IsOutdated(cmd.Type) {
+		return err
+	}
+	var loss error
+	c.inspect(func(m *stateMachine) { loss = m.data.FieldLoss(cmd) })
+	if loss == nil {
+		return nil
+	}
+	if first, err := c.Recorded(ctx, cmd.Identity, groups.Strong); err != nil || first != nil {
+		return err // the replicas answer a repetition without executing it
+	}
+	return fault.FieldLoss(loss)
+}
+
+// completeSchema declares the types that the replicas need to merge the values of all programs.
+func (c *member) completeSchema(ctx context.Context) error {
+	if len(c.instance.versions.Load().Completion()) == 0 {
+		return nil
+	}
+	err := c.Strong(ctx) // with a stale schema, JSON handles would return to an earlier type
+	if ops := c.instance.versions.Load().Completion(); err == nil && len(ops) > 0 {
+		_, err = c.ExecuteMany(ctx, replica.Command{Do: ops})
+	}
+	return fault.AsNotApplied(err)
+}

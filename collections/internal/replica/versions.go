@@ -1,0 +1,152 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/mosaik-go/mosaik/codec"
+)
+
+// mergeFields needs a declared type that can hold the fields of both values, and the rules of replicas must not change. Writers
+// therefore declare up to two companions with a new version of the value type; see decision 51. Replicas do not use this file to
+// apply commands.
+
+// maxCompanions is the number of types that companions can return.
+const maxCompanions = 2
+
+// companions returns the types that a schema needs besides its types, or empty strings. superset has the fields of all types.
+// optional is the last type with pointers for the added fields that have binary methods, so that JSON writers can omit them.
+func companions(types []string) (superset, optional string) {
+	format, all := descriptionsOf(types)
+	latest := all[len(all)-1]
+	if len(all) == 1 || len(all)+maxCompanions > maxTypes {
+		return "", ""
+	}
+	if text := codec.Optional(latest, all...); text != latest {
+		optional, all = TypeString(format, text), append(all, text)
+	}
+	text, err := codec.Superset(all...)
+	if err != nil {
+		return "", optional
+	}
+	text = codec.Optional(text, all...)
+	lacksField := func(t string) bool { return len(unreadFields(text, t)) > 0 }
+	holdsAll := func(t string) bool {
+		c, err := codec.Compare(text, t)
+		return err == nil && c.Loss() == nil
+	}
+	if !slices.ContainsFunc(all, lacksField) || slices.ContainsFunc(all, holdsAll) {
+		return "", optional
+	}
+	return TypeString(format, text), optional
+}
+
+// descriptionsOf splits types, which have the same codec.
+func descriptionsOf(types []string) (format string, descriptions []string) {
+	descriptions = make([]string, len(types))
+	for i, typ := range types {
+		format, descriptions[i] = SplitType(typ)
+	}
+	return format, descriptions
+}
+
+// unreadFields returns the fields of one description that another lacks.
+func unreadFields(writer, reader string) []string {
+	c, err := codec.Compare(writer, reader)
+	if err != nil {
+		return nil
+	}
+	return c.Unread()
+}
+
+// declareOps returns the declarations of the value types that are not empty.
+func declareOps(row RowType, capacity uint64, values ...string) (ops []Op) {
+	for _, row.Value = range values {
+		if row.Value != "" {
+			ops = append(ops, DeclareOp(row, capacity))
+		}
+	}
+	return ops
+}
+
+// Declaration describes the addition of a program's types to a schema.
+type Declaration struct {
+	Ops []Op
+	// Removed and Added are the fields by which the value type differs from the latest one.
+	Removed, Added []string
+}
+
+// Declaration returns the declaration of t. merges is set if writes preserve the fields of the values that they replace. It then
+// fails if writes of t would erase the fields of unchanged slice elements.
+func (s *Schema) Declaration(t RowType, capacity uint64, merges bool) (d Declaration, err error) {
+	isNewVersion := s.Declared() && !s.Knows(t.Digest()) && s.CheckTypes(t) == nil
+	if !isNewVersion {
+		return Declaration{Ops: declareOps(t, capacity, t.Value)}, nil
+	}
+	superset, optional := companions(append(slices.Clip(s.Types), t.Value))
+	for _, other := range s.Types {
+		if m := conversionOf(t.Value, other).merge; merges && m != nil && m.Unmatchable() != "" {
+			return d, fmt.Errorf("field %s of a slice element has binary methods, so writes would erase the fields that this type "+
+				"has removed from the element; make it a pointer", m.Unmatchable())
+		}
+	}
+	if !merges {
+		superset = ""
+	}
+	_, latest := SplitType(s.Types[len(s.Types)-1])
+	_, own := SplitType(t.Value)
+	// JSON handles write the last type, so it must not have the removed fields.
+	return Declaration{declareOps(t, capacity, superset, t.Value, optional), unreadFields(latest, own), unreadFields(own, latest)}, nil
+}
+
+// Versions describes a schema with several types. It is safe for concurrent use.
+type Versions struct {
+	schema Schema
+
+	once       sync.Once // computes the following fields
+	completion []Op
+	outdated   int // number of types before the last one that has added a field
+}
+
+// Versions returns nil unless the schema has several types. It returns the same pointer until a type is added.
+func (s *Schema) Versions() *Versions { return s.versions }
+
+// Completion returns the declarations of the companions that the schema lacks, because its types were declared concurrently or by an
+// earlier release. v may be nil.
+func (v *Versions) Completion() []Op {
+	if v == nil {
+		return nil
+	}
+	v.once.Do(v.analyze)
+	return v.completion
+}
+
+// IsOutdated reports whether a field was added after the types with a digest were declared. Other types lack only the fields that
+// were removed on purpose.
+func (v *Versions) IsOutdated(digest uint64) bool {
+	v.once.Do(v.analyze)
+	return slices.Contains(v.schema.digests[:v.outdated], digest)
+}
+
+func (v *Versions) analyze() {
+	s := &v.schema
+	format, all := descriptionsOf(s.Types)
+	known := all[0]
+	for i, next := range all {
+		if len(unreadFields(next, known)) > 0 {
+			v.outdated = i
+			known, _ = codec.Superset(known, next)
+		}
+	}
+	superset, last := companions(s.Types)
+	if superset != "" && last == "" { // the latest type must be the last again, which takes another order of its fields
+		reordered, _ := codec.Superset(all[len(all)-1])
+		last = TypeString(format, reordered)
+	}
+	// A rejected declaration would be repeated with every write.
+	v.completion = slices.DeleteFunc(declareOps(RowType{Key: s.Key, Priority: s.Priority}, 0, superset, last), func(op Op) bool {
+		t := RowType{s.Key, s.Priority, string(op.Value)}
+		return s.Knows(t.Digest()) || s.CheckTypes(t) != nil
+	})
+}
