@@ -20,8 +20,9 @@ type Caller[Q, R any] struct {
 	opts      *options
 	requests  codec.Codec[Q]
 	responses codec.Codec[R]
-	unary     *engine.Caller // calls functions that return a single response
-	streams   *engine.Caller // calls streaming functions
+	expected  codec.Decoder[R] // decodes the response type that unary declares
+	unary     *engine.Caller   // calls functions that return a single response
+	streams   *engine.Caller   // calls streaming functions
 }
 
 // NewCaller returns a caller of the named function. It does not wait for a handler; each call does. The caller must be
@@ -53,6 +54,12 @@ func NewCaller[Q, R any](net *mosaik.Network, name string, opts ...Option) (*Cal
 	}
 	items := cfg
 	items.Response = streamPrefix + cfg.Response
+	// A ServeJSON handler encodes its response in the declared type, and cannot supply a missing field of a type with
+	// binary methods unless that field is a pointer. Other handlers respond in their own type.
+	cfg.Response = optionalType(cfg.Response)
+	if c.expected, err = decoderFor(c.responses, cfg.Response); err != nil {
+		return nil, fmt.Errorf("functions: %q: response type: %w", name, err)
+	}
 	if c.streams, err = svc.Caller(items); err != nil {
 		return nil, openError(err)
 	}
@@ -76,11 +83,11 @@ func (c *Caller[Q, R]) encode(q *Q) ([]byte, error) {
 	return b, nil
 }
 
-// decode decodes a response. types is the decoder for a response of a different type, or nil.
-func (c *Caller[Q, R]) decode(body []byte, types any) (r R, err error) {
+// decode decodes a response. types is the decoder for a response of a different type, or nil to use expected.
+func decode[R any](body []byte, types any, expected codec.Decoder[R]) (r R, err error) {
 	d, ok := types.(codec.Decoder[R])
 	if !ok {
-		d = c.responses
+		d = expected
 	}
 	if err := d.Decode(body, &r); err != nil {
 		return r, undecodableResponse(err)
@@ -106,7 +113,7 @@ func (c *Caller[Q, R]) Call(ctx context.Context, q Q) (r R, err error) {
 	if err != nil {
 		return r, c.opts.decodeError(c.name, err)
 	}
-	return c.decode(a.Body, a.Types)
+	return decode(a.Body, a.Types, c.expected)
 }
 
 // Result is the outcome of a call to one node.
@@ -141,7 +148,7 @@ func (c *Caller[Q, R]) All(ctx context.Context, q Q) iter.Seq2[discovery.PeerInf
 					a, err := c.unary.CallPeer(ctx, p.ID(), request)
 					out := nodeResult{from: p, Result: Result[R]{Err: c.opts.decodeError(c.name, err)}}
 					if err == nil {
-						out.Value, out.Err = c.decode(a.Body, a.Types)
+						out.Value, out.Err = decode(a.Body, a.Types, c.expected)
 					}
 					responses <- out
 				}, func(cause *panics.Panic) {
@@ -169,7 +176,7 @@ func (c *Caller[Q, R]) CallStream(ctx context.Context, q Q) iter.Seq2[R, error] 
 			return
 		}
 		err = c.streams.Stream(ctx, request, func(body []byte, types any) bool {
-			r, err := c.decode(body, types)
+			r, err := decode[R](body, types, c.responses)
 			return yield(r, err) && err == nil
 		})
 		if err != nil && !errors.Is(err, engine.ErrStopped) {

@@ -18,7 +18,8 @@ import (
 )
 
 // CallJSON calls a function without its Go types. The request and the responses are JSON; codec.JSON documents the
-// format. CallJSON yields one response, or one value per item if the function is served with [ServeStream].
+// format. CallJSON yields one response, or one value per item if the function is served with [ServeStream]. A field
+// that the request omits is zero, even if its type has binary methods.
 //
 // If the function takes a string, a request that is not a valid JSON string is used as the string itself. If it takes a
 // byte slice, a request that is not null and does not start with a quote or a bracket is used as the bytes themselves.
@@ -67,6 +68,13 @@ func newJSONCall(ctx context.Context, net *mosaik.Network, name, request string,
 	}
 	c := &jsonCall{stream: isStream(cfg.Response)}
 	if c.request, err = jsonRequest(cfg.Request, request); err != nil {
+		// The request may omit a field whose zero value only the handler can supply.
+		if optional := optionalType(cfg.Request); optional != cfg.Request {
+			cfg.Request = optional
+			c.request, err = jsonRequest(optional, request)
+		}
+	}
+	if err != nil {
 		return nil, err
 	}
 	if c.responses, err = codec.JSON(splitType(trimStreamPrefix(cfg.Response))); err != nil {

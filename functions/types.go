@@ -27,6 +27,18 @@ func splitType(text string) (codec, description string) {
 	return codec, description
 }
 
+// optionalType returns the type string in which the fields of types with binary methods are pointers, so that JSON may
+// omit them; see [codec.Optional]. It returns typ if there are no such fields.
+func optionalType(typ string) string {
+	name, description := splitType(typ)
+	if optional := codec.Optional(description); optional != description {
+		if _, err := codec.Compare(description, optional); err == nil {
+			return name + " " + optional
+		}
+	}
+	return typ
+}
+
 // digest returns the number that identifies an error type on the wire. It is never zero, because zero means no type.
 func digest(text string) uint64 {
 	sum := blake3.Sum256([]byte(text))
