@@ -53,10 +53,12 @@ var untypedCodec = codec.Must(codec.JSON("binary/1", "binary(stream.document)"))
 type jsonType struct {
 	wire.Schema
 	codec codec.Codec[json.RawMessage]
+	// optional is the result of withOptionalFields for the type of a [Producer]. It is nil for other types.
+	optional *jsonType
 }
 
 func newJSONType(c codec.Codec[json.RawMessage]) *jsonType {
-	return &jsonType{wire.Schema{Codec: c.Name(), Fingerprint: c.Fingerprint(), Description: codec.Description(c)}, c}
+	return &jsonType{Schema: wire.Schema{Codec: c.Name(), Fingerprint: c.Fingerprint(), Description: codec.Description(c)}, codec: c}
 }
 
 // jsonTypeFor returns the jsonType for another program's codec name and type description.
@@ -66,6 +68,20 @@ func jsonTypeFor(name, description string) (*jsonType, error) {
 		return nil, err
 	}
 	return newJSONType(c), nil
+}
+
+// withOptionalFields returns the type in which the fields of types with binary methods are pointers, so that JSON may
+// omit them; see [codec.Optional]. It returns nil if there are no such fields.
+func (t *jsonType) withOptionalFields() *jsonType {
+	description := codec.Optional(t.Description)
+	if t.Codec != "postcard/1" || description == t.Description {
+		return nil
+	}
+	optional, err := jsonTypeFor(t.Codec, description)
+	if err != nil {
+		return nil
+	}
+	return optional
 }
 
 // encode encodes a JSON item. An error names the offending field.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
@@ -14,9 +15,9 @@ import (
 
 // typedProducer is a [Producer] of any item type.
 type typedProducer interface {
-	// decode decodes an item that is encoded with the producer's codec. The returned function sends the item; it takes
-	// the buffer from Sink.Begin and the trace context, which may be nil.
-	decode(item []byte) (commit func(buf []byte, in *tracing.Parent) error, err error)
+	// decode decodes an item of the described type; an empty description means the producer's type. The returned
+	// function sends the item; it takes the buffer from Sink.Begin and the trace context, which may be nil.
+	decode(item []byte, description string) (commit func(buf []byte, in *tracing.Parent) error, err error)
 }
 
 // jsonSink is the producer that a [JSONProducer] currently sends its items through.
@@ -43,6 +44,9 @@ func (s *jsonSink) itemType(ctx context.Context) (*jsonType, error) {
 			return nil, fmt.Errorf("streams: cannot convert JSON to the item type of this node's producer: %w", err)
 		}
 	}
+	if s.typed != nil {
+		t = &jsonType{Schema: t.Schema, codec: t.codec, optional: t.withOptionalFields()}
+	}
 	s.cachedType.Store(t)
 	return t, nil
 }
@@ -55,13 +59,21 @@ func (s *jsonSink) send(ctx context.Context, parent *tracing.Parent, encode func
 		return err
 	}
 	item, err := encode(t)
+	description, exactErr := "", err
+	if err != nil && t.optional != nil { // the item may omit a field whose zero value only the Go type can supply
+		description = t.optional.Description
+		item, err = encode(t.optional)
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrEncode, err)
 	}
 	if len(item) > MaxItemBytes {
 		return ErrTooLarge
 	}
-	commit, err := s.decode(t, item)
+	commit, err := s.decode(t, item, description)
+	if exactErr != nil && errors.Is(err, codec.ErrIncompatible) {
+		err = fmt.Errorf("%w; the producer's codec cannot supply its zero value, so make the field a pointer", exactErr)
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrEncode, err)
 	}
@@ -73,9 +85,9 @@ func (s *jsonSink) send(ctx context.Context, parent *tracing.Parent, encode func
 }
 
 // decode is like typedProducer.decode, but also works for a fallback producer.
-func (s *jsonSink) decode(t *jsonType, item []byte) (commit func(buf []byte, parent *tracing.Parent) error, err error) {
+func (s *jsonSink) decode(t *jsonType, item []byte, description string) (commit func(buf []byte, parent *tracing.Parent) error, err error) {
 	if s.typed != nil {
-		return s.typed.decode(item)
+		return s.typed.decode(item, description)
 	}
 	key := ""
 	if s.key != nil {

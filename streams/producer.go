@@ -237,9 +237,15 @@ func (p *sharedProducer[T]) commit(buf []byte, v T, parent *tracing.Parent) erro
 }
 
 // decode implements [typedProducer].
-func (p *sharedProducer[T]) decode(item []byte) (commit func(buf []byte, parent *tracing.Parent) error, err error) {
+func (p *sharedProducer[T]) decode(item []byte, description string) (commit func(buf []byte, parent *tracing.Parent) error, err error) {
+	var d codec.Decoder[T] = p.codec
+	if description != "" {
+		if d, err = codec.Resolve(p.codec, description); err != nil {
+			return nil, err
+		}
+	}
 	var v T
-	if err := p.codec.Decode(item, &v); err != nil {
+	if err := d.Decode(item, &v); err != nil {
 		return nil, err
 	}
 	return func(buf []byte, parent *tracing.Parent) error { return p.commit(buf, v, parent) }, nil
