@@ -268,7 +268,7 @@ func (m *Merger) mergeElems(dst []byte, s, to *shape, r, oldReader *reader, n, k
 	}
 	matches := matchElems(elems, oldAsSource)
 	if m.checks {
-		if err := m.checkUnmatched(s, elems, old, matches, depth); err != nil {
+		if err := m.checkMatches(s, elems, old, matches, depth); err != nil {
 			return dst, err
 		}
 	}

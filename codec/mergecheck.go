@@ -7,13 +7,13 @@ import (
 )
 
 // Replicas merge values when they apply a command, so the results of Merger.Append must never change. This file lets a writer find out
-// beforehand that a merge would drop the unknown fields of a slice element.
+// beforehand that a merge would lose the unknown fields of a slice element.
 
-// Check returns an [ErrLoss] if Append would treat a modified slice element as a new one, and so drop fields that are not zero.
-// Otherwise it returns the error of Append.
+// Check returns an [ErrLoss] if Append would not recognize a modified slice element, so that fields which the source type lacks would be
+// dropped or would pass to another element. Otherwise it returns the error of Append.
 //
-// An element counts as modified if it has the identifier of a dropped element. An identifier is the first field, or a string or binary
-// field, whose value is not zero and differs in all elements, both before and after the change.
+// Check recognizes an element by its identifiers. An identifier is the first field, or a string or binary field, if no two elements have
+// the same value in it, either before or after the change. Zero values identify nothing.
 func (m *Merger) Check(value, old []byte) error {
 	checking := *m
 	checking.checks = true
@@ -21,86 +21,76 @@ func (m *Merger) Check(value, old []byte) error {
 	return err
 }
 
-// checkUnmatched implements Check for one slice. s is the shape of its elements, and matches is the result of matchElems.
-func (m *Merger) checkUnmatched(s *shape, elems, old [][]byte, matches []int, depth int) error {
-	if !slices.Contains(matches, -1) {
-		return nil
-	}
-	losses := m.droppedElems(s, old, matches, depth)
-	source, target := pointee(s), m.target[s]
-	if len(losses) == 0 || source.kind != kStruct {
-		return nil
-	}
-	converted := make([][]byte, len(elems))
-	for i, elem := range elems {
-		var err error
-		if converted[i], err = m.convertValue(nil, s, elem, depth, false); err != nil {
-			return err
+// checkMatches implements Check for one slice. s is the shape of its elements, and matches is the result of matchElems.
+func (m *Merger) checkMatches(s *shape, elems, old [][]byte, matches []int, depth int) error {
+	for i, origins := range m.identifyElems(s, elems, old, depth) {
+		if len(origins) == 0 || slices.Contains(origins, matches[i]) {
+			continue
 		}
-	}
-	for i, f := range source.fields {
-		if i > 0 && !isText(pointee(f.shape)) {
-			continue // other numbers are often equal by chance
-		}
-		before, after := indexByField(target, f.name, old, depth), indexByField(target, f.name, converted, depth)
-		for identifier, k := range before {
-			if at, found := after[identifier]; found && matches[at] < 0 && losses[k] != nil {
-				return fmt.Errorf("modify slice elements in one write, and add, remove or move them in another; in the element with the same %s: %w", f.name, losses[k])
+		for _, k := range append(origins, matches[i]) {
+			if k < 0 {
+				continue
+			}
+			if _, loss := (&reader{buf: old[k]}).skip(m.reverseShape[s], depth); loss != nil {
+				return fmt.Errorf("%w; modify slice elements in one write, and add, remove or move them in another", loss)
 			}
 		}
 	}
 	return nil
 }
 
-// droppedElems returns the loss for each unmatched element of old that the source type cannot represent, by index.
-func (m *Merger) droppedElems(s *shape, old [][]byte, matches []int, depth int) map[int]error {
-	matched := make([]bool, len(old))
-	for _, k := range matches {
-		if k >= 0 {
-			matched[k] = true
+// identifyElems returns, for each element, the indexes of the old elements with which it shares an identifier.
+func (m *Merger) identifyElems(s *shape, elems, old [][]byte, depth int) [][]int {
+	origins := make([][]int, len(elems))
+	for n, f := range pointee(s).fields {
+		if n > 0 && !isText(pointee(f.shape)) {
+			continue // other numbers are often equal by chance
+		}
+		before := indexBy(old, func(elem []byte) []byte { return fieldOf(m.target[s], f.name, elem, depth) })
+		after := indexBy(elems, func(elem []byte) []byte {
+			converted, err := m.convertValue(nil, f.shape, fieldOf(s, f.name, elem, depth), depth, false)
+			if err != nil { // the field is zero, or has a part without a known zero value
+				return nil
+			}
+			return converted
+		})
+		for identifier, i := range after {
+			if k, found := before[identifier]; found {
+				origins[i] = append(origins[i], k)
+			}
 		}
 	}
-	losses := make(map[int]error)
-	for k, elem := range old {
-		if matched[k] {
-			continue
-		}
-		if _, err := (&reader{buf: elem}).skip(m.reverseShape[s], depth); err != nil {
-			losses[k] = err
-		}
-	}
-	return losses
+	return origins
 }
 
-// indexByField maps the values of a field to the indexes of their elements, except for zero values. It returns nil if two elements
-// have the same value. s is a struct, or a pointer to one.
-func indexByField(s *shape, name string, elems [][]byte, depth int) map[string]int {
+// indexBy maps the identifiers that are not empty to the indexes of their elements. It returns nil if two elements have the same.
+func indexBy(elems [][]byte, identifierOf func(elem []byte) []byte) map[string]int {
 	index := make(map[string]int, len(elems))
 	for i, elem := range elems {
-		value := fieldOf(s, name, elem, depth)
-		if _, repeated := index[value]; repeated {
+		identifier := string(identifierOf(elem))
+		if _, repeated := index[identifier]; repeated {
 			return nil
 		}
-		if value != "" {
-			index[value] = i
+		if identifier != "" {
+			index[identifier] = i
 		}
 	}
 	return index
 }
 
-// fieldOf returns the encoding of a field of a valid value, or an empty string if the field is zero or absent.
-func fieldOf(s *shape, name string, value []byte, depth int) string {
-	for ; s.kind == kOption && value != nil; s = s.elem {
+// fieldOf returns the encoding of a field, or nil if the field is zero. s is a struct, or a pointer to one.
+func fieldOf(s *shape, name string, value []byte, depth int) []byte {
+	if s.kind == kOption || s.kind == kOrZero {
 		value = optionPayload(value)
 	}
 	r := reader{buf: value}
-	for _, f := range s.fields {
+	for _, f := range pointee(s).fields {
 		start := r.pos
 		if zero, err := r.skip(f.shape, depth); err == nil && !zero && f.name == name {
-			return string(value[start:r.pos])
+			return value[start:r.pos]
 		}
 	}
-	return ""
+	return nil
 }
 
 // pointee returns the shape that s points to, or s if neither type has a pointer there. A pointer to a pointer is not followed.
