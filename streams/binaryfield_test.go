@@ -51,12 +51,12 @@ func TestJSONOmitsBinaryField(t *testing.T) {
 		}
 		time.Sleep(time.Second) // only a consumer that is older than the producer is entitled to the first items
 		p := produceJSON(t, net.Node(0), "s")
-		sendJSON(t, p, `{"Name":"a","ID":"AQI="}`, `{"Name":"b"}`)
+		sendJSON(t, p, `{"Name":"b"}`, `{"Name":"a","ID":"AQI="}`)
 		if err := p.Close(); err != nil {
 			t.Fatal(err)
 		}
 		for _, c := range consumers {
-			expect(t, c, parcelV2{"a", uid{1, 2}}, parcelV2{Name: "b"})
+			expect(t, c, parcelV2{Name: "b"}, parcelV2{"a", uid{1, 2}})
 		}
 
 		p = produceJSON(t, net.Node(0), "s")
@@ -90,5 +90,19 @@ func TestJSONOmitsBinaryFieldOfCustomCodec(t *testing.T) {
 		if !errors.Is(err, streams.ErrEncode) || !strings.Contains(err.Error(), "field ID is missing") || !strings.Contains(err.Error(), "pointer") {
 			t.Errorf("omitted ID: %v, want an error that names the field and recommends a pointer", err)
 		}
+	})
+}
+
+// A consumer whose codec cannot read other types receives the items as long as they have all fields.
+func TestJSONWithBinaryFieldKeepsType(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+		own := codec.Must(codec.For[parcelV2]())
+		c := consume[json.RawMessage](t, net.Node(0), streams.Named("s"), streams.WithCodec(codec.Must(codec.JSON(own.Name(), codec.Description(own)))))
+		p := produceJSON(t, net.Node(1), "s")
+		sendJSON(t, p, `{"Name":"a","ID":"AQI="}`)
+		if err := p.Send(t.Context(), []byte(`{"Name":"b"}`)); !errors.Is(err, streams.ErrEncode) || !strings.Contains(err.Error(), "field ID is missing") {
+			t.Errorf("omitted ID after the first item: %v", err)
+		}
+		expectJSON(t, c, `{"Name":"a","ID":"AQI="}`)
 	})
 }

@@ -53,7 +53,7 @@ var untypedCodec = codec.Must(codec.JSON("binary/1", "binary(stream.document)"))
 type jsonType struct {
 	wire.Schema
 	codec codec.Codec[json.RawMessage]
-	// optional is the result of withOptionalFields for the type of a [Producer]. It is nil for other types.
+	// optional is the result of withOptionalFields. Only jsonSink.itemType sets it.
 	optional *jsonType
 }
 

@@ -1,7 +1,6 @@
 package streams
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -43,9 +42,9 @@ type JSONProducer struct {
 // then have the type of the stream's other producers or, if there are none, the type of its consumers. Send blocks
 // until the type is known.
 //
-// A field that an item omits is zero for typed consumers. To allow this for fields of types with binary methods, a node
-// without a Producer declares them as pointers. [ConsumeJSON] then receives null for an omitted field, and a custom codec
-// of a consumer must implement [codec.Resolver].
+// A field that an item omits is zero for typed consumers. A node without a Producer cannot encode the zero value of a
+// type with binary methods. If its first item omits such a field, it declares these fields as pointers: [ConsumeJSON] then
+// receives null for them, and a custom codec of a consumer must implement [codec.Resolver]. Otherwise all items need them.
 //
 // If a consumer is waiting and no program declares the type within half a second, the items are arbitrary JSON values.
 // [WithCodec] sets a different type for this case, for example codec.JSON("postcard/1", "string") for text. If a
@@ -77,7 +76,7 @@ func ProduceJSON(net *mosaik.Network, name string, opts ...Option) (*JSONProduce
 		if err != nil {
 			return wire.Schema{}, err
 		}
-		return cmp.Or(t.withOptionalFields(), t).Schema, nil
+		return t.Schema, nil
 	}}
 	p.lifetime, p.cancel = context.WithCancel(context.Background())
 	canceled, cancel := context.WithCancel(context.Background())

@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -44,9 +45,7 @@ func (s *jsonSink) itemType(ctx context.Context) (*jsonType, error) {
 			return nil, fmt.Errorf("streams: cannot convert JSON to the item type of this node's producer: %w", err)
 		}
 	}
-	if s.typed != nil {
-		t = &jsonType{Schema: t.Schema, codec: t.codec, optional: t.withOptionalFields()}
-	}
+	t = &jsonType{Schema: t.Schema, codec: t.codec, optional: t.withOptionalFields()}
 	s.cachedType.Store(t)
 	return t, nil
 }
@@ -69,6 +68,9 @@ func (s *jsonSink) send(ctx context.Context, parent *tracing.Parent, encode func
 	}
 	if len(item) > MaxItemBytes {
 		return ErrTooLarge
+	}
+	if exactErr != nil && s.typed == nil { // only now, because some consumers cannot convert types
+		return cmp.Or(s.sink.Retype(ctx, t.optional.Schema), fmt.Errorf("%w: %w; set it, or make the field a pointer", ErrEncode, exactErr))
 	}
 	commit, err := s.decode(t, item, description)
 	if exactErr != nil && errors.Is(err, codec.ErrIncompatible) {

@@ -28,16 +28,18 @@ type fallback struct {
 	Fallback
 	ctx       context.Context // canceled when the producer stops accepting items
 	stop      context.CancelFunc
-	mismatch  chan struct{} // capacity 1; signals that a consumer was rejected because of its type
-	typeKnown chan struct{} // closed when the item type is known
-	problem   string        // why a declared type cannot be used; guarded by the service's mutex
+	mismatch  chan struct{}    // capacity 1; signals that a consumer was rejected because of its type
+	retype    chan wire.Schema // passes the argument of Retype to runFallback
+	typeKnown chan struct{}    // closed when the item type is known
+	hasSent   bool             // guarded by the sink's mu
+	problem   string           // why a declared type cannot be used; guarded by the service's mutex
 }
 
 func newFallback(ctx context.Context, cfg *Fallback) *fallback {
 	if cfg == nil {
 		return nil
 	}
-	f := &fallback{Fallback: *cfg, mismatch: make(chan struct{}, 1), typeKnown: make(chan struct{})}
+	f := &fallback{Fallback: *cfg, mismatch: make(chan struct{}, 1), retype: make(chan wire.Schema), typeKnown: make(chan struct{})}
 	f.ctx, f.stop = context.WithCancel(ctx)
 	return f
 }
@@ -62,6 +64,24 @@ func (s *Sink) Type(ctx context.Context) (wire.Schema, error) {
 	s.svc.mu.Lock()
 	defer s.svc.mu.Unlock()
 	return s.schema, nil
+}
+
+// Retype replaces a fallback producer with one that has the given schema. It returns ErrClosed once the producer has stopped, or the
+// cause of ctx. It returns nil and does nothing if the producer has sent items, because consumers could lose them.
+func (s *Sink) Retype(ctx context.Context, schema wire.Schema) error {
+	s.mu.Lock()
+	hasSent := s.fallback.hasSent
+	s.mu.Unlock()
+	for !hasSent {
+		select {
+		case s.fallback.retype <- schema:
+		case <-s.Stopped():
+			return ErrClosed
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
 }
 
 // Join returns this node's producer of a stream. If the program has a typed producer, Join returns it with its owner
@@ -92,14 +112,17 @@ func (s *Service) Join(ctx context.Context, cfg SinkConfig) (result *Sink, owner
 	}
 }
 
-// stopFallback closes a fallback producer regardless of its references, and waits until it is removed.
-func (s *Service) stopFallback(sink *Sink) {
+// stopFallback closes a fallback producer regardless of its references, and waits until it is removed. Unless linger is set, it does not
+// wait for consumers that have yet to subscribe.
+func (s *Service) stopFallback(sink *Sink, linger bool) {
 	s.mu.Lock()
 	open := sink.refs > 0
 	sink.refs = 0
 	s.mu.Unlock()
 	if open {
-		sink.startup.cancel() // senders and consumers are waiting for the successor
+		if !linger {
+			sink.startup.cancel() // senders and consumers are waiting for the successor
+		}
 		ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 		defer cancel()
 		s.closeSink(ctx, sink)
@@ -111,7 +134,13 @@ func (s *Service) stopFallback(sink *Sink) {
 // runFallback stops the producer, provided that it uses the default type or has no consumers left.
 func (s *Service) runFallback(sink *Sink) {
 	f := sink.fallback
-	schema, isDefault := s.findType(sink)
+	s.mu.Lock()
+	schema, isDefault := s.retyped[sink.cfg.Stream], false
+	delete(s.retyped, sink.cfg.Stream)
+	s.mu.Unlock()
+	if schema.Codec == "" {
+		schema, isDefault = s.findType(sink)
+	}
 	if schema.Codec == "" {
 		return // the producer was closed
 	}
@@ -122,7 +151,18 @@ func (s *Service) runFallback(sink *Sink) {
 		close(f.typeKnown)
 		s.rt.Wake() // notifies the rejected consumers
 	})
-	for chans.Wait(f.ctx, f.mismatch) {
+	for {
+		select {
+		case <-f.mismatch:
+		case next := <-f.retype:
+			s.mu.Lock()
+			s.retyped[sink.cfg.Stream] = next
+			s.mu.Unlock()
+			s.stopFallback(sink, true) // a concurrent Send may have succeeded
+			return
+		case <-f.ctx.Done():
+			return
+		}
 		// Give a consumer that can convert the items time to resubscribe.
 		if !backoff.Sleep(f.ctx, defaultTypeDelay+s.networkAllowance()) {
 			return
@@ -131,7 +171,7 @@ func (s *Service) runFallback(sink *Sink) {
 			continue
 		}
 		if survey := s.surveyConsumers(sink); survey.schema.Codec != "" && survey.schema != schema {
-			s.stopFallback(sink)
+			s.stopFallback(sink, false)
 			return
 		}
 	}

@@ -60,6 +60,7 @@ type Service struct {
 
 	mu      sync.Mutex // guards all following fields
 	sinks   map[id.ID]*Sink
+	retyped map[id.ID]wire.Schema // type of the next fallback producer of a stream; see Sink.Retype
 	sources map[*Source]struct{}
 	links   peerlink.Table[*client]
 	served  peerlink.Incoming // links from consumers' nodes
@@ -77,6 +78,7 @@ func Start(n *node.Node) (*Service, error) {
 		node: n, disc: n.Disc, host: n.Host, self: n.ID(), log: n.Logger,
 		metrics:        m,
 		sinks:          make(map[id.ID]*Sink),
+		retyped:        make(map[id.ID]wire.Schema),
 		sources:        make(map[*Source]struct{}),
 		refusals:       make(map[refusalKey]*Refusal),
 		reasonRequests: make(map[refusalKey]bool),
@@ -199,7 +201,7 @@ func (s *Service) Produce(cfg SinkConfig, owner func(*Sink) any) (result *Sink, 
 			return result, result.owner, false, nil
 		case sink.IsFallback():
 			s.mu.Unlock()
-			s.stopFallback(sink)
+			s.stopFallback(sink, false)
 		case sink.refs == 0:
 			s.mu.Unlock()
 			return nil, nil, false, fmt.Errorf("the producer is being closed: %w", ErrClosed)
