@@ -122,11 +122,11 @@ func (s *shape) isBinaryZero(raw []byte) (isZero bool) {
 	if s.kind != kBinary || s.typ == nil {
 		return false
 	}
-	_ = panics.Catch(func() { // the methods of some types do not support the zero value
+	panicked := panics.Catch(func() { // the methods of some types do not support the zero value
 		zero, err := appendWithMethod(nil, reflect.New(s.typ).Interface())
 		isZero = err == nil && bytes.Equal(raw, zero)
 	})
-	return isZero
+	return panicked == nil && isZero
 }
 
 func (r *reader) skipFixed(n int) (zero bool, err error) {

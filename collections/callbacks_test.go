@@ -1,10 +1,12 @@
 package collections_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"log/slog"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -48,7 +50,9 @@ func (f fragile) MarshalBinary() ([]byte, error) {
 }
 
 func (f *fragile) UnmarshalBinary(b []byte) error {
-	hitBug("decoder")
+	if !bytes.Contains(debug.Stack(), []byte("CheckDecodes")) { // the bug is for the readers, so it spares the check of a write
+		hitBug("decoder")
+	}
 	*f = fragile(len(b) + int(b[0]))
 	return nil
 }
@@ -271,7 +275,10 @@ func TestDecoderPanicsInReadCache(t *testing.T) {
 				if when == "update" {
 					writeAndRead(1)
 				}
-				must(m.Put(t.Context(), "bad", 0))
+				if _, err := m.Put(t.Context(), "bad", 0); !errors.Is(err, collections.ErrNotApplied) {
+					t.Errorf("Put of a value that panics returned %v", err)
+				}
+				must(must(collections.NewMap[string, collections.JSON](node, "m")).Put(t.Context(), "bad", `""`))
 				writeAndRead(2)
 				writeAndRead(3)
 				if recovered(func() { m.Get("bad") }) == nil {

@@ -26,7 +26,8 @@ var (
 	ErrClosed = groups.ErrClosed
 
 	// ErrTypeMismatch reports that the handle's key or value type is incompatible with the collection. The error names
-	// both types. Adding or removing struct fields is compatible; see docs/guide/types.md.
+	// both types. Adding or removing struct fields is compatible; see docs/guide/types.md. A write also fails with it if it
+	// would lose fields that the handle's type lacks.
 	ErrTypeMismatch = fault.ErrTypeMismatch
 )
 

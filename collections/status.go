@@ -22,7 +22,7 @@ type Status struct {
 	Quota      int64    // limit on Size (see [Quota]); zero means unlimited
 	Keys       string   // key type; empty before the first writer, and for kinds without keys
 	Priorities string   // priority type of a queue
-	Values     []string // versions of the value type, in the order of their first use
+	Values     []string // versions of the value type in the order of their first use, including those that combine the fields of several
 	Bound      int      // capacity of a queue or a list; zero means unlimited
 	Refused    string   // time (UTC) and reason of the latest rejected type declaration; usually empty
 	Note       string   // an option that is not in effect, a limit that is close or exceeded, or values that this program skips; usually empty

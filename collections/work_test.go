@@ -245,7 +245,8 @@ func TestWorkSkipsUndecodableJobs(t *testing.T) {
 	t.Parallel()
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		q := mustOpen[*collections.PriorityQueue[int, string, color]](t)(collections.NewPriorityQueue[int, string, color](net.Node(0), "jobs"))
-		mustWrite[color](t)(q.Push(t.Context(), 0, "new", color{"teal"}))
+		other := must(collections.NewPriorityQueue[collections.JSON, collections.JSON, collections.JSON](net.Node(0), "jobs"))
+		must(other.Push(t.Context(), "0", `"new"`, `"dGVhbA=="`)) // teal, which q refuses to write
 		mustWrite[color](t)(q.Push(t.Context(), 0, "last", color{"red"}))
 		if got := workUntilLast(t, q); !slices.Equal(got, []string{"last"}) || q.Len() != 1 {
 			t.Errorf("the worker ran %q, and %d jobs are left", got, q.Len())

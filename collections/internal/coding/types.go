@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
 // Types encodes and decodes the keys and values of a handle, which it receives as pointers. It is safe for concurrent
@@ -160,7 +161,11 @@ func CheckDecodes[T string | []byte](t *Types, encoded T) error {
 		return nil
 	}
 	c := t.Pin()
-	if err := t.DecodeValue(c.Row.Value, string(encoded), c.Value.NewValue()); err != nil {
+	var err error
+	if p := panics.Catch(func() { err = t.DecodeValue(c.Row.Value, string(encoded), c.Value.NewValue()) }); p != nil {
+		err = p
+	}
+	if err != nil {
 		return fmt.Errorf("%w: its type cannot decode it: %s", codec.ErrValue, err)
 	}
 	return nil

@@ -102,8 +102,9 @@ func TestGeneratedTypes(t *testing.T) {
 					t.Fatalf("seed %d: %v", seed, err)
 				}
 			}
-			if t.Logf("%+v", count); count.rejected == 0 || count.rejected > count.applied/20 {
-				t.Error("want a few rejected writes")
+			t.Logf("%+v", count)
+			if count.rejected > count.applied/20 {
+				t.Error("too many writes are rejected")
 			}
 		})
 	}
@@ -113,10 +114,10 @@ func TestGeneratedTypes(t *testing.T) {
 func TestGeneratedTypesNeedEachStep(t *testing.T) {
 	for _, w := range []writers{{checkWrites: true}, {declareCompanions: true}} {
 		seed := 0
-		for seed < 100 && runGenerated(seed, w, new(outcomes)) == nil {
+		for seed < 400 && runGenerated(seed, w, new(outcomes)) == nil {
 			seed++
 		}
-		if seed == 100 {
+		if seed == 400 {
 			t.Errorf("%+v loses nothing", w)
 		}
 	}

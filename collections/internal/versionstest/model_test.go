@@ -114,8 +114,8 @@ func withoutZeros(value any) any {
 	case map[string]any:
 		out := map[string]any{}
 		for name, part := range v {
-			if part = withoutZeros(part); part != nil {
-				out[name] = part
+			if rest := withoutZeros(part); rest != nil {
+				out[name] = rest
 			}
 		}
 		if len(out) > 0 {
