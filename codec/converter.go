@@ -244,7 +244,7 @@ func (conv *conversion) convertStruct(s *shape, depth int) error {
 		} else {
 			err = conv.value(f.shape, depth)
 		}
-		if errors.Is(err, ErrLoss) {
+		if errors.Is(err, ErrLoss) || errors.Is(err, ErrValue) {
 			return fmt.Errorf("field %s: %w", f.name, err)
 		}
 		if err != nil {

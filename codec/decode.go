@@ -48,6 +48,8 @@ type reader struct {
 	anyOrder bool
 	// allowInvalidUTF8 is true if appendOrdered accepts strings that are not valid UTF-8.
 	allowInvalidUTF8 bool
+	// allowNil is true if skip accepts a nil pointer where the reader's type has no pointer.
+	allowNil bool
 	// alias is true if a decoded []byte may point into buf.
 	alias bool
 }

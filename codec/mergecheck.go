@@ -3,17 +3,18 @@ package codec
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 )
 
 // Replicas merge values when they apply a command, so the results of Merger.Append must never change. This file lets a writer find out
 // beforehand that a merge would lose the unknown fields of a slice element.
 
-// Check returns an [ErrLoss] if Append would not recognize a modified slice element, so that fields which the source type lacks would be
-// dropped or would pass to another element. Otherwise it returns the error of Append.
+// Check returns an [ErrLoss] if Append would not recognize a slice element, so that fields which the source type lacks would be dropped or
+// would pass to another element. The error is also an [ErrValue] if Append would not even recognize the unchanged element, because it lacks
+// a field of the source type that has binary methods. Otherwise Check returns the error of Append.
 //
-// Check recognizes an element by its identifiers. An identifier is the first field, or a string or binary field, if no two elements have
-// the same value in it, either before or after the change. Zero values identify nothing.
+// Check recognizes an element by a value that no other element has, in the first field or else in the first string or binary field.
 func (m *Merger) Check(value, old []byte) error {
 	checking := *m
 	checking.checks = true
@@ -31,19 +32,33 @@ func (m *Merger) checkMatches(s *shape, elems, old [][]byte, matches []int, dept
 			if k < 0 {
 				continue
 			}
-			if _, loss := (&reader{buf: old[k]}).skip(m.reverseShape[s], depth); loss != nil {
-				return fmt.Errorf("%w; modify slice elements in one write, and add, remove or move them in another", loss)
+			if err := m.elemLoss(s, old[k], depth); err != nil {
+				return err
 			}
 		}
 	}
 	return nil
 }
 
-// identifyElems returns, for each element, the indexes of the old elements with which it shares an identifier.
+// elemLoss returns the error for an old element that is not recognized, or nil if the source type has all of its fields.
+func (m *Merger) elemLoss(s *shape, old []byte, depth int) error {
+	_, loss := (&reader{buf: old, allowNil: true}).skip(m.reverseShape[s], depth)
+	if loss == nil {
+		return nil
+	}
+	if _, err := m.reverse.convertValue(nil, m.reverseShape[s], old, depth, false); errors.Is(err, ErrValue) {
+		return fmt.Errorf("%w; the stored slice element lacks a field with binary methods, so make that field a pointer: %w", loss, err)
+	}
+	return fmt.Errorf("%w; modify slice elements in one write, and add, remove or move them in another", loss)
+}
+
+// identifyElems returns, for each element, the indexes of the old elements with which it shares an identifier. The first field that can
+// identify elements decides which of them are new.
 func (m *Merger) identifyElems(s *shape, elems, old [][]byte, depth int) [][]int {
-	origins := make([][]int, len(elems))
+	origins, decided := make([][]int, len(elems)), false
 	for n, f := range pointee(s).fields {
-		if n > 0 && !isText(pointee(f.shape)) {
+		isNumber := !isText(pointee(f.shape))
+		if n > 0 && isNumber {
 			continue // other numbers are often equal by chance
 		}
 		before := indexBy(old, func(elem []byte) []byte { return fieldOf(m.target[s], f.name, elem, depth) })
@@ -54,27 +69,43 @@ func (m *Merger) identifyElems(s *shape, elems, old [][]byte, depth int) [][]int
 			}
 			return converted
 		})
+		common := make(map[int]int)
 		for identifier, i := range after {
 			if k, found := before[identifier]; found {
+				common[i] = k
+			}
+		}
+		if isNumber && len(common) < min(len(before), len(after)) {
+			continue // the numbers may have been incremented
+		}
+		for i, k := range common {
+			if !decided || len(origins[i]) > 0 {
 				origins[i] = append(origins[i], k)
 			}
 		}
+		decided = decided || len(before) > 0 && len(after) > 0
 	}
 	return origins
 }
 
-// indexBy maps the identifiers that are not empty to the indexes of their elements. It returns nil if two elements have the same.
+// indexBy maps the identifiers that are unique and not empty to the indexes of their elements. It returns nil if most elements repeat the
+// value of another, because the field is then a category.
 func indexBy(elems [][]byte, identifierOf func(elem []byte) []byte) map[string]int {
-	index := make(map[string]int, len(elems))
+	const repeated = -1
+	index, repetitions := make(map[string]int, len(elems)), 0
 	for i, elem := range elems {
 		identifier := string(identifierOf(elem))
-		if _, repeated := index[identifier]; repeated {
-			return nil
-		}
-		if identifier != "" {
+		if _, known := index[identifier]; known {
+			index[identifier] = repeated
+			repetitions++
+		} else if identifier != "" {
 			index[identifier] = i
 		}
 	}
+	if repetitions > len(elems)/2 {
+		return nil
+	}
+	maps.DeleteFunc(index, func(_ string, i int) bool { return i == repeated })
 	return index
 }
 
@@ -104,30 +135,4 @@ func pointee(s *shape) *shape {
 // isText reports whether the values of s are strings or bytes.
 func isText(s *shape) bool {
 	return s.kind == kString || s.kind == kBytes || s.kind == kRaw || s.kind == kBinary
-}
-
-// Unmatchable returns a field that keeps Append from recognizing even the unchanged elements of a slice, or an empty string if there is
-// none. Such a field has a type with binary methods, and belongs to elements in which each of the two types has a field that the other
-// lacks. A pointer to the same type causes no loss.
-func (m *Merger) Unmatchable() string {
-	if m.reverse == nil {
-		return ""
-	}
-	for _, list := range reachable(m.reverse.root, nil, map[*shape]bool{}) {
-		if list.kind != kSlice && list.kind != kArray {
-			continue
-		}
-		parts := reachable(list.elem, nil, map[*shape]bool{})
-		if !slices.ContainsFunc(parts, func(s *shape) bool { return s.kind == kSkip }) {
-			continue
-		}
-		for _, s := range parts {
-			for _, f := range m.reverse.targetFields[s] {
-				if missing, ok := errors.AsType[*FieldError](f.zero.err); ok {
-					return missing.Field
-				}
-			}
-		}
-	}
-	return ""
 }

@@ -88,7 +88,7 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 		return false, err
 	case kOption, kOrZero:
 		present, err := r.readFlag(errOption)
-		if err == nil && !present && s.kind == kOrZero {
+		if err == nil && !present && s.kind == kOrZero && !r.allowNil {
 			err = errNilPointer
 		}
 		if err != nil || !present {

@@ -113,13 +113,17 @@ func Optional(description string, others ...string) string {
 			missing = appendFields(missing, m.to, func(name string) bool { return m.from.kind == kStruct && !m.from.hasField(name) })
 		}
 	}
-	if len(others) == 0 {
-		for _, s := range reachable(root, nil, map[*shape]bool{}) {
-			missing = appendFields(missing, s, func(string) bool { return true })
-		}
+	shapes := reachable(root, nil, map[*shape]bool{})
+	for _, s := range shapes {
+		missing = appendFields(missing, s, func(string) bool { return len(others) == 0 })
 	}
 	if !makeOptional(missing, map[*field]bool{}) {
 		return description
+	}
+	// A map key cannot have pointers, and may share its shape with a field.
+	original, _ := parse(description)
+	for i, s := range reachable(original, nil, map[*shape]bool{}) {
+		shapes[i].key = s.key
 	}
 	return describe(root)
 }

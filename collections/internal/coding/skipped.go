@@ -57,13 +57,14 @@ func (s *Skipped) Add(key, value string, cause error) {
 // Flush logs the pending warning, if there is one. A closing handle must call it, to stop the timer.
 func (s *Skipped) Flush() {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.warning == nil {
+	warning, entries, cause := s.warning, len(s.entries), s.cause
+	s.warning, s.warned = nil, s.warned || warning != nil
+	s.mu.Unlock()
+	if warning == nil {
 		return
 	}
-	s.warning.Stop()
-	s.warning, s.warned = nil, true
-	s.Logger().Warn("reads or workers skip entries that their type cannot hold; correct the entries or the type", "entries", len(s.entries), "err", s.cause)
+	warning.Stop()
+	s.Logger().Warn("reads or workers skip entries that their type cannot hold; correct the entries or the type", "entries", entries, "err", cause)
 }
 
 // Note describes the skipped entries. It is empty if there are none.

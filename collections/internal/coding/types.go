@@ -166,7 +166,7 @@ func CheckDecodes[T string | []byte](t *Types, encoded T) error {
 		err = p
 	}
 	if err != nil {
-		return fmt.Errorf("%w: its type cannot decode it: %s", codec.ErrValue, err)
+		return fmt.Errorf("%w: its type cannot decode it; if the field can be unset, make it a pointer: %s", codec.ErrValue, err)
 	}
 	return nil
 }

@@ -212,10 +212,7 @@ func (c *Collection) SendDeclare(ctx context.Context, refreshSchema func(context
 	if own == nil {
 		return fault.NotApplied(coding.ErrUndeclared)
 	}
-	d, err := new(c.Backend.Schema()).Declaration(own.Row, c.Capacity, c.Kind != KindLog && !c.Kind.IsLock())
-	if err != nil {
-		return fault.NotApplied(fmt.Errorf("%w: %w", fault.ErrTypeMismatch, err))
-	}
+	d := new(c.Backend.Schema()).Declaration(own.Row, c.Capacity, c.Kind.MergesValues())
 	cmd := replica.Command{Do: d.Ops}
 	results, err := c.Backend.ExecuteMany(c.WithSpanName(ctx, &cmd), cmd)
 	if err == nil {

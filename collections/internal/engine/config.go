@@ -99,6 +99,9 @@ var (
 	KindLog       = Kind{Name: "log", Rows: replica.KindLog, Valued: true}
 )
 
+// MergesValues reports whether a write preserves the unknown fields of the value that it replaces.
+func (k Kind) MergesValues() bool { return k != KindLog && !k.IsLock() }
+
 // IsLock reports whether k is a lock or a keyed lock.
 func (k Kind) IsLock() bool { return k == KindLock || k == KindKeyedLock }
 

@@ -14,10 +14,10 @@ import (
 func (c *member) protectFields(ctx context.Context, cmd *replica.Command) error {
 	versions := c.instance.versions.Load()
 	replaces := func(op replica.Op) bool { return op.Act.ReplacesValue() }
-	if versions == nil || c.Kind.IsLock() || !slices.ContainsFunc(cmd.Do, replaces) {
+	if versions == nil || !c.Kind.MergesValues() || !slices.ContainsFunc(cmd.Do, replaces) {
 		return nil
 	}
-	if err := c.completeSchema(ctx); err != nil || !versions.IsOutdated(cmd.Type) {
+	if err := c.completeSchema(ctx); err != nil || !versions.NeedsCheck(cmd.Type) {
 		return err
 	}
 	var loss error
@@ -33,7 +33,7 @@ func (c *member) protectFields(ctx context.Context, cmd *replica.Command) error 
 
 // completeSchema declares the types that the replicas need to merge the values of all programs.
 func (c *member) completeSchema(ctx context.Context) error {
-	if len(c.instance.versions.Load().Completion()) == 0 {
+	if !c.Kind.MergesValues() || len(c.instance.versions.Load().Completion()) == 0 {
 		return nil
 	}
 	err := c.Strong(ctx) // with a stale schema, JSON handles would return to an earlier type

@@ -47,7 +47,8 @@ type parkedMaintainers struct {
 // startMaintenance declares the writer's types, and runs its maintainer until that has no more work.
 func (c *member) startMaintenance(logger *slog.Logger) {
 	if c.group.When().Online(c.Lifetime) == nil {
-		_ = c.EnsureDeclared(c.Lifetime) // writes report the error
+		_ = c.EnsureDeclared(c.Lifetime) // writes report the errors
+		_ = c.completeSchema(c.Lifetime)
 	}
 	(&maintainer{c, logger, c.Schema().RejectedAt, scheduleTicker{coll: c, logger: logger}}).run()
 }

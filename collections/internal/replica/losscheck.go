@@ -3,10 +3,13 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"slices"
+
+	"github.com/mosaik-go/mosaik/codec"
 )
 
-// A replica applies a write even if it cannot preserve the fields that the writer's type lacks. A member therefore checks the writes of
-// outdated types before it proposes them.
+// A replica applies a write even if it cannot preserve the fields that the writer's type lacks. A member therefore checks such writes
+// before it proposes them.
 
 // ReplacesValue reports whether an action may replace a value and then preserves its unknown fields.
 func (a Action) ReplacesValue() bool {
@@ -18,10 +21,10 @@ func (a Action) ReplacesValue() bool {
 	}
 }
 
-// FieldLoss returns an error if a command would now lose a field that was added after its type. It does not change the replica. It
+// FieldLoss returns an error if a command would now lose fields; see lossCheck. It does not change the replica. It
 // checks the operations up to the first that makes the keys or indexes of the later ones depend on the state.
 func (r *Replica) FieldLoss(c *Command) error {
-	typ := r.schema.find(c.Type)
+	typ, check := r.schema.find(c.Type), r.schema.versions.checkOf(c.Type)
 	for i := range c.If {
 		if !r.evalCheck(&c.If[i], typ, new(Result)) {
 			return nil
@@ -48,7 +51,7 @@ func (r *Replica) FieldLoss(c *Command) error {
 			old = v
 		}
 		var err error
-		if written[at], err = r.schema.checkedMerge(old, Value{op.value, typ}); err != nil {
+		if written[at], err = r.schema.checkedMerge(old, Value{op.value, typ}, check); err != nil {
 			return err
 		}
 	}
@@ -57,37 +60,66 @@ func (r *Replica) FieldLoss(c *Command) error {
 
 var errNoSuperset = errors.New("no declared type can hold both the stored value and the new one")
 
-// checkedMerge is mergeFields with an error for each loss that it can detect.
-func (s *Schema) checkedMerge(old, next Value) (Value, error) {
-	if old.Type == 0 {
+// checkedMerge is mergeFields with an error for the losses that check selects.
+func (s *Schema) checkedMerge(old, next Value, check lossCheck) (_ Value, err error) {
+	if old.Type == 0 || check == checkNothing {
 		return next, nil
 	}
 	m := s.mergeFields(old, next)
-	switch {
-	case m.dropsFields:
-		return next, errNoSuperset
-	case m.merger != nil:
-		return m.Value, m.merger.Check([]byte(next.Data), []byte(m.before))
-	default:
-		return next, nil
+	if m.dropsFields {
+		err = errNoSuperset
+	} else if m.merger != nil {
+		err = m.merger.Check([]byte(next.Data), []byte(m.before))
 	}
+	if check == checkUnchanged && !errors.Is(err, codec.ErrValue) {
+		err = nil
+	}
+	return m.Value, err
 }
 
 // fieldProbe detects the losses of a command that is applied to a copy of the replica.
 type fieldProbe struct {
-	typ      string
-	outdated bool
-	// removed holds the values that the command has removed beyond MaxRemoved, if its type cannot hold them.
-	removed []removedValue
-	err     error
+	typ   string
+	check lossCheck
+	// forgotten holds the removed elements whose unknown fields the command does not remember, with the reason.
+	forgotten map[element]error
+	err       error
 }
 
-var errTooManyRemoved = fmt.Errorf("the transaction removes more than %d elements and adds one of them again; use smaller transactions", MaxRemoved)
+// element identifies a row by its key, or an element of a list by the part of its value that the writer knows.
+type element struct{ key, value string }
+
+var (
+	errTooManyRemoved = fmt.Errorf("the transaction removes more than %d elements and adds one of them again; use smaller transactions", MaxRemoved)
+	errCleared        = errors.New("the transaction clears the list and adds an element again; use Swap, or Remove and Insert")
+)
+
+// forget records a removed value, if the probe's type cannot hold it.
+func (r *Replica) forget(v removedValue, reason error) {
+	typ := r.schema.Type(v.Type)
+	if conv := conversionOf(typ, r.probe.typ); conv.err == nil && !conv.fits(v.Data) {
+		known, _ := ConvertValue(typ, v.Data, r.probe.typ) // the writer cannot add a value again that it cannot read
+		r.probe.forgotten[r.elementOf(v.key, known)] = reason
+	}
+}
+
+func (r *Replica) elementOf(key, value string) element {
+	if r.kind == KindList {
+		return element{value: value}
+	}
+	return element{key: key}
+}
 
 // TxnFieldLoss is like FieldLoss for any operations, which it applies to a copy that the caller then discards. It also fails if the
-// command adds a value again without its unknown fields, because it has removed more than MaxRemoved values.
+// command adds a removed value again without its unknown fields.
 func (r *Replica) TxnFieldLoss(at LogPosition, c *Command) error {
-	r.probe = &fieldProbe{typ: r.schema.Type(r.schema.find(c.Type)), outdated: r.schema.versions.IsOutdated(c.Type)}
+	r.probe = &fieldProbe{typ: r.schema.Type(r.schema.find(c.Type)), check: r.schema.versions.checkOf(c.Type), forgotten: make(map[element]error)}
+	clears := slices.ContainsFunc(c.Do, func(op Op) bool { return op.Act == Clear })
+	if clears && r.kind == KindList && r.probe.check == checkAll {
+		for _, v := range r.List().All() {
+			r.forget(removedValue{Value: v}, errCleared)
+		}
+	}
 	r.Apply(at, c)
 	return r.probe.err
 }

@@ -26,9 +26,7 @@ func (r *Replica) noteRemoved(v removedValue) {
 	case len(r.removed) < MaxRemoved:
 		r.removed = append(r.removed, v)
 	case r.probe != nil:
-		if conv := conversionOf(r.schema.Type(v.Type), r.probe.typ); conv.err == nil && !conv.fits(v.Data) {
-			r.probe.removed = append(r.probe.removed, v)
-		}
+		r.forget(v, errTooManyRemoved)
 	}
 }
 
@@ -47,16 +45,16 @@ func (r *Replica) preserveFields(key string, old, next Value) Value {
 		}
 		i := slices.IndexFunc(r.removed, isSame)
 		if i < 0 {
-			if r.probe != nil && slices.ContainsFunc(r.probe.removed, isSame) {
-				r.probe.err = errTooManyRemoved
+			if r.probe != nil && r.probe.err == nil {
+				r.probe.err = r.probe.forgotten[r.elementOf(key, next.Data)]
 			}
 			return next
 		}
 		old = r.removed[i].Value
 		r.removed = slices.Delete(r.removed, i, i+1)
 	}
-	if r.probe != nil && r.probe.outdated && r.probe.err == nil {
-		_, r.probe.err = r.schema.checkedMerge(old, next)
+	if r.probe != nil && r.probe.err == nil {
+		_, r.probe.err = r.schema.checkedMerge(old, next, r.probe.check)
 	}
 	return r.schema.mergeFields(old, next).Value
 }

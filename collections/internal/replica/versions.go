@@ -1,8 +1,8 @@
 package replica
 
 import (
-	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -77,27 +77,20 @@ type Declaration struct {
 	Removed, Added []string
 }
 
-// Declaration returns the declaration of t. merges is set if writes preserve the fields of the values that they replace. It then
-// fails if writes of t would erase the fields of unchanged slice elements.
-func (s *Schema) Declaration(t RowType, capacity uint64, merges bool) (d Declaration, err error) {
+// Declaration returns the declaration of t. merges is set if writes preserve the fields of the values that they replace.
+func (s *Schema) Declaration(t RowType, capacity uint64, merges bool) Declaration {
 	isNewVersion := s.Declared() && !s.Knows(t.Digest()) && s.CheckTypes(t) == nil
 	if !isNewVersion {
-		return Declaration{Ops: declareOps(t, capacity, t.Value)}, nil
+		return Declaration{Ops: declareOps(t, capacity, t.Value)}
 	}
 	superset, optional := companions(append(slices.Clip(s.Types), t.Value))
-	for _, other := range s.Types {
-		if m := conversionOf(t.Value, other).merge; merges && m != nil && m.Unmatchable() != "" {
-			return d, fmt.Errorf("field %s of a slice element has binary methods, so writes would erase the fields that this type "+
-				"has removed from the element; make it a pointer", m.Unmatchable())
-		}
-	}
 	if !merges {
 		superset = ""
 	}
 	_, latest := SplitType(s.Types[len(s.Types)-1])
 	_, own := SplitType(t.Value)
 	// JSON handles write the last type, so it must not have the removed fields.
-	return Declaration{declareOps(t, capacity, superset, t.Value, optional), unreadFields(latest, own), unreadFields(own, latest)}, nil
+	return Declaration{declareOps(t, capacity, superset, t.Value, optional), unreadFields(latest, own), unreadFields(own, latest)}
 }
 
 // Versions describes a schema with several types. It is safe for concurrent use.
@@ -106,7 +99,7 @@ type Versions struct {
 
 	once       sync.Once // computes the following fields
 	completion []Op
-	outdated   int // number of types before the last one that has added a field
+	checks     map[uint64]lossCheck // by digest
 }
 
 // Versions returns nil unless the schema has several types. It returns the same pointer until a type is added.
@@ -122,21 +115,45 @@ func (v *Versions) Completion() []Op {
 	return v.completion
 }
 
-// IsOutdated reports whether a field was added after the types with a digest were declared. Other types lack only the fields that
-// were removed on purpose.
-func (v *Versions) IsOutdated(digest uint64) bool {
+// lossCheck selects the losses for which the writes of a type fail.
+type lossCheck uint8
+
+const (
+	// checkNothing is for a type that has all fields, except those that were removed on purpose.
+	checkNothing lossCheck = iota
+	// checkUnchanged is for such a type with binary methods, whose writes can erase the removed fields of unchanged slice elements.
+	checkUnchanged
+	// checkAll is for a type that lacks a field which a later type has added.
+	checkAll
+)
+
+// NeedsCheck reports whether [Replica.FieldLoss] can reject a command with the digest.
+func (v *Versions) NeedsCheck(digest uint64) bool { return v.checkOf(digest) != checkNothing }
+
+func (v *Versions) checkOf(digest uint64) lossCheck {
+	if v == nil {
+		return checkNothing
+	}
 	v.once.Do(v.analyze)
-	return slices.Contains(v.schema.digests[:v.outdated], digest)
+	return v.checks[digest]
 }
 
 func (v *Versions) analyze() {
 	s := &v.schema
 	format, all := descriptionsOf(s.Types)
-	known := all[0]
+	known, lastAddition := all[0], 0
 	for i, next := range all {
 		if len(unreadFields(next, known)) > 0 {
-			v.outdated = i
+			lastAddition = i
 			known, _ = codec.Superset(known, next)
+		}
+	}
+	v.checks = make(map[uint64]lossCheck)
+	for i, t := range all {
+		if i < lastAddition {
+			v.checks[s.digests[i]] = checkAll
+		} else if strings.Contains(t, "binary(") && len(unreadFields(known, t)) > 0 {
+			v.checks[s.digests[i]] = checkUnchanged
 		}
 	}
 	superset, last := companions(s.Types)

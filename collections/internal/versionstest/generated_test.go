@@ -31,14 +31,13 @@ func (s store) apply(cmd replica.Command) {
 	}
 }
 
-// open returns false if the declaration is rejected.
+// open returns false if the type is not new.
 func (s store) open(t *typ) (program, bool) {
 	row := replica.RowType{Key: "postcard/1 string", Value: replica.TypeString("postcard/1", t.String())}
-	isNew := !s.Schema().Knows(row.Digest())
-	d, err := s.Schema().Declaration(row, 0, true)
-	if err != nil || !isNew {
+	if s.Schema().Knows(row.Digest()) {
 		return program{}, false
 	}
+	d := s.Schema().Declaration(row, 0, true)
 	if !s.declareCompanions {
 		d.Ops = []replica.Op{replica.DeclareOp(row, 0)}
 	}
@@ -50,7 +49,7 @@ func (s store) open(t *typ) (program, bool) {
 		if ops := s.Schema().Versions().Completion(); len(ops) > 0 && s.completeSchema {
 			s.apply(replica.Command{Do: ops})
 		}
-		if v := s.Schema().Versions(); v != nil && s.checkWrites && v.IsOutdated(cmd.Type) {
+		if s.checkWrites && s.Schema().Versions().NeedsCheck(cmd.Type) {
 			if err := s.FieldLoss(&cmd); err != nil {
 				return err
 			}

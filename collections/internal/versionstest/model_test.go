@@ -373,7 +373,7 @@ func (g *generator) writeInTurns(programs []program, turns int, count *outcomes)
 		case err == nil:
 			model = next
 			count.applied++
-		case !isOutdated || !w.mixed && !strings.Contains(p.String(), string(binary)):
+		case !(isOutdated && w.mixed) && !strings.Contains(err.Error(), "make that field a pointer"):
 			return fmt.Errorf("program %d of %v cannot write: %w", i, types, err)
 		default:
 			count.rejected++

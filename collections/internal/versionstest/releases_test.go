@@ -166,12 +166,28 @@ func TestOldReleaseEditsAndAppends(t *testing.T) {
 			must(tx.Remove(ctx, 0))
 			return second(tx.Set(ctx, 0, mixed))
 		})), "Added")
+		l.expectRejected(second(old.Tx(l.ctx, func(ctx context.Context, tx *collections.Vec[[]oldItem]) error {
+			must(tx.Clear(ctx))
+			return second(tx.PushBack(ctx, []oldItem{{"tea", 1}}))
+		})), "clears the list")
 	})
 	simulate(t, "the field was removed on purpose", func(t *testing.T, l *lab) {
 		must(release[[]item[int]](l, 0).Put(l.ctx, "k", stored))
 		next := release[[]oldItem](l, 1)
 		check(update(l, next, func(v *[]oldItem) { *v = mixed }))
 		expect(l, next, mixed)
+	})
+}
+
+// A string that two elements share by chance does not make a new element a modification of a removed one.
+func TestOldReleaseReplacesElement(t *testing.T) {
+	type oldShirt struct{ SKU, Color string }
+	type shirt struct{ SKU, Color, Size string }
+	simulate(t, "", func(t *testing.T, l *lab) {
+		old, next := release[[]oldShirt](l, 0), release[[]shirt](l, 1)
+		must(next.Put(l.ctx, "k", []shirt{{"a", "red", "S"}, {"b", "blue", "M"}}))
+		check(update(l, old, func(v *[]oldShirt) { *v = append((*v)[1:], oldShirt{"c", "red"}) }))
+		expect(l, next, []shirt{{"b", "blue", "M"}, {"c", "red", ""}})
 	})
 }
 
@@ -183,7 +199,9 @@ func TestElementLosesFieldAndGainsBinaryOne(t *testing.T) {
 	simulate(t, "", func(t *testing.T, l *lab) {
 		old := release[[]oldItem](l, 0)
 		must(old.Put(l.ctx, "k", []oldItem{{"tea", 1}}))
-		l.expectRejected(second(release[[]replaced[uid]](l, 1).Put(l.ctx, "k", nil)), "field ID", "pointer")
+		next := release[[]replaced[uid]](l, 1)
+		must(next.Put(l.ctx, "other", []replaced[uid]{{"tea", someUID}}))
+		l.expectRejected(update(l, next, func(v *[]replaced[uid]) { *v = append(*v, replaced[uid]{"milk", someUID}) }), "field ID", "pointer")
 		check(update(l, release[[]replaced[*uid]](l, 2), func(v *[]replaced[*uid]) { *v = append(*v, replaced[*uid]{"milk", &someUID}) }))
 		expect(l, old, []oldItem{{"tea", 1}, {"milk", 0}})
 	})

@@ -1,0 +1,71 @@
+package codec_test
+
+import (
+	"encoding/json"
+	"errors"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/codec"
+)
+
+func TestSuperset(t *testing.T) {
+	for want, types := range map[string][]string{
+		"{C bool, B string, A ?i64}":    {"{A u32, B string}", "{C bool, A ?i32}"},
+		"[]{B i64, A u64}":              {"[]{A i8, B u64}", "[]{A u64, B i64}"},
+		"{B u8, Next ?#0}":              {"{Next ?#0, B u8}", "{Next ?#0, B u8}"},
+		"map[u16]{ID binary(x), A u16}": {"map[u8]{A u16}", "map[u16]{A u8, ID binary(x)}"},
+		"":                              {"{A string}", "{A bool}"},
+	} {
+		if got, err := codec.Superset(types...); got != want || errors.Is(err, codec.ErrIncompatible) != (want == "") {
+			t.Errorf("%q: got %q, %v; want %q", types, got, err, want)
+		}
+	}
+}
+
+func TestOptional(t *testing.T) {
+	for want, types := range map[string][]string{
+		"{A ?binary(x), B {C ?[2]binary(x)}, D []binary(x)}": {"{A binary(x), B {C [2]binary(x)}, D []binary(x)}"},
+		"{A binary(x), B ?binary(x)}":                        {"{A binary(x), B binary(x)}", "{A binary(x)}"},
+		"{A binary(netip.Addr)}":                             {"{A binary(netip.Addr)}"},
+		"{A {ID ?binary(x)}, B map[{ID binary(x)}]u8}":       {"{A {ID binary(x)}, B map[#1]u8}"},
+		"{A": {"{A"},
+	} {
+		if got := codec.Optional(types[0], types[1:]...); got != want {
+			t.Errorf("%q: got %q, want %q", types, got, want)
+		}
+	}
+}
+
+func TestMergerCheck(t *testing.T) {
+	const source, target = "[]{ID u32, Name string, N u32}", "[]{ID u32, Name string, N u32, New bool}"
+	encode := func(description, text string) []byte {
+		b, err := codec.Must(codec.JSON("postcard/1", description)).Append(nil, new(json.RawMessage(text)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	m, err := codec.Merge("postcard/1", source, target)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const numbered, named = `[{"ID":1,"New":true},{"ID":2}]`, `[{"Name":"a"},{"Name":"a","N":1},{"Name":"b","New":true}]`
+	for _, c := range []struct {
+		name, old, value string
+		loses            bool
+	}{
+		{"edit and append", numbered, `[{"ID":1,"N":1},{"ID":3},{"ID":2}]`, true},
+		{"edit and sort", numbered, `[{"ID":2,"N":2},{"ID":1,"N":1}]`, true},
+		{"edit beside duplicates", named, `[{"Name":"a"},{"Name":"a","N":1},{"Name":"b","N":1},{"Name":"c"}]`, true},
+		{"edit without unknown fields", numbered, `[{"ID":1},{"ID":2,"N":1},{"ID":3}]`, false},
+		{"increment in place", `[{"ID":1,"N":1,"New":true},{"ID":2,"N":2}]`, `[{"ID":2,"N":1},{"ID":3,"N":2}]`, false},
+		{"exchange names in place", `[{"ID":1,"Name":"a","New":true},{"ID":2,"Name":"b"}]`, `[{"ID":1,"Name":"b"},{"ID":2,"Name":"a"}]`, false},
+		{"replace all", numbered, `[{"ID":7}]`, false},
+		{"slide over categories", `[{"Name":"a","N":1,"New":true},{"Name":"b","N":2},{"Name":"b","N":3},{"Name":"b","N":4},{"Name":"b","N":5}]`,
+			`[{"Name":"b","N":2},{"Name":"b","N":3},{"Name":"b","N":4},{"Name":"b","N":5},{"Name":"a","N":6}]`, false},
+	} {
+		if err := m.Check(encode(source, c.value), encode(target, c.old)); errors.Is(err, codec.ErrLoss) != c.loses {
+			t.Errorf("%s: Check returns %v", c.name, err)
+		}
+	}
+}
