@@ -52,8 +52,8 @@ func (m *Merger) elemLoss(s *shape, old []byte, depth int) error {
 	return fmt.Errorf("%w; modify slice elements in one write, and add, remove or move them in another", loss)
 }
 
-// identifyElems returns, for each element, the indexes of the old elements with which it shares an identifier. The first field that can
-// identify elements decides which of them are new.
+// identifyElems returns, for each element, the indexes of the old elements with which it shares an identifier. The first field that
+// identifies all old elements decides which elements are new.
 func (m *Merger) identifyElems(s *shape, elems, old [][]byte, depth int) [][]int {
 	origins, decided := make([][]int, len(elems)), false
 	for n, f := range pointee(s).fields {
@@ -83,7 +83,7 @@ func (m *Merger) identifyElems(s *shape, elems, old [][]byte, depth int) [][]int
 				origins[i] = append(origins[i], k)
 			}
 		}
-		decided = decided || len(before) > 0 && len(after) > 0
+		decided = decided || len(before) == len(old) && len(after) > 0
 	}
 	return origins
 }
