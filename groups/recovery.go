@@ -21,6 +21,8 @@ func (g *handle) LeadershipTransfer(ctx context.Context, to PeerID) error {
 	if err := g.checkUsable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
+	ctx, stop := g.outlastLeadership(ctx)
+	defer stop()
 	if _, err := g.request(ctx, &core.Request{Kind: core.RequestTransfer, Peer: to}); err != nil {
 		return fmt.Errorf("%s to %s: %w", op, g.host.Names().Describe(to), err)
 	}

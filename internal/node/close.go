@@ -20,6 +20,12 @@ type SelfTimed interface {
 	SelfTimed()
 }
 
+// CloseObserver is a [Service] that waits for code of the program which may itself call Close.
+type CloseObserver interface {
+	// BeforeClose is called at the start of each call of [Node.Close], in the caller's goroutine. It must not block.
+	BeforeClose()
+}
+
 // closeStep is a part of the shutdown that the program's code can block.
 type closeStep struct {
 	name string
@@ -31,6 +37,14 @@ type closeStep struct {
 // and the transport. It is idempotent, and every call waits for the first. The error wraps [ErrStillRunning] if a step has
 // not finished in time.
 func (n *Node) Close() error {
+	n.mu.Lock()
+	services := slices.Clone(n.services)
+	n.mu.Unlock()
+	for _, a := range services {
+		if o, ok := a.service.(CloseObserver); ok {
+			o.BeforeClose()
+		}
+	}
 	repeated := n.stopping.Swap(true)
 	if repeated {
 		<-n.done
@@ -38,7 +52,7 @@ func (n *Node) Close() error {
 	}
 	defer close(n.done)
 	n.Drain()
-	deadline := time.Now().Add(n.drainTimeout() - n.drain.took) // shared by all services
+	deadline := time.Now().Add(n.DrainTimeout() - n.drain.took) // shared by all services
 	// A running function may use up the whole deadline. The services still need time to release locks and to leave.
 	remaining := func() time.Duration { return max(time.Until(deadline), n.ShutdownGrace/10) }
 	for _, a := range n.stopAttaching() {

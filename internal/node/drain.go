@@ -40,8 +40,8 @@ type work struct {
 	done         chan struct{}
 }
 
-// drainTimeout returns how long running handlers may continue during a shutdown.
-func (n *Node) drainTimeout() time.Duration { return n.ShutdownGrace * 3 / 4 }
+// DrainTimeout returns how long running handlers may continue during a shutdown.
+func (n *Node) DrainTimeout() time.Duration { return n.ShutdownGrace * 3 / 4 }
 
 // Draining reports whether a graceful shutdown has started.
 func (n *Node) Draining() bool { return n.drain.started.Load() }
@@ -77,7 +77,7 @@ func (n *Node) Drain() {
 	}
 	defer close(n.drain.done)
 	start := time.Now()
-	ctx, cancel := context.WithTimeout(context.Background(), n.drainTimeout())
+	ctx, cancel := context.WithTimeout(context.Background(), n.DrainTimeout())
 	defer cancel()
 	var draining sync.WaitGroup
 	for _, a := range services {

@@ -103,6 +103,7 @@ func (f *raftFilter) acceptable(m *raftpb.Message) bool {
 		}
 		return len(m.Entries) == 0 && f.hasIndex(m.GetIndex())
 	case raftpb.MsgTimeoutNow:
+		f.r.candidacy.transferTerm = m.GetTerm() + 1
 		return len(m.Entries) == 0 && !f.r.disk.stalled()
 	default:
 		return len(m.Entries) == 0

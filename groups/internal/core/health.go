@@ -107,6 +107,7 @@ func (hm *healthMonitor) states(since time.Duration) []member.State {
 	if !hm.cfg.Bugs.AllVote {
 		member.PreferDurable(out)
 	}
+	hm.r.candidacy.setRanks(out)
 	return out
 }
 

@@ -150,7 +150,7 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 
 // condition returns the condition flags that this member announces.
 func (h *hellos) condition() wire.Condition {
-	c := wire.ConditionPresent | wire.TakesOlderSnapshots | wire.SettlesVoters
+	c := wire.ConditionPresent | wire.TakesOlderSnapshots | wire.SettlesVoters | h.r.candidacy.condition()
 	c |= wire.Delays{Sync: h.r.disk.latency(), Lag: h.r.lag.recent.value}.Condition()
 	if h.r.lag.cause != NotLagging {
 		c |= wire.Lagging
@@ -264,6 +264,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 		h.r.confChanger.setLeaving(m.Member, false)
 	}
 	h.r.membersChanged()
+	h.r.candidacy.onHello(from, m.Condition)
 	if m.Ask {
 		h.sendHello(from, false)
 	}

@@ -27,9 +27,10 @@ const (
 	RequestCompare                           // compare the states of the members; responds once Comparison is set
 	RequestCatchUp                           // the driver has been blocked, so a follower is offline until it has caught up again; has no response
 	RequestRelease                           // release the state to make room for the fetch in progress; may be ignored, and has no response
-	RequestToken                             // on the leader, issue a fencing token; responds once Token is committed
+	RequestToken                             // on the leader, issue a fencing token; responds once Token is committed and no other member works
 	RequestSilent                            // list the unreachable members in Silent; fails unless only they block the bootstrap
 	RequestBootstrap                         // like RequestSilent, and stop waiting for these members
+	RequestWork                              // record this member's Work; has no response
 )
 
 // Request is an administrative request from a user. The driver must not modify it until it has the response.
@@ -41,6 +42,7 @@ type Request struct {
 	Target *Request
 
 	Preference Preference
+	Work       Work
 	History    HistoryID
 	Hold       time.Duration
 
@@ -65,6 +67,8 @@ type Request struct {
 
 	Token clock.Time // the result of a RequestToken; set by the engine
 	term  uint64     // the term in which Token was chosen
+	// Overlaps is a member whose function of Lead was still running when the wait for it ended, or zero; set by the engine.
+	Overlaps id.PeerID
 
 	round      uint64           // the round that a RequestCompare is waiting for, or zero
 	Comparison *wire.Comparison // the result of a RequestCompare; set by the engine
@@ -117,6 +121,11 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 		return
 	case q.Kind == RequestRelease:
 		r.fetcher.releaseState()
+		return
+	case q.Kind == RequestWork:
+		if !r.stopped && r.fatal == nil {
+			r.guard(func() { r.candidacy.update(q.Work) })
+		}
 		return
 	case r.stopped || r.fatal != nil:
 		fail("the group is closed on this node")

@@ -14,7 +14,9 @@ func (k *timekeeper) processToken(q *Request) (a Response, done bool) {
 	case !k.isLeader() || q.history != k.historyID || (q.Token != 0 && q.term != k.term):
 		return Response{Request: q, Outcome: FailedOffline, Failure: "the leader has changed"}, true
 	case q.Token != 0 && k.time >= q.Token:
-		return Response{Request: q}, true
+		var wait bool
+		q.Overlaps, wait = k.r.candidacy.predecessor()
+		return Response{Request: q}, !wait
 	case !k.mayStamp():
 		return Response{}, false
 	}

@@ -80,12 +80,20 @@ func (s *Service) claimAndClose(ctx context.Context, m *membership) error {
 	case found != membershipOpen:
 		return nil
 	}
-	if deadline, ok := ctx.Deadline(); ok && g.leaver.overdue.Err() == nil {
-		extended, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(time.Since(start)))
+	if g.leaver.overdue.Err() == nil {
+		var cancel context.CancelFunc
+		ctx, cancel = extendDeadline(ctx, time.Since(start))
 		defer cancel()
-		ctx = extended
 	}
 	return s.closeGroup(ctx, m, g.leaver.closeMode())
+}
+
+// extendDeadline returns a context whose deadline, if it has one, is later by d.
+func extendDeadline(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if deadline, ok := ctx.Deadline(); ok {
+		return context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(d))
+	}
+	return context.WithCancel(ctx)
 }
 
 // busyError returns the reason why a stopped group has not released its log.
@@ -151,7 +159,7 @@ func (s *Service) Leave(ctx context.Context, g *Group) (gone bool, err error) {
 	return !errors.Is(err, errStillMember), err
 }
 
-// closeGroup departs within ctx, stops the engine and the state machine, closes the bonds, updates the peer entry and
+// closeGroup departs within ctx, waits for the functions of Lead, stops the engine and the state machine, closes the bonds, updates the peer entry and
 // closes the log. With departRequest, the group keeps running if the departure is not acknowledged. The caller must
 // have claimed m or hold the only reference to it. If application code or the store does not return in time, a
 // background goroutine finishes the cleanup later.
@@ -162,7 +170,13 @@ func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) 
 		s.setState(m, membershipOpen)
 		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	var cancel context.CancelFunc
+	if how == departRequest {
+		g.awaitFunctions(ctx)
+		ctx, cancel = context.WithCancel(ctx)
+	} else { // the functions have their own limit
+		ctx, cancel = extendDeadline(ctx, g.awaitFunctions(context.Background()))
+	}
 	defer cancel()
 	if errors.Is(err, errBlocked) {
 		cancel() // the loop will not exit soon

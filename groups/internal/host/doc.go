@@ -47,6 +47,7 @@
 //	group.go, close.go          the life cycle of a group
 //	leave.go, remove.go         leaving, and removing other members
 //	mailbox.go, window.go       the engine's input queue, and the limit on calls in flight
+//	lead.go                     the calls of Lead, and the wait for their functions
 //	overload.go                 calls with deadlines under overload
 //	loop.go, batching.go        the event loop
 //	roles.go                    the goroutines of the loop and of the applier

@@ -157,6 +157,7 @@ type batch struct {
 	tick       bool
 	wake       bool      // flush the engine, because of its deadline or the applier's progress
 	departure  departure // requested departure; zero if none
+	work       core.Work // zero if unchanged
 	fence      bool
 	stop       bool
 
@@ -184,7 +185,7 @@ const (
 func (b *batch) empty() bool {
 	return len(b.peers) == 0 && len(b.calls) == 0 && len(b.cancels) == 0 && len(b.reads) == 0 && len(b.snapshots) == 0 &&
 		len(b.requests) == 0 && b.persisted == 0 && b.persistErr == nil && b.disk == nil && !b.purge &&
-		!b.relist && !b.tick && !b.wake && b.departure == 0 && !b.fence && !b.stop
+		!b.relist && !b.tick && !b.wake && b.departure == 0 && b.work == 0 && !b.fence && !b.stop
 }
 
 // deferHeartbeat stores a heartbeat for the engine and replaces the previous heartbeat from the same bond.
@@ -209,7 +210,7 @@ func (b *batch) reset() {
 	b.requests = recycle(b.requests)
 	b.listed, b.relist, b.deferredTicks = nil, false, 0
 	b.persisted, b.persistErr, b.disk, b.purge = 0, nil, nil, false
-	b.tick, b.wake, b.departure, b.fence, b.stop = false, false, 0, false, false
+	b.tick, b.wake, b.departure, b.work, b.fence, b.stop = false, false, 0, 0, false, false
 }
 
 // maxRecycledCap is the largest capacity of a slice that is kept for reuse.

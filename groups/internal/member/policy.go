@@ -23,6 +23,26 @@ type State struct {
 	Zone       string // its failure domain; empty if it has none or has not announced it
 	Lagging    bool   // stays behind the other voters
 	Restarting bool   // is Closing, and has not been silent for longer than a restart takes
+	Rank       Rank
+}
+
+// Rank orders members by their ability to run the program's function as the leader.
+type Rank uint8
+
+const (
+	NoCandidate     Rank = iota // does not wait in Lead, or the candidates are unknown
+	FailedCandidate             // waits in Lead, but its function has recently failed
+	Candidate
+)
+
+// Find returns the member with an ID, or the zero State.
+func Find(all []State, id uint64) State {
+	for _, m := range all {
+		if m.ID == id {
+			return m
+		}
+	}
+	return State{}
 }
 
 // PreferDurable marks the volatile members as observers if a majority of the eligible durable members is healthy. A
@@ -184,8 +204,8 @@ func HasQuorumWithoutLeader(all []State) bool {
 }
 
 // Successor returns the best target for a leadership transfer and whether it is willing to lead. Among the healthy
-// voters that are not departing, it prefers members that are not lagging, then willing members, and then the longest log. A
-// lagging member counts as unwilling. The ID is zero if there is no such voter.
+// voters that are not departing, it prefers members that are not lagging, then the highest rank, then willing members, and then the
+// longest log. A lagging member counts as unwilling. The ID is zero if there is no such voter.
 func Successor(all []State) (id uint64, willing bool) {
 	var pick State
 	for _, m := range all {
@@ -197,6 +217,8 @@ func Successor(all []State) (id uint64, willing bool) {
 		case pick.ID == 0:
 		case m.Lagging != pick.Lagging:
 			better = !m.Lagging
+		case m.Rank != pick.Rank:
+			better = m.Rank > pick.Rank
 		case m.Willing != pick.Willing:
 			better = m.Willing
 		}

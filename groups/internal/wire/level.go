@@ -41,6 +41,14 @@ const (
 	HasUptime                                 // the hello has the field Uptime, and a recovery can prevail in the sender's merges; added in level 6
 )
 
+// The flags that describe the sender's calls of Lead follow the Delays.
+const (
+	ReportsWork Condition = 1 << (40 + iota) // the sender has seen a call of Lead, and sets the following flags
+	Candidate                                // the sender waits in Lead, or runs a function that is not stuck
+	Working                                  // the sender runs the function of Lead
+	WorkFailed                               // that function has recently failed
+)
+
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
 func ForLevel(level int, m Message) Message {
 	if h, ok := m.(*Hello); ok && level < 6 && h.Condition&HasUptime != 0 {

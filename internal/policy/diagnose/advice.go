@@ -126,6 +126,9 @@ var advice = map[status.Code]Advice{
 		Action: "Check the spelling of PreferLeader or --prefer-leader, or start a member with that tag or zone. " +
 			"A node needs the tag before it joins the group.",
 	},
+	status.CodeNoCandidate: {
+		Action: "Check why Lead has returned or why its function is stuck, and call Lead again on a member that votes.",
+	},
 	status.CodeGroupFailed: {
 		Action: "Check the log of the node, and restart the node when the cause is fixed.",
 	},
@@ -478,6 +481,7 @@ var notes = map[status.Code]Note{
 	status.CodeHistoryConflict:      {"history-conflict", Error, "{group} was bootstrapped more than once"},
 	status.CodeOlderHistory:         {"history-conflict", Error, "{who} has started {group} again beside an older history"},
 	status.CodeWritesDropped:        {OtherKind, Warn, "a merge has dropped acknowledged writes of {group}"},
+	status.CodeNoCandidate:          {OtherKind, Warn, "no member of {group} runs the function of Lead"},
 	status.CodeTransferStalled:      {"member-stuck", Error, "{who} cannot fetch the state of {group}"},
 	status.CodeStateDiverged:        {"state-differs", Error, "the state of {group} has diverged on {who}"},
 	status.CodeMemberDiverged:       {OtherKind, Info, "another member of {group} has diverged, according to {who}"},

@@ -50,6 +50,7 @@ type service struct {
 	version  int
 	programs []*program
 	writers  sync.WaitGroup
+	shifts   shifts // of the election
 
 	mu        sync.Mutex
 	heights   map[int]bool     // acknowledged by the chain
@@ -57,11 +58,12 @@ type service struct {
 	histories map[id.ID]string // by group
 }
 
-// program is a member of a chain and of a map. A passive program is an observer and a reader.
+// program is a member of a chain, a map and an election. A passive program is an observer and a reader.
 type program struct {
 	index   int
 	passive bool
 	chain   *groups.Group[struct{}, struct{}, int]
+	vote    *electionGroup
 	blocks  interface {
 		Has(string) bool
 		Status() collections.Status
@@ -69,7 +71,9 @@ type program struct {
 	cancel context.CancelFunc
 }
 
-func (p *program) ready() bool { return p.chain.Status().Ready && p.blocks.Status().Group.Ready }
+func (p *program) ready() bool {
+	return p.chain.Status().Ready && p.blocks.Status().Group.Ready && p.vote.Status().Ready
+}
 
 // start starts programs at once, and waits until they are ready.
 func (s *service) start(passive ...bool) {
@@ -89,6 +93,10 @@ func (s *service) launch(passive bool) *program {
 	var opts []groups.Option
 	if passive {
 		opts = append(opts, groups.WithPreference(groups.Observer))
+	}
+	p.vote = must(groups.JoinElection(node, groups.OpenKey("election"), opts...))(s.T)
+	if !passive {
+		s.writers.Go(func() { _ = p.vote.Lead(s.Context(), s.shifts.work(p.index, time.Second)) })
 	}
 	if s.version > 0 {
 		opts = append(opts, groups.StartFrom(groups.Predecessor(newChain(s.version-1))))
@@ -146,7 +154,11 @@ func (s *service) end(how func(index int), programs ...*program) {
 func (s *service) act() {
 	s.rng.Shuffle(len(s.programs), func(i, j int) { s.programs[i], s.programs[j] = s.programs[j], s.programs[i] })
 	active := slices.DeleteFunc(slices.Clone(s.programs), func(p *program) bool { return p.passive })
-	crash := []func(int){s.net.Kill, s.net.PowerOff}[s.rng.IntN(2)]
+	fail := []func(int){s.net.Kill, s.net.PowerOff}[s.rng.IntN(2)]
+	crash := func(index int) {
+		s.shifts.crash(index)
+		fail(index)
+	}
 	switch p := s.programs[0]; s.rng.IntN(8) {
 	case 0, 1:
 		s.end(crash, p)
@@ -180,7 +192,7 @@ func (s *service) act() {
 }
 
 // Programs in memory, with new identities and without ExpectMembers, keep their quorum, one history and all acknowledged writes
-// through crashes, rollouts and scaling, if the orchestrator waits for readiness.
+// through crashes, rollouts and scaling, if the orchestrator waits for readiness. Exactly one of them runs the function of Lead.
 func TestOrchestratorWithDefaults(t *testing.T) {
 	t.Parallel()
 	for seed := range *defaultsSeeds {
@@ -194,10 +206,15 @@ func TestOrchestratorWithDefaults(t *testing.T) {
 				s.start(false, false, false)
 				for range 6 {
 					s.act()
+					s.net.WaitFor("a function of Lead", func() bool { return len(s.shifts.working()) == 1 })
+					if overlap, _ := s.shifts.measure(time.Time{}); overlap > 0 {
+						t.Fatalf("two functions of Lead have run for %v", overlap)
+					}
 				}
 				time.Sleep(2 * time.Second)
 				for _, p := range s.programs {
 					p.cancel()
+					_ = p.vote.Close()
 				}
 				s.writers.Wait()
 				for _, p := range s.programs {

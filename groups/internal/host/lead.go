@@ -1,0 +1,148 @@
+package host
+
+import (
+	"bytes"
+	"context"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/node"
+)
+
+// leadCalls tracks the calls of Lead on a member, and reports them to the engine; see core.Work.
+type leadCalls struct {
+	mu      sync.Mutex // guards all, and the function of each call
+	all     map[*LeadCall]struct{}
+	changed chan struct{} // capacity 1; only the goroutine that closes the group waits for it
+}
+
+// LeadCall is one call of Lead. Its methods must be called from the goroutine of that call.
+type LeadCall struct {
+	g         *Group
+	goroutine string
+	function  *leadFunction // nil between leaderships
+}
+
+// leadFunction is one run of the program's function, including the wait for its token.
+type leadFunction struct {
+	cancel  context.CancelFunc
+	stuck   bool // it has not returned within Config.HandoverTimeout after its cancellation
+	closing bool // it has called Close or Leave, which therefore cannot wait for it
+}
+
+// StartLead makes the member a candidate until End is called.
+func (g *Group) StartLead() *LeadCall {
+	g.leads.CompareAndSwap(nil, &leadCalls{all: make(map[*LeadCall]struct{}), changed: make(chan struct{}, 1)})
+	c := &LeadCall{g: g, goroutine: currentGoroutine()}
+	g.updateLeads(0, func(l *leadCalls) { l.all[c] = struct{}{} })
+	return c
+}
+
+// End ends the call. failed is set if its function has returned an error or has panicked.
+func (c *LeadCall) End(failed bool) {
+	var flags core.Work
+	if failed {
+		flags = core.WorkFailed
+	}
+	c.g.updateLeads(flags, func(l *leadCalls) { delete(l.all, c) })
+}
+
+// Run calls work, for which the next leader and a closing group then wait. cancel must end ctx, which is the context of work.
+func (c *LeadCall) Run(ctx context.Context, cancel context.CancelFunc, work func() error) error {
+	g, f := c.g, &leadFunction{cancel: cancel}
+	g.updateLeads(0, func(*leadCalls) { c.function = f })
+	defer g.updateLeads(0, func(*leadCalls) { c.function = nil })
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	running, returned := context.WithCancel(context.Background())
+	defer returned()
+	watcher.Go(func() {
+		limit := g.cfg.Engine.HandoverTimeout
+		if chans.Wait(running, ctx.Done()) && !chans.WaitFor(limit, running.Done()) {
+			g.log.Warn("the function of Lead has not returned after the end of its context, so another member may start its own", "waited", limit)
+			g.updateLeads(0, func(*leadCalls) { f.stuck = true })
+		}
+	})
+	return work()
+}
+
+// updateLeads changes the calls of Lead, and reports them to the engine with further flags. It does nothing if Lead was never called.
+func (g *Group) updateLeads(flags core.Work, change func(*leadCalls)) {
+	l := g.leads.Load()
+	if l == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	change(l)
+	flags |= core.WorkChanged
+	if len(l.all) > 0 && !l.hasFunction(func(f *leadFunction) bool { return f.stuck }) {
+		flags |= core.WorkWanted
+	}
+	if l.hasFunction(func(*leadFunction) bool { return true }) {
+		flags |= core.WorkRunning
+	}
+	g.post(func(b *batch) { b.work = b.work&core.WorkFailed | flags })
+	chans.Signal(l.changed)
+}
+
+// hasFunction reports whether a running function matches. The caller must hold mu.
+func (l *leadCalls) hasFunction(match func(*leadFunction) bool) bool {
+	for c := range l.all {
+		if c.function != nil && match(c.function) {
+			return true
+		}
+	}
+	return false
+}
+
+// BeforeClose must be called by each goroutine that is about to wait for the group to close, because it may run a function of Lead.
+func (g *Group) BeforeClose() {
+	g.updateLeads(0, func(l *leadCalls) {
+		caller := currentGoroutine()
+		for c := range l.all {
+			if c.function != nil && c.goroutine == caller {
+				c.function.closing = true
+			}
+		}
+	})
+}
+
+var _ node.CloseObserver = (*Service)(nil)
+
+// BeforeClose implements node.CloseObserver.
+func (s *Service) BeforeClose() {
+	for _, g := range s.allGroups() {
+		g.BeforeClose()
+	}
+}
+
+// awaitFunctions cancels the functions of Lead and waits until they have returned or are stuck, or until ctx is done. The next leader waits
+// for them only as long as the bonds are open. It returns the time that it has waited.
+func (g *Group) awaitFunctions(ctx context.Context) time.Duration {
+	l, start := g.leads.Load(), time.Now()
+	if l == nil || len(g.State().Bonds) == 0 {
+		return 0
+	}
+	mustWait := func() bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.hasFunction(func(f *leadFunction) bool {
+			f.cancel()
+			return !f.stuck && !f.closing
+		})
+	}
+	for mustWait() && chans.Wait(ctx, l.changed) {
+	}
+	return time.Since(start)
+}
+
+// currentGoroutine returns the number of the calling goroutine. Close has no context that could identify its caller.
+func currentGoroutine() string {
+	var buf [32]byte
+	header := buf[:runtime.Stack(buf[:], false)] // "goroutine 7 [running]:"
+	return string(bytes.Fields(header)[1])
+}
