@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
@@ -36,6 +38,7 @@ type candidacy struct {
 	component
 	work      Work
 	inUse     bool          // this member has seen a call of Lead on any member
+	reports   bool          // inUse is set, or another member reports its Work
 	failedAt  time.Duration // time of a recent failure of the function, or zero
 	startedAt time.Duration // time at which WorkRunning was set
 
@@ -51,7 +54,7 @@ func (c *candidacy) update(w Work) {
 	if w&WorkFailed != 0 || c.work&WorkRunning == 0 {
 		c.startedAt = c.now
 	}
-	c.work, c.inUse = w, true
+	c.work, c.inUse, c.reports = w, true, true
 	c.r.hellos.announce()
 	c.statusChanged()
 }
@@ -61,8 +64,10 @@ func (c *candidacy) onHello(from id.PeerID, peer wire.Condition) {
 	if c.isLeader() && isStuck(peer) { // a closing member then disconnects at once
 		c.stuck = from
 	}
-	if !c.inUse && peer&(wire.Candidate|wire.Working) != 0 {
-		c.inUse = true
+	// inUse does not spread from member to member, so it ends with a rollout of a program that no longer calls Lead.
+	c.inUse = c.inUse || peer&(wire.Candidate|wire.Working) != 0
+	if !c.reports && peer&wire.ReportsWork != 0 {
+		c.reports = true
 		c.r.hellos.announce()
 	}
 	if c.inUse {
@@ -70,9 +75,16 @@ func (c *candidacy) onHello(from id.PeerID, peer wire.Condition) {
 	}
 }
 
+// onRaft must be called with each raft message that this member accepts.
+func (c *candidacy) onRaft(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgTimeoutNow {
+		c.transferTerm = m.GetTerm() + 1
+	}
+}
+
 // condition returns this member's flags. They are zero in a group without calls of Lead.
 func (c *candidacy) condition() (flags wire.Condition) {
-	if c.inUse {
+	if c.reports {
 		flags |= wire.ReportsWork
 	}
 	if c.work&WorkWanted != 0 {
@@ -103,14 +115,15 @@ func (c *candidacy) conditionOf(row *member.Row) wire.Condition {
 // candidate without announcing it.
 func (c *candidacy) ranksKnown() bool {
 	isUnknown := func(row *member.Row) bool {
-		return row.Voter && c.bondedWith(row.Peer) && c.conditionOf(row)&wire.ReportsWork == 0
+		isSilent := row.Voter && c.bondedWith(row.Peer) && c.conditionOf(row)&wire.ReportsWork == 0
+		return isSilent && c.responseOverdue(row.Peer, c.peers[row.Peer].upSince, c.cfg.Heartbeat) // a restarted member first needs a hello
 	}
 	return c.inUse && !slices.ContainsFunc(c.table.All(), isUnknown)
 }
 
 func (c *candidacy) rankOf(row *member.Row) member.Rank {
 	switch flags := c.conditionOf(row); {
-	case flags&wire.Candidate == 0:
+	case flags&wire.Candidate == 0, flags&wire.Lagging != 0: // a lagging leader would pass the role back
 		return member.NoCandidate
 	case flags&wire.WorkFailed != 0:
 		return member.FailedCandidate
@@ -168,7 +181,7 @@ func (c *candidacy) tick() {
 	if successor.Rank == member.FailedCandidate {
 		delay = yieldDelay // if all functions fail, the role would otherwise circle at full speed
 	}
-	if successor.Rank > member.Find(states, c.self).Rank && !successor.Lagging && c.now-l.since >= delay {
+	if successor.Rank > member.Find(states, c.self).Rank && c.now-l.since >= delay {
 		l.transferTo(to)
 	}
 }
@@ -200,6 +213,8 @@ func (c *candidacy) canReportEnd(peerID id.PeerID) bool {
 	if p.hello.Leaving || p.announces(wire.Closing) { // it gets no heartbeats, and closes its bond when it has stopped
 		return true
 	}
-	isFailover := c.transferTerm != c.term && p.lastSeen < c.r.leader.since
-	return !isFailover && !c.responseOverdue(peerID, p.lastSeen, maxMissedHeartbeats*c.cfg.Heartbeat)
+	// Followers exchange no messages, so after a transfer each member gets the time to respond to its new leader.
+	since := c.r.leader.since
+	isFailover := c.transferTerm != c.term && p.lastSeen < since
+	return !isFailover && !c.responseOverdue(peerID, max(p.lastSeen, since), maxMissedHeartbeats*c.cfg.Heartbeat)
 }

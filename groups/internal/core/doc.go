@@ -55,6 +55,7 @@
 //	redundant.go                            raft messages that need not be sent
 //	early.go                                commits without the leader's confirmation
 //	calls.go, time.go, token.go             calls, reads, group time and fencing tokens
+//	candidacy.go                            the calls of Lead
 //	election.go, leader.go                  leader election and leader state
 //	confirm.go, lease.go                    read rounds and leader leases
 //	confchange.go, health.go, leave.go      membership changes and failure detection

@@ -63,6 +63,7 @@ func (f *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 	f.r.election.onVoteResponse(msg)
 	f.r.confChanger.onAcknowledged(msg)
 	f.r.early.onRaft(m)
+	f.r.candidacy.onRaft(msg)
 	f.rn.Step(msg)
 	f.r.fetcher.repeatAck(msg)
 }
@@ -103,7 +104,6 @@ func (f *raftFilter) acceptable(m *raftpb.Message) bool {
 		}
 		return len(m.Entries) == 0 && f.hasIndex(m.GetIndex())
 	case raftpb.MsgTimeoutNow:
-		f.r.candidacy.transferTerm = m.GetTerm() + 1
 		return len(m.Entries) == 0 && !f.r.disk.stalled()
 	default:
 		return len(m.Entries) == 0

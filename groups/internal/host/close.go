@@ -172,7 +172,7 @@ func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) 
 	}
 	var cancel context.CancelFunc
 	if how == departRequest {
-		g.awaitFunctions(ctx)
+		g.awaitFunctions(g.leaver.overdue) // the member has left, so the deadline of Leave no longer applies
 		ctx, cancel = context.WithCancel(ctx)
 	} else { // the functions have their own limit
 		ctx, cancel = extendDeadline(ctx, g.awaitFunctions(context.Background()))

@@ -30,7 +30,7 @@ type LeadCall struct {
 type leadFunction struct {
 	cancel  context.CancelFunc
 	stuck   bool // it has not returned within Config.HandoverTimeout after its cancellation
-	closing bool // it has called Close or Leave, which therefore cannot wait for it
+	closing bool // it is in a call of Close or Leave, which therefore cannot wait for it
 }
 
 // StartLead makes the member a candidate until End is called.
@@ -99,16 +99,21 @@ func (l *leadCalls) hasFunction(match func(*leadFunction) bool) bool {
 	return false
 }
 
-// BeforeClose must be called by each goroutine that is about to wait for the group to close, because it may run a function of Lead.
-func (g *Group) BeforeClose() {
-	g.updateLeads(0, func(l *leadCalls) {
-		caller := currentGoroutine()
-		for c := range l.all {
-			if c.function != nil && c.goroutine == caller {
-				c.function.closing = true
+// BeforeClose must be called by each goroutine that is about to wait for the group to close, because it may run a function of Lead. It
+// must call after if the group may have stayed open.
+func (g *Group) BeforeClose() (after func()) {
+	setClosing := func(closing bool) {
+		g.updateLeads(0, func(l *leadCalls) {
+			caller := currentGoroutine()
+			for c := range l.all {
+				if c.function != nil && c.goroutine == caller {
+					c.function.closing = closing
+				}
 			}
-		}
-	})
+		})
+	}
+	setClosing(true)
+	return func() { setClosing(false) }
 }
 
 var _ node.CloseObserver = (*Service)(nil)

@@ -43,7 +43,7 @@ const (
 
 // The flags that describe the sender's calls of Lead follow the Delays.
 const (
-	ReportsWork Condition = 1 << (40 + iota) // the sender has seen a call of Lead, and sets the following flags
+	ReportsWork Condition = 1 << (40 + iota) // the sender sets the following flags, because some member has called Lead
 	Candidate                                // the sender waits in Lead, or runs a function that is not stuck
 	Working                                  // the sender runs the function of Lead
 	WorkFailed                               // that function has recently failed

@@ -208,8 +208,12 @@ func TestHealthyHandover(t *testing.T) {
 	for name, move := range map[string]func(*election, time.Duration) error{
 		"transfer": func(e *election, _ time.Duration) error { return e.transfer(e.Context(), 0, 1) },
 		"close":    func(e *election, _ time.Duration) error { return e.members[0].Close() },
-		"leave":    func(e *election, _ time.Duration) error { return e.members[0].Leave(e.Context()) },
-		"node":     func(e *election, _ time.Duration) error { return e.net.Node(0).Close() },
+		"leave": func(e *election, _ time.Duration) error {
+			ctx, cancel := context.WithTimeout(e.Context(), 2*e.handover()) // can be shorter than the cleanup
+			defer cancel()
+			return e.members[0].Leave(ctx)
+		},
+		"node": func(e *election, _ time.Duration) error { return e.net.Node(0).Close() },
 		"prefer": func(e *election, cleanup time.Duration) error {
 			e.net.Close(2) // makes room for a voter
 			node := e.join(mosaik.WithTags("eu"))
@@ -229,6 +233,22 @@ func TestHealthyHandover(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The second successor has not heard from the first leader for a while, and gets its token from a nearer member.
+func TestTwoHandovers(t *testing.T) {
+	t.Parallel()
+	runElection(t, "", 0, func(e *election) {
+		e.bootWith(6 * time.Second)
+		for node := 1; node < 3; node++ {
+			e.net.SetLink(0, node, testnet.Link{Delay: 50 * time.Millisecond})
+		}
+		start := time.Now()
+		must(0, e.transfer(e.Context(), 0, 1))(e.T)
+		time.Sleep(4 * time.Second)
+		must(0, e.transfer(e.Context(), 1, 2))(e.T)
+		e.expect(start, 0, time.Second)
+	})
 }
 
 func TestCommandsDoNotWaitForFunction(t *testing.T) {
@@ -342,6 +362,12 @@ func TestNotACandidate(t *testing.T) {
 			}
 			cancel()
 			e.net.WaitFor("a note on all members", func() bool { return hasNote(0) && hasNote(1) && hasNote(2) })
+			e.net.Close(1)
+			e.join()
+			time.Sleep(15 * time.Second)
+			if !hasNote(0) {
+				e.Error("a new voter has ended the note")
+			}
 		})
 	}
 }
