@@ -40,6 +40,8 @@ type instance struct {
 	// finished has the events of replica.Replica.Finished.
 	finished engine.KeyWatchers
 	parked   parkedMaintainers
+	// catchUpBytes is the sum of catchUp.bytes of all watchers.
+	catchUpBytes atomic.Int64
 	// watches is the latest stateMachine.watches, or nil.
 	watches atomic.Pointer[watchIndex]
 	// versions is the replica.Schema.Versions of the local replica.

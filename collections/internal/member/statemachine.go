@@ -94,6 +94,7 @@ func (m *stateMachine) ApplyInPlace(at inplace.Position, c *replica.Command, out
 func (m *stateMachine) apply(at replica.LogPosition, c *replica.Command, out **exchange.Reply) {
 	m.frozen = nil // lets the garbage collector free replaced rows
 	heldData := m.hasHeldData()
+	m.data.RetainMore(m.instance.catchUpBytes.Load())
 	m.trimChanges() // first, so that watchers get all changes of a large command
 	size, replaced := m.data.Size(), m.data.ReplacedBytes()
 	res := m.data.Apply(at, c)

@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"weak"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
@@ -64,6 +65,8 @@ func (c *replicaView) streamChanges(ctx context.Context, filter replica.KeyFilte
 	defer n.watchers.Add(-1)
 	watcher := &keyWatcher{filter: filter}
 	defer watcher.unsubscribe()
+	backlog := catchUp{total: &c.instance.catchUpBytes}
+	defer backlog.end()
 	var last, none weak.Pointer[stateMachine] // last is from the previous iteration, and must not keep a replaced state in memory
 	for {
 		committed := c.group.When().Committed()
@@ -102,7 +105,10 @@ func (c *replicaView) streamChanges(ctx context.Context, filter replica.KeyFilte
 				n.resets.Inc()
 			}
 			end := groups.Index(history.Position(applied))
-			more := c.yieldSnapshot(scan, applied, from, end, func(x *replica.Change, resume groups.Index) bool { return yield(&schema, x, resume) })
+			more := c.yieldSnapshot(scan, applied, from, end, func(x *replica.Change, resume groups.Index) bool {
+				backlog.listed(x)
+				return yield(&schema, x, resume)
+			})
 			if !more {
 				return
 			}
@@ -112,6 +118,7 @@ func (c *replicaView) streamChanges(ctx context.Context, filter replica.KeyFilte
 			}
 			from = end
 		default:
+			backlog.fetched(changes)
 			if from == 0 && len(changes) > 0 {
 				from = exchange.ResumeWithReset // resuming from zero would deliver the elements without a Reset
 			}
@@ -137,6 +144,41 @@ func (c *replicaView) streamChanges(ctx context.Context, filter replica.KeyFilte
 		if !more {
 			return
 		}
+	}
+}
+
+// caughtUpBytes is the size of a watcher's backlog at which the usual retention of changes suffices.
+const caughtUpBytes = 1 << 20
+
+// catchUp makes the replica retain the changes that are made while a watcher receives the elements. A watcher whose listing outlasts
+// the retained changes would otherwise be reset again and again, however fast it is.
+type catchUp struct {
+	total *atomic.Int64
+	bytes int64
+}
+
+// listed allows for one change of an element that the watcher receives, so a watcher that is faster than the writers catches up.
+func (u *catchUp) listed(element *replica.Change) {
+	size := 2 * int64(element.Size()) // a change holds the old value and the new one
+	u.bytes += size
+	u.total.Add(size)
+}
+
+// fetched ends the catch-up once the watcher's backlog is small.
+func (u *catchUp) fetched(changes []replica.Change) {
+	size := 0
+	for i := 0; u.bytes > 0 && i < len(changes); i++ {
+		size += changes[i].Size()
+	}
+	if size < caughtUpBytes {
+		u.end()
+	}
+}
+
+func (u *catchUp) end() {
+	if u.bytes > 0 {
+		u.total.Add(-u.bytes)
+		u.bytes = 0
 	}
 }
 

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"math"
 	"sort"
 	"sync/atomic"
 )
@@ -34,10 +35,12 @@ type Change struct {
 
 // Size estimates the memory that a change uses, in bytes.
 func (c *Change) Size() int {
-	return 160 + len(c.Key) + len(c.Priority) + len(c.New.Data) + len(c.Old.Data)
+	return changeOverhead + len(c.Key) + len(c.Priority) + len(c.New.Data) + len(c.Old.Data)
 }
 
 const (
+	changeOverhead = 160 // memory of a change without its strings, in bytes
+
 	maxChanges     = 16 << 10 // maximum number of retained changes
 	maxChangeBytes = 4 << 20  // maximum memory of the retained changes, in bytes
 
@@ -52,6 +55,7 @@ type changeLog struct {
 	spare  *block // a dropped block that is empty and can be reused, or nil
 	len    int    // number of changes in all blocks
 	size   int    // memory of all blocks, in bytes
+	extra  int    // bytes by which the limits are raised; see RetainMore
 	// replaced is the total size of the old values of all changes, in bytes.
 	replaced int64
 	// disabled is set if nothing reads the changes.
@@ -75,7 +79,7 @@ func (c *changeLog) add(x *Change) *Change {
 	c.len++
 	c.replaced += int64(len(x.Old.Data))
 	kept := &b.list[len(b.list)-1]
-	for c.size > maxChangeBytes || c.len > maxChanges {
+	for c.size > maxChangeBytes+c.extra || c.len > maxChanges+c.extra/changeOverhead {
 		c.drop()
 	}
 	return kept
@@ -142,6 +146,15 @@ func (c *changeLog) after(version uint64) ([]Change, bool) {
 		out = append(out, b.list...)
 	}
 	return out, true
+}
+
+// RetainMore raises the limit on the retained changes by a size in bytes, but by no more than it takes to replace each row once. It
+// must not run concurrently with Apply.
+func (r *Replica) RetainMore(bytes int64) {
+	if bytes > 0 {
+		bytes = min(bytes, 2*(r.Size()+changeOverhead*int64(r.Len())), math.MaxInt/2) // a change holds the old value and the new one
+	}
+	r.changes.extra = int(bytes)
 }
 
 // TrimChanges drops the oldest changes until the rest fit into a size in bytes. It must not run concurrently with readers of
