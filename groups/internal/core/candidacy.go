@@ -54,7 +54,8 @@ func (c *candidacy) update(w Work) {
 	if w&WorkFailed != 0 || c.work&WorkRunning == 0 {
 		c.startedAt = c.now
 	}
-	c.work, c.inUse, c.reports = w, true, true
+	c.work = w
+	c.inUse, c.reports = true, true
 	c.r.hellos.announce()
 	c.statusChanged()
 }
@@ -189,7 +190,7 @@ func (c *candidacy) tick() {
 func isStuck(c wire.Condition) bool { return c&(wire.Working|wire.Candidate) == wire.Working }
 
 // predecessor returns a member whose function still runs, or zero, and whether this leader must wait for it.
-func (c *candidacy) predecessor() (working id.PeerID, wait bool) {
+func (c *candidacy) predecessor(maxWait time.Duration) (working id.PeerID, wait bool) {
 	works := func(p *peer) bool {
 		return p.hello != nil && p.hello.HistoryID == c.historyID && p.announces(wire.Working)
 	}
@@ -197,7 +198,7 @@ func (c *candidacy) predecessor() (working id.PeerID, wait bool) {
 		if !c.canReportEnd(peerID) {
 			continue
 		}
-		if !isStuck(c.peers[peerID].condition) && c.now-c.r.leader.since < c.cfg.HandoverTimeout {
+		if !isStuck(c.peers[peerID].condition) && c.now-c.r.leader.since < maxWait {
 			return peerID, true
 		}
 		working = peerID

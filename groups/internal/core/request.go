@@ -45,6 +45,8 @@ type Request struct {
 	Work       Work
 	History    HistoryID
 	Hold       time.Duration
+	// MaxWait limits how long a RequestToken waits for the function of an earlier leader, from the start of the leadership.
+	MaxWait time.Duration
 
 	Host any // opaque driver data, returned with the response
 

@@ -15,7 +15,7 @@ func (k *timekeeper) processToken(q *Request) (a Response, done bool) {
 		return Response{Request: q, Outcome: FailedOffline, Failure: "the leader has changed"}, true
 	case q.Token != 0 && k.time >= q.Token:
 		var wait bool
-		q.Overlaps, wait = k.r.candidacy.predecessor()
+		q.Overlaps, wait = k.r.candidacy.predecessor(q.MaxWait)
 		return Response{Request: q}, !wait
 	case !k.mayStamp():
 		return Response{}, false

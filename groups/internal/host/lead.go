@@ -29,7 +29,7 @@ type LeadCall struct {
 // leadFunction is one run of the program's function, including the wait for its token.
 type leadFunction struct {
 	cancel  context.CancelFunc
-	stuck   bool // it has not returned within Config.HandoverTimeout after its cancellation
+	stuck   bool // it has not returned within Node.DrainTimeout after its cancellation
 	closing bool // it is in a call of Close or Leave, which therefore cannot wait for it
 }
 
@@ -60,7 +60,7 @@ func (c *LeadCall) Run(ctx context.Context, cancel context.CancelFunc, work func
 	running, returned := context.WithCancel(context.Background())
 	defer returned()
 	watcher.Go(func() {
-		limit := g.cfg.Engine.HandoverTimeout
+		limit := g.svc.node.DrainTimeout()
 		if chans.Wait(running, ctx.Done()) && !chans.WaitFor(limit, running.Done()) {
 			g.log.Warn("the function of Lead has not returned after the end of its context, so another member may start its own", "waited", limit)
 			g.updateLeads(0, func(*leadCalls) { f.stuck = true })

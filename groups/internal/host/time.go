@@ -131,7 +131,7 @@ func (s *Service) AdvanceTime(ctx context.Context, group id.ID) error {
 
 // FencingToken returns a token that is higher than all earlier ones. It fails unless this member is the leader.
 func (g *Group) FencingToken(ctx context.Context, done <-chan struct{}) (uint64, error) {
-	q := &core.Request{Kind: core.RequestToken}
+	q := &core.Request{Kind: core.RequestToken, MaxWait: g.svc.node.DrainTimeout()}
 	if _, err := g.cancelableRequest(ctx, done, q); err != nil {
 		return 0, err
 	}
