@@ -74,16 +74,20 @@ func (w *collectionWatch) positionAfter(c *change, previous collections.Version)
 	return formatPosition(c.resume, c.version)
 }
 
-// parsePosition is the inverse of formatPosition. It returns noPosition for malformed input, and also for a plain
-// version, which does not identify a history.
-func parsePosition(at string) (resume, version collections.Version) {
+// versionMask selects the version in a resume position. The higher bits identify the history.
+const versionMask = 1<<43 - 1
+
+// parsePosition decodes the result of formatPosition. complete is the version up to which the subscriber has received
+// all changes. In the middle of a write, it is lower than the version of the last event. parsePosition returns
+// noPosition for malformed input, and also for a plain version, which does not identify a history.
+func parsePosition(at string) (resume, complete collections.Version) {
 	a, b, _ := strings.Cut(at, ".")
 	r, err1 := strconv.ParseUint(a, 36, 64)
 	v, err2 := strconv.ParseUint(b, 36, 64)
 	if err1 != nil || err2 != nil || r <= v {
 		return noPosition, 0
 	}
-	return collections.Version(r), collections.Version(v)
+	return collections.Version(r), collections.Version(min(v, r&versionMask))
 }
 
 // subscribeCollection subscribes to the collection named parts[0], or to the key or the prefix in the other parts.
