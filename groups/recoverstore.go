@@ -43,8 +43,12 @@ type StoredGroup struct {
 	Commands Index
 	// Plan describes what [RecoverStore] would do. It is valid if Why is empty.
 	Plan Plan
-	// Why explains why there is nothing to recover.
+	// Why explains why the group needs no recovery or cannot be recovered.
 	Why string
+	// RecoverIfCopy is true if the node is a quorum by itself, so that the group needs [RecoverStore] only if the store
+	// is an older copy, such as a volume snapshot. Why is also set, because a log does not show whether it is a copy.
+	// RecoverIfCopy is false from a recovery until the node has run the group again.
+	RecoverIfCopy bool
 	// Err is the error from reading the log, if any.
 	Err error
 
@@ -100,6 +104,10 @@ func InspectStore(ctx context.Context, store logstore.Store) ([]StoredGroup, err
 // nodes are recovered, or if the lost voters return, the group has several histories, which merge when they meet. The
 // commands of the lost voters can then overwrite or delete newer values; see [Group.Recover].
 //
+// RecoverStore also accepts a group with [StoredGroup.RecoverIfCopy]. The group keeps all its commands and starts a new
+// history, so that watchers get a reset instead of keeping changes that the copy lacks. For any other group whose Why is
+// set, RecoverStore returns an error.
+//
 // The change is atomic, even if the process is interrupted. After an error the store is unchanged, unless the error
 // came from the disk. In that case, inspect the store again.
 func RecoverStore(ctx context.Context, store logstore.Store, plan StoredGroup) error {
@@ -109,7 +117,7 @@ func RecoverStore(ctx context.Context, store logstore.Store, plan StoredGroup) e
 		return fmt.Errorf("%s: %w", op, context.Cause(ctx))
 	case plan.Err != nil:
 		return fmt.Errorf("%s: %w", op, plan.Err)
-	case plan.Why != "" || !plan.Plan.Needed:
+	case !plan.RecoverIfCopy && (plan.Why != "" || !plan.Plan.Needed):
 		return fmt.Errorf("%s: there is nothing to recover: %s", op, plan.Why)
 	}
 	err := withOfflineLog(store, plan.Group, func(o *core.Offline, l logstore.Log) error {
@@ -170,6 +178,7 @@ func (s *StoredGroup) fill(o *core.Offline, l logstore.Log) {
 	}
 	s.Self, s.History, s.Lineage = x.Self, host.HistoryName(x.HistoryID), lineage(x.Absorbed, &x.Ancestry)
 	s.Term, s.Last, s.Committed, s.Commands, s.Why = x.Term, x.Last, Index(x.Committed), Index(x.Commands), x.Reason
+	s.RecoverIfCopy = x.RecoverIfCopy
 	for _, m := range x.Members {
 		s.Members = append(s.Members, Member{Peer: m.Peer, Preference: Preference(m.Preference), Voter: m.Voter, Durable: m.Durable})
 	}

@@ -34,6 +34,8 @@ type OfflineStatus struct {
 	Commands  Index    // number of commands in the whole log
 	Plan      *Plan    // what a recovery would do; nil if recovery is impossible
 	Reason    string   // why recovery is impossible or unnecessary
+	// RecoverIfCopy reports that the member is a quorum by itself, and needs a fork only if the log is an older copy.
+	RecoverIfCopy bool
 }
 
 // offlineLog discards all writes except while writable is set, which is during startup and during a fork.
@@ -189,8 +191,16 @@ func (o *Offline) describe() error {
 	}
 	if !s.Plan.Needed {
 		s.Reason = "the member is a quorum by itself; start its node to resume the group"
+		s.RecoverIfCopy = !o.awaitsFirstStart()
 	}
 	return nil
+}
+
+// awaitsFirstStart reports whether the history is an operator's fork that has never had a leader. Each leader appends an
+// entry with a higher term than the inherited entries.
+func (o *Offline) awaitsFirstStart() bool {
+	parents := o.status.Ancestry.Parents
+	return len(parents) > 0 && parents[0].Reason == wire.Ordered && o.status.Term <= parents[0].Term
 }
 
 // Status describes the log.
@@ -202,12 +212,13 @@ func (o *Offline) SetWall(wall clock.Time) { o.r.SetClocks(clock.Reading{Wall: w
 // Fork rewrites the log so that, when its node starts, the member is the only voter of a new history that contains the
 // whole log. The change is atomic, and durable once the log has been closed without an error.
 func (o *Offline) Fork() error {
-	if o.status.Plan == nil || !o.status.Plan.Needed {
+	if o.status.Plan == nil || (!o.status.Plan.Needed && !o.status.RecoverIfCopy) {
 		return errors.New("core: recover: " + o.status.Reason)
 	}
 	o.log.writable = true
 	o.r.joiner.onEntered()
-	lossy := !o.status.Plan.Lossless
+	// An older copy lacks commands that clients have seen, so their positions must not be valid in the fork.
+	lossy := !o.status.Plan.Lossless || o.status.RecoverIfCopy
 	o.r.guard(func() { o.r.forker.fork(wire.Ordered, o.r.newRoundID(), lossy) })
 	o.log.writable = false
 	return o.r.fatal

@@ -196,6 +196,9 @@ that the groups continue without the lost voters. Without GROUP, it selects all 
 Recover only one node: the node whose log has the highest term and, within that term, the most
 entries. Run "mosaik store list" on each remaining store to compare them.
 
+If the node is the only voter of a group, recover the store when it is an older copy, such as a
+volume snapshot. The group keeps its data and starts a new history, which resets its watchers.
+
 If the lost voters return, their commands can overwrite or delete newer values. To avoid that, start
 the old hosts with empty directories. "mosaik recover --help" describes the merge.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -207,6 +210,11 @@ the old hosts with empty directories. "mosaik recover --help" describes the merg
 	cmd.Flags().BoolVar(&yes, "yes", false, "recover the groups instead of only printing the plan")
 	return cmd
 }
+
+// copyPlan is the format of the recovery plan for a group whose only voter is this node. The argument is the history.
+const copyPlan = `recovery of history %s: this node is the only voter, and continues in a new history
+  this is needed only if the store is an older copy, such as a volume snapshot
+  all commands in the store are kept, and watchers get a reset`
 
 // recoverGroups prints the recovery plan of each selected group, and carries it out if yes is set. A group that cannot be
 // recovered is an error only if it is unreadable or was selected by name.
@@ -220,10 +228,13 @@ func recoverGroups(cmd *cobra.Command, store logstore.Store, all []groups.Stored
 	recoverable := false
 	for i := range selected {
 		g := &selected[i]
+		plan := g.Plan.String()
 		switch {
 		case g.Err != nil:
 			failed = append(failed, fmt.Errorf("group %s: %w", g.Group.Short(), g.Err))
 			continue
+		case g.RecoverIfCopy:
+			plan = fmt.Sprintf(copyPlan, g.History)
 		case g.Why != "" && len(names) > 0:
 			failed = append(failed, fmt.Errorf("group %s: %s", g.Group.Short(), g.Why))
 			continue
@@ -231,7 +242,7 @@ func recoverGroups(cmd *cobra.Command, store logstore.Store, all []groups.Stored
 			continue
 		}
 		recoverable = true
-		fmt.Fprintf(out, "group %s\n%v\n", g.Group, g.Plan)
+		fmt.Fprintf(out, "group %s\n%s\n", g.Group, plan)
 		if !yes {
 			continue
 		}
