@@ -188,6 +188,10 @@ export type HTTPRequest = {
     headers: Record<string, string>;
     body: string | undefined;
     signal: AbortSignal;
+    /**
+     * an IP address to connect to instead of resolving the URL's host; fetch ignores it
+     */
+    address?: string | undefined;
 };
 export type HTTPResponse = {
     status: number;
@@ -682,6 +686,10 @@ export type Server = {
      * several server processes respond at this URL
      */
     balanced: boolean;
+    /**
+     * until when writes avoid the server, because its disk or memory was full
+     */
+    fullUntil: number;
 };
 /**
  * The job, item or batch of a step was finished before and its outcomes are gone, as after a seek. Catch this to skip the
@@ -938,6 +946,31 @@ export class MosaikMap extends Collection {
      */
     putEphemeral<T>(key: any, value: any, run: (held: HeldEntry) => Promise<T> | T, { wait, lease, signal, ...unknown }?: LockOptions): Promise<T>;
     /**
+     * Create an entry with a lease that the program renews, and return the token that identifies the lease.
+     *
+     * The entry is removed 2 s after the lease expires. Count the lease from the start of the call. If the key exists, the
+     * error has the code "aborted". Any process can use the token, which is no fencing token.
+     *
+     * @param {any} key @param {any} value @param {number} lease @returns {Promise<string>}
+     */
+    putLeased(key: any, value: any, lease: number): Promise<string>;
+    /**
+     * Replace the value of an entry from putLeased without extending its lease. See extendLease for errors.
+     * @param {string} token @param {any} value
+     */
+    updateLeased(token: string, value: any): Promise<void>;
+    /**
+     * Restart the lease of an entry from putLeased. This causes no event, and works when disks are full.
+     *
+     * If the lease has ended, or the entry was overwritten or deleted, the error has the code "aborted". Then stop acting
+     * as the owner, and call releaseLease, which frees the key for the next owner.
+     *
+     * @param {string} token @param {number} lease
+     */
+    extendLease(token: string, lease: number): Promise<void>;
+    /** Remove an entry from putLeased. If the lease has already ended, the error has the code "aborted". @param {string} token */
+    releaseLease(token: string): Promise<void>;
+    /**
      * Add to a number, and return the sum.
      * @param {any} key @param {number | bigint} [amount] @param {{ttl?: number}} [options]
      */
@@ -1110,6 +1143,9 @@ export class Network {
      * Yields the current contents and then each change. Names and keys in the paths must be encoded with
      * encodeURIComponent. After a lost connection, the generator resumes where it stopped, at any server. Only the signal
      * or a permanent error stops it.
+     *
+     * Without the option changes, each collection yields "offline" if a lost connection is not replaced within 2 s, and
+     * "online" after it has caught up.
      *
      * @param {string | string[]} of @param {FollowOptions} [options]
      */
@@ -1528,6 +1564,7 @@ declare class Transport {
  * @property {string} url the API's root, without the token
  * @property {string} id the Mosaik-Server header of the latest response
  * @property {boolean} balanced several server processes respond at this URL
+ * @property {number} fullUntil until when writes avoid the server, because its disk or memory was full
  */
 /** The configuration and the shared state of all requests. */
 declare class Cluster {
@@ -1548,6 +1585,8 @@ declare class Cluster {
     probeAt: number;
     keepsPaths: boolean;
     reached: ReachedCollections;
+    /** Return the index of the first server, from the current one on, that was not full recently. */
+    serverWithSpace(): number;
     /** Return the factor for the wait and the heartbeat interval of a long poll, which keeps many polls cheap. */
     pollStretch(): number;
     /**

@@ -8,10 +8,11 @@
 // So small probes are hedged in its place, and it is sent again only if a later attempt of a probe overtakes the first.
 
 import { decoded, durationText, encoded, queryText } from "./encoding.mjs";
-import { isMissing, isTemporary, mayBeOutage, MosaikError } from "./errors.mjs";
+import { isFull, isMissing, isTemporary, mayBeOutage, MosaikError } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
 import { minRate, smallBody } from "./link.mjs";
 import { isUntrusted, neverSent } from "./platform.mjs";
+import { resolverOf } from "./resolver.mjs";
 import { Backoff, onAbort, sleep, stopwatch, watchdog } from "./timing.mjs";
 /** @import { Cluster, Server } from "./cluster.mjs" */
 /** @import { HTTPClient, HTTPResponse } from "./platform.mjs" */
@@ -25,6 +26,9 @@ const maxHedgeInterval = 2000;
 const maxInFlight = 10; // attempts of one request
 const maxRejections = 20; // by other servers, after which a write concludes that the server it is pinned to is gone
 const maxSlotRejections = 8; // after which a write concludes that no server accepts its slot
+const minFullRejections = 4; // before a write concludes that all servers behind a single URL are full
+const fullWait = 3000; // how long a write looks for a server with space; it includes a leader election
+const fullAvoidance = 10_000; // how long later writes do not start at a full server
 const settleTime = 2500; // how long a failed write waits for its other attempts, which may still succeed
 const duplicateWait = 1000; // how long a duplicate waits for the other attempts, one of which may be the original
 const pinnedWindow = 50_000; // how long to retry after a lost response; a busy server keeps a key for only 60 s
@@ -104,6 +108,9 @@ export class Attempts {
   #hedges = 0;
   #rejections = 0;
   #slotRejections = 0;
+  /** @type {Server[]} the server of each attempt that was rejected for lack of space */
+  #full = [];
+  #fullDeadline = Infinity; // after which such a rejection is final
   #uncertain = false; // an attempt without a response may have been applied
   #final = false; // no further attempt can change the error
   #mustPin = false;
@@ -142,7 +149,8 @@ export class Attempts {
     this.#heartbeat = (request.heartbeat || this.#pinned) && !cluster.legacy;
     this.#isPoll = Boolean(this.#heartbeat && request.wait && !this.#pinned);
     this.#interval = heartbeatInterval * (this.#isPoll ? cluster.pollStretch() : 1);
-    this.#index = request.affinity?.server ?? cluster.current;
+    const movable = this.#write && !this.#pinned && this.#delivery !== "once"; // Others need a live server.
+    this.#index = request.affinity?.server ?? (movable ? cluster.serverWithSpace() : cluster.current);
     this.#pin = cluster.servers[this.#index].id;
     this.#backoff = new Backoff(cluster.servers.length);
   }
@@ -338,7 +346,12 @@ export class Attempts {
     let http, result;
     try {
       const url = server.url + path + queryText({ ...query, ...this.#optional });
-      http = await client(url, { method, headers, body: this.#body, signal: controller.signal });
+      http = await resolverOf(server.url).send(client, url, {
+        method,
+        headers,
+        body: this.#body,
+        signal: controller.signal,
+      });
       result = stream && http.status === 200 ? { status: 200 } : parseResponse(http, await this.#read(attempt, http));
     } catch (e) {
       if (isUntrusted(e)) this.#client = await this.#cluster.reloadCA();
@@ -437,14 +450,33 @@ export class Attempts {
     // After a 401, the server continues the request, and keeps the result for an attempt with a valid token.
     if (isTemporary(error) && error.effect !== "applied" && (repeatable || error.status === 401))
       return this.#retry(error);
-    this.#prefer(server);
     error._body.replicated = recorded;
+    if (isFull(error) && !recorded) {
+      this.#recordFull(server);
+      if (this.#mayFindSpace()) return this.#retry(error);
+    }
+    this.#prefer(server);
     if (recorded || error.effect === "applied" || !this.#write) {
       this.#outcome = error;
       return;
     }
     this.#mustPin = error._body.pin === true;
     this.#finish(error);
+  }
+
+  /** @param {Server} server */
+  #recordFull(server) {
+    const now = performance.now();
+    server.fullUntil = now + fullAvoidance;
+    this.#full.push(server);
+    this.#fullDeadline = Math.min(this.#fullDeadline, now + fullWait + this.#cluster.link.allowance());
+  }
+
+  /** Report whether a write that a full server has rejected should be sent to another server. */
+  #mayFindSpace() {
+    if (performance.now() >= this.#fullDeadline || (this.#pinned && this.#mayBeApplied())) return false;
+    const count = this.#cluster.servers.length;
+    return count > 1 ? new Set(this.#full).size < count : this.#full.length < minFullRejections;
   }
 
   /**
@@ -503,6 +535,7 @@ export class Attempts {
   /** Schedule another attempt after a temporary failure. @param {MosaikError} error */
   #retry(error) {
     if (this.#final && this.#error) return;
+    if (!error.status && this.#error?.status === 507) error = this.#error; // It names the cause, unlike a server that is down.
     this.#error = error;
     this.#final ||= this.#delivery === "once" && (this.#mayBeApplied() || this.#count >= this.#cluster.servers.length);
     if (this.#canRepin()) {

@@ -4,6 +4,7 @@ import { Token } from "./credentials.mjs";
 import { invalid, warnUnknownOptions } from "./errors.mjs";
 import { Link } from "./link.mjs";
 import { defaultClient, environment, importBuiltin, privateCAClient } from "./platform.mjs";
+import { resolverOf } from "./resolver.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { HTTPClient } from "./platform.mjs" */
 
@@ -26,6 +27,7 @@ const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlock
  * @property {string} url the API's root, without the token
  * @property {string} id the Mosaik-Server header of the latest response
  * @property {boolean} balanced several server processes respond at this URL
+ * @property {number} fullUntil until when writes avoid the server, because its disk or memory was full
  */
 
 /** The configuration and the shared state of all requests. */
@@ -34,6 +36,7 @@ export class Cluster {
   /** @type {Set<object>} the long polls in progress */
   polls = new Set();
   #caFile;
+  #resolved = false; // the first lookups of all hosts have started
   /** @type {Promise<HTTPClient> | undefined} */
   #client;
   /** @type {{text: string, client: HTTPClient} | undefined} */
@@ -53,7 +56,12 @@ export class Cluster {
     this.defaultTimeout = timeout === undefined; // the program has not chosen the timeout, so transfers extend it
     this.#caFile = urls.some((url) => url.protocol === "https:") ? caFile : "";
     /** @type {Server[]} */
-    this.servers = urls.map((u) => ({ url: u.origin + u.pathname.replace(/\/*$/, "/api/"), id: "", balanced: false }));
+    this.servers = urls.map((u) => ({
+      url: u.origin + u.pathname.replace(/\/*$/, "/api/"),
+      id: "",
+      balanced: false,
+      fullUntil: 0,
+    }));
     this.current = 0; // index of the server that responded last; requests start there
     this.respondedAt = -Infinity; // time of that response
     this.legacy = false; // a server runs a release without replicated idempotency keys
@@ -61,6 +69,12 @@ export class Cluster {
     this.probeAt = 0; // when to ask a server for its features again
     this.keepsPaths = false; // a probe has shown that no proxy decodes paths
     this.reached = new ReachedCollections();
+  }
+
+  /** Return the index of the first server, from the current one on, that was not full recently. */
+  serverWithSpace() {
+    const order = this.servers.map((_, i) => (this.current + i) % this.servers.length);
+    return order.find((i) => this.servers[i].fullUntil <= performance.now()) ?? this.current;
   }
 
   /** Return the factor for the wait and the heartbeat interval of a long poll, which keeps many polls cheap. */
@@ -84,6 +98,10 @@ export class Cluster {
 
   /** @returns {Promise<HTTPClient>} */
   async client() {
+    if (!this.#resolved) {
+      this.#resolved = true; // The name server may be down by the time that the other servers are needed.
+      for (const { url } of this.servers) resolverOf(url).refresh();
+    }
     if (!this.#caFile) return defaultClient;
     return (this.#client ??= this.#loadCA().catch((e) => {
       this.#client = undefined;

@@ -137,6 +137,45 @@ export class MosaikMap extends Collection {
   }
 
   /**
+   * Create an entry with a lease that the program renews, and return the token that identifies the lease.
+   *
+   * The entry is removed 2 s after the lease expires. Count the lease from the start of the call. If the key exists, the
+   * error has the code "aborted". Any process can use the token, which is no fencing token.
+   *
+   * @param {any} key @param {any} value @param {number} lease @returns {Promise<string>}
+   */
+  async putLeased(key, value, lease) {
+    const release = (/** @type {{id: string}} */ { id }) => this.releaseLease(id);
+    const [path, query] = [this._path + "/ephemeral", { key, lease }];
+    return (await this._transport.claim(path, query, performance.now(), release, undefined, { body: value })).grant.id;
+  }
+
+  /**
+   * Replace the value of an entry from putLeased without extending its lease. See extendLease for errors.
+   * @param {string} token @param {any} value
+   */
+  async updateLeased(token, value) {
+    await this._write("POST", `/leases/${quoted(token)}/update`, { body: value });
+  }
+
+  /**
+   * Restart the lease of an entry from putLeased. This causes no event, and works when disks are full.
+   *
+   * If the lease has ended, or the entry was overwritten or deleted, the error has the code "aborted". Then stop acting
+   * as the owner, and call releaseLease, which frees the key for the next owner.
+   *
+   * @param {string} token @param {number} lease
+   */
+  async extendLease(token, lease) {
+    await this._write("POST", `/leases/${quoted(token)}/extend`, { query: { lease }, delivery: "repeatable" });
+  }
+
+  /** Remove an entry from putLeased. If the lease has already ended, the error has the code "aborted". @param {string} token */
+  async releaseLease(token) {
+    await this._write("POST", `/leases/${quoted(token)}/release`);
+  }
+
+  /**
    * Add to a number, and return the sum.
    * @param {any} key @param {number | bigint} [amount] @param {{ttl?: number}} [options]
    */

@@ -142,6 +142,12 @@ export const isTemporary = (e) =>
   e instanceof MosaikError &&
   ([429, 499, 502, 503, 504].includes(e.status) || e.code === "unavailable" || e._body.renewable === true);
 
+/**
+ * Report whether a write was rejected without effect for lack of disk space or memory, which other servers may have.
+ * @param {MosaikError} e
+ */
+export const isFull = (e) => e.effect === "none" && Boolean(e._body.disk_full || e._body.memory_full);
+
 /** Report whether the collection exists but the element does not. @param {unknown} e */
 export const isMissing = (e) => e instanceof MosaikError && e.status === 404 && e.field !== "";
 

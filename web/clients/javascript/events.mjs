@@ -10,6 +10,10 @@ import { Backoff, onAbort, sleep, watchdog } from "./timing.mjs";
 
 const legacySilence = 75_000; // earlier releases send a heartbeat every 25 s
 const maxReconnects = 20; // to reach a certain server through a load balancer
+const maxFailover = 2000; // without a connection, after which a subscription is offline
+const minReconnectTime = 100;
+const maxElection = 500; // how long an "offline" from a server is held back, because "online" may follow
+const catchUpTime = 1000; // after which a connection counts as current if it is too busy for heartbeats
 const acceptEvents = { Accept: "text/event-stream" };
 
 /**
@@ -35,9 +39,10 @@ const acceptEvents = { Accept: "text/event-stream" };
 /**
  * Yield the fields of each server-sent event, and close the connection at the end.
  * @param {APIResponse} response @param {number} silence after which the connection counts as lost
- * @param {AbortSignal} [signal] @returns {AsyncGenerator<Record<string, string>, void, void>}
+ * @param {AbortSignal} [signal] @param {boolean} [comments] a heartbeat is an event that has a field without a name
+ * @returns {AsyncGenerator<Record<string, string>, void, void>}
  */
-async function* readEvents({ http, attempt: { controller } }, silence, signal) {
+async function* readEvents({ http, attempt: { controller } }, silence, signal, comments = false) {
   const forget = onAbort(signal, () => controller.abort());
   const decoder = new TextDecoder();
   /** @type {Record<string, string>} */
@@ -53,9 +58,9 @@ async function* readEvents({ http, attempt: { controller } }, silence, signal) {
       if (rest.length > maxResponseLength) throw new Error(`an event exceeds ${maxResponseLength} characters`);
       for (const line of lines) {
         const colon = line.indexOf(": ");
-        if (colon > 0) fields[line.slice(0, colon)] = line.slice(colon + 2);
+        if (colon > 0 || (colon === 0 && comments)) fields[line.slice(0, colon)] = line.slice(colon + 2);
         if (line !== "") continue;
-        if (fields.data || fields.id) yield fields;
+        if (fields.data || fields.id || "" in fields) yield fields;
         fields = {};
       }
     }
@@ -91,9 +96,11 @@ async function reconnect(transport, request, { attempt: { server }, http }) {
  * Only the previous server has the items that a subscriber of a stream misses. So the subscriber returns to a server
  * that has ended the response, which a server does when the token expires.
  * @param {Transport} transport @param {string} path @param {Record<string, any>} query @param {AbortSignal} [signal]
+ * @param {boolean} [outages] adds the kinds "unreachable", which reports that a lost connection was not replaced in
+ *   time, and "idle", which reports that the server has no further events to send
  * @returns {AsyncGenerator<any, void, void>}
  */
-export async function* resumableEvents(transport, path, query, signal) {
+export async function* resumableEvents(transport, path, query, signal, outages = false) {
   const { cluster } = transport;
   /** @type {Record<string, string>} */
   const headers = { ...acceptEvents };
@@ -106,17 +113,23 @@ export async function* resumableEvents(transport, path, query, signal) {
   };
   /** @type {APIResponse | undefined} */
   let ended;
+  let reportAt = Infinity; // when to yield "unreachable"
   for (let backoff = new Backoff(1); !signal?.aborted;) {
     const previous = ended;
     ended = undefined;
     /** @type {APIResponse} */
     let response;
+    const timeout = reportAt < Infinity ? Math.max(reportAt - performance.now(), minReconnectTime) : undefined;
     try {
-      response = await (previous ? reconnect(transport, request, previous) : transport.send(request));
+      const limited = { ...request, timeout };
+      response = await (previous ? reconnect(transport, limited, previous) : transport.send(limited));
     } catch (e) {
       if (signal?.aborted) return;
       if (!isTemporary(e)) throw e;
-      await sleep(backoff.delay(/** @type {Error} */ (e).message), signal);
+      const why = /** @type {Error} */ (e).message;
+      if (reportAt < Infinity) yield { kind: "unreachable", why };
+      reportAt = Infinity;
+      await sleep(backoff.delay(why), signal);
       continue;
     }
     const { server, controller } = response.attempt;
@@ -126,11 +139,13 @@ export async function* resumableEvents(transport, path, query, signal) {
     let reason = `${server.url} closed the connection`;
     try {
       if (heartbeats) yield { kind: "connected" };
-      const events = readEvents(response, silence, signal);
+      if (heartbeats && outages && hasStreams) yield { kind: "idle" }; // latestEvents hides the heartbeats.
+      const events = readEvents(response, silence, signal, outages);
       for await (const fields of events) {
         const event = parse(fields);
         if (hasStreams && event?.slot) yield* latestEvents(event, events, parse, controller, signal);
         else if (event) yield event;
+        else if ("" in fields) yield { kind: "idle" };
       }
       if (hasStreams && (!previous || performance.now() > connected + 1000)) ended = response;
     } catch (e) {
@@ -139,12 +154,77 @@ export async function* resumableEvents(transport, path, query, signal) {
       controller.abort();
     }
     if (signal?.aborted) return;
+    // A timeout on a slow link would lose the items that only the previous server has.
+    if (outages && heartbeats) reportAt = performance.now() + maxFailover + (ended ? cluster.link.allowance() : 0);
     if (cluster.servers[cluster.current] === server) {
       cluster.current = (cluster.current + 1) % cluster.servers.length;
       cluster.respondedAt = -Infinity;
     }
     if (performance.now() > connected + 1000) backoff = new Backoff(1);
     await sleep(backoff.delay(reason), signal);
+  }
+}
+
+/** Adds the "offline" and "online" events of collections that no server can send, and hides short elections. */
+class Availability {
+  #reported; // go offline when no server is reachable
+  /** @type {Set<string>} collections whose latest event was "offline" */
+  #offline = new Set();
+  /** @type {Set<string>} those of them that are catching up on the current connection */
+  #recovering = new Set();
+  /** @type {Set<string>} collections between "reset" and "ready" */
+  #loading = new Set();
+  /** @type {Map<string, {due: number, why?: string}>} by collection, the "offline" that is held back */
+  #held = new Map();
+  #hasStreams;
+  #hasHeartbeats = false; // "idle" arrives regularly, so an event can be held back
+  #currentAt = 0;
+
+  /** @param {string[]} of @param {boolean} changes */
+  constructor(of, changes) {
+    this.collections = of.filter((path) => path !== "status" && !path.startsWith("streams/"));
+    this.#reported = changes ? [] : this.collections;
+    this.#hasStreams = of.some((path) => path.startsWith("streams/"));
+  }
+
+  /** Yield the events for an item of resumableEvents. @param {Event} event @returns {Generator<Event, void, void>} */
+  *events(event) {
+    const { kind, of, why } = event;
+    if (kind === "connected") {
+      [this.#recovering, this.#currentAt] = [new Set(this.#offline), performance.now() + catchUpTime];
+      this.#held.clear();
+      this.#hasHeartbeats = !this.#hasStreams;
+    } else if (kind === "unreachable") {
+      this.#recovering.clear();
+      for (const path of [...this.#reported, ...this.#held.keys()]) this.#held.set(path, { due: 0, why });
+    } else if (kind === "offline" && !of.startsWith("streams/")) {
+      this.#recovering.delete(of);
+      if (!this.#held.has(of))
+        this.#held.set(of, { due: this.#hasHeartbeats ? performance.now() + maxElection : 0, why });
+    } else if (kind === "online" && this.#held.has(of) && !this.#offline.has(of)) {
+      this.#held.delete(of);
+    } else if (kind !== "idle") {
+      if (kind === "reset") this.#loading.add(of);
+      else if (kind === "ready") this.#loading.delete(of);
+      else if (kind === "online") {
+        this.#offline.delete(of);
+        this.#recovering.delete(of);
+        this.#held.delete(of);
+      }
+      yield event;
+    }
+    for (const [path, { due, why }] of this.#held) {
+      if (this.#offline.has(path) || performance.now() < due) continue;
+      this.#offline.add(path);
+      yield { of: path, kind: "offline", why };
+    }
+    if (this.#recovering.size === 0 || (kind !== "idle" && performance.now() < this.#currentAt)) return;
+    for (const path of this.#recovering) {
+      if (this.#loading.has(path)) continue;
+      this.#recovering.delete(path);
+      this.#offline.delete(path);
+      yield { of: path, kind: "online" };
+    }
   }
 }
 
@@ -155,17 +235,10 @@ export async function* resumableEvents(transport, path, query, signal) {
  */
 export async function* subscribe(transport, of, { changes = false, signal, ...unknown } = {}) {
   warnUnknownOptions("follow", unknown);
-  /** @type {Set<string>} collections whose latest event was "offline" */
-  const offline = new Set();
-  for await (const event of resumableEvents(transport, "follow", { of, changes }, signal)) {
-    if (event.kind === "connected") {
-      for (const path of offline) yield { of: path, kind: "online" };
-      offline.clear();
-      continue;
-    }
-    if (event.kind === "offline" && !event.of.startsWith("streams/")) offline.add(event.of);
-    else if (event.kind === "online") offline.delete(event.of);
-    yield event;
+  const availability = new Availability(of, changes);
+  const outages = availability.collections.length > 0;
+  for await (const item of resumableEvents(transport, "follow", { of, changes }, signal, outages)) {
+    for (const event of availability.events(item)) yield event;
   }
 }
 

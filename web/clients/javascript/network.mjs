@@ -229,6 +229,9 @@ export class Network {
    * encodeURIComponent. After a lost connection, the generator resumes where it stopped, at any server. Only the signal
    * or a permanent error stops it.
    *
+   * Without the option changes, each collection yields "offline" if a lost connection is not replaced within 2 s, and
+   * "online" after it has caught up.
+   *
    * @param {string | string[]} of @param {FollowOptions} [options]
    */
   follow(of, options) {

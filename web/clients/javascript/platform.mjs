@@ -6,6 +6,7 @@
  * @property {Record<string, string>} headers
  * @property {string | undefined} body
  * @property {AbortSignal} signal
+ * @property {string} [address] an IP address to connect to instead of resolving the URL's host; fetch ignores it
  *
  * @typedef {object} HTTPResponse
  * @property {number} status
@@ -86,10 +87,22 @@ function fetchDispatcher() {
 }
 
 /**
+ * Return the URL and the headers that send a request to its address. The Host header also names the expected certificate.
+ * @param {string} url @param {Pick<HTTPRequest, "headers" | "address">} request
+ */
+function atAddress(url, { headers, address }) {
+  const target = new URL(url);
+  if (!address) return { target, headers };
+  const { host } = target;
+  target.hostname = address.includes(":") ? `[${address}]` : address;
+  return { target, headers: { ...headers, Host: host } };
+}
+
+/**
  * Send a request through an undici dispatcher. That takes a fraction of the CPU time of fetch, but follows no redirects.
  * @param {any} dispatcher @param {string} url @param {HTTPRequest} request @returns {Promise<HTTPResponse>}
  */
-function dispatch(dispatcher, url, { method, headers, body, signal }) {
+function dispatch(dispatcher, url, { method, body, signal, ...request }) {
   return new Promise((resolve, reject) => {
     /** @type {Uint8Array[]} */
     const parts = [];
@@ -120,7 +133,8 @@ function dispatch(dispatcher, url, { method, headers, body, signal }) {
       if (!complete) abort?.(signal.reason);
       fail(signal.reason);
     });
-    const { origin, pathname, search } = new URL(url);
+    const { target, headers } = atAddress(url, request);
+    const { origin, pathname, search } = target;
     const defaults = { "User-Agent": "node", "Accept-Encoding": "identity", "Cache-Control": "no-cache" };
     dispatcher.dispatch(
       { origin, path: pathname + search, method, headers: { ...headers, ...defaults }, body },
@@ -183,7 +197,8 @@ export async function privateCAClient(ca) {
         });
       };
       const length = body === undefined ? {} : { "Content-Length": new TextEncoder().encode(body).length };
-      const request = https.request(url, { ...options, headers: { ...options.headers, ...length }, agent }, receive);
+      const { target, headers } = atAddress(url, options);
+      const request = https.request(target, { ...options, headers: { ...headers, ...length }, agent }, receive);
       request.on("error", reject).end(body);
     });
   };

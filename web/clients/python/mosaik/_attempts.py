@@ -24,7 +24,7 @@ from typing import Any, Callable
 
 from ._cluster import Cluster
 from ._encoding import duration_string
-from ._errors import Error, is_missing, is_temporary, logger, may_be_outage, response_error
+from ._errors import Error, is_full, is_missing, is_temporary, logger, may_be_outage, response_error
 from ._http import Exchange, Server
 from ._keys import WriteKey
 from ._link import MIN_RATE, SMALL_BODY
@@ -38,6 +38,9 @@ _CERT_HAS_EXPIRED = 10  # a verification error of OpenSSL
 _MAX_IN_FLIGHT = 10  # attempts of one request
 _MAX_REJECTIONS = 20  # by other servers, after which a write concludes that the server it is pinned to is gone
 _MAX_SLOT_REJECTIONS = 8  # after which a write concludes that no server accepts its slot
+_MIN_FULL_REJECTIONS = 4  # before a write concludes that all servers behind a single URL are full
+_FULL_WAIT = 3.0  # seconds that a write looks for a server with space; they include a leader election
+_FULL_AVOIDANCE = 10.0  # seconds for which later writes do not start at a full server
 _SETTLE_TIME = 2.5  # seconds that a failed write waits for its other attempts, which may still succeed
 _DUPLICATE_WAIT = 1.0  # seconds that a duplicate waits for the other attempts, one of which may be the original
 _PINNED_WINDOW = 50.0  # seconds to retry after a lost response; a busy server keeps a key for only 60
@@ -158,6 +161,8 @@ class Attempts:
         self._is_poll = bool(self._heartbeat and request.wait and not self._pinned)
         self._interval = HEARTBEAT * (cluster.poll_stretch() if self._is_poll else 1)  # between heartbeats
         self._index = cluster.current  # of the server for the next attempt
+        if self._write and self._delivery in (Delivery.REPLICATED, Delivery.REPEATABLE):  # Others need a live server.
+            self._index = cluster.server_with_space()
         if request.affinity and request.affinity.server is not None:
             self._index = request.affinity.server
         self._pin = cluster.servers[self._index].id
@@ -171,6 +176,8 @@ class Attempts:
         self._key_age = Stopwatch()  # since the first attempt that may have been applied
         self._count = self._hedges = self._rejections = self._slot_rejections = 0
         self._untrusted: set[Server] = set()  # servers whose certificates are invalid
+        self._full: list[Server] = []  # the server of each attempt that was rejected for lack of space
+        self._full_deadline = math.inf  # after which such a rejection is final
         self._uncertain = False  # an attempt without a response may have been applied
         self._error: Error | None = None  # of the latest attempt
         self._final = False  # no further attempt can change the error
@@ -468,12 +475,30 @@ class Attempts:
         if is_temporary(error) and error.effect != "applied" and (repeatable or error.status == 401):
             self._retry(error)
             return
-        self._prefer(server)
         error._body["replicated"] = "mosaik-idempotency" in attempt.exchange.headers
+        if is_full(error) and not error._body["replicated"]:
+            self._record_full(server)
+            if self._may_find_space():
+                self._retry(error)
+                return
+        self._prefer(server)
         if error._body["replicated"] or error.effect == "applied" or not self._write:
             raise error  # This is the outcome of all attempts.
         self._must_pin = bool(error._body.get("pin"))
         self._finish(error)
+
+    def _record_full(self, server: Server) -> None:
+        now = time.monotonic()
+        server.full_until = now + _FULL_AVOIDANCE
+        self._full.append(server)
+        self._full_deadline = min(self._full_deadline, now + _FULL_WAIT + self._cluster.link.allowance())
+
+    def _may_find_space(self) -> bool:
+        """Report whether a write that a full server has rejected should be sent to another server."""
+        if time.monotonic() >= self._full_deadline or (self._pinned and self._may_be_applied()):
+            return False
+        count = len(self._cluster.servers)
+        return len(set(self._full)) < count if count > 1 else len(self._full) < _MIN_FULL_REJECTIONS
 
     def _slot_rejected(self, server: Server, error: Error, spent: bool) -> None:
         """Continue without the slot if that is safe. spent reports that no attempt with the slot can take effect."""
@@ -525,7 +550,7 @@ class Attempts:
         """Schedule another attempt after a temporary failure."""
         if self._final and self._error:
             return
-        if not error.status and self._error and self._error.status == 503:
+        if not error.status and self._error and self._error.status in (503, 507):
             error = self._error  # The response names the cause of the outage, unlike a server that is down.
         self._error = error
         if self._delivery is Delivery.ONCE and (self._may_be_applied() or self._count >= len(self._cluster.servers)):

@@ -212,6 +212,9 @@ class Network:
         Yields the current contents and then each change, or only the changes if changes=True. Names and keys in the
         paths must be percent-encoded. After a lost connection, the iterator resumes where it stopped, at any server.
         Only a permanent error stops it.
+
+        Unless changes=True, each collection yields "offline" if a lost connection is not replaced within 2 seconds, and
+        "online" after it has caught up.
         """
         return iterate_blocking(self._core.follow(*of, changes=changes))
 

@@ -54,6 +54,30 @@ class Map(Collection[AsyncMap]):
         """
         return EntryLease(self._core.put_ephemeral(key, value, wait, lease))
 
+    def put_leased(self, key: Any, value: Any, lease: float) -> str:
+        """Create an entry with a lease that the program renews, and return the token that identifies the lease.
+
+        The entry is removed 2 seconds after the lease expires. Count the lease from the start of the call. If the key
+        exists, an Error with the code "aborted" is raised. Any process can use the token, which is no fencing token.
+        """
+        return run_blocking(self._core.put_leased(key, value, lease))
+
+    def update_leased(self, token: str, value: Any) -> None:
+        """Replace the value of an entry from put_leased without extending its lease. See extend_lease for errors."""
+        run_blocking(self._core.update_leased(token, value))
+
+    def extend_lease(self, token: str, lease: float) -> None:
+        """Restart the lease of an entry from put_leased. This causes no event, and works when disks are full.
+
+        If the lease has ended, or the entry was overwritten or deleted, the Error has the code "aborted". Then stop
+        acting as the owner, and call release_lease, which frees the key for the next owner.
+        """
+        run_blocking(self._core.extend_lease(token, lease))
+
+    def release_lease(self, token: str) -> None:
+        """Remove an entry from put_leased. If the lease has already ended, the Error has the code "aborted"."""
+        run_blocking(self._core.release_lease(token))
+
     def add(self, key: Any, amount: Any = 1, ttl: float = 0) -> Any:
         """Add to a number, and return the sum."""
         return run_blocking(self._core.add(key, amount, ttl))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import ssl
+import time
 from collections.abc import Iterable, Mapping
 
 from ._credentials import Token, TokenFunction, Trust
@@ -70,6 +71,13 @@ class Cluster:
         self.reached = ReachedCollections()
         self.polls: set[object] = set()  # the long polls in progress
         self.link = Link()
+        self._resolved = False  # the first lookups of all hosts have started
+
+    def server_with_space(self) -> int:
+        """Return the index of the first server, from the current one on, that was not full recently."""
+        now, first, count = time.monotonic(), self.current, len(self.servers)
+        order = ((first + i) % count for i in range(count))
+        return next((i for i in order if self.servers[i].full_until <= now), first)
 
     def poll_stretch(self) -> int:
         """Return the factor for the wait and the heartbeat interval of a long poll, which keeps many polls cheap."""
@@ -83,6 +91,11 @@ class Cluster:
 
     def exchange(self, server: Server, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Exchange:
         """Prepare an exchange on an idle or a new connection. Raise OSError if no socket can be created."""
+        if not self._resolved:  # The name server may be down by the time that the other servers are needed.
+            self._resolved = True
+            for other in self.servers:
+                if other is not server:
+                    other.resolver.lookup()
         authorization = {"Authorization": "Bearer " + self.token.value} if self.token.value else {}
         request = server.format_request(method, target, {**authorization, **headers}, body)
         return Exchange(server, request, self.trust.context if self.trust and server.secure else None)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import time
 from collections.abc import AsyncGenerator, Iterable, Mapping
 from typing import Any, Callable
 
@@ -67,6 +68,10 @@ class AsyncCollection:
         return subscribe(self._transport, [self._path], changes)
 
 
+def _lease_path(token: str, action: str) -> str:
+    return f"/leases/{quoted(token)}/{action}"
+
+
 class AsyncMap(AsyncCollection):
     """The asyncio form of Map."""
 
@@ -80,6 +85,27 @@ class AsyncMap(AsyncCollection):
         query = parameters(key=key_string(key), lease=lease)
         kind = f"entry {key!r} in the map"
         return AsyncEntryLease(self._transport, self.name, self._path, query, wait, kind, encoded(value))
+
+    async def put_leased(self, key: Any, value: Any, lease: float) -> str:
+        transport, query = self._transport, parameters(key=key_string(key), lease=lease)
+
+        async def release(grant: Mapping[str, Any]) -> None:
+            path = self._path + _lease_path(grant["id"], "release")
+            await transport.ask(Request("POST", path, timeout=transport.withdraw_timeout()))
+
+        path = self._path + "/ephemeral"
+        grant, _ = await transport.claim(path, query, time.monotonic(), release, body=encoded(value))
+        return str(grant["id"])
+
+    async def update_leased(self, token: str, value: Any) -> None:
+        await self._write("POST", _lease_path(token, "update"), encoded(value))
+
+    async def extend_lease(self, token: str, lease: float) -> None:
+        path = self._path + _lease_path(token, "extend")
+        await self._transport.ask(Request("POST", path, parameters(lease=lease), delivery=Delivery.REPEATABLE))
+
+    async def release_lease(self, token: str) -> None:
+        await self._write("POST", _lease_path(token, "release"))
 
     async def add(self, key: Any, amount: Any = 1, ttl: float = 0) -> Any:
         return (await self._write("POST", "/add", encoded(amount), key=key_string(key), ttl=ttl)).value

@@ -115,6 +115,11 @@ def is_temporary(error: Error) -> bool:
     return error.status in (429, 499, 502, 503, 504) or error.code == "unavailable" or "renewable" in error._body
 
 
+def is_full(error: Error) -> bool:
+    """Report whether a write was rejected without effect for lack of disk space or memory, which others may have."""
+    return error.effect == "none" and bool(error._body.get("disk_full") or error._body.get("memory_full"))
+
+
 def is_missing(error: Error) -> bool:
     """Report whether the collection exists but the element does not."""
     return error.status == 404 and bool(error.field)

@@ -7,7 +7,7 @@ import dataclasses
 import json
 import math
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
 from typing import Any
 
 from ._attempts import MAX_SILENCE, Affinity, Backoff, Delivery, Request, Response, StoppedError
@@ -21,6 +21,9 @@ from ._transport import Transport
 _LEGACY_SILENCE = 75.0  # seconds; earlier releases send a heartbeat every 25
 _MAX_RECONNECTS = 20  # to reach a certain server through a load balancer
 _MIN_READ_AHEAD, _MAX_READ_AHEAD = 0.01, 1.0  # seconds; see _latest_events
+_MAX_FAILOVER = 2.0  # seconds without a connection after which a subscription is offline
+_MAX_ELECTION = 0.5  # seconds for which an "offline" from a server is held back, because "online" may follow
+_CATCH_UP_TIME = 1.0  # seconds after which a connection counts as current if it is too busy for heartbeats
 _ACCEPT_EVENTS = {"Accept": "text/event-stream"}
 
 
@@ -53,7 +56,11 @@ def _event(data: Mapping[str, Any]) -> Event:
 class _EventReader:
     """Parses the server-sent events of a response."""
 
-    def __init__(self, runtime: Runtime, response: Response, max_silence: float, stop: Flag | None = None) -> None:
+    def __init__(
+        self, runtime: Runtime, response: Response, max_silence: float, stop: Flag | None = None, comments: bool = False
+    ) -> None:
+        """With comments, a heartbeat is an event that has a field without a name."""
+        self._comments = comments
         self._runtime, self._exchange, self._max_silence, self._stop = runtime, response.exchange, max_silence, stop
         self._fields: dict[str, str] = {}  # of the incomplete event
         self.last_id = ""
@@ -66,9 +73,9 @@ class _EventReader:
         fields = self._fields
         while (line := await self._line(wait)) is not None:
             name, _, value = line.partition(": ")
-            if name:
+            if name or (line and self._comments):
                 fields[name] = value
-            elif not line and ("data" in fields or "id" in fields):
+            elif not line and ("data" in fields or "id" in fields or "" in fields):
                 self._fields, self.last_id = {}, fields.get("id") or self.last_id
                 return fields
         return None
@@ -158,11 +165,13 @@ async def _reconnect(transport: Transport, request: Request, previous: Exchange)
 
 
 async def resumable_events(
-    transport: Transport, path: str, query: dict[str, Any], stop: Flag | None = None
+    transport: Transport, path: str, query: dict[str, Any], stop: Flag | None = None, outages: bool = False
 ) -> AsyncGenerator[dict[str, Any], None]:
     """Yield the data of a stream's events, and resume at the next server whenever the connection is lost.
 
-    A connection to a server that has confirmed its quorum starts with an event of the kind "connected".
+    A connection to a server that has confirmed its quorum starts with an event of the kind "connected". With outages,
+    "unreachable" reports that a lost connection was not replaced in time, and "idle" reports that the server has no
+    further events to send.
 
     Only the previous server has the items that a subscriber of a stream misses. So the subscriber returns to a server
     that has ended the response, which a server does when the token expires.
@@ -170,25 +179,35 @@ async def resumable_events(
     cluster, headers, backoff = transport.cluster, dict(_ACCEPT_EVENTS), Backoff(immediate=1)
     has_streams = any(of.startswith("streams/") for of in query.get("of", ()))
     ended: Exchange | None = None
+    report_at = math.inf  # when to yield "unreachable"
     while True:
         previous, ended = ended, None
         request = Request("GET", path, query, headers=headers, wait=1, heartbeat=True, stream=True, stop=stop)
+        if report_at < math.inf:
+            request.timeout = max(report_at - time.monotonic(), POLL_INTERVAL)
         try:
             response = await (_reconnect(transport, request, previous) if previous else transport.send(request))
         except Error as e:
             if not is_temporary(e):
                 raise
+            if report_at < math.inf:
+                report_at = math.inf
+                yield {"kind": "unreachable", "why": str(e)}
             await transport.runtime.sleep(backoff.delay(e))
             continue
         server, connected = response.exchange.server, time.monotonic()
         heartbeats = "mosaik-heartbeat" in response.exchange.headers
         silence = MAX_SILENCE + cluster.link.allowance() if heartbeats else _LEGACY_SILENCE
-        reader = _EventReader(transport.runtime, response, silence, stop)
+        reader = _EventReader(transport.runtime, response, silence, stop, comments=outages)
         try:
             if heartbeats:
                 yield {"kind": "connected"}
+                if outages and has_streams:  # _latest_events hides the heartbeats.
+                    yield {"kind": "idle"}
             while fields := await reader.next():
                 if "data" not in fields:  # A heartbeat may have only an ID.
+                    if "" in fields:
+                        yield {"kind": "idle"}
                     continue
                 data = json.loads(fields["data"])
                 if has_streams and "slot" in data:
@@ -204,6 +223,10 @@ async def resumable_events(
             reason = f"no response from {server.url}: {e}"
         finally:
             response.exchange.close()
+        if outages and heartbeats:
+            report_at = time.monotonic() + _MAX_FAILOVER
+            if ended:  # A timeout on a slow link would lose the items that only that server has.
+                report_at += cluster.link.allowance()
         if reader.last_id:
             headers["Last-Event-ID"] = reader.last_id
         if cluster.servers[cluster.current] is server:
@@ -213,21 +236,63 @@ async def resumable_events(
         await transport.runtime.sleep(backoff.delay(reason))
 
 
+class _Availability:
+    """Adds the "offline" and "online" events of collections that no server can send, and hides short elections."""
+
+    def __init__(self, of: Sequence[str], changes: bool) -> None:
+        self.collections = [path for path in of if path != "status" and not path.startswith("streams/")]
+        self._reported = [] if changes else self.collections  # go offline when no server is reachable
+        self._has_streams = any(path.startswith("streams/") for path in of)
+        self._has_heartbeats = False  # "idle" arrives regularly, so an event can be held back
+        self._held: dict[str, tuple[float, str]] = {}  # by collection, when its "offline" is due, and the reason
+        self._offline: set[str] = set()  # collections whose latest event was "offline"
+        self._recovering: set[str] = set()  # those of them that are catching up on the current connection
+        self._loading: set[str] = set()  # collections between "reset" and "ready"
+        self._current_at = 0.0
+
+    def events(self, data: Mapping[str, Any]) -> Iterator[Event]:
+        """Yield the events for an item of resumable_events."""
+        kind, path = data["kind"], data.get("of", "")
+        if kind == "connected":
+            self._recovering, self._current_at = set(self._offline), time.monotonic() + _CATCH_UP_TIME
+            self._held, self._has_heartbeats = {}, not self._has_streams
+        elif kind == "unreachable":
+            self._recovering.clear()
+            for path in [*self._reported, *self._held]:
+                self._held[path] = (0, data["why"])
+        elif kind == "offline" and not path.startswith("streams/"):
+            self._recovering.discard(path)
+            self._held.setdefault(path, (time.monotonic() + _MAX_ELECTION if self._has_heartbeats else 0, data["why"]))
+        elif kind == "online" and path in self._held and path not in self._offline:
+            del self._held[path]
+        elif kind != "idle":
+            if kind == "reset":
+                self._loading.add(path)
+            elif kind == "ready":
+                self._loading.discard(path)
+            elif kind == "online":
+                self._offline.discard(path)
+                self._recovering.discard(path)
+                self._held.pop(path, None)
+            yield _event(data)
+        for path, (due, why) in list(self._held.items()):
+            if path not in self._offline and time.monotonic() >= due:
+                self._offline.add(path)
+                yield Event(path, "offline", why=why)
+        if self._recovering and (kind == "idle" or time.monotonic() >= self._current_at):
+            for path in sorted(self._recovering - self._loading):
+                self._recovering.remove(path)
+                self._offline.remove(path)
+                yield Event(path, "online")
+
+
 async def subscribe(transport: Transport, of: Sequence[str], changes: bool) -> AsyncGenerator[Event, None]:
     """Yield the events of the paths. See Network.follow."""
-    offline: set[str] = set()  # collections whose latest event was "offline"
-    async with closing(resumable_events(transport, "follow", {**parameters(changes=changes), "of": of})) as events:
+    availability, query = _Availability(of, changes), {**parameters(changes=changes), "of": of}
+    async with closing(resumable_events(transport, "follow", query, outages=bool(availability.collections))) as events:
         async for data in events:
-            if data["kind"] == "connected":
-                while offline:
-                    yield Event(offline.pop(), "online")
-                continue
-            event = _event(data)
-            if event.kind == "offline" and not event.of.startswith("streams/"):
-                offline.add(event.of)
-            elif event.kind == "online":
-                offline.discard(event.of)
-            yield event
+            for event in availability.events(data):
+                yield event
 
 
 async def stream_call(transport: Transport, function: str, argument: Any) -> AsyncGenerator[Any, None]:

@@ -47,6 +47,7 @@ class Server:
         self.token = urllib.parse.parse_qs(parts.query).get("token", [""])[0]
         self.id = ""  # the Mosaik-Server header of the latest response
         self.balanced = False  # several server processes respond at this URL
+        self.full_until = 0.0  # until when writes avoid the server, because its disk or memory was full
         self.resolver = Resolver(self.host, self.port)
         self.address_index = 0  # which address of the host is tried first
         self._idle: list[tuple[tuple[int, int], socket.socket]] = []
@@ -163,7 +164,7 @@ class Exchange:
             self.server.keep_connection(connection)
 
     def _await_lookup(self, lookup: Lookup) -> Steps:
-        while not lookup.done:
+        while not lookup.is_ready():
             with lookup.finished.dup() as self._resolved:  # An event loop allows one reader for each descriptor.
                 yield selectors.EVENT_READ
             self._resolved = None

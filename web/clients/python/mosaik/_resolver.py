@@ -3,13 +3,25 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import socket
 import threading
+import time
 import weakref
 from collections.abc import Sequence
 from typing import Any, Callable
 
 from ._runtime import process_id
+
+_SLOW_LOOKUP = 0.2  # seconds after which new connections stop waiting for a lookup; less than the hedge delay
+
+
+@dataclasses.dataclass
+class _LastResult:
+    """What the finished lookups of a host have found."""
+
+    addresses: Sequence[Any] = ()  # of the latest lookup that has succeeded
+    failed: bool = False  # the latest lookup has failed
 
 
 class Lookup:
@@ -17,21 +29,26 @@ class Lookup:
 
     finished: socket.socket  # becomes readable when done is set
 
-    def __init__(self, host: str, port: int) -> None:
+    def __init__(self, host: str, port: int, last: _LastResult) -> None:
         self.done, self.owner = False, process_id()
-        self._addresses: Sequence[Any] = []
+        self._last, self._started = last, time.monotonic()
         self._failure: Exception | None = None
         try:
-            self._addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+            last.addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
             self.done = True
         except socket.gaierror:
             self._start(host, port)
 
+    def is_ready(self) -> bool:
+        """Report whether the lookup is done, or the name server seems to be down and earlier addresses are known."""
+        down = self._last.failed or time.monotonic() > self._started + _SLOW_LOOKUP
+        return self.done or (down and bool(self._last.addresses))
+
     def addresses(self) -> Sequence[Any]:
-        """Return the result of socket.getaddrinfo for TCP, or raise OSError. done must be set."""
-        if self._failure:
+        """Return the last result of socket.getaddrinfo for TCP, or raise OSError. is_ready must have returned true."""
+        if not self._last.addresses:
             raise OSError(str(self._failure)) from self._failure
-        return self._addresses
+        return self._last.addresses
 
     def _start(self, host: str, port: int) -> None:
         self.finished, notifier = socket.socketpair()
@@ -43,9 +60,10 @@ class Lookup:
 
     def _run(self, host: str, port: int, notifier: socket.socket) -> None:
         try:
-            self._addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+            self._last.addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
         except Exception as e:
             self._failure = e
+        self._last.failed = self._failure is not None
         self.done = True
         with notifier, contextlib.suppress(OSError):
             notifier.shutdown(socket.SHUT_WR)  # Closing is not enough if a forked child has inherited the socket.
@@ -55,13 +73,13 @@ class Resolver:
     """Resolves one host. Concurrent requests share a lookup, so a silent name server occupies only one thread."""
 
     def __init__(self, host: str, port: int) -> None:
-        self._host, self._port = host, port
+        self._host, self._port, self._last = host, port, _LastResult()
         self._latest: Callable[[], Lookup | None] = lambda: None  # a weak reference
 
     def lookup(self) -> Lookup:
         """Return the lookup that is in progress, or start one."""
         lookup = self._latest()
         if lookup is None or lookup.done or lookup.owner != process_id():
-            lookup = Lookup(self._host, self._port)
+            lookup = Lookup(self._host, self._port, self._last)
             self._latest = weakref.ref(lookup)
         return lookup

@@ -1,0 +1,72 @@
+// The last addresses of each host, which Node.js uses while the name server is down. Browsers hide name resolution.
+
+import { importBuiltin } from "./platform.mjs";
+/** @import { HTTPClient, HTTPRequest } from "./platform.mjs" */
+
+const slowLookup = 200; // after which requests use the last addresses; less than the hedge delay
+const lookupInterval = 1000; // the minimum time between two lookups of a host
+const maxResolvers = 4096;
+
+/**
+ * Resolves one host in the background. The HTTP client resolves it again for its connections, because a dispatcher that
+ * the program owns accepts no lookup function.
+ */
+class Resolver {
+  #host;
+  #enabled;
+  /** @type {string[]} of the latest lookup that has succeeded; the first one is tried next */
+  #addresses = [];
+  #failed = false; // the latest lookup has failed
+  #inProgress = false;
+  #started = -Infinity; // of the latest lookup
+
+  /** @param {string} host */
+  constructor(host) {
+    const { process, document } = /** @type {any} */ (globalThis);
+    this.#host = host;
+    this.#enabled = !document && Boolean(process?.versions?.node) && !/^(\[.*|[\d.]+)$/.test(host);
+  }
+
+  /** Start a lookup, unless one is recent or in progress. The promise is never rejected. */
+  async refresh() {
+    if (!this.#enabled || this.#inProgress || performance.now() < this.#started + lookupInterval) return;
+    [this.#inProgress, this.#started] = [true, performance.now()];
+    try {
+      const [dns, util] = await Promise.all([importBuiltin("dns"), importBuiltin("util")]);
+      /** @type {{address: string}[]} */
+      const found = await util.promisify(dns.default.lookup)(this.#host, { all: true });
+      [this.#addresses, this.#failed] = [found.map(({ address }) => address), false];
+    } catch {
+      this.#failed = true;
+    }
+    this.#inProgress = false;
+  }
+
+  /**
+   * Send a request to the host, or to one of its last addresses if the name server seems to be down.
+   * @param {HTTPClient} client @param {string} url @param {HTTPRequest} request
+   */
+  send(client, url, request) {
+    this.refresh();
+    const down = this.#failed || (this.#inProgress && performance.now() > this.#started + slowLookup);
+    const [address] = this.#addresses;
+    if (!down || !address) return client(url, request);
+    return client(url, { ...request, address }).catch((e) => {
+      if (this.#addresses[0] === address) this.#addresses = [...this.#addresses.slice(1), address];
+      throw e;
+    });
+  }
+}
+
+/** @type {Map<string, Resolver>} by the URL of a server; clients share them, because a program may connect for each request */
+const resolvers = new Map();
+
+/** Return the resolver for the URL of a server. @param {string} url */
+export function resolverOf(url) {
+  let resolver = resolvers.get(url);
+  if (!resolver) {
+    if (resolvers.size >= maxResolvers) resolvers.clear();
+    resolvers.set(url, (resolver = new Resolver(new URL(url).hostname)));
+  }
+  return resolver;
+}
