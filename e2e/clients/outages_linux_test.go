@@ -185,6 +185,35 @@ func TestFollowReportsOutages(t *testing.T) {
 	})
 }
 
+// A subscriber with a slow handler gets "online" only after all missed changes.
+func TestSlowSubscriberCatchesUp(t *testing.T) {
+	t.Parallel()
+	const missed = 500
+	s := newStore(t, 3, "--map m")
+	put := func(key string) {
+		t.Helper()
+		if status, text := request(t, http.MethodPut, s.nodes[0].url+"/api/maps/m/"+key, token, "1"); status != http.StatusOK {
+			t.Fatalf("put %s: %d %s", key, status, text)
+		}
+	}
+	gateway := s.web()
+	gateway.awaitReady()
+	scripts := startOutageScripts(t, s, "follow-slow", gateway.url)
+	scripts.next(t, "ready")
+	put("first") // gives the subscribers a position at which to resume
+	scripts.next(t, "put first")
+	gateway.Signal(syscall.SIGSTOP)
+	scripts.next(t, "offline")
+	for i := range missed {
+		put(fmt.Sprintf("k%d", i))
+	}
+	gateway.Signal(syscall.SIGCONT)
+	for i := range missed {
+		scripts.next(t, fmt.Sprintf("put k%d", i))
+	}
+	scripts.next(t, "online")
+}
+
 // The clients fail over to other servers while the name server fails or is silent.
 func TestFailoverWithoutDNS(t *testing.T) {
 	t.Parallel()

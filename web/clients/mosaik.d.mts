@@ -949,7 +949,8 @@ export class MosaikMap extends Collection {
      * Create an entry with a lease that the program renews, and return the token that identifies the lease.
      *
      * The entry is removed 2 s after the lease expires. Count the lease from the start of the call. If the key exists, the
-     * error has the code "aborted". Any process can use the token, which is no fencing token.
+     * error has the code "aborted". Any process can use the token, which is no fencing token. After an error with the
+     * effect "unknown", an entry without an owner can block the key until it is removed.
      *
      * @param {any} key @param {any} value @param {number} lease @returns {Promise<string>}
      */
@@ -963,7 +964,8 @@ export class MosaikMap extends Collection {
      * Restart the lease of an entry from putLeased. This causes no event, and works when disks are full.
      *
      * If the lease has ended, or the entry was overwritten or deleted, the error has the code "aborted". Then stop acting
-     * as the owner, and call releaseLease, which frees the key for the next owner.
+     * as the owner, and call releaseLease to free the key sooner. That call can also throw "aborted", which the program
+     * can ignore.
      *
      * @param {string} token @param {number} lease
      */
@@ -1145,7 +1147,9 @@ export class Network {
      * or a permanent error stops it.
      *
      * Without the option changes, each collection yields "offline" if a lost connection is not replaced within 2 s, and
-     * "online" after it has caught up.
+     * "online" once it is available again. "online" follows the missed changes, unless the server pauses between them for
+     * a heartbeat, or the client has waited for them for 1 s in total. It can also precede them if the server sends it,
+     * or if the subscription includes a stream. Use a strong read if you need the current state.
      *
      * @param {string | string[]} of @param {FollowOptions} [options]
      */
@@ -1573,6 +1577,7 @@ declare class Cluster {
     link: Link;
     /** @type {Set<object>} the long polls in progress */
     polls: Set<object>;
+    prefetch: Prefetch;
     token: Token;
     timeout: number;
     defaultTimeout: boolean;
@@ -1620,6 +1625,19 @@ declare class Link {
      * @param {number} started @param {number} sent @param {number} received
      */
     record(started: number, sent: number, received: number): void;
+    #private;
+}
+/**
+ * Resolves the servers of a client once, because the name server may be down by the time that they are needed. A lookup
+ * in progress keeps Node.js alive, so unreferenced timers delay the lookups until a short script has exited.
+ */
+declare class Prefetch {
+    /** Record the start of a request. @param {{url: string}[]} servers */
+    postpone(servers: {
+        url: string;
+    }[]): void;
+    /** Record a response. The lookups start unless another request follows. */
+    whenIdle(): void;
     #private;
 }
 /** The bearer token. One from a function or a file is read again after a server has rejected it. */

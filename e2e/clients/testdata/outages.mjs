@@ -28,6 +28,7 @@ async function follow() {
   for await (const { kind, key } of m.follow({ changes: scenario === "follow-changes" })) {
     ready ||= kind === "ready";
     if (ready) console.log(key ? `${kind} ${key}` : kind);
+    if (ready && scenario === "follow-slow") await new Promise((resolve) => setTimeout(resolve, 20));
   }
 }
 

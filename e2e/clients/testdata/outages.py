@@ -35,6 +35,8 @@ def follow() -> None:
         ready = ready or event.kind == "ready"
         if ready:
             print(event.kind, *filter(None, [event.key]))
+            if scenario == "follow-slow":
+                time.sleep(0.02)
 
 
 def dns() -> None:

@@ -110,7 +110,7 @@ export class Attempts {
   #slotRejections = 0;
   /** @type {Server[]} the server of each attempt that was rejected for lack of space */
   #full = [];
-  #fullDeadline = Infinity; // after which such a rejection is final
+  #fullDeadline = Infinity; // after which such a rejection is final, unless the write is uncertain
   #uncertain = false; // an attempt without a response may have been applied
   #final = false; // no further attempt can change the error
   #mustPin = false;
@@ -372,6 +372,7 @@ export class Attempts {
     }
     this.#cluster.reached.add(this.#request);
     this.#cluster.token.accepted = true;
+    this.#cluster.prefetch.whenIdle();
     this.#prefer(server);
     const response = { value: result.body, http, attempt, repeated: this.#mayBeApplied() };
     if (this.#inFlight.length > 0 && this.#mayBeDuplicate() && result.body?.duplicate) {
@@ -474,7 +475,8 @@ export class Attempts {
 
   /** Report whether a write that a full server has rejected should be sent to another server. */
   #mayFindSpace() {
-    if (performance.now() >= this.#fullDeadline || (this.#pinned && this.#mayBeApplied())) return false;
+    if (this.#mayBeApplied()) return !this.#pinned; // Only a server with space can report the outcome.
+    if (performance.now() >= this.#fullDeadline) return false;
     const count = this.#cluster.servers.length;
     return count > 1 ? new Set(this.#full).size < count : this.#full.length < minFullRejections;
   }

@@ -4,7 +4,7 @@ import { Token } from "./credentials.mjs";
 import { invalid, warnUnknownOptions } from "./errors.mjs";
 import { Link } from "./link.mjs";
 import { defaultClient, environment, importBuiltin, privateCAClient } from "./platform.mjs";
-import { resolverOf } from "./resolver.mjs";
+import { Prefetch } from "./resolver.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { HTTPClient } from "./platform.mjs" */
 
@@ -36,7 +36,7 @@ export class Cluster {
   /** @type {Set<object>} the long polls in progress */
   polls = new Set();
   #caFile;
-  #resolved = false; // the first lookups of all hosts have started
+  prefetch = new Prefetch();
   /** @type {Promise<HTTPClient> | undefined} */
   #client;
   /** @type {{text: string, client: HTTPClient} | undefined} */
@@ -98,10 +98,7 @@ export class Cluster {
 
   /** @returns {Promise<HTTPClient>} */
   async client() {
-    if (!this.#resolved) {
-      this.#resolved = true; // The name server may be down by the time that the other servers are needed.
-      for (const { url } of this.servers) resolverOf(url).refresh();
-    }
+    this.prefetch.postpone(this.servers);
     if (!this.#caFile) return defaultClient;
     return (this.#client ??= this.#loadCA().catch((e) => {
       this.#client = undefined;

@@ -140,7 +140,8 @@ export class MosaikMap extends Collection {
    * Create an entry with a lease that the program renews, and return the token that identifies the lease.
    *
    * The entry is removed 2 s after the lease expires. Count the lease from the start of the call. If the key exists, the
-   * error has the code "aborted". Any process can use the token, which is no fencing token.
+   * error has the code "aborted". Any process can use the token, which is no fencing token. After an error with the
+   * effect "unknown", an entry without an owner can block the key until it is removed.
    *
    * @param {any} key @param {any} value @param {number} lease @returns {Promise<string>}
    */
@@ -162,7 +163,8 @@ export class MosaikMap extends Collection {
    * Restart the lease of an entry from putLeased. This causes no event, and works when disks are full.
    *
    * If the lease has ended, or the entry was overwritten or deleted, the error has the code "aborted". Then stop acting
-   * as the owner, and call releaseLease, which frees the key for the next owner.
+   * as the owner, and call releaseLease to free the key sooner. That call can also throw "aborted", which the program
+   * can ignore.
    *
    * @param {string} token @param {number} lease
    */

@@ -13,7 +13,7 @@ const maxReconnects = 20; // to reach a certain server through a load balancer
 const maxFailover = 2000; // without a connection, after which a subscription is offline
 const minReconnectTime = 100;
 const maxElection = 500; // how long an "offline" from a server is held back, because "online" may follow
-const catchUpTime = 1000; // after which a connection counts as current if it is too busy for heartbeats
+const catchUpTime = 1000; // of waiting for events, after which a connection without heartbeats counts as current
 const acceptEvents = { Accept: "text/event-stream" };
 
 /**
@@ -178,7 +178,8 @@ class Availability {
   #held = new Map();
   #hasStreams;
   #hasHeartbeats = false; // "idle" arrives regularly, so an event can be held back
-  #currentAt = 0;
+  #waited = 0; // for the events of the current connection; excludes the time spent in the caller
+  #waitingSince = 0;
 
   /** @param {string[]} of @param {boolean} changes */
   constructor(of, changes) {
@@ -190,8 +191,9 @@ class Availability {
   /** Yield the events for an item of resumableEvents. @param {Event} event @returns {Generator<Event, void, void>} */
   *events(event) {
     const { kind, of, why } = event;
+    this.#waited += performance.now() - this.#waitingSince;
     if (kind === "connected") {
-      [this.#recovering, this.#currentAt] = [new Set(this.#offline), performance.now() + catchUpTime];
+      [this.#recovering, this.#waited] = [new Set(this.#offline), 0];
       this.#held.clear();
       this.#hasHeartbeats = !this.#hasStreams;
     } else if (kind === "unreachable") {
@@ -218,13 +220,14 @@ class Availability {
       this.#offline.add(path);
       yield { of: path, kind: "offline", why };
     }
-    if (this.#recovering.size === 0 || (kind !== "idle" && performance.now() < this.#currentAt)) return;
+    const current = kind === "idle" || this.#waited >= catchUpTime;
     for (const path of this.#recovering) {
-      if (this.#loading.has(path)) continue;
+      if (!current || this.#loading.has(path)) continue;
       this.#recovering.delete(path);
       this.#offline.delete(path);
       yield { of: path, kind: "online" };
     }
+    this.#waitingSince = performance.now();
   }
 }
 

@@ -230,7 +230,9 @@ export class Network {
    * or a permanent error stops it.
    *
    * Without the option changes, each collection yields "offline" if a lost connection is not replaced within 2 s, and
-   * "online" after it has caught up.
+   * "online" once it is available again. "online" follows the missed changes, unless the server pauses between them for
+   * a heartbeat, or the client has waited for them for 1 s in total. It can also precede them if the server sends it,
+   * or if the subscription includes a stream. Use a strong read if you need the current state.
    *
    * @param {string | string[]} of @param {FollowOptions} [options]
    */

@@ -6,6 +6,8 @@ import { importBuiltin } from "./platform.mjs";
 const slowLookup = 200; // after which requests use the last addresses; less than the hedge delay
 const lookupInterval = 1000; // the minimum time between two lookups of a host
 const maxResolvers = 4096;
+const prefetchIdleTime = 20; // without a new request after a response
+const maxPrefetchDelay = 1000; // after the first request
 
 /**
  * Resolves one host in the background. The HTTP client resolves it again for its connections, because a dispatcher that
@@ -69,4 +71,39 @@ export function resolverOf(url) {
     resolvers.set(url, (resolver = new Resolver(new URL(url).hostname)));
   }
   return resolver;
+}
+
+/**
+ * Resolves the servers of a client once, because the name server may be down by the time that they are needed. A lookup
+ * in progress keeps Node.js alive, so unreferenced timers delay the lookups until a short script has exited.
+ */
+export class Prefetch {
+  /** @type {{url: string}[] | undefined} those that remain to be resolved; undefined before the first request */
+  #servers;
+  /** @type {any} */
+  #idleTimer;
+
+  /** Record the start of a request. @param {{url: string}[]} servers */
+  postpone(servers) {
+    clearTimeout(this.#idleTimer);
+    if (!this.#servers) this.#schedule(maxPrefetchDelay);
+    this.#servers ??= servers;
+  }
+
+  /** Record a response. The lookups start unless another request follows. */
+  whenIdle() {
+    clearTimeout(this.#idleTimer);
+    if (this.#servers?.length) this.#idleTimer = this.#schedule(prefetchIdleTime);
+  }
+
+  /** @param {number} delay */
+  #schedule(delay) {
+    /** @type {any} */
+    const timer = setTimeout(() => {
+      for (const { url } of this.#servers ?? []) resolverOf(url).refresh();
+      this.#servers = [];
+    }, delay);
+    timer.unref?.();
+    return timer;
+  }
 }

@@ -177,7 +177,7 @@ class Attempts:
         self._count = self._hedges = self._rejections = self._slot_rejections = 0
         self._untrusted: set[Server] = set()  # servers whose certificates are invalid
         self._full: list[Server] = []  # the server of each attempt that was rejected for lack of space
-        self._full_deadline = math.inf  # after which such a rejection is final
+        self._full_deadline = math.inf  # after which such a rejection is final, unless the write is uncertain
         self._uncertain = False  # an attempt without a response may have been applied
         self._error: Error | None = None  # of the latest attempt
         self._final = False  # no further attempt can change the error
@@ -495,7 +495,9 @@ class Attempts:
 
     def _may_find_space(self) -> bool:
         """Report whether a write that a full server has rejected should be sent to another server."""
-        if time.monotonic() >= self._full_deadline or (self._pinned and self._may_be_applied()):
+        if self._may_be_applied():  # Only a server with space can report the outcome.
+            return not self._pinned
+        if time.monotonic() >= self._full_deadline:
             return False
         count = len(self._cluster.servers)
         return len(set(self._full)) < count if count > 1 else len(self._full) < _MIN_FULL_REJECTIONS

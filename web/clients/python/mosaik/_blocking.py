@@ -214,7 +214,9 @@ class Network:
         Only a permanent error stops it.
 
         Unless changes=True, each collection yields "offline" if a lost connection is not replaced within 2 seconds, and
-        "online" after it has caught up.
+        "online" once it is available again. "online" follows the missed changes, unless the server pauses between them
+        for a heartbeat, or the client has waited for them for 1 second in total. It can also precede them if the server
+        sends it, or if the subscription includes a stream. Use a strong read if you need the current state.
         """
         return iterate_blocking(self._core.follow(*of, changes=changes))
 

@@ -59,6 +59,7 @@ class Map(Collection[AsyncMap]):
 
         The entry is removed 2 seconds after the lease expires. Count the lease from the start of the call. If the key
         exists, an Error with the code "aborted" is raised. Any process can use the token, which is no fencing token.
+        After an Error with the effect "unknown", an entry without an owner can block the key until it is removed.
         """
         return run_blocking(self._core.put_leased(key, value, lease))
 
@@ -70,7 +71,8 @@ class Map(Collection[AsyncMap]):
         """Restart the lease of an entry from put_leased. This causes no event, and works when disks are full.
 
         If the lease has ended, or the entry was overwritten or deleted, the Error has the code "aborted". Then stop
-        acting as the owner, and call release_lease, which frees the key for the next owner.
+        acting as the owner, and call release_lease to free the key sooner. That call can also raise "aborted", which
+        the program can ignore.
         """
         run_blocking(self._core.extend_lease(token, lease))
 

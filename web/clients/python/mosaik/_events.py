@@ -23,7 +23,7 @@ _MAX_RECONNECTS = 20  # to reach a certain server through a load balancer
 _MIN_READ_AHEAD, _MAX_READ_AHEAD = 0.01, 1.0  # seconds; see _latest_events
 _MAX_FAILOVER = 2.0  # seconds without a connection after which a subscription is offline
 _MAX_ELECTION = 0.5  # seconds for which an "offline" from a server is held back, because "online" may follow
-_CATCH_UP_TIME = 1.0  # seconds after which a connection counts as current if it is too busy for heartbeats
+_CATCH_UP_TIME = 1.0  # seconds of waiting for events after which a connection without heartbeats counts as current
 _ACCEPT_EVENTS = {"Accept": "text/event-stream"}
 
 
@@ -248,13 +248,15 @@ class _Availability:
         self._offline: set[str] = set()  # collections whose latest event was "offline"
         self._recovering: set[str] = set()  # those of them that are catching up on the current connection
         self._loading: set[str] = set()  # collections between "reset" and "ready"
-        self._current_at = 0.0
+        self._waited = 0.0  # for the events of the current connection; excludes the time spent in the caller
+        self._waiting_since = 0.0
 
     def events(self, data: Mapping[str, Any]) -> Iterator[Event]:
         """Yield the events for an item of resumable_events."""
         kind, path = data["kind"], data.get("of", "")
+        self._waited += time.monotonic() - self._waiting_since
         if kind == "connected":
-            self._recovering, self._current_at = set(self._offline), time.monotonic() + _CATCH_UP_TIME
+            self._recovering, self._waited = set(self._offline), 0.0
             self._held, self._has_heartbeats = {}, not self._has_streams
         elif kind == "unreachable":
             self._recovering.clear()
@@ -279,11 +281,12 @@ class _Availability:
             if path not in self._offline and time.monotonic() >= due:
                 self._offline.add(path)
                 yield Event(path, "offline", why=why)
-        if self._recovering and (kind == "idle" or time.monotonic() >= self._current_at):
+        if self._recovering and (kind == "idle" or self._waited >= _CATCH_UP_TIME):
             for path in sorted(self._recovering - self._loading):
                 self._recovering.remove(path)
                 self._offline.remove(path)
                 yield Event(path, "online")
+        self._waiting_since = time.monotonic()
 
 
 async def subscribe(transport: Transport, of: Sequence[str], changes: bool) -> AsyncGenerator[Event, None]:
