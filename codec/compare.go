@@ -8,8 +8,8 @@ type Comparison struct {
 	root *shape
 	// loss is the result of Loss.
 	loss error
-	// unread is the result of Unread.
-	unread []string
+	// unread is the result of Unread. It is nil if the types are equal, and a pointer so that a Comparison is comparable.
+	unread *[]string
 }
 
 // Compare compares two types, given their descriptions. It fails with [ErrIncompatible] if [Resolve] would.
@@ -25,7 +25,7 @@ func Compare(writer, reader string) (*Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Comparison{root, x.loss, x.unread}, nil
+	return &Comparison{root, x.loss, new(x.unread)}, nil
 }
 
 // CompareCodec is like [Compare] for the values that c encodes. Its Check also recognizes the zero value of a type with
@@ -39,7 +39,7 @@ func CompareCodec[T any](c Codec[T], reader string) (*Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Comparison{root, x.loss, x.unread}, nil
+	return &Comparison{root, x.loss, new(x.unread)}, nil
 }
 
 // resolveDescriptions parses both descriptions and returns the shape that reads values of the writer's type as the
@@ -72,7 +72,12 @@ func (c *Comparison) Loss() error { return c.loss }
 
 // Unread returns the paths of the fields that the writer's type has and the reader's type lacks, such as Items[].Price. A
 // struct type that occurs in several places contributes only the first. The caller must not modify the result.
-func (c *Comparison) Unread() []string { return c.unread }
+func (c *Comparison) Unread() []string {
+	if c.unread == nil {
+		return nil
+	}
+	return *c.unread
+}
 
 // Check returns nil if the reader's type can represent value, which is an encoded value of the writer's type. This
 // requires that all fields that the reader lacks are zero, that all integers are in the reader's range, and that the

@@ -3,6 +3,7 @@ package codec_test
 import (
 	"encoding/json"
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -67,5 +68,12 @@ func TestMergerCheck(t *testing.T) {
 		if err := m.Check(encode(source, c.value), encode(target, c.old)); errors.Is(err, codec.ErrLoss) != c.loses {
 			t.Errorf("%s: Check returns %v", c.name, err)
 		}
+	}
+}
+
+func TestComparisonIsComparable(t *testing.T) {
+	c, err := codec.Compare("{A u8, B []{C u8, D u8}}", "{B []{C u8}}")
+	if err != nil || *c == (codec.Comparison{}) || !slices.Equal(c.Unread(), []string{"A", "B[].D"}) {
+		t.Errorf("got %v, %v", c, err)
 	}
 }
