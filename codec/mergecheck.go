@@ -14,7 +14,7 @@ import (
 // would pass to another element. The error is also an [ErrValue] if Append would not even recognize the unchanged element, because it lacks
 // a field of the source type that has binary methods. Otherwise Check returns the error of Append.
 //
-// Check recognizes an element by a value that no other element has, in the first field or else in the first string or binary field.
+// Check recognizes an element by a value that no other element has, in the first field or in a string or binary field.
 func (m *Merger) Check(value, old []byte) error {
 	checking := *m
 	checking.checks = true
@@ -52,10 +52,9 @@ func (m *Merger) elemLoss(s *shape, old []byte, depth int) error {
 	return fmt.Errorf("%w; modify slice elements in one write, and add, remove or move them in another", loss)
 }
 
-// identifyElems returns, for each element, the indexes of the old elements with which it shares an identifier. The first field that
-// identifies all old elements decides which elements are new.
+// identifyElems returns, for each element, the indexes of the old elements with which it shares an identifier.
 func (m *Merger) identifyElems(s *shape, elems, old [][]byte, depth int) [][]int {
-	origins, decided := make([][]int, len(elems)), false
+	origins := make([][]int, len(elems))
 	for n, f := range pointee(s).fields {
 		isNumber := !isText(pointee(f.shape))
 		if n > 0 && isNumber {
@@ -79,11 +78,8 @@ func (m *Merger) identifyElems(s *shape, elems, old [][]byte, depth int) [][]int
 			continue // the numbers may have been incremented
 		}
 		for i, k := range common {
-			if !decided || len(origins[i]) > 0 {
-				origins[i] = append(origins[i], k)
-			}
+			origins[i] = append(origins[i], k)
 		}
-		decided = decided || len(before) == len(old) && len(after) > 0
 	}
 	return origins
 }

@@ -179,14 +179,16 @@ func TestOldReleaseEditsAndAppends(t *testing.T) {
 	})
 }
 
-// A string that two elements share by chance does not make a new element a modification of a removed one.
+// A new element that shares a unique string with a removed one may be its modification, so the replacement takes two writes.
 func TestOldReleaseReplacesElement(t *testing.T) {
 	type oldShirt struct{ SKU, Color string }
 	type shirt struct{ SKU, Color, Size string }
 	simulate(t, "", func(t *testing.T, l *lab) {
 		old, next := release[[]oldShirt](l, 0), release[[]shirt](l, 1)
 		must(next.Put(l.ctx, "k", []shirt{{"a", "red", "S"}, {"b", "blue", "M"}}))
-		check(update(l, old, func(v *[]oldShirt) { *v = append((*v)[1:], oldShirt{"c", "red"}) }))
+		l.expectRejected(update(l, old, func(v *[]oldShirt) { *v = append((*v)[1:], oldShirt{"c", "red"}) }), "Size")
+		check(update(l, old, func(v *[]oldShirt) { *v = (*v)[1:] }))
+		check(update(l, old, func(v *[]oldShirt) { *v = append(*v, oldShirt{"c", "red"}) }))
 		expect(l, next, []shirt{{"b", "blue", "M"}, {"c", "red", ""}})
 	})
 }
