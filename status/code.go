@@ -80,7 +80,7 @@ const (
 	// CodeWritesDropped means that a merge has dropped acknowledged writes of the member's former history. The note has their
 	// number, and ends after 24 hours or when the member restarts.
 	CodeWritesDropped Code = "writes-dropped"
-	// CodeNoCandidate means that members have called groups.Group.Lead, but no voter is in that call now, so nobody does its work.
+	// CodeNoCandidate means that members have called groups.Group.Lead, but no voter is in that call now, so its function does not run.
 	CodeNoCandidate Code = "no-candidate"
 	// CodeTransferStalled means that the member needs a snapshot and cannot fetch it.
 	CodeTransferStalled Code = "transfer-stalled"

@@ -33,7 +33,7 @@ const (
 	failureMemory = yieldInterval
 )
 
-// candidacy announces this member's Work, and compares it with that of the other members.
+// candidacy announces this member's Work, and compares it with the Work of the other members.
 type candidacy struct {
 	component
 	work      Work

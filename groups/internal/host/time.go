@@ -136,7 +136,7 @@ func (g *Group) FencingToken(ctx context.Context, done <-chan struct{}) (uint64,
 		return 0, err
 	}
 	if !q.Overlaps.IsZero() {
-		g.log.Warn("starting the function of Lead, although that of an earlier leader has not returned in time", "peer", g.svc.node.Names.Describe(q.Overlaps))
+		g.log.Warn("starting the function of Lead, although the function of an earlier leader has not returned in time", "peer", g.svc.node.Names.Describe(q.Overlaps))
 	}
 	return uint64(q.Token), nil
 }

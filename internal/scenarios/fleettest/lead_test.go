@@ -395,7 +395,7 @@ func TestNeverReturns(t *testing.T) {
 			if _, gap := e.measure(start); gap < handoverLimit-time.Second || e.logged("has not returned after") != 1 || e.logged("has not returned in time") != 1 {
 				e.Errorf("the gap is %v, and the log is\n%s", gap, &e.log)
 			}
-			if how == "transfer" { // the stuck member passes the role on, and nobody waits for it again
+			if how == "transfer" { // the stuck member passes the role on, and no successor waits for it again
 				start = time.Now()
 				_ = e.transfer(e.Context(), 1, 0)
 				e.expect(start, 0, time.Second)
