@@ -38,12 +38,12 @@ type applyQueue struct {
 
 	applying bool // whether an applier is running or about to start
 	closed   bool // whether the state machine must not be called anymore
+	eager    bool // report progress immediately, because the member is offline or leaving
 
 	epoch           uint64 // incremented each time the engine enters a new history
 	applied         uint64 // raft index of the last applied entry in the current history
 	reported        uint64 // value of applied that was last reported to the engine
 	unreportedBytes int    // bytes applied since that report
-	eager           bool   // report progress immediately, because the member is offline or leaving
 }
 
 // add appends tasks to the queue. It discards them if the queue is closed.
@@ -192,8 +192,12 @@ func (a *applier) execute(task *applyTask) bool {
 func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 	items := run.Items
 	for len(items) > 0 {
-		n, commands, bytes := 0, 0, 0
-		for n < len(items) && (n == 0 || commands+items[n].Count <= cmp.Or(a.batchSize, maxApplyBatch) && !a.marked(items[n].First)) {
+		n, commands, bytes, limit := 0, 0, 0, maxApplyBatch
+		for n < len(items) && (n == 0 || commands+items[n].Count <= limit && !a.marked(items[n].First)) {
+			// Only a call with a deadline shortens its batch. A bulk load that got its results earlier would keep the queue full.
+			if c := items[n].Call; c != nil && c.Host.(*Call).entry.Timeout > 0 {
+				limit = cmp.Or(a.batchSize, maxApplyBatch)
+			}
 			commands += items[n].Count
 			bytes += len(items[n].Payload)
 			n++

@@ -51,7 +51,7 @@ func (w *window) admit(c *Call) bool {
 
 // backlog counts each detached call as one command, because its size is unknown.
 func (w *window) backlog() overload.Backlog {
-	return w.pacer.Backlog(w.detached.Calls, w.queue.LateWork())
+	return w.pacer.Backlog(w.now, w.detached.Calls, w.queue.LateWork())
 }
 
 func (w *window) hasRoom() bool {
@@ -122,7 +122,7 @@ func (w *window) applied(items []core.Item, commands int, took time.Duration) {
 	if w.pacing { // the queued calls also wait for the commands of other members
 		w.lastProgress = w.now
 	}
-	w.pacer.Applied(commands, took)
+	w.pacer.Applied(w.now, commands, took)
 }
 
 // admitQueued admits as many queued calls as may start, and appends them to out.

@@ -47,7 +47,8 @@ func (m *meter) serve(now time.Duration, p Pass, queued int) {
 	// The server has also worked on the first of these results before the call started, unless it was idle.
 	m.spacing = min((took+min(p.started-p.before.last, took/count))/count, took)
 	m.fastest = min(cmp.Or(m.fastest, took), took)
-	m.cost, m.latency = min(m.cost, m.spacing), took
+	// A call that has waited less than the cost refutes it, but may only have been lucky, so each such call halves the cost at most.
+	m.cost, m.latency = min(m.cost, m.spacing, max(took-m.fastest, (m.cost+1)/2)), took
 	if m.inFlight == 0 && (count == 1 || queued == 0) { // the call has met no backlog, or has left none
 		*m = meter{served: m.served}
 	} else if m.cost == 0 || queued == 0 {

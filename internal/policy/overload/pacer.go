@@ -10,7 +10,7 @@ const (
 	// costSample is the time over which the cost of a command is averaged. It is long enough that the clock's resolution and a
 	// preemption matter little.
 	costSample = 10 * time.Millisecond
-	// batchesPerTimeout limits the time of a batch of commands. Its calls complete only at its end, and only then is its cost known.
+	// batchesPerTimeout limits the time of a batch that has a call with a deadline, because its calls complete only at its end.
 	batchesPerTimeout = 16
 )
 
@@ -27,9 +27,10 @@ type Pacer struct {
 	latency     estimate      // from the start of a local call until its commit
 	foreign     float64       // share of the other members in the recent commits
 
-	cost     estimate      // time per command
-	busy     time.Duration // duration of the current sample
-	commands int           // commands in the current sample
+	cost       estimate      // time per command
+	busy       time.Duration // duration of the current sample
+	commands   int           // commands in the current sample
+	batchStart time.Duration // time at which the state machine began its current batch
 }
 
 // Flight describes a local call that a Pacer counts as in flight.
@@ -54,6 +55,9 @@ func (p *Pacer) Finish(f Flight) {
 
 // Committed records commands that wait for the state machine. f is nil unless they belong to a local call in flight.
 func (p *Pacer) Committed(now time.Duration, commands int, f *Flight) {
+	if p.pending == 0 {
+		p.batchStart = now
+	}
 	p.pending += commands
 	// The members' commands arrive in batches, so the share is an average over the length of the backlog.
 	weight := float64(commands) / float64(p.pending+p.uncommitted+1)
@@ -68,8 +72,8 @@ func (p *Pacer) Committed(now time.Duration, commands int, f *Flight) {
 }
 
 // Applied records that the state machine has applied commands.
-func (p *Pacer) Applied(commands int, took time.Duration) {
-	p.pending -= commands
+func (p *Pacer) Applied(now time.Duration, commands int, took time.Duration) {
+	p.pending, p.batchStart = p.pending-commands, now
 	p.commands += commands
 	p.busy += took
 	// Without the last condition, a few fast commands would not replace the cost of earlier slow ones.
@@ -97,8 +101,11 @@ func (p *Pacer) ForgetIfDrained() {
 
 // Backlog describes the commands that precede a call that starts now. detached is the number of local commands that are in transit
 // without a caller, and late is the work of the late calls.
-func (p *Pacer) Backlog(detached, late int) Backlog {
+func (p *Pacer) Backlog(now time.Duration, detached, late int) Backlog {
 	b := Backlog{Work: p.pending + p.uncommitted + detached, Cost: p.cost.get()}
+	if b.Cost > 0 && p.pending > 0 { // the commands of a batch are reported only at its end
+		b.Work -= min(int((now-p.batchStart)/b.Cost), p.pending-1)
+	}
 	if p.local == 0 { // the next call must start without regard to the latency, or nothing would measure it again
 		return b
 	}

@@ -20,8 +20,18 @@ func TestPacerBacklog(t *testing.T) {
 		"a burst of this member":     {Pacer{pending: 4, local: 16, uncommitted: 12, latency: steady(80 * ms), foreign: 0.75, cost: cost}, 0, Backlog{16 + 6, 8, 10 * ms, 80 * ms}},
 		"a burst of all the members": {Pacer{pending: 4, local: 16, uncommitted: 12, latency: steady(80 * ms), foreign: 0.75, cost: cost}, 99, Backlog{16 + 36, 8, 10 * ms, 80 * ms}},
 	} {
-		if got := c.pacer.Backlog(0, c.late); got != c.want {
+		if got := c.pacer.Backlog(0, 0, c.late); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+func TestPacerCountsProgressWithinBatch(t *testing.T) {
+	p := Pacer{cost: estimate{samples: [2]time.Duration{10 * ms, 10 * ms}}}
+	p.Committed(time.Second, 9, nil)
+	for elapsed, want := range map[time.Duration]int{0: 9, 35 * ms: 6, time.Hour: 1} {
+		if got := p.Backlog(time.Second+elapsed, 0, 0).Work; got != want {
+			t.Errorf("after %v, the backlog is %d commands, want %d", elapsed, got, want)
 		}
 	}
 }
@@ -32,14 +42,14 @@ func TestPacerForgetsOnlyWhenDrained(t *testing.T) {
 	p.Committed(ms, 2, &committed)
 	p.Finish(abandoned)
 	p.Committed(ms, 1, nil)
-	p.Applied(1, time.Second)
-	p.Applied(1, time.Second)
+	p.Applied(0, 1, time.Second)
+	p.Applied(0, 1, time.Second)
 	p.Finish(committed)
 	p.ForgetIfDrained()
-	if got, want := p.Backlog(0, 0), (Backlog{Work: 1, Cost: time.Second}); got != want {
+	if got, want := p.Backlog(0, 0, 0), (Backlog{Work: 1, Cost: time.Second}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	p.Applied(1, time.Second)
+	p.Applied(0, 1, time.Second)
 	p.ForgetIfDrained()
 	if p != (Pacer{}) {
 		t.Errorf("a drained pacer remembers %+v", p)

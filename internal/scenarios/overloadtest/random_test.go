@@ -240,13 +240,22 @@ func sketch(calls []*callResult) string {
 // is repeated while the sum of its results shows harm.
 const maxPairs = 10
 
+// hardSeeds draw rare loads: a bulk load that alone exceeds the timeout (292 and 672), and a pause of over two timeouts (463).
+var hardSeeds = []uint64{292, 463, 672}
+
 // TestRandomLoads runs each load with and without the overload control, which must do no harm.
 func TestRandomLoads(t *testing.T) {
 	if *seedCount == 0 {
 		tier.Need(t, tier.CI, "simulates hundreds of calls per seed")
 	}
-	for seed := range uint64(cmp.Or(*seedCount, tier.Pick(0, 24, 200))) {
-		seed += *firstSeed
+	var seeds []uint64
+	for i := range uint64(cmp.Or(*seedCount, tier.Pick(0, 24, 200))) {
+		seeds = append(seeds, *firstSeed+i)
+	}
+	if *seedCount == 0 {
+		seeds = append(seeds, hardSeeds...)
+	}
+	for _, seed := range seeds {
 		x, kind := drawLoad(seed), services[seed%uint64(len(services))]
 		if *onlyKind != "" && *onlyKind != kind.name {
 			continue
