@@ -73,13 +73,6 @@ type record struct {
 	Groups      groupSet    `json:"groups,omitzero"`
 }
 
-// process identifies the process that wrote a file.
-type process struct {
-	PID       int    `json:"pid"`
-	StartTime string `json:"born,omitempty"`  // distinguishes processes with the same pid; empty if unknown
-	Namespace string `json:"space,omitempty"` // the boot and PID namespace in which PID is valid; empty if unknown
-}
-
 // Env is the environment variable that overrides the base directory. Its value must be an absolute path. Processes find
 // each other only if they use the same value.
 const Env = "MOSAIK_REGISTRY"
@@ -222,7 +215,7 @@ func (r *Registry) Running() ([]Entry, error) {
 // list returns the matching entries whose processes are not known to have exited. readErr reports a file that may be valid
 // but could not be read, and err reports an unreadable directory.
 func (r *Registry) list(match func(Entry) bool) (out []Entry, readErr, err error) {
-	d, err := os.Open(r.dir)
+	d, err := platform.Open(r.dir) // another node may be trying to remove the directory
 	if err != nil {
 		return nil, nil, fmt.Errorf("registry: list: %w", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -251,6 +252,9 @@ func TestInvalidFilesAreSkipped(t *testing.T) {
 // A directory that other users can access is rejected, because they could plant files in it.
 func TestOpenRejectsUnsafeDirectories(t *testing.T) {
 	t.Parallel()
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows has no file modes")
+	}
 	open := base(t)
 	if err := os.Chmod(open, 0o755); err != nil {
 		t.Fatal(err)
@@ -342,14 +346,17 @@ func TestOpenRacesWithWithdraw(t *testing.T) {
 }
 
 func TestDirs(t *testing.T) {
-	t.Setenv("TMPDIR", "/somewhere")
-	t.Setenv("XDG_RUNTIME_DIR", "/run/user/7")
+	temp, runtimeDir := t.TempDir(), t.TempDir()
+	t.Setenv("TMPDIR", temp)
+	t.Setenv("TMP", temp) // on Windows
+	t.Setenv("XDG_RUNTIME_DIR", runtimeDir)
 	t.Setenv(Env, "")
-	if got := Dirs(); len(got) != 2 || got[0] != "/run/user/7/mosaik" || !strings.HasPrefix(got[1], "/somewhere/mosaik-") {
+	inTemp := filepath.Join(temp, "mosaik-")
+	if got := Dirs(); len(got) != 2 || got[0] != filepath.Join(runtimeDir, "mosaik") || !strings.HasPrefix(got[1], inTemp) {
 		t.Errorf("with a runtime directory: %v", got)
 	}
 	t.Setenv("XDG_RUNTIME_DIR", "relative")
-	if got := Dirs(); len(got) != 1 || !strings.HasPrefix(got[0], "/somewhere/mosaik-") {
+	if got := Dirs(); len(got) != 1 || !strings.HasPrefix(got[0], inTemp) {
 		t.Errorf("without a runtime directory: %v", got)
 	}
 	t.Setenv(Env, "/mine")

@@ -1,7 +1,6 @@
 package local
 
 import (
-	"context"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -25,6 +24,3 @@ func inspect(pid int) (exited bool, startTime string, err error) {
 	at := info.Proc.P_starttime
 	return info.Proc.P_stat == zombie, strconv.FormatInt(at.Nano(), 10), nil
 }
-
-// await returns immediately. The caller polls for the exit instead.
-func (p process) await(context.Context) {}

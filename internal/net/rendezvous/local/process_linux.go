@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 )
 
@@ -11,7 +12,9 @@ import (
 func pidNamespace() string {
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	ns, _ := os.Readlink("/proc/self/ns/pid")
-	if len(boot) == 0 || ns == "" {
+	// If /proc belongs to another PID namespace, its files describe other processes than those with the same pids here.
+	self, _ := os.Readlink("/proc/self")
+	if len(boot) == 0 || ns == "" || self != strconv.Itoa(os.Getpid()) {
 		return ""
 	}
 	return strings.TrimSpace(string(boot)) + " " + ns
@@ -21,8 +24,10 @@ func pidNamespace() string {
 // 3 (state), 20 (thread count) and 22 (start time) of the stat file. The thread count matters because the main thread
 // can exit before the others. Field 2 (name) may contain any character, so fields are counted from its closing
 // parenthesis.
+//
+// It reads the file of the main thread, because QEMU replaces the file of its own process with one that has another start time.
 func inspect(pid int) (exited bool, startTime string, err error) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/stat", pid))
 	if err != nil {
 		return false, "", err
 	}

@@ -5,45 +5,12 @@ package local
 import (
 	"errors"
 	"os"
-	"sync"
 	"syscall"
 	"time"
 )
 
-// thisProcess identifies the current process.
-var thisProcess = sync.OnceValue(func() process {
-	p := process{PID: os.Getpid(), Namespace: pidNamespace()}
-	if p.Namespace != "" {
-		_, p.StartTime, _ = inspect(p.PID)
-	}
-	return p
-})
-
-// exited reports whether the process is known to have exited. It returns false if that is uncertain.
-func (p process) exited() bool {
-	if !p.local() {
-		return false
-	}
-	if errors.Is(syscall.Kill(p.PID, 0), syscall.ESRCH) {
-		return true
-	}
-	exited, startTime, err := inspect(p.PID)
-	return err == nil && (exited || p.StartTime != "" && startTime != p.StartTime)
-}
-
-// running reports whether the process is known to be running. It returns false if that is uncertain.
-func (p process) running() bool {
-	if !p.local() || p.StartTime == "" {
-		return false
-	}
-	exited, startTime, err := inspect(p.PID)
-	return err == nil && !exited && startTime == p.StartTime
-}
-
-// local reports whether the pid is valid in this process's PID namespace.
-func (p process) local() bool {
-	return p.PID > 0 && p.Namespace != "" && p.Namespace == thisProcess().Namespace
-}
+// pidIsFree reports whether no process has the pid.
+func pidIsFree(pid int) bool { return errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) }
 
 // lockTimeout bounds the wait for a directory lock. The lock is held only briefly unless its holder is suspended.
 const lockTimeout = time.Second
