@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/mosaik-go/mosaik/internal/base/platform"
 )
 
 // diskFS is the host's file system, with two additions.
@@ -32,8 +34,11 @@ func (d diskFS) Lock(name string) (io.Closer, error) {
 	return l, err
 }
 
-func (d diskFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := d.FS.Create(name, c)
+func (d diskFS) Create(name string, c vfs.DiskWriteCategory) (f vfs.File, err error) {
+	err = platform.RetryInUse(func() (err error) {
+		f, err = d.FS.Create(name, c) // it removes an existing file
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -25,6 +25,26 @@ func (diskFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 func (diskFS) Rename(from, to string) error { return platform.Rename(from, to) }
 func (diskFS) Remove(name string) error     { return platform.Remove(name) }
 
+func (d diskFS) RemoveAll(name string) error {
+	return platform.RetryInUse(func() error { return d.FS.RemoveAll(name) })
+}
+
+func (d diskFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (f vfs.File, err error) {
+	err = platform.RetryInUse(func() (err error) {
+		f, err = d.FS.OpenReadWrite(name, c, opts...)
+		return err
+	})
+	return f, err
+}
+
+// ReuseForWrite retries its two steps separately, because the file has its new name once the first has succeeded.
+func (d diskFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	if err := d.Rename(from, to); err != nil {
+		return nil, err
+	}
+	return d.OpenReadWrite(to, c)
+}
+
 // readOnlyFile adapts a file that is open for reading to vfs.File.
 type readOnlyFile struct{ *os.File }
 

@@ -32,11 +32,11 @@ func isAny(err error, targets []error) bool {
 }
 
 const (
-	inUseTimeout  = time.Second
+	inUseTimeout  = 10 * time.Second // virus scanners and backup agents hold a file for several seconds
 	inUseInterval = 10 * time.Millisecond
 )
 
-// RetryInUse calls op, and retries it for up to a second while it fails because a file is in use. On Windows an operation
+// RetryInUse calls op, and retries it for up to 10 s while it fails because a file is in use. On Windows an operation
 // can fail while another process, such as a virus scanner, has the file open or is deleting it. On Unix op is called once.
 func RetryInUse(op func() error) error { return retry(op, inUse) }
 
