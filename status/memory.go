@@ -4,7 +4,7 @@ package status
 type Memory struct {
 	// LimitBytes is the size at which the process would be killed.
 	LimitBytes int64 `json:"limit_bytes"`
-	// Source is the origin of the limit: "configured", "cgroup" or "physical memory".
+	// Source is the origin of the limit: "configured", "cgroup", "physical memory" or, in a 32-bit process, "address space".
 	Source string `json:"source"`
 	// CapacityBytes is the size of the data and the caches above which the memory is full.
 	CapacityBytes int64 `json:"capacity_bytes"`

@@ -36,7 +36,7 @@ const (
 // Limit is the size at which the process would be killed. The zero value means no limit.
 type Limit struct {
 	Bytes int64
-	// DetectedFrom is "cgroup" or "physical memory", or empty if the limit was configured.
+	// DetectedFrom is "cgroup", "physical memory" or "address space", or empty if the limit was configured.
 	DetectedFrom string
 	// TunedCollector is set if the limit was detected, and the user has set GOMEMLIMIT or GOGC. The data may then use all the
 	// memory that those settings allow.
@@ -78,7 +78,8 @@ func LimitFromEnv(fallback Limit) (Limit, error) {
 	return l, nil
 }
 
-// Detect returns the limit of the cgroup, or else the physical memory, plus the swap that the process may use.
+// Detect returns the limit of the cgroup, or else the physical memory, plus the swap that the process may use. A 32-bit
+// process gets at most 2 GiB.
 // A [Budget] keeps such a limit and the soft limit of the Go runtime up to date, so only commands call Detect.
 func Detect() Limit {
 	s := system.limits()

@@ -9,7 +9,7 @@ type Usage struct {
 	Live   uint64 // live heap after the last garbage collection, in bytes
 	Peak   uint64 // heap size at which the next garbage collection runs, in bytes
 	Limit  uint64 // bytes; zero if no limit is known
-	Source string // origin of Limit: "GOMEMLIMIT", "cgroup" or "physical memory"
+	Source string // origin of Limit: "GOMEMLIMIT", "cgroup", "physical memory" or "address space"
 }
 
 // Read returns the current usage. It is safe for concurrent use. It reads files at most once per detectInterval.

@@ -3,6 +3,7 @@ package memory
 import (
 	"errors"
 	"io/fs"
+	"math/bits"
 	"os"
 	"sync"
 	"time"
@@ -13,10 +14,14 @@ import (
 // detectInterval is the time for which the limits of the system are cached.
 const detectInterval = 2 * time.Second
 
+// addressSpace32 is the size in bytes that a 32-bit process can count on. The kernel can take the other half of the addresses, and the heap
+// cannot use all of the rest even where it does not.
+const addressSpace32 = 2 << 30
+
 // System holds the limits that the operating system sets for a process, in bytes. The zero value means that they are unknown.
 type System struct {
-	Resident int64  // the limit of the cgroup, or else the physical memory
-	Source   string // origin of Resident: "cgroup" or "physical memory"
+	Resident int64  // the lowest of the cgroup's limit, the physical memory and the address space
+	Source   string // origin of Resident: "cgroup", "physical memory" or "address space"
 	Swap     int64  // the swap that the process can use in addition
 	High     int64  // the size above which the kernel throttles the process; zero if there is none
 }
@@ -28,13 +33,14 @@ func (s System) total() int64 { return s.Resident + s.Swap }
 type detector struct {
 	root             fs.FS
 	physical, cgroup memlimit.Provider
+	is32Bit          bool
 
 	mu     sync.Mutex // guards the following fields
 	latest System
 	readAt time.Time
 }
 
-var system = detector{root: os.DirFS("/"), physical: memlimit.FromSystem, cgroup: memlimit.FromCgroup}
+var system = detector{root: os.DirFS("/"), physical: memlimit.FromSystem, cgroup: memlimit.FromCgroup, is32Bit: bits.UintSize == 32}
 
 // limits returns the current limits. It keeps the previous ones while a file is unreadable, as when descriptors are exhausted.
 func (d *detector) limits() System {
@@ -65,6 +71,12 @@ func (d *detector) read() (s System, complete bool) {
 	// At a swappiness of 0, the kernel still swaps when the host is out of memory, but not when a cgroup is.
 	if s.Source != "cgroup" || cgroupSwaps(root) {
 		s.Swap = int64(swapLimit(root, resident))
+	}
+	if d.is32Bit {
+		if s.Resident == 0 || s.Resident > addressSpace32 {
+			s.Resident, s.Source = addressSpace32, "address space"
+		}
+		s.Swap = min(s.Swap, addressSpace32-s.Resident)
 	}
 	for _, high := range cgroupsV2.values(root, "memory.high") {
 		if s.High == 0 || int64(high) < s.High {

@@ -43,6 +43,21 @@ func TestDetection(t *testing.T) {
 	}
 }
 
+func TestDetectionIn32BitProcess(t *testing.T) {
+	const gib = 1 << 30
+	root := fstest.MapFS{"proc/meminfo": {Data: []byte("SwapTotal: 8388608 kB\n")}}
+	for physical, want := range map[uint64]System{
+		0:        {2 * gib, "address space", 0, 0},
+		gib:      {gib, "physical memory", gib, 0},
+		16 * gib: {2 * gib, "address space", 0, 0},
+	} {
+		d := detector{root: root, physical: memlimit.Limit(physical), cgroup: memlimit.Limit(0), is32Bit: true}
+		if got := d.limits(); got != want {
+			t.Errorf("%d bytes of memory: got %+v, want %+v", physical, got, want)
+		}
+	}
+}
+
 type failingFS struct{ err error }
 
 func (f failingFS) Open(string) (fs.File, error) { return nil, f.err }
