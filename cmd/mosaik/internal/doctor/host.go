@@ -24,9 +24,19 @@ const (
 // minValidTime precedes this code, so a clock that shows an earlier time is wrong.
 var minValidTime = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// checkSystem runs the checks that do not depend on the node's settings.
-func checkSystem() []Result {
-	return append([]Result{checkFiles(fileLimit()), checkBuffers(udpBuffers()), checkClock(time.Now(), clockError())}, checkLoopback()...)
+// checkSystem runs the checks that do not depend on the node's settings. It omits those that this system cannot answer.
+func checkSystem() (out []Result) {
+	if limit, known := fileLimit(); known {
+		out = append(out, checkFiles(limit))
+	}
+	if size, err := udpBuffers(); !errors.Is(err, errors.ErrUnsupported) {
+		out = append(out, checkBuffers(size, err))
+	}
+	clock := checkClock(time.Now(), clockError())
+	if _, known := clockState(); !known && clock.State == OK {
+		clock.Found += "; its synchronization was not checked"
+	}
+	return append(append(out, clock), checkLoopback()...)
 }
 
 // checkLoopback returns a problem if the loopback interface is down, as it is in a new network namespace.
@@ -67,8 +77,6 @@ func udpBuffers() (int, error) {
 func checkBuffers(size int, err error) Result {
 	const check = "UDP buffers"
 	switch {
-	case errors.Is(err, errors.ErrUnsupported):
-		return Result{OK, check, "this system does not report their size", ""}
 	case err != nil:
 		return Result{Problem, check, "cannot open a UDP socket: " + err.Error(),
 			"Allow the process to open UDP sockets, or use only TCP: --listen /ip4/0.0.0.0/tcp/4001"}

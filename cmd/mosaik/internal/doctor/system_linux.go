@@ -11,12 +11,10 @@ import (
 
 // fileLimit returns the maximum number of file descriptors per process. The Go runtime raises the soft limit to the
 // hard limit.
-func fileLimit() uint64 {
+func fileLimit() (limit uint64, known bool) {
 	var l unix.Rlimit
-	if unix.Getrlimit(unix.RLIMIT_NOFILE, &l) != nil {
-		return minFiles
-	}
-	return l.Max
+	err := unix.Getrlimit(unix.RLIMIT_NOFILE, &l)
+	return l.Max, err == nil
 }
 
 // bufferSizes returns the smaller of the socket's two buffer sizes. Linux reports twice the usable size, to include its
@@ -36,15 +34,18 @@ func bufferSizes(conn *net.UDPConn) (size int, err error) {
 	return size, errors.Join(failed, err)
 }
 
+// clockState returns the result of adjtimex(2), or false if the process cannot ask the kernel.
+func clockState() (state int, known bool) {
+	if platform.AdjtimexMayKill() {
+		return 0, false
+	}
+	state, err := unix.Adjtimex(new(unix.Timex))
+	return state, err == nil
+}
+
 // clockError returns an error if the kernel reports that the clock is not synchronized. It returns nil if it cannot ask.
 func clockError() error {
-	if platform.AdjtimexMayKill() {
-		return nil
-	}
-	var t unix.Timex
-	state, err := unix.Adjtimex(&t)
-	const timeError = 5 // TIME_ERROR of adjtimex(2)
-	if err == nil && state == timeError {
+	if state, known := clockState(); known && state == unix.TIME_ERROR {
 		return errors.New("no NTP service synchronizes it")
 	}
 	return nil
