@@ -34,8 +34,8 @@ type Merger struct {
 	reverse *Converter
 	// reverseShape maps each shape of Converter to the corresponding shape of reverse.
 	reverseShape map[*shape]*shape
-	// checks is set in the copy that Check uses.
-	checks bool
+	// loss receives the result of Check. It is nil except in the copy that Check uses.
+	loss *error
 }
 
 // Merge returns a merger from the source type from to the target type to, given the name of their codec and the
@@ -267,10 +267,8 @@ func (m *Merger) mergeElems(dst []byte, s, to *shape, r, oldReader *reader, n, k
 		}
 	}
 	matches := matchElems(elems, oldAsSource)
-	if m.checks {
-		if err := m.checkMatches(s, elems, old, matches, depth); err != nil {
-			return dst, err
-		}
+	if m.loss != nil {
+		m.checkMatches(s, elems, old, matches, depth)
 	}
 	for i, from := range matches {
 		var before []byte

@@ -1,6 +1,8 @@
 package codec
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,30 +16,50 @@ import (
 // would pass to another element. The error is also an [ErrValue] if Append would not even recognize the unchanged element, because it lacks
 // a field of the source type that has binary methods. Otherwise Check returns the error of Append.
 //
-// Check recognizes an element by a value that no other element has, in the first field or in a string or binary field.
+// Check recognizes an element by a non-zero value that no other element has, in the first field or in a string or binary field.
 func (m *Merger) Check(value, old []byte) error {
-	checking := *m
-	checking.checks = true
+	checking := m.withLoss(new(error))
 	_, err := checking.Append(nil, value, old)
-	return err
+	return cmp.Or(*checking.loss, err)
 }
 
-// checkMatches implements Check for one slice. s is the shape of its elements, and matches is the result of matchElems.
-func (m *Merger) checkMatches(s *shape, elems, old [][]byte, matches []int, depth int) error {
-	for i, origins := range m.identifyElems(s, elems, old, depth) {
+// withLoss returns a copy of m that reports to loss. If loss is nil, the copy does not check.
+func (m *Merger) withLoss(loss *error) *Merger {
+	c := *m
+	c.loss = loss
+	return &c
+}
+
+// checkMatches implements Check for one slice. s is the shape of its elements, and matches is the result of matchElems. It records the
+// first loss, but an ErrValue takes precedence, because some callers tolerate the other losses.
+func (m *Merger) checkMatches(s *shape, elems, old [][]byte, matches []int, depth int) {
+	for i, origins := range m.identifyElems(s, elems, old, matches, depth) {
 		if len(origins) == 0 || slices.Contains(origins, matches[i]) {
 			continue
 		}
-		for _, k := range append(origins, matches[i]) {
-			if k < 0 {
-				continue
+		var matched []byte
+		if matches[i] >= 0 {
+			matched = old[matches[i]]
+		}
+		for _, k := range origins {
+			loss := m.elemLoss(s, old[k], depth)
+			if loss == nil && matched != nil {
+				loss = m.elemLoss(s, matched, depth)
 			}
-			if err := m.elemLoss(s, old[k], depth); err != nil {
-				return err
+			takesPrecedence := loss != nil && (*m.loss == nil || errors.Is(loss, ErrValue) && !errors.Is(*m.loss, ErrValue))
+			if takesPrecedence && !m.mergesEqually(s, elems[i], old[k], matched, depth) {
+				*m.loss = loss
 			}
 		}
 	}
-	return nil
+}
+
+// mergesEqually reports whether an element gets the same unknown fields from matched, which may be nil, as from its origin.
+func (m *Merger) mergesEqually(s *shape, elem, origin, matched []byte, depth int) bool {
+	var nestedLoss error
+	want, err1 := m.withLoss(&nestedLoss).value(nil, s, elem, origin, depth)
+	got, err2 := m.withLoss(nil).value(nil, s, elem, matched, depth)
+	return cmp.Or(nestedLoss, err1, err2) == nil && bytes.Equal(got, want)
 }
 
 // elemLoss returns the error for an old element that is not recognized, or nil if the source type has all of its fields.
@@ -53,8 +75,13 @@ func (m *Merger) elemLoss(s *shape, old []byte, depth int) error {
 }
 
 // identifyElems returns, for each element, the indexes of the old elements with which it shares an identifier.
-func (m *Merger) identifyElems(s *shape, elems, old [][]byte, depth int) [][]int {
-	origins := make([][]int, len(elems))
+func (m *Merger) identifyElems(s *shape, elems, old [][]byte, matches []int, depth int) [][]int {
+	origins, isMatched := make([][]int, len(elems)), make([]bool, len(old))
+	for _, k := range matches {
+		if k >= 0 {
+			isMatched[k] = true
+		}
+	}
 	for n, f := range pointee(s).fields {
 		isNumber := !isText(pointee(f.shape))
 		if n > 0 && isNumber {
@@ -74,11 +101,14 @@ func (m *Merger) identifyElems(s *shape, elems, old [][]byte, depth int) [][]int
 				common[i] = k
 			}
 		}
-		if isNumber && len(common) < min(len(before), len(after)) {
-			continue // the numbers may have been incremented
-		}
+		mayBeCounter := isNumber && len(common) < min(len(before), len(after))
 		for i, k := range common {
-			origins[i] = append(origins[i], k)
+			if mayBeCounter && (matches[i] >= 0 || isMatched[k]) {
+				continue // the number may have been incremented in place
+			}
+			if !slices.Contains(origins[i], k) {
+				origins[i] = append(origins[i], k)
+			}
 		}
 	}
 	return origins

@@ -37,8 +37,9 @@ func TestOptional(t *testing.T) {
 	}
 }
 
-func TestMergerCheck(t *testing.T) {
-	const source, target = "[]{ID u32, Name string, N u32}", "[]{ID u32, Name string, N u32, New bool}"
+// checkMerge returns the result of Merger.Check for two values in JSON.
+func checkMerge(t *testing.T, source, target, value, old string) error {
+	t.Helper()
 	encode := func(description, text string) []byte {
 		b, err := codec.Must(codec.JSON("postcard/1", description)).Append(nil, new(json.RawMessage(text)))
 		if err != nil {
@@ -50,6 +51,11 @@ func TestMergerCheck(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return m.Check(encode(source, value), encode(target, old))
+}
+
+func TestMergerCheck(t *testing.T) {
+	const source, target = "[]{ID u32, Name string, N u32}", "[]{ID u32, Name string, N u32, New bool}"
 	const numbered, named = `[{"ID":1,"New":true},{"ID":2}]`, `[{"Name":"a"},{"Name":"a","N":1},{"Name":"b","New":true}]`
 	for _, c := range []struct {
 		name, old, value string
@@ -61,13 +67,41 @@ func TestMergerCheck(t *testing.T) {
 		{"edit without unknown fields", numbered, `[{"ID":1},{"ID":2,"N":1},{"ID":3}]`, false},
 		{"increment in place", `[{"ID":1,"N":1,"New":true},{"ID":2,"N":2}]`, `[{"ID":2,"N":1},{"ID":3,"N":2}]`, false},
 		{"exchange names in place", `[{"ID":1,"Name":"a","New":true},{"ID":2,"Name":"b"}]`, `[{"ID":1,"Name":"b"},{"ID":2,"Name":"a"}]`, false},
+		{"edit, remove and append", `[{"ID":1},{"ID":2,"New":true},{"ID":3}]`, `[{"ID":2,"N":1},{"ID":3},{"ID":4}]`, true},
+		{"edit and sort with equal unknown fields", `[{"ID":1,"New":true},{"ID":2,"New":true}]`, `[{"ID":2,"N":2},{"ID":1,"N":1}]`, false},
+		{"replace without unknown fields", `[{"ID":1,"Name":"a"},{"ID":2,"New":true}]`, `[{"ID":2},{"ID":3,"Name":"a"}]`, false},
+		{"replace with the same name", `[{"ID":1,"Name":"a","New":true},{"ID":2}]`, `[{"ID":2},{"ID":3,"Name":"a"}]`, true},
 		{"replace all", numbered, `[{"ID":7}]`, false},
 		{"slide over categories", `[{"Name":"a","N":1,"New":true},{"Name":"b","N":2},{"Name":"b","N":3},{"Name":"b","N":4},{"Name":"b","N":5}]`,
 			`[{"Name":"b","N":2},{"Name":"b","N":3},{"Name":"b","N":4},{"Name":"b","N":5},{"Name":"a","N":6}]`, false},
 	} {
-		if err := m.Check(encode(source, c.value), encode(target, c.old)); errors.Is(err, codec.ErrLoss) != c.loses {
+		if err := checkMerge(t, source, target, c.value, c.old); errors.Is(err, codec.ErrLoss) != c.loses {
 			t.Errorf("%s: Check returns %v", c.name, err)
 		}
+	}
+}
+
+func TestMergerCheckOfNestedSlices(t *testing.T) {
+	const source, target = "[]{ID u32, Parts []{ID u32, N u32}}", "[]{ID u32, Parts []{ID u32, N u32, New bool}}"
+	const old = `[{"ID":1,"Parts":[{"ID":1,"New":true},{"ID":2}]}]`
+	for value, loses := range map[string]bool{
+		`[{"ID":1,"Parts":[{"ID":2}]},{"ID":2}]`:                         false, // the write removes the part with the unknown field
+		`[{"ID":1,"Parts":[{"ID":1}]},{"ID":2}]`:                         true,
+		`[{"ID":1,"Parts":[{"ID":1,"N":1},{"ID":3},{"ID":2}]},{"ID":2}]`: true,
+	} {
+		if err := checkMerge(t, source, target, value, old); errors.Is(err, codec.ErrLoss) != loses {
+			t.Errorf("%s: Check returns %v", value, err)
+		}
+	}
+}
+
+// A modified element must not hide the loss in a later, unchanged one.
+func TestMergerCheckPrefersErrValue(t *testing.T) {
+	const source, target = "[]{Name string, N u32, ID binary(x)}", "[]{Name string, N u32, ID ?binary(x), Old bool}"
+	err := checkMerge(t, source, target, `[{"Name":"a","N":1,"ID":"AQ=="},{"Name":"b","ID":"AA=="},{"Name":"c","ID":"Ag=="}]`,
+		`[{"Name":"a","ID":"AQ==","Old":true},{"Name":"b","Old":true}]`)
+	if !errors.Is(err, codec.ErrLoss) || !errors.Is(err, codec.ErrValue) {
+		t.Errorf("Check returns %v", err)
 	}
 }
 
