@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,7 +16,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
-	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
 // Types encodes and decodes the keys and values of a handle, which it receives as pointers. It is safe for concurrent
@@ -35,6 +35,8 @@ type Types struct {
 	ownDigest uint64
 	// hasMethods is set if a part of the Go type of the values has binary methods.
 	hasMethods bool
+	// stubErrors returns the error messages of the binary methods that decode nothing. It is set if hasMethods is.
+	stubErrors func() []string
 	Skipped    Skipped
 
 	// mu guards decoders, and writes to current and pinned.
@@ -78,9 +80,13 @@ func TypesOf(p Pair, priorityType string) (*Types, error) {
 	if t.JSON {
 		return t, nil
 	}
-	t.DecodesEachRead = HasReferences(reflect.TypeOf(t.Value.NewValue()).Elem())
+	valueType := reflect.TypeOf(t.Value.NewValue()).Elem()
+	t.DecodesEachRead = HasReferences(valueType)
 	_, description := t.Value.description()
 	t.hasMethods = description != jsonvalue.Description && strings.Contains(description, "binary(")
+	if t.hasMethods {
+		t.stubErrors = sync.OnceValue(func() []string { return stubErrors(valueType, description, make(map[reflect.Type]bool)) })
+	}
 	err = t.setCodecs(t.key, t.Value, priorityType)
 	t.ownDigest = t.Digest()
 	return t, err
@@ -155,20 +161,17 @@ func (t *Types) Encode(k, v any) (key, value string, err error) {
 }
 
 // CheckDecodes returns an error if the handle could not read a value that it has encoded for a write. Only binary methods can reject
-// their own output.
+// their own output. It ignores the errors of a method that decodes nothing.
 func CheckDecodes[T string | []byte](t *Types, encoded T) error {
 	if !t.hasMethods {
 		return nil
 	}
 	c := t.Pin()
-	var err error
-	if p := panics.Catch(func() { err = t.DecodeValue(c.Row.Value, string(encoded), c.Value.NewValue()) }); p != nil {
-		err = p
+	err := errorOrPanic(func() error { return t.DecodeValue(c.Row.Value, string(encoded), c.Value.NewValue()) })
+	if err == nil || slices.ContainsFunc(t.stubErrors(), func(message string) bool { return strings.HasSuffix(err.Error(), message) }) {
+		return nil
 	}
-	if err != nil {
-		return fmt.Errorf("%w: its type cannot decode it; if the field can be unset, make it a pointer: %s", codec.ErrValue, err)
-	}
-	return nil
+	return fmt.Errorf("%w: its type cannot decode it; if the field can be unset, make it a pointer: %s", codec.ErrValue, err)
 }
 
 // appendKey appends scratch data to dst, and then the ordered encoding of a key, which starts at the index from.

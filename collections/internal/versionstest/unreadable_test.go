@@ -3,6 +3,7 @@ package versionstest
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -23,6 +24,45 @@ func TestValueThatItsDecoderRejects(t *testing.T) {
 		if !must(m.CompareAndSwap(l.ctx, "k", unset, valid)).OK { // the expected value is not written
 			t.Error("CompareAndSwap fails with the value that Get returns")
 		}
+	})
+}
+
+// These types belong to programs that only write.
+type (
+	failingDecoder   uint8
+	panickingDecoder uint8
+	absentDecoder    uint8
+)
+
+func (d failingDecoder) MarshalBinary() ([]byte, error)   { return []byte{byte(d)}, nil }
+func (d panickingDecoder) MarshalBinary() ([]byte, error) { return []byte{byte(d)}, nil }
+func (d absentDecoder) MarshalBinary() ([]byte, error)    { return []byte{byte(d)}, nil }
+func (*failingDecoder) UnmarshalBinary([]byte) error      { return errors.ErrUnsupported }
+func (*panickingDecoder) UnmarshalBinary([]byte) error    { panic("not implemented") }
+
+func writeOnly[V any](t *testing.T, value V, want collections.JSON) {
+	simulate(t, fmt.Sprintf("%T", value), func(t *testing.T, l *lab) {
+		_, err1 := release[V](l, 0).Put(l.ctx, "k", value)
+		_, err2 := must(jobs.Open[V](l.Node(0), "q")).Enqueue(l.ctx, value)
+		_, err3 := must(collections.NewLog[V](l.Node(0), "l")).Append(l.ctx, value)
+		if err := errors.Join(err1, err2, err3); err != nil {
+			t.Fatal(err)
+		}
+		expect(l, release[collections.JSON](l, 1), want)
+	})
+}
+
+func TestWriteOnlyProgram(t *testing.T) {
+	writeOnly(t, failingDecoder(0), `"AA=="`)
+	writeOnly(t, map[string][]*failingDecoder{"a": {new(failingDecoder(1))}}, `{"a":["AQ=="]}`)
+	writeOnly(t, struct{ A panickingDecoder }{1}, `{"A":"AQ=="}`)
+	writeOnly(t, struct{ A absentDecoder }{1}, `{"A":1}`)
+	simulate(t, "another field fails", func(t *testing.T, l *lab) {
+		type both struct {
+			A *failingDecoder
+			B nullUID
+		}
+		l.expectRejected(second(release[both](l, 0).Put(l.ctx, "k", both{})), "field B")
 	})
 }
 
