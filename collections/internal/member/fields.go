@@ -20,15 +20,26 @@ func (c *member) protectFields(ctx context.Context, cmd *replica.Command) error 
 	if err := c.completeSchema(ctx); err != nil || !versions.NeedsCheck(cmd.Type) {
 		return err
 	}
-	var loss error
-	c.inspect(func(m *stateMachine) { loss = m.data.FieldLoss(cmd) })
+	if c.localFieldLoss(cmd) == nil {
+		return nil
+	}
+	if err := c.Strong(ctx); err != nil { // a stale replica can report a loss that the write does not cause
+		return fault.AsNotApplied(err)
+	}
+	loss := c.localFieldLoss(cmd)
 	if loss == nil {
 		return nil
 	}
 	if first, err := c.Recorded(ctx, cmd.Identity, groups.Strong); err != nil || first != nil {
-		return err // the replicas answer a repetition without executing it
+		return err // the replicas return the recorded result of a repetition
 	}
 	return fault.FieldLoss(loss)
+}
+
+// localFieldLoss returns an error if a command would lose fields in the current state of the local replica.
+func (c *member) localFieldLoss(cmd *replica.Command) (loss error) {
+	c.inspect(func(m *stateMachine) { loss = m.data.FieldLoss(cmd) })
+	return loss
 }
 
 // completeSchema declares the types that the replicas need to merge the values of all programs.

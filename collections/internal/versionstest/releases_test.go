@@ -193,6 +193,22 @@ func TestOldReleaseReplacesElement(t *testing.T) {
 	})
 }
 
+func TestStaleMemberAcceptsWriteWithoutLoss(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		other, old := release[[]oldItem](l, 0), release[[]oldItem](l, 1)
+		must(release[[]item[int]](l, 2).Put(l.ctx, "k", []item[int]{{"tea", 1, 20}}))
+		check(old.Strong(l.ctx))
+		time.Sleep(time.Minute) // until all members vote
+		l.Isolate(1)
+		time.Sleep(5 * time.Second)
+		must(other.Put(l.ctx, "k", []oldItem{{"tea", 2}}))
+		time.AfterFunc(time.Second, l.Heal)
+		if _, err := old.Put(l.ctx, "k", []oldItem{{"tea", 2}, {"milk", 1}}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestElementLosesFieldAndGainsBinaryOne(t *testing.T) {
 	type replaced[F any] struct {
 		SKU string
