@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// maxSkipped limits the memory with which Skipped tells entries apart.
+	// maxSkipped is the number of entries that Skipped remembers. Further entries are logged, but not counted.
 	maxSkipped = 10_000
 	// The first warning waits for firstWarningDelay, so that it counts all entries of a listing.
 	firstWarningDelay, warningInterval = time.Second, time.Minute
@@ -38,13 +38,16 @@ func (s *Skipped) Add(key, value string, cause error) {
 	entry := maphash.String(skippedSeed, cmp.Or(key, value))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, known := s.entries[entry]; known || len(s.entries) == maxSkipped {
+	if _, known := s.entries[entry]; known {
 		return
 	}
 	if s.entries == nil {
 		s.entries = make(map[uint64]struct{})
 	}
-	s.entries[entry], s.cause = struct{}{}, cause
+	if len(s.entries) < maxSkipped {
+		s.entries[entry] = struct{}{}
+	}
+	s.cause = cause
 	if s.warning == nil {
 		delay := firstWarningDelay
 		if s.warned {

@@ -58,7 +58,10 @@ func (r *Replica) FieldLoss(c *Command) error {
 	return nil
 }
 
-var errNoSuperset = errors.New("no declared type can hold both the stored value and the new one")
+var (
+	errNoSuperset = errors.New("no declared type can hold both the stored value and the new one")
+	errNoRoom     = fmt.Errorf("%w, and the collection has too many versions of its type; export it and import it into a new collection", errNoSuperset)
+)
 
 // checkedMerge is mergeFields with an error for the losses that check selects.
 func (s *Schema) checkedMerge(old, next Value, check lossCheck) (_ Value, err error) {
@@ -66,9 +69,12 @@ func (s *Schema) checkedMerge(old, next Value, check lossCheck) (_ Value, err er
 		return next, nil
 	}
 	m := s.mergeFields(old, next)
-	if m.dropsFields {
+	switch {
+	case m.dropsFields && lacksRoom(s.Types):
+		err = errNoRoom
+	case m.dropsFields:
 		err = errNoSuperset
-	} else if m.merger != nil {
+	case m.merger != nil:
 		err = m.merger.Check([]byte(next.Data), []byte(m.before))
 	}
 	if check == checkUnchanged && !errors.Is(err, codec.ErrValue) {

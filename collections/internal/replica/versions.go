@@ -15,12 +15,15 @@ import (
 // maxCompanions is the number of types that companions can return.
 const maxCompanions = 2
 
+// lacksRoom reports whether a schema with these types is too full for companions.
+func lacksRoom(types []string) bool { return len(types)+maxCompanions > maxTypes }
+
 // companions returns the types that a schema needs besides its types, or empty strings. superset has the fields of all types.
 // optional is the last type with pointers for the added fields that have binary methods, so that JSON writers can omit them.
 func companions(types []string) (superset, optional string) {
 	format, all := descriptionsOf(types)
 	latest := all[len(all)-1]
-	if len(all) == 1 || len(all)+maxCompanions > maxTypes {
+	if len(all) == 1 || lacksRoom(types) {
 		return "", ""
 	}
 	if text := codec.Optional(latest, all...); text != latest {
@@ -123,7 +126,7 @@ const (
 	checkNothing lossCheck = iota
 	// checkUnchanged is for such a type with binary methods, whose writes can erase the removed fields of unchanged slice elements.
 	checkUnchanged
-	// checkAll is for a type that lacks a field which a later type has added.
+	// checkAll is for a type that lacks a field which a later type has added, or any field if the schema has no room for a superset.
 	checkAll
 )
 
@@ -150,9 +153,10 @@ func (v *Versions) analyze() {
 	}
 	v.checks = make(map[uint64]lossCheck)
 	for i, t := range all {
-		if i < lastAddition {
+		lacksField := func() bool { return len(unreadFields(known, t)) > 0 }
+		if i < lastAddition || lacksRoom(all) && lacksField() {
 			v.checks[s.digests[i]] = checkAll
-		} else if strings.Contains(t, "binary(") && len(unreadFields(known, t)) > 0 {
+		} else if strings.Contains(t, "binary(") && lacksField() {
 			v.checks[s.digests[i]] = checkUnchanged
 		}
 	}

@@ -31,9 +31,13 @@ func (s store) apply(cmd replica.Command) {
 	}
 }
 
+func rowOf(t *typ) replica.RowType {
+	return replica.RowType{Key: "postcard/1 string", Value: replica.TypeString("postcard/1", t.String())}
+}
+
 // open returns false if the type is not new.
 func (s store) open(t *typ) (program, bool) {
-	row := replica.RowType{Key: "postcard/1 string", Value: replica.TypeString("postcard/1", t.String())}
+	row := rowOf(t)
 	if s.Schema().Knows(row.Digest()) {
 		return program{}, false
 	}
