@@ -221,8 +221,13 @@ func TestInvalidFilesAreSkipped(t *testing.T) {
 		write(peer(6).String(), append(valid, bytes.Repeat([]byte(" "), maxFileSize)...)),
 	}
 	link := filepath.Join(a.Path(), peer(7).String())
-	if err := os.Symlink(write("target", bytes.Replace(valid, []byte(peer(2).String()), []byte(peer(7).String()), 1)), link); err != nil {
-		t.Fatal(err)
+	err = os.Symlink(write("target", bytes.Replace(valid, []byte(peer(2).String()), []byte(peer(7).String()), 1)), link)
+	if _, missing := os.Lstat(link); missing == nil {
+		paths = append(paths, link)
+	} else if runtime.GOOS == "windows" {
+		t.Log("skipping the symbolic link, which needs a privilege on Windows and has no effect in Wine")
+	} else {
+		t.Fatal(err, missing)
 	}
 	if err := os.Mkdir(filepath.Join(a.Path(), peer(8).String()), 0o700); err != nil {
 		t.Fatal(err)
@@ -230,7 +235,7 @@ func TestInvalidFilesAreSkipped(t *testing.T) {
 	if got := listed(t, a); got != nil {
 		t.Errorf("listed: %v", got)
 	}
-	for _, p := range append(paths, link) {
+	for _, p := range paths {
 		if _, err := os.Lstat(p); err != nil {
 			t.Errorf("%s was removed", p)
 		}
