@@ -3,7 +3,6 @@
 package discovery
 
 import (
-	"context"
 	"crypto/ed25519"
 	"log/slog"
 	"os"
@@ -15,7 +14,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/agent"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
@@ -132,37 +130,4 @@ func usage() resourceUsage {
 
 func (u resourceUsage) sub(o resourceUsage) resourceUsage {
 	return resourceUsage{u.cpu - o.cpu, u.heap - o.heap}
-}
-
-// countingHost counts the bytes written to its streams.
-type countingHost struct {
-	transport.Host
-	sent *atomic.Int64
-}
-
-func (h *countingHost) Open(ctx context.Context, peer id.PeerID, protocol string) (transport.Stream, error) {
-	s, err := h.Host.Open(ctx, peer, protocol)
-	if err != nil {
-		return nil, err
-	}
-	return &countingStream{s, h.sent}, nil
-}
-
-func (h *countingHost) Handle(protocol string, handler func(transport.Stream)) {
-	if handler == nil {
-		h.Host.Handle(protocol, nil)
-		return
-	}
-	h.Host.Handle(protocol, func(s transport.Stream) { handler(&countingStream{s, h.sent}) })
-}
-
-type countingStream struct {
-	transport.Stream
-	sent *atomic.Int64
-}
-
-func (s *countingStream) Write(p []byte) (int, error) {
-	n, err := s.Stream.Write(p)
-	s.sent.Add(int64(n))
-	return n, err
 }
