@@ -154,7 +154,7 @@ func (v *Versions) analyze() {
 	v.checks = make(map[uint64]lossCheck)
 	for i, t := range all {
 		lacksField := func() bool { return len(unreadFields(known, t)) > 0 }
-		if i < lastAddition || lacksRoom(all) && lacksField() {
+		if i < lastAddition || (lacksRoom(all) && lacksField()) {
 			v.checks[s.digests[i]] = checkAll
 		} else if strings.Contains(t, "binary(") && lacksField() {
 			v.checks[s.digests[i]] = checkUnchanged
