@@ -52,7 +52,8 @@ var ErrWritesLost = fault.ErrWritesLost
 
 // ErrDiskFull reports that a write that adds data was rejected, because the disk of the member that received it or the disks
 // of too many voters are full. Such an error also matches [ErrNotApplied]. Reads, deletes, locks, cursors and the handling of
-// existing jobs continue, and all writes are accepted again as soon as there is space.
+// existing jobs continue, and all writes are accepted again as soon as there is space. A client returns the error only after
+// it has tried other members.
 var ErrDiskFull = groups.ErrDiskFull
 
 // ErrMemoryFull is like [ErrDiskFull] for members that hold as much data as their memory limits allow; see mosaik.WithMemoryLimit.

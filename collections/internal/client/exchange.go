@@ -68,7 +68,7 @@ func (cl *Client) stream(ctx context.Context, x exchange.Exchange, mode exchange
 		if long {
 			started = time.Now()
 		}
-		err = cl.attemptChecked(ctx, v.Route, x, mode, each)
+		err = cl.attemptWithSpares(ctx, v, x, mode, each)
 		if err == nil || err == fault.ErrStopped {
 			return nil
 		}
@@ -95,7 +95,7 @@ func (cl *Client) stream(ctx context.Context, x exchange.Exchange, mode exchange
 	}
 }
 
-// classify interprets the error of an attempt. rejected reports that another member would return the same error, and
+// classify interprets the error of an attempt. rejected reports that a repetition would return the same error, and
 // unknown that the member may have executed the request.
 func classify(err error) (rejected, unknown bool) {
 	if _, ok := errors.AsType[*remote.NotStartedError](err); ok {

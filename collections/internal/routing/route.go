@@ -2,6 +2,8 @@ package routing
 
 import (
 	"context"
+	"sync/atomic"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/remote"
 )
@@ -10,9 +12,11 @@ import (
 type Route struct {
 	Local   Replica
 	Session *remote.Session
-	// Retired is done once the client has switched to another route or is closed.
+	// Retired is done once the client has given up the route or is closed.
 	Retired context.Context
 	retire  context.CancelFunc
+	// avoidedUntil is set by Router.Avoid.
+	avoidedUntil atomic.Pointer[time.Time]
 }
 
 // fitness orders members by their state.
@@ -62,6 +66,10 @@ func (r *Route) fitness() fitness {
 type View struct {
 	Route   *Route // nil if there is none
 	fitness fitness
+	// Spares are routes to other members, for the writes that the member of Route rejects; see [Router.Avoid].
+	Spares []*Route
+	// SparesSettled reports that the router has looked for spares, so waiting for more is pointless.
+	SparesSettled bool
 	// problem describes why the client is offline. It is nil if the client is online or has not found a member.
 	problem error
 	// Final reports that calls fail with the problem instead of waiting.

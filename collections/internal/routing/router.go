@@ -2,6 +2,7 @@
 //
 // A client uses one member at a time. When that member fails or lags, the router opens sessions to the other members, and
 // switches only to a member that is in a better state. So a false positive does not interrupt calls that have nowhere else to go.
+// Only the writes that a full member rejects go to other members without a switch; see [Router.Avoid].
 package routing
 
 import (
@@ -46,6 +47,8 @@ type Router struct {
 	wake chan struct{}
 	// openTime is the time that the latest search allows for opening a session to its most distant member, in nanoseconds.
 	openTime atomic.Int64
+	// sparesUntil is when the client stops needing spare routes. It is nil before the first call of Avoid.
+	sparesUntil atomic.Pointer[time.Time]
 }
 
 // New returns a router without a member. The caller must call Run.

@@ -76,6 +76,10 @@ type selector struct {
 	// localLagging is whether the local replica was lagging at the latest choice, and returnAt is when its returnDelay ends.
 	localLagging bool
 	returnAt     time.Time
+
+	// spares is View.Spares. sparesSince is when the client first needed them, and zero while it needs none.
+	spares      []*Route
+	sparesSince time.Time
 }
 
 // Run maintains the view until the lifetime of the client ends. It must be called once.
@@ -87,7 +91,7 @@ func (ro *Router) Run() {
 		candidates: make(map[id.PeerID]*candidate), results: make(chan opened),
 	}
 	defer r.stop()
-	var catalogChanged <-chan struct{} // nil while the route is healthy
+	var catalogChanged <-chan struct{} // nil unless the router is searching
 	stopWatching := func() {}
 	defer func() { stopWatching() }()
 	timer := time.NewTimer(time.Hour)
@@ -96,7 +100,9 @@ func (ro *Router) Run() {
 		now := time.Now()
 		timer.Stop()
 		r.choose(now)
-		if r.current.fitness() >= healthy {
+		removed := r.updateSpares(now)
+		isHealthy := r.current.fitness() >= healthy
+		if isHealthy && r.sparesSince.IsZero() {
 			stopWatching()
 			r.endSearch()
 			catalogChanged, stopWatching = nil, func() {}
@@ -107,11 +113,18 @@ func (ro *Router) Run() {
 			if catalogChanged == nil {
 				catalogChanged, stopWatching = disc.Watch()
 			}
-			if r.search(now) {
+			hasEnough := isHealthy && len(r.spares) == maxSpares
+			if hasEnough || r.search(now) || !r.sparesSince.IsZero() { // the timer also detects that the spares have expired
 				timer.Reset(dialStagger)
+			}
+			if isHealthy {
+				r.searchingSince = time.Time{}
 			}
 		}
 		r.publish(now)
+		for _, spare := range removed {
+			spare.retire() // after publish, because the calls on the route must find the new view
+		}
 		select {
 		case o := <-r.results:
 			r.finishAttempt(o)
@@ -336,6 +349,7 @@ func (r *selector) finishAttempt(o opened) {
 // publish replaces the client's view if it has changed.
 func (r *selector) publish(now time.Time) {
 	v := &View{Route: r.current, fitness: r.current.fitness(), Changed: make(chan struct{})}
+	v.Spares, v.SparesSettled = r.spares, r.sparesSettled(now)
 	if r.current != nil && r.current.Health().Deduplicates {
 		r.Deduplicates.Store(true)
 	}
@@ -344,7 +358,8 @@ func (r *selector) publish(now time.Time) {
 		v.problem, v.Final = r.diagnose(now)
 	}
 	old := r.view.Load()
-	if old.Route != v.Route || old.fitness != v.fitness || old.Final != v.Final || fmt.Sprint(old.problem) != fmt.Sprint(v.problem) {
+	sparesChanged := !slices.Equal(old.Spares, v.Spares) || old.SparesSettled != v.SparesSettled
+	if sparesChanged || old.Route != v.Route || old.fitness != v.fitness || old.Final != v.Final || fmt.Sprint(old.problem) != fmt.Sprint(v.problem) {
 		r.view.Store(v)
 		close(old.Changed)
 	}
