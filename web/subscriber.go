@@ -71,6 +71,13 @@ const (
 // heartbeatComment keeps clients and proxies from closing an idle event stream.
 const heartbeatComment = ": still here\n\n"
 
+// These comments enclose the events that bring a new subscriber up to date, if it has asked for heartbeats. The first one notifies
+// the client that the server sends the second one. They are not events, because earlier clients would pass those to the program.
+const (
+	catchingUpComment = ": catching up\n\n"
+	caughtUpComment   = ": caught up\n\n"
+)
+
 // wake signals the subscriber to read its feeds. It never blocks and may be called from any goroutine.
 func (s *subscriber) wake() { chans.Signal(s.wakeup) }
 
@@ -223,12 +230,26 @@ func (s *subscriber) unsubscribeAll() {
 	}
 }
 
-// run sends events until the client disconnects or one of the feeds closes.
-func (s *subscriber) run() error {
+// catchUpAll sends the current contents or the missed changes of all subscriptions.
+func (s *subscriber) catchUpAll() error {
+	if s.heartbeat != 0 {
+		s.buffer(catchingUpComment)
+	}
 	for _, sub := range s.subscriptions {
 		if err := sub.catchUp(sub, 0, true); err != nil {
 			return err
 		}
+	}
+	if s.heartbeat != 0 {
+		s.buffer(caughtUpComment)
+	}
+	return nil
+}
+
+// run sends events until the client disconnects or one of the feeds closes.
+func (s *subscriber) run() error {
+	if err := s.catchUpAll(); err != nil {
+		return err
 	}
 	heartbeat := time.NewTimer(s.commentInterval())
 	defer heartbeat.Stop()

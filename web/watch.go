@@ -9,8 +9,10 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
 )
 
 // collectionWatch runs one Watch on a collection and publishes the changes to all of its subscribers.
@@ -21,6 +23,8 @@ type collectionWatch struct {
 	filter     selection // the keys that the member sends
 	// published is the version of the latest change that the watch has received.
 	published atomic.Uint64
+	// position is the resume position after the latest change that the feeds have received.
+	position atomic.Uint64
 	// replaced estimates the bytes that the received changes have overwritten or removed.
 	replaced atomic.Int64
 
@@ -43,6 +47,11 @@ const (
 	// the whole map. Each watch uses one of the 16,384 calls of the link to a member, and a member of v0.7 or earlier sends all
 	// changes to each.
 	maxFilteredWatches = 32
+	// currentCheckInterval is the interval at which a watch checks whether it has caught up after an outage.
+	currentCheckInterval = 50 * time.Millisecond
+	// maxResetDelay is how long a watch then waits for a reset to start. It may get none, because its client can resume at a
+	// later position than the last change.
+	maxResetDelay = time.Second
 )
 
 var errTooManyFilters = errors.New("too many filtered watches")
@@ -140,6 +149,7 @@ func (s *server) openWatch(k *kind, o *cachedCollection, keys selection, from co
 		o.filters.Add(filters)
 		s.handles.retain(o) // released when the source closes
 		src.impl, w.source = w, src
+		w.position.Store(uint64(from))
 		s.hub.spawn(src, func() {
 			defer s.handles.put(o)
 			defer o.filters.Add(-filters)
@@ -189,14 +199,14 @@ func (w *collectionWatch) run(from collections.Version) {
 		if c.kind == collections.Reset {
 			lost = true // Do not publish the elements; each subscriber reads them at its own pace.
 		}
-		if lost {
-			if c.resume != noPosition {
-				lost = false
-				w.invalidate()
-			}
-			continue
+		switch {
+		case !lost:
+			w.publish(&c, w.positionAfter(&c, previous))
+		case c.resume != noPosition:
+			lost = false
+			w.invalidate()
 		}
-		w.publish(&c, w.positionAfter(&c, previous))
+		w.position.Store(uint64(from))
 	}
 	w.eachFeed((*feed).close)
 }
@@ -254,7 +264,8 @@ func (w *collectionWatch) eachFeed(do func(*feed)) {
 	}
 }
 
-// reportOffline notifies the subscribers whenever the collection goes offline or comes back online.
+// reportOffline notifies the subscribers whenever the collection goes offline or comes back online. The online event follows
+// the changes that the watch has missed during the outage.
 func (w *collectionWatch) reportOffline() {
 	ctx := w.source.ctx
 	for w.collection.When().Offline(ctx) == nil {
@@ -262,8 +273,39 @@ func (w *collectionWatch) reportOffline() {
 		if !w.collection.awaitOnline(ctx) {
 			return
 		}
+		w.awaitCurrent(ctx)
 		w.setOffline("")
 	}
+}
+
+// awaitCurrent waits until the feeds have all changes that were committed before the call. It returns early if a read fails.
+func (w *collectionWatch) awaitCurrent(ctx context.Context) {
+	_, now, err := w.collection.Client.(watchable).Resume(ctx)
+	for start := time.Now(); err == nil && w.isBehind(ctx, now, time.Since(start) < maxResetDelay); {
+		if !backoff.Sleep(ctx, currentCheckInterval) {
+			return
+		}
+	}
+}
+
+// isBehind reports whether the feeds lack a change up to the given version. It asks the member, because a version need not
+// have a change that the watch receives. If the member does not have the changes after w.position, isBehind returns ifUnknown.
+func (w *collectionWatch) isBehind(ctx context.Context, version collections.Version, ifUnknown bool) bool {
+	from := collections.Version(w.position.Load())
+	if from == noPosition { // The watch is receiving a reset.
+		return true
+	}
+	for c, err := range w.changes(ctx, w.filter, from, false) {
+		switch {
+		case err != nil:
+			return false
+		case c.kind == collections.Reset:
+			return ifUnknown
+		case c.kind != progressKind:
+			return c.version <= version
+		}
+	}
+	return false
 }
 
 func (w *collectionWatch) setOffline(reason string) {
