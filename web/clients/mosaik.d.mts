@@ -948,9 +948,10 @@ export class MosaikMap extends Collection {
     /**
      * Create an entry with a lease that the program renews, and return the token that identifies the lease.
      *
-     * The entry is removed 2 s after the lease expires. Count the lease from the start of the call. If the key exists, the
-     * error has the code "aborted". Any process can use the token, which is no fencing token. After an error with the
-     * effect "unknown", an entry without an owner can block the key until it is removed.
+     * The lease lasts from 100 ms to one hour; count it from the start of the call. The entry is removed 2 s after the
+     * lease expires. If the key exists, the error has the code "aborted". Any process can use the token, which is not a
+     * fencing token. After an error with the effect "unknown", an entry without an owner can block the key until it is
+     * removed.
      *
      * @param {any} key @param {any} value @param {number} lease @returns {Promise<string>}
      */
@@ -1146,10 +1147,9 @@ export class Network {
      * encodeURIComponent. After a lost connection, the generator resumes where it stopped, at any server. Only the signal
      * or a permanent error stops it.
      *
-     * Without the option changes, each collection yields "offline" if a lost connection is not replaced within 2 s, and
-     * "online" once it is available again. "online" follows the missed changes, unless the server pauses between them for
-     * a heartbeat, or the client has waited for them for 1 s in total. It can also precede them if the server sends it,
-     * or if the subscription includes a stream. Use a strong read if you need the current state.
+     * Without the option changes, each collection yields "offline" if a lost connection is not replaced within 1.5 s, or
+     * longer on a slow link. It yields "online" after the missed changes. With a server of v0.11 or earlier, "online"
+     * can precede some of them.
      *
      * @param {string | string[]} of @param {FollowOptions} [options]
      */
@@ -1625,6 +1625,12 @@ declare class Link {
      * @param {number} started @param {number} sent @param {number} received
      */
     record(started: number, sent: number, received: number): void;
+    /**
+     * Record a response that the server may have delayed. It can only correct a round trip that is too long. A subscriber
+     * sends no further requests, and its first sample includes the loading of the HTTP client.
+     * @param {number} started
+     */
+    recordWait(started: number): void;
     #private;
 }
 /**

@@ -1,4 +1,4 @@
-// The scenarios of outages_linux_test.go.
+// The scenarios of outages_linux_test.go and availability_linux_test.go.
 import assert from "node:assert/strict";
 import resolver from "node:dns";
 import { connect } from "./mosaik.mjs";
@@ -25,7 +25,9 @@ async function disk() {
 
 async function follow() {
   let ready = false;
-  for await (const { kind, key } of m.follow({ changes: scenario === "follow-changes" })) {
+  let events = m.follow({ changes: scenario === "follow-changes" });
+  if (scenario === "follow-stream") events = connect().follow(["maps/m", "streams/s"]);
+  for await (const { kind, key } of events) {
     ready ||= kind === "ready";
     if (ready) console.log(key ? `${kind} ${key}` : kind);
     if (ready && scenario === "follow-slow") await new Promise((resolve) => setTimeout(resolve, 20));
@@ -48,11 +50,27 @@ async function dns() {
   process.exit(); // Connections are still waiting for the silent name server.
 }
 
+async function exit() {
+  // An unreferenced timer does not fire in a script that exits in time. This keeps that true on a busy host.
+  const { setTimeout } = globalThis;
+  globalThis.setTimeout = (...args) => {
+    const timer = setTimeout(...args);
+    return Object.assign(timer, { unref: () => clearTimeout(timer) });
+  };
+  resolver.lookup = (host) => {
+    console.error(`the client looked up ${host}`);
+    process.exit(1);
+  };
+  equal(await m.get(name), 1);
+}
+
 async function detached() {
   const token = await m.putLeased(name, "a", 2000);
   const other = connect(urls[2]).map("m");
   await other.extendLease(token, 60_000);
   await other.updateLeased(token, "b");
+  await fails("invalid_argument", "none", "lease", () => m.extendLease(token, 7_200_000));
+  await fails("invalid_argument", "none", "lease", () => m.putLeased(name + " zero", 1, 0));
   await fails("aborted", "none", "", () => m.putLeased(name, "c", 2000));
   const abandoned = await m.putLeased(name + " abandoned", 1, 2000);
   await waitUntil(async () => (await m.get(name + " abandoned")) === undefined);
@@ -64,4 +82,4 @@ async function detached() {
   await fails("aborted", "none", "", () => m.releaseLease(token));
 }
 
-await { disk, follow, dns, detached }[scenario.split("-")[0]]();
+await { disk, follow, dns, exit, detached }[scenario.split("-")[0]]();

@@ -1,4 +1,4 @@
-"""The scenarios of outages_linux_test.go."""
+"""The scenarios of outages_linux_test.go and availability_linux_test.go."""
 
 import os
 import socket
@@ -31,7 +31,10 @@ def disk() -> None:
 
 def follow() -> None:
     ready = False
-    for event in m.follow(changes=scenario == "follow-changes"):
+    events = m.follow(changes=scenario == "follow-changes")
+    if scenario == "follow-stream":
+        events = mosaik.connect().follow("maps/m", "streams/s")
+    for event in events:
         ready = ready or event.kind == "ready"
         if ready:
             print(event.kind, *filter(None, [event.key]))
@@ -64,6 +67,8 @@ def detached() -> None:
     other = mosaik.connect(urls[2]).map("m")
     other.extend_lease(token, 60)
     other.update_leased(token, "b")
+    fails("invalid_argument", "none", "lease", lambda: m.extend_lease(token, 7200))
+    fails("invalid_argument", "none", "lease", lambda: m.put_leased(name + " zero", 1, 0))
     fails("aborted", "none", "", lambda: m.put_leased(name, "c", 2))
     abandoned = m.put_leased(name + " abandoned", 1, 2)
     wait_until(lambda: m.get(name + " abandoned") is None)

@@ -367,6 +367,7 @@ export class Attempts {
     server.id = responder || server.id;
     if (!wait && (result.status < 300 || result.status === 404))
       this.#cluster.link.record(attempt.started, this.#size, attempt.downloaded);
+    else if (stream && result.status === 200) this.#cluster.link.recordWait(attempt.started);
     if (result.status >= 300) {
       return this.#failed(attempt, responder, this.#responseError(result), result.replicated);
     }
@@ -415,6 +416,11 @@ export class Attempts {
   /** Return the error of a response, and record whether it found the collection. @param {{status: number, body?: any}} response */
   #responseError({ status, body }) {
     const { reached } = this.#cluster;
+    if (status === 404 && String(body?.message).startsWith("unknown path "))
+      body = {
+        ...body,
+        message: `the server does not support this operation, and may need an upgrade: ${body.message}`,
+      };
     const error = new MosaikError(status, body);
     if (error.code === "aborted" || isMissing(error)) reached.add(this.#request);
     else if (mayBeOutage(error) && reached.has(this.#request)) error.code = "unavailable";

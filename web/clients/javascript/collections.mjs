@@ -139,15 +139,16 @@ export class MosaikMap extends Collection {
   /**
    * Create an entry with a lease that the program renews, and return the token that identifies the lease.
    *
-   * The entry is removed 2 s after the lease expires. Count the lease from the start of the call. If the key exists, the
-   * error has the code "aborted". Any process can use the token, which is no fencing token. After an error with the
-   * effect "unknown", an entry without an owner can block the key until it is removed.
+   * The lease lasts from 100 ms to one hour; count it from the start of the call. The entry is removed 2 s after the
+   * lease expires. If the key exists, the error has the code "aborted". Any process can use the token, which is not a
+   * fencing token. After an error with the effect "unknown", an entry without an owner can block the key until it is
+   * removed.
    *
    * @param {any} key @param {any} value @param {number} lease @returns {Promise<string>}
    */
   async putLeased(key, value, lease) {
     const release = (/** @type {{id: string}} */ { id }) => this.releaseLease(id);
-    const [path, query] = [this._path + "/ephemeral", { key, lease }];
+    const [path, query] = [this._path + "/ephemeral", { key, lease: checkedLease(lease) }];
     return (await this._transport.claim(path, query, performance.now(), release, undefined, { body: value })).grant.id;
   }
 
@@ -169,7 +170,8 @@ export class MosaikMap extends Collection {
    * @param {string} token @param {number} lease
    */
   async extendLease(token, lease) {
-    await this._write("POST", `/leases/${quoted(token)}/extend`, { query: { lease }, delivery: "repeatable" });
+    const query = { lease: checkedLease(lease) };
+    await this._write("POST", `/leases/${quoted(token)}/extend`, { query, delivery: "repeatable" });
   }
 
   /** Remove an entry from putLeased. If the lease has already ended, the error has the code "aborted". @param {string} token */
@@ -432,4 +434,10 @@ export class Stream {
       else if (kind === "offline") console.warn(`waiting for the stream ${this.name}: ${why}`);
     }
   }
+}
+
+/** Reject a lease that the server would silently replace with its default or its maximum. @param {number} lease */
+function checkedLease(lease) {
+  if (lease >= 100 && lease <= 3_600_000) return lease;
+  throw invalid("lease", `lease must be from 100 to 3600000 ms, not ${lease}`);
 }

@@ -10,10 +10,10 @@ import { Backoff, onAbort, sleep, watchdog } from "./timing.mjs";
 
 const legacySilence = 75_000; // earlier releases send a heartbeat every 25 s
 const maxReconnects = 20; // to reach a certain server through a load balancer
-const maxFailover = 2000; // without a connection, after which a subscription is offline
+const maxFailover = 1500; // without a connection, after which a subscription is offline, unless the link is slow
 const minReconnectTime = 100;
 const maxElection = 500; // how long an "offline" from a server is held back, because "online" may follow
-const catchUpTime = 1000; // of waiting for events, after which a connection without heartbeats counts as current
+const catchUpTime = 1000; // of waiting for events, after which a connection to an earlier release counts as current
 const acceptEvents = { Accept: "text/event-stream" };
 
 /**
@@ -39,7 +39,7 @@ const acceptEvents = { Accept: "text/event-stream" };
 /**
  * Yield the fields of each server-sent event, and close the connection at the end.
  * @param {APIResponse} response @param {number} silence after which the connection counts as lost
- * @param {AbortSignal} [signal] @param {boolean} [comments] a heartbeat is an event that has a field without a name
+ * @param {AbortSignal} [signal] @param {boolean} [comments] a comment is an event that has a field without a name
  * @returns {AsyncGenerator<Record<string, string>, void, void>}
  */
 async function* readEvents({ http, attempt: { controller } }, silence, signal, comments = false) {
@@ -96,29 +96,30 @@ async function reconnect(transport, request, { attempt: { server }, http }) {
  * Only the previous server has the items that a subscriber of a stream misses. So the subscriber returns to a server
  * that has ended the response, which a server does when the token expires.
  * @param {Transport} transport @param {string} path @param {Record<string, any>} query @param {AbortSignal} [signal]
- * @param {boolean} [outages] adds the kinds "unreachable", which reports that a lost connection was not replaced in
- *   time, and "idle", which reports that the server has no further events to send
+ * @param {Availability} [outages] adds the kinds "unreachable", which reports that a lost connection was not replaced in
+ *   time, and "comment", which has the text of a comment
  * @returns {AsyncGenerator<any, void, void>}
  */
-export async function* resumableEvents(transport, path, query, signal, outages = false) {
+export async function* resumableEvents(transport, path, query, signal, outages) {
   const { cluster } = transport;
   /** @type {Record<string, string>} */
   const headers = { ...acceptEvents };
   const request = { method: "GET", path, query, headers, wait: 1000, heartbeat: true, stream: true, signal };
   const hasStreams = [query.of ?? []].flat().some((of) => of.startsWith("streams/"));
-  /** Record the ID of an event, and return its data. @param {Record<string, string>} fields */
-  const parse = ({ id, data }) => {
+  /** Record the ID of an event, and return its data or its comment. @param {Record<string, string>} fields */
+  const parse = ({ id, data, "": text }) => {
     if (id) headers["Last-Event-ID"] = id;
-    return data ? decoded(data) : undefined; // A heartbeat may have only an ID.
+    if (data) return decoded(data);
+    return text === undefined ? undefined : { of: "", kind: "comment", text }; // A heartbeat may have only an ID.
   };
   /** @type {APIResponse | undefined} */
   let ended;
-  let reportAt = Infinity; // when to yield "unreachable"
   for (let backoff = new Backoff(1); !signal?.aborted;) {
     const previous = ended;
     ended = undefined;
     /** @type {APIResponse} */
     let response;
+    const reportAt = outages?.reportAt ?? Infinity;
     const timeout = reportAt < Infinity ? Math.max(reportAt - performance.now(), minReconnectTime) : undefined;
     try {
       const limited = { ...request, timeout };
@@ -127,9 +128,9 @@ export async function* resumableEvents(transport, path, query, signal, outages =
       if (signal?.aborted) return;
       if (!isTemporary(e)) throw e;
       const why = /** @type {Error} */ (e).message;
-      if (reportAt < Infinity) yield { kind: "unreachable", why };
-      reportAt = Infinity;
-      await sleep(backoff.delay(why), signal);
+      const remaining = reportAt - performance.now();
+      if (remaining <= 0) yield { kind: "unreachable", why };
+      else await sleep(Math.min(backoff.delay(why), remaining), signal);
       continue;
     }
     const { server, controller } = response.attempt;
@@ -139,13 +140,11 @@ export async function* resumableEvents(transport, path, query, signal, outages =
     let reason = `${server.url} closed the connection`;
     try {
       if (heartbeats) yield { kind: "connected" };
-      if (heartbeats && outages && hasStreams) yield { kind: "idle" }; // latestEvents hides the heartbeats.
-      const events = readEvents(response, silence, signal, outages);
+      const events = readEvents(response, silence, signal, outages !== undefined);
       for await (const fields of events) {
         const event = parse(fields);
         if (hasStreams && event?.slot) yield* latestEvents(event, events, parse, controller, signal);
         else if (event) yield event;
-        else if ("" in fields) yield { kind: "idle" };
       }
       if (hasStreams && (!previous || performance.now() > connected + 1000)) ended = response;
     } catch (e) {
@@ -154,8 +153,9 @@ export async function* resumableEvents(transport, path, query, signal, outages =
       controller.abort();
     }
     if (signal?.aborted) return;
-    // A timeout on a slow link would lose the items that only the previous server has.
-    if (outages && heartbeats) reportAt = performance.now() + maxFailover + (ended ? cluster.link.allowance() : 0);
+    const allowance = cluster.link.allowance();
+    // After an end, a timeout would lose the items that only the previous server has.
+    if (heartbeats) outages?.lost(ended ? maxSilence + allowance : Math.max(maxFailover, allowance));
     if (cluster.servers[cluster.current] === server) {
       cluster.current = (cluster.current + 1) % cluster.servers.length;
       cluster.respondedAt = -Infinity;
@@ -167,6 +167,7 @@ export async function* resumableEvents(transport, path, query, signal, outages =
 
 /** Adds the "offline" and "online" events of collections that no server can send, and hides short elections. */
 class Availability {
+  reportAt = Infinity; // when the failover in progress counts as an outage
   #reported; // go offline when no server is reachable
   /** @type {Set<string>} collections whose latest event was "offline" */
   #offline = new Set();
@@ -176,51 +177,66 @@ class Availability {
   #loading = new Set();
   /** @type {Map<string, {due: number, why?: string}>} by collection, the "offline" that is held back */
   #held = new Map();
-  #hasStreams;
-  #hasHeartbeats = false; // "idle" arrives regularly, so an event can be held back
-  #waited = 0; // for the events of the current connection; excludes the time spent in the caller
+  #hasHeartbeats = false; // items arrive regularly, so an event can be held back
+  #isExact = false; // the server reports when the subscriber has caught up; earlier releases do not
+  #waited = 0; // for the events of the current catch-up; excludes the time spent in the caller
   #waitingSince = 0;
 
   /** @param {string[]} of @param {boolean} changes */
   constructor(of, changes) {
     this.collections = of.filter((path) => path !== "status" && !path.startsWith("streams/"));
     this.#reported = changes ? [] : this.collections;
-    this.#hasStreams = of.some((path) => path.startsWith("streams/"));
   }
 
-  /** Yield the events for an item of resumableEvents. @param {Event} event @returns {Generator<Event, void, void>} */
+  /**
+   * Allow some time to replace a lost connection. A connection without a quorum does not restart it.
+   * @param {number} failover
+   */
+  lost(failover) {
+    this.reportAt = Math.min(this.reportAt, performance.now() + failover);
+  }
+
+  /**
+   * Yield the events for an item of resumableEvents.
+   * @param {Event & {text?: string}} event @returns {Generator<Event, void, void>}
+   */
   *events(event) {
-    const { kind, of, why } = event;
+    const { kind, of, why, text } = event;
     this.#waited += performance.now() - this.#waitingSince;
     if (kind === "connected") {
       [this.#recovering, this.#waited] = [new Set(this.#offline), 0];
       this.#held.clear();
-      this.#hasHeartbeats = !this.#hasStreams;
+      [this.#hasHeartbeats, this.#isExact] = [true, false];
+    } else if (text === "catching up") {
+      this.#isExact = true;
     } else if (kind === "unreachable") {
+      this.reportAt = Infinity;
       this.#recovering.clear();
       for (const path of [...this.#reported, ...this.#held.keys()]) this.#held.set(path, { due: 0, why });
-    } else if (kind === "offline" && !of.startsWith("streams/")) {
-      this.#recovering.delete(of);
-      if (!this.#held.has(of))
-        this.#held.set(of, { due: this.#hasHeartbeats ? performance.now() + maxElection : 0, why });
-    } else if (kind === "online" && this.#held.has(of) && !this.#offline.has(of)) {
-      this.#held.delete(of);
-    } else if (kind !== "idle") {
-      if (kind === "reset") this.#loading.add(of);
-      else if (kind === "ready") this.#loading.delete(of);
-      else if (kind === "online") {
-        this.#offline.delete(of);
+    } else {
+      if (kind === "offline" && this.collections.includes(of)) {
+        const due = this.#hasHeartbeats ? Math.min(performance.now() + maxElection, this.reportAt) : 0;
         this.#recovering.delete(of);
+        if (!this.#held.has(of)) this.#held.set(of, { due, why });
+      } else if (kind === "online" && this.collections.includes(of)) {
         this.#held.delete(of);
+        if (this.#offline.has(of)) {
+          this.#recovering.add(of);
+          this.#waited = 0;
+        }
+      } else if (kind !== "comment") {
+        if (kind === "reset") this.#loading.add(of);
+        else if (kind === "ready") this.#loading.delete(of);
+        yield event;
       }
-      yield event;
+      if (this.#held.size === 0) this.reportAt = Infinity;
     }
     for (const [path, { due, why }] of this.#held) {
       if (this.#offline.has(path) || performance.now() < due) continue;
       this.#offline.add(path);
       yield { of: path, kind: "offline", why };
     }
-    const current = kind === "idle" || this.#waited >= catchUpTime;
+    const current = this.#recovering.size > 0 && this.#isCurrent(event);
     for (const path of this.#recovering) {
       if (!current || this.#loading.has(path)) continue;
       this.#recovering.delete(path);
@@ -228,6 +244,13 @@ class Availability {
       yield { of: path, kind: "online" };
     }
     this.#waitingSince = performance.now();
+  }
+
+  /** Report whether an item shows that the missed changes have arrived. @param {Event & {text?: string}} event */
+  #isCurrent({ kind, of, text }) {
+    if (this.#isExact || !this.#hasHeartbeats)
+      return text === "caught up" || (kind === "online" && this.#recovering.has(of));
+    return kind === "comment" || this.#waited >= catchUpTime;
   }
 }
 
@@ -239,7 +262,7 @@ class Availability {
 export async function* subscribe(transport, of, { changes = false, signal, ...unknown } = {}) {
   warnUnknownOptions("follow", unknown);
   const availability = new Availability(of, changes);
-  const outages = availability.collections.length > 0;
+  const outages = availability.collections.length > 0 ? availability : undefined;
   for await (const item of resumableEvents(transport, "follow", { of, changes }, signal, outages)) {
     for (const event of availability.events(item)) yield event;
   }

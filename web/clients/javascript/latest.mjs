@@ -48,7 +48,7 @@ class UnreadEvents {
  * Yield first and the remaining events. Read ahead, so that items are replaced instead of aging in the socket. If the
  * connection fails, throw its error after the unread events, because the next connection resumes after them.
  * @param {any} first @param {AsyncIterable<Record<string, string>>} rest the fields of the remaining events
- * @param {(fields: Record<string, string>) => any} parse returns undefined for an event without data
+ * @param {(fields: Record<string, string>) => any} parse returns undefined for an event to skip
  * @param {AbortController} connection @param {AbortSignal} [signal] @returns {AsyncGenerator<any, void, void>}
  */
 export async function* latestEvents(first, rest, parse, connection, signal) {
@@ -64,7 +64,7 @@ export async function* latestEvents(first, rest, parse, connection, signal) {
   const readAhead = async () => {
     for await (const fields of rest) {
       const event = parse(fields);
-      if (event) unread.put(event, fields.data.length);
+      if (event) unread.put(event, fields.data?.length ?? 0);
       wake();
       while (unread.isFull() && !ended) await changed();
     }

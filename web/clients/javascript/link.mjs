@@ -57,4 +57,13 @@ export class Link {
       this.#sampledAt = now;
     }
   }
+
+  /**
+   * Record a response that the server may have delayed. It can only correct a round trip that is too long. A subscriber
+   * sends no further requests, and its first sample includes the loading of the HTTP client.
+   * @param {number} started
+   */
+  recordWait(started) {
+    if (performance.now() - started < this.roundTrip()) this.record(started, 0, 0);
+  }
 }

@@ -229,10 +229,9 @@ export class Network {
    * encodeURIComponent. After a lost connection, the generator resumes where it stopped, at any server. Only the signal
    * or a permanent error stops it.
    *
-   * Without the option changes, each collection yields "offline" if a lost connection is not replaced within 2 s, and
-   * "online" once it is available again. "online" follows the missed changes, unless the server pauses between them for
-   * a heartbeat, or the client has waited for them for 1 s in total. It can also precede them if the server sends it,
-   * or if the subscription includes a stream. Use a strong read if you need the current state.
+   * Without the option changes, each collection yields "offline" if a lost connection is not replaced within 1.5 s, or
+   * longer on a slow link. It yields "online" after the missed changes. With a server of v0.11 or earlier, "online"
+   * can precede some of them.
    *
    * @param {string | string[]} of @param {FollowOptions} [options]
    */

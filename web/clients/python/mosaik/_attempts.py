@@ -416,6 +416,8 @@ class Attempts:
         exchange.server.id = exchange.headers.get("mosaik-server", exchange.server.id)
         if not self._request.wait and (status < 300 or status == 404):
             self._cluster.link.record(attempt.started, len(self._request.body), len(exchange.body))
+        elif self._request.stream and status == 200:
+            self._cluster.link.record_wait(attempt.started)
         if status >= 300:
             self._failed(attempt, self._response_error(status, value))
             return None

@@ -213,10 +213,9 @@ class Network:
         paths must be percent-encoded. After a lost connection, the iterator resumes where it stopped, at any server.
         Only a permanent error stops it.
 
-        Unless changes=True, each collection yields "offline" if a lost connection is not replaced within 2 seconds, and
-        "online" once it is available again. "online" follows the missed changes, unless the server pauses between them
-        for a heartbeat, or the client has waited for them for 1 second in total. It can also precede them if the server
-        sends it, or if the subscription includes a stream. Use a strong read if you need the current state.
+        Unless changes=True, each collection yields "offline" if a lost connection is not replaced within 1.5 seconds,
+        or longer on a slow link. It yields "online" after the missed changes. With a server of v0.11 or earlier,
+        "online" can precede some of them.
         """
         return iterate_blocking(self._core.follow(*of, changes=changes))
 

@@ -57,8 +57,9 @@ class Map(Collection[AsyncMap]):
     def put_leased(self, key: Any, value: Any, lease: float) -> str:
         """Create an entry with a lease that the program renews, and return the token that identifies the lease.
 
-        The entry is removed 2 seconds after the lease expires. Count the lease from the start of the call. If the key
-        exists, an Error with the code "aborted" is raised. Any process can use the token, which is no fencing token.
+        The lease lasts from 0.1 to 3600 seconds; count it from the start of the call. The entry is removed 2 seconds
+        after the lease expires. If the key exists, an Error with the code "aborted" is raised. Any process can use the
+        token, which is not a fencing token.
         After an Error with the effect "unknown", an entry without an owner can block the key until it is removed.
         """
         return run_blocking(self._core.put_leased(key, value, lease))

@@ -68,6 +68,13 @@ class AsyncCollection:
         return subscribe(self._transport, [self._path], changes)
 
 
+def _checked_lease(lease: float) -> float:
+    """Reject a lease that the server would silently replace with its default or its maximum."""
+    if not 0.1 <= lease <= 3600:
+        raise Error("invalid_argument", f"lease must be from 0.1 to 3600 seconds, not {lease}", field="lease")
+    return lease
+
+
 def _lease_path(token: str, action: str) -> str:
     return f"/leases/{quoted(token)}/{action}"
 
@@ -87,7 +94,7 @@ class AsyncMap(AsyncCollection):
         return AsyncEntryLease(self._transport, self.name, self._path, query, wait, kind, encoded(value))
 
     async def put_leased(self, key: Any, value: Any, lease: float) -> str:
-        transport, query = self._transport, parameters(key=key_string(key), lease=lease)
+        transport, query = self._transport, parameters(key=key_string(key), lease=_checked_lease(lease))
 
         async def release(grant: Mapping[str, Any]) -> None:
             path = self._path + _lease_path(grant["id"], "release")
@@ -101,8 +108,8 @@ class AsyncMap(AsyncCollection):
         await self._write("POST", _lease_path(token, "update"), encoded(value))
 
     async def extend_lease(self, token: str, lease: float) -> None:
-        path = self._path + _lease_path(token, "extend")
-        await self._transport.ask(Request("POST", path, parameters(lease=lease), delivery=Delivery.REPEATABLE))
+        path, query = self._path + _lease_path(token, "extend"), parameters(lease=_checked_lease(lease))
+        await self._transport.ask(Request("POST", path, query, delivery=Delivery.REPEATABLE))
 
     async def release_lease(self, token: str) -> None:
         await self._write("POST", _lease_path(token, "release"))

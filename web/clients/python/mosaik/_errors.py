@@ -101,6 +101,8 @@ def response_error(status: int, body: Any) -> Error:
     """Return the error that a response describes. The response may come from a proxy."""
     body = body if isinstance(body, dict) else {}
     message = body.get("message") or f"the server responded with HTTP status {status}"
+    if status == 404 and str(message).startswith("unknown path "):
+        message = f"the server does not support this operation, and may need an upgrade: {message}"
     effect = body.get("effect") or ("none" if status < 500 else "unknown")
     code = body.get("code", "unavailable" if status in (502, 503, 504) else "unknown")
     kinds = {"log_full": LogFullError, "already_finished": AlreadyFinishedError, "step_reused": StepReusedError}

@@ -21,9 +21,9 @@ from ._transport import Transport
 _LEGACY_SILENCE = 75.0  # seconds; earlier releases send a heartbeat every 25
 _MAX_RECONNECTS = 20  # to reach a certain server through a load balancer
 _MIN_READ_AHEAD, _MAX_READ_AHEAD = 0.01, 1.0  # seconds; see _latest_events
-_MAX_FAILOVER = 2.0  # seconds without a connection after which a subscription is offline
+_MAX_FAILOVER = 1.5  # seconds without a connection after which a subscription is offline, unless the link is slow
 _MAX_ELECTION = 0.5  # seconds for which an "offline" from a server is held back, because "online" may follow
-_CATCH_UP_TIME = 1.0  # seconds of waiting for events after which a connection without heartbeats counts as current
+_CATCH_UP_TIME = 1.0  # seconds of waiting for events after which a connection to an earlier release counts as current
 _ACCEPT_EVENTS = {"Accept": "text/event-stream"}
 
 
@@ -53,13 +53,21 @@ def _event(data: Mapping[str, Any]) -> Event:
     return Event(**{**known, "sender": data.get("from", "")})
 
 
+def _parse(fields: Mapping[str, str]) -> dict[str, Any] | None:
+    """Return the data of an event, an item of the kind "comment", or None for a heartbeat that has only an ID."""
+    if "data" in fields:
+        data: dict[str, Any] = json.loads(fields["data"])
+        return data
+    return {"of": "", "kind": "comment", "text": fields[""]} if "" in fields else None
+
+
 class _EventReader:
     """Parses the server-sent events of a response."""
 
     def __init__(
         self, runtime: Runtime, response: Response, max_silence: float, stop: Flag | None = None, comments: bool = False
     ) -> None:
-        """With comments, a heartbeat is an event that has a field without a name."""
+        """With comments, a comment is an event that has a field without a name."""
         self._comments = comments
         self._runtime, self._exchange, self._max_silence, self._stop = runtime, response.exchange, max_silence, stop
         self._fields: dict[str, str] = {}  # of the incomplete event
@@ -117,8 +125,8 @@ async def _latest_events(reader: _EventReader, first: dict[str, Any]) -> AsyncGe
 
     async def read(wait: bool) -> bool:
         fields = await reader.next(wait)
-        if fields and "data" in fields:
-            unread.put(json.loads(fields["data"]), len(fields["data"]))
+        if fields and (data := _parse(fields)):
+            unread.put(data, len(fields.get("data", "")))
         return fields is not None
 
     yield first
@@ -165,13 +173,16 @@ async def _reconnect(transport: Transport, request: Request, previous: Exchange)
 
 
 async def resumable_events(
-    transport: Transport, path: str, query: dict[str, Any], stop: Flag | None = None, outages: bool = False
+    transport: Transport,
+    path: str,
+    query: dict[str, Any],
+    stop: Flag | None = None,
+    outages: _Availability | None = None,
 ) -> AsyncGenerator[dict[str, Any], None]:
     """Yield the data of a stream's events, and resume at the next server whenever the connection is lost.
 
     A connection to a server that has confirmed its quorum starts with an event of the kind "connected". With outages,
-    "unreachable" reports that a lost connection was not replaced in time, and "idle" reports that the server has no
-    further events to send.
+    "unreachable" reports that a lost connection was not replaced in time, and "comment" has the text of a comment.
 
     Only the previous server has the items that a subscriber of a stream misses. So the subscriber returns to a server
     that has ended the response, which a server does when the token expires.
@@ -179,9 +190,9 @@ async def resumable_events(
     cluster, headers, backoff = transport.cluster, dict(_ACCEPT_EVENTS), Backoff(immediate=1)
     has_streams = any(of.startswith("streams/") for of in query.get("of", ()))
     ended: Exchange | None = None
-    report_at = math.inf  # when to yield "unreachable"
     while True:
         previous, ended = ended, None
+        report_at = outages.report_at if outages else math.inf
         request = Request("GET", path, query, headers=headers, wait=1, heartbeat=True, stream=True, stop=stop)
         if report_at < math.inf:
             request.timeout = max(report_at - time.monotonic(), POLL_INTERVAL)
@@ -190,26 +201,23 @@ async def resumable_events(
         except Error as e:
             if not is_temporary(e):
                 raise
-            if report_at < math.inf:
-                report_at = math.inf
+            remaining = report_at - time.monotonic()
+            if remaining <= 0:
                 yield {"kind": "unreachable", "why": str(e)}
-            await transport.runtime.sleep(backoff.delay(e))
+            else:
+                await transport.runtime.sleep(min(backoff.delay(e), remaining))
             continue
         server, connected = response.exchange.server, time.monotonic()
         heartbeats = "mosaik-heartbeat" in response.exchange.headers
         silence = MAX_SILENCE + cluster.link.allowance() if heartbeats else _LEGACY_SILENCE
-        reader = _EventReader(transport.runtime, response, silence, stop, comments=outages)
+        reader = _EventReader(transport.runtime, response, silence, stop, comments=outages is not None)
         try:
             if heartbeats:
                 yield {"kind": "connected"}
-                if outages and has_streams:  # _latest_events hides the heartbeats.
-                    yield {"kind": "idle"}
             while fields := await reader.next():
-                if "data" not in fields:  # A heartbeat may have only an ID.
-                    if "" in fields:
-                        yield {"kind": "idle"}
+                data = _parse(fields)
+                if not data:
                     continue
-                data = json.loads(fields["data"])
                 if has_streams and "slot" in data:
                     async with closing(_latest_events(reader, data)) as events:
                         async for event in events:
@@ -224,9 +232,9 @@ async def resumable_events(
         finally:
             response.exchange.close()
         if outages and heartbeats:
-            report_at = time.monotonic() + _MAX_FAILOVER
-            if ended:  # A timeout on a slow link would lose the items that only that server has.
-                report_at += cluster.link.allowance()
+            allowance = cluster.link.allowance()
+            # After an end, a timeout would lose the items that only that server has.
+            outages.lost(MAX_SILENCE + allowance if ended else max(_MAX_FAILOVER, allowance))
         if reader.last_id:
             headers["Last-Event-ID"] = reader.last_id
         if cluster.servers[cluster.current] is server:
@@ -241,15 +249,20 @@ class _Availability:
 
     def __init__(self, of: Sequence[str], changes: bool) -> None:
         self.collections = [path for path in of if path != "status" and not path.startswith("streams/")]
+        self.report_at = math.inf  # when the failover in progress counts as an outage
         self._reported = [] if changes else self.collections  # go offline when no server is reachable
-        self._has_streams = any(path.startswith("streams/") for path in of)
-        self._has_heartbeats = False  # "idle" arrives regularly, so an event can be held back
+        self._has_heartbeats = False  # items arrive regularly, so an event can be held back
+        self._is_exact = False  # the server reports when the subscriber has caught up; earlier releases do not
         self._held: dict[str, tuple[float, str]] = {}  # by collection, when its "offline" is due, and the reason
         self._offline: set[str] = set()  # collections whose latest event was "offline"
         self._recovering: set[str] = set()  # those of them that are catching up on the current connection
         self._loading: set[str] = set()  # collections between "reset" and "ready"
-        self._waited = 0.0  # for the events of the current connection; excludes the time spent in the caller
+        self._waited = 0.0  # for the events of the current catch-up; excludes the time spent in the caller
         self._waiting_since = 0.0
+
+    def lost(self, failover: float) -> None:
+        """Allow some seconds to replace a lost connection. A connection without a quorum does not restart them."""
+        self.report_at = min(self.report_at, time.monotonic() + failover)
 
     def events(self, data: Mapping[str, Any]) -> Iterator[Event]:
         """Yield the events for an item of resumable_events."""
@@ -257,42 +270,55 @@ class _Availability:
         self._waited += time.monotonic() - self._waiting_since
         if kind == "connected":
             self._recovering, self._waited = set(self._offline), 0.0
-            self._held, self._has_heartbeats = {}, not self._has_streams
+            self._held, self._has_heartbeats, self._is_exact = {}, True, False
+        elif data.get("text") == "catching up":
+            self._is_exact = True
         elif kind == "unreachable":
+            self.report_at = math.inf
             self._recovering.clear()
             for path in [*self._reported, *self._held]:
                 self._held[path] = (0, data["why"])
-        elif kind == "offline" and not path.startswith("streams/"):
-            self._recovering.discard(path)
-            self._held.setdefault(path, (time.monotonic() + _MAX_ELECTION if self._has_heartbeats else 0, data["why"]))
-        elif kind == "online" and path in self._held and path not in self._offline:
-            del self._held[path]
-        elif kind != "idle":
-            if kind == "reset":
-                self._loading.add(path)
-            elif kind == "ready":
-                self._loading.discard(path)
-            elif kind == "online":
-                self._offline.discard(path)
+        else:
+            if kind == "offline" and path in self.collections:
+                due = min(time.monotonic() + _MAX_ELECTION, self.report_at) if self._has_heartbeats else 0
                 self._recovering.discard(path)
+                self._held.setdefault(path, (due, data["why"]))
+            elif kind == "online" and path in self.collections:
                 self._held.pop(path, None)
-            yield _event(data)
+                if path in self._offline:
+                    self._recovering.add(path)
+                    self._waited = 0.0
+            elif kind != "comment":
+                if kind == "reset":
+                    self._loading.add(path)
+                elif kind == "ready":
+                    self._loading.discard(path)
+                yield _event(data)
+            if not self._held:
+                self.report_at = math.inf
         for path, (due, why) in list(self._held.items()):
             if path not in self._offline and time.monotonic() >= due:
                 self._offline.add(path)
                 yield Event(path, "offline", why=why)
-        if self._recovering and (kind == "idle" or self._waited >= _CATCH_UP_TIME):
+        if self._recovering and self._is_current(data):
             for path in sorted(self._recovering - self._loading):
                 self._recovering.remove(path)
                 self._offline.remove(path)
                 yield Event(path, "online")
         self._waiting_since = time.monotonic()
 
+    def _is_current(self, data: Mapping[str, Any]) -> bool:
+        """Report whether an item shows that the missed changes have arrived."""
+        if self._is_exact or not self._has_heartbeats:
+            return data.get("text") == "caught up" or (data["kind"] == "online" and data["of"] in self._recovering)
+        return data["kind"] == "comment" or self._waited >= _CATCH_UP_TIME
+
 
 async def subscribe(transport: Transport, of: Sequence[str], changes: bool) -> AsyncGenerator[Event, None]:
     """Yield the events of the paths. See Network.follow."""
     availability, query = _Availability(of, changes), {**parameters(changes=changes), "of": of}
-    async with closing(resumable_events(transport, "follow", query, outages=bool(availability.collections))) as events:
+    outages = availability if availability.collections else None
+    async with closing(resumable_events(transport, "follow", query, outages=outages)) as events:
         async for data in events:
             for event in availability.events(data):
                 yield event

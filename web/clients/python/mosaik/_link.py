@@ -52,3 +52,11 @@ class Link:
             sample = elapsed if self._round_trips else elapsed / 2  # The first exchange also had to connect.
             self._round_trips, self._sampled_at = [*self._round_trips[-2:], sample], now
             self._was_near = self._was_near or elapsed <= _DISTANT_ROUND_TRIP
+
+    def record_wait(self, started: float) -> None:
+        """Record a response that the server may have delayed. It can only correct a round trip that is too long.
+
+        A subscriber sends no further requests, and its first sample includes the start of the program.
+        """
+        if time.monotonic() - started < self.round_trip():
+            self.record(started, 0, 0)
