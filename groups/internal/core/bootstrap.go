@@ -83,7 +83,7 @@ func (b *bootstrapper) startBallot() {
 func (b *bootstrapper) expected() int {
 	n := b.r.joiner.initialPolicy.Expect
 	for _, p := range b.peers {
-		if p.up && p.hello != nil && p.hello.HistoryID.IsZero() {
+		if p.unjoined() {
 			n = max(n, p.hello.Expect)
 		}
 	}
@@ -221,7 +221,7 @@ func (b *bootstrapper) onAccepted(from id.PeerID, m *wire.Accepted) {
 		}
 	}
 	b.onFounded(b.cfg.Self, &wire.Founded{Value: ancestry})
-	if b.rn != nil {
+	if b.inHistory() {
 		b.rn.Campaign()
 	}
 }
@@ -315,7 +315,7 @@ func (b *bootstrapper) releaseVote() bool {
 		f := &v.Founders[i]
 		p := b.peers[f.Peer]
 		switch {
-		case p != nil && p.up && p.hello != nil && p.hello.Nonce == f.Nonce && !(v.Seeded() && p.hello.HistoryID.IsZero()):
+		case p.introduced() && p.hello.Nonce == f.Nonce && !(v.Seeded() && p.hello.HistoryID.IsZero()):
 			b.vote.lastSeen = b.now
 		case v.Seeded() && b.now >= lost:
 			b.markDead(f.ID)
@@ -324,7 +324,7 @@ func (b *bootstrapper) releaseVote() bool {
 		case f.Peer == b.cfg.Self && f.Nonce != b.cfg.BootNonce:
 			b.markDead(f.ID)
 		// The bond must be newer than the vote, because an older bond may lead to an earlier run of the voter's node.
-		case p != nil && p.up && p.upSince > b.vote.at && p.hello != nil && p.hello.Nonce != f.Nonce:
+		case p.isUp() && p.upSince > b.vote.at && p.introduced() && p.hello.Nonce != f.Nonce:
 			b.markDead(f.ID)
 		}
 	}
@@ -350,7 +350,7 @@ func (b *bootstrapper) onFarewell(from id.PeerID, m *wire.Farewell) {
 
 // sendFarewell notifies all peers that this member is stopping permanently.
 func (b *bootstrapper) sendFarewell() {
-	if b.fatal != nil || !b.r.departure.isLeaving() || (b.rn == nil && b.ballot.Promised == (wire.Ballot{})) {
+	if b.fatal != nil || !b.r.departure.isLeaving() || (!b.inHistory() && b.ballot.Promised == (wire.Ballot{})) {
 		return
 	}
 	for _, peerID := range b.bonded() {

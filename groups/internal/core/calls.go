@@ -34,7 +34,7 @@ func newCallsEnv(e *env) *calls.Env {
 // Submit implements Engine. The call gets a sequence number in this member's session and is sent by the next Flush.
 func (r *Replica) Submit(now time.Duration, c *Call) {
 	r.advance(now)
-	if r.stopped || r.fatal != nil || r.departure.active {
+	if r.halted() || r.departure.active {
 		r.session.Fail(c, FailedClosed)
 		return
 	}
@@ -52,7 +52,7 @@ func (r *Replica) tickSession() {
 	if r.session.Idle() {
 		return
 	}
-	if r.rn != nil {
+	if r.inHistory() {
 		r.checkSession()
 	}
 	leader, ok := r.leaderForCalls()
@@ -72,7 +72,7 @@ func (r *Replica) checkSession() {
 func (r *Replica) leaderlessSince() time.Duration { return max(r.leaderLostAt(), r.joiner.delayedTo) }
 
 func (r *Replica) leaderLostAt() time.Duration {
-	if r.rn == nil {
+	if !r.inHistory() {
 		return r.joiner.unjoinedSince
 	}
 	if r.lead == 0 {
@@ -87,7 +87,7 @@ func (r *Replica) leaderLostAt() time.Duration {
 // Read implements Engine. The next Flush requests a read index from the leader.
 func (r *Replica) Read(now time.Duration, x *Read) {
 	r.advance(now)
-	if r.stopped || r.fatal != nil {
+	if r.halted() {
 		r.out.Reads = append(r.out.Reads, ReadReady{Read: x})
 		return
 	}
@@ -99,7 +99,7 @@ func (r *Replica) Read(now time.Duration, x *Read) {
 
 // takesPartInReads reports whether this member may count toward the quorum that confirms its leader.
 func (r *Replica) takesPartInReads() bool {
-	return r.rn != nil && r.lead != 0 && (r.isLeader() || r.catchUpIndex != 0) && r.fatal == nil && !r.stopped && !r.muted &&
+	return r.inHistory() && r.lead != 0 && (r.isLeader() || r.catchUpIndex != 0) && !r.halted() && !r.muted &&
 		!r.rounds.paused()
 }
 

@@ -192,7 +192,7 @@ func isStuck(c wire.Condition) bool { return c&(wire.Working|wire.Candidate) == 
 // predecessor returns a member whose function still runs, or zero, and whether this leader must wait for it.
 func (c *candidacy) predecessor(maxWait time.Duration) (working id.PeerID, wait bool) {
 	works := func(p *peer) bool {
-		return p.hello != nil && p.hello.HistoryID == c.historyID && p.announces(wire.Working)
+		return p.announcesHistory(c.historyID) && p.announces(wire.Working)
 	}
 	for _, peerID := range c.bondedIf(works) {
 		if !c.canReportEnd(peerID) {

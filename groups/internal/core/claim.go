@@ -29,7 +29,7 @@ func (b *bootstrapper) acquireClaim() bool {
 	granted := true
 	for _, peerID := range b.bonded() {
 		p := b.peers[peerID]
-		if p.hello == nil || p.hello.Preference == member.Observer {
+		if !p.introduced() || p.hello.Preference == member.Observer {
 			continue
 		}
 		claims := p.announces(wire.ClaimsBootstrap)

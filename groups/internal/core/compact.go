@@ -78,12 +78,12 @@ const minVotersToCompact = 3
 // enabled reports whether the log may be compacted. The merge of a frozen history needs the whole log. A seeded history that
 // has accepted no commands must lose a merge, which a compacted history would win.
 func (c *compactor) enabled() bool {
-	return c.rn != nil && c.cfg.Snapshots && c.mergeState.Phase == genesis.Active && !c.awaitingMembers()
+	return c.inHistory() && c.cfg.Snapshots && c.mergeState.Phase == genesis.Active && !c.awaitingMembers()
 }
 
 // tick compacts the log periodically.
 func (c *compactor) tick() {
-	if c.rn == nil || (c.now-c.lastCheck < compactInterval && c.memory.LogShare == 0 && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MaxLogBytes)) {
+	if !c.inHistory() || (c.now-c.lastCheck < compactInterval && c.memory.LogShare == 0 && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MaxLogBytes)) {
 		return
 	}
 	c.lastCheck = c.now

@@ -163,7 +163,7 @@ func (c *comparer) start(onDemand bool, first *wire.Comparison) {
 		switch p := c.peers[row.Peer]; {
 		case row.Peer == c.cfg.Self:
 			m.waiting = true
-		case p == nil || !p.up:
+		case !p.isUp():
 			m.finding = wire.Disconnected
 		case c.isOutsider(p):
 		case !p.comparesStates():
@@ -182,7 +182,7 @@ func (c *comparer) start(onDemand bool, first *wire.Comparison) {
 
 // comparesStates reports whether a peer, which may be nil, has announced wire.ComparesStates on its current bond.
 func (p *peer) comparesStates() bool {
-	return p != nil && p.hello != nil && p.hello.Condition&wire.ComparesStates != 0
+	return p.introduced() && p.hello.Condition&wire.ComparesStates != 0
 }
 
 // member returns the record of a node, or nil.

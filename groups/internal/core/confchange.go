@@ -114,7 +114,7 @@ func (c *confChanger) onProbation(peerID id.PeerID) bool {
 		return false
 	}
 	p := c.peers[peerID]
-	return p == nil || !p.up || c.now-p.upSince < minProbationUptime
+	return !p.isUp() || c.now-p.upSince < minProbationUptime
 }
 
 // onAppended records that the log has a configuration change at index.
@@ -276,7 +276,7 @@ func (c *confChanger) plan() {
 // log, because an unknown member may also mean that this leader has been deposed.
 func (c *confChanger) notifyRemoved() {
 	for _, peerID := range c.bondedIf(func(p *peer) bool {
-		return p.hello != nil && p.hello.HistoryID == c.historyID && c.table.WasRemoved(p.hello.Member)
+		return p.announcesHistory(c.historyID) && c.table.WasRemoved(p.hello.Member)
 	}) {
 		c.sendRemoved(peerID, c.peers[peerID].hello.Member)
 	}

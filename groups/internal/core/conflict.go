@@ -57,7 +57,7 @@ type Conflict struct {
 // so that the protection survives a merge into a history without that setting.
 func (c *conflictDetector) protected() bool {
 	expect := max(c.ancestry.Policy.Expect, c.policy.Expect, c.r.joiner.initialPolicy.Expect)
-	return c.rn != nil && expect > 1 && c.table.Durable() && !c.awaitingMembers()
+	return c.inHistory() && expect > 1 && c.table.Durable() && !c.awaitingMembers()
 }
 
 // peerProtected reports whether the history of a peer is protected. h may be nil.
@@ -161,7 +161,7 @@ func (c *conflictDetector) annotateHello(m, theirs *wire.Hello) {
 		return
 	}
 	m.Condition |= wire.DetectsConflicts | wire.DetectsRestores
-	if c.rn != nil && !c.table.Durable() {
+	if c.inHistory() && !c.table.Durable() {
 		m.Condition |= wire.InMemory
 	}
 	if c.protected() {
@@ -182,7 +182,7 @@ func (c *conflictDetector) rejectAbsorb(from id.PeerID, m *wire.Absorb) {
 // that the member cannot choose between.
 func (c *conflictDetector) list() (out []Conflict) {
 	match := c.conflictsWith
-	if c.rn == nil {
+	if !c.inHistory() {
 		_, tied := c.joinable()
 		match = func(h *wire.Hello) bool { return h != nil && slices.Contains(tied, h.HistoryID) }
 	}
@@ -201,7 +201,7 @@ func (c *conflictDetector) list() (out []Conflict) {
 
 // predates reports whether the data in the history of a peer is older than this member's history.
 func (c *conflictDetector) predates(h *wire.Hello) bool {
-	if c.rn == nil || !wire.SeedOf(c.ancestry.Parents).IsZero() {
+	if !c.inHistory() || !wire.SeedOf(c.ancestry.Parents).IsZero() {
 		return false
 	}
 	bootstrapped := func(g wire.HistoryID, parents []wire.Parent) clock.Time {
@@ -260,7 +260,7 @@ func (c *conflictDetector) onOrder(m *wire.MergeOrder) {
 	} else if m.Own != c.historyID {
 		return
 	}
-	if c.rn == nil || len(c.bondedIf(func(p *peer) bool { return p.hello != nil && p.hello.HistoryID == other })) == 0 {
+	if !c.inHistory() || len(c.bondedIf(func(p *peer) bool { return p.announcesHistory(other) })) == 0 {
 		return
 	}
 	if c.ordered == nil {
@@ -298,7 +298,7 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 	q.lastAttempt, q.sent = c.now, true
 	m := &wire.MergeOrder{Own: q.history, Other: q.History}
 	c.onOrder(m)
-	for _, peerID := range c.bondedIf(func(p *peer) bool { return p.hello != nil && p.hello.Condition&wire.DetectsConflicts != 0 }) {
+	for _, peerID := range c.bondedIf(func(p *peer) bool { return p.introduced() && p.hello.Condition&wire.DetectsConflicts != 0 }) {
 		c.send(peerID, m)
 	}
 	return a, false

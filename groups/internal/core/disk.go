@@ -172,7 +172,7 @@ func (d *disk) tick() {
 // Persisted implements Engine. It releases the responses and callbacks that were waiting for the log.
 func (r *Replica) Persisted(now time.Duration, seq uint64, err error) {
 	r.advance(now)
-	if r.fatal != nil || r.stopped {
+	if r.halted() {
 		return
 	}
 	if err != nil {

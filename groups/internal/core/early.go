@@ -122,7 +122,7 @@ func (e *earlyCommit) mayAnnounce() bool {
 		return false
 	}
 	for _, voter := range e.conf.Voters {
-		if p := e.peers[e.table.Get(voter).Peer]; p != nil && p.up && !p.commitsEarly() {
+		if p := e.peers[e.table.Get(voter).Peer]; p.isUp() && !p.commitsEarly() {
 			return false
 		}
 	}
@@ -130,7 +130,7 @@ func (e *earlyCommit) mayAnnounce() bool {
 }
 
 // commitsEarly reports whether a peer understands announcements. The condition from an earlier bond may predate a rollback.
-func (p *peer) commitsEarly() bool { return p.hello != nil && p.announces(wire.CommitsEarly) }
+func (p *peer) commitsEarly() bool { return p.introduced() && p.announces(wire.CommitsEarly) }
 
 // wanted reports whether a voter should get an announcement now. Unless both sides have Config.EarlyCommit, it must neither
 // complete a call before the leader's commit, nor cost a message, nor delay reads.

@@ -331,7 +331,7 @@ func (e *election) campaignIfSoleVoter() {
 // tickExitedLeader gives up on a leader whose process has exited. The check repeats because messages still in flight
 // can briefly make that member look like the leader again.
 func (e *election) tickExitedLeader() {
-	if len(e.exited) == 0 || e.rn == nil || !e.following() {
+	if len(e.exited) == 0 || !e.inHistory() || !e.following() {
 		return
 	}
 	if row := e.table.Get(e.lead); row != nil && e.exited[row.Nonce] {

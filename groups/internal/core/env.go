@@ -28,6 +28,7 @@ type env struct {
 	historyID      wire.HistoryID      // current history, or zero if unjoined; written by enter
 	self           uint64              // member ID in the current history, or the ID to join with
 	muted          bool                // set while a fork is not durable yet; suppresses all messages
+	stopped        bool                // Stop was called, or Flush has reported that the engine failed
 
 	// Any component may write the following fields.
 	out   Output // output of the next Flush
@@ -41,7 +42,7 @@ type peer struct {
 	bond         uint64        // sequence number of the current bond
 	upSince      time.Duration // time at which the bond came up
 	lastSeen     time.Duration // time of the last message, or at which the bond went down
-	hello        *wire.Hello   // latest hello, or nil
+	hello        *wire.Hello   // latest hello on the current bond; nil while the bond is down
 	ackedVersion uint64        // version of this member's hello that the peer acknowledged
 
 	helloAt    time.Duration // monotonic reading at which hello arrived
@@ -63,8 +64,29 @@ type peer struct {
 	ancestryRequested bool           // this member has requested forkAncestry
 }
 
+// The states of a peer. Each method accepts nil, which stands for an unknown node.
+
+// isUp reports whether the bond to the peer is up.
+func (p *peer) isUp() bool { return p != nil && p.up }
+
+// introduced reports whether the bond to the peer is up, and the peer has sent a hello on it. Until then, nothing is known about its
+// process or its history, so it may be any member or none.
+func (p *peer) introduced() bool { return p != nil && p.hello != nil }
+
+// announcesHistory reports whether the peer has introduced itself as a part of a history.
+func (p *peer) announcesHistory(h wire.HistoryID) bool {
+	return p.introduced() && p.hello.HistoryID == h
+}
+
+// unjoined reports whether the peer has introduced itself as a part of no history.
+func (p *peer) unjoined() bool { return p.announcesHistory(wire.HistoryID{}) }
+
 // announces reports whether the last hello of a peer, which may be nil, had a condition.
 func (p *peer) announces(c wire.Condition) bool { return p != nil && p.condition&c != 0 }
+
+// halted reports whether the engine was stopped or has failed. It must then accept no work, because Flush no longer does any, and its
+// state may be inconsistent.
+func (e *env) halted() bool { return e.stopped || e.fatal != nil }
 
 // statusChanged marks the status as possibly changed.
 func (e *env) statusChanged() { e.dirty = true }
@@ -83,10 +105,7 @@ func (e *env) send(to id.PeerID, m wire.Message) {
 }
 
 // bondedWith reports whether messages can be sent to a peer.
-func (e *env) bondedWith(peerID id.PeerID) bool {
-	p := e.peers[peerID]
-	return p != nil && p.up
-}
+func (e *env) bondedWith(peerID id.PeerID) bool { return e.peers[peerID].isUp() }
 
 // rtt returns the round-trip time to a peer, or zero if it is unknown.
 func (e *env) rtt(peerID id.PeerID) time.Duration {

@@ -35,7 +35,7 @@ func (r *Replica) Fence(now time.Duration) {
 // tick requests the fence until it is committed.
 func (f *fencer) tick() {
 	f.done = f.fenced()
-	if f.idle() || f.rn == nil || f.now-f.lastRequest < fenceRetryInterval {
+	if f.idle() || !f.inHistory() || f.now-f.lastRequest < fenceRetryInterval {
 		return
 	}
 	f.lastRequest = f.now

@@ -126,7 +126,7 @@ func (f *raftFilter) hasIndex(index uint64) bool {
 // log holds. Synced data has been lost, so the member cannot be trusted, and the leader would wait for it forever.
 func (f *raftFilter) abortOnLostEntries(m *raftpb.Message) {
 	last, err := f.log.LastIndex()
-	if err != nil || f.rn == nil || f.fatal != nil || !f.cfg.Durable || m.GetTerm() < f.term {
+	if err != nil || !f.inHistory() || f.fatal != nil || !f.cfg.Durable || m.GetTerm() < f.term {
 		return
 	}
 	f.abort(fmt.Errorf("core: this member acknowledged entries up to %d, but its log ends at %d: %w", m.GetCommit(),

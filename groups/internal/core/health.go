@@ -117,7 +117,7 @@ func (hm *healthMonitor) health(row *member.Row) (healthy, dead bool) {
 	if hm.provenDead(row) != "" {
 		return false, true
 	}
-	if p != nil && p.up {
+	if p.isUp() {
 		h := p.hello
 		switch {
 		case h == nil:
@@ -221,7 +221,7 @@ func (hm *healthMonitor) responsive(m uint64) bool {
 		return false
 	}
 	p := hm.peers[row.Peer]
-	return p != nil && p.up && hm.now-p.lastSeen < 2*hm.cfg.Heartbeat
+	return p.isUp() && hm.now-p.lastSeen < 2*hm.cfg.Heartbeat
 }
 
 // receiving reports whether a member lags because entries are still in transit.
@@ -330,7 +330,7 @@ func (hm *healthMonitor) tickDisks() {
 		hm.r.hellos.announce()
 		hm.statusChanged()
 	}
-	if hm.rn == nil {
+	if !hm.inHistory() {
 		return
 	}
 	hm.tickTakeover()
@@ -338,9 +338,9 @@ func (hm *healthMonitor) tickDisks() {
 	for _, m := range hm.conf.Voters {
 		row := hm.table.Get(m)
 		switch p := hm.peers[row.Peer]; {
-		case m == hm.self && hm.r.disk.stalled(), m != hm.self && p != nil && p.up && p.condition&wire.Stalled != 0:
+		case m == hm.self && hm.r.disk.stalled(), m != hm.self && p.isUp() && p.condition&wire.Stalled != 0:
 			stalled++
-		case m == hm.self, p != nil && p.up:
+		case m == hm.self, p.isUp():
 			working++
 		}
 	}
@@ -364,7 +364,7 @@ func (hm *healthMonitor) tickDisks() {
 // that run v0.2 do not report stalls, so the leader infers them from the progress of their logs.
 func (hm *healthMonitor) stalledSince(row *member.Row) time.Duration {
 	switch p := hm.peers[row.Peer]; {
-	case row.ID == hm.self || p == nil || !p.up || p.hello == nil:
+	case row.ID == hm.self || !p.introduced():
 		return 0
 	case p.condition == 0 && hm.logStalled(row.ID):
 		return hm.behind[row.ID].since

@@ -51,7 +51,7 @@ func (r *Replica) PeerUp(now time.Duration, peerID id.PeerID, commands string) {
 		return
 	}
 	r.hellos.sendHello(peerID, false)
-	if r.rn == nil {
+	if !r.inHistory() {
 		return
 	}
 	r.recoverer.onPeerUp(peerID)
@@ -70,10 +70,10 @@ func (r *Replica) PeerUp(now time.Duration, peerID id.PeerID, commands string) {
 func (r *Replica) PeerDown(now time.Duration, peerID id.PeerID, closed bool) {
 	r.advance(now)
 	p := r.peers[peerID]
-	if p == nil || !p.up {
+	if !p.isUp() {
 		return
 	}
-	if p.hello != nil {
+	if p.introduced() {
 		r.joiner.lastNonces[peerID] = p.hello.Nonce
 		r.joiner.recordVanished(peerID, p.hello)
 	}
@@ -81,7 +81,7 @@ func (r *Replica) PeerDown(now time.Duration, peerID id.PeerID, closed bool) {
 	r.membersChanged()
 	r.leader.probe(peerID)
 	r.comparer.onPeerDown(peerID)
-	if closed && !r.stopped && r.rn != nil && r.fatal == nil && r.lead != r.self && r.leaderPeer() == peerID {
+	if closed && !r.stopped && r.inHistory() && r.fatal == nil && r.lead != r.self && r.leaderPeer() == peerID {
 		r.guard(r.election.onLeaderLost)
 	}
 	if r.table == nil || !r.table.Has(peerID) {
@@ -140,7 +140,7 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 	if h.isOutsider(p) {
 		m.Types = h.policy.Types
 	}
-	if p.hello != nil {
+	if p.introduced() {
 		m.Heard = p.hello.Seq
 	}
 	h.r.forker.sendAncestry(peerID)
@@ -202,7 +202,7 @@ func (h *hellos) condition() wire.Condition {
 	if h.cfg.Durable && h.r.joiner.knowsHistory() {
 		c |= wire.KnowsHistory
 	}
-	if h.rn != nil && h.cfg.Provisional != nil && h.cfg.Provisional() {
+	if h.inHistory() && h.cfg.Provisional != nil && h.cfg.Provisional() {
 		c |= wire.Provisional
 	}
 	return c
@@ -215,7 +215,7 @@ func (h *hellos) tick() {
 		h.announce()
 		return
 	}
-	lost := h.rn != nil && h.lead == 0 && h.now-h.r.leaderChangedAt >= h.cfg.ElectionTimeout
+	lost := h.inHistory() && h.lead == 0 && h.now-h.r.leaderChangedAt >= h.cfg.ElectionTimeout
 	polls := func(p *peer) bool {
 		return lost || h.isOutsider(p) || (h.r.lag.pollsPeers() && slices.Contains(h.conf.Voters, p.hello.Member))
 	}
@@ -242,7 +242,7 @@ func (h *hellos) announceLeader() {
 // onHello records a peer's hello and acts on it.
 func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 	p := h.peers[from]
-	if p.hello != nil && m.Seq < p.hello.Seq {
+	if p.introduced() && m.Seq < p.hello.Seq {
 		return // stale
 	}
 	p.hello = m
@@ -314,7 +314,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 // entry. It does nothing while another member's recovery round has paused this member.
 func (h *hellos) learnCommitted(m *wire.Hello) {
 	index, term := m.Committed, m.CommittedTerm
-	if h.rn == nil || h.lead != 0 || h.isLeader() || index <= h.commitIndex {
+	if !h.inHistory() || h.lead != 0 || h.isLeader() || index <= h.commitIndex {
 		return
 	}
 	if have, err := h.log.Term(index); err != nil || have != term {

@@ -208,7 +208,7 @@ func (r *Replica) enterFork(to *wire.Ancestry, self, round uint64, entries []*ra
 	r.leaderChangedAt, r.muted = r.now, true
 	r.reads.LeaveHistory()
 	r.startRaft(start.ConfState)
-	if r.rn != nil && r.fatal == nil {
+	if r.inHistory() && r.fatal == nil {
 		r.disk.afterSync(seq, r.forker.onSynced)
 	}
 }

@@ -194,7 +194,7 @@ func (j *joiner) bootstrapDelay() time.Duration {
 // listedPeerMissing reports whether the catalog lists a peer that has not sent a hello yet and so may have a history.
 func (j *joiner) listedPeerMissing() bool {
 	for _, peerID := range j.listed {
-		if p := j.peers[peerID]; peerID != j.cfg.Self && (p == nil || !p.up || p.hello == nil) {
+		if p := j.peers[peerID]; peerID != j.cfg.Self && !p.introduced() {
 			return true
 		}
 	}

@@ -65,7 +65,7 @@ func (j *joiner) knowsHistory() bool {
 
 // witnesses returns the bonded peers that wait for a history that they know to exist.
 func (j *joiner) witnesses() []id.PeerID {
-	return j.bondedIf(func(p *peer) bool { return p.hello != nil && p.hello.Condition&wire.KnowsHistory != 0 })
+	return j.bondedIf(func(p *peer) bool { return p.introduced() && p.hello.Condition&wire.KnowsHistory != 0 })
 }
 
 // overridden reports whether an operator has allowed a bootstrap although the group may exist.

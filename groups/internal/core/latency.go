@@ -61,7 +61,7 @@ func (e *env) responseOverdue(peerID id.PeerID, start, fixed time.Duration) bool
 
 // syncLatency returns the time that a peer, which may be nil, announces for a write. It is zero unless its disk works.
 func (p *peer) syncLatency() time.Duration {
-	if p == nil || !p.up || p.announces(wire.Stalled) {
+	if !p.isUp() || p.announces(wire.Stalled) {
 		return 0
 	}
 	return min(p.condition.Delays().Sync, maxSyncLatency)
@@ -71,7 +71,7 @@ func (p *peer) syncLatency() time.Duration {
 func (ms *membership) workingVoters(yield func(*peer) bool) {
 	for _, v := range ms.conf.GetVoters() {
 		peerID, _ := ms.peerOf(v)
-		if p := ms.peers[peerID]; p != nil && p.up && !ms.isOutsider(p) && p.hello.Member == v && !p.announces(wire.Stalled) && !yield(p) {
+		if p := ms.peers[peerID]; p.isUp() && !ms.isOutsider(p) && p.hello.Member == v && !p.announces(wire.Stalled) && !yield(p) {
 			return
 		}
 	}

@@ -166,7 +166,7 @@ func (ls *leases) onLeased(from id.PeerID, m *wire.Leased) {
 // current returns the leader's lease, or the zero value if it has none.
 func (ls *leases) current() Lease {
 	h := &ls.held
-	if len(h.granted) == 0 || !ls.isLeader() || h.transferring || ls.fatal != nil || ls.r.stopped || ls.muted ||
+	if len(h.granted) == 0 || !ls.isLeader() || h.transferring || ls.halted() || ls.muted ||
 		ls.r.rounds.paused() || ls.suspended() || !ls.r.leader.ownTermCommitted() {
 		return Lease{}
 	}

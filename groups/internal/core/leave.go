@@ -108,7 +108,7 @@ func (r *Replica) RequestLeave(now time.Duration) {
 // CancelLeave implements Engine.
 func (r *Replica) CancelLeave(now time.Duration) {
 	r.advance(now)
-	if r.stopped || r.fatal != nil || !r.departure.cancel() {
+	if r.halted() || !r.departure.cancel() {
 		return
 	}
 	r.confChanger.schedulePlan()
@@ -233,7 +233,7 @@ func (d *departure) tick() {
 
 // state returns the input for next.
 func (d *departure) state() (s departureState) {
-	if d.rn == nil {
+	if !d.inHistory() {
 		return s
 	}
 	s.member = true
@@ -264,7 +264,7 @@ func (d *departure) holdsVote() bool {
 	}
 	voters, staying := 1, false
 	for p := range d.r.workingVoters {
-		if p.hello != nil && p.ackedVersion > d.lastHello {
+		if p.introduced() && p.ackedVersion > d.lastHello {
 			voters++
 			staying = staying || !p.hello.Leaving
 		}
@@ -281,7 +281,7 @@ func (d *departure) leaderResponds() bool {
 // anyPeerStaying reports whether a connected peer is not leaving. If all members leave, the end of the group is
 // intended.
 func (d *departure) anyPeerStaying() bool {
-	return len(d.bondedIf(func(p *peer) bool { return p.hello == nil || !p.hello.Leaving })) > 0
+	return len(d.bondedIf(func(p *peer) bool { return !p.introduced() || !p.hello.Leaving })) > 0
 }
 
 // successorProgress reports whether the leader has remaining members that could succeed it, their combined progress in
@@ -353,7 +353,7 @@ func (d *departure) awaitsAbsent() bool {
 // expectsJoin reports whether a connected peer is unjoined and so is about to join this history.
 func (d *departure) expectsJoin() bool {
 	return len(d.bondedIf(func(p *peer) bool {
-		return p.hello == nil || (p.hello.HistoryID.IsZero() && !p.hello.Leaving)
+		return !p.introduced() || (p.hello.HistoryID.IsZero() && !p.hello.Leaving)
 	})) > 0
 }
 
@@ -390,7 +390,7 @@ func (d *departure) awaitsSpare() bool {
 // acknowledged the hello that announced the shutdown, because an earlier flag may be stale.
 func (d *departure) isSpare(row *member.Row) bool {
 	p := d.peers[row.Peer]
-	if row.Voter || d.preference(row) == member.Observer || (d.cfg.Durable && !row.Durable) || p == nil || !p.up || p.hello == nil {
+	if row.Voter || d.preference(row) == member.Observer || (d.cfg.Durable && !row.Durable) || !p.introduced() {
 		return false
 	}
 	h := p.hello
@@ -437,6 +437,6 @@ func (d *departure) departing(row *member.Row) bool {
 		return d.isLeaving()
 	}
 	p := d.peers[row.Peer]
-	announced := p != nil && p.hello != nil && p.hello.Member == row.ID && p.hello.Leaving
+	announced := p.introduced() && p.hello.Member == row.ID && p.hello.Leaving
 	return announced || d.r.confChanger.leaving[row.ID] || d.departed[row.ID]
 }

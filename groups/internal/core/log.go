@@ -62,7 +62,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 			r.abort(err)
 			return
 		}
-		if r.rn == nil {
+		if !r.inHistory() {
 			return // the entry ended the history
 		}
 		r.delivered = e.GetIndex()

@@ -63,7 +63,10 @@ type membership struct {
 	applyResponses []*raftpb.Message // responses for raft once the driver has applied their entries, oldest first
 }
 
-func (ms *membership) isLeader() bool { return ms.rn != nil && ms.role == raft.StateLeader }
+// inHistory reports whether this member is a part of a history. Otherwise it is unjoined, and has neither raft nor a table of members.
+func (ms *membership) inHistory() bool { return ms.rn != nil }
+
+func (ms *membership) isLeader() bool { return ms.inHistory() && ms.role == raft.StateLeader }
 
 func (ms *membership) isVoter() bool {
 	return ms.conf != nil && slices.Contains(ms.conf.Voters, ms.self)
@@ -75,11 +78,11 @@ func (ms *membership) following() bool { return ms.lead != 0 && ms.lead != ms.se
 
 // joining reports whether this member has not reached its own addition in the log. That includes a voter that is
 // replaying its log after a restart.
-func (ms *membership) joining() bool { return ms.rn != nil && ms.table.Get(ms.self) == nil }
+func (ms *membership) joining() bool { return ms.inHistory() && ms.table.Get(ms.self) == nil }
 
 // replaying reports whether there are committed entries that have not been delivered, as after a restart. Until they
 // are, the known voters may be outdated, so their death proves nothing.
-func (ms *membership) replaying() bool { return ms.rn != nil && ms.delivered < ms.commitIndex }
+func (ms *membership) replaying() bool { return ms.inHistory() && ms.delivered < ms.commitIndex }
 
 // caughtUp reports whether the whole log is committed and applied.
 func (ms *membership) caughtUp() bool {
@@ -90,7 +93,7 @@ func (ms *membership) caughtUp() bool {
 // suspended reports whether this member serves no calls or strong reads, even if the history has a leader.
 func (ms *membership) suspended() bool { return ms.superseded || ms.awaitingMembers() }
 
-func (ms *membership) fenced() bool { return ms.rn != nil && ms.mergeState.Phase == genesis.Fenced }
+func (ms *membership) fenced() bool { return ms.inHistory() && ms.mergeState.Phase == genesis.Fenced }
 
 // peerOf returns the node of a member. If the member is not in the table yet, it searches the peers' hellos.
 func (ms *membership) peerOf(member uint64) (id.PeerID, bool) {
@@ -119,7 +122,7 @@ func (ms *membership) leaderPeer() id.PeerID {
 
 // reachableLeader returns the leader's node if it is this node or a bonded peer.
 func (ms *membership) reachableLeader() (id.PeerID, bool) {
-	if ms.rn == nil || ms.lead == 0 {
+	if !ms.inHistory() || ms.lead == 0 {
 		return id.PeerID{}, false
 	}
 	peerID := ms.leaderPeer()
@@ -154,7 +157,7 @@ func (ms *membership) pathTo(leader id.PeerID) calls.Path {
 
 // leaderHeartbeat returns the longer of the leader's heartbeat interval and this member's.
 func (ms *membership) leaderHeartbeat() time.Duration {
-	if p := ms.peers[ms.leaderPeer()]; ms.lead != 0 && ms.lead != ms.self && p != nil && p.hello != nil {
+	if p := ms.peers[ms.leaderPeer()]; ms.lead != 0 && ms.lead != ms.self && p.introduced() {
 		return max(ms.cfg.Heartbeat, p.hello.Heartbeat)
 	}
 	return ms.cfg.Heartbeat
@@ -168,7 +171,7 @@ func (ms *membership) leaderTimeout() time.Duration {
 
 // lastCommitted returns the index and term of the last committed entry, or zeros if there is none.
 func (ms *membership) lastCommitted() (index, term uint64) {
-	if ms.rn == nil {
+	if !ms.inHistory() {
 		return 0, 0
 	}
 	term, err := ms.log.Term(ms.commitIndex)
@@ -180,7 +183,7 @@ func (ms *membership) lastCommitted() (index, term uint64) {
 
 // compactedIndex returns the raft index up to which the log has been compacted.
 func (ms *membership) compactedIndex() uint64 {
-	if ms.rn == nil {
+	if !ms.inHistory() {
 		return 0
 	}
 	first, err := ms.log.FirstIndex()

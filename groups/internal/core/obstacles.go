@@ -46,7 +46,7 @@ func (j *joiner) bootstrapBlocked() bool {
 
 // handleSilent responds to a RequestSilent or a RequestBootstrap.
 func (j *joiner) handleSilent(q *Request) Response {
-	if j.rn != nil {
+	if j.inHistory() {
 		return Response{Request: q, Failure: "this member has just joined the group"}
 	}
 	v, why := j.verdict(), j.r.reporter.offlineReason()
@@ -135,7 +135,7 @@ func (j *joiner) blockedCode() status.Code {
 // recordVanished remembers a disconnecting peer that was about to bootstrap a group in memory together with this member.
 func (j *joiner) recordVanished(peerID id.PeerID, h *wire.Hello) {
 	delete(j.vanished, peerID)
-	if j.rn != nil || j.cfg.Durable || !j.lastHistory.IsZero() || !h.HistoryID.IsZero() || h.Condition&(wire.KnowsHistory|wire.HasBackup) != 0 {
+	if j.inHistory() || j.cfg.Durable || !j.lastHistory.IsZero() || !h.HistoryID.IsZero() || h.Condition&(wire.KnowsHistory|wire.HasBackup) != 0 {
 		return
 	}
 	if j.vanished == nil {

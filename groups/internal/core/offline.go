@@ -71,7 +71,7 @@ func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, apply fun
 	}
 	o := &Offline{r: r, log: l}
 	l.writable = false
-	if r.rn == nil {
+	if !r.inHistory() {
 		o.status.Reason = "the member is not part of any history"
 		if r.joiner.known.exists {
 			o.status.Reason += ", and waits for one that it knows to exist"
@@ -82,7 +82,7 @@ func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, apply fun
 	if err := o.replay(apply); err != nil {
 		return nil, err
 	}
-	if r.rn == nil {
+	if !r.inHistory() {
 		o.status.HistoryID, o.status.Reason = history, "the member has left this history: the history was merged into another one"
 		return o, nil
 	}
@@ -110,7 +110,7 @@ func (o *Offline) replay(apply func(*Apply) error) error {
 			}
 			o.r.Applied(0, a.RaftIndex)
 		}
-		if o.r.rn == nil || (o.r.delivered == before && len(out.Apply) == 0) {
+		if !o.r.inHistory() || (o.r.delivered == before && len(out.Apply) == 0) {
 			return nil
 		}
 	}

@@ -98,7 +98,7 @@ const policyRetryInterval = 300 * time.Millisecond
 // process takes the next step of a policy change.
 func (pm *policyManager) process(q *Request) (a Response, done bool) {
 	a = Response{Request: q}
-	if pm.rn != nil && pm.policy.Change == q.change {
+	if pm.inHistory() && pm.policy.Change == q.change {
 		return a, true
 	}
 	if q.sent && pm.policy.Revision >= q.revision {

@@ -48,7 +48,7 @@ type idler interface{ idle() bool }
 // quiescence runs at the end of a Flush. It returns the state for the driver if the engine may quiesce, and nil
 // otherwise. busy means that the Flush produced other work.
 func (q *quiescer) quiescence(busy bool) *Quiescence {
-	if busy || q.r.stopped || q.fatal != nil || !q.settled() {
+	if busy || q.halted() || !q.settled() {
 		q.busyAt = q.now
 		return nil
 	}
@@ -103,7 +103,7 @@ func (o *Output) busy() bool {
 
 // settled reports whether all components are idle and this member and its peers are up to date.
 func (q *quiescer) settled() bool {
-	if q.rn == nil || !q.r.session.Idle() || !q.r.reads.Idle() || !q.r.online() || !q.caughtUp() {
+	if !q.inHistory() || !q.r.session.Idle() || !q.r.reads.Idle() || !q.r.online() || !q.caughtUp() {
 		return false
 	}
 	for _, p := range [...]idler{
@@ -116,7 +116,7 @@ func (q *quiescer) settled() bool {
 		}
 	}
 	for _, p := range q.peers {
-		if p.up && (p.hello == nil || p.hello.HistoryID != q.historyID || p.ackedVersion != q.r.hellos.version ||
+		if p.up && (!p.announcesHistory(q.historyID) || p.ackedVersion != q.r.hellos.version ||
 			q.table.Get(p.hello.Member) == nil) {
 			return false
 		}
@@ -236,7 +236,7 @@ func (r *Replica) Wake(now time.Duration, x *Quiescence) {
 	r.now = max(r.now, min(now, r.now+time.Duration(x.ticks)*r.cfg.Tick)) // only the remaining time is a pause
 	r.advance(now)
 	r.uptime.onWake(time.Duration(x.ticks) * r.cfg.Tick)
-	if r.stopped || r.fatal != nil || r.rn == nil || r.term != x.Term || x.IsLeader != r.isLeader() {
+	if r.halted() || !r.inHistory() || r.term != x.Term || x.IsLeader != r.isLeader() {
 		return
 	}
 	r.guard(func() { r.quiescer.wake(x) })
@@ -247,7 +247,7 @@ func (q *quiescer) wake(x *Quiescence) {
 	q.r.election.contact = x.contact
 	oldest := x.oldest()
 	for i, peerID := range x.Peers {
-		if p := q.peers[peerID]; p != nil && p.up && x.lastHeard[i] > 0 {
+		if p := q.peers[peerID]; p.isUp() && x.lastHeard[i] > 0 {
 			p.lastSeen = max(p.lastSeen, q.now-time.Duration(x.ticks-x.lastHeard[i])*q.cfg.Tick)
 			if !x.IsLeader {
 				q.lastLeaderContact = max(q.lastLeaderContact, p.lastSeen)
@@ -278,7 +278,7 @@ func (q *quiescer) stepHeartbeat(response bool, from uint64) {
 
 // onPulse handles a pulse while this member is not quiescent.
 func (q *quiescer) onPulse(from id.PeerID, m *wire.Pulse) {
-	if q.rn == nil {
+	if !q.inHistory() {
 		return
 	}
 	typ, to := raftpb.MsgHeartbeat, q.self

@@ -79,7 +79,7 @@ func (n *raftNode) idle() bool { return !n.mayBeReady }
 // drainRaft processes Ready structs until there are none. It does nothing until a fork is durable, because raft
 // considers the fork's whole log committed.
 func (r *Replica) drainRaft() {
-	for r.rn != nil && r.rn.mayBeReady && r.fatal == nil && !r.muted {
+	for r.inHistory() && r.rn.mayBeReady && r.fatal == nil && !r.muted {
 		if !r.rn.HasReady() {
 			r.rn.mayBeReady = false
 			return
@@ -100,7 +100,7 @@ func (r *Replica) drainRaft() {
 			default:
 				r.sendRaft(m)
 			}
-			if r.fatal != nil || r.rn == nil {
+			if r.fatal != nil || !r.inHistory() {
 				return
 			}
 		}
@@ -114,7 +114,7 @@ func (r *Replica) drainRaft() {
 // or failed, and the step must then return. Code that drainRaft calls must not call syncRaft.
 func (r *Replica) syncRaft() bool {
 	r.drainRaft()
-	return r.rn != nil && r.fatal == nil
+	return r.inHistory() && r.fatal == nil
 }
 
 // persist handles a MsgStorageAppend. It writes to the log and delivers the responses once the write is durable.
@@ -174,7 +174,7 @@ func (r *Replica) respond(responses []*raftpb.Message) {
 // Applied implements Engine. Raft is notified once all entries of a MsgStorageApply have been applied.
 func (r *Replica) Applied(now time.Duration, raftIndex uint64) {
 	r.advance(now)
-	if r.rn == nil || r.fatal != nil || raftIndex <= r.offset {
+	if !r.inHistory() || r.fatal != nil || raftIndex <= r.offset {
 		return
 	}
 	r.applied = max(r.applied, raftIndex-r.offset)
@@ -202,7 +202,7 @@ func (r *Replica) sendRaft(m *raftpb.Message) {
 		return
 	}
 	p := r.peers[to]
-	if p == nil || !p.up {
+	if !p.isUp() {
 		r.rn.ReportUnreachable(m.GetTo())
 		if m.GetType() == raftpb.MsgSnap {
 			r.rn.SnapshotFailed(m.GetTo())

@@ -125,17 +125,17 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 		r.fetcher.releaseState()
 		return
 	case q.Kind == RequestWork:
-		if !r.stopped && r.fatal == nil {
+		if !r.halted() {
 			r.guard(func() { r.candidacy.update(q.Work) })
 		}
 		return
-	case r.stopped || r.fatal != nil:
+	case r.halted():
 		fail("the group is closed on this node")
 		return
 	case q.Kind == RequestSilent || q.Kind == RequestBootstrap:
 		r.addResponse(r.joiner.handleSilent(q))
 		return
-	case r.rn == nil && q.Kind != RequestPolicy && q.Kind != RequestPreference && q.Kind != RequestCompare:
+	case !r.inHistory() && q.Kind != RequestPolicy && q.Kind != RequestPreference && q.Kind != RequestCompare:
 		fail("this member has no history yet: " + r.reporter.offlineText())
 		return
 	}
@@ -287,7 +287,7 @@ func (rq *requestQueue) process(q *Request) (response Response, done bool) {
 
 // processTransfer takes the next step of a leadership transfer.
 func (rq *requestQueue) processTransfer(q *Request) (done bool, failure string) {
-	if rq.rn == nil {
+	if !rq.inHistory() {
 		return true, "this member has left its history"
 	}
 	var to *member.Row

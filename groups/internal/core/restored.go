@@ -15,12 +15,12 @@ import (
 
 // stranded reports whether this member is a non-voter in memory that has neither a leader nor a bond to a voter.
 func (rc *recoverer) stranded() bool {
-	if rc.rn == nil || rc.cfg.Durable || rc.joining() || rc.lead != 0 || rc.now-rc.r.leaderChangedAt < rc.cfg.ElectionTimeout {
+	if !rc.inHistory() || rc.cfg.Durable || rc.joining() || rc.lead != 0 || rc.now-rc.r.leaderChangedAt < rc.cfg.ElectionTimeout {
 		return false
 	}
 	return !slices.ContainsFunc(rc.table.All(), func(row *member.Row) bool {
 		p := rc.peers[row.Peer]
-		return row.Voter && (row.ID == rc.self || (p != nil && p.up && (p.hello == nil || p.hello.HistoryID == rc.historyID)))
+		return row.Voter && (row.ID == rc.self || (p.isUp() && (!p.introduced() || p.hello.HistoryID == rc.historyID)))
 	})
 }
 

@@ -54,7 +54,7 @@ func (j *joiner) backupOf(peerID id.PeerID) *wire.Backup {
 
 // backupHolders returns the connected members that have a backup, including this member.
 func (j *joiner) backupHolders() []id.PeerID {
-	holders := j.bondedIf(func(p *peer) bool { return p.hello != nil && p.hello.Backup != nil })
+	holders := j.bondedIf(func(p *peer) bool { return p.introduced() && p.hello.Backup != nil })
 	if j.ownBackup() != nil {
 		holders = append(holders, j.cfg.Self)
 	}
@@ -172,7 +172,7 @@ func (j *joiner) hasUnjoinedQuorum() bool {
 // unjoinedVoters returns the number of connected members that could vote in a bootstrap, including this member.
 func (j *joiner) unjoinedVoters() int {
 	voters := len(j.bondedIf(func(p *peer) bool {
-		return p.hello != nil && p.hello.HistoryID.IsZero() && p.hello.Preference != member.Observer
+		return p.unjoined() && p.hello.Preference != member.Observer
 	}))
 	if j.cfg.Preference != Observer {
 		voters++

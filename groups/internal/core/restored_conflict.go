@@ -24,7 +24,7 @@ func (c *conflictDetector) ownOrigin() origin {
 	seed := wire.SeedOf(c.ancestry.Parents)
 	return origin{
 		seed:    seed,
-		stored:  c.rn != nil && c.table.Durable() && !c.r.recoverer.stranded() && (c.userIndex > 0 || !seed.IsZero()),
+		stored:  c.inHistory() && c.table.Durable() && !c.r.recoverer.stranded() && (c.userIndex > 0 || !seed.IsZero()),
 		settled: !c.awaitingMembers(),
 	}
 }

@@ -65,7 +65,7 @@ func (j *joiner) replacesRetained(h *wire.Hello) bool {
 // whyRetainedBlocks explains why a removed member joins none of its peers' histories. It returns an empty string if the
 // retained log is not the cause.
 func (j *joiner) whyRetainedBlocks() string {
-	inHistory := func(p *peer) bool { return p.hello != nil && !p.hello.HistoryID.IsZero() }
+	inHistory := func(p *peer) bool { return p.introduced() && !p.hello.HistoryID.IsZero() }
 	others := j.bondedIf(inHistory)
 	if len(others) == 0 || len(j.bondedIf(func(p *peer) bool { return inHistory(p) && j.replacesRetained(p.hello) })) > 0 {
 		return ""

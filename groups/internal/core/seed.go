@@ -99,7 +99,7 @@ func SeedState(state []byte, source id.ID, user Index, at clock.Time) ([]byte, e
 func (r *Replica) SeedWritten(now time.Duration, marker uint64, state []byte, root Root) {
 	r.advance(now)
 	s := &r.seeder
-	if s.marker != marker || s.state != nil || r.stopped || r.fatal != nil {
+	if s.marker != marker || s.state != nil || r.halted() {
 		return // the request is obsolete
 	}
 	var err error
@@ -171,7 +171,7 @@ func (s *seeder) start(o wire.Ancestry) {
 // awaitingMembers reports whether a seeded history is still waiting for members before it accepts its first command. It
 // does accept the commands of a history that merges into it, because that history's members come with them.
 func (ms *membership) awaitingMembers() bool {
-	if ms.rn == nil || !ms.ancestry.Seeded() || ms.userIndex != ms.ancestry.Parents[0].Commands {
+	if !ms.inHistory() || !ms.ancestry.Seeded() || ms.userIndex != ms.ancestry.Parents[0].Commands {
 		return false
 	}
 	have, need := ms.seedProgress()

@@ -60,7 +60,7 @@ func (v *voterChange) hasSoleDurablePartner() bool {
 // awaitsLastVoter reports whether the last voter may still return and confirm this member's removal. That is not expected if the
 // voter is proven dead, or if the group continues in another history.
 func (v *voterChange) awaitsLastVoter() bool {
-	inOtherHistory := func(p *peer) bool { return p.hello != nil && v.isOutsider(p) && !p.hello.Leader.IsZero() }
+	inOtherHistory := func(p *peer) bool { return p.introduced() && v.isOutsider(p) && !p.hello.Leader.IsZero() }
 	return v.removesSelf() && !v.view().QuorumLost() && len(v.bondedIf(inOtherHistory)) == 0
 }
 

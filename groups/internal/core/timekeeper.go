@@ -78,7 +78,7 @@ func (k *timekeeper) wallOf(member uint64) (wall clock.Time, heard bool) {
 		return 0, false
 	}
 	p := k.peers[row.Peer]
-	if p == nil || p.hello == nil {
+	if !p.introduced() {
 		return 0, false
 	}
 	if p.hello.Wall == 0 {

@@ -92,7 +92,7 @@ func (pm *policyManager) nextType() string {
 	if activeType != "" {
 		for _, row := range pm.table.All() {
 			switch p := pm.peers[row.Peer]; {
-			case row.Peer == pm.cfg.Self || (p != nil && p.up) || pm.r.monitor.timedOut(row):
+			case row.Peer == pm.cfg.Self || p.isUp() || pm.r.monitor.timedOut(row):
 			case p == nil || p.commandType == "":
 				return ""
 			default:

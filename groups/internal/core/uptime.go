@@ -115,7 +115,7 @@ func (s *uptime) annotateHello(m *wire.Hello, to *peer) {
 func (s *uptime) standing(p *peer) (x wire.Standing) {
 	theirs := helloAncestry(p.hello)
 	branch := genesis.BranchOf(theirs, &s.ancestry)
-	if s.rn == nil || branch.Reason == 0 {
+	if !s.inHistory() || branch.Reason == 0 {
 		return x
 	}
 	x.Ahead = s.isAhead(&branch.Base, wire.CommonPrefix(&s.ancestry, theirs))

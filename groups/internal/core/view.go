@@ -30,7 +30,7 @@ func (ms *membership) viewOf(row *member.Row) recovery.Member {
 	if p := ms.peers[row.Peer]; p != nil {
 		m.LastContact = p.lastSeen
 		m.Reachable = m.Reachable || (p.up && m.Dead == "")
-		m.Confirmed = m.Confirmed || (m.Reachable && p.hello != nil) // a hello for another member ID would have proven it dead
+		m.Confirmed = m.Confirmed || (m.Reachable && p.introduced()) // a hello for another member ID would have proven it dead
 	}
 	return m
 }
@@ -50,7 +50,7 @@ func (ms *membership) provenDead(row *member.Row) string {
 		return "restarted without its log" // a previous run of this node
 	}
 	p := ms.peers[row.Peer]
-	if p == nil || !p.up || p.hello == nil {
+	if !p.introduced() {
 		return ""
 	}
 	elsewhere := !p.hello.HistoryID.IsZero() && p.hello.HistoryID != ms.historyID
@@ -78,7 +78,7 @@ func (r *Replica) membersChanged() {
 
 // isOutsider reports whether a peer is not known to be part of this member's history.
 func (ms *membership) isOutsider(p *peer) bool {
-	return p.hello == nil || p.hello.HistoryID != ms.historyID
+	return !p.announcesHistory(ms.historyID)
 }
 
 // isVolatile reports whether a member has no durable log and declines to vote if other members have one. It returns
@@ -90,7 +90,7 @@ func (ms *membership) isVolatile(row *member.Row) bool {
 	case row.ID == ms.self:
 		return !ms.cfg.VoteInMemory
 	default:
-		return p != nil && (p.hello != nil || p.condition != 0) && p.condition&wire.WantsVote == 0
+		return p != nil && (p.introduced() || p.condition != 0) && p.condition&wire.WantsVote == 0
 	}
 }
 
