@@ -193,7 +193,11 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 	items := run.Items
 	for len(items) > 0 {
 		n, commands, bytes, limit := 0, 0, 0, maxApplyBatch
-		for n < len(items) && (n == 0 || commands+items[n].Count <= limit && !a.marked(items[n].First)) {
+		for n < len(items) {
+			// A mark needs the state at exactly its index, so it ends the batch.
+			if n > 0 && (commands+items[n].Count > limit || a.marked(items[n].First)) {
+				break
+			}
 			// Only a call with a deadline shortens its batch. A bulk load that got its results earlier would keep the queue full.
 			if c := items[n].Call; c != nil && c.Host.(*Call).entry.Timeout > 0 {
 				limit = cmp.Or(a.batchSize, maxApplyBatch)

@@ -86,7 +86,7 @@ func (g *Group) Do(ctx context.Context, c *Call) (reusable bool) {
 	g.batcher.callers.Add(1)
 	defer g.batcher.callers.Add(-1)
 	c.entry.Call = overload.Call{}
-	// A Feed does not wait for the state machine, so its backlog does not make the Feed late.
+	// A Feed does not wait for the state machine, so its backlog does not make the Feed late. Holding back upkeep would waste earlier work.
 	if deadline, ok := ctx.Deadline(); ok && !bool(c.Upkeep) && !c.Feed {
 		c.entry.Deadline = deadline.Sub(g.svc.start)
 	}

@@ -175,7 +175,7 @@ func (x *captureSession) catchUp(ctx context.Context, group id.ID) (leader id.Pe
 	err = awaitCaughtUp(ctx, g)
 	s := g.State()
 	switch {
-	case err != nil && !s.Online && s.Err == nil:
+	case err != nil && s.recoverablyOffline():
 		problem := "the group is offline: " + g.OfflineReason(s)
 		if g.cfg.Storage.Durable() {
 			problem += `; to save this member's copy without a quorum, stop the node and run "mosaik store backup"`
@@ -279,7 +279,7 @@ func (x *captureSession) hold(ctx context.Context, req *capture.Request) []captu
 		case err != nil:
 			*r = resultOf(err)
 		case r.Problem != "":
-		case req.Limit > 0 && r.History == "" || !g.cfg.Engine.Snapshots || x.marks[group] != nil:
+		case req.Limit > 0 && r.History == "", !g.cfg.Engine.Snapshots, x.marks[group] != nil:
 			r.Problem = "the group was not prepared"
 		default:
 			x.marks[group] = placeMark(g, r.History, r.Index)

@@ -234,7 +234,10 @@ func (m *mergeAudit) eachCommand(calls []core.Item, do func(commandKey, groupacc
 // describes reports whether an EventMerged concludes the attempt of this audit. It does not if the attempt was aborted, and
 // another leader has completed the merge with further commands or with another history.
 func (m *mergeAudit) describes(n *core.Event) bool {
-	return m != nil && m.from == n.From && m.into == n.Into && m.commands == n.Commands && !n.Lossy
+	if m == nil || n.Lossy {
+		return false
+	}
+	return m.from == n.From && m.into == n.Into && m.commands == n.Commands
 }
 
 // restart forgets the observed commands, because the member is about to apply a log from its start.

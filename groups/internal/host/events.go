@@ -207,7 +207,8 @@ func (g *Group) Events(ctx context.Context, done <-chan struct{}) iter.Seq[Event
 
 // report emits events and log messages for the differences between two states.
 func (l *loop) report(before, after *State) {
-	if before.BootstrapBlocked != after.BootstrapBlocked || (after.Code == status.CodeRestoreBlocked && before.Reason != after.Reason) {
+	newRestoreObstacle := after.Code == status.CodeRestoreBlocked && before.Reason != after.Reason
+	if before.BootstrapBlocked != after.BootstrapBlocked || newRestoreObstacle {
 		if after.BootstrapBlocked {
 			l.log.Warn("bootstrap blocked", "reason", after.Reason)
 		} else {
@@ -372,11 +373,13 @@ func (l *loop) warnVolatileVoters(before, after *State) {
 	hadDisk := slices.ContainsFunc(before.Members, votesOnDisk)
 	for _, m := range after.Members {
 		own := m.ID == after.Member
-		if !m.Voter || m.Durable || !own && after.Leader != l.svc.node.ID() {
+		votesInMemory, mustWarn := m.Voter && !m.Durable, own || after.Leader == l.svc.node.ID()
+		if !votesInMemory || !mustWarn {
 			continue
 		}
 		voted := slices.ContainsFunc(before.Members, func(x core.Member) bool { return x.ID == m.ID && x.Voter })
-		if voted && (hadDisk || !own || !l.cfg.Engine.VoteInMemory) {
+		keepsVoteBesideFirstDisk := !hadDisk && own && l.cfg.Engine.VoteInMemory
+		if voted && !keepsVoteBesideFirstDisk {
 			continue // already reported, or the member is about to lose its vote
 		}
 		l.log.Warn("an in-memory member votes alongside durable members: if several such processes exit at once, the group may lose its quorum", "peer", m.Peer)

@@ -34,7 +34,9 @@ type outage struct {
 
 // checkOutage runs on each tick and logs lasting quorum loss.
 func (l *loop) checkOutage(now time.Duration) {
-	if o := &l.outage; o.since != 0 && !o.logged && now-o.since >= outageLogDelay && !l.State().Fenced {
+	o := &l.outage
+	lasting := o.since != 0 && now-o.since >= outageLogDelay
+	if lasting && !o.logged && !l.State().Fenced { // a fenced group is offline on purpose
 		o.logged = true
 		if s := l.State(); !s.Online { // The cause, such as a rejected ticket, may have become known since.
 			o.reason = l.OfflineReason(s)

@@ -74,7 +74,7 @@ type inventories struct {
 // first use of the store. The caller must hold mu, which open releases while it reads the store.
 func (invs *inventories) open(store logstore.Store) (inv *inventory, first bool, err error) {
 	l, ok := store.(logstore.Lister)
-	if !ok || !store.Durable() || !reflect.TypeOf(store).Comparable() {
+	if !ok || !store.Durable() || !reflect.TypeOf(store).Comparable() { // the lookup compares stores
 		return nil, false, nil
 	}
 	inv = invs.find(store)
@@ -195,7 +195,8 @@ func (s *Service) warnOrphans(ctx context.Context, store logstore.Store) {
 // the store, and after orphanDelay otherwise.
 func (gs *groupStore) orphanNote() string {
 	others, delayPassed := gs.g.svc.stores.orphans(gs.g.cfg.Storage)
-	if len(others) == 0 || !gs.fresh && (!delayPassed || gs.g.svc.node.OpeningStored.Load()) {
+	mayStillJoin := !delayPassed || gs.g.svc.node.OpeningStored.Load()
+	if len(others) == 0 || !gs.fresh && mayStillJoin {
 		return ""
 	}
 	if !gs.fresh {

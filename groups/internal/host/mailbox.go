@@ -183,8 +183,8 @@ const (
 )
 
 func (b *batch) empty() bool {
-	return len(b.peers) == 0 && len(b.calls) == 0 && len(b.cancels) == 0 && len(b.reads) == 0 && len(b.snapshots) == 0 &&
-		len(b.requests) == 0 && b.persisted == 0 && b.persistErr == nil && b.disk == nil && !b.purge &&
+	return len(b.peers)+len(b.calls)+len(b.cancels)+len(b.reads)+len(b.snapshots)+len(b.requests) == 0 &&
+		b.persisted == 0 && b.persistErr == nil && b.disk == nil && !b.purge &&
 		!b.relist && !b.tick && !b.wake && b.departure == 0 && b.work == 0 && !b.fence && !b.stop
 }
 

@@ -52,6 +52,11 @@ func (a *applier) marked(next core.Index) bool {
 	return slices.ContainsFunc(a.marks, func(m *mark) bool { return m.index+1 == next })
 }
 
+// inHistory reports whether the state machine belongs to the history with a name.
+func (a *applier) inHistory(name string) bool {
+	return a.history != nil && HistoryName(a.history.HistoryID) == name
+}
+
 // reachMarks completes the marks up to the index of the last applied command.
 func (a *applier) reachMarks(applied core.Index) {
 	if len(a.marks) == 0 {
@@ -65,7 +70,7 @@ func (a *applier) reachMarks(applied core.Index) {
 			return true
 		case m.index > applied:
 			return false
-		case m.history != "" && (m.index < applied || a.history == nil || HistoryName(a.history.HistoryID) != m.history):
+		case m.history != "" && (m.index < applied || !a.inHistory(m.history)): // the state is not the one that the mark names
 			m.err = errMarkMissed
 		default:
 			m.view, m.err = a.snapshots.View()

@@ -58,9 +58,12 @@ func (l *loop) memoryLogShare() int64 {
 		l.log.Warn("compacting the log to stay within the memory limit; if this group of fewer than three voters meets another history, "+
 			"a merge can lose commands", "size", size)
 	}
-	target := max(int64(float64(log.Size())/float64(size)*float64(share)*0.75), 1) // the log can then grow for a while
-	if told := l.logMemory.told.LogShare; told >= target/2 && told <= target+target/8 && told != 0 {
-		return told // each update would keep the group from quiescing
+	const fill = 0.75 // the part of its share that a compacted log keeps, so that it can grow for a while
+	target := max(int64(float64(log.Size())/float64(size)*float64(share)*fill), 1)
+	// Each update would keep the group from quiescing. The previous value may exceed the target only by less than the room that fill leaves.
+	told := l.logMemory.told.LogShare
+	if closeEnough := told >= target/2 && told <= target+target/8; told != 0 && closeEnough {
+		return told
 	}
 	return target
 }

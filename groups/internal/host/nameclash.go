@@ -154,6 +154,7 @@ func (l *loop) checkNameClash(now time.Duration) {
 	if x, ok := l.findNameClash(); ok {
 		w.found = x
 	}
+	// The warning comes one tick early, so that it precedes the bootstrap.
 	if w.found == (nameClash{}) || now+Tick < w.since+l.cfg.Engine.BootstrapDelay || l.isIntentional(w.found) {
 		return
 	}

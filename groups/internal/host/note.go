@@ -129,7 +129,7 @@ func (gs *groupStore) finishIDChange() {
 
 // awaitsIDChange reports whether the group is offline because most nodes still use its former ID.
 func (gs *groupStore) awaitsIDChange(s *State) bool {
-	return gs.idChanged.Load() && !s.Online && s.Err == nil && len(s.Missing) > 0
+	return gs.idChanged.Load() && s.recoverablyOffline() && len(s.Missing) > 0
 }
 
 const idChangedReason = "the group id has changed on this node because of a new key or release; the group continues here when " +

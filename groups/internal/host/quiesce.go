@@ -85,7 +85,9 @@ func (g *Group) tickOrPark(turn int, mayPark bool, pulses *bond.PulseBatch) (don
 		g.mu.Unlock()
 		return true
 	}
-	if x := g.idle.quiescence; x != nil && !g.mailbox.looping && !g.mailbox.window.blocked && !x.Tick() {
+	// A running loop may end the quiescence, and the calls of a stuck member need ticks to time out.
+	needsLoop := g.mailbox.looping || g.mailbox.window.blocked
+	if x := g.idle.quiescence; x != nil && !needsLoop && !x.Tick() {
 		defer g.mu.Unlock()
 		if x.IsLeader && turn%x.HeartbeatTicks == 0 {
 			for _, b := range g.idle.bonds {
@@ -139,7 +141,9 @@ func (g *Group) handleHeartbeat(b *bond.Bond, m wire.Message) bool {
 func (g *Group) Pulse(b *bond.Bond, m wire.Pulse) (respond bool) {
 	g.mu.Lock()
 	g.idle.unparkLocked()
-	if x := g.idle.quiescence; x != nil && !x.IsLeader && g.idle.bonds[0] == b && x.HandlePulse(b.Peer(), &m) {
+	x := g.idle.quiescence
+	// A pulse on another bond must reach the engine, because messages may have been lost with the earlier bond.
+	if fromLeader := x != nil && !x.IsLeader && g.idle.bonds[0] == b; fromLeader && x.HandlePulse(b.Peer(), &m) {
 		g.mu.Unlock()
 		return true
 	}

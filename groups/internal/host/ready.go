@@ -16,7 +16,10 @@ func (g *Group) Ready(s *State) bool {
 	if s.Online {
 		return s.Lag == core.NotLagging && g.olderHistory(s) == nil && !s.AwaitsVote(g.svc.now())
 	}
-	return s.Err == nil && s.Blocked == 0 && (s.AwaitsRollout || (g.awaitsUpgrade(s) && !g.predecessorAwaitsVote()) || g.store.awaitsIDChange(s))
+	if s.Err != nil || s.Blocked != 0 {
+		return false // restarting other nodes would not help this member
+	}
+	return s.AwaitsRollout || (g.awaitsUpgrade(s) && !g.predecessorAwaitsVote()) || g.store.awaitsIDChange(s)
 }
 
 // voteNote explains a wait for a vote, unless the wait is as short as in any healthy start.

@@ -74,7 +74,7 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 	}
 	if s.AwaitsRollout {
 		parts = append(parts, "the group is new, and starts when more nodes have opened it")
-	} else if s.Role == core.RoleUnjoined && !upgradePending && len(s.Bonds) == 0 && len(rejected) == 0 {
+	} else if alone := len(s.Bonds) == 0 && len(rejected) == 0; alone && s.Role == core.RoleUnjoined && !upgradePending {
 		if n := g.svc.peersInOtherGroups(g.cfg.ID); n > 0 {
 			parts = append(parts, fmt.Sprintf("no peer is in this group, and %s in others: "+
 				"members need the same key, state machine signature and validators", humanize.Count(n, "peer")))
@@ -196,7 +196,8 @@ func quorumNextStep(s *State, rejected []bond.PeerRejection) reason.Reason {
 // inOtherGroupsOnly reports whether a peer is connected and is in some groups, but not in the given group.
 func (s *Service) inOtherGroupsOnly(group id.ID, peer id.PeerID) bool {
 	p, known := s.node.Disc.Catalog().Get(peer)
-	return known && !p.HasGroup(group) && len(p.Groups()) > 0 && s.node.Host.Connected(peer)
+	onlyOthers := known && !p.HasGroup(group) && len(p.Groups()) > 0
+	return onlyOthers && s.node.Host.Connected(peer)
 }
 
 // Note returns the notes of the group in state s as one message. It is usually empty.
@@ -338,8 +339,8 @@ func (s *Service) separationCauses(missing []core.Missing) (out reason.List) {
 		out.Add(r.Code, r.Text)
 	}
 	for _, c := range unanswered {
-		// discoveryNote covers bad proofs
-		if c.Refusal() != "" && link.CodeOf(c.Err) != link.CodeBadProof && isMissing(c.Addr.ID) && len(out) < maxListed {
+		refused := c.Refusal() != "" && link.CodeOf(c.Err) != link.CodeBadProof // discoveryNote covers bad proofs
+		if refused && isMissing(c.Addr.ID) && len(out) < maxListed {
 			out.Add(c.ProblemCode(), c.Problem())
 		}
 	}

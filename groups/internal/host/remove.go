@@ -30,10 +30,11 @@ func (g *Group) Remove(ctx context.Context, done <-chan struct{}, peer id.PeerID
 			history, targets = s.HistoryID, ids
 		}
 		remains := slices.ContainsFunc(ids, func(m core.MemberID) bool { return slices.Contains(targets, m) })
+		running := s.bonded(peer) && !stalled
 		switch {
 		case s.Err != nil:
 			return sent, s.Err
-		case s.bonded(peer) && !stalled && (remains || !sent):
+		case running && (remains || !sent): // a peer that was removed may already have rejoined with a new ID
 			return sent, errors.New("the peer is connected: a running member must leave on its own")
 		case remains || !s.Online: // an offline member may not know all members
 		case sent:

@@ -137,6 +137,9 @@ func (g *Group) WaitState(ctx context.Context, done <-chan struct{}, ok func(*St
 	}
 }
 
+// recoverablyOffline reports whether the member is offline, but has not stopped and so can become online.
+func (s *State) recoverablyOffline() bool { return !s.Online && s.Err == nil }
+
 // Lost reports whether a durable member has been unreachable from this member for longer than its removal timeout.
 func (g *Group) Lost(s *State, m *core.Member) bool {
 	return m.Durable && !m.Reachable && g.svc.now()-cmp.Or(m.LastSeen, s.GrownAt) >= g.cfg.Engine.DurableRemoval

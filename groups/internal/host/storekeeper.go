@@ -122,7 +122,8 @@ func (k *storeKeeper) visit(now time.Duration, space logstore.Space) {
 			disk.LogShare = max(share, snapshotSize) // keeps the cost of snapshots proportional to the commands
 		}
 		// An idle group is woken only if it has work to do.
-		if disk != u.disk && (busy || disk.Full != u.disk.Full || disk.LogShare != 0 && size > disk.LogShare) {
+		exceedsShare := disk.LogShare != 0 && size > disk.LogShare
+		if hasWork := busy || disk.Full != u.disk.Full || exceedsShare; hasWork && disk != u.disk {
 			u.disk = disk
 			g.post(func(b *batch) { b.disk = &disk })
 		}
@@ -162,10 +163,13 @@ type upkeep struct {
 
 // purgeDue reports whether a purge should start. needed reports that there is a reason for one other than an erasure.
 func (u *upkeep) purgeDue(now time.Duration, full, needed bool) bool {
-	if now < u.nextPurge || !full && u.purgedAt != 0 && now-u.purgedAt < eraseInterval {
+	// A purge rewrites the whole state, so only a full disk justifies frequent ones.
+	purgedRecently := u.purgedAt != 0 && now-u.purgedAt < eraseInterval
+	if now < u.nextPurge || purgedRecently && !full {
 		return false
 	}
-	return needed || u.eraseAt != 0 && (full || now >= u.eraseAt)
+	erasureDue := u.eraseAt != 0 && (full || now >= u.eraseAt)
+	return needed || erasureDue
 }
 
 // describeStores adds the durable stores to the node's status.

@@ -30,7 +30,11 @@ func readClocks(monotonic *monotime.Clock) clock.Reading {
 // update stores the engine's clock. A running clock is not replaced by a stopped clock, so a member that rejoins as a
 // new member keeps its previous estimate.
 func (c *groupClock) update(now clock.Clock) {
-	if was := c.current.Load(); was == nil || *was != now && (now.Running() || !was.Running()) {
+	was := c.current.Load()
+	if was != nil && was.Running() && !now.Running() {
+		return
+	}
+	if was == nil || *was != now {
 		next := now // copy, so that only a changed clock is allocated
 		c.current.Store(&next)
 	}

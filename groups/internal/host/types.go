@@ -25,7 +25,11 @@ func (g *Group) Types() *CommandTypes { return &g.types }
 func (ct *CommandTypes) Next(s *State) (next string) {
 	c, active := ct.cfg, s.Policy.Types.Last()
 	newer := func(t string) {
-		if t != "" && t != active && t != next && c.Covers(active, t) != nil && (next == "" || c.Covers(t, next) == nil) {
+		if t == "" || t == active || t == next {
+			return
+		}
+		hasNewCommands := c.Covers(active, t) != nil
+		if hasNewCommands && (next == "" || c.Covers(t, next) == nil) {
 			next = t
 		}
 	}
