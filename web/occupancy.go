@@ -25,11 +25,12 @@ func (k requestClass) waits() bool { return k == classLongPoll || k == classSubs
 
 // class returns the class of a call that is not an event stream.
 func (c *call) class() requestClass {
+	isFunctionWorker := c.route.claims && c.route.kind == nil
+	canWait := c.route.claims || !c.route.writes()
 	switch {
 	case c.route.path == functionPath:
 		return classFunctionCall
-	case c.route.claims && c.route.kind == nil, // A function worker waits by default.
-		(c.route.claims || !c.route.writes()) && c.params.wait() > 0:
+	case isFunctionWorker, canWait && c.params.wait() > 0: // A function worker waits by default.
 		return classLongPoll
 	default:
 		return classOrdinary
@@ -49,8 +50,21 @@ type occupancy struct {
 // monitoringConnections is the number of connections that API requests leave to readiness checks and metrics.
 const monitoringConnections = 16
 
+// One kind of client must leave room for the others. Otherwise, idle workers could keep out the request that would push their job.
+const (
+	reserveDivisor = 64   // the reserve grows with the limit, but is small because the requests that use it finish quickly
+	minReserve     = 16   // connections; enough for a few ordinary clients
+	maxReserve     = 1000 // connections; more would leave many descriptors of a large server unused
+	// maxReserveDivisor leaves most of a small limit to the waiting clients. It also sets the part of their memory that long polls and
+	// subscribers leave to each other.
+	maxReserveDivisor = 8
+)
+
 // lessReserve returns the part of the connections that one kind of client may use.
-func lessReserve(limit int) int { return limit - min(limit/8, max(limit/64, 16), 1000) }
+func lessReserve(limit int) int {
+	reserve := min(max(limit/reserveDivisor, minReserve), maxReserve)
+	return limit - min(reserve, limit/maxReserveDivisor)
+}
 
 // enter counts the call until leave is called. If the server has no room, it fails immediately and disables keep-alive where that
 // frees a connection for other clients.
@@ -111,7 +125,7 @@ func (c *call) hasMemoryLocked(class requestClass) bool {
 	if n[class] >= c.limits.minWaiting && node.Of(c.net).MemoryNearlyFull(int64(waiting)*c.limits.growth) {
 		return false
 	}
-	return n[class] < limit-limit/8 && waiting < limit
+	return n[class] < limit-limit/maxReserveDivisor && waiting < limit
 }
 
 // hasConnectionLocked reports whether the call may occupy its connection.

@@ -102,16 +102,16 @@ func (w *waiter) await(ctx, waiting context.Context, cmd *replica.Command) error
 	}
 	err := w.awaitTurn(waiting, cmd, checkAt, lastAt)
 	w.busy = w.busy || err == nil
-	now := time.Now()
+	now, oneWay := time.Now(), w.latency/2
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return context.Cause(ctx)
-	case !w.busy, err != nil && now.Before(lastAt):
+	case !w.busy, err != nil && now.Before(lastAt): // no last attempt is needed, or the wait has failed before it was due
 		return err
-	case err != nil && limited && deadline.Sub(now) < w.latency/2: // too late for a last attempt
+	case err != nil && limited && deadline.Sub(now) < oneWay: // a last attempt would arrive after the deadline
 		return backend.AwaitTurn(waiting, cmd)
 	}
-	w.last = lastAt.Sub(now) < w.latency/2
+	w.last = lastAt.Sub(now) < oneWay // there is no time for a further attempt after this one
 	return nil
 }
 

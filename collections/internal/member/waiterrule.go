@@ -41,10 +41,17 @@ type waiterFacts struct {
 
 // judgeWaiter decides whether a waiter keeps its turn.
 func judgeWaiter(w waiterFacts) verdict {
-	slow := w.running || (w.removals > 0 && w.silent>>(2+2*w.removals) < w.limit)
+	// An Update or a Tx that has returned after a removal is alive, but its function is slow. It gets 16 times the limit, and four times
+	// as much after each further removal, so that any function finishes eventually.
+	withinExtendedLimit := w.removals > 0 && w.silent>>(2+2*w.removals) < w.limit
+	slow := w.running || withinExtendedLimit
+	// The backoff between dials grows during an outage, so a waiter needs longer to return after a longer one.
+	mayBeReconnecting := w.outage > minOutage && w.online < min(reconnectGrace, w.outage/2)
+	// The caller spends at most half of the time that it had when the outage ended on such a waiter.
+	callerCanWait := w.left == 0 || w.left > w.online
 	switch {
-	case w.outage > minOutage && w.online < min(reconnectGrace, w.outage/2) && (w.left == 0 || w.left > w.online):
-		return keepWaiter // it may be reconnecting
+	case mayBeReconnecting && callerCanWait:
+		return keepWaiter
 	case !slow && w.silent >= w.limit:
 		return removeWaiter
 	case slow && w.silent >= w.limit-resendInterval, w.probed >= w.limit, w.tries:

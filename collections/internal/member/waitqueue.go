@@ -113,8 +113,8 @@ func (c *replicaView) waitStatus(cmd replica.Command) (ahead replica.WaitStatus,
 	return ahead, held
 }
 
-// heartbeatInterval is shorter than the timeout of a probe.
-const heartbeatInterval = 300 * time.Millisecond
+// heartbeatInterval lets a heartbeat cancel each probe before it expires. The rest of the timeout is for committing the heartbeat.
+const heartbeatInterval = time.Duration(replica.ProbeTimeout) * 3 / 4
 
 // sendHeartbeats responds for the distant client of a request, in the background: once, and then for a number of its round trips.
 func (c *member) sendHeartbeats(request context.Context, cmd replica.Command, roundTrips time.Duration) {

@@ -48,8 +48,8 @@ const (
 	maxWaiters = 4096
 	// maxDeps limits the keys of a waiter. A waiter with more keys depends on all rows.
 	maxDeps = 16
-	// probeTimeout is how long a probed handle has to respond before its waiters are removed; see waitQueue.probe.
-	probeTimeout = int64(400 * time.Millisecond)
+	// ProbeTimeout is how long a probed handle has to respond before its waiters are removed; see waitQueue.probe.
+	ProbeTimeout = int64(400 * time.Millisecond)
 
 	// handleBits is the number of low bits of a Turn that identify the caller's handle.
 	handleBits = 12
@@ -155,7 +155,7 @@ func (r *Replica) WaitStatus(c *Command) (a WaitStatus) {
 		if !responded && w.probedAt != 0 && sameHandle(w.turn, c.Turn) {
 			responded = true
 			if w.turn == c.Turn {
-				a.RespondAt = w.probedAt + probeTimeout/2
+				a.RespondAt = w.probedAt + ProbeTimeout/2
 			}
 		}
 		a.Queued = a.Queued || w.turn == c.Turn
@@ -166,7 +166,7 @@ func (r *Replica) WaitStatus(c *Command) (a WaitStatus) {
 		if a.First == 0 {
 			a.First, a.ProbedAt = w.turn, w.probedAt
 			if w.probedAt != 0 {
-				a.Deadline = w.probedAt + probeTimeout
+				a.Deadline = w.probedAt + ProbeTimeout
 			}
 		}
 		a.Waiters++
@@ -237,7 +237,7 @@ func (r *Replica) hasRow(key Text) bool {
 }
 
 // probe reports whether any waiter must go before a command, and probes all such waiters. A handle responds to a
-// probe with any command of one of its waiters. If it does not respond within probeTimeout, its node has probably
+// probe with any command of one of its waiters. If it does not respond within ProbeTimeout, its node has probably
 // failed, and all of its waiters are removed. Any number of crashed callers therefore delays the others only once.
 func (q *waitQueue) probe(turn uint64, deps []uint64, now int64) bool {
 	var timedOut map[uint64]bool // handles that timed out
@@ -248,7 +248,7 @@ func (q *waitQueue) probe(turn uint64, deps []uint64, now int64) bool {
 			continue
 		}
 		blocked, probe = true, probe || w.probedAt == 0
-		if w.probedAt != 0 && now-w.probedAt >= probeTimeout {
+		if w.probedAt != 0 && now-w.probedAt >= ProbeTimeout {
 			if timedOut == nil {
 				timedOut = make(map[uint64]bool)
 			}
