@@ -41,7 +41,7 @@ func NewCellReader[T any](net *mosaik.Network, name string, opts ...Option) (*Ce
 func (r *CellReader[T]) Load() (T, bool) { return get[empty, T](r.handle, empty{}) }
 
 // Watch returns the changes after a version; see [MapReader.Watch]. They have no Key.
-func (r CellReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
+func (r CellReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[struct{}, T]] {
 	return watch[empty, T](ctx, r.handle, from)
 }
 
@@ -112,7 +112,7 @@ func NewOnceReader[T any](net *mosaik.Network, name string, opts ...Option) (*On
 func (r *OnceReader[T]) Load() (T, bool) { return get[empty, T](r.handle, empty{}) }
 
 // Watch returns the changes after a version; see [MapReader.Watch]. They have no Key.
-func (r OnceReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
+func (r OnceReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[struct{}, T]] {
 	return watch[empty, T](ctx, r.handle, from)
 }
 

@@ -33,12 +33,12 @@ func (c *CellClient[T]) Load(ctx context.Context) (T, bool, error) {
 }
 
 // Watch returns the changes after a version; see [MapClient.Watch]. They have no Key.
-func (c *CellClient[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
+func (c *CellClient[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[struct{}, T]] {
 	return c.writer.Watch(ctx, from)
 }
 
 // Changes returns the changes between a version and now; see [MapClient.Changes].
-func (c *CellClient[T]) Changes(ctx context.Context, from Version) iter.Seq2[Change[empty, T], error] {
+func (c *CellClient[T]) Changes(ctx context.Context, from Version) iter.Seq2[Change[struct{}, T], error] {
 	return readChanges(ctx, c.core, from, decodeChange[empty, T])
 }
 
@@ -117,12 +117,12 @@ func (o *OnceClient[T]) Wait(ctx context.Context) (v T, err error) {
 }
 
 // Watch returns the changes after a version; see [MapClient.Watch]. They have no Key.
-func (o *OnceClient[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
+func (o *OnceClient[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[struct{}, T]] {
 	return o.writer.Watch(ctx, from)
 }
 
 // Changes returns the changes between a version and now; see [MapClient.Changes].
-func (o *OnceClient[T]) Changes(ctx context.Context, from Version) iter.Seq2[Change[empty, T], error] {
+func (o *OnceClient[T]) Changes(ctx context.Context, from Version) iter.Seq2[Change[struct{}, T], error] {
 	return readChanges(ctx, o.core, from, decodeChange[empty, T])
 }
 

@@ -27,7 +27,7 @@ const maxLockKey = 4096
 // NewKeyedLock opens the keyed lock with this name. It is unrelated to a [Lock] with the same name. Set [ExpectMembers]
 // to prevent split brain; see [NewLock].
 func NewKeyedLock(net *mosaik.Network, name string, opts ...Option) (*KeyedLock, error) {
-	l, err := openLock(net, engine.KindKeyedLock, name, typePairOf[string, holding]{}, opts)
+	l, err := openLock(net, engine.KindKeyedLock, name, typePairOf[string, LockHolding]{}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -62,14 +62,14 @@ func (l *KeyedLock) encodeLockKey(key string) (replica.Text, error) {
 
 // Holder returns the name of the node that holds a key in the local replica. It returns false if the key is free.
 func (l *KeyedLock) Holder(key string) (string, bool) {
-	h, ok := get[string, holding](l.handle, key)
+	h, ok := get[string, LockHolding](l.handle, key)
 	return h.Holder, ok
 }
 
 // Holders returns the held keys in order, each with the name of its holder, as of the start of the loop.
 func (l *KeyedLock) Holders() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
-		for key, h := range scan[string, holding](l.handle, coding.KeyRange{}) {
+		for key, h := range scan[string, LockHolding](l.handle, coding.KeyRange{}) {
 			if !yield(key, h.Holder) {
 				return
 			}

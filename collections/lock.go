@@ -50,7 +50,7 @@ func LeaseTime(d time.Duration) Option {
 // NewLock opens the lock with this name. Set [ExpectMembers] to prevent split brain: without it, two nodes that cannot
 // reach each other may both bootstrap the lock and both hold it until they meet.
 func NewLock(net *mosaik.Network, name string, opts ...Option) (*Lock, error) {
-	l, err := openLock(net, engine.KindLock, name, typePairOf[empty, holding]{}, opts)
+	l, err := openLock(net, engine.KindLock, name, typePairOf[empty, LockHolding]{}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -59,14 +59,14 @@ func NewLock(net *mosaik.Network, name string, opts ...Option) (*Lock, error) {
 
 // Holder returns the name of the node that holds the lock. It returns false if the lock is free.
 func (l *Lock) Holder() (string, bool) {
-	h, ok := get[empty, holding](l.handle, empty{})
+	h, ok := get[empty, LockHolding](l.handle, empty{})
 	return h.Holder, ok
 }
 
 // Watch returns the changes after a version; see [MapReader.Watch]. Each grant and each renewal is a Put. A Deleted or
 // Expired change means that the lock is free.
-func (l Lock) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, holding]] {
-	return watch[empty, holding](ctx, l.handle, from)
+func (l Lock) Watch(ctx context.Context, from Version) iter.Seq[Change[struct{}, LockHolding]] {
+	return watch[empty, LockHolding](ctx, l.handle, from)
 }
 
 // RaiseToken makes later leases receive fencing tokens higher than seen. It applies to this node immediately, and to
@@ -102,14 +102,15 @@ func (l *Lock) TryAcquire(ctx context.Context) (*Lease, bool, error) {
 // [mosaik.Network.Close]. Close itself does not wait for handlers, so close the network first if they use the lock.
 func (l Lock) Close() error { return l.lock.CloseLock() }
 
-// holding is the row of a held lock. Its field names are part of the schema.
-type holding struct {
-	Token  [8]byte // big-endian; written by the replica
-	Holder string  // name of the node
+// LockHolding describes a held lock in the changes that [Lock.Watch] reports. It is also the stored row, so its field names are part of
+// the schema.
+type LockHolding struct {
+	Token  [8]byte // the fencing token of the lease, in big-endian order
+	Holder string  // the name of the node that holds the lock
 }
 
 // newHolding is the locks.RowFunc of all locks.
-func newHolding(token [8]byte, holder string) any { return &holding{token, holder} }
+func newHolding(token [8]byte, holder string) any { return &LockHolding{token, holder} }
 
 // lockHandle provides what [Lock] and [KeyedLock] have in common.
 type lockHandle struct {

@@ -21,7 +21,7 @@ type LockClient struct {
 
 // NewLockClient returns a client of the lock with this name; see [NewMapClient]. [LeaseTime] applies to its leases.
 func NewLockClient(net *mosaik.Network, name string, opts ...Option) (*LockClient, error) {
-	h, l, err := openLockClient(net, engine.KindLock, name, typePairOf[empty, holding]{}, opts)
+	h, l, err := openLockClient(net, engine.KindLock, name, typePairOf[empty, LockHolding]{}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -38,18 +38,18 @@ func openLockClient(net *mosaik.Network, k engine.Kind, name string, pair coding
 
 // Holder returns the name of the node that holds the lock. It returns false if the lock is free.
 func (l *LockClient) Holder(ctx context.Context) (string, bool, error) {
-	out, err := fetchValue[holding](ctx, l.core, client.RowQuery{})
+	out, err := fetchValue[LockHolding](ctx, l.core, client.RowQuery{})
 	return out.Value.Holder, out.OK, err
 }
 
 // Watch returns the changes after a version; see [Lock.Watch] and [MapClient.Watch].
-func (l *LockClient) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, holding]] {
-	return watch[empty, holding](ctx, &handle{core: l.core}, from)
+func (l *LockClient) Watch(ctx context.Context, from Version) iter.Seq[Change[struct{}, LockHolding]] {
+	return watch[empty, LockHolding](ctx, &handle{core: l.core}, from)
 }
 
 // Changes returns the changes between a version and now; see [MapClient.Changes].
-func (l *LockClient) Changes(ctx context.Context, from Version) iter.Seq2[Change[empty, holding], error] {
-	return readChanges(ctx, l.core, from, decodeChange[empty, holding])
+func (l *LockClient) Changes(ctx context.Context, from Version) iter.Seq2[Change[struct{}, LockHolding], error] {
+	return readChanges(ctx, l.core, from, decodeChange[empty, LockHolding])
 }
 
 // AcquireLease acquires the lock for the bearer of the returned token, and waits up to wait for its turn. It returns false if
@@ -97,7 +97,7 @@ type KeyedLockClient struct {
 
 // NewKeyedLockClient returns a client of the keyed lock with this name; see [NewLockClient].
 func NewKeyedLockClient(net *mosaik.Network, name string, opts ...Option) (*KeyedLockClient, error) {
-	h, l, err := openLockClient(net, engine.KindKeyedLock, name, typePairOf[string, holding]{}, opts)
+	h, l, err := openLockClient(net, engine.KindKeyedLock, name, typePairOf[string, LockHolding]{}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -106,12 +106,12 @@ func NewKeyedLockClient(net *mosaik.Network, name string, opts ...Option) (*Keye
 
 // Holder returns the name of the node that holds a key. It returns false if the key is free.
 func (l *KeyedLockClient) Holder(ctx context.Context, key string) (string, bool, error) {
-	out, err := fetchValue[holding](ctx, l.core, client.RowQuery{Key: &key})
+	out, err := fetchValue[LockHolding](ctx, l.core, client.RowQuery{Key: &key})
 	return out.Value.Holder, out.OK, err
 }
 
 func decodeHolder(position int, f *client.Fetched) (KeyValue[string, string], bool) {
-	e, ok := decodeKeyValue[string, holding](position, f)
+	e, ok := decodeKeyValue[string, LockHolding](position, f)
 	return KeyValue[string, string]{e.Key, e.Value.Holder}, ok
 }
 

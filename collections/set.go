@@ -66,7 +66,7 @@ func (r *SetReader[T]) SubsetOf(other interface{ Has(T) bool }) bool {
 }
 
 // Watch returns the changes after a version; see [MapReader.Watch]. Their Key is the element.
-func (r SetReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[T, empty]] {
+func (r SetReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[T, struct{}]] {
 	return watch[T, empty](ctx, r.handle, from)
 }
 

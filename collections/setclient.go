@@ -63,12 +63,12 @@ func (s *SetClient[T]) Prefix(ctx context.Context, p T) iter.Seq2[T, error] {
 }
 
 // Watch returns the changes after a version; see [MapClient.Watch]. Their Key is the element.
-func (s *SetClient[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[T, empty]] {
+func (s *SetClient[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[T, struct{}]] {
 	return s.writer.Watch(ctx, from)
 }
 
 // Changes returns the changes between a version and now; see [MapClient.Changes].
-func (s *SetClient[T]) Changes(ctx context.Context, from Version) iter.Seq2[Change[T, empty], error] {
+func (s *SetClient[T]) Changes(ctx context.Context, from Version) iter.Seq2[Change[T, struct{}], error] {
 	return readChanges(ctx, s.core, from, decodeChange[T, empty])
 }
 

@@ -76,7 +76,7 @@ func (r *VecReader[T]) Contains(v T) bool {
 }
 
 // Watch returns the changes after a version; see [MapReader.Watch]. They have the position in At and no Key.
-func (r VecReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
+func (r VecReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[struct{}, T]] {
 	return watch[empty, T](ctx, r.handle, from)
 }
 

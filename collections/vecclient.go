@@ -75,12 +75,12 @@ func (v *VecClient[T]) writeIf(ctx context.Context, old T, r engine.Request, wri
 }
 
 // Watch returns the changes after a version; see [MapClient.Watch]. They have the position in At and no Key.
-func (v *VecClient[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
+func (v *VecClient[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[struct{}, T]] {
 	return v.writer.Watch(ctx, from)
 }
 
 // Changes returns the changes between a version and now; see [MapClient.Changes].
-func (v *VecClient[T]) Changes(ctx context.Context, from Version) iter.Seq2[Change[empty, T], error] {
+func (v *VecClient[T]) Changes(ctx context.Context, from Version) iter.Seq2[Change[struct{}, T], error] {
 	return readChanges(ctx, v.core, from, decodeChange[empty, T])
 }
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestDocumentationShowsNoInternals checks that public declarations do not refer to internal packages.
+// TestDocumentationShowsNoInternals checks that public declarations do not refer to internal packages or to unexported types.
 func TestDocumentationShowsNoInternals(t *testing.T) {
 	t.Parallel()
 	checked := 0
@@ -32,8 +32,9 @@ func TestDocumentationShowsNoInternals(t *testing.T) {
 
 type internalRef struct{ in, name string }
 
-// findInternalRefs returns the references to internal packages in the exported declarations of a package. It ignores
-// the initial values of variables, because public errors are initialized from the engine's errors.
+// findInternalRefs returns the references to internal packages and unexported types in the exported declarations of a package. It ignores
+// the initial values of variables, because public errors are initialized from the engine's errors. It also ignores functional options,
+// whose parameter is unexported so that programs cannot define their own.
 func findInternalRefs(t *testing.T, dir, path string) (out []internalRef) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	if err != nil {
@@ -43,6 +44,7 @@ func findInternalRefs(t *testing.T, dir, path string) (out []internalRef) {
 	var parsed []*ast.File
 	type fileImport struct{ file, name string }
 	hidden := make(map[fileImport]bool) // the imports of internal packages
+	unexported := make(map[string]bool) // the names of types
 	for _, name := range files {
 		if strings.HasSuffix(name, "_test.go") {
 			continue
@@ -60,6 +62,12 @@ func findInternalRefs(t *testing.T, dir, path string) (out []internalRef) {
 				hidden[fileImport{name, as}] = true
 			}
 		}
+		ast.Inspect(f, func(n ast.Node) bool {
+			if s, ok := n.(*ast.TypeSpec); ok && !s.Name.IsExported() {
+				unexported[s.Name.Name] = true
+			}
+			return true
+		})
 		parsed = append(parsed, f)
 	}
 	pkg, err := doc.NewFromFiles(fset, parsed, path)
@@ -68,6 +76,18 @@ func findInternalRefs(t *testing.T, dir, path string) (out []internalRef) {
 	}
 	inspect := func(name string, n ast.Node) {
 		ast.Inspect(n, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.TypeSpec:
+				if _, isOption := n.Type.(*ast.FuncType); isOption {
+					return false
+				}
+			case *ast.Field:
+				n.Names = nil // a parameter may be named like a type
+			case *ast.Ident:
+				if unexported[n.Name] {
+					out = append(out, internalRef{pkg.Name + "." + name, n.Name})
+				}
+			}
 			if v, ok := n.(*ast.GenDecl); ok && v.Tok == token.VAR {
 				for _, s := range v.Specs {
 					s.(*ast.ValueSpec).Values = nil
