@@ -96,6 +96,8 @@ func TestCheckReportsViolations(t *testing.T) {
 		{"upwards", Package{"discovery", "x", []string{Module + "/groups"}}, "is in a higher layer"},
 		{"sideways", Package{"streams", "x", []string{Module + "/groups"}}, "is at the same height"},
 		{"impure", Package{"groups/internal/core", "x", []string{Module + "/internal/net/transport"}}, "is not pure"},
+		{"files in a pure package", Package{"discovery/internal/catalog", "x", []string{"os"}}, "is not pure"},
+		{"cgroups in a pure package", Package{"groups/internal/core", "x", []string{Module + "/internal/policy/memory"}}, "is not pure"},
 		{"inside a tree", Package{"cmd/mosaik", "x", []string{Module + "/cmd/mosaik/internal/demo"}}, ""},
 		{"new package", Package{"helpers", "x", nil}, "is in no layer"},
 		{"import of a new package", Package{"groups", "x", []string{Module + "/helpers"}}, "is in no layer"},

@@ -134,16 +134,21 @@ func TestDefectsAreTested(t *testing.T) {
 	}
 }
 
-// TestEngineHasNoClock checks that the engine and its protocol packages neither read a clock nor start goroutines. The
+// TestEngineHasNoClock checks that the engine and the other pure packages neither read a clock nor start goroutines. The
 // caller passes in the time, so decisions based on the log are deterministic.
 //
 // defects: 40
 func TestEngineHasNoClock(t *testing.T) {
 	t.Parallel()
-	impure := regexp.MustCompile(`\btime\.(Now|Since|Until|Sleep|After|AfterFunc|NewTimer|NewTicker|Tick)\(|(?m)^\s*go [\w.]+\(|(?m)^\s*go func`)
+	impure := regexp.MustCompile(`\btime\.(Now|Since|Until|Sleep|After|AfterFunc|NewTimer|NewTicker|Tick)\(|\bbackoff\.(Sleep|UntilMultiple|Coalesce)|` +
+		`(?m)^\s*go [\w.]+\(|(?m)^\s*go func|\.Go\(`)
 	checked := 0
-	for _, dir := range []string{"clock", "core", "genesis", "member", "wire"} {
-		files, err := filepath.Glob(filepath.Join(root, "groups", "internal", dir, "*.go"))
+	for _, p := range listPackages(t) {
+		dir, _ := inModule(p.Path)
+		if !matchesAny(pure, dir) {
+			continue
+		}
+		files, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
 		if err != nil {
 			t.Fatal(err)
 		}

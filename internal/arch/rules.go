@@ -38,14 +38,21 @@ var layers = [][]string{
 	{"id"},
 }
 
-// pure lists packages without I/O. They may import only each other and pureImports from this module.
+// pure lists packages without I/O, clocks and goroutines. They may import only each other and pureImports from this module, and
+// none of impureImports.
 var (
 	pure = []string{
 		"discovery/internal/...", "groups/internal/calls", "groups/internal/clock", "groups/internal/core",
 		"groups/internal/genesis", "groups/internal/member", "groups/internal/recovery", "groups/internal/sim",
-		"groups/internal/snap", "groups/internal/wire",
+		"groups/internal/snap", "groups/internal/wire", "internal/base/humanize", "internal/base/wirefmt", "internal/policy/bootstrap",
+		"internal/policy/timeouts",
 	}
-	pureImports = []string{"id", "status", "tickets", "groups/logstore", "internal/base/...", "internal/policy/...", "internal/net/reason"}
+	// These packages are not pure as a whole, but provide types and pure functions.
+	pureImports = []string{
+		"id", "status", "tickets", "groups/logstore", "internal/net/reason", "internal/base/backoff", "internal/base/names",
+		"internal/base/panics", "internal/base/tracing",
+	}
+	impureImports = []string{"context", "crypto/rand", "golang.org/x/sys/...", "io/fs", "log/...", "net/...", "os/...", "syscall"}
 )
 
 // layer is an entry of layers.
@@ -138,6 +145,9 @@ func checkLayers(from string, own layer, to string) []string {
 }
 
 func checkExternal(from, imported string) (violations []string) {
+	if matchesAny(pure, from) && matchesAny(impureImports, imported) {
+		violations = append(violations, fmt.Sprintf("%s imports %s, which is not pure", from, imported))
+	}
 	for _, b := range restrictions {
 		if !inTree(imported, b.path) || slices.Contains(b.except, imported) {
 			continue
