@@ -15,6 +15,9 @@ import (
 // ballotTimeout limits the duration of a bootstrap ballot. The next ballot starts after one to two times this timeout.
 const ballotTimeout = time.Second
 
+// ballotWrites is the number of consecutive writes in a ballot: the proposer's promise, the other promises, and the votes.
+const ballotWrites = 3
+
 // bootstrapper runs the vote on the first history, so that members that expect each other bootstrap only one history.
 // The vote is single-decree Paxos; see package genesis. A member with a durable log stores its promises in its record.
 // All fields except lastRound are cleared when the member enters a history.
@@ -47,13 +50,15 @@ func (b *bootstrapper) reset() { *b = bootstrapper{component: b.component, lastR
 // startBallot starts a ballot unless one is in progress.
 func (b *bootstrapper) startBallot() {
 	timeout := b.responseTimeout(ballotTimeout)
-	var writes time.Duration // a ballot waits for three writes in turn, whose duration may have been unknown at its start
+	var writes time.Duration // the duration of a write may have been unknown at the start of the ballot
 	if b.nextCampaign != 0 {
-		writes = 3 * delayFactor * b.r.groupSync()
+		writes = ballotWrites * delayFactor * b.r.groupSync()
 	}
 	if b.campaign != nil && b.now-b.campaign.Started < timeout+writes {
 		return
 	}
+	// A seeded ballot proposes the history of the seed, so the seed must be written first. A claim would block the other members
+	// while this member waits.
 	if b.now < b.nextCampaign+writes || (b.cfg.HasSeed && !b.r.seeder.ready()) {
 		b.withdrawClaim()
 		return
@@ -108,17 +113,25 @@ func (b *bootstrapper) sendToVoters(try *genesis.Campaign, m wire.Message) {
 		return
 	}
 	for _, peerID := range b.bonded() {
-		if h := b.peers[peerID].hello; h != nil && h.HistoryID.IsZero() && h.Preference != member.Observer {
+		if p := b.peers[peerID]; p.unjoined() && p.hello.Preference != member.Observer {
 			b.send(peerID, m)
 		}
 	}
 }
 
-// mayVote reports whether this member may vote in another member's ballot that expects the given number of members. It
-// may not if it expects a larger quorum, because the remaining members could bootstrap a second history.
+// mayVote reports whether this member may vote in another member's ballot that expects the given number of members.
 func (b *bootstrapper) mayVote(expect int) bool {
-	return genesis.Quorum(expect) >= max(2, genesis.Quorum(b.r.joiner.initialPolicy.Expect)) && b.historyID.IsZero() &&
-		b.cfg.Preference != Observer && b.r.joiner.retained == nil && !b.r.joiner.bootstrapBlocked()
+	// A vote can make this member an initial voter, so it must be free to join the history and to stay in it.
+	if b.r.departure.active || !b.historyID.IsZero() || b.cfg.Preference == Observer {
+		return false
+	}
+	// If this member expects a larger quorum, the remaining members could bootstrap a second history. A proposer that is a quorum by
+	// itself needs no vote; see sendToVoters.
+	if genesis.Quorum(expect) < max(2, genesis.Quorum(b.r.joiner.initialPolicy.Expect)) {
+		return false
+	}
+	// A new history would overwrite the log that a removed member has retained, which may be the last copy of the data.
+	return b.r.joiner.retained == nil && !b.r.joiner.bootstrapBlocked()
 }
 
 // persistBallot runs do once the changed ballot state is durable. try is this member's own ballot, or nil for another
@@ -137,7 +150,11 @@ func (b *bootstrapper) persistBallot(try *genesis.Campaign, do func()) {
 
 // onPrepare promises to take part in another member's ballot, unless a higher ballot was promised.
 func (b *bootstrapper) onPrepare(from id.PeerID, m *wire.Prepare) {
-	if b.r.departure.active || !b.mayVote(m.Expect) || (b.cfg.HasSeed && !m.Seeded) || !b.r.joiner.mayPropose(from) {
+	if !b.mayVote(m.Expect) {
+		return
+	}
+	// A history that starts empty, or from another backup than the chosen one, would discard the data that the members have.
+	if (b.cfg.HasSeed && !m.Seeded) || !b.r.joiner.mayPropose(from) {
 		return
 	}
 	promise := b.ballot.HandlePrepare(m, b.selfMember())
@@ -190,7 +207,7 @@ const maxRoundJump = 1 << 20
 
 // onAccept votes for the history that another member proposes.
 func (b *bootstrapper) onAccept(from id.PeerID, m *wire.Accept) {
-	if b.r.departure.active || !b.mayVote(m.Expect) || !validAncestry(&m.Value) {
+	if !b.mayVote(m.Expect) || !validAncestry(&m.Value) {
 		return
 	}
 	vote := b.ballot.HandleAccept(m)
@@ -216,7 +233,7 @@ func (b *bootstrapper) onAccepted(from id.PeerID, m *wire.Accepted) {
 	}
 	ancestry := b.campaign.Value
 	for _, peerID := range b.bonded() {
-		if h := b.peers[peerID].hello; h != nil && h.HistoryID.IsZero() {
+		if b.peers[peerID].unjoined() {
 			b.send(peerID, &wire.Founded{Value: ancestry})
 		}
 	}
@@ -233,6 +250,7 @@ func (b *bootstrapper) onFounded(from id.PeerID, m *wire.Founded) {
 		b.r.forker.onAncestry(from, o)
 		return
 	}
+	// A late message must not restart a history that has merged into another, or add a voter that is about to stop.
 	if !validAncestry(o) || b.hasEnded(o.HistoryID) || b.r.departure.active {
 		return
 	}
@@ -314,17 +332,19 @@ func (b *bootstrapper) releaseVote() bool {
 	for i := range v.Founders {
 		f := &v.Founders[i]
 		p := b.peers[f.Peer]
+		sameRun := p.introduced() && p.hello.Nonce == f.Nonce // a restart without the log changes the nonce
+		seedUnused := v.Seeded() && p.unjoined()              // the voter may have lost the seed, and then never starts the history
 		switch {
-		case p.introduced() && p.hello.Nonce == f.Nonce && !(v.Seeded() && p.hello.HistoryID.IsZero()):
+		case sameRun && !seedUnused:
 			b.vote.lastSeen = b.now
 		case v.Seeded() && b.now >= lost:
 			b.markDead(f.ID)
-		case b.exited[f.Nonce] && !f.Durable:
+		case b.exited[f.Nonce] && !f.Durable: // a durable voter may restart with its vote
 			b.markDead(f.ID)
-		case f.Peer == b.cfg.Self && f.Nonce != b.cfg.BootNonce:
+		case f.Peer == b.cfg.Self && f.Nonce != b.cfg.BootNonce: // an earlier run of this node
 			b.markDead(f.ID)
 		// The bond must be newer than the vote, because an older bond may lead to an earlier run of the voter's node.
-		case p.isUp() && p.upSince > b.vote.at && p.introduced() && p.hello.Nonce != f.Nonce:
+		case p.introduced() && !sameRun && p.upSince > b.vote.at:
 			b.markDead(f.ID)
 		}
 	}
@@ -350,7 +370,12 @@ func (b *bootstrapper) onFarewell(from id.PeerID, m *wire.Farewell) {
 
 // sendFarewell notifies all peers that this member is stopping permanently.
 func (b *bootstrapper) sendFarewell() {
-	if b.fatal != nil || !b.r.departure.isLeaving() || (!b.inHistory() && b.ballot.Promised == (wire.Ballot{})) {
+	// Peers take a Farewell as proof that this member is dead. A member that only shuts down or has failed may return with its log.
+	if b.fatal != nil || !b.r.departure.isLeaving() {
+		return
+	}
+	// No peer waits for a member that has neither joined a history nor taken part in a ballot.
+	if !b.inHistory() && b.ballot.Promised == (wire.Ballot{}) {
 		return
 	}
 	for _, peerID := range b.bonded() {
@@ -365,7 +390,8 @@ func (b *bootstrapper) whyBound() string {
 	}
 	var lost []string
 	for _, f := range b.ballot.Value.Founders {
-		if f.Peer != b.cfg.Self && !b.bondedWith(f.Peer) && !b.vote.dead[f.ID] {
+		unreachable := f.Peer != b.cfg.Self && !b.bondedWith(f.Peer)
+		if unreachable && !b.vote.dead[f.ID] {
 			lost = append(lost, b.cfg.PeerName(f.Peer))
 		}
 	}

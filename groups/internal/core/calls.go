@@ -56,12 +56,14 @@ func (r *Replica) tickSession() {
 		r.checkSession()
 	}
 	leader, ok := r.leaderForCalls()
-	r.session.Tick(leader, ok && !r.awaitingMembers() && r.monitor.blocked.since == 0,
-		max(r.leaderlessSince(), r.monitor.blocked.since))
+	// Calls must also time out under a leader that cannot commit them, because a seeded history lacks members or disks are stalled.
+	canCommit := ok && !r.awaitingMembers() && r.monitor.blocked.since == 0
+	r.session.Tick(leader, canCommit, max(r.leaderlessSince(), r.monitor.blocked.since))
 }
 
 // checkSession starts a new session if the log has lost track of the current session.
 func (r *Replica) checkSession() {
+	// Until this member has reached its own addition, the table is too old to contain the calls of its session.
 	if r.table.Get(r.self) != nil && r.session.Lost(r.table.Sessions.Calls(r.session.ID)) {
 		r.session.Renew(r.newID())
 	}
@@ -99,8 +101,16 @@ func (r *Replica) Read(now time.Duration, x *Read) {
 
 // takesPartInReads reports whether this member may count toward the quorum that confirms its leader.
 func (r *Replica) takesPartInReads() bool {
-	return r.inHistory() && r.lead != 0 && (r.isLeader() || r.catchUpIndex != 0) && !r.halted() && !r.muted &&
-		!r.rounds.paused()
+	if !r.inHistory() || r.lead == 0 || r.halted() {
+		return false
+	}
+	// A recovery may replace this history while a round pauses the member, or while its fork is not durable yet.
+	if r.muted || r.rounds.paused() {
+		return false
+	}
+	// The driver of a member that takes part responds to heartbeats by itself. A follower without a catch-up index needs them in
+	// the engine, where they trigger the request for that index.
+	return r.isLeader() || r.catchUpIndex != 0
 }
 
 // onRead responds to a request immediately if the request confirms this leader, and otherwise queues it for a round.
@@ -124,11 +134,11 @@ func (r *Replica) onRead(from id.PeerID, m *wire.Read) {
 // onReadIndex handles the response to a request of this member.
 func (r *Replica) onReadIndex(m *wire.ReadIndex) {
 	switch {
-	case r.filter.hasMismatch():
+	case r.filter.hasMismatch(): // the index refers to other entries than those in the local log
 	case m.Term == 0:
 		r.catchUp.onReadIndex(m)
 		r.reads.OnResponse(m.ID, r.offset+m.Index)
-	case m.Term == r.term && !r.isLeader():
+	case m.Term == r.term && !r.isLeader(): // the index is only announced, and another leader may replace that entry
 		r.reads.Hold(r.cfg.Self, m.ID, m.Index)
 	}
 }
@@ -138,7 +148,10 @@ func (r *Replica) onReadIndex(m *wire.ReadIndex) {
 func (r *Replica) isConfirmedBy(from id.PeerID, m *wire.Read) bool {
 	sameTerm := m.Term == r.term || (r.cfg.Bugs.ConfirmAnyTerm && m.Term != 0)
 	row := r.table.Get(m.Member)
-	return sameTerm && row != nil && row.Peer == from && r.takesPartInReads() && r.confirmer.formsQuorumWith(m.Member)
+	if !sameTerm || row == nil || row.Peer != from { // a peer can confirm only on behalf of its own member
+		return false
+	}
+	return r.takesPartInReads() && r.confirmer.formsQuorumWith(m.Member)
 }
 
 // startReadRound starts one read round for all pending reads. It does nothing while a round is in flight, before the

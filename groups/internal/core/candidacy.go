@@ -51,7 +51,7 @@ func (c *candidacy) update(w Work) {
 	if w&WorkFailed != 0 {
 		c.failedAt = max(c.now, 1)
 	}
-	if w&WorkFailed != 0 || c.work&WorkRunning == 0 {
+	if w&WorkFailed != 0 || c.work&WorkRunning == 0 { // tick forgets a failure only after an uninterrupted run
 		c.startedAt = c.now
 	}
 	c.work = w
@@ -116,7 +116,8 @@ func (c *candidacy) conditionOf(row *member.Row) wire.Condition {
 // candidate without announcing it.
 func (c *candidacy) ranksKnown() bool {
 	isUnknown := func(row *member.Row) bool {
-		isSilent := row.Voter && c.bondedWith(row.Peer) && c.conditionOf(row)&wire.ReportsWork == 0
+		canLead := row.Voter && c.bondedWith(row.Peer)
+		isSilent := canLead && c.conditionOf(row)&wire.ReportsWork == 0
 		return isSilent && c.responseOverdue(row.Peer, c.peers[row.Peer].upSince, c.cfg.Heartbeat) // a restarted member first needs a hello
 	}
 	return c.inUse && !slices.ContainsFunc(c.table.All(), isUnknown)
@@ -173,6 +174,7 @@ func (c *candidacy) tick() {
 	l := &c.r.leader
 	// A transfer that fails blocks the commands for an election timeout.
 	mayTransfer := l.lastTransfer == 0 || c.now-l.lastTransfer >= 2*c.r.election.timeout()
+	// Until a new leader has committed an entry, it does not know which members are current enough to succeed it.
 	if !c.outranked() || !mayTransfer || !l.ownTermCommitted() {
 		return
 	}
@@ -198,6 +200,7 @@ func (c *candidacy) predecessor(maxWait time.Duration) (working id.PeerID, wait 
 		if !c.canReportEnd(peerID) {
 			continue
 		}
+		// A stuck function may never return, so the leader reports it instead of waiting.
 		if !isStuck(c.peers[peerID].condition) && c.now-c.r.leader.since < maxWait {
 			return peerID, true
 		}

@@ -31,7 +31,8 @@ func (c *catchUp) work() {
 	if c.current {
 		return
 	}
-	if c.firstTarget == 0 && (c.isLeader() || (c.following() && c.catchUpIndex != 0)) {
+	knowsLeaderCommit := c.isLeader() || (c.following() && c.catchUpIndex != 0)
+	if c.firstTarget == 0 && knowsLeaderCommit {
 		if index, term := c.lastCommitted(); term == c.term {
 			c.firstTarget = max(index, c.leaderCommit)
 		}
@@ -53,6 +54,7 @@ func (c *catchUp) onLeaderMessage(from id.PeerID, m *raftpb.Message) {
 	}
 	switch {
 	case c.catchUpIndex != 0:
+	// Only the first append of a term is known to carry a recent commit index.
 	case m.GetType() == raftpb.MsgApp && m.GetTerm() != c.indexTerm && c.coversCompletedCalls(from, m):
 		c.setIndex(m.GetTerm())
 	case c.request == 0 || c.now-c.requestedAt >= c.cfg.Heartbeat:
@@ -67,7 +69,11 @@ func (c *catchUp) onLeaderMessage(from id.PeerID, m *raftpb.Message) {
 // coversCompletedCalls reports whether no voter can have completed a call of this term beyond the commit index of an append. A leader
 // announces nothing before it has committed an entry of its term; see earlyCommit.
 func (c *catchUp) coversCompletedCalls(leader id.PeerID, m *raftpb.Message) bool {
-	return !c.peers[leader].announces(wire.WantsEarlyCommit) || (m.GetLogTerm() < m.GetTerm() && m.GetCommit() <= m.GetIndex())
+	if !c.peers[leader].announces(wire.WantsEarlyCommit) {
+		return true // its followers complete no call before it has committed the call
+	}
+	// The commit index is at or before an entry of an earlier term, so the leader has announced nothing yet.
+	return m.GetLogTerm() < m.GetTerm() && m.GetCommit() <= m.GetIndex()
 }
 
 // onReadIndex handles the response to any read request of this member.

@@ -23,6 +23,7 @@ type claim struct {
 
 // acquireClaim announces a claim if necessary, and reports whether this member may start a ballot.
 func (b *bootstrapper) acquireClaim() bool {
+	// Fewer members than two quorums cannot bootstrap two histories.
 	if b.r.joiner.unjoinedVoters() < 2*genesis.Quorum(b.expected()) || b.cfg.Bugs.SkipClaims {
 		return true
 	}
@@ -33,11 +34,13 @@ func (b *bootstrapper) acquireClaim() bool {
 			continue
 		}
 		claims := p.announces(wire.ClaimsBootstrap)
+		// If both members kept their claims, each would wait for the other. A silent peer may have failed, so its claim expires.
 		if claims && b.r.joiner.ranksBefore(peerID) && !b.responseOverdue(peerID, p.lastSeen, claimTimeout) {
 			b.withdrawClaim()
 			return false
 		}
-		if (claims || p.ackedVersion < b.claim.version) && !b.responseOverdue(peerID, max(p.lastSeen, b.claim.since), claimTimeout) {
+		mayCompete := claims || p.ackedVersion < b.claim.version // a claim of the peer may be in flight until it acknowledges this one
+		if mayCompete && !b.responseOverdue(peerID, max(p.lastSeen, b.claim.since), claimTimeout) {
 			granted = false
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
+	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
@@ -75,15 +76,36 @@ const pinFactor = 4
 // minVotersToCompact is the number of voters from which compaction does not endanger a later merge of histories.
 const minVotersToCompact = 3
 
+// minCompactionDivisor batches compactions: a log within its limits is compacted only if that removes at least an eighth of it.
+const minCompactionDivisor = 8
+
+// maxGrowthWhenFull is how far a log may grow after the memory has become full. It allows for the writes that were in flight.
+const maxGrowthWhenFull = 2 * raftCommittedBytes
+
+// reconnectGrace is the time after a disconnection for which a member counts as present; see keepsEntriesFor.
+const reconnectGrace = 5 * time.Second
+
 // enabled reports whether the log may be compacted. The merge of a frozen history needs the whole log. A seeded history that
 // has accepted no commands must lose a merge, which a compacted history would win.
 func (c *compactor) enabled() bool {
-	return c.inHistory() && c.cfg.Snapshots && c.mergeState.Phase == genesis.Active && !c.awaitingMembers()
+	if !c.inHistory() || !c.cfg.Snapshots {
+		return false
+	}
+	return c.mergeState.Phase == genesis.Active && !c.awaitingMembers()
+}
+
+// due reports whether the log must be checked in this tick.
+func (c *compactor) due() bool {
+	if c.now-c.lastCheck >= compactInterval {
+		return true
+	}
+	// Within one interval, fast writers could take the log far beyond its share of the memory or its size limit.
+	return c.memory.LogShare != 0 || (c.cfg.Snapshots && c.log.Size() > c.cfg.MaxLogBytes)
 }
 
 // tick compacts the log periodically.
 func (c *compactor) tick() {
-	if !c.inHistory() || (c.now-c.lastCheck < compactInterval && c.memory.LogShare == 0 && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MaxLogBytes)) {
+	if !c.inHistory() || !c.due() {
 		return
 	}
 	c.lastCheck = c.now
@@ -98,14 +120,16 @@ func (c *compactor) tick() {
 	if err != nil || last < first {
 		return
 	}
-	if last != c.reportedIndex || (c.r.reporter.status != nil && c.r.reporter.status.Behind != c.r.reporter.behind()) {
+	// Log positions change with every command, so they cause a new status only at this check.
+	behindChanged := c.r.reporter.status != nil && c.r.reporter.status.Behind != c.r.reporter.behind()
+	if last != c.reportedIndex || behindChanged {
 		c.reportedIndex = last
 		c.r.reporter.positionChanged()
 	}
 	if !c.enabled() {
 		return
 	}
-	if c.memory.Full && !c.r.markers.wanted {
+	if c.memory.Full && !c.r.markers.wanted { // snapshots hold memory, but a member that waits for one could not catch up without it
 		c.r.snapshots.dropUnused(c.isLeader() && c.r.sender.stalled())
 	}
 	s := logStats{
@@ -123,26 +147,46 @@ func (c *compactor) tick() {
 			if m == c.self || row == nil {
 				return
 			}
-			if x := c.peers[row.Peer]; x != nil && (x.up || c.now-x.lastSeen < 5*time.Second) && x.hello != nil &&
-				x.hello.Nonce == row.Nonce {
-				s.minMatch, s.forced = min(s.minMatch, p.Match), max(s.forced, x.unusableIndex(&p))
-				if p.State == tracker.StateReplicate && !c.r.monitor.logStalled(m) {
-					s.released = min(s.released, p.Match)
-					if p.IsLearner && p.Match+1 >= first && c.r.monitor.receiving(m) {
-						s.pinned = min(cmp.Or(s.pinned, p.Match), p.Match)
-					}
-				}
+			if c.keepsEntriesFor(row) {
+				c.applyProgress(&s, row, &p)
 			}
 		})
 	}
-	if c.memory.Full && c.memory.LogShare != 0 && s.bytes > c.bytesWhenFull+2*raftCommittedBytes {
-		s.pinned = 0 // the writers have not stopped
+	// A full memory should stop the writers. If a log in memory keeps growing nevertheless, the pin would exhaust the memory.
+	if c.memory.Full && c.memory.LogShare != 0 && s.bytes > c.bytesWhenFull+maxGrowthWhenFull {
+		s.pinned = 0
 	}
 	if upTo := c.cfg.compactionIndex(s); upTo != 0 {
 		if err := c.log.Compact(upTo); err != nil {
 			c.abort(err)
 		}
 		c.r.reporter.positionChanged()
+	}
+}
+
+// keepsEntriesFor reports whether the leader keeps the entries that another member lacks.
+func (c *compactor) keepsEntriesFor(row *member.Row) bool {
+	p := c.peers[row.Peer]
+	// A node that has restarted without its log has another nonce, and its old member will never acknowledge an entry.
+	if !p.introduced() || p.hello.Nonce != row.Nonce {
+		return false
+	}
+	// Only a peer whose bond is up has a hello, so reconnectGrace has no effect. A disconnected member relies on KeepEntries.
+	return p.up || c.now-p.lastSeen < reconnectGrace
+}
+
+// applyProgress adjusts s to the entries that another member needs.
+func (c *compactor) applyProgress(s *logStats, row *member.Row, p *tracker.Progress) {
+	s.minMatch, s.forced = min(s.minMatch, p.Match), max(s.forced, c.peers[row.Peer].unusableIndex(p))
+	// A member that makes no progress must not keep the store from freeing space.
+	if p.State != tracker.StateReplicate || c.r.monitor.logStalled(row.ID) {
+		return
+	}
+	s.released = min(s.released, p.Match)
+	// A learner on a slow link would otherwise need another snapshot before it has received the entries after the previous one.
+	hasNextEntry := p.Match+1 >= s.first
+	if p.IsLearner && hasNextEntry && c.r.monitor.receiving(row.ID) {
+		s.pinned = min(cmp.Or(s.pinned, p.Match), p.Match)
 	}
 }
 
@@ -169,7 +213,8 @@ func (c *Config) compactionIndex(s logStats) uint64 {
 	}
 	upTo := uint64(0)
 	// A snapshot that lets a new member skip the log must not cause a compaction before a snapshot is due.
-	early := c.MaxReplayBytes != nil && s.persistent && count <= uint64(c.MaxLogEntries) && s.bytes <= c.MaxLogBytes/2
+	snapshotDue := count > uint64(c.MaxLogEntries) || s.bytes > c.MaxLogBytes/2
+	early := c.MaxReplayBytes != nil && s.persistent && !snapshotDue
 	if keep := uint64(c.KeepEntries); !s.fewVoters && !early && s.last > keep {
 		upTo = min(s.last-keep, s.minMatch)
 	}
@@ -178,7 +223,11 @@ func (c *Config) compactionIndex(s logStats) uint64 {
 		upTo = max(upTo, s.last-limit)
 	}
 	upTo = min(max(upTo, s.excess, s.released, s.forced), maxIndex)
-	if upTo < s.first || (upTo+1-s.first < count/8 && s.bytes <= c.MaxLogBytes && max(s.released, s.forced) < s.first) {
+	if upTo < s.first {
+		return 0
+	}
+	urgent := s.bytes > c.MaxLogBytes || max(s.released, s.forced) >= s.first
+	if !urgent && upTo+1-s.first < count/minCompactionDivisor {
 		return 0 // too few entries to be worth it
 	}
 	return upTo

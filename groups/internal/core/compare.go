@@ -22,6 +22,9 @@ const (
 	maxCompareTime   = 5 * time.Minute // limits a round until then
 
 	compareRetryInterval = time.Second
+
+	// firstPauseDelay is shorter than quiesceDelay, so that the first comparison starts before the group quiesces.
+	firstPauseDelay = quiesceDelay * 2 / 3
 )
 
 // comparer compares the states of the members. A round appends nothing to the log, and keeps a quiescent group awake
@@ -72,7 +75,8 @@ func (c *comparer) diverged() bool { return c.last != nil && c.last.Diverged() }
 // unresolved reports whether the last comparison did not find all members equal.
 func (c *comparer) unresolved() bool { return c.last != nil && len(c.last.Exceptions) > 0 }
 
-// onMemberChange handles a committed configuration change. The removal of a member can end a report.
+// onMemberChange handles a committed configuration change. A new member has not been compared yet, and the removal of a member can
+// end a report.
 func (c *comparer) onMemberChange(kind member.OpKind) {
 	if kind == member.Add || (kind == member.Remove && c.unresolved()) {
 		c.invalidate()
@@ -93,6 +97,7 @@ func (c *comparer) needed() bool {
 		return false
 	}
 	changed := c.last == nil || c.stale || c.last.Commands != c.userIndex
+	// A single member has no other state to compare with, but only another round can end the report about a removed member.
 	return changed && (len(c.conf.Voters)+len(c.conf.Learners) > 1 || c.unresolved())
 }
 
@@ -109,7 +114,7 @@ func (c *comparer) work() {
 	case c.requested:
 		c.requested = false
 		c.start(true, nil)
-	case c.dueAt != 0 && (c.now >= c.dueAt || c.firstPause()):
+	case c.dueAt != 0 && (c.now >= c.dueAt || c.firstPause()): // a scheduled round starts early if the group is about to quiesce
 		c.start(false, nil)
 	case c.dueAt == 0 && c.needed():
 		c.dueAt = max(c.now+compareDelay+compareSpread*time.Duration(c.historyID[0])/256, c.notBefore)
@@ -119,7 +124,7 @@ func (c *comparer) work() {
 // firstPause reports whether a group that has not been compared is about to quiesce. Comparing it now saves waking it
 // later, which matters on a node that opens thousands of groups and leaves them idle.
 func (c *comparer) firstPause() bool {
-	return c.last == nil && c.now >= c.notBefore && c.now-c.r.quiescer.busyAt >= quiesceDelay*2/3
+	return c.last == nil && c.now >= c.notBefore && c.now-c.r.quiescer.busyAt >= firstPauseDelay
 }
 
 // wakeAt returns the time at which work must run without an event, or zero.
@@ -263,8 +268,10 @@ func (c *comparer) onComparison(from id.PeerID, result *wire.Comparison) {
 
 // publish passes a result to the driver and to the requests that are waiting for it.
 func (c *comparer) publish(result *wire.Comparison) {
-	newReport := (result.Diverged() || c.diverged()) && (c.last == nil || !slices.Equal(result.Exceptions, c.last.Exceptions))
-	c.stale = c.stale || newReport || len(result.With(wire.Late)) > 0 || len(result.With(wire.HashFailed)) > 0
+	changed := c.last == nil || !slices.Equal(result.Exceptions, c.last.Exceptions)
+	newReport := changed && (result.Diverged() || c.diverged()) // a member that has missed it would keep the previous report
+	incomplete := len(result.With(wire.Late)) > 0 || len(result.With(wire.HashFailed)) > 0
+	c.stale = c.stale || newReport || incomplete
 	c.last = result
 	c.suspects = slices.DeleteFunc(c.suspects, func(peerID id.PeerID) bool {
 		f := result.FindingOf(peerID) // Equal also for a removed member
@@ -277,6 +284,7 @@ func (c *comparer) publish(result *wire.Comparison) {
 
 // onRequest handles a request for a comparison on demand.
 func (c *comparer) onRequest(m *wire.CompareRequest) {
+	// A member repeats its request until it has the result, so a request that names the round in progress needs no further round.
 	if c.isLeader() && (c.round == nil || c.round.request.Round != m.Round) {
 		c.requested = true
 	}
@@ -285,7 +293,10 @@ func (c *comparer) onRequest(m *wire.CompareRequest) {
 // process takes the next step of a RequestCompare.
 func (c *comparer) process(q *Request) (response Response, done bool) {
 	leader, reachable := c.reachableLeader()
-	ready := reachable && c.r.online() && (c.isLeader() || c.peers[leader].hello != nil)
+	// Without the leader's hello, the request would fail below as if the leader could not compare states.
+	knowsRelease := c.isLeader() || c.peers[leader].introduced()
+	ready := reachable && c.r.online() && knowsRelease
+	justSent := q.sent && c.now-q.lastAttempt < compareRetryInterval
 	switch {
 	case q.Comparison != nil:
 		return Response{Request: q}, true
@@ -293,7 +304,7 @@ func (c *comparer) process(q *Request) (response Response, done bool) {
 		return Response{Request: q, Outcome: FailedCanceled, Failure: "the request was canceled"}, true
 	case !ready && c.now-q.lastAttempt >= c.cfg.Patience:
 		return Response{Request: q, Outcome: FailedOffline, Failure: cmp.Or(c.r.reporter.offlineText(), "the leader is unreachable")}, true
-	case !ready || (q.sent && c.now-q.lastAttempt < compareRetryInterval):
+	case !ready || justSent:
 		return Response{}, false
 	}
 	q.sent = true

@@ -31,7 +31,8 @@ type stateHasher struct {
 
 // onRequest handles a request of the leader, which may be this member.
 func (h *stateHasher) onRequest(from id.PeerID, m *wire.HashRequest) {
-	if !h.cfg.Snapshots || (h.running != nil && h.running.Round == m.Round) {
+	duplicate := h.running != nil && h.running.Round == m.Round
+	if !h.cfg.Snapshots || duplicate { // the hash is computed from a snapshot
 		return
 	}
 	if m.OnDemand {
@@ -40,7 +41,7 @@ func (h *stateHasher) onRequest(from id.PeerID, m *wire.HashRequest) {
 	switch {
 	case !m.OnDemand && !h.cfg.CompareStates:
 		h.respond(from, &wire.HashResponse{Round: m.Round, Finding: wire.Disabled})
-	case h.running != nil || from != h.leaderPeer():
+	case h.running != nil || from != h.leaderPeer(): // the driver is busy, or the hash would go to another leader
 		h.respond(from, &wire.HashResponse{Round: m.Round, Finding: wire.Late})
 	default:
 		h.pending = m
@@ -76,7 +77,7 @@ func (r *Replica) Hashed(now time.Duration, task uint64, result HashResult) {
 	r.advance(now)
 	m := r.hasher.running
 	if m == nil || m.Round != task || r.stopped {
-		return
+		return // the task belongs to a history that this member has left, or the engine can no longer respond
 	}
 	r.hasher.running = nil
 	m.Finding = result.Finding

@@ -34,6 +34,7 @@ func judge(members []memberHash) (exceptions []wire.Exception) {
 		f := m.finding
 		switch {
 		case f != wire.Equal:
+		// A hash of another encoding proves nothing, and an unstable encoding can produce different hashes for equal states.
 		case !hashes[m.hash] || (unstable && len(hashes) > 1):
 			f = wire.Incomparable
 		case len(hashes) == 1:

@@ -153,7 +153,9 @@ func (c *confChanger) tick() {
 func (c *confChanger) policyChanged() { c.stable, c.waitsForAbsent = false, false }
 
 func (c *confChanger) idle() bool {
-	return !c.planDue && (c.stable || c.waitsForAbsent) && !c.pending && len(c.joins) == 0
+	hasWork := c.planDue || c.pending || len(c.joins) > 0
+	// An absent member may stay away for a long time, so the wait for its removal must not keep the group from quiescing.
+	return !hasWork && (c.stable || c.waitsForAbsent)
 }
 
 // stableExceptAbsent reports whether the membership would be stable if its absent members were healthy. A learner that is
@@ -214,7 +216,7 @@ func (c *confChanger) onLeave(from id.PeerID, m *wire.Leave) {
 	if h := c.peers[from].hello; h != nil && !h.Leaving {
 		return // the hello that canceled the departure may have overtaken the request
 	}
-	if row := c.table.Get(m.Member); c.isLeader() && row != nil && row.Peer == from {
+	if row := c.table.Get(m.Member); c.isLeader() && row != nil && row.Peer == from { // a peer may remove only its own member
 		c.setLeaving(m.Member, true)
 	}
 }
@@ -235,14 +237,21 @@ func (c *confChanger) onLeft(from id.PeerID, m *wire.Left) {
 // plan proposes the next configuration change, if one is due and none is pending.
 func (c *confChanger) plan() {
 	l := &c.r.leader
-	if !c.planDue || !c.isLeader() || l.TailUnknown || c.r.rounds.paused() || !c.r.leader.ownTermCommitted() {
+	if !c.planDue || !c.isLeader() || c.r.rounds.paused() { // a recovery round relies on the log that this member has reported
+		return
+	}
+	// An earlier leader may have left a change in this log or in another member's. Until the tail is scanned and an entry of this
+	// term is committed, a second change could create two quorums that do not overlap.
+	if l.TailUnknown || !l.ownTermCommitted() {
 		return
 	}
 	if c.pending || c.applied < l.termStart || c.applied < c.pendingIndex {
 		return // raft accepts a change only after the previous change is applied
 	}
 	c.planDue, c.lastPlan = false, c.now
-	if j, ok := c.nextJoin(func(m *wire.Join) bool { return c.table.Get(m.Member) == nil && !c.table.WasRemoved(m.Member) }); ok {
+	// The member may have been added, and even removed again, while its request was queued.
+	isNew := func(m *wire.Join) bool { return c.table.Get(m.Member) == nil && !c.table.WasRemoved(m.Member) }
+	if j, ok := c.nextJoin(isNew); ok {
 		c.propose(member.Op{Kind: member.Add, Member: wire.Member{
 			ID: j.m.Member, Peer: j.peer, Nonce: j.m.Nonce, Preference: j.m.Preference, Durable: j.m.Durable,
 		}})
@@ -253,7 +262,8 @@ func (c *confChanger) plan() {
 	states := c.r.monitor.states(0)
 	op, ok := member.Plan(states, c.policy.MaxVoters)
 	c.stable = !ok && member.Stable(states, c.policy.MaxVoters)
-	c.waitsForAbsent = !ok && !c.stable && c.stableExceptAbsent(states)
+	waiting := !ok && !c.stable // no change is possible now, but one may become due
+	c.waitsForAbsent = waiting && c.stableExceptAbsent(states)
 	l.yieldIfSurplus(states)
 	if c.cfg.Bugs.UnsafeRemoval {
 		op, ok = unsafeRemovalPlan(states, op, ok)
@@ -261,7 +271,9 @@ func (c *confChanger) plan() {
 	if c.cfg.Bugs.UnsafeExpel {
 		op, ok = c.unsafeExpelPlan(op, ok)
 	}
-	ok = ok && (c.confirmed(op) || c.cfg.Bugs.UnsafeRemoval || c.cfg.Bugs.UnsafeExpel)
+	unchecked := c.cfg.Bugs.UnsafeRemoval || c.cfg.Bugs.UnsafeExpel
+	// A member that looks healthy may have just failed, and a change that relies on it could cost the quorum; see probe.go.
+	ok = ok && (c.confirmed(op) || unchecked)
 	l.advanceCaughtUpIndex()
 	if !ok {
 		return

@@ -52,7 +52,7 @@ func (c *readConfirmer) startRound() {
 			}
 		}
 	}
-	if len(c.preferred) == need && need < others {
+	if len(c.preferred) == need && need < others { // otherwise the preferred voters are too few, or there is no heartbeat to save
 		c.deadline = c.now + confirmTimeout
 	}
 }
@@ -60,11 +60,13 @@ func (c *readConfirmer) startRound() {
 // canAsk reports whether member is another voter with a bond to this member.
 func (c *readConfirmer) canAsk(member uint64) bool {
 	peer, ok := c.peerOf(member)
-	return ok && member != c.self && slices.Contains(c.conf.Voters, member) && c.bondedWith(peer)
+	isOtherVoter := member != c.self && slices.Contains(c.conf.Voters, member)
+	return isOtherVoter && ok && c.bondedWith(peer)
 }
 
 // intercept reports whether an outgoing raft message is a heartbeat that must be deferred or dropped.
 func (c *readConfirmer) intercept(m *raftpb.Message) bool {
+	// Only the heartbeats that start a read round may omit members. A member that missed the periodic ones would campaign.
 	if !c.starting || m.GetType() != raftpb.MsgHeartbeat || len(m.Context) == 0 {
 		return false
 	}
@@ -102,9 +104,12 @@ func (c *readConfirmer) sendDeferred() (deadline time.Duration) {
 
 // recordResponse records the order in which members respond to a full round.
 func (c *readConfirmer) recordResponse(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgHeartbeatResp && c.deadline == 0 && c.r.reads.RoundInFlight() &&
-		contextValue(m.Context) == c.r.reads.Rounds &&
-		!slices.Contains(c.fastest, m.GetFrom()) {
+	// While heartbeats are deferred, the order of the responses does not reflect the speed of the voters.
+	if m.GetType() != raftpb.MsgHeartbeatResp || c.deadline != 0 {
+		return
+	}
+	ofCurrentRound := c.r.reads.RoundInFlight() && contextValue(m.Context) == c.r.reads.Rounds
+	if ofCurrentRound && !slices.Contains(c.fastest, m.GetFrom()) {
 		if len(c.fastest) == 0 {
 			c.latency = c.now - c.fullRoundStart
 		}

@@ -57,15 +57,23 @@ type Conflict struct {
 // so that the protection survives a merge into a history without that setting.
 func (c *conflictDetector) protected() bool {
 	expect := max(c.ancestry.Policy.Expect, c.policy.Expect, c.r.joiner.initialPolicy.Expect)
-	return c.inHistory() && expect > 1 && c.table.Durable() && !c.awaitingMembers()
+	if !c.inHistory() || expect <= 1 {
+		return false // members that bootstrap alone often create several histories, and those must merge
+	}
+	return c.table.Durable() && !c.awaitingMembers()
 }
+
+// namesHistory reports whether h, which may be nil, is the hello of a member that is part of a history.
+func namesHistory(h *wire.Hello) bool { return h != nil && !h.HistoryID.IsZero() }
 
 // peerProtected reports whether the history of a peer is protected. h may be nil.
 func (e *env) peerProtected(h *wire.Hello) bool {
 	switch {
-	case h == nil || h.HistoryID.IsZero() || e.hasEnded(h.HistoryID) || e.cfg.Bugs.MergeAll:
+	case e.cfg.Bugs.MergeAll:
 		return false
-	case h.Condition&wire.DetectsConflicts == 0:
+	case !namesHistory(h) || e.hasEnded(h.HistoryID): // the members of a merged history are about to join its successor
+		return false
+	case h.Condition&wire.DetectsConflicts == 0: // v0.3 or earlier; see conflictDetector
 		return h.Expect > 1
 	default:
 		return h.Condition&wire.Protected != 0
@@ -95,7 +103,7 @@ func (e *env) related(h *wire.Hello, g wire.HistoryID, parents []wire.Parent) bo
 
 // conflictsWith reports whether the history of a peer conflicts with this member's history. h may be nil.
 func (c *conflictDetector) conflictsWith(h *wire.Hello) bool {
-	if h == nil || h.HistoryID.IsZero() || c.related(h, c.historyID, c.ancestry.Parents) {
+	if !namesHistory(h) || c.related(h, c.historyID, c.ancestry.Parents) {
 		return false
 	}
 	return c.bothProtected(h) || c.separatedByRestore(c.ownOrigin(), c.originOf(h))
@@ -108,6 +116,7 @@ func (c *conflictDetector) bothProtected(h *wire.Hello) bool {
 
 // detectedBy reports whether the release of a peer detects its conflict with this member's history.
 func (c *conflictDetector) detectedBy(h *wire.Hello) bool {
+	// A release that detects conflicts but not restores knows only the conflict between two protected histories.
 	return h.Condition&wire.DetectsRestores != 0 || (h.Condition&wire.DetectsConflicts != 0 && c.bothProtected(h))
 }
 
@@ -167,6 +176,7 @@ func (c *conflictDetector) annotateHello(m, theirs *wire.Hello) {
 	if c.protected() {
 		m.Condition |= wire.Protected
 	}
+	// The peer would start a merge, unless it sees this history as frozen.
 	if c.blocks(theirs) && !c.detectedBy(theirs) {
 		m.Frozen = true
 	}
@@ -277,8 +287,9 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 	}
 	_, led := c.reachableLeader()
 	other, otherLed := c.r.merger.leaderOf(q.History)
-	if led && otherLed && (c.mergeState.Phase == genesis.Frozen || c.peers[other].hello.Frozen) {
-		q.since = c.now // the merge is in progress
+	bothLed := led && otherLed
+	if bothLed && (c.mergeState.Phase == genesis.Frozen || c.peers[other].hello.Frozen) {
+		q.since = c.now // the merge is in progress, so the request must not time out
 	}
 	late := c.now-q.since >= max(c.cfg.Patience, 2*orderTTL)
 	switch {
@@ -288,16 +299,17 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 		return fail(FailedCanceled, "the request was canceled")
 	case c.historyID != q.history:
 		return fail(FailedOffline, "this member has left its history")
-	case late && led && otherLed:
+	case late && bothLed:
 		return fail(FailedOffline, "the leaders have not started the merge; they must be connected, and all members of both histories must run the same version of the program")
 	case late:
 		return fail(FailedOffline, "a merge needs the leaders of both histories, and this member cannot reach one of them")
-	case !led || !otherLed || c.now-q.lastAttempt < orderInterval:
+	case !bothLed || c.now-q.lastAttempt < orderInterval:
 		return a, false
 	}
 	q.lastAttempt, q.sent = c.now, true
 	m := &wire.MergeOrder{Own: q.history, Other: q.History}
 	c.onOrder(m)
+	// Earlier releases cannot decode the order.
 	for _, peerID := range c.bondedIf(func(p *peer) bool { return p.introduced() && p.hello.Condition&wire.DetectsConflicts != 0 }) {
 		c.send(peerID, m)
 	}

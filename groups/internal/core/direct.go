@@ -33,6 +33,9 @@ import (
 // directRound is the flag in the context of a direct round. Raft numbers its own rounds from one.
 const directRound = 1 << 63
 
+// maxPairVoters is the largest number of voters of which two are a quorum.
+const maxPairVoters = 3
+
 // directState holds the parameters of direct rounds. The zero value disables them.
 type directState struct {
 	voter   uint64        // member that receives the heartbeat
@@ -48,6 +51,7 @@ func (c *readConfirmer) directState() directState {
 	if c.cfg.Bugs.DirectWithoutOffset {
 		offset = 0
 	}
+	// While a follower may have committed more than this leader, a read at the commit index could miss a completed call.
 	if len(c.fastest) == 0 || !c.formsQuorumWith(c.fastest[0]) || c.r.early.ahead() {
 		return directState{}
 	}
@@ -57,12 +61,16 @@ func (c *readConfirmer) directState() directState {
 
 // formsQuorumWith reports whether this leader has committed an entry of its term, and is a quorum together with one other member.
 func (c *readConfirmer) formsQuorumWith(member uint64) bool {
-	maxVoters := 3
+	maxVoters := maxPairVoters
 	if c.cfg.Bugs.DirectWithFourVoters {
 		maxVoters++
 	}
-	return len(c.conf.Voters) <= maxVoters && len(c.conf.VotersOutgoing) == 0 && c.isVoter() && c.canAsk(member) &&
-		!c.suspended() && (c.r.leader.ownTermCommitted() || c.cfg.Bugs.UngatedDirect)
+	twoAreQuorum := len(c.conf.Voters) <= maxVoters && len(c.conf.VotersOutgoing) == 0
+	if !twoAreQuorum || !c.isVoter() || !c.canAsk(member) {
+		return false
+	}
+	// A suspended member serves no strong reads, and a new leader's commit index may be behind acknowledged commands.
+	return !c.suspended() && (c.r.leader.ownTermCommitted() || c.cfg.Bugs.UngatedDirect)
 }
 
 // DirectPeer returns the peer that direct rounds go to, or zero if they are disabled.
@@ -72,7 +80,10 @@ func (s *HeartbeatState) DirectPeer() id.PeerID { return s.direct.peer }
 // heartbeat to send and the raft index that must be applied before those reads are served. The heartbeat is nil if the
 // engine has to handle the reads, for example because the response may take longer than timeout.
 func (s *HeartbeatState) StartRound(now, timeout time.Duration, round uint64) (request *wire.Raft, index uint64) {
-	if d := &s.direct; d.voter == 0 || now >= d.until || d.latency > timeout/2 {
+	d := &s.direct
+	fullRoundDue := now >= d.until
+	tooSlow := d.latency > timeout/2 // the margin allows for a response that is slower than the measured one
+	if d.voter == 0 || fullRoundDue || tooSlow {
 		return nil, 0
 	}
 	return s.message(raftpb.MsgHeartbeat, s.direct.voter, directRound|round), s.direct.index
@@ -98,10 +109,12 @@ func (s *HeartbeatState) message(typ raftpb.MessageType, to, context uint64) *wi
 // round.
 func (s *HeartbeatState) Confirms(request, response *wire.Raft) bool {
 	q, a := request.Msg, response.Msg
-	return s.leader == s.self && s.term == q.GetTerm() && s.historyID == request.HistoryID &&
-		response.HistoryID == request.HistoryID && a.GetTerm() == q.GetTerm() && a.GetFrom() == q.GetTo() &&
-		a.GetTo() == q.GetFrom() &&
-		bytes.Equal(a.Context, q.Context)
+	// The read index is valid only for the leadership under which the round started.
+	stillLeads := s.leader == s.self && s.term == q.GetTerm() && s.historyID == request.HistoryID
+	sameTerm := response.HistoryID == request.HistoryID && a.GetTerm() == q.GetTerm()
+	// The response to an earlier round may have been sent before the reads started.
+	sameRound := a.GetFrom() == q.GetTo() && a.GetTo() == q.GetFrom() && bytes.Equal(a.Context, q.Context)
+	return stillLeads && sameTerm && sameRound
 }
 
 // IsDirectResponse reports whether m is the response to a direct round. The engine does not need such messages.

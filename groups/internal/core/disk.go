@@ -188,6 +188,7 @@ func (r *Replica) Persisted(now time.Duration, seq uint64, err error) {
 	if seq >= d.lastSeq {
 		d.stall = stall{}
 	}
+	// The timed write is durable, so the timing continues with the newest pending write, if there is one.
 	if d.timed.since != 0 && seq >= d.timedSeq {
 		r.cfg.Syncs.observe(r.now, d.timedAge())
 		d.timed, d.timedSeq = d.stall, d.lastSeq

@@ -86,8 +86,10 @@ func hasCalls(e *raftpb.Entry) bool {
 
 // onDurable inspects a response that raft has held back until the log was durable.
 func (e *earlyCommit) onDurable(m *raftpb.Message) {
+	acknowledges := m.GetType() == raftpb.MsgAppResp && !m.GetReject()
 	switch {
-	case m.GetType() != raftpb.MsgAppResp || m.GetReject() || m.GetTerm() != e.term || m.GetTo() != e.lead:
+	case !acknowledges:
+	case m.GetTerm() != e.term || m.GetTo() != e.lead: // the current leader may have replaced the entries of an earlier one
 	case e.isLeader():
 		e.leaderStored = max(e.leaderStored, m.GetIndex())
 	default:
@@ -117,8 +119,12 @@ func (e *earlyCommit) announce() {
 
 // mayAnnounce reports whether the group is in a state that the proof covers, and all connected voters understand announcements.
 func (e *earlyCommit) mayAnnounce() bool {
-	if len(e.conf.Voters) > len(e.recipients)+1 || e.delivered < e.barrier || !e.r.takesPartInReads() || !e.r.merger.idle() ||
-		e.cfg.Bugs.NoEarlyCommit {
+	// Two members are a quorum of at most three voters. An undelivered entry without calls may change the voters or freeze the history.
+	if len(e.conf.Voters) > len(e.recipients)+1 || e.delivered < e.barrier {
+		return false
+	}
+	// A recovery or a merge may replace this history, and the proof does not cover that.
+	if !e.r.takesPartInReads() || !e.r.merger.idle() || e.cfg.Bugs.NoEarlyCommit {
 		return false
 	}
 	for _, voter := range e.conf.Voters {
@@ -138,7 +144,10 @@ func (e *earlyCommit) wanted(voter *member.Row) bool {
 	if e.bothHaveOption(voter) {
 		return true
 	}
-	return !e.cfg.Durable && !voter.Durable && e.lastForwarded <= e.commitIndex && e.cfg.LeaseClock == nil && e.now >= e.pausedUntil
+	inMemory := !e.cfg.Durable && !voter.Durable // on disk, the announcement follows the sync and needs a separate message
+	completesCall := e.lastForwarded > e.commitIndex
+	delaysReads := e.cfg.LeaseClock != nil || e.now < e.pausedUntil // reads must wait until the announced entries are committed
+	return inMemory && !completesCall && !delaysReads
 }
 
 func (e *earlyCommit) bothHaveOption(voter *member.Row) bool {
@@ -149,8 +158,11 @@ func (e *earlyCommit) announceTo(voter *member.Row, to *recipient) {
 	if to.member != voter.ID || to.bond != e.peers[voter.Peer].bond {
 		*to = recipient{member: voter.ID, bond: e.peers[voter.Peer].bond, commit: e.commitIndex}
 	}
-	switch last := e.lastQueued(voter.Peer); {
-	case last != nil && last.Msg.GetType() == raftpb.MsgApp && last.Msg.GetTerm() == e.term && last.Msg.GetTo() == voter.ID:
+	last := e.lastQueued(voter.Peer)
+	hasAppend := last != nil && last.Msg.GetType() == raftpb.MsgApp
+	switch {
+	// An unsent append carries the announcement at no cost. The announcement is valid only for this term and this member of the node.
+	case hasAppend && last.Msg.GetTerm() == e.term && last.Msg.GetTo() == voter.ID:
 		last.Stored = e.leaderStored
 	case e.bothHaveOption(voter) && to.announced < e.leaderStored:
 		e.send(voter.Peer, &wire.Stored{HistoryID: e.historyID, Member: voter.ID, Term: e.term, Index: e.leaderStored})
@@ -182,7 +194,9 @@ func (e *earlyCommit) omits(p *peer, m *raftpb.Message) bool {
 // onStored handles an announcement in a message of its own.
 func (e *earlyCommit) onStored(from id.PeerID, m *wire.Stored) {
 	running := e.r.syncRaft() // the term may have started since the last Flush
-	if running && e.following() && from == e.leaderPeer() && m.Member == e.self && m.Term == e.term {
+	fromLeader := running && e.following() && from == e.leaderPeer()
+	// An earlier member on this node had another log, and the entries of an earlier term may have been replaced.
+	if fromLeader && m.Member == e.self && m.Term == e.term {
 		e.leaderStored = max(e.leaderStored, m.Index)
 	}
 }
@@ -202,7 +216,11 @@ func (e *earlyCommit) onRaft(m *wire.Raft) {
 // which restarts its election timer, so a follower whose leader is silent waits.
 func (e *earlyCommit) commit() {
 	index := min(e.leaderStored, e.acknowledged)
-	if index <= e.commitIndex || !e.following() || e.r.rounds.paused() || e.muted || e.r.election.silence() > e.leaderHeartbeat() {
+	if index <= e.commitIndex || !e.following() {
+		return
+	}
+	recovering := e.r.rounds.paused() || e.muted // a recovery relies on the state that this member has reported
+	if recovering || e.r.election.silence() > e.leaderHeartbeat() {
 		return
 	}
 	e.rn.Step(&raftpb.Message{

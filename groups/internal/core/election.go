@@ -19,6 +19,11 @@ const (
 	lateTicksPerTick = 4  // see campaignSchedule.tick
 	maxBackoffTerms  = 5  // see awaitsVotes
 	reluctantFactor  = 3  // multiplies the delays of a member that prefers not to lead
+	electionWrites   = 3  // consecutive writes until a new leader serves: for a pre-vote, a vote and a commit
+
+	// crashLoopTimeouts is the number of election timeouts within which even a reluctant voter campaigns: its delay, plus raft's
+	// randomized timeout of up to two.
+	crashLoopTimeouts = reluctantFactor + 2
 )
 
 // election decides when this member campaigns. Raft counts the votes.
@@ -70,7 +75,8 @@ type voteWait struct {
 // covers the members that announce no delays.
 func (e *election) awaitsVotes() bool {
 	v := &e.vote
-	if v.terms == 0 || e.cfg.Bugs.HastyElections || (v.terms == 1 && v.rejected) {
+	firstWasSplit := v.terms == 1 && v.rejected
+	if v.terms == 0 || firstWasSplit || e.cfg.Bugs.HastyElections {
 		return false
 	}
 	backoff := e.cfg.ElectionTimeout / turnsPerTimeout * (1<<min(v.terms, maxBackoffTerms) - 2)
@@ -86,6 +92,7 @@ func (e *election) onVoteResponse(m *raftpb.Message) {
 
 // tick checks the election timers and advances raft's clock.
 func (e *election) tick() {
+	// A new leader would change the logs that a recovery round compares, and a new campaign would void the votes in flight.
 	if e.r.rounds.paused() || e.awaitsVotes() {
 		return
 	}
@@ -223,7 +230,11 @@ func (e *election) compareTurns(a, b *member.Row) int {
 // link, voters lose the leader at different times, so their pre-votes can cross. If both succeeded, the vote would split.
 func (e *election) yieldTo(m *raftpb.Message) {
 	other, self := e.table.Get(m.GetFrom()), e.table.Get(e.self)
-	if other != nil && self != nil && e.candidateUpToDate(m) && (m.GetType() == raftpb.MsgVote || e.compareTurns(other, self) < 0) {
+	if other == nil || self == nil {
+		return // a member that is not in the table has no turn
+	}
+	goesFirst := m.GetType() == raftpb.MsgVote || e.compareTurns(other, self) < 0
+	if e.candidateUpToDate(m) && goesFirst { // yielding to a candidate that lacks entries would only delay the election
 		e.yieldUntil = e.now + timeouts.ElectionTurn.For(e.latency(other.Peer))
 	}
 }
@@ -248,9 +259,9 @@ func (e *election) distrusts(from id.PeerID, m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgPreVote {
 		return false
 	}
-	probation := 3 * delayFactor * e.r.voterSync() // for a pre-vote, a vote and a commit
+	probation := electionWrites * delayFactor * e.r.voterSync()
 	if e.briefTerms > 1 {
-		probation += (reluctantFactor + 2) * e.cfg.ElectionTimeout
+		probation += crashLoopTimeouts * e.cfg.ElectionTimeout
 	}
 	return e.now-e.peers[from].upSince < probation && e.r.reachesQuorum(probation)
 }
@@ -264,7 +275,9 @@ func (e *election) scheduleCampaigns(gone uint64, delay int) {
 	}
 	var turns []*member.Row
 	for _, row := range e.table.All() {
-		if row.Voter && row.ID != gone && (row.ID == e.self || e.bondedWith(row.Peer)) {
+		// A turn for the lost leader or for a disconnected voter would only delay the others.
+		reachable := row.ID == e.self || e.bondedWith(row.Peer)
+		if row.Voter && row.ID != gone && reachable {
 			turns = append(turns, row)
 		}
 	}
@@ -291,22 +304,30 @@ func (e *election) scheduleCampaigns(gone uint64, delay int) {
 func (e *election) tickElectable() {
 	before := e.electable
 	e.electable = e.lead != 0 || e.view().CanElect()
-	if e.electable && !before && e.lead == 0 && e.schedule.idle() {
+	regained := e.electable && !before
+	if regained && e.lead == 0 && e.schedule.idle() { // a new schedule would postpone the turns that are already planned
 		e.scheduleCampaigns(0, int(e.leaderHeartbeat()/e.turnLength())+1)
 	}
 }
 
 // tickCampaign campaigns if it is this member's turn.
 func (e *election) tickCampaign() {
-	if e.schedule.tick(e.now, e.cfg.Tick) && e.lead == 0 && e.role != raft.StateLeader && e.isVoter() && !e.r.leases.promised() {
+	due := e.schedule.tick(e.now, e.cfg.Tick)
+	leaderless := e.lead == 0 && e.role != raft.StateLeader
+	if due && leaderless && e.mayCampaign() {
 		e.rn.Campaign()
 	}
 }
+
+// mayCampaign reports whether this member may vote for itself. While its promise lasts, the previous leader may still serve reads
+// from its lease, and those reads would miss the commands of a new leader.
+func (e *election) mayCampaign() bool { return e.isVoter() && !e.r.leases.promised() }
 
 // suppressCampaign reports whether this member must not send pre-vote requests. That is the case while its disk is
 // stalled and, for a limited time, if it prefers not to lead. The time limit also applies to an observer, which votes
 // only if it has recovered the group and may then be the only member with the whole log.
 func (e *election) suppressCampaign() bool {
+	// A standby member is Reluctant, but must take over without a delay.
 	delays := e.cfg.Preference == Observer || (e.cfg.Preference == Reluctant && !e.cfg.Standby)
 	return e.r.disk.stalled() || (delays && e.now < e.r.leaderChangedAt+reluctantFactor*e.cfg.ElectionTimeout)
 }
@@ -321,8 +342,10 @@ func (e *election) campaignIfSoleVoter() {
 		e.resumed = false
 		return
 	}
-	if e.isVoter() && len(e.conf.Voters) == 1 && len(e.conf.VotersOutgoing) == 0 && e.delivered >= e.commitIndex &&
-		!e.r.leases.promised() {
+	if !e.mayCampaign() || e.replaying() { // the entries that remain to be replayed may add voters
+		return
+	}
+	if len(e.conf.Voters) == 1 && len(e.conf.VotersOutgoing) == 0 {
 		e.resumed = false
 		e.rn.Campaign()
 	}
@@ -378,6 +401,7 @@ func (c *leaderContact) skip(ticks int) {
 // record records a message from a leader whose heartbeat interval is beat ticks.
 func (c *leaderContact) record(leader, term uint64, heartbeat int) {
 	late := c.ticks - heartbeat - 1 // a tick may fall between any two heartbeats
+	// The gap before the first message of a leader or a term includes an election, so it is not a measure of the link.
 	if late > c.lateness && leader == c.leader && term == c.term {
 		c.lateness, c.age = late, 0
 	}
@@ -390,7 +414,10 @@ func (c *leaderContact) record(leader, term uint64, heartbeat int) {
 func (e *election) onLeaderMessage(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
-		if h := &e.contact; m.GetTerm() >= e.term && (h.ticks > 0 || h.leader != m.GetFrom() || h.term != m.GetTerm()) {
+		h := &e.contact
+		recorded := h.ticks == 0 && h.leader == m.GetFrom() && h.term == m.GetTerm() // one record per tick is enough
+		// A deposed leader must not hide the silence of the current one.
+		if m.GetTerm() >= e.term && !recorded {
 			h.record(m.GetFrom(), m.GetTerm(), int(e.leaderHeartbeat()/e.cfg.Tick))
 		}
 	}
@@ -405,12 +432,16 @@ func (e *election) tickSilence() {
 		return
 	}
 	e.contact.tick()
-	if e.cfg.FixedElectionTimeout || e.lead == 0 || e.silence() <= minSilence || !e.isVoter() {
+	if e.cfg.FixedElectionTimeout || e.lead == 0 {
+		return
+	}
+	// No wait is shorter than minSilence. A learner cannot campaign, so it gains nothing by giving up early.
+	if e.silence() <= minSilence || !e.isVoter() {
 		return
 	}
 	rtt := e.rtt(e.leaderPeer())
 	wait := max(minSilence, 2*e.leaderHeartbeat()) + 2*time.Duration(e.contact.lateness)*e.cfg.Tick + timeouts.Response.For(rtt)
-	if rtt == 0 || e.silence() <= min(wait, e.timeout()) {
+	if rtt == 0 || e.silence() <= min(wait, e.timeout()) { // without a round-trip time, the link may explain any silence
 		return
 	}
 	e.onLeaderLost()
@@ -427,10 +458,15 @@ func (e *election) tickSilence() {
 // to date. If the candidate lacks entries and this member has no live leader either, this member schedules its own
 // campaign, because it may be the only member with those entries.
 func (e *election) onVoteRequest(m *raftpb.Message) {
-	if t := m.GetType(); (t != raftpb.MsgPreVote && t != raftpb.MsgVote) || m.GetTerm() <= e.term || e.isLeader() {
+	if t := m.GetType(); t != raftpb.MsgPreVote && t != raftpb.MsgVote {
 		return
 	}
-	if !e.candidateUpToDate(m) && e.schedule.idle() && (e.lead == 0 || e.silence() >= e.timeout()) {
+	// Only a request for a later term challenges the current leader. That leader detects the loss of its quorum by itself.
+	if m.GetTerm() <= e.term || e.isLeader() {
+		return
+	}
+	// If each request replaced the schedule, a persistent candidate could postpone this member's turn forever.
+	if !e.candidateUpToDate(m) && e.schedule.idle() && !e.hasLiveLeader() {
 		e.onLeaderLost()
 		return
 	}
@@ -447,6 +483,9 @@ func (e *election) onVoteRequest(m *raftpb.Message) {
 	}
 }
 
+// hasLiveLeader reports whether this follower has heard from a leader within the election timeout.
+func (e *election) hasLiveLeader() bool { return e.lead != 0 && e.silence() < e.timeout() }
+
 // doubtsLeader reports whether the leader may have lost its quorum, from this member's point of view.
 func (e *election) doubtsLeader() bool {
 	maps.DeleteFunc(e.candidates, func(_ uint64, at time.Duration) bool { return e.now-at >= e.timeout() })
@@ -456,7 +495,9 @@ func (e *election) doubtsLeader() bool {
 	supporters := 0
 	for _, v := range e.conf.Voters {
 		peerID, _ := e.peerOf(v)
-		if _, lost := e.candidates[v]; v == e.self || v == e.lead || (!lost && e.bondedWith(peerID)) {
+		_, campaigns := e.candidates[v]
+		follows := !campaigns && e.bondedWith(peerID) // a disconnected voter may be down, or may have lost the leader too
+		if v == e.self || v == e.lead || follows {
 			supporters++
 		}
 	}
@@ -470,5 +511,9 @@ func (e *election) candidateUpToDate(m *raftpb.Message) bool {
 		return false
 	}
 	term, err := e.log.Term(last)
-	return err == nil && (m.GetLogTerm() > term || (m.GetLogTerm() == term && m.GetIndex() >= last))
+	if err != nil {
+		return false
+	}
+	// This is raft's rule for granting a vote: the later last term wins, and then the longer log.
+	return m.GetLogTerm() > term || (m.GetLogTerm() == term && m.GetIndex() >= last)
 }

@@ -50,9 +50,15 @@ func (f *fencer) tick() {
 // retries. A new leader first waits for fenceDelay, so that members can resend commands that the previous leader
 // accepted but did not commit.
 func (f *fencer) propose() {
-	if l := &f.r.leader; f.isLeader() && !l.TailUnknown && l.tail.mergeState.Phase == genesis.Active &&
-		f.r.leader.ownTermCommitted() && f.now-l.since >= fenceDelay && !f.awaitingMembers() {
-		f.r.leader.proposeControl(controlFence, nil)
+	l := &f.r.leader
+	// The end of the log decides, because a fence or a freeze may be in the log without being committed.
+	if !f.isLeader() || l.TailUnknown || l.tail.mergeState.Phase != genesis.Active {
+		return
+	}
+	established := l.ownTermCommitted() && f.now-l.since >= fenceDelay
+	// A seeded history that still waits for members may be replaced by another bootstrap, so its state cannot be final.
+	if established && !f.awaitingMembers() {
+		l.proposeControl(controlFence, nil)
 	}
 }
 

@@ -23,6 +23,8 @@ type raftFilter struct {
 // onRaft validates a raft message and passes it to raft.
 func (f *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 	msg := m.Msg
+	// A message for another ID is meant for an earlier member on this node. A recovery round relies on the log that a paused member
+	// has reported, so that log must not change.
 	if msg.GetTo() != f.self || f.r.rounds.paused() {
 		return
 	}
@@ -37,10 +39,11 @@ func (f *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 			return
 		}
 		// This member may not have reached the entry that adds the sender, so rely on the sender's hello.
-		if h := f.peers[from].hello; h == nil || h.HistoryID != f.historyID || h.Member != sender || !validMember(sender) {
+		if p := f.peers[from]; !p.announcesHistory(f.historyID) || p.hello.Member != sender || !validMember(sender) {
 			return
 		}
 	}
+	// Raft treats a message without a term as a local one. It adopts any higher term, so one message could exhaust the terms.
 	if msg.GetTerm() > f.term+maxTermJump || msg.GetTerm() == 0 || msg.GetTerm() > maxTerm {
 		return
 	}
@@ -53,10 +56,12 @@ func (f *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 	f.r.election.onLeaderMessage(msg)
 	f.observeTime(m)
 	f.r.election.onVoteRequest(msg)
+	// Raft knows neither the promises for leases nor the turns of an election, so it would grant or count such a vote.
 	if !f.acceptable(msg) || f.r.leases.forbidden(msg) || f.r.election.withholds(msg) {
 		return
 	}
-	if t := msg.GetType(); (t == raftpb.MsgApp || t == raftpb.MsgHeartbeat) && msg.GetTerm() >= f.term {
+	carriesCommit := msg.GetType() == raftpb.MsgApp || msg.GetType() == raftpb.MsgHeartbeat
+	if carriesCommit && msg.GetTerm() >= f.term { // the commit index of a deposed leader may be outdated
 		f.r.catchUp.onLeaderMessage(from, msg)
 	}
 	f.r.confirmer.recordResponse(msg)
@@ -95,7 +100,7 @@ func (f *raftFilter) acceptable(m *raftpb.Message) bool {
 		return len(m.Entries) == 0 && contextOK(m.Context) && contextValue(m.Context) <= f.r.reads.Rounds
 	case raftpb.MsgAppResp:
 		if m.GetReject() && (m.GetRejectHint() < firstIndex || m.GetRejectHint() > m.GetIndex()) {
-			return false // all logs match at the first index
+			return false // all logs match at the first index, and a hint never exceeds the rejected index
 		}
 		if m.GetIndex() < firstIndex && m.GetTerm() <= f.term {
 			// This response to a message of an earlier term only announces the current term. Raft would take it for the
@@ -104,7 +109,7 @@ func (f *raftFilter) acceptable(m *raftpb.Message) bool {
 		}
 		return len(m.Entries) == 0 && f.hasIndex(m.GetIndex())
 	case raftpb.MsgTimeoutNow:
-		return len(m.Entries) == 0 && !f.r.disk.stalled()
+		return len(m.Entries) == 0 && !f.r.disk.stalled() // the campaign would depose the leader, and then wait for the disk
 	default:
 		return len(m.Entries) == 0
 	}
@@ -126,7 +131,12 @@ func (f *raftFilter) hasIndex(index uint64) bool {
 // log holds. Synced data has been lost, so the member cannot be trusted, and the leader would wait for it forever.
 func (f *raftFilter) abortOnLostEntries(m *raftpb.Message) {
 	last, err := f.log.LastIndex()
-	if err != nil || !f.inHistory() || f.fatal != nil || !f.cfg.Durable || m.GetTerm() < f.term {
+	// hasIndex also returns false if the log is unreadable, or if the member has left its history or failed while it ran raft.
+	if err != nil || !f.inHistory() || f.fatal != nil {
+		return
+	}
+	// Only a durable log can have lost synced entries, and a later leader may have truncated those that a deposed leader refers to.
+	if !f.cfg.Durable || m.GetTerm() < f.term {
 		return
 	}
 	f.abort(fmt.Errorf("core: this member acknowledged entries up to %d, but its log ends at %d: %w", m.GetCommit(),
@@ -140,7 +150,9 @@ func (f *raftFilter) entriesOK(m *raftpb.Message) bool {
 		return false
 	}
 	for i, e := range m.Entries {
-		if e.GetTerm() < prev || e.GetTerm() > m.GetTerm() || e.GetIndex() != m.GetIndex()+1+uint64(i) || !entryOK(e) {
+		termInOrder := prev <= e.GetTerm() && e.GetTerm() <= m.GetTerm()
+		consecutive := e.GetIndex() == m.GetIndex()+1+uint64(i)
+		if !termInOrder || !consecutive || !entryOK(e) {
 			return false
 		}
 		prev = e.GetTerm()
@@ -169,6 +181,7 @@ func entryOK(e *raftpb.Entry) bool {
 // result. Within one history that happens only if a log was lost or replaced with an old copy. Raft would retry
 // forever.
 func (f *raftFilter) checkMismatch(m *raftpb.Message) bool {
+	// Only the current or a later leader must have all committed entries. The log of a deposed leader may differ.
 	if m.GetTerm() < f.term || (m.GetTerm() == f.term && m.GetFrom() != f.lead) {
 		return false
 	}
@@ -177,7 +190,7 @@ func (f *raftFilter) checkMismatch(m *raftpb.Message) bool {
 			return false
 		}
 		have, err := f.log.Term(index)
-		return err == nil && have != 0 && have != term
+		return err == nil && have != 0 && have != term // the term of a compacted entry is unknown, which proves nothing
 	}
 	at := uint64(0)
 	if differs(m.GetIndex(), m.GetLogTerm()) {

@@ -68,7 +68,7 @@ func (d *disk) addGuard(b *logstore.Batch, s *snapshots) {
 			d.guard.format, b.Schema = format, formats.WithGuard(d.log.Schema(), format)
 		}
 	}
-	if b.Schema != nil && s.persistent {
+	if b.Schema != nil && s.persistent { // the guard is temporary only if a stored snapshot can replace it
 		formats.SetGuarded(true)
 	}
 }
@@ -84,9 +84,12 @@ func (d *disk) releaseGuard(s *snapshots) {
 	}
 	d.guard.index = min(d.guard.index, last) // the log may have been truncated or erased
 	replaces := func(sn *snapshot) bool {
-		return s.persistent && sn.replacesLog() && (sn.index >= d.guard.index || s.formatOf(sn) >= d.guard.format)
+		if !s.persistent || !sn.replacesLog() {
+			return false // a restart would not start from this snapshot
+		}
+		return sn.index >= d.guard.index || s.formatOf(sn) >= d.guard.format
 	}
-	if last > 0 && !slices.ContainsFunc(s.all, replaces) {
+	if last > 0 && !slices.ContainsFunc(s.all, replaces) { // an erased log needs no guard
 		return
 	}
 	d.guard = formatGuard{}
@@ -97,7 +100,8 @@ func (d *disk) releaseGuard(s *snapshots) {
 // storedFormat returns the format of the snapshot from which the member would restart, or zero.
 func (s *snapshots) storedFormat() uint8 {
 	for _, sn := range slices.Backward(s.all) {
-		if s.persistent && sn.written && !sn.invalid {
+		survivesRestart := s.persistent && sn.written
+		if survivesRestart && !sn.invalid {
 			return s.formatOf(sn)
 		}
 	}

@@ -81,10 +81,13 @@ func (r *Replica) PeerDown(now time.Duration, peerID id.PeerID, closed bool) {
 	r.membersChanged()
 	r.leader.probe(peerID)
 	r.comparer.onPeerDown(peerID)
-	if closed && !r.stopped && r.inHistory() && r.fatal == nil && r.lead != r.self && r.leaderPeer() == peerID {
+	// A closed connection suggests that the leader's process has exited, so the election need not wait for a timeout. A bond that has
+	// timed out is left to the election timers.
+	lostLeader := r.inHistory() && r.lead != r.self && r.leaderPeer() == peerID
+	if closed && lostLeader && !r.halted() {
 		r.guard(r.election.onLeaderLost)
 	}
-	if r.table == nil || !r.table.Has(peerID) {
+	if r.table == nil || !r.table.Has(peerID) { // the last contact and the condition of a member are needed while it is absent
 		delete(r.peers, peerID)
 	}
 }
@@ -217,7 +220,12 @@ func (h *hellos) tick() {
 	}
 	lost := h.inHistory() && h.lead == 0 && h.now-h.r.leaderChangedAt >= h.cfg.ElectionTimeout
 	polls := func(p *peer) bool {
-		return lost || h.isOutsider(p) || (h.r.lag.pollsPeers() && slices.Contains(h.conf.Voters, p.hello.Member))
+		// Only a hello can reveal a commit index without a leader, a fork, or a history to join or to merge with.
+		if lost || h.isOutsider(p) {
+			return true
+		}
+		// A member that is behind compares its lag with the lag of the voters.
+		return h.r.lag.pollsPeers() && slices.Contains(h.conf.Voters, p.hello.Member)
 	}
 	due := h.bondedIf(func(p *peer) bool { return polls(p) || p.ackedVersion != h.version })
 	for _, peerID := range due {
@@ -294,7 +302,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 		h.learnCommitted(m)
 		h.r.uptime.learn(from, m)
 		h.clock.ObservePeer(h.clocks.Monotonic, m.Time, 0)
-	case !h.hasEnded(m.HistoryID) && h.r.conflicts.isDeleted(m):
+	case !h.hasEnded(m.HistoryID) && h.r.conflicts.isDeleted(m): // a merge would bring back deleted data, so end that history instead
 		h.r.recordEnded(wire.Gone{From: m.HistoryID, Into: h.historyID, Surfaced: true})
 		h.announce()
 	default:
@@ -314,12 +322,14 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 // entry. It does nothing while another member's recovery round has paused this member.
 func (h *hellos) learnCommitted(m *wire.Hello) {
 	index, term := m.Committed, m.CommittedTerm
-	if !h.inHistory() || h.lead != 0 || h.isLeader() || index <= h.commitIndex {
+	hasLeader := h.lead != 0 || h.isLeader() // a leader sends the commit index itself, and the append below would displace it
+	if !h.inHistory() || hasLeader || index <= h.commitIndex {
 		return
 	}
 	if have, err := h.log.Term(index); err != nil || have != term {
 		return
 	}
+	// The entries may change the voters, and so the reason for the recovery. A dry run changes nothing, so it may continue.
 	if h.r.rounds.own != nil && !h.r.rounds.own.dryRun {
 		h.r.rounds.abort("the commit index advanced during the recovery")
 	}
