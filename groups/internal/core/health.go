@@ -23,6 +23,9 @@ import (
 // maxMissedHeartbeats is the number of heartbeat intervals without a response after which a member is unhealthy.
 const maxMissedHeartbeats = 3
 
+// minTolerantVoters is the smallest number of voters that tolerates a failure.
+const minTolerantVoters = 3
+
 // minStall is the shortest time without progress that counts as a stall. A healthy disk may take a second or two to
 // sync under load.
 const minStall = 3 * time.Second
@@ -83,10 +86,12 @@ func (hm *healthMonitor) states(since time.Duration) []member.State {
 	var out []member.State
 	for _, row := range hm.table.All() {
 		log, preference := logs[row.ID], hm.preference(row)
+		// Until the leader has sampled its commit index, even an empty log would match.
+		matches := l.caughtUpIndex > 0 && log.Match >= l.caughtUpIndex
 		s := member.State{
 			ID: row.ID, Voter: row.Voter, Observer: preference == member.Observer, Willing: preference == member.Normal,
 			Leader: row.ID == hm.self, Leaving: hm.r.departure.departing(row), Durable: row.Durable, Volatile: hm.isVolatile(row),
-			CaughtUp: log.Match >= l.caughtUpIndex && l.caughtUpIndex > 0 && !hm.r.confChanger.onProbation(row.Peer),
+			CaughtUp: matches && !hm.r.confChanger.onProbation(row.Peer),
 			Zone:     hm.zoneOf(row), Lagging: hm.isLagging(row),
 		}
 		if log.RecentActive {
@@ -98,9 +103,11 @@ func (hm *healthMonitor) states(since time.Duration) []member.State {
 			s.Healthy, s.Dead = hm.health(row)
 			s.Closing = hm.isClosing(row)
 			s.Silent = !s.Healthy && hm.silent(row) && !hm.cfg.Bugs.KeepSilentVoters
+			// A member that has announced its shutdown will not respond soon, so a spare need not wait for the timeout.
 			s.Away = !s.Healthy && (hm.away(row) || s.Closing)
 			s.Healthy = s.Healthy && hm.peers[row.Peer].lastSeen >= since
 		}
+		// A member that stays away for longer than a restart takes is no longer expected back. The leader has no silence to measure.
 		s.Restarting = s.Closing && (s.Leader || !hm.away(row))
 		out = append(out, s)
 	}
@@ -125,32 +132,48 @@ func (hm *healthMonitor) health(row *member.Row) (healthy, dead bool) {
 		case h.HistoryID != hm.historyID:
 			return false, false // about to enter the history
 		case hm.stalledSince(row) != 0:
-			return false, hm.r.confChanger.isExpelled(row.Peer)
+			return false, hm.r.confChanger.isExpelled(row.Peer) // a connected member can be expelled only if its disk is stalled
 		default:
 			return !hm.responseOverdue(row.Peer, p.lastSeen, maxMissedHeartbeats*hm.cfg.Heartbeat) && !hm.logStalled(row.ID), false
 		}
 	}
-	return false, hm.departed[row.ID] || (hm.timedOut(row) && !hm.irreplaceable(row)) || hm.blocksDeparture(row) || hm.r.confChanger.isExpelled(row.Peer)
+	switch {
+	case hm.departed[row.ID]: // it has left without waiting for its removal
+		return false, true
+	case hm.timedOut(row) && !hm.irreplaceable(row), hm.blocksDeparture(row):
+		return false, true
+	default:
+		return false, hm.r.confChanger.isExpelled(row.Peer) // an operator does not have to wait for the timeout
+	}
+}
+
+// disconnected reports whether row is another member to which there is no bond. A member never has a bond to itself.
+func (hm *healthMonitor) disconnected(row *member.Row) bool {
+	return row.ID != hm.self && !hm.bondedWith(row.Peer)
 }
 
 // timedOut reports whether a member has had no bond for its removal timeout.
 func (hm *healthMonitor) timedOut(row *member.Row) bool {
-	return row.ID != hm.self && !hm.bondedWith(row.Peer) && hm.silence(row) >= hm.removalTimeout(row)
+	return hm.disconnected(row) && hm.silence(row) >= hm.removalTimeout(row)
 }
 
 // irreplaceable reports whether a member is a durable voter that must stay however long it is silent. Two voters tolerate no
 // failure, while three tolerate one as soon as the silent voter returns, so it stays until a spare has caught up to replace it.
 func (hm *healthMonitor) irreplaceable(row *member.Row) bool {
-	return row.Voter && row.Durable && hm.table.Voters() <= 3
+	return row.Voter && row.Durable && hm.table.Voters() <= minTolerantVoters
 }
 
 // blocksDeparture reports whether a voter is lost while another voter gives up its vote. The remaining voters would
 // have no quorum, so the lost voter is removed first.
 func (hm *healthMonitor) blocksDeparture(row *member.Row) bool {
 	givesUpVote := func(other *member.Row) bool {
-		return other.Voter && other != row && (hm.r.departure.departing(other) || hm.preference(other) == member.Observer)
+		if other == row || !other.Voter {
+			return false
+		}
+		return hm.r.departure.departing(other) || hm.preference(other) == member.Observer
 	}
-	lost := row.ID != hm.self && !hm.bondedWith(row.Peer) && hm.now >= hm.lostAt(row)
+	lost := hm.disconnected(row) && hm.now >= hm.lostAt(row)
+	// Any other lost member is removed by its timeout.
 	return lost && hm.irreplaceable(row) && slices.ContainsFunc(hm.table.All(), givesUpVote)
 }
 
@@ -172,7 +195,7 @@ func (hm *healthMonitor) removalTimeout(row *member.Row) time.Duration {
 
 // absent reports whether another member has no bond and is not dead yet.
 func (hm *healthMonitor) absent(row *member.Row) bool {
-	if row.ID == hm.self || hm.bondedWith(row.Peer) {
+	if !hm.disconnected(row) {
 		return false
 	}
 	_, dead := hm.health(row)
@@ -187,7 +210,7 @@ func (hm *healthMonitor) untilNextPlan(row *member.Row) time.Duration {
 		return hm.cfg.VolatileRemoval - silence
 	}
 	if silence >= hm.removalTimeout(row) && hm.irreplaceable(row) {
-		return math.MaxInt64
+		return math.MaxInt64 // further silence does not remove it
 	}
 	return hm.removalTimeout(row) - silence
 }
@@ -210,7 +233,11 @@ func (hm *healthMonitor) silent(row *member.Row) bool {
 // VolatileRemoval, even for a durable member, which keeps its membership for longer.
 func (hm *healthMonitor) away(row *member.Row) bool {
 	x := hm.behind[row.ID]
-	return hm.silence(row) >= hm.cfg.VolatileRemoval || (hm.logStalled(row.ID) && x.duration(&hm.cfg) >= hm.cfg.VolatileRemoval)
+	if hm.silence(row) >= hm.cfg.VolatileRemoval {
+		return true
+	}
+	// VolatileRemoval may be shorter than the limit for a stall, and a disk that is only slow must not cost the vote.
+	return hm.logStalled(row.ID) && x.duration(&hm.cfg) >= hm.cfg.VolatileRemoval
 }
 
 // responsive reports whether a member responds to heartbeats. If it does not, its lag is not evidence of a stalled
@@ -242,15 +269,17 @@ func (hm *healthMonitor) tickLogs() {
 		x, behind := hm.behind[m]
 		was := hm.logStalled(m)
 		switch {
-		// a learner's snapshot fetch is not a stall
+		// A learner acknowledges nothing while it fetches a snapshot, which is not a stall.
 		case p.Match >= last, p.IsLearner && p.State == tracker.StateSnapshot:
 			x = progress{}
 			delete(hm.behind, m)
 		case !behind || p.Match > x.match || hm.receiving(m):
+			// The member has just fallen behind, has made progress, or is still receiving the entries. Its disk is not at fault.
 			x.match = p.Match
 			x.restart(hm.now)
 			hm.behind[m] = x
 		case hm.responsive(m) && hm.responseOverdue(hm.table.Get(m).Peer, x.since, 0):
+			// Only the time in which an acknowledgment could have arrived counts against the disk.
 			x.ticks++
 			hm.behind[m] = x
 		}
@@ -258,6 +287,7 @@ func (hm *healthMonitor) tickLogs() {
 			hm.statusChanged()
 		}
 	})
+	// Raft aborts a transfer after an election timeout and rejects proposals until then, so the attempts are spaced out.
 	if hm.transferHelps(last) && hm.now-hm.yieldedAt >= 2*hm.r.election.timeout() {
 		hm.yieldedAt = hm.now
 		hm.r.departure.transferLeadership()
@@ -269,7 +299,9 @@ func (hm *healthMonitor) tickLogs() {
 func (hm *healthMonitor) transferHelps(last uint64) bool {
 	switch {
 	case hm.r.disk.stalled():
-		return (hm.commitIndex > hm.delivered || hm.commitIndex == last) && member.HasQuorumWithoutLeader(hm.states(0))
+		// If the others commit nothing either, their disks may be just as slow, and a transfer would only add an election.
+		othersCommit := hm.commitIndex > hm.delivered || hm.commitIndex == last
+		return othersCommit && member.HasQuorumWithoutLeader(hm.states(0))
 	case hm.r.lag.cause == NotLagging || hm.cfg.Bugs.IgnoreStalledDisks:
 		return false
 	}
@@ -278,15 +310,19 @@ func (hm *healthMonitor) transferHelps(last uint64) bool {
 	if hm.r.lag.cause == LagApply {
 		limit = maxLeaderApplyLag
 	}
+	// A reluctant successor would pass the role back to a willing leader.
+	keepsRole := willing || hm.cfg.Preference != Normal
 	// Raft rejects proposals while the leader has not applied Config.MaxUncommitted bytes, which stops the whole group.
-	due := hm.r.leader.rejected || (hm.r.lag.lag() >= limit && (willing || hm.cfg.Preference != Normal))
+	due := hm.r.leader.rejected || (hm.r.lag.lag() >= limit && keepsRole)
+	// A successor that is lagging too would not help.
 	return due && successor != 0 && !hm.isLagging(hm.table.Get(successor))
 }
 
 // tickTakeover asks for the leadership if stalled disks block the leader, while this member reaches enough other voters. Such a
 // leader would never step down, because stalled members respond to its heartbeats.
 func (hm *healthMonitor) tickTakeover() {
-	if !hm.following() || !hm.peers[hm.leaderPeer()].announces(wire.Blocked) || !hm.r.reachesQuorum(0) {
+	leaderBlocked := hm.following() && hm.peers[hm.leaderPeer()].announces(wire.Blocked)
+	if !leaderBlocked || !hm.r.reachesQuorum(0) {
 		hm.better = 0
 		return
 	}
@@ -338,12 +374,18 @@ func (hm *healthMonitor) tickDisks() {
 	for _, m := range hm.conf.Voters {
 		row := hm.table.Get(m)
 		switch p := hm.peers[row.Peer]; {
-		case m == hm.self && hm.r.disk.stalled(), m != hm.self && p.isUp() && p.condition&wire.Stalled != 0:
+		case m == hm.self && hm.r.disk.stalled():
 			stalled++
-		case m == hm.self, p.isUp():
+		case m == hm.self:
+			working++
+		case !p.isUp(): // a disconnected voter is missing, whatever it last announced about its disk
+		case p.announces(wire.Stalled):
+			stalled++
+		default:
 			working++
 		}
 	}
+	// The disks are the cause only if the working voters are not a quorum, but would be one together with the stalled voters.
 	if half := len(hm.conf.Voters) / 2; working > half || working+stalled <= half {
 		stalled = 0
 	}

@@ -119,6 +119,8 @@ func (r *Replica) resetStateMachine() {
 func (r *Replica) leaveHistory() {
 	r.offset += r.delivered
 	r.joiner.lastHistory, r.joiner.successor = r.historyID, wire.HistoryID{}
+	// A history on disk outlives its connections, so this member must not bootstrap a second one; see known.go. A seeded history that
+	// still waits for members holds only its seed, and its bootstrap may be repeated.
 	if r.table.Durable() && !r.awaitingMembers() && !r.cfg.Bugs.ForgetHistories {
 		r.joiner.known = knownHistory{exists: true, id: r.historyID}
 	}
@@ -208,7 +210,7 @@ func (r *Replica) enterFork(to *wire.Ancestry, self, round uint64, entries []*ra
 	r.leaderChangedAt, r.muted = r.now, true
 	r.reads.LeaveHistory()
 	r.startRaft(start.ConfState)
-	if r.inHistory() && r.fatal == nil {
+	if r.inHistory() && r.fatal == nil { // otherwise raft has failed to start, and the fork must not be announced
 		r.disk.afterSync(seq, r.forker.onSynced)
 	}
 }
@@ -221,7 +223,10 @@ func (r *Replica) moveTo(x wire.Gone, final bool) {
 		event.Kind = EventFollowed
 	}
 	r.out.Events = append(r.out.Events, event)
-	kept := x.Round != 0 || (!x.Surfaced && !x.Lost)
+	// A fork inherits the log, and a merge carries the commands over unless they are surfaced or lost. Otherwise the successor lacks
+	// this member's earlier calls and would reject the next one as out of order, so the member needs a new session.
+	reproposed := !x.Surfaced && !x.Lost
+	kept := x.Round != 0 || reproposed
 	if !kept {
 		r.merger.surface(x.Into)
 	}
@@ -260,10 +265,11 @@ func (r *Replica) recordEnded(x wire.Gone) {
 // addEnded adds x to endedHistories without writing the record. It reports whether the list changed.
 func (e *env) addEnded(x wire.Gone) bool {
 	if x.From.IsZero() || x.Into.IsZero() || x.From == x.Into {
-		return false
+		return false // x may come from a peer, and must name two different histories
 	}
 	same := func(o wire.Gone) bool { return o.From == x.From && o.Into == x.Into && o.Round == x.Round }
 	i := slices.IndexFunc(e.endedHistories, same)
+	// A repeated report is news only if it adds that the data was lost.
 	if i >= 0 && (e.endedHistories[i].Lost || !x.Lost) {
 		return false
 	}
@@ -282,11 +288,12 @@ func (r *Replica) onEndedHistories(from id.PeerID, m *wire.Hello) bool {
 		mine := !r.historyID.IsZero() && x.From == r.historyID
 		switch {
 		case !mine && x.Round == 0:
-			r.recordEnded(x)
+			r.recordEnded(x) // a merge is committed, so it holds for every member that learns of it
 		case mine && x.Round == 0:
 			r.moveTo(x, false)
 			return true
 		case mine && r.rounds.pausedBy(x.Round):
+			// Only the participants of a recovery follow its fork. For any other member, this history may still have a quorum.
 			return r.forker.leaveFor(from, m, x)
 		}
 	}

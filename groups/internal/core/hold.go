@@ -15,7 +15,7 @@ type LogEnd struct {
 
 // hold handles a RequestHold.
 func (l *leaderState) hold(q *Request) Response {
-	if !l.isLeader() || l.TailUnknown {
+	if !l.knowsTail() {
 		return Response{Request: q, Failure: "the leader has changed"}
 	}
 	l.heldUntil = l.now + q.Hold

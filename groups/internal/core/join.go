@@ -134,8 +134,12 @@ func (j *joiner) next() joinStep {
 	for _, peerID := range j.bonded() {
 		p := j.peers[peerID]
 		h := p.hello
-		if h == nil || j.hasEnded(h.HistoryID) || j.supersedes(h) {
-			silent = silent || (h == nil && !j.responseOverdue(peerID, p.upSince, j.cfg.BootstrapDelay))
+		if !p.introduced() {
+			// The peer may have a history. The wait is limited, so that a peer that never responds cannot prevent the bootstrap.
+			silent = silent || !j.responseOverdue(peerID, p.upSince, j.cfg.BootstrapDelay)
+			continue
+		}
+		if j.inObsoleteHistory(h) {
 			continue
 		}
 		if !h.HistoryID.IsZero() {
@@ -147,27 +151,45 @@ func (j *joiner) next() joinStep {
 		}
 	}
 	j.tickObstacles()
-	if j.cfg.Preference == Observer || silent || j.bootstrapBlocked() || voters < genesis.Quorum(j.r.bootstrapper.expected()) ||
-		!j.mayPropose(j.cfg.Self) {
+	switch {
+	case j.cfg.Preference == Observer: // the proposer becomes a voter
+		return stepWait
+	case silent || j.bootstrapBlocked(): // the group may already exist
+		return stepWait
+	case voters < genesis.Quorum(j.r.bootstrapper.expected()): // the ballot could not succeed
+		return stepWait
+	case !j.mayPropose(j.cfg.Self): // after a restore, the history must start from the chosen backup
 		return stepWait
 	}
 	wait, since := j.bootstrapDelay(), max(j.unjoinedSince, j.lastBlocked)
-	// A listed peer may have a history, and an expected member should vote, so wait for them. The wait is limited
-	// unless this member knows that a history exists.
-	if ((j.listedPeerMissing() || voters < j.r.bootstrapper.expected()) &&
-		((j.removed && j.listedPeerMissing()) || j.now < since+2*wait)) || j.now < since+wait ||
-		j.now < since+wait+time.Duration(j.position())*rankDelay {
+	peerMissing := j.listedPeerMissing()
+	switch {
+	case peerMissing && j.removed:
+		// The history that removed this member exists, and the missing peer may have it, so this wait has no limit.
+		return stepWait
+	case (peerMissing || voters < j.r.bootstrapper.expected()) && j.now < since+2*wait:
+		// A listed peer may have a history, and an expected member should vote, so they get a second bootstrap delay.
+		return stepWait
+	case j.now < since+wait:
+		return stepWait
+	case j.now < since+wait+time.Duration(j.position())*rankDelay: // the members of lower rank go first
 		return stepWait
 	}
 	return stepBootstrap
+}
+
+// inObsoleteHistory reports whether a peer is still in a history that has merged into another, or that this member's backup replaces.
+// Such a peer can neither admit this member nor vote in a bootstrap.
+func (j *joiner) inObsoleteHistory(h *wire.Hello) bool {
+	return j.hasEnded(h.HistoryID) || j.supersedes(h)
 }
 
 // position returns the number of unjoined potential voters that rank before this member.
 func (j *joiner) position() (before int) {
 	for _, peerID := range j.bonded() {
 		h := j.peers[peerID].hello
-		if h == nil || j.hasEnded(h.HistoryID) || j.supersedes(h) || h.Preference == member.Observer {
-			continue
+		if h == nil || j.inObsoleteHistory(h) || h.Preference == member.Observer {
+			continue // this peer will not propose a history, so waiting for it would only delay the bootstrap
 		}
 		if j.ranksBefore(peerID) {
 			before++
@@ -235,21 +257,28 @@ func (j *joiner) onHistorySeen() {
 // best returns a peer's hello for the best history that this member can join now, or nil.
 func (j *joiner) best() (best *wire.Hello) {
 	if j.r.departure.active || j.r.disk.stalled() {
-		return nil
+		return nil // the group would add a member that is about to stop, or that cannot store entries
 	}
 	successor := j.mergedInto(j.successor)
 	joinable, _ := j.r.conflicts.joinable()
 	for _, peerID := range j.bonded() {
 		h := j.peers[peerID].hello
-		if h == nil || h.HistoryID.IsZero() || h.Leader.IsZero() || j.hasEnded(h.HistoryID) ||
-			!j.bondedWith(h.Leader) || j.canApply(h.Types.Last()) != nil ||
-			!joinable(h) || j.lacksBackup(h) || !j.replacesRetained(h) {
+		switch {
+		case h == nil || h.HistoryID.IsZero() || j.hasEnded(h.HistoryID): // the peer has no history to join
+			continue
+		case h.Leader.IsZero() || !j.bondedWith(h.Leader): // only the leader admits members, and requests are not relayed
+			continue
+		case j.canApply(h.Types.Last()) != nil: // this program is too old for the history's commands
+			continue
+		case !joinable(h): // the history is in conflict with another, and this member has no reason to prefer it
+			continue
+		case j.lacksBackup(h) || !j.replacesRetained(h): // joining would erase data that the history does not have
 			continue
 		}
 		if h.HistoryID == successor {
 			return h
 		}
-		if best == nil || (best.Frozen && !h.Frozen) || (best.Frozen == h.Frozen && keyOf(h).Outranks(keyOf(best))) {
+		if best == nil || likelierToSurvive(h, best) {
 			best = h
 		}
 	}
@@ -257,6 +286,15 @@ func (j *joiner) best() (best *wire.Hello) {
 		return nil
 	}
 	return best
+}
+
+// likelierToSurvive reports whether the history in a is more likely to survive a merge than the history in b. A member of the losing
+// history would have to join again, and a frozen history has already started to merge into another.
+func likelierToSurvive(a, b *wire.Hello) bool {
+	if a.Frozen != b.Frozen {
+		return b.Frozen
+	}
+	return keyOf(a).Outranks(keyOf(b))
 }
 
 // awaitsSuccessor reports whether this member waits for a bond to the leader of the successor. Any other history lacks
@@ -274,13 +312,19 @@ func (j *joiner) sendJoin(g wire.HistoryID, leader id.PeerID) {
 
 // onAdmitted enters an existing history with an empty log, which the leader then fills.
 func (j *joiner) onAdmitted(from id.PeerID, m *wire.Admitted) {
-	if !j.historyID.IsZero() || j.erasing || m.Member != j.self || !validAncestry(&m.Ancestry) || j.hasEnded(m.Ancestry.HistoryID) {
+	if !j.historyID.IsZero() || m.Member != j.self {
+		return // the message is a duplicate, or responds to a request under an earlier ID
+	}
+	if j.erasing {
+		return // the new history's snapshots could have the same names as those that are being erased
+	}
+	if !validAncestry(&m.Ancestry) || j.hasEnded(m.Ancestry.HistoryID) {
 		return
 	}
 	if slices.ContainsFunc(m.Ancestry.Founders, func(f wire.Member) bool { return f.ID == j.self }) {
 		return // an initial voter enters through onFounded
 	}
-	if h := j.peers[from].hello; h == nil || h.HistoryID != m.Ancestry.HistoryID {
+	if !j.peers[from].announcesHistory(m.Ancestry.HistoryID) {
 		return // the sender has not announced this history
 	}
 	if j.retained != nil {
@@ -297,9 +341,9 @@ func (j *joiner) onRemoved(from id.PeerID, m *wire.Removed) {
 	if m.Member != j.self {
 		return
 	}
-	h := j.peers[from].hello
-	if h == nil || h.HistoryID != m.HistoryID || m.HistoryID.IsZero() {
-		return
+	p := j.peers[from]
+	if m.HistoryID.IsZero() || !p.announcesHistory(m.HistoryID) {
+		return // only a member of a history knows whom it has removed
 	}
 	switch {
 	case j.historyID.IsZero():
@@ -308,7 +352,8 @@ func (j *joiner) onRemoved(from id.PeerID, m *wire.Removed) {
 		j.r.hellos.announce()
 		j.joinBest()
 	case m.HistoryID != j.historyID:
-	case h.Leader != from && j.r.voterChange.needsLeaderConfirmation():
+	case p.hello.Leader != from && j.r.voterChange.needsLeaderConfirmation():
+		// The last voter may need this member's vote until it has synced the removal, and only that voter knows when it has.
 	case j.r.departure.active:
 		j.r.departure.confirm()
 	default:

@@ -21,13 +21,16 @@ type knownHistory struct {
 
 // observeHistory updates the known history from the hello of a peer.
 func (j *joiner) observeHistory(h *wire.Hello) {
-	// A seeded history holds only its seed until a quorum has joined it, and the members may repeat its bootstrap.
 	o := j.r.conflicts.originOf(h)
 	switch {
-	case h.HistoryID.IsZero() || j.hasEnded(h.HistoryID) || j.isDeleted(h.HistoryID) || (!o.seed.IsZero() && !o.settled):
+	case h.HistoryID.IsZero() || j.hasEnded(h.HistoryID) || j.isDeleted(h.HistoryID):
+		// There is no history that could admit this member, so the wait would never end.
+	case !o.seed.IsZero() && !o.settled:
+		// A seeded history holds only its seed until a quorum has joined it, and the members may repeat its bootstrap.
 	case announcesDurableHistory(h):
 		j.setKnown(knownHistory{exists: true, id: h.HistoryID})
-	case h.HistoryID == j.known.id && !h.Joining: // its durable members have left
+	case h.HistoryID == j.known.id && !h.Joining:
+		// The durable members have left. A peer that is still joining does not know the current members, so its hello is no evidence.
 		j.setKnown(knownHistory{})
 	}
 }
@@ -43,6 +46,7 @@ func announcesDurableHistory(h *wire.Hello) bool {
 
 // setKnown replaces the known history, and abandons this member's ballot.
 func (j *joiner) setKnown(k knownHistory) {
+	// A restored member must not wait for the history that its backup replaces.
 	if k == j.known || j.startsFromBackup() || j.cfg.Bugs.ForgetHistories {
 		return
 	}
@@ -59,8 +63,11 @@ func (j *joiner) startsFromBackup() bool { return j.cfg.Restored && j.lastHistor
 
 // knowsHistory reports whether this member is unjoined and must wait for a history that it knows to exist.
 func (j *joiner) knowsHistory() bool {
+	// A deleted history has no members left to wait for.
 	known := j.cfg.Exists || (j.known.exists && !j.isDeleted(j.known.id))
-	return j.historyID.IsZero() && (j.wasRemoved() || (known && !j.cfg.BootstrapAlone && !j.startsFromBackup()))
+	waived := j.cfg.BootstrapAlone || j.startsFromBackup() // an operator has given up that history
+	mustWait := j.wasRemoved() || (known && !waived)
+	return j.historyID.IsZero() && mustWait
 }
 
 // witnesses returns the bonded peers that wait for a history that they know to exist.

@@ -15,6 +15,9 @@ const (
 	toleratedLag  = time.Second     // beyond what the delays of the other voters explain
 	lagPeriod     = 2 * time.Second // how long the lag must exceed that limit, and later stay below it
 	maxLagSamples = 128
+
+	// A smaller lag is normal under load and is announced as zero, because each change costs a hello to every peer.
+	minAnnouncedLag = toleratedLag / 3
 )
 
 // LagCause is the reason why an online member stays behind its peers.
@@ -47,6 +50,7 @@ type commitSample struct {
 	at    time.Duration
 }
 
+// idle reports whether ticks would change nothing. A member that quiesced earlier would keep reporting an outdated lag.
 func (lm *lagMonitor) idle() bool {
 	return lm.excess == 0 && lm.recent.value == 0 && lm.applied >= lm.leaderCommit
 }
@@ -69,7 +73,7 @@ func (lm *lagMonitor) tick() {
 	lm.elapsed += lm.cfg.Tick
 	lm.sample()
 	announced := lm.lag()
-	if announced < toleratedLag/3 {
+	if announced < minAnnouncedLag {
 		announced = 0
 	}
 	lm.recent.observe(lm.elapsed, announced, lagPeriod)
@@ -78,6 +82,7 @@ func (lm *lagMonitor) tick() {
 	online := lm.r.online()
 	switch {
 	case cause != NotLagging && !lm.wasOnline:
+		// A member that is coming online is judged at once, so that it is not reported as ready in the meantime.
 		lm.excess = lagPeriod
 	case cause != NotLagging:
 		lm.excess = min(lm.excess+lm.cfg.Tick, lagPeriod)
@@ -86,6 +91,7 @@ func (lm *lagMonitor) tick() {
 	default:
 		lm.excess = max(lm.excess-lm.cfg.Tick, 0)
 	}
+	// The cause changes only when excess reaches one of its limits, so that the status does not flap.
 	if lm.excess == 0 || lm.excess == lagPeriod {
 		lm.cause = cause
 	}
@@ -102,7 +108,8 @@ func (lm *lagMonitor) tick() {
 func (lm *lagMonitor) sample() {
 	lm.samples = slices.DeleteFunc(lm.samples, func(s commitSample) bool { return s.index <= lm.applied })
 	index, n := max(lm.commitIndex, lm.leaderCommit), len(lm.samples)
-	if index <= lm.applied || (n > 0 && index <= lm.samples[n-1].index) {
+	sampled := n > 0 && index <= lm.samples[n-1].index // the lag counts from the first sample of an index
+	if index <= lm.applied || sampled {
 		return
 	}
 	if n == maxLagSamples {
@@ -129,6 +136,7 @@ func (lm *lagMonitor) lagging() LagCause {
 func (lm *lagMonitor) excessCause() LagCause {
 	lag := lm.lag()
 	switch {
+	// The first comparison only avoids the cost of the second.
 	case lag < toleratedLag || lag < toleratedLag+delayFactor*(lm.smallestPeerLag()+lm.r.quorumSync()):
 		return NotLagging
 	case lm.r.disk.stalled() || delayFactor*lm.r.disk.latency() >= lag:
@@ -145,7 +153,10 @@ func (lm *lagMonitor) excessCause() LagCause {
 func (lm *lagMonitor) smallestPeerLag() time.Duration {
 	smallest := wire.MaxDelay
 	for p := range lm.workingVoters {
-		if p.announces(wire.HasDelays) && !p.hello.Leader.IsZero() && lm.now-p.lastSeen < lm.responseTimeout(lagPeriod) {
+		if !p.announces(wire.HasDelays) {
+			continue // an earlier release announces no lag, which must not count as zero
+		}
+		if !p.hello.Leader.IsZero() && lm.now-p.lastSeen < lm.responseTimeout(lagPeriod) {
 			smallest = min(smallest, p.condition.Delays().Lag)
 		}
 	}
@@ -155,6 +166,7 @@ func (lm *lagMonitor) smallestPeerLag() time.Duration {
 // notifyFollowers sends the commit index in a hello to the members that lack older entries. Appends, which also carry it, may
 // wait on a slow link or for a snapshot.
 func (lm *lagMonitor) notifyFollowers() {
+	// The first comparison only avoids the cost of the second on most ticks.
 	if waited := lm.elapsed - lm.notified.at; waited < toleratedLag || waited < lm.responseTimeout(toleratedLag) {
 		return
 	}

@@ -71,7 +71,10 @@ func (p *peer) syncLatency() time.Duration {
 func (ms *membership) workingVoters(yield func(*peer) bool) {
 	for _, v := range ms.conf.GetVoters() {
 		peerID, _ := ms.peerOf(v)
-		if p := ms.peers[peerID]; p.isUp() && !ms.isOutsider(p) && p.hello.Member == v && !p.announces(wire.Stalled) && !yield(p) {
+		p := ms.peers[peerID]
+		// The voter's node may have returned in another history or under another member ID, and then it cannot vote.
+		present := p.announcesHistory(ms.historyID) && p.hello.Member == v
+		if present && !p.announces(wire.Stalled) && !yield(p) {
 			return
 		}
 	}

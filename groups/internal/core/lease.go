@@ -95,8 +95,16 @@ func (ls *leases) promised() bool { return ls.now < ls.promise.until && !ls.cfg.
 
 // onLease grants the leader's request, unless this member has just voted for another candidate.
 func (ls *leases) onLease(from id.PeerID, m *wire.Lease) {
-	if !ls.r.syncRaft() || !ls.following() || from != ls.leaderPeer() || m.Term != ls.term || ls.r.rounds.paused() ||
-		ls.r.election.doubtsLeader() {
+	if !ls.r.syncRaft() { // raft may have voted in a later term since the last Flush
+		return
+	}
+	fromLeader := ls.following() && from == ls.leaderPeer() && m.Term == ls.term
+	if !fromLeader {
+		return
+	}
+	// A member pauses for a recovery only while it has no promise, and a new promise would let the leader serve reads after the fork.
+	// If other voters have lost the leader, a promise would block their election.
+	if ls.r.rounds.paused() || ls.r.election.doubtsLeader() {
 		return
 	}
 	p := &ls.promise
@@ -117,6 +125,7 @@ var transferContext = []byte("CampaignTransfer")
 func (ls *leases) forbidden(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgTimeoutNow:
+		// The current leader consents to a transfer, and has given up its lease.
 		if m.GetFrom() == ls.lead && m.GetTerm() == ls.term {
 			ls.promise.until = 0
 		}
@@ -137,8 +146,13 @@ func (ls *leases) forbidden(m *raftpb.Message) bool {
 // renew requests a new lease from all voters if a renewal is due.
 func (ls *leases) renew() {
 	h := &ls.held
-	if ls.cfg.LeaseClock == nil || h.transferring || len(ls.conf.Voters) < 2 ||
-		(h.lastRequest > 0 && ls.now-h.lastRequest < leaseRenewInterval) {
+	if ls.cfg.LeaseClock == nil || len(ls.conf.Voters) < 2 {
+		return // leases are disabled, or there is no other voter to ask
+	}
+	if h.transferring {
+		return // the leader may not use a lease for the rest of its term, and new promises would only delay an election
+	}
+	if h.lastRequest > 0 && ls.now-h.lastRequest < leaseRenewInterval {
 		return
 	}
 	h.lastRequest, h.lastRequestClock = ls.now, ls.cfg.LeaseClock()
@@ -152,6 +166,7 @@ func (ls *leases) renew() {
 // onLeased records a member's promise.
 func (ls *leases) onLeased(from id.PeerID, m *wire.Leased) {
 	h := &ls.held
+	// A promise holds only for the term of its request. A time that this leader has not sent yet would extend the lease beyond it.
 	if !ls.isLeader() || m.Term != ls.term || m.At > uint64(h.lastRequestClock) {
 		return
 	}
@@ -166,13 +181,21 @@ func (ls *leases) onLeased(from id.PeerID, m *wire.Leased) {
 // current returns the leader's lease, or the zero value if it has none.
 func (ls *leases) current() Lease {
 	h := &ls.held
-	if len(h.granted) == 0 || !ls.isLeader() || h.transferring || ls.halted() || ls.muted ||
-		ls.r.rounds.paused() || ls.suspended() || !ls.r.leader.ownTermCommitted() {
+	switch {
+	case len(h.granted) == 0 || !ls.isLeader() || ls.halted():
+		return Lease{}
+	case h.transferring: // the successor can be elected in spite of the promises
+		return Lease{}
+	case ls.muted || ls.r.rounds.paused(): // a recovery is in progress, and its fork may accept commands that this leader does not see
+		return Lease{}
+	case ls.suspended(): // the history serves no strong reads
+		return Lease{}
+	case !ls.r.leader.ownTermCommitted(): // the commit index may lack commands that an earlier leader has acknowledged
 		return Lease{}
 	}
 	at := min(h.quorumTime(ls.self, ls.conf.Voters), h.quorumTime(ls.self, ls.conf.VotersOutgoing))
 	if at == 0 || at == math.MaxInt64 {
-		return Lease{}
+		return Lease{} // no quorum has promised, or this member is the only voter, so no request dates the lease
 	}
 	return Lease{Until: at + leaseDuration - ls.cfg.LeaseError, Index: ls.r.offset + ls.commitIndex}
 }

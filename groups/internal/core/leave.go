@@ -165,18 +165,20 @@ func (d *departure) finish() { d.reported, d.out.Left = true, true }
 
 // next returns the next step.
 func (d *departure) next(s *departureState) leaveStep {
+	// After these steps, the group does not notice that this member stops.
+	handedOver := s.drained && s.transferDone && !s.awaitsSpare
 	switch {
 	case !d.active || d.reported:
 		return leaveWait
-	case d.confirmed && !d.keepMembership, !s.member:
+	case d.isLeaving() && d.confirmed, !s.member:
 		return leaveFinish
-	case d.keepMembership && ((s.drained && s.transferDone && !s.awaitsSpare) || d.now-d.since >= d.timeout(leaveTimeout)):
-		return leaveFinish
-	case d.keepMembership && !s.drained:
-		return leaveWait
-	case !d.keepMembership && s.alone:
-		return leaveFinish
-	case !d.keepMembership && !d.mustConfirm && d.timedOut(s):
+	case d.isShuttingDown() && (handedOver || d.now-d.since >= d.timeout(leaveTimeout)):
+		return leaveFinish // the member keeps its membership and its log, so it may stop without completing the handover
+	case d.isShuttingDown() && !s.drained:
+		return leaveWait // a leadership transfer would delay the calls in flight
+	case d.isLeaving() && s.alone:
+		return leaveFinish // no member can confirm the removal or take over the state
+	case d.isLeaving() && !d.mustConfirm && d.timedOut(s):
 		return leaveAbandon
 	case !s.drained && d.now-d.since < d.responseTimeout(drainTimeout):
 		return leaveWait // calls that are not in the log when the member is removed are lost
@@ -196,12 +198,15 @@ func (d *departure) timeout(fixed time.Duration) time.Duration {
 func (d *departure) timedOut(s *departureState) bool {
 	limit := leaveTimeout
 	if s.hasSuccessor || s.holdsVote {
+		// Leaving now could cost the group its state or its quorum, so the member waits longer, and starts again after any progress.
 		limit = successorTimeout
+		// The restore of a snapshot and the transfer of a large entry do not show in s.progress.
 		if s.progress > d.progress || s.restoring || slices.ContainsFunc(d.bonded(), d.transferring) {
 			d.progress, d.progressAt = max(d.progress, s.progress), d.now
 		}
 		d.out.HandingOver = true
 	}
+	// A successor that never finishes must not block the departure forever. An isolated member has no peer to wait for.
 	return d.now-d.progressAt >= d.timeout(limit) || d.now-d.since >= maxLeaveDuration || s.isolated
 }
 
@@ -213,6 +218,7 @@ func (d *departure) tick() {
 	s := d.state()
 	switch d.next(&s) {
 	case leaveAbandon:
+		// The state is abandoned only if some peer still wants it and no other member has it.
 		d.out.Abandoned = (d.awaitsAbsent() || d.anyPeerStaying()) && !d.replicatedElsewhere()
 		for _, p := range d.bonded() {
 			d.send(p, &wire.Left{HistoryID: d.historyID, Member: d.self})
@@ -244,7 +250,8 @@ func (d *departure) state() (s departureState) {
 		d.drainedAt = d.commitIndex
 	}
 	if d.table.Len() == 1 {
-		s.alone = d.table.Get(d.self) != nil && !d.expectsJoin() && !d.awaitsAbsent()
+		// The table of a member that is still joining lists another member as the only one.
+		s.alone = !d.joining() && !d.expectsJoin() && !d.awaitsAbsent()
 		s.isolated = len(d.bonded()) == 0
 	}
 	found, progress, restoring := d.successorProgress()
@@ -264,6 +271,7 @@ func (d *departure) holdsVote() bool {
 	}
 	voters, staying := 1, false
 	for p := range d.r.workingVoters {
+		// Only a response since the start of the departure shows that the voter is still alive.
 		if p.introduced() && p.ackedVersion > d.lastHello {
 			voters++
 			staying = staying || !p.hello.Leaving
@@ -274,14 +282,26 @@ func (d *departure) holdsVote() bool {
 
 // leaderResponds reports whether this member leads, or has a leader that has acknowledged the departure and is not silent.
 func (d *departure) leaderResponds() bool {
+	if d.isLeader() {
+		return true
+	}
 	p := d.peers[d.leaderPeer()]
-	return d.isLeader() || (p != nil && p.ackedVersion > d.lastHello && d.r.election.silence() < 2*d.leaderHeartbeat())
+	acknowledged := p != nil && p.ackedVersion > d.lastHello
+	return acknowledged && d.r.election.silence() < 2*d.leaderHeartbeat()
 }
 
 // anyPeerStaying reports whether a connected peer is not leaving. If all members leave, the end of the group is
 // intended.
 func (d *departure) anyPeerStaying() bool {
 	return len(d.bondedIf(func(p *peer) bool { return !p.introduced() || !p.hello.Leaving })) > 0
+}
+
+// remains reports whether row, which may be nil, is another member that is connected and is not leaving.
+func (d *departure) remains(row *member.Row) bool {
+	if row == nil || row.ID == d.self {
+		return false
+	}
+	return d.bondedWith(row.Peer) && !d.departing(row)
 }
 
 // successorProgress reports whether the leader has remaining members that could succeed it, their combined progress in
@@ -292,13 +312,14 @@ func (d *departure) successorProgress() (found bool, progress uint64, restoring 
 	}
 	d.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
 		row := d.table.Get(m)
-		if m == d.self || row == nil || d.preference(row) == member.Observer || !d.bondedWith(row.Peer) || d.departing(row) {
+		if !d.remains(row) || d.preference(row) == member.Observer { // an observer never becomes the leader
 			return
 		}
 		found = true
 		progress += p.Match
 		if x := d.r.sender.sent[m]; x != nil {
 			progress += x.done
+			// A member that has fetched the whole snapshot reports no further progress until it has restored it.
 			restoring = restoring || (x.total > 0 && x.done == x.total)
 		}
 	})
@@ -318,22 +339,31 @@ func (d *departure) replicatedElsewhere() bool {
 			minIndex = min(minIndex, d.drainedAt)
 		}
 		d.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
-			row := d.table.Get(m)
-			found = found || (m != d.self && row != nil && d.bondedWith(row.Peer) && !d.departing(row) && p.Match >= minIndex)
+			found = found || (d.remains(d.table.Get(m)) && p.Match >= minIndex)
 		})
 		return found
 	}
 	return len(d.bondedIf(func(p *peer) bool {
 		h := p.hello
-		return h != nil && h.HistoryID == d.historyID && !h.Leaving && !h.Joining && (h.Commands >= d.userIndex || d.lead == h.Member)
+		if !p.announcesHistory(d.historyID) || h.Leaving || h.Joining {
+			return false // the peer is not a full member that stays
+		}
+		// The leader has all committed commands, even if its last hello predates them.
+		return h.Commands >= d.userIndex || d.lead == h.Member
 	})) > 0
 }
 
 // recordAbsent records a member that was removed for silence, because it may return for the state. Removals that are
 // replayed while this member catches up are ignored.
 func (d *departure) recordAbsent(row *member.Row) {
-	if !d.r.online() || row.Peer == d.cfg.Self || d.bondedWith(row.Peer) || d.departing(row) || d.provenDead(row) != "" {
+	if !d.r.online() {
 		return
+	}
+	if row.Peer == d.cfg.Self || d.bondedWith(row.Peer) {
+		return // its node is present
+	}
+	if d.departing(row) || d.provenDead(row) != "" {
+		return // it was removed because it left or died, so it is not expected back
 	}
 	if d.absent == nil {
 		d.absent = make(map[id.PeerID]time.Duration)
@@ -347,13 +377,15 @@ func (d *departure) awaitsAbsent() bool {
 	maps.DeleteFunc(d.absent, func(peerID id.PeerID, at time.Duration) bool {
 		return d.bondedWith(peerID) || d.now-at >= absentTimeout
 	})
+	// Without commands, there is no state to hand over.
 	return len(d.absent) > 0 && d.userIndex > 0 && !d.fenced()
 }
 
 // expectsJoin reports whether a connected peer is unjoined and so is about to join this history.
 func (d *departure) expectsJoin() bool {
 	return len(d.bondedIf(func(p *peer) bool {
-		return !p.introduced() || (p.hello.HistoryID.IsZero() && !p.hello.Leaving)
+		// A peer that has not sent its hello yet may be unjoined.
+		return !p.introduced() || (p.unjoined() && !p.hello.Leaving)
 	})) > 0
 }
 
@@ -364,20 +396,29 @@ func (d *departure) transferDone() bool { return !d.isLeader() || !d.anyVoterSta
 // anyVoterStaying reports whether another connected voter is not shutting down.
 func (d *departure) anyVoterStaying() bool {
 	return slices.ContainsFunc(d.table.All(), func(row *member.Row) bool {
-		return row.Voter && row.ID != d.self && d.bondedWith(row.Peer) && !d.isClosing(row)
+		otherVoter := row.Voter && row.ID != d.self
+		return otherVoter && d.bondedWith(row.Peer) && !d.isClosing(row)
 	})
 }
 
 // awaitsSpare reports whether this member, which is shutting down, must wait until a spare has taken over its vote. The
 // leader makes that change if its release supports the Closing condition.
 func (d *departure) awaitsSpare() bool {
-	if !d.isShuttingDown() || !d.isVoter() {
-		return d.isShuttingDown() && d.r.voterChange.reportsVote() && !d.r.voterChange.removesSelf()
+	if !d.isShuttingDown() {
+		return false
+	}
+	if !d.isVoter() {
+		// The other voters may need this member's vote until its demotion has settled; see voterChange. A removed member receives no
+		// further entries, so it would not see the change settle.
+		return d.r.voterChange.reportsVote() && !d.r.voterChange.removesSelf()
 	}
 	if !d.isLeader() {
 		leader, ok := d.reachableLeader()
-		if p := d.peers[leader]; (ok && (p == nil || p.condition == 0)) || (!ok && d.now-d.r.leaderChangedAt >= d.r.election.timeout()) {
-			return false
+		if p := d.peers[leader]; ok && (p == nil || p.condition == 0) {
+			return false // a leader that announces no conditions does not support Closing
+		}
+		if !ok && d.now-d.r.leaderChangedAt >= d.r.election.timeout() {
+			return false // only a leader can move the vote, and an election would have finished by now
 		}
 		if n := len(d.conf.Voters); n > member.TargetVoters(n, d.policy.MaxVoters) {
 			return d.anyVoterStaying() // a spare was promoted, and this member is about to be demoted
@@ -390,12 +431,18 @@ func (d *departure) awaitsSpare() bool {
 // acknowledged the hello that announced the shutdown, because an earlier flag may be stale.
 func (d *departure) isSpare(row *member.Row) bool {
 	p := d.peers[row.Peer]
-	if row.Voter || d.preference(row) == member.Observer || (d.cfg.Durable && !row.Durable) || !p.introduced() {
+	switch {
+	case row.Voter || d.preference(row) == member.Observer:
+		return false
+	case d.cfg.Durable && !row.Durable: // a voter on disk waits only for a spare on disk
+		return false
+	case !p.introduced() || p.hello.Member != row.ID: // the member is disconnected, or its node has returned under another ID
 		return false
 	}
 	h := p.hello
-	return h.Member == row.ID && !h.Leaving && h.Condition&(wire.Closing|wire.Stalled) == 0 &&
-		!(h.Joining && p.ackedVersion == d.r.hellos.version)
+	unavailable := h.Leaving || h.Condition&(wire.Closing|wire.Stalled) != 0
+	stillJoining := h.Joining && p.ackedVersion == d.r.hellos.version
+	return !unavailable && !stillJoining
 }
 
 // transferLeadership transfers leadership to the best other voter. If there is none, it triggers a membership plan,
@@ -424,6 +471,7 @@ func (d *departure) transferLeadership() {
 func (d *departure) repeatTimeoutNow(target uint64) {
 	last, err := d.log.LastIndex()
 	d.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
+		// A target that lacks entries could lose the election. Raft sends the request itself once the target has caught up.
 		if m == target && err == nil && p.Match == last {
 			d.r.sendRaft(&raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: new(d.self), To: &target, Term: new(d.term)})
 		}
@@ -437,6 +485,8 @@ func (d *departure) departing(row *member.Row) bool {
 		return d.isLeaving()
 	}
 	p := d.peers[row.Peer]
+	// A hello with another member ID does not apply to this member, although it comes from the same node.
 	announced := p.introduced() && p.hello.Member == row.ID && p.hello.Leaving
+	// The leader also learns of a departure from a Leave request, and every member from a Left message.
 	return announced || d.r.confChanger.leaving[row.ID] || d.departed[row.ID]
 }

@@ -32,6 +32,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 		out = Apply{}
 	}
 	for _, e := range m.Entries {
+		// A batch has one term for all its items.
 		if e.GetTerm() != out.Term && len(out.Items) > 0 {
 			r.deliver(out)
 			out = Apply{}
@@ -68,6 +69,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 		r.delivered = e.GetIndex()
 		out.RaftIndex = r.offset + r.delivered
 		out.Hash = r.hasher.takeTask()
+		// The driver takes a snapshot or a hash after the whole batch, so the batch must end at this entry.
 		if out.Marker != nil || out.Hash != nil {
 			r.deliver(out)
 			out = Apply{}
@@ -109,7 +111,8 @@ func (r *Replica) commitItems(data []byte, out *Apply) error {
 				return
 			}
 			if have := r.table.Sessions.Calls(session); !r.table.Sessions.Accept(session, number) {
-				if !r.cfg.Bugs.ApplyDuplicates && (number <= have || !r.cfg.Bugs.AcceptGaps) {
+				injected := r.cfg.Bugs.ApplyDuplicates || (r.cfg.Bugs.AcceptGaps && number > have)
+				if !injected {
 					return // duplicate or out of order
 				}
 				calls.ForceAccept(r.table.Sessions, session, number)
@@ -169,6 +172,7 @@ func (r *Replica) onMemberRemoved(row *member.Row) {
 	r.departure.recordAbsent(row)
 	delete(r.deadMembers, row.ID)
 	delete(r.departed, row.ID)
+	// A disconnected peer is kept only for its members, and its node may already have joined again under another ID.
 	if p := r.peers[row.Peer]; p != nil && !p.up && !r.table.Has(row.Peer) {
 		delete(r.peers, row.Peer)
 	}
@@ -224,6 +228,7 @@ const (
 // errControl reports a control entry that this version does not know. Skipping it would make replicas diverge.
 var errControl = errors.New("core: unknown control entry in the log, written by a newer version of this program")
 
+// isControl reports whether data is a control entry. An entry with a time stamp also starts with a zero byte.
 func isControl(data []byte) bool { return len(data) > 0 && data[0] == 0 && !calls.HasStamp(data) }
 
 // control encodes a control entry.

@@ -26,6 +26,9 @@ const (
 	maxChunkBytes      = 4 << 20         // limits the chunk size, because each chunk is sent as one message
 )
 
+// fetchReportTTL is how long a member's report of a fetch keeps the snapshot in use. It allows for two late or lost reports.
+const fetchReportTTL = 3 * reportInterval
+
 // markers handles snapshot markers, the log entries at which all members write a snapshot. See snapshots.go.
 type markers struct {
 	component
@@ -60,6 +63,7 @@ func (ms *markers) idle() bool { return !ms.wanted && ms.proposed == 0 }
 // onMemberAdded requests a marker in advance if a new member will need a snapshot, and none is suitable.
 func (ms *markers) onMemberAdded() {
 	needed := ms.compactedIndex() > firstIndex || ms.r.sender.skipsLogAfter(firstIndex)
+	// A marker makes all members write their state, so an existing snapshot is preferred.
 	if needed && ms.cfg.Snapshots && ms.r.sender.offer() == nil {
 		ms.want(ms.now)
 	}
@@ -68,23 +72,27 @@ func (ms *markers) onMemberAdded() {
 // proposeDue proposes the markers and roots that are due.
 func (ms *markers) proposeDue() {
 	l := &ms.r.leader
-	if !ms.isLeader() || l.TailUnknown {
+	if !l.knowsTail() {
 		return
 	}
 	ms.r.leader.trackCommit()
+	// A marker cannot commit if the quorum needs the voter that waits for the snapshot. While a voter is still receiving entries, the
+	// commit may only be slow.
 	if ms.wanted && ms.r.leader.stuck() && !slices.ContainsFunc(ms.conf.Voters, ms.r.monitor.receiving) {
 		ms.force()
 	}
 	if !ms.r.leader.ownTermCommitted() || ms.delivered < l.termStart {
-		return
+		return // the undelivered entries of earlier leaders may already contain the marker or the root
 	}
 	busy := false // the newest snapshot may still become available to offer
 	for _, sn := range ms.r.snapshots.all {
 		if sn.forced || !sn.inheritedFrom.IsZero() {
-			continue
+			continue // this history has no marker for the snapshot, so there is no root to agree on
 		}
 		busy = !sn.invalid && !sn.offerable()
-		if sn.written && !sn.invalid && !sn.isAgreed && sn.proposed != ms.term {
+		hasRoot := sn.written && !sn.invalid
+		// A proposal from an earlier term may have been overwritten, so each term proposes the root once.
+		if hasRoot && !sn.isAgreed && sn.proposed != ms.term {
 			p := binary.AppendUvarint([]byte{markerRoot}, sn.index)
 			if ms.rn.Propose(control(controlMarker, append(p, sn.root[:]...))) {
 				sn.proposed = ms.term
@@ -94,8 +102,14 @@ func (ms *markers) proposeDue() {
 	if ms.wanted && ms.now-ms.wantedAt > snapshotRequestTTL {
 		ms.wanted = false
 	}
-	if (!ms.wanted && !ms.due()) || busy || ms.proposed == ms.term || (ms.proposedAt != 0 && ms.now-ms.proposedAt < ms.interval()) {
+	if !ms.wanted && !ms.due() {
 		return
+	}
+	if busy || ms.proposed == ms.term {
+		return // the previous marker has not produced its snapshot yet, and further markers would evict that snapshot
+	}
+	if ms.proposedAt != 0 && ms.now-ms.proposedAt < ms.interval() {
+		return // each marker makes all members write their whole state
 	}
 	if len(ms.r.snapshots.all) >= maxSnapshots && ms.inUse(ms.r.snapshots.all[0]) && !ms.outgrown() {
 		return // a member is using the snapshot that would be dropped
@@ -111,7 +125,8 @@ func (ms *markers) due() bool {
 	if !ms.cfg.Snapshots {
 		return false
 	}
-	if ms.r.reclaimer.snapshotDue() || (ms.cfg.SnapshotDue != nil && ms.cfg.SnapshotDue() && ms.table.Durable()) {
+	// Only durable members store snapshots, so a group in memory has no use for a marker that no member has requested.
+	if ms.r.reclaimer.snapshotDue() || (ms.machineWantsSnapshot() && ms.table.Durable()) {
 		return true
 	}
 	if !ms.r.snapshots.persistent {
@@ -128,6 +143,11 @@ func (ms *markers) due() bool {
 	return ms.exceeds(ms.delivered-min(since, ms.delivered), logged)
 }
 
+// machineWantsSnapshot reports whether the state machine asks for a stored snapshot; see Config.SnapshotDue.
+func (ms *markers) machineWantsSnapshot() bool {
+	return ms.cfg.SnapshotDue != nil && ms.cfg.SnapshotDue()
+}
+
 // exceeds reports whether the entries after a marker call for the next marker. entries is their number, and logged is
 // snapshots.loggedBytes at that marker. The limit is half of MaxLogBytes, so that the snapshot is written before the
 // log is full.
@@ -138,8 +158,9 @@ func (ms *markers) exceeds(entries uint64, logged int64) bool {
 // interval returns the minimum time between two markers. It is short while large commands fill the log quickly, and
 // after a change of format, because a closing member waits for the snapshot.
 func (ms *markers) interval() time.Duration {
-	formatChanged := ms.r.disk.guarded() && ms.cfg.SnapshotDue != nil && ms.cfg.SnapshotDue()
-	if formatChanged || (ms.exceeds(0, ms.r.snapshots.bytesAtMarker) && ms.table.Durable()) {
+	formatChanged := ms.r.disk.guarded() && ms.machineWantsSnapshot()
+	fillsQuickly := ms.exceeds(0, ms.r.snapshots.bytesAtMarker) && ms.table.Durable()
+	if formatChanged || fillsQuickly {
 		return ms.cfg.Tick
 	}
 	return markerInterval
@@ -148,12 +169,17 @@ func (ms *markers) interval() time.Duration {
 // outgrown reports whether a durable log needs a new snapshot even though that aborts the fetch of an older one.
 func (ms *markers) outgrown() bool {
 	first, err := ms.log.FirstIndex()
-	return err == nil && ms.r.snapshots.persistent && ms.due() && !ms.cfg.mayPin(ms.delivered+1-first, ms.log.Size())
+	if err != nil || !ms.r.snapshots.persistent {
+		return false
+	}
+	// The log may exceed its limits for the sake of a fetch, but only as far as mayPin allows.
+	return ms.due() && !ms.cfg.mayPin(ms.delivered+1-first, ms.log.Size())
 }
 
 // inUse reports whether a member has been sent the snapshot, or recently reported fetching it, and has not finished.
 func (ms *markers) inUse(sn *snapshot) (yes bool) {
-	if len(sn.incomplete) > 0 || (sn.lastFetched != 0 && ms.now-sn.lastFetched < 3*reportInterval) {
+	reported := sn.lastFetched != 0 && ms.now-sn.lastFetched < fetchReportTTL
+	if len(sn.incomplete) > 0 || reported {
 		return true
 	}
 	ms.rn.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
@@ -169,7 +195,11 @@ func (ms *markers) force() {
 		return
 	}
 	for _, sn := range ms.r.snapshots.all {
-		if !sn.invalid && sn.inheritedFrom.IsZero() && covers(sn.conf, ms.conf) && sn.index+1 >= first {
+		if sn.invalid || !sn.inheritedFrom.IsZero() {
+			continue // a snapshot of a parent history serves only for restarts
+		}
+		// Raft ignores a snapshot that does not list its receiver, and the receiver needs all entries that follow the snapshot.
+		if covers(sn.conf, ms.conf) && sn.index+1 >= first {
 			sn.forced = true // an existing snapshot works just as well
 			return
 		}
@@ -211,8 +241,9 @@ func decodeMarker(b []byte) (m markerEntry, err error) {
 		return m, calls.ErrEntry
 	}
 	rest := b[1+n:]
+	validChunkSize := v > 0 && v <= maxChunkBytes
 	switch {
-	case b[0] == markerTake && v > 0 && v <= maxChunkBytes && len(rest) == 0:
+	case b[0] == markerTake && validChunkSize && len(rest) == 0:
 		return markerEntry{take: true, chunk: int(v)}, nil
 	case b[0] == markerRoot && len(rest) == len(Root{}):
 		return markerEntry{index: v, root: Root(rest)}, nil

@@ -87,7 +87,8 @@ func (m *mergeTracker) enqueue(from id.PeerID, msg *wire.Repropose, q *calls.Que
 	for i := range msg.Items {
 		c := &msg.Items[i]
 		g.need[c.Session] = c.Number
-		if x.Session == c.Session && x.Last()+1 == c.Number && len(x.Items) > 0 {
+		continuesRun := len(x.Items) > 0 && x.Session == c.Session && x.Last()+1 == c.Number
+		if continuesRun {
 			x.Items = append(x.Items, c.Item)
 			continue
 		}
@@ -152,7 +153,8 @@ func (m *mergeTracker) chunk(act genesis.Action) *wire.Repropose {
 	msg := &wire.Repropose{HistoryID: act.Target, From: m.historyID, Attempt: act.Attempt, At: act.At}
 	size := 0
 	for _, c := range calls[act.At:] {
-		if len(msg.Items) > 0 && (len(msg.Items) >= maxReproposeCalls || size+len(c.Payload) > maxReproposeBytes) {
+		full := len(msg.Items) >= maxReproposeCalls || size+len(c.Payload) > maxReproposeBytes
+		if full && len(msg.Items) > 0 { // a call that exceeds the limit is sent alone, or the merge could never finish
 			break
 		}
 		msg.Items = append(msg.Items, c.ReproposedCall)

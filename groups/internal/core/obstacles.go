@@ -41,6 +41,7 @@ func (j *joiner) verdict() bootstrap.Verdict {
 
 // bootstrapBlocked reports whether this member must not bootstrap a group or vote in a bootstrap.
 func (j *joiner) bootstrapBlocked() bool {
+	// An erasure must be durable before the next history starts. After a merge, the successor has this member's commands.
 	return j.erasing || j.awaitsSuccessor() || j.verdict().Wait != bootstrap.NoWait
 }
 
@@ -50,6 +51,7 @@ func (j *joiner) handleSilent(q *Request) Response {
 		return Response{Request: q, Failure: "this member has just joined the group"}
 	}
 	v, why := j.verdict(), j.r.reporter.offlineReason()
+	// The operator can declare only unreachable members lost. Any other reason to wait would remain, and has its own remedy.
 	if why.Code != status.CodeBootstrapBlocked || v.Wait != bootstrap.WaitObstacles ||
 		slices.ContainsFunc(v.Blocking, func(o Obstacle) bool { return o.Kind != bootstrap.SilentMember }) {
 		return Response{Request: q, Failure: "this member has no data, and a recovery does not end its wait: " + why.Text}
@@ -68,6 +70,8 @@ func (j *joiner) wasRemoved() bool { return j.removed && j.cfg.Durable && !j.cfg
 
 // recordBlocked restarts the bootstrap delay if a peer that may lead to other members blocks the bootstrap.
 func (j *joiner) recordBlocked() {
+	// Once such a peer connects, its members still need time to be discovered. The first round of discovery does not restart the
+	// delay, because the two run concurrently.
 	if slices.ContainsFunc(j.verdict().Blocking, func(o Obstacle) bool { return !o.Kind.OfMember() && o.Kind != bootstrap.Discovery }) {
 		j.lastBlocked = j.now
 	}
@@ -87,7 +91,9 @@ func (j *joiner) tickObstacles() {
 		return o.Kind != bootstrap.Discovery && !(connecting && o.Kind == bootstrap.SilentMember)
 	}
 	v := j.verdict()
-	j.setBlocked(overdue, overdue && (v.Wait == bootstrap.WaitAdmission || v.Wait == bootstrap.WaitHistory || slices.ContainsFunc(v.Blocking, persistent)))
+	// The status reports a blocked bootstrap only for waits that are not a normal part of a start.
+	groupExists := v.Wait == bootstrap.WaitAdmission || v.Wait == bootstrap.WaitHistory
+	j.setBlocked(overdue, overdue && (groupExists || slices.ContainsFunc(v.Blocking, persistent)))
 }
 
 // pendingDiscovery describes what discovery is waiting for, if that keeps this member from bootstrapping the group.
@@ -113,7 +119,7 @@ func (j *joiner) whyBlocked() string {
 	blocking := j.verdict().Blocking
 	for _, o := range j.obstacles {
 		if o.Hosts > 0 && !slices.Contains(blocking, o) {
-			continue
+			continue // the bootstrap does not wait for these silent seed hosts
 		}
 		if j.blocked || (j.overdue && !o.Kind.Rejected()) { // otherwise the driver lists the rejected peers
 			out.WriteString("; " + o.Text)
@@ -135,7 +141,11 @@ func (j *joiner) blockedCode() status.Code {
 // recordVanished remembers a disconnecting peer that was about to bootstrap a group in memory together with this member.
 func (j *joiner) recordVanished(peerID id.PeerID, h *wire.Hello) {
 	delete(j.vanished, peerID)
-	if j.inHistory() || j.cfg.Durable || !j.lastHistory.IsZero() || !h.HistoryID.IsZero() || h.Condition&(wire.KnowsHistory|wire.HasBackup) != 0 {
+	// A bootstrap without the peer is harmless only for a new group in memory. If either side has had a history, knows of one or has a
+	// backup, it could create a second history, so the peer remains an obstacle.
+	selfIsNew := !j.inHistory() && j.lastHistory.IsZero()
+	peerIsNew := h.HistoryID.IsZero() && h.Condition&(wire.KnowsHistory|wire.HasBackup) == 0
+	if j.cfg.Durable || !selfIsNew || !peerIsNew {
 		return
 	}
 	if j.vanished == nil {

@@ -59,6 +59,7 @@ func (l *offlineLog) Compact(uint64) error { return nil }
 // the batches that a state machine would: first the committed entries, then the rest of the log.
 func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, apply func(*Apply) error) (*Offline, error) {
 	l := &offlineLog{Log: log, writable: true}
+	// The engine is never ticked and accepts no calls, so its timeouts and limits only have to be valid.
 	const tick = 100 * time.Millisecond
 	r, err := New(Config{
 		BootNonce: seed, Seed: seed, Durable: true, Saved: saved, Snapshots: len(saved) > 0, offline: true,
@@ -110,7 +111,8 @@ func (o *Offline) replay(apply func(*Apply) error) error {
 			}
 			o.r.Applied(0, a.RaftIndex)
 		}
-		if !o.r.inHistory() || (o.r.delivered == before && len(out.Apply) == 0) {
+		exhausted := o.r.delivered == before && len(out.Apply) == 0
+		if exhausted || !o.r.inHistory() { // an entry may have dissolved the history
 			return nil
 		}
 	}
@@ -212,6 +214,7 @@ func (o *Offline) SetWall(wall clock.Time) { o.r.SetClocks(clock.Reading{Wall: w
 // Fork rewrites the log so that, when its node starts, the member is the only voter of a new history that contains the
 // whole log. The change is atomic, and durable once the log has been closed without an error.
 func (o *Offline) Fork() error {
+	// A member that is a quorum by itself needs no fork, unless its log may be an older copy.
 	if o.status.Plan == nil || (!o.status.Plan.Needed && !o.status.RecoverIfCopy) {
 		return errors.New("core: recover: " + o.status.Reason)
 	}

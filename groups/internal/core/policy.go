@@ -114,6 +114,7 @@ func (pm *policyManager) process(q *Request) (a Response, done bool) {
 	case q.canceled:
 		a.Outcome, a.Failure = q.outcome(FailedCanceled), "the request was canceled"
 		return a, true
+		// The request waits for a leader as long as a call would, counted from its start or from the loss of the leader.
 	case !reachable && pm.now-max(q.since, pm.r.leaderlessSince()) >= pm.cfg.Patience:
 		a.Outcome, a.Failure = q.outcome(FailedOffline), pm.r.reporter.offlineText()
 		return a, true
@@ -143,8 +144,14 @@ func (r *Request) outcome(f Failure) Failure {
 
 // onSetPolicy appends a policy change to the log, unless another control entry is pending. The requester retries.
 func (pm *policyManager) onSetPolicy(_ id.PeerID, m *wire.SetPolicy) {
-	if l := &pm.r.leader; !pm.mayChange() || l.lastControl > pm.delivered || !m.Policy.Valid() ||
-		m.Policy.Revision != pm.policy.Revision+1 || m.Policy.Types != pm.policy.Types {
+	if !pm.mayChange() || pm.r.leader.controlPending() {
+		return
+	}
+	if !m.Policy.Valid() {
+		return // the entry would stop every member that applies it
+	}
+	// A change that is based on an earlier revision would have no effect. Only the leader changes the types; see proposeType.
+	if m.Policy.Revision != pm.policy.Revision+1 || m.Policy.Types != pm.policy.Types {
 		return
 	}
 	pm.r.leader.proposeControl(controlPolicy, wire.AppendPolicy(nil, &m.Policy))
@@ -153,8 +160,9 @@ func (pm *policyManager) onSetPolicy(_ id.PeerID, m *wire.SetPolicy) {
 // mayChange reports whether this member is the leader and its history currently allows policy changes.
 func (pm *policyManager) mayChange() bool {
 	l := &pm.r.leader
-	return pm.isLeader() && !l.TailUnknown && pm.r.leader.ownTermCommitted() && !pm.r.rounds.paused() &&
-		l.tail.mergeState.Phase == genesis.Active
+	// A new leader may not know the latest revision yet. A leader that a recovery has paused must not append, and a history that is
+	// frozen or fenced would ignore the entry.
+	return l.established() && !pm.r.rounds.paused() && l.tailActive()
 }
 
 // commit applies a committed policy change. A frozen history ignores changes, so that all its members merge under the

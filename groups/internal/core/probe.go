@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 )
 
+// probeLifetime is how long the responses to a probe count as evidence. It leaves the slowest working disks time to store the entry.
 const probeLifetime = 2 * maxSyncLatency
 
 // probe is the leader's check of the members before a change of the voters.
@@ -24,10 +25,13 @@ type probe struct {
 // the next failure a permanent quorum loss.
 func (c *confChanger) confirmed(op member.Op) bool {
 	if op.Kind == member.Remove && !c.table.Get(op.Member.ID).Voter {
-		return true
+		return true // the removal of a learner does not affect the quorum
 	}
 	if c.probe.intent == op {
-		if again, ok := member.Plan(c.probedStates(), c.policy.MaxVoters); ok && again == op && c.delivered >= c.probe.entry && !c.awaitsReplacement() {
+		again, ok := member.Plan(c.probedStates(), c.policy.MaxVoters)
+		stillPlanned := ok && again == op // with only the members that have responded
+		// The delivery of the probe's entry shows that the leader's own disk works too.
+		if stillPlanned && c.delivered >= c.probe.entry && !c.awaitsReplacement() {
 			c.probe = probe{}
 			return true
 		}
@@ -62,7 +66,8 @@ func (r *Replica) Intent() member.Op { return r.confChanger.probe.intent }
 // whose disk hangs still responds to a hello. It returns false if raft rejects that entry.
 func (c *confChanger) startProbe(op member.Op) bool {
 	next := probe{intent: op, startedAt: c.now}
-	if c.table.Durable() && (op.Kind == member.Promote || c.table.Voters()%2 == 1) {
+	lowersQuorum := op.Kind != member.Promote && c.table.Voters()%2 == 0
+	if c.table.Durable() && !lowersQuorum {
 		last, err := c.log.LastIndex()
 		appended := err == nil && c.rn.Propose(nil)
 		if !appended {
@@ -87,6 +92,7 @@ func (c *confChanger) probedStates() []member.State {
 	states, progress := c.r.monitor.states(c.probe.sentAt), c.rn.Status().Progress
 	for i := range states {
 		s := &states[i]
+		// The entry tests the member's disk, and the hello shows that the member was alive after the probe started.
 		s.Healthy = s.Healthy && progress[s.ID].Match >= c.probe.entry && c.peers[c.table.Get(s.ID).Peer].ackedVersion >= c.probe.version
 	}
 	return states

@@ -72,6 +72,7 @@ func (q *quiescer) quiescence(busy bool) *Quiescence {
 			remaining := min(q.r.monitor.untilNextPlan(row), maxAbsentQuiescence)
 			x.wakeWithin(int(remaining / q.cfg.Tick))
 		} else if row.ID != q.self && (x.IsLeader || row.ID == q.lead) {
+			// The leader exchanges pulses with all other members, and a follower only with the leader.
 			x.Peers, x.members = append(x.Peers, row.Peer), append(x.members, row.ID)
 		}
 	}
@@ -93,6 +94,7 @@ func (o *Output) busy() bool {
 		}
 	}
 	for i := range o.Apply {
+		// A batch that only requests a hash belongs to a comparison.
 		if a := &o.Apply[i]; a.Hash == nil || len(a.Items) > 0 {
 			return true
 		}
@@ -103,8 +105,11 @@ func (o *Output) busy() bool {
 
 // settled reports whether all components are idle and this member and its peers are up to date.
 func (q *quiescer) settled() bool {
-	if !q.inHistory() || !q.r.session.Idle() || !q.r.reads.Idle() || !q.r.online() || !q.caughtUp() {
-		return false
+	if !q.inHistory() || !q.r.session.Idle() || !q.r.reads.Idle() {
+		return false // calls and reads need ticks for their retries and timeouts
+	}
+	if !q.r.online() || !q.caughtUp() {
+		return false // pulses carry no commit index, so they would not bring this member up to date
 	}
 	for _, p := range [...]idler{
 		q.rn, &q.r.requests, &q.r.disk, &q.r.snapshots, &q.r.markers, &q.r.fetcher, &q.r.recoverer, &q.r.rounds,
@@ -116,14 +121,18 @@ func (q *quiescer) settled() bool {
 		}
 	}
 	for _, p := range q.peers {
-		if p.up && (!p.announcesHistory(q.historyID) || p.ackedVersion != q.r.hellos.version ||
-			q.table.Get(p.hello.Member) == nil) {
-			return false
+		switch {
+		case !p.isUp():
+		case !p.announcesHistory(q.historyID) || q.table.Get(p.hello.Member) == nil:
+			return false // the peer still has to join, merge or learn of its removal
+		case p.ackedVersion != q.r.hellos.version:
+			return false // only ticks resend the hello
 		}
 	}
 	if q.isLeader() {
 		return q.r.leader.settled()
 	}
+	// A follower that has lost its leader needs ticks for an election, and the leader sends pulses only to members.
 	return q.bondedWith(q.leaderPeer()) && q.table.Get(q.self) != nil && q.r.election.silence() < 2*q.leaderHeartbeat()
 }
 
@@ -156,7 +165,8 @@ func (q *Quiescence) Tick() bool {
 	if q.IsLeader {
 		silent = q.ticks - q.oldest()
 	}
-	if silent+1 > q.limit || (q.wakeAt != 0 && q.ticks+1 >= q.wakeAt) {
+	timerDue := q.wakeAt != 0 && q.ticks+1 >= q.wakeAt
+	if silent+1 > q.limit || timerDue {
 		return true
 	}
 	q.ticks++
@@ -206,8 +216,11 @@ func (q *Quiescence) oldest() int {
 // HandlePulse handles a pulse. It returns true if the driver should respond with Pulsed, and false if the message must
 // go to the engine.
 func (q *Quiescence) HandlePulse(from id.PeerID, m *wire.Pulse) bool {
-	if q.IsLeader || m.Term != q.Term || m.Member != q.Leader || from != q.Peers[0] {
-		return false
+	if q.IsLeader || m.Term != q.Term {
+		return false // raft must see a leader of another term, because one of the two sides has to step down
+	}
+	if m.Member != q.Leader || from != q.Peers[0] {
+		return false // only a pulse from the known leader shows that it is alive
 	}
 	return q.MarkAlive(from)
 }
@@ -236,8 +249,11 @@ func (r *Replica) Wake(now time.Duration, x *Quiescence) {
 	r.now = max(r.now, min(now, r.now+time.Duration(x.ticks)*r.cfg.Tick)) // only the remaining time is a pause
 	r.advance(now)
 	r.uptime.onWake(time.Duration(x.ticks) * r.cfg.Tick)
-	if r.halted() || !r.inHistory() || r.term != x.Term || x.IsLeader != r.isLeader() {
+	if r.halted() || !r.inHistory() {
 		return
+	}
+	if r.term != x.Term || x.IsLeader != r.isLeader() {
+		return // the recorded pulses do not apply to the current term and role
 	}
 	r.guard(func() { r.quiescer.wake(x) })
 }
@@ -247,6 +263,7 @@ func (q *quiescer) wake(x *Quiescence) {
 	q.r.election.contact = x.contact
 	oldest := x.oldest()
 	for i, peerID := range x.Peers {
+		// Zero means that the peer has sent nothing during the quiescence, so there is no heartbeat to replay.
 		if p := q.peers[peerID]; p.isUp() && x.lastHeard[i] > 0 {
 			p.lastSeen = max(p.lastSeen, q.now-time.Duration(x.ticks-x.lastHeard[i])*q.cfg.Tick)
 			if !x.IsLeader {
@@ -259,6 +276,7 @@ func (q *quiescer) wake(x *Quiescence) {
 		q.r.election.tickRaft()
 	}
 	for i, at := range x.lastHeard {
+		// These members have responded after the first replayed tick, so raft must not count them as inactive.
 		if x.IsLeader && at > oldest {
 			q.stepHeartbeat(true, x.members[i])
 		}
@@ -315,9 +333,12 @@ type HeartbeatState struct {
 	direct             directState // on a leader, the parameters of direct rounds
 }
 
+// roundContextBytes is the size of the context in the heartbeats of a read round, which is the round number.
+const roundContextBytes = 8
+
 // answeredContext replaces the context of a heartbeat that the driver has already responded to. Raft copies it into its
 // own response, which is then dropped.
-var answeredContext = bytes.Repeat([]byte{0xff}, 8)
+var answeredContext = bytes.Repeat([]byte{0xff}, roundContextBytes)
 
 func isAnswered(m *raftpb.Message) bool {
 	return m.GetType() == raftpb.MsgHeartbeatResp && bytes.Equal(m.Context, answeredContext)
@@ -346,8 +367,11 @@ func (q *quiescer) heartbeatState() (b HeartbeatState) {
 // Handle inspects a raft message from a peer and may modify it. It returns the response to send, if any, and whether
 // delivery of the message to the engine can be deferred.
 func (s *HeartbeatState) Handle(from id.PeerID, m *wire.Raft) (response *wire.Raft, later bool) {
-	if s.term == 0 || m.HistoryID != s.historyID || m.Msg.GetTerm() != s.term || m.Msg.GetTo() != s.self || len(m.Msg.Context) != 8 {
-		return nil, false
+	if s.term == 0 || len(m.Msg.Context) != roundContextBytes {
+		return nil, false // s is the zero value, or the message is not part of a read round
+	}
+	if m.HistoryID != s.historyID || m.Msg.GetTerm() != s.term || m.Msg.GetTo() != s.self {
+		return nil, false // the safety argument covers only this member in this term
 	}
 	switch m.Msg.GetType() {
 	case raftpb.MsgHeartbeat:
@@ -358,6 +382,7 @@ func (s *HeartbeatState) Handle(from id.PeerID, m *wire.Raft) (response *wire.Ra
 		m.Msg.Context = answeredContext
 		return response, true
 	case raftpb.MsgHeartbeatResp:
+		// A response to a round that is still open must reach the engine at once, because reads wait for it.
 		return nil, s.leader == s.self && contextValue(m.Msg.Context) <= s.confirmed
 	default:
 		return nil, false
