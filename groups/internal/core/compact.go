@@ -82,9 +82,6 @@ const minCompactionDivisor = 8
 // maxGrowthWhenFull is how far a log may grow after the memory has become full. It allows for the writes that were in flight.
 const maxGrowthWhenFull = 2 * raftCommittedBytes
 
-// reconnectGrace is the time after a disconnection for which a member counts as present; see keepsEntriesFor.
-const reconnectGrace = 5 * time.Second
-
 // enabled reports whether the log may be compacted. The merge of a frozen history needs the whole log. A seeded history that
 // has accepted no commands must lose a merge, which a compacted history would win.
 func (c *compactor) enabled() bool {
@@ -164,15 +161,11 @@ func (c *compactor) tick() {
 	}
 }
 
-// keepsEntriesFor reports whether the leader keeps the entries that another member lacks.
+// keepsEntriesFor reports whether the leader keeps the entries that another member lacks. A disconnected member relies on KeepEntries.
 func (c *compactor) keepsEntriesFor(row *member.Row) bool {
 	p := c.peers[row.Peer]
 	// A node that has restarted without its log has another nonce, and its old member will never acknowledge an entry.
-	if !p.introduced() || p.hello.Nonce != row.Nonce {
-		return false
-	}
-	// Only a peer whose bond is up has a hello, so reconnectGrace has no effect. A disconnected member relies on KeepEntries.
-	return p.up || c.now-p.lastSeen < reconnectGrace
+	return p.introduced() && p.hello.Nonce == row.Nonce
 }
 
 // applyProgress adjusts s to the entries that another member needs.

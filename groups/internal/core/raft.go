@@ -76,10 +76,13 @@ func (n *raftNode) accepted(err error) bool {
 
 func (n *raftNode) idle() bool { return !n.mayBeReady }
 
-// drainRaft processes Ready structs until there are none. It does nothing until a fork is durable, because raft
+// raftNeedsDrain reports whether raft may have a Ready that can be processed now. None can until a fork is durable, because raft
 // considers the fork's whole log committed.
+func (r *Replica) raftNeedsDrain() bool { return r.inHistory() && r.rn.mayBeReady && !r.muted }
+
+// drainRaft processes Ready structs until there are none, or until the engine fails.
 func (r *Replica) drainRaft() {
-	for r.inHistory() && r.rn.mayBeReady && r.fatal == nil && !r.muted {
+	for r.raftNeedsDrain() && r.fatal == nil {
 		if !r.rn.HasReady() {
 			r.rn.mayBeReady = false
 			return
@@ -100,6 +103,7 @@ func (r *Replica) drainRaft() {
 			default:
 				r.sendRaft(m)
 			}
+			// A write may have failed, or the member may have left the history to which the other messages belong.
 			if r.fatal != nil || !r.inHistory() {
 				return
 			}
@@ -146,7 +150,9 @@ func (r *Replica) persist(m *raftpb.Message) {
 // sendPreVotes delivers the responses to the pre-votes of a first election, and returns the other responses. A pre-vote promises
 // nothing. If it waited for a slow disk, the pre-votes of several turns would succeed together, and the vote would split.
 func (r *Replica) sendPreVotes(responses []*raftpb.Message) (others []*raftpb.Message) {
-	if r.lead != 0 || r.election.vote.terms > 0 || r.disk.stalled() || r.cfg.Bugs.HastyElections {
+	firstElection := r.lead == 0 && r.election.vote.terms == 0 // no term has passed without a leader
+	// A stalled disk could not store the vote that follows, so its pre-vote must not start an election.
+	if !firstElection || r.disk.stalled() || r.cfg.Bugs.HastyElections {
 		return responses
 	}
 	for i, m := range responses {
@@ -174,7 +180,8 @@ func (r *Replica) respond(responses []*raftpb.Message) {
 // Applied implements Engine. Raft is notified once all entries of a MsgStorageApply have been applied.
 func (r *Replica) Applied(now time.Duration, raftIndex uint64) {
 	r.advance(now)
-	if !r.inHistory() || r.fatal != nil || raftIndex <= r.offset {
+	ofEarlierHistory := raftIndex <= r.offset // the driver may still be applying a history that this member has left
+	if !r.inHistory() || r.fatal != nil || ofEarlierHistory {
 		return
 	}
 	r.applied = max(r.applied, raftIndex-r.offset)
@@ -193,8 +200,16 @@ func (r *Replica) Applied(now time.Duration, raftIndex uint64) {
 
 // sendRaft sends a raft message to its recipient.
 func (r *Replica) sendRaft(m *raftpb.Message) {
-	if !wire.IsPeerMessage(m.GetType()) || isAnswered(m) || r.rounds.paused() ||
-		(m.GetType() == raftpb.MsgPreVote && (r.election.suppressCampaign() || r.leases.promised())) {
+	switch {
+	case !wire.IsPeerMessage(m.GetType()):
+		return
+	case isAnswered(m): // the driver has already responded to this heartbeat, or the leader never sent it
+		return
+	case r.rounds.paused(): // an acknowledgment or a vote could commit entries that the fork will lack
+		return
+	case m.GetType() == raftpb.MsgPreVote && (r.election.suppressCampaign() || r.leases.promised()):
+		// Raft campaigns on its own timer. Dropping its pre-votes stops a member that should not lead, or that has promised the
+		// holder of a lease not to elect another leader.
 		return
 	}
 	to, ok := r.peerOf(m.GetTo())
@@ -209,6 +224,7 @@ func (r *Replica) sendRaft(m *raftpb.Message) {
 		}
 		return
 	}
+	// Three filters save messages: heartbeats for read rounds, repeated acknowledgments, and commits that the peer already knows of.
 	if r.confirmer.intercept(m) || p.lastAck.repeats(m, r.historyID, r.commitIndex) || r.early.omits(p, m) {
 		return
 	}
@@ -245,13 +261,15 @@ func (r *Replica) updateSoftState(rd *raft.Ready) {
 	if lead != r.lead {
 		r.leaderChangedAt = r.now
 	}
-	if lead != r.lead || (term != r.term && lead != 0) {
+	reelected := term != r.term && lead != 0 // the same member may lead the new term
+	if lead != r.lead || reelected {
 		r.leaderChanged = true
 	}
 	wasLeader = wasLeader && role == raft.StateLeader
 	if !wasLeader && r.role == raft.StateLeader {
 		r.stepDown()
 	}
+	// A candidate that campaigns again changes only its term.
 	campaigned := role == raft.StateCandidate && (r.role != role || r.term != term)
 	newTerm := term != r.term
 	if newTerm {

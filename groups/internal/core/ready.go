@@ -30,15 +30,15 @@ func (w *promotionWait) update(r *Replica, s *Status) time.Duration {
 // vacancy counts. A missing voter on disk counts only if the group tolerates no further failure.
 func needsVote(cfg *Config, s *Status) bool {
 	if s.Role != RoleLearner || cfg.Preference == Observer {
-		return false
+		return false // it already has a vote, or will not get one
 	}
 	reachable, replacesDurable := 0, false
-	vacancy := !cfg.Durable && s.Voters < min(3, s.Policy.MaxVoters)
+	vacancy := !cfg.Durable && s.Voters < min(minTolerantVoters, s.Policy.MaxVoters)
 	for _, m := range s.Members {
 		switch {
 		case !m.Voter:
 		case m.Durable && !cfg.Durable && !cfg.VoteInMemory:
-			return false
+			return false // the leader gives no vote to a member in memory beside voters on disk
 		case m.Reachable:
 			reachable++
 		case m.Durable:
@@ -47,5 +47,6 @@ func needsVote(cfg *Config, s *Status) bool {
 			vacancy = true
 		}
 	}
-	return vacancy || (replacesDurable && reachable-1 <= s.Voters/2)
+	nextFailureLosesQuorum := reachable-1 <= s.Voters/2
+	return vacancy || (replacesDurable && nextFailureLosesQuorum)
 }

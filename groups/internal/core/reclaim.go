@@ -58,8 +58,16 @@ func (r *Replica) Purge(now time.Duration) {
 // enabled reports whether the log is on disk and may be compacted.
 func (rc *reclaimer) enabled() bool { return rc.r.snapshots.persistent && rc.r.compactor.enabled() }
 
+// mustReplaceLog reports whether a snapshot must replace entries whatever the size of the log: a purge is requested or in progress,
+// or the format guard waits for a snapshot in the new format.
+func (rc *reclaimer) mustReplaceLog() bool {
+	return rc.requested || rc.purge != (purge{}) || rc.r.disk.guarded()
+}
+
+// idle reports whether the reclaimer needs no ticks. Unlike tick, it ignores LogShare, because the log of an idle group does not
+// grow, and SetDisk wakes the group.
 func (rc *reclaimer) idle() bool {
-	return !rc.enabled() || (!rc.requested && rc.purge == (purge{}) && rc.wantedAt == 0 && !rc.r.disk.guarded())
+	return !rc.enabled() || (!rc.mustReplaceLog() && rc.wantedAt == 0)
 }
 
 // restart abandons the purge in progress, whose entries have been replaced, and requests another.
@@ -73,7 +81,9 @@ func (rc *reclaimer) snapshotDue() bool { return rc.wantedAt != 0 && rc.now >= r
 
 // tick advances the purge, and requests the snapshots that are needed. It must run before invalid snapshots are dropped.
 func (rc *reclaimer) tick() {
-	if (!rc.requested && rc.purge == (purge{}) && rc.disk.LogShare == 0 && !rc.r.disk.guarded()) || !rc.enabled() || !rc.r.online() {
+	hasGoal := rc.mustReplaceLog() || rc.disk.LogShare != 0
+	// An offline member receives no markers, or is still catching up, so that its snapshot would soon be outdated.
+	if !hasGoal || !rc.enabled() || !rc.r.online() {
 		rc.wantedAt = 0
 		return
 	}
@@ -91,7 +101,9 @@ func (rc *reclaimer) tick() {
 		rc.wantedAt = 0
 	case rc.wantedAt == 0:
 		rc.wantedAt = rc.now
-	case !rc.isLeader() && rc.snapshotDue() && rc.now-rc.wantedAt >= ownSnapshotDelay && rc.table.Get(rc.self) != nil:
+	case rc.isLeader(): // it proposes a marker; see snapshotDue
+	case rc.joining(): // a restart may discard a snapshot that does not list this member
+	case rc.snapshotDue() && rc.now-rc.wantedAt >= ownSnapshotDelay:
 		rc.r.markers.takeForced()
 		rc.wantedAt = 0
 	}
@@ -103,7 +115,7 @@ func (rc *reclaimer) advancePurge(first, last uint64) {
 	switch {
 	case rc.purge.index > last:
 		rc.restart()
-	case rc.purge.index < first && !slices.ContainsFunc(rc.r.snapshots.all, isOld):
+	case rc.purge.index < first && !slices.ContainsFunc(rc.r.snapshots.all, isOld): // both may hold the removed data
 		rc.purge = purge{}
 	}
 	if !rc.requested || rc.purge != (purge{}) {
@@ -129,17 +141,22 @@ func (rc *reclaimer) needsSnapshot(first, last uint64) bool {
 			newest = *sn
 		}
 	}
-	if rc.r.disk.guarded() && newest.index < rc.delivered {
+	canAdvance := newest.index < rc.delivered // otherwise another snapshot would cover the same entries
+	if rc.r.disk.guarded() && canAdvance {
 		return true
 	}
-	if p := rc.purge; p.index != 0 && rc.delivered >= p.index && (newest.id <= p.snapshot || newest.index < p.index) {
+	// A purge needs a snapshot that was taken after its start and covers its entries, which must be delivered first.
+	p := rc.purge
+	coversPurge := newest.id > p.snapshot && newest.index >= p.index
+	if p.index != 0 && rc.delivered >= p.index && !coversPurge {
 		return true
 	}
 	limit := rc.disk.LogShare
 	if rc.isLeader() {
 		limit /= 2 // so that the followers rarely need snapshots of their own
 	}
-	return limit > 0 && newest.index < rc.delivered && excess(rc.log, first, last, limit) > newest.index
+	// A log that exceeds its limit needs no new snapshot if compaction up to the newest one is enough.
+	return limit > 0 && canAdvance && excess(rc.log, first, last, limit) > newest.index
 }
 
 // releasable returns the index up to which the store needs the log to be compacted, or zero.

@@ -47,7 +47,7 @@ type recoveryRound struct {
 	dryRun       bool // only collect reports; do not pause or fork
 	startedAt    time.Duration
 	participants []id.PeerID
-	reports      map[id.PeerID]*wire.LogReport // reports from the peers in asked
+	reports      map[id.PeerID]*wire.LogReport // reports from the participants
 	request      *Request                      // the operator's request, or nil for an automatic recovery
 }
 
@@ -111,10 +111,10 @@ func (rr *recoveryRounds) unpause(round uint64) {
 // information than the coordinator.
 func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound) {
 	if rr.r.departure.active && m.Peek {
-		return
+		return // a dry run ignores rejections, so any report would list this member as a survivor
 	}
 	for _, id := range m.Ended {
-		if rr.table.Get(id) != nil && id != rr.self {
+		if rr.table.Get(id) != nil && id != rr.self { // unknown IDs would let a peer grow deadMembers without bound
 			rr.r.recoverer.markDead(id, "has ended, as another member knows")
 		}
 	}
@@ -126,9 +126,13 @@ func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound)
 	switch lost := rr.view().QuorumLost(); {
 	case rr.r.departure.active:
 		s.Refused = true
-	case !m.Peek && ((hasLeader && rr.following()) || rr.r.leases.promised() || rr.hasPriority(from, m)):
+	case m.Peek: // a dry run neither pauses nor forks, so there is nothing to reject
+	case hasLeader && rr.following():
+		s.Refused = true // that leader may still have a quorum; if this member leads, the cases below decide
+	case rr.r.leases.promised():
+		s.Refused = true // the holder of the lease may still serve reads, which a fork would make stale
+	case rr.hasPriority(from, m):
 		s.Refused = true
-	case m.Peek:
 	case rr.r.fetcher.restoring() && rr.r.fetcher.index() > m.Known:
 		s.Refused = true // it will soon have more to report
 	case rr.joining() && !rr.replaying(): // a member that is still joining cannot reject a round
@@ -138,7 +142,10 @@ func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound)
 		// it may never obtain the proof itself. Neither must a member that has no quorum without the coordinator, whose
 		// log may be committed further than it knows.
 		current := !rr.replaying() // this member knows the current voters
-		s.Refused = !(current && lost) && (hasLeader || (rr.commitIndex > m.Known && !(current && rr.inEveryQuorum(from))))
+		hasProof := current && lost
+		needsCoordinator := current && rr.inEveryQuorum(from)
+		mayKnowLaterVoters := rr.commitIndex > m.Known && !needsCoordinator
+		s.Refused = !hasProof && (hasLeader || mayKnowLaterVoters)
 	case m.Reason == wire.Availability:
 		s.Refused = rr.policy.Available == 0 || hasLeader
 	default:
@@ -146,7 +153,7 @@ func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound)
 	}
 	if !s.Refused && !m.Peek {
 		if x := rr.own; x != nil && !x.dryRun {
-			rr.abort("another member is recovering the group")
+			rr.abort("another member is recovering the group") // both rounds would fork the history
 		}
 		rr.pause(m.Round)
 	}
@@ -156,20 +163,25 @@ func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound)
 // inEveryQuorum reports whether every quorum of the known voters includes the peer's current member. If so, that member
 // has every acknowledged entry.
 func (rr *recoveryRounds) inEveryQuorum(peerID id.PeerID) bool {
-	h := rr.peers[peerID].hello
-	if h == nil || h.HistoryID != rr.historyID {
+	p := rr.peers[peerID]
+	if !p.announcesHistory(rr.historyID) {
 		return false
 	}
-	row, voters := rr.table.Get(h.Member), rr.table.Voters()
-	return row != nil && row.Voter && row.Peer == peerID && voters-1 < voters/2+1
+	row, voters := rr.table.Get(p.hello.Member), rr.table.Voters()
+	peerVotes := row != nil && row.Voter && row.Peer == peerID
+	othersLackQuorum := voters-1 < voters/2+1
+	return peerVotes && othersLackQuorum
 }
 
 // hasPriority reports whether this member's own round takes priority over another member's round, so that only one of
 // them forks. The coordinator that has delivered more entries wins, and then the lower peer ID.
 func (rr *recoveryRounds) hasPriority(from id.PeerID, m *wire.RecoveryRound) bool {
 	x := rr.own
-	if x == nil || x.dryRun || !slices.Contains(x.participants, from) {
-		return false
+	if x == nil || x.dryRun {
+		return false // this member is not about to fork
+	}
+	if !slices.Contains(x.participants, from) {
+		return false // this member's round does not pause that member, and would fork without its log
 	}
 	return rr.delivered > m.Known || (rr.delivered == m.Known && rr.cfg.Self.Compare(from) < 0)
 }
@@ -183,7 +195,7 @@ func (rr *recoveryRounds) onRecoveryAbort(m *wire.RecoveryAbort) {
 func (rr *recoveryRounds) onLogReport(from id.PeerID, m *wire.LogReport) {
 	x := rr.own
 	if x == nil || m.Round != x.round || !slices.Contains(x.participants, from) {
-		return
+		return // finish counts the reports, so a late or unsolicited one would stand in for a missing one
 	}
 	x.reports[from] = m
 	if m.Refused && !x.dryRun {
@@ -282,6 +294,7 @@ func survivor(peerID id.PeerID, s *wire.LogReport) Survivor {
 // plan computes the recovery plan. all means that every member that was asked has reported.
 func (rr *recoveryRounds) plan(reports []Survivor, all bool) *Plan {
 	votes, _, err := rr.r.recoverer.pendingChanges()
+	// The plan cannot rule out a loss if a report is missing, or if unreadable entries may have changed the voters.
 	p := recovery.Decide(rr.view(), votes, reports, all && err == nil)
 	p.HistoryID, p.Needed = rr.historyID, p.Needed && !rr.r.online()
 	return &p

@@ -34,7 +34,8 @@ func (a *appendAck) repeats(m *raftpb.Message, history wire.HistoryID, commit ui
 		return false
 	}
 	*a = appendAck{history, m.GetTerm(), m.GetIndex(), commit}
-	return last.history == a.history && last.term == a.term && last.index == a.index && last.commit < commit
+	sameAck := last.history == a.history && last.term == a.term && last.index == a.index
+	return sameAck && last.commit < commit // without a new commit, the leader is asking for a lost acknowledgment
 }
 
 // maxProbeBytes limits the entries in an append to a member whose log the leader does not know.
@@ -94,8 +95,10 @@ func supersedes(m, earlier *raftpb.Message) bool {
 		return false
 	}
 	if m.GetType() == raftpb.MsgApp {
-		return len(earlier.Entries) == 0 && earlier.GetIndex() == m.GetIndex() && earlier.GetLogTerm() == m.GetLogTerm() &&
-			earlier.GetCommit() <= m.GetCommit()
+		// The receiver accepts or rejects both appends alike only if they follow the same entry.
+		samePosition := earlier.GetIndex() == m.GetIndex() && earlier.GetLogTerm() == m.GetLogTerm()
+		return len(earlier.Entries) == 0 && samePosition && earlier.GetCommit() <= m.GetCommit()
 	}
+	// Only acknowledgments are cumulative. The leader needs each rejection to find where the logs match.
 	return !earlier.GetReject() && !m.GetReject() && earlier.GetIndex() <= m.GetIndex()
 }

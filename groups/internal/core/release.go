@@ -23,8 +23,9 @@ func (f *fetcher) releaseState() {
 	running := f.id != 0 && f.r.syncRaft() // entries that just arrived may not be in the log yet
 	last, _ := f.log.LastIndex()
 	switch {
-	case !running || f.id == 0 || f.state != nil:
-	case last != f.lastAtOffer && !f.released:
+	case !running || f.id == 0: // syncRaft may have canceled the fetch
+	case f.state != nil: // the fetch is complete, and needs no more room
+	case last != f.lastAtOffer && !f.released: // a member that has released its state cannot do without the fetch
 		f.report(true)
 		f.stop()
 	case f.delivered >= f.commitIndex:
@@ -36,10 +37,10 @@ func (f *fetcher) releaseState() {
 // ignoresAppend reports whether this member has no state for the entries that raft would accept.
 func (f *fetcher) ignoresAppend(m *raftpb.Message) bool {
 	if !f.released || m.GetTerm() < f.term {
-		return false
+		return false // raft rejects an append of an earlier term
 	}
 	if term, err := f.log.Term(m.GetIndex()); err != nil || term != m.GetLogTerm() {
-		return false
+		return false // raft rejects the append, and the leader needs that rejection
 	}
 	if f.ignoredTerm != m.GetTerm() {
 		f.ignoredTerm, f.ignoredSince = m.GetTerm(), f.now

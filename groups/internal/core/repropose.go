@@ -14,6 +14,9 @@ import (
 
 // This file applies the merge policy to the commands of a history that loses a merge.
 
+// scanBatchBytes limits the entries that callsAfter reads from the log at once.
+const scanBatchBytes = 4 << 20
+
 // Handover describes what a merge does with the commands of the losing history. The driver counts dropped writes from it.
 type Handover struct {
 	Shared  Index // the winning history has the commands up to this index
@@ -55,10 +58,12 @@ func (mg *merger) discardedCommands(into wire.HistoryID) *Handover {
 	known := mg.findShared(h, into)
 	// A member that has missed the freeze lacks the last commands.
 	complete := state.Into == into && (state.Phase == genesis.Frozen || state.Phase == genesis.Dissolved)
-	resolved := mg.policy.Merge == MergeResolve && !state.Key.Compacted
+	resolved := mg.policy.Merge == MergeResolve && !state.Key.Compacted // Resolve cannot run on a compacted log
 	reproposedEarlier := state.Attempt > 1 && mg.policy.Merge != MergeSurface
 	h.Overlap = h.Overlap || reproposedEarlier
-	h.Discarded = complete && !resolved && (known || mg.isLeader())
+	// Without the winner's ancestry, the number of shared commands is unknown. Only the leader then reports the loss, as an upper limit.
+	reportsLoss := known || mg.isLeader()
+	h.Discarded = complete && !resolved && reportsLoss
 	return h
 }
 
@@ -85,8 +90,8 @@ func (mg *merger) findShared(h *Handover, into wire.HistoryID) (known bool) {
 // ancestryOf returns the parents of another history. known is false if no peer has announced that history.
 func (mg *merger) ancestryOf(other wire.HistoryID) (a *wire.Ancestry, known bool) {
 	for _, peerID := range mg.bonded() {
-		if h := mg.peers[peerID].hello; h != nil && h.HistoryID == other {
-			return helloAncestry(h), true
+		if p := mg.peers[peerID]; p.announcesHistory(other) {
+			return helloAncestry(p.hello), true
 		}
 	}
 	return &wire.Ancestry{HistoryID: other}, false
@@ -107,6 +112,7 @@ func (mg *merger) sharedCommands(other *wire.Ancestry) Index {
 // inheritedBy reports whether another history was forked from this history at an entry that is in this member's log.
 func (mg *merger) inheritedBy(other *wire.Ancestry) bool {
 	return slices.ContainsFunc(other.Parents, func(p wire.Parent) bool {
+		// The index alone proves nothing, because a later leader may have replaced the entry.
 		term, err := mg.log.Term(p.Last)
 		return p.HistoryID == mg.historyID && err == nil && term == p.Term
 	})
@@ -119,7 +125,7 @@ var errCompacted = errors.New("core: cannot repropose commands: the log was comp
 // driver.
 func (mg *merger) toRepropose() ([]loggedCall, error) {
 	if mg.policy.Merge == MergeSurface || mg.mergeState.Key.Compacted {
-		return nil, nil
+		return nil, nil // the policy or the lack of a log leaves the commands to the application; see surface
 	}
 	cannotResolve := mg.policy.Merge == MergeResolve && mg.cfg.Resolve == nil
 	if cannotResolve {
@@ -169,7 +175,7 @@ func (mg *merger) callsAfter(from uint64) ([]loggedCall, error) {
 		end.lastSeq, end.policy = make(map[uint64]uint64), mg.policy
 	}
 	for at := first; at <= mg.delivered; {
-		entries, err := mg.log.Entries(at, mg.delivered+1, 4<<20)
+		entries, err := mg.log.Entries(at, mg.delivered+1, scanBatchBytes)
 		if err != nil {
 			return nil, err
 		}

@@ -33,6 +33,12 @@ const (
 	RequestWork                              // record this member's Work; has no response
 )
 
+// needsHistory reports whether a request fails on an unjoined member. A preference is a local setting, and a policy change and a
+// comparison stay pending while the member joins.
+func (k RequestKind) needsHistory() bool {
+	return k != RequestPolicy && k != RequestPreference && k != RequestCompare
+}
+
 // Request is an administrative request from a user. The driver must not modify it until it has the response.
 type Request struct {
 	Kind   RequestKind
@@ -135,7 +141,7 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 	case q.Kind == RequestSilent || q.Kind == RequestBootstrap:
 		r.addResponse(r.joiner.handleSilent(q))
 		return
-	case !r.inHistory() && q.Kind != RequestPolicy && q.Kind != RequestPreference && q.Kind != RequestCompare:
+	case !r.inHistory() && q.Kind.needsHistory():
 		fail("this member has no history yet: " + r.reporter.offlineText())
 		return
 	}
@@ -195,7 +201,7 @@ func (rq *requestQueue) startRecovery(q *Request, fail func(string)) {
 		case q.Plan == nil || q.Plan.HistoryID != rq.historyID:
 			fail("the plan is for another history")
 			return
-		case ok || rq.r.online():
+		case ok || rq.r.online(): // the leader may reach voters that this member cannot
 			fail("the group has a quorum")
 			return
 		case !samePeers(q.Plan.Survivors, survivors, rq.cfg.Self):

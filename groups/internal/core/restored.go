@@ -15,12 +15,21 @@ import (
 
 // stranded reports whether this member is a non-voter in memory that has neither a leader nor a bond to a voter.
 func (rc *recoverer) stranded() bool {
-	if !rc.inHistory() || rc.cfg.Durable || rc.joining() || rc.lead != 0 || rc.now-rc.r.leaderChangedAt < rc.cfg.ElectionTimeout {
+	switch {
+	case !rc.inHistory():
+		return false
+	case rc.cfg.Durable: // only an operator may discard data on disk
+		return false
+	case rc.joining(): // it does not know the current voters yet
+		return false
+	case rc.lead != 0 || rc.now-rc.r.leaderChangedAt < rc.cfg.ElectionTimeout: // a short time without a leader is only an election
 		return false
 	}
 	return !slices.ContainsFunc(rc.table.All(), func(row *member.Row) bool {
 		p := rc.peers[row.Peer]
-		return row.Voter && (row.ID == rc.self || (p.isUp() && (!p.introduced() || p.hello.HistoryID == rc.historyID)))
+		// A restored host may have the key of a voter, so a bond counts only until a hello shows that the peer is not in this history.
+		mayBeMember := p.isUp() && (!p.introduced() || p.announcesHistory(rc.historyID))
+		return row.Voter && (row.ID == rc.self || mayBeMember)
 	})
 }
 
@@ -37,8 +46,13 @@ func (rc *recoverer) replacedByRestore() bool {
 	}
 	return len(rc.bondedIf(func(p *peer) bool {
 		h := p.hello
-		return h != nil && !h.Leader.IsZero() && rc.bondedWith(h.Leader) && !rc.related(h, rc.historyID, rc.ancestry.Parents) &&
-			!wire.SeedOf(h.Parents).IsZero()
+		// This member must not discard its state before a leader can admit it.
+		leaderReachable := p.introduced() && !h.Leader.IsZero() && rc.bondedWith(h.Leader)
+		if !leaderReachable {
+			return false
+		}
+		// A related history, such as a fork, has the same seed as this history, but is no new restore.
+		return !rc.related(h, rc.historyID, rc.ancestry.Parents) && !wire.SeedOf(h.Parents).IsZero()
 	})) > 0
 }
 

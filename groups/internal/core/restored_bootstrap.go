@@ -35,7 +35,9 @@ type Backup struct {
 
 // ownBackup returns the backup from which this member can bootstrap a history, or nil.
 func (j *joiner) ownBackup() *wire.Backup {
-	if j.cfg.Backup == nil || !j.historyID.IsZero() || j.removed || j.cfg.Preference == Observer {
+	// A removed member waits to be admitted again, and an observer never bootstraps. Their peers must not wait for their backups.
+	mayBootstrap := j.historyID.IsZero() && !j.removed && j.cfg.Preference != Observer
+	if j.cfg.Backup == nil || !mayBootstrap {
 		return nil
 	}
 	return &j.cfg.Backup.Backup
@@ -73,6 +75,7 @@ func (j *joiner) backupQuorum() int { return max(2, genesis.Quorum(j.r.bootstrap
 
 // awaitsBackup reports whether the group may start only from a backup.
 func (j *joiner) awaitsBackup(holders []id.PeerID) bool {
+	// A dispute outlasts the bonds to the holders, or the group would start empty. It is settled once this member has been in a history.
 	return len(holders) > 0 || (j.disputed && j.lastHistory.IsZero())
 }
 
@@ -111,21 +114,29 @@ func (j *joiner) mayPropose(proposer id.PeerID) bool {
 // continue the history that was backed up. Joining it would discard the restored data.
 func (j *joiner) lacksBackup(h *wire.Hello) bool {
 	if j.ownBackup() == nil || !j.lastHistory.IsZero() {
-		return false
+		return false // a member that has been in a history has already used or given up its backup
 	}
 	if seed := wire.SeedOf(h.Parents); !seed.IsZero() && (seed == j.cfg.Backup.ID || j.quorumHad(seed)) {
-		return false
+		return false // the history started from this backup, or from one that wins against it
 	}
 	isSource := func(g wire.HistoryID) bool { return strings.HasPrefix(hex.EncodeToString(g[:]), j.cfg.Backup.Source) }
-	return !isSource(h.HistoryID) && !slices.ContainsFunc(h.Gone, func(g wire.Gone) bool { return isSource(g.From) }) &&
-		!slices.ContainsFunc(h.Parents, func(p wire.Parent) bool { return isSource(p.HistoryID) })
+	// The history that was backed up continues under its own ID, in a history that has absorbed it, or in a fork.
+	continuesSource := isSource(h.HistoryID) || slices.ContainsFunc(h.Gone, func(g wire.Gone) bool { return isSource(g.From) }) ||
+		slices.ContainsFunc(h.Parents, func(p wire.Parent) bool { return isSource(p.HistoryID) })
+	return !continuesSource
 }
 
 // quorumHad reports whether a quorum of connected peers has started with a backup in their stores.
 func (j *joiner) quorumHad(backup wire.HistoryID) bool {
 	return len(j.bondedIf(func(p *peer) bool {
+		if !p.introduced() {
+			return false
+		}
+		// A peer announces its backup only while it is unjoined. After that, HadBackup refers to the seed of its history.
 		h := p.hello
-		return h != nil && ((h.Backup != nil && h.Backup.ID == backup) || (h.Condition&wire.HadBackup != 0 && wire.SeedOf(h.Parents) == backup))
+		has := h.Backup != nil && h.Backup.ID == backup
+		had := h.Condition&wire.HadBackup != 0 && wire.SeedOf(h.Parents) == backup
+		return has || had
 	})) >= j.backupQuorum()
 }
 
@@ -137,7 +148,8 @@ func (j *joiner) whyRestoreBlocked() string {
 	}
 	old := j.bondedIf(func(p *peer) bool {
 		h := p.hello
-		return h != nil && !h.HistoryID.IsZero() && !j.hasEnded(h.HistoryID) && h.Condition&wire.Stranded == 0
+		inLiveHistory := p.introduced() && !p.unjoined() && !j.hasEnded(h.HistoryID)
+		return inLiveHistory && h.Condition&wire.Stranded == 0 // a stranded member follows the restore without an operator
 	})
 	lacking := len(old) > 0 && !slices.ContainsFunc(old, func(p id.PeerID) bool { return !j.lacksBackup(j.peers[p].hello) })
 	switch {
@@ -150,10 +162,12 @@ func (j *joiner) whyRestoreBlocked() string {
 			`; to start from the backup, stop all of those nodes, remove the group from their stores with "mosaik store delete", ` +
 			"and start them again; to keep their data instead, do that on the restored hosts"
 	case len(old) > 0 && j.reportedQuorumLoss() != nil && j.hasUnjoinedQuorum():
+		// The old history cannot admit the restored members, and keeps them from bootstrapping although they are enough.
 		return "restore blocked: the old group still runs without a quorum on " + listPeers(old, j.cfg.PeerName) +
 			"; to start from the backup, stop each old host and move its data directory away; " +
 			"to keep the old group's data instead, stop the new hosts, recover an old host, and start the new hosts empty"
 	case len(old) == 0 && j.overdue && j.chooseBackup(holders) == nil:
+		// Until the bootstrap is overdue, more holders may connect and give one backup a quorum.
 		backups := "a host with another backup was connected earlier"
 		if slices.ContainsFunc(holders, func(p id.PeerID) bool { return j.backupOf(p).ID != j.backupOf(holders[0]).ID }) {
 			backups = listPeers(holders, j.describeBackup)

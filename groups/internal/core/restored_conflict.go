@@ -22,9 +22,11 @@ type origin struct {
 // ownOrigin describes this member's history.
 func (c *conflictDetector) ownOrigin() origin {
 	seed := wire.SeedOf(c.ancestry.Parents)
+	onDisk := c.inHistory() && c.table.Durable() && !c.r.recoverer.stranded()
+	hasData := c.userIndex > 0 || !seed.IsZero() // an empty history has nothing to lose in a merge
 	return origin{
 		seed:    seed,
-		stored:  c.inHistory() && c.table.Durable() && !c.r.recoverer.stranded() && (c.userIndex > 0 || !seed.IsZero()),
+		stored:  onDisk && hasData,
 		settled: !c.awaitingMembers(),
 	}
 }
@@ -32,22 +34,35 @@ func (c *conflictDetector) ownOrigin() origin {
 // originOf describes the history of a peer. Releases up to v0.7 do not set InMemory, so their histories count as on disk. h may
 // be nil.
 func (c *conflictDetector) originOf(h *wire.Hello) origin {
-	if h == nil || h.HistoryID.IsZero() || c.hasEnded(h.HistoryID) || c.cfg.Bugs.MergeAll {
+	// A history that has merged into another is in no conflict, even if a peer that has missed the merge still announces it.
+	inLiveHistory := h != nil && !h.HistoryID.IsZero() && !c.hasEnded(h.HistoryID)
+	if !inLiveHistory || c.cfg.Bugs.MergeAll {
 		return origin{}
 	}
 	seed := wire.SeedOf(h.Parents)
+	onDisk := h.Condition&(wire.InMemory|wire.Stranded) == 0
+	hasData := h.Commands > 0 || !seed.IsZero()
 	return origin{
 		seed:    seed,
-		stored:  h.Condition&(wire.InMemory|wire.Stranded) == 0 && (h.Commands > 0 || !seed.IsZero()),
-		settled: h.Expect <= 1 || c.peerProtected(h),
+		stored:  onDisk && hasData,
+		settled: h.Expect <= 1 || c.peerProtected(h), // a history that expects more members is protected once it has a quorum
 	}
 }
 
 // separatedByRestore reports whether a restore puts two unrelated histories in conflict. Equal seeds mean that a backup was
 // restored twice, unless the members have repeated a bootstrap, or the program provides the seed at each start.
 func (c *conflictDetector) separatedByRestore(a, b origin) bool {
+	switch {
+	case !a.stored || !b.stored:
+		return false
+	case a.seed != b.seed:
+		return true
+	case a.seed.IsZero(): // neither history was restored
+		return false
+	}
+	repeatedBootstrap := !a.settled || !b.settled // a history that still waits for its quorum has accepted no commands
 	seededByProgram := c.cfg.HasSeed && !c.cfg.Restored
-	return a.stored && b.stored && (a.seed != b.seed || (!a.seed.IsZero() && a.settled && b.settled && !seededByProgram))
+	return !repeatedBootstrap && !seededByProgram
 }
 
 // separatedFromPeer reports whether a restore separates the history in h from the history of any bonded peer. h may be nil.

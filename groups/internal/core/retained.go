@@ -20,7 +20,8 @@ type retainedLog struct {
 // retainLog keeps the log of the history that this member is about to leave. It returns false if the log has no commands that
 // are worth keeping.
 func (r *Replica) retainLog() bool {
-	if !r.cfg.Durable || (r.userIndex == 0 && !r.replaying()) || r.cfg.Bugs.EraseWhenRemoved {
+	mayHaveCommands := r.userIndex != 0 || r.replaying() // userIndex counts only the delivered commands
+	if !r.cfg.Durable || !mayHaveCommands || r.cfg.Bugs.EraseWhenRemoved {
 		return false
 	}
 	r.saveRecord(func() {})
@@ -59,15 +60,17 @@ func (j *joiner) replacesRetained(h *wire.Hello) bool {
 		return true
 	}
 	own := &j.retained.ancestry
+	// A related history continues the data. An unrelated one replaces it only if a user has given it up, by a deletion or an option.
 	return j.related(h, own.HistoryID, own.Parents) || j.isDeleted(own.HistoryID) || j.cfg.BootstrapAlone
 }
 
 // whyRetainedBlocks explains why a removed member joins none of its peers' histories. It returns an empty string if the
 // retained log is not the cause.
 func (j *joiner) whyRetainedBlocks() string {
-	inHistory := func(p *peer) bool { return p.introduced() && !p.hello.HistoryID.IsZero() }
+	inHistory := func(p *peer) bool { return p.introduced() && !p.unjoined() }
 	others := j.bondedIf(inHistory)
-	if len(others) == 0 || len(j.bondedIf(func(p *peer) bool { return inHistory(p) && j.replacesRetained(p.hello) })) > 0 {
+	joinable := func(p *peer) bool { return inHistory(p) && j.replacesRetained(p.hello) }
+	if len(others) == 0 || len(j.bondedIf(joinable)) > 0 {
 		return ""
 	}
 	return fmt.Sprintf("cannot join: history conflict: this removed member keeps a copy of history %x, which is unrelated to the history on %s; "+

@@ -40,6 +40,8 @@ const seedIndex = firstIndex + 1
 const (
 	minSeedBackoff = time.Second
 	maxSeedBackoff = 30 * time.Second
+	// maxSeedDoublings is enough to reach maxSeedBackoff, and keeps the shift from overflowing.
+	maxSeedDoublings = 8
 )
 
 // seeder bootstraps a seeded history.
@@ -57,14 +59,30 @@ type seed struct {
 	notBefore time.Duration // earliest time of the next attempt
 }
 
+// usable reports whether the seed has been written, and a history can still start from it.
+func (s *seeder) usable() bool {
+	if s.state == nil {
+		return false
+	}
+	// The seed describes this member and the policy, so a change of either needs a new seed. The exception is a history for which this
+	// member has voted: a quorum may have chosen it, and it cannot start from another seed.
+	b := &s.r.bootstrapper
+	upToDate := s.state.Ancestry.Founders[0] == s.selfMember() && s.state.Policy == b.initialPolicy(b.expected())
+	return upToDate || s.votedFor(&s.state.Ancestry)
+}
+
+// votedFor reports whether this member's bootstrap ballot is for the given history.
+func (s *seeder) votedFor(o *wire.Ancestry) bool {
+	return o.HistoryID == s.r.bootstrapper.ballot.Value.HistoryID
+}
+
 // ready reports whether the seed has been written, and requests it from the driver if not.
 func (s *seeder) ready() bool {
-	if s.state != nil && ((s.state.Ancestry.Founders[0] == s.selfMember() &&
-		s.state.Policy == s.r.bootstrapper.initialPolicy(s.r.bootstrapper.expected())) ||
-		s.state.Ancestry.HistoryID == s.r.bootstrapper.ballot.Value.HistoryID) {
+	if s.usable() {
 		return true
 	}
-	if (s.marker != 0 && s.state == nil) || s.now < s.notBefore {
+	writing := s.marker != 0 && s.state == nil
+	if writing || s.now < s.notBefore {
 		return false
 	}
 	s.drop()
@@ -99,8 +117,9 @@ func SeedState(state []byte, source id.ID, user Index, at clock.Time) ([]byte, e
 func (r *Replica) SeedWritten(now time.Duration, marker uint64, state []byte, root Root) {
 	r.advance(now)
 	s := &r.seeder
-	if s.marker != marker || s.state != nil || r.halted() {
-		return // the request is obsolete
+	awaited := s.marker == marker && s.state == nil // otherwise the seed was dropped, replaced or already reported
+	if !awaited || r.halted() {
+		return
 	}
 	var err error
 	if root == (Root{}) {
@@ -110,7 +129,7 @@ func (r *Replica) SeedWritten(now time.Duration, marker uint64, state []byte, ro
 	}
 	if err != nil {
 		s.marker, s.state = 0, nil
-		s.notBefore = r.now + min(minSeedBackoff<<min(s.failures, 8), maxSeedBackoff)
+		s.notBefore = r.now + min(minSeedBackoff<<min(s.failures, maxSeedDoublings), maxSeedBackoff)
 		s.failures++
 		return
 	}
@@ -128,8 +147,9 @@ func (s *seeder) drop() {
 // restore adopts the seed of a previous run if this member has voted for its history. It returns the other snapshots.
 func (s *seeder) restore(saved []SavedSnapshot) (others []SavedSnapshot) {
 	for _, sn := range saved {
-		if o := &sn.State.Ancestry; o.Seeded() && o.HistoryID == s.r.bootstrapper.ballot.Value.HistoryID &&
-			o.Founders[0].ID == s.self && s.cfg.Snapshots {
+		o := &sn.State.Ancestry
+		ownSeed := o.Seeded() && s.votedFor(o) && o.Founders[0].ID == s.self // only the initial voter starts from the seed
+		if ownSeed && s.cfg.Snapshots {
 			s.seed = seed{marker: sn.Marker, state: sn.State, root: sn.Root}
 		} else {
 			others = append(others, sn)
@@ -171,9 +191,13 @@ func (s *seeder) start(o wire.Ancestry) {
 // awaitingMembers reports whether a seeded history is still waiting for members before it accepts its first command. It
 // does accept the commands of a history that merges into it, because that history's members come with them.
 func (ms *membership) awaitingMembers() bool {
-	if !ms.inHistory() || !ms.ancestry.Seeded() || ms.userIndex != ms.ancestry.Parents[0].Commands {
+	if !ms.inHistory() || !ms.ancestry.Seeded() {
 		return false
 	}
+	if ms.userIndex != ms.ancestry.Parents[0].Commands {
+		return false // a history that has accepted a command never waits again, even if members leave
+	}
+	// The members must also have their votes, or the history would still depend on its initial voter alone.
 	have, need := ms.seedProgress()
 	return have < need || ms.table.Voters() < ms.minVoters(need)
 }

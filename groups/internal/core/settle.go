@@ -30,11 +30,14 @@ type voterChange struct {
 
 // onChange handles a committed entry that has changed the vote of a member.
 func (v *voterChange) onChange(previous member.Row) {
+	// A leader of an earlier release appends no empty entry, so its followers have nothing to wait for.
 	settles := v.isLeader() || v.peers[v.leaderPeer()].announces(wire.SettlesVoters)
 	if v.table.Get(v.self) == nil {
+		// A member outside the table waits only for the confirmation of its own removal, and only if the last voter may need it.
 		settles = previous.ID == v.self && !v.r.departure.confirmed && v.hasSoleDurablePartner()
 	}
-	if settles && v.table.Voters()%2 == 1 && !v.cfg.Bugs.ForgetPromotions {
+	needsWait := v.table.Voters()%2 == 1 // a quorum of an even number of voters includes a quorum of the previous voters
+	if settles && needsWait && !v.cfg.Bugs.ForgetPromotions {
 		v.previous = &previous
 	}
 }
@@ -60,6 +63,7 @@ func (v *voterChange) hasSoleDurablePartner() bool {
 // awaitsLastVoter reports whether the last voter may still return and confirm this member's removal. That is not expected if the
 // voter is proven dead, or if the group continues in another history.
 func (v *voterChange) awaitsLastVoter() bool {
+	// A peer in another history counts only if it has a leader, because only then can this member continue there.
 	inOtherHistory := func(p *peer) bool { return p.introduced() && v.isOutsider(p) && !p.hello.Leader.IsZero() }
 	return v.removesSelf() && !v.view().QuorumLost() && len(v.bondedIf(inOtherHistory)) == 0
 }
@@ -74,6 +78,7 @@ func (v *voterChange) needsLeaderConfirmation() bool {
 		return false
 	}
 	pending, _, _ := v.r.recoverer.pendingChanges() // a failed log stops the engine
+	// The removal of this member may be requested, delivered, or in the log but not delivered yet.
 	return v.r.departure.isLeaving() || v.removesSelf() || slices.Contains(pending, recovery.Change{Member: v.self})
 }
 
@@ -83,9 +88,9 @@ func (v *voterChange) work() {
 	case v.removesSelf() && v.r.departure.confirmed:
 		v.settle()
 	case v.previous == nil || !v.isLeader():
-	case v.entry == 0 && !v.r.rounds.paused():
+	case v.entry == 0 && !v.r.rounds.paused(): // a paused member has reported its last entry, and must not append another
 		appended := v.rn.Propose(nil) && v.r.syncRaft()
-		if appended && v.previous != nil {
+		if appended && v.previous != nil { // the change may have settled during syncRaft
 			v.entry, _ = v.log.LastIndex() // a failed log stops the engine
 		}
 	case v.entry != 0 && v.commitIndex >= v.entry:
@@ -100,15 +105,18 @@ func (v *voterChange) onEmptyEntry(e *raftpb.Entry) {
 	if v.previous == nil || v.removesSelf() {
 		return
 	}
-	if before, err := v.log.Term(e.GetIndex() - 1); err != nil || before == e.GetTerm() {
+	if before, err := v.log.Term(e.GetIndex() - 1); err != nil || before == e.GetTerm() { // an unreadable term must not prolong the wait
 		v.settle()
 	}
 }
 
 // tick ends the wait of a follower whose leader appends no empty entry, as after a restart.
 func (v *voterChange) tick() {
-	if v.previous == nil || v.removesSelf() || !v.following() || v.delivered < v.leaderCommit {
-		return
+	if v.previous == nil || v.removesSelf() {
+		return // a removed member waits for its confirmation without a time limit
+	}
+	if !v.following() || v.delivered < v.leaderCommit {
+		return // the entry may still come from the next leader, or be among the undelivered entries
 	}
 	v.waited += v.cfg.Tick
 	if v.waited >= v.r.durableTimeout(2*stallLimit(&v.cfg, 0)) {

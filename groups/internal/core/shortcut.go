@@ -21,11 +21,15 @@ const maxSkipDelay = 10 * time.Second
 
 // Entries implements raft.Storage. It reports the start of the log as compacted if a new member should skip the log.
 func (s raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
-	// Raft reads the entries that it has applied only to send them.
-	if r := s.r; lo == firstIndex+1 && r.isLeader() && r.rn.BasicStatus().Applied >= lo && r.sender.skipsLogAfter(firstIndex) {
+	r := s.r
+	// Raft reads the entries that it has applied only to send them, and only a new member needs the first one.
+	forNewMember := lo == firstIndex+1 && r.isLeader() && r.rn.BasicStatus().Applied >= lo
+	if forNewMember && r.sender.skipsLogAfter(firstIndex) {
 		return nil, raft.ErrCompacted
 	}
-	if r := s.r; r.cfg.ReplayBatchBytes != 0 && lo == r.delivered+1 && !r.online() {
+	// All groups of a node replay their logs at once after a restart, so full batches could exceed its memory limit.
+	forDelivery := lo == r.delivered+1
+	if r.cfg.ReplayBatchBytes != 0 && forDelivery && !r.online() {
 		maxSize = min(maxSize, r.cfg.ReplayBatchBytes)
 	}
 	return s.Storage.Entries(lo, hi, maxSize)
@@ -36,8 +40,12 @@ func (s *snapshotSender) skipsLogAfter(index uint64) bool {
 	if s.cfg.MaxReplayBytes == nil || !s.r.compactor.enabled() {
 		return false
 	}
-	unavailable := s.r.leader.stuck() || s.r.markers.wantedFor() > maxSkipDelay
-	return !unavailable && sizeAfter(s.log, index) > s.cfg.MaxReplayBytes() && s.onlyObserversAreNew() && s.membersDeferCompaction()
+	if s.r.leader.stuck() || s.r.markers.wantedFor() > maxSkipDelay {
+		return false // the leader cannot commit a marker, or the snapshot takes too long
+	}
+	// Raft does not report for which member it reads entries, so all new members must want the snapshot. The other members must keep
+	// their logs, which a merge needs.
+	return sizeAfter(s.log, index) > s.cfg.MaxReplayBytes() && s.onlyObserversAreNew() && s.membersDeferCompaction()
 }
 
 // skipsLog reports whether this member asks for a snapshot instead of a large log. It gives up after two consecutive failures.
@@ -47,12 +55,14 @@ func (f *fetcher) skipsLog() bool { return f.cfg.SkipsLog && f.backoff <= minFet
 // a member lacks even the first index, at which all logs match, and would send it nothing but snapshots. The leader
 // therefore acknowledges that index on the member's behalf.
 func (s *snapshotSender) fallBackToLog() {
-	if s.compactedIndex() > firstIndex || s.skipsLogAfter(firstIndex) {
+	startCompacted := s.compactedIndex() > firstIndex // only a snapshot can help then
+	if startCompacted || s.skipsLogAfter(firstIndex) {
 		return
 	}
 	var members []uint64
 	s.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		if p.State == tracker.StateProbe && p.Next <= firstIndex && id != s.self {
+		probesBeforeLog := p.State == tracker.StateProbe && p.Next <= firstIndex // raft can send it only a snapshot
+		if probesBeforeLog && id != s.self {
 			members = append(members, id)
 		}
 	})
@@ -78,8 +88,10 @@ func (s *snapshotSender) onlyObserversAreNew() bool {
 	observers, others := 0, 0
 	s.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		switch row := s.table.Get(id); {
-		case p.Match > firstIndex || id == s.self:
-		case row != nil && !row.Voter && s.r.monitor.preference(row) == member.Observer && s.peers[row.Peer].announces(wire.SkipsLog):
+		case p.Match > firstIndex || id == s.self: // not new
+		case row == nil || row.Voter: // a voter may lead, even if it has become an observer since
+			others++
+		case s.r.monitor.preference(row) == member.Observer && s.peers[row.Peer].announces(wire.SkipsLog):
 			observers++
 		default:
 			others++

@@ -81,7 +81,8 @@ func (s *snapshotSender) offer() *snapshot {
 // release must be listed in it.
 func (s *snapshotSender) installable(conf *raftpb.ConfState) bool {
 	for _, row := range s.table.All() {
-		if p := s.peers[row.Peer]; row.ID != s.self && !inConf(conf, row.ID) && (p == nil || p.condition&wire.TakesOlderSnapshots == 0) {
+		addedLater := row.ID != s.self && !inConf(conf, row.ID)
+		if addedLater && !s.peers[row.Peer].announces(wire.TakesOlderSnapshots) {
 			return false
 		}
 	}
@@ -144,7 +145,9 @@ func (s *snapshotSender) expire(pending map[uint64]uint64) (lost []uint64) {
 			x = &sentSnapshot{index: index, progressAt: s.now}
 			s.sent[m] = x
 		}
-		if idle := s.now - x.progressAt; idle > snapshotProgressTimeout || (!x.reported && idle > snapshotReportTimeout) {
+		idle := s.now - x.progressAt
+		offerLost := !x.reported && idle > snapshotReportTimeout // a receiver reports every second, so it has missed the MsgSnap
+		if idle > snapshotProgressTimeout || offerLost {
 			lost = append(lost, m)
 			delete(s.sent, m)
 		}
@@ -195,7 +198,7 @@ func (s *snapshotSender) recordProgress(m *wire.Fetching) bool {
 		delete(s.sent, m.Member)
 	default:
 		x.total = m.Total
-		if !x.reported || m.Done != x.done {
+		if !x.reported || m.Done != x.done { // reports without progress must not keep a stuck fetch from timing out
 			x.reported = true
 			x.done = m.Done
 			x.progressAt = s.now

@@ -107,11 +107,17 @@ type snapshot struct {
 	incomplete map[id.PeerID]time.Duration // members that have fetched some of it, with the time of their last report
 }
 
-func (sn *snapshot) offerable() bool { return sn.written && sn.isAgreed && !sn.invalid }
+// intact reports whether the snapshot is completely written, and is not known to be wrong.
+func (sn *snapshot) intact() bool { return sn.written && !sn.invalid }
 
-// replacesLog reports whether a persistent log may be compacted up to the snapshot.
+// offerable reports whether the snapshot has the agreed root, against which a receiver can verify it.
+func (sn *snapshot) offerable() bool { return sn.intact() && sn.isAgreed }
+
+// replacesLog reports whether a persistent log may be compacted up to the snapshot. A snapshot at a marker must wait for the agreed
+// root, which may still prove it wrong. A forced or inherited snapshot never gets one.
 func (sn *snapshot) replacesLog() bool {
-	return sn.written && !sn.invalid && (sn.isAgreed || sn.forced || !sn.inheritedFrom.IsZero())
+	final := sn.isAgreed || sn.forced || !sn.inheritedFrom.IsZero()
+	return sn.intact() && final
 }
 
 // snapshots manages the local snapshots. They serve lagging members and, if they are persistent, this member's
@@ -191,8 +197,9 @@ func (s *snapshots) markFetched(index uint64) {
 // trackFetch records which snapshot a peer has fetched in part, so that the peer can continue after an outage, even if
 // it is removed and rejoins.
 func (s *snapshots) trackFetch(from id.PeerID, m *wire.Fetching) {
+	resumable := !m.Failed && m.Done != 0 && m.Done < m.Total // the peer has some of the bytes, and still needs the rest
 	for _, sn := range s.all {
-		if sn.index != m.Index || m.Failed || m.Done == 0 || m.Done >= m.Total {
+		if sn.index != m.Index || !resumable {
 			delete(sn.incomplete, from)
 			continue
 		}
@@ -205,7 +212,8 @@ func (s *snapshots) trackFetch(from id.PeerID, m *wire.Fetching) {
 
 // active reports whether a snapshot is being written or fetched, or was used recently.
 func (s *snapshots) active(sn *snapshot) bool {
-	return !sn.invalid && (!sn.written || len(sn.incomplete) > 0 || s.now-sn.lastUsed < snapshotTTL)
+	inUse := !sn.written || len(sn.incomplete) > 0 || s.now-sn.lastUsed < snapshotTTL
+	return inUse && !sn.invalid // no member can use an invalid snapshot
 }
 
 // onWritten records the root of a snapshot, which is zero if writing failed. If the snapshot was dropped before the
@@ -226,7 +234,8 @@ func (s *snapshots) onWritten(id uint64, root Root) {
 // awaitsRoot reports whether a root in the log for the marker at index applies to the snapshot. The first root wins. None
 // applies to an inherited snapshot, which contains the parent's history ID and so has a different root for the same state.
 func (sn *snapshot) awaitsRoot(index uint64) bool {
-	return sn.index == index && !sn.isAgreed && !sn.forced && sn.inheritedFrom.IsZero()
+	atMarker := !sn.forced && sn.inheritedFrom.IsZero() // it was taken at a marker of this history
+	return sn.index == index && atMarker && !sn.isAgreed
 }
 
 // agree records the agreed root for the marker at index.
@@ -251,17 +260,20 @@ func (s *snapshots) invalidate(index uint64) {
 
 // checkRoot reports a divergence to the driver if a successfully written snapshot differs from the agreed root.
 func (s *snapshots) checkRoot(sn *snapshot) {
-	if sn.written && !sn.invalid && sn.isAgreed && sn.root != sn.agreed {
+	// The write and the agreed root arrive in either order, so the later of the two calls compares the roots.
+	if sn.intact() && sn.isAgreed && sn.root != sn.agreed {
 		sn.invalid = true
 		s.out.Diverged = append(s.out.Diverged, Divergence{Index: sn.userIndex, Root: sn.root, Agreed: sn.agreed})
 	}
 }
 
 // offer returns the snapshot to send to a lagging member, or nil if none is suitable. The log must continue where the
-// snapshot ends, and installable must accept the snapshot's configuration. If stuck is set, the leader cannot commit a root, so a forced snapshot is acceptable.
+// snapshot ends, and installable must accept the snapshot's configuration. If stuck is set, the leader cannot commit a root, so a
+// forced snapshot is acceptable.
 func (s *snapshots) offer(logFirst uint64, installable func(*raftpb.ConfState) bool, stuck bool) *snapshot {
 	for _, sn := range slices.Backward(s.all) {
-		ready := sn.offerable() || (sn.forced && sn.written && !sn.invalid && stuck)
+		lastResort := stuck && sn.forced && sn.intact()
+		ready := sn.offerable() || lastResort
 		if ready && sn.index+1 >= logFirst && installable(sn.conf) {
 			return sn
 		}
@@ -273,7 +285,7 @@ func (s *snapshots) offer(logFirst uint64, installable func(*raftpb.ConfState) b
 // to which a persistent log may be compacted. Each is zero if there is no such snapshot.
 func (s *snapshots) pins() (fetched, saved uint64) {
 	for _, sn := range s.all {
-		if fetched == 0 && sn.inheritedFrom.IsZero() && s.active(sn) {
+		if fetched == 0 && sn.inheritedFrom.IsZero() && s.active(sn) { // an inherited snapshot is never offered
 			fetched = sn.index
 		}
 		if sn.replacesLog() {
@@ -284,9 +296,10 @@ func (s *snapshots) pins() (fetched, saved uint64) {
 }
 
 // superseded reports whether a newer snapshot can replace snapshot i. A persistent log is compacted only up to an
-// agreed or forced snapshot, so the newest of those must be kept.
+// agreed or forced snapshot, so the newest of those must be kept. Unlike in replacesLog, an inherited snapshot does not matter,
+// because it is always the oldest.
 func (s *snapshots) superseded(i int) bool {
-	return slices.ContainsFunc(s.all[i+1:], func(sn *snapshot) bool { return sn.written && !sn.invalid && (sn.isAgreed || sn.forced) })
+	return slices.ContainsFunc(s.all[i+1:], func(sn *snapshot) bool { return sn.intact() && (sn.isAgreed || sn.forced) })
 }
 
 // evictionCandidate returns the position of the snapshot to evict: the oldest, unless the log may depend on it.
@@ -314,11 +327,25 @@ func (s *snapshots) leaveHistory() {
 func (s *snapshots) tick() {
 	for i := 0; i < len(s.all); {
 		maps.DeleteFunc(s.all[i].incomplete, func(_ id.PeerID, at time.Duration) bool { return s.now-at >= resumeTimeout })
-		if sn := s.all[i]; sn.written && (sn.invalid || (!s.active(sn) && (!s.persistent || s.superseded(i)))) {
+		if s.obsolete(i) {
 			s.drop(i)
 		} else {
 			i++
 		}
+	}
+}
+
+// obsolete reports whether neither a peer nor a restart of this member needs snapshot i.
+func (s *snapshots) obsolete(i int) bool {
+	switch sn := s.all[i]; {
+	case !sn.written:
+		return false
+	case sn.invalid:
+		return true
+	case s.active(sn):
+		return false
+	default:
+		return !s.persistent || s.superseded(i) // a restart needs a snapshot for the compacted part of the log
 	}
 }
 
@@ -330,7 +357,9 @@ const unusedTimeout = 1500 * time.Millisecond
 func (s *snapshots) dropUnused(stalled bool) {
 	for i, sn := range slices.Backward(s.all) {
 		unused := len(sn.incomplete) == 0 && s.now-sn.lastUsed >= unusedTimeout
-		if !s.persistent && sn.offerable() && (unused || stalled) {
+		// A snapshot on disk holds no memory, and a member may still be waiting for one that is not offerable yet.
+		droppable := !s.persistent && sn.offerable()
+		if droppable && (unused || stalled) {
 			s.drop(i)
 		}
 	}
@@ -366,7 +395,7 @@ type inheritedSnapshot struct {
 func (s *snapshots) inherit(from wire.HistoryID, conf *raftpb.ConfState) {
 	keep := -1
 	for i, sn := range s.all {
-		if s.persistent && sn.written && !sn.invalid {
+		if s.persistent && sn.intact() { // an inherited snapshot serves only restarts
 			keep = i
 		}
 	}

@@ -45,8 +45,12 @@ func (s *State) Encode() []byte {
 // DecodeState decodes the result of Encode. A version 1 state has no policy; see fillPolicy.
 func DecodeState(b []byte) (*State, error) {
 	s := &State{Table: member.NewTable(nil, member.NewSessions(0))}
-	if err := wirefmt.Decode(b, s); err != nil || !validInitialVoters(&s.Ancestry) || s.Index == 0 || s.Term == 0 ||
-		len(s.Conf.Voters) == 0 {
+	if err := wirefmt.Decode(b, s); err != nil {
+		return nil, errState
+	}
+	// The state may come from a peer. The engine relies on the initial voters, and raft on a log position and a voter.
+	hasPosition := s.Index != 0 && s.Term != 0
+	if !validInitialVoters(&s.Ancestry) || !hasPosition || len(s.Conf.Voters) == 0 {
 		return nil, errState
 	}
 	return s, nil
@@ -79,6 +83,7 @@ func (s *State) Fields(c *wirefmt.Coder) {
 		s.Ancestry.Fields(c)
 		s.MergeState.Fields(c)
 		s.Policy.Fields(c)
+		// Only decoded policies need validation, because they may come from a peer or a damaged file.
 		if !c.Writes() && !(s.Policy.Valid() && s.Ancestry.Policy.Valid()) {
 			c.Fail("invalid policy")
 		}
@@ -146,7 +151,8 @@ func (s *State) consistent() bool {
 // confOK reports whether c is a valid configuration for this engine, which never uses joint consensus. Raft panics on
 // invalid configurations.
 func confOK(c *raftpb.ConfState) bool {
-	if len(c.GetVoters()) == 0 || len(c.GetVotersOutgoing()) > 0 || len(c.GetLearnersNext()) > 0 || c.GetAutoLeave() {
+	joint := len(c.GetVotersOutgoing()) > 0 || len(c.GetLearnersNext()) > 0 || c.GetAutoLeave()
+	if len(c.GetVoters()) == 0 || joint {
 		return false
 	}
 	seen := make(map[uint64]bool)

@@ -48,7 +48,9 @@ func (m *SyncMeter) observe(now, took time.Duration) {
 	before := m.current(now)
 	s := before
 	switch {
-	case took > maxSyncLatency, took < wire.MinDelay && s.value == 0:
+	case took > maxSyncLatency:
+		return
+	case took < wire.MinDelay && s.value == 0: // a fast write to a fast disk changes nothing
 		return
 	case took < wire.MinDelay:
 		took = 0
@@ -58,7 +60,7 @@ func (m *SyncMeter) observe(now, took time.Duration) {
 	default:
 		s.lastSlow = now
 	}
-	s.observe(now, took, syncMemory/2)
+	s.observe(now, took, syncMemory/2) // a lower value takes over before the peak expires, so a slow disk never appears fast
 	if s != before {
 		m.state.Store(new(s))
 	}

@@ -23,7 +23,7 @@ func (r *Replica) LearnTime(t clock.Time) { r.clock.ObservePeer(r.clocks.Monoton
 
 // advanceClock moves the leader's group time toward the wall clocks of the voters.
 func (l *leaderState) advanceClock() {
-	if l.isLeader() && !l.TailUnknown {
+	if l.isLeader() && !l.TailUnknown { // the time must not fall behind the latest stamp in the tail of the log
 		l.r.timekeeper.lead()
 	}
 }
@@ -72,12 +72,18 @@ func carriesTime(t raftpb.MessageType) (leads, votes bool) {
 	}
 }
 
+// mayCarryOlderTime reports whether urgent messages of the leader that has set the clock may have overtaken m.
+func (ms *membership) mayCarryOlderTime(m *wire.Raft) bool {
+	return m.Msg.GetTerm() == ms.clock.Term() && !wire.Urgent(m)
+}
+
 // observeTime updates the group time from a message.
 func (ms *membership) observeTime(m *wire.Raft) {
 	switch leads, votes := carriesTime(m.Msg.GetType()); {
 	case leads && (m.Msg.GetTerm() < ms.term || ms.isLeader()):
-	case leads && m.Msg.GetTerm() == ms.clock.Term() && ms.time != 0 && !wire.Urgent(m):
-		// Heartbeats may have overtaken the message, so it must not set the clock back.
+		// The sender may have been deposed, and a leader keeps its own time.
+	case leads && ms.mayCarryOlderTime(m) && ms.time != 0:
+		// A delayed message must not set the clock back. While the log has no time, however, the leader may really have done that.
 		ms.clock.ObservePeer(ms.clocks.Monotonic, m.Time, m.Msg.GetTerm())
 	case leads:
 		ms.clock.ObserveLeader(ms.clocks.Monotonic, m.Time, m.Msg.GetTerm())

@@ -95,7 +95,7 @@ func (k *timekeeper) wallOf(member uint64) (wall clock.Time, heard bool) {
 // known.
 func (k *timekeeper) lead() clock.Time {
 	last, mono := k.r.leader.Time, k.clocks.Monotonic
-	if last == 0 && k.clock.Running() {
+	if last == 0 && k.clock.Running() { // nothing in the log depends on the time yet
 		k.followWalls()
 	}
 	if k.provisional || !k.clock.Running() {
@@ -121,8 +121,10 @@ func (k *timekeeper) jumpIfPlausible(last clock.Time) {
 	w, complete := k.walls()
 	now := max(k.clock.LeaderTime(k.clocks.Monotonic), last)
 	gap := time.Duration(w.Low - now)
-	jump := gap > 0 && (last == 0 || k.plausible(w, gap))
-	if gap > 0 && !jump && complete && k.plausibleAlone(w, gap) {
+	jump := gap > 0 && (last == 0 || k.plausible(w, gap)) // a log without a time has nothing that could expire
+	unconfirmed := gap > 0 && !jump
+	// A voter that has not been heard yet may still confirm or contradict the leader's clock.
+	if unconfirmed && complete && k.plausibleAlone(w, gap) {
 		jump = true
 		k.out.Events = append(k.out.Events, Event{Kind: EventDowntime, From: k.historyID, Reason: humanize.Duration(gap)})
 	}
@@ -130,7 +132,7 @@ func (k *timekeeper) jumpIfPlausible(last clock.Time) {
 		now = w.Low
 		k.clock.Jump(k.clocks.Monotonic, now)
 	}
-	k.provisional = k.clocks.Wall != 0 && !w.AgreeWith(now)
+	k.provisional = k.clocks.Wall != 0 && !w.AgreeWith(now) // without a wall clock, there is no correction to wait for
 }
 
 // plausible reports whether a gap between the group time and the wall clocks can be taken for a downtime.
@@ -139,17 +141,25 @@ func (k *timekeeper) plausible(w clock.Walls, gap time.Duration) bool {
 	case gap <= clock.MaxUnconfirmedJump:
 		return true
 	case gap > clock.MaxConfirmedJump || k.cfg.TimeWasBehind:
-		return false
+		return false // if the time was behind before the restart, the gap is no downtime, and a jump would expire recent data
 	default:
-		return w.Agreeing > 1 || (w.AgreeWith(k.clocks.Wall) && k.cfg.ClockSynchronized != nil && k.cfg.ClockSynchronized())
+		// A single clock may be wrong, so a second clock or NTP must confirm it. NTP confirms only this node's clock.
+		return w.Agreeing > 1 || (w.AgreeWith(k.clocks.Wall) && k.ntpSynchronized())
 	}
+}
+
+// ntpSynchronized calls Config.ClockSynchronized.
+func (k *timekeeper) ntpSynchronized() bool {
+	return k.cfg.ClockSynchronized != nil && k.cfg.ClockSynchronized()
 }
 
 // plausibleAlone reports whether a gap can be taken for a downtime because no second clock can confirm it: the leader is
 // the only voter, or the others run a release that sends no wall clock. w must cover all voters.
 func (k *timekeeper) plausibleAlone(w clock.Walls, gap time.Duration) bool {
 	limit := cmp.Or(time.Duration(k.cfg.MaxDowntimeMinutes)*time.Minute, clock.MaxSingleVoterJump)
-	return w.Agreeing == 1 && gap <= limit && !k.cfg.TimeWasBehind && !k.awaitingMembers()
+	mayBeDowntime := gap <= limit && !k.cfg.TimeWasBehind // as in plausible
+	// The first voter of a seeded history is not alone for long, because the members that it awaits have clocks too.
+	return w.Agreeing == 1 && mayBeDowntime && !k.awaitingMembers()
 }
 
 // stampCommands returns the time for the next commands, which makes a provisional time final. ok is false if the commands
@@ -158,7 +168,9 @@ func (k *timekeeper) stampCommands() (at clock.Time, ok bool) {
 	at = k.lead()
 	if k.provisional {
 		w, complete := k.walls()
-		if undecided := !complete || w.Agreeing == 0; undecided && (at == 0 || k.now-k.r.leader.since < missingWallWait) {
+		undecided := !complete || w.Agreeing == 0 // another hello may still allow a jump
+		// The wait is limited so that a missing voter does not stop the commands, unless there is no time to stamp them with.
+		if undecided && (at == 0 || k.now-k.r.leader.since < missingWallWait) {
 			return 0, false
 		}
 	}
@@ -173,7 +185,11 @@ func (k *timekeeper) tick() {
 		k.pollWalls()
 	}
 	last := k.r.leader.Time
-	if last != 0 && !k.provisional && k.timeNow()-last >= clock.Time(idleStampInterval) && k.table.Durable() && k.mayStamp() {
+	if last == 0 || k.provisional {
+		return // a stamp would record a time that the wall clocks may still correct
+	}
+	// Only a log on disk outlives a restart of all members, after which the stamp is needed.
+	if k.timeNow()-last >= clock.Time(idleStampInterval) && k.table.Durable() && k.mayStamp() {
 		k.proposeStamp()
 	}
 }
@@ -193,6 +209,7 @@ func (k *timekeeper) mayStamp() bool { return k.r.policies.mayChange() && !k.awa
 // proposeStamp appends an entry that has the current time and no commands.
 func (k *timekeeper) proposeStamp() {
 	l := &k.r.leader
+	// A stamp within the resolution of the previous one would record nothing new.
 	if at := k.lead(); at >= l.Time+clock.Resolution && k.rn.Propose(calls.AppendStamp(nil, at)) {
 		l.Appended(at, 0, 0, nil)
 	}
@@ -200,7 +217,7 @@ func (k *timekeeper) proposeStamp() {
 
 // onAdvanceTime makes the group time jump to the wall clocks, and stores the new time in the log. The requester retries.
 func (k *timekeeper) onAdvanceTime(m *wire.AdvanceTime) {
-	if w, _ := k.walls(); k.mayStamp() && w.AgreeWith(m.To) {
+	if w, _ := k.walls(); k.mayStamp() && w.AgreeWith(m.To) { // the requester's clock alone must not move the time
 		k.clock.Jump(k.clocks.Monotonic, w.Low)
 		k.proposeStamp()
 	}
@@ -223,7 +240,9 @@ func (k *timekeeper) process(q *Request) (a Response, done bool) {
 		return fail(FailedOffline, "the leader has not advanced the time; compare the clocks of the voters")
 	case k.now-q.since >= k.r.durableTimeout(advanceTimeout):
 		return fail(FailedOffline, k.r.reporter.offlineText())
-	case !reachable || !k.r.online() || !k.clock.Running() || k.now-q.lastAttempt < advanceRetryInterval:
+	case !reachable || !k.r.online() || !k.clock.Running():
+		return Response{}, false // the checks below need a leader and the current group time
+	case k.now-q.lastAttempt < advanceRetryInterval:
 		return Response{}, false
 	}
 	if !q.sent {

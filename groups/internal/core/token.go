@@ -11,9 +11,9 @@ func (k *timekeeper) processToken(q *Request) (a Response, done bool) {
 	switch {
 	case q.canceled:
 		return Response{Request: q, Outcome: FailedCanceled, Failure: "the request was canceled"}, true
-	case !k.isLeader() || q.history != k.historyID || (q.Token != 0 && q.term != k.term):
+	case !k.isLeader() || q.history != k.historyID || k.tokenOutdated(q):
 		return Response{Request: q, Outcome: FailedOffline, Failure: "the leader has changed"}, true
-	case q.Token != 0 && k.time >= q.Token:
+	case q.Token != 0 && k.time >= q.Token: // the stamp is committed
 		var wait bool
 		q.Overlaps, wait = k.r.candidacy.predecessor(q.MaxWait)
 		return Response{Request: q}, !wait
@@ -34,6 +34,9 @@ func (k *timekeeper) processToken(q *Request) (a Response, done bool) {
 	}
 	return Response{}, false
 }
+
+// tokenOutdated reports whether a request has a token from an earlier term. Another leader may have issued a higher token since.
+func (k *timekeeper) tokenOutdated(q *Request) bool { return q.Token != 0 && q.term != k.term }
 
 // awaitsStamp reports whether a RequestToken may be waiting for the next committed stamp.
 func (k *timekeeper) awaitsStamp() bool { return k.token > k.time }

@@ -48,13 +48,16 @@ func (e *env) canApply(activeType string) error {
 // otherwise both be needed for a quorum.
 func (pm *policyManager) compatible(peerID id.PeerID) bool {
 	own, activeType := pm.peers[peerID].commandType, pm.policy.Types.Last()
-	if own != "" && activeType != "" && pm.cfg.Covers(own, activeType) != nil {
+	if own == "" {
+		return true // a program that declares no type is not checked
+	}
+	if activeType != "" && pm.cfg.Covers(own, activeType) != nil {
 		return false
 	}
 	for _, row := range pm.table.All() {
 		p := pm.peers[row.Peer]
-		if own != "" && p != nil && p.commandType != "" && pm.cfg.Covers(own, p.commandType) != nil &&
-			pm.cfg.Covers(p.commandType, own) != nil {
+		typeKnown := p != nil && p.commandType != ""
+		if typeKnown && pm.cfg.Covers(own, p.commandType) != nil && pm.cfg.Covers(p.commandType, own) != nil {
 			return false
 		}
 	}
@@ -69,7 +72,7 @@ func (pm *policyManager) proposeType() (wait bool) {
 		return false
 	}
 	if !pm.mayChange() || pm.r.leader.lastControl > pm.delivered {
-		return true
+		return true // an undelivered control entry may change the policy from which the new one is derived
 	}
 	next := pm.nextType()
 	if next == "" || types.Has(next) {
@@ -92,13 +95,15 @@ func (pm *policyManager) nextType() string {
 	if activeType != "" {
 		for _, row := range pm.table.All() {
 			switch p := pm.peers[row.Peer]; {
-			case row.Peer == pm.cfg.Self || p.isUp() || pm.r.monitor.timedOut(row):
-			case p == nil || p.commandType == "":
+			case row.Peer == pm.cfg.Self || p.isUp(): // already considered above
+			case pm.r.monitor.timedOut(row): // a lost member must not block the upgrade forever
+			case p == nil || p.commandType == "": // it may return with a program that cannot decode the new type
 				return ""
 			default:
 				types = append(types, p.commandType)
 			}
 		}
+		// The new type must cover the active type, which only ever widens.
 		if pm.canApply(activeType) != nil || !pm.allCanRead(types, pm.cfg.Type) {
 			return ""
 		}
@@ -124,6 +129,7 @@ func (pm *policyManager) onTypesCommitted(before wire.Types) error {
 	}
 	if before == "" && pm.untyped {
 		pm.typedAt = pm.delivered + 1
+		// The untyped commands count as commands of the first type, but this member has already decoded them with its own type.
 		if now.Last() != pm.cfg.Type && pm.cfg.Type != "" {
 			return errUntyped
 		}
@@ -140,6 +146,7 @@ func (ms *membership) mergeBlocker(activeType string) string {
 		return ""
 	case ms.canApply(activeType) != nil:
 		return "all members of this history know its commands"
+	// A history without a type is not known to represent any typed command.
 	case own != "" && (activeType == "" || ms.cfg.Covers(activeType, own) != nil):
 		return "all its members know the commands of this history"
 	default:

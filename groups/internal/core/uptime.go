@@ -102,7 +102,8 @@ func (s *uptime) annotateHello(m *wire.Hello, to *peer) {
 		return
 	}
 	m.Condition |= wire.HasUptime
-	if h := to.hello; h != nil && !h.HistoryID.IsZero() && h.HistoryID != s.historyID {
+	// A peer in another history needs only the result, to decide a merge. Members and future members need the periods.
+	if to.introduced() && !to.unjoined() && !to.announcesHistory(s.historyID) {
 		m.Uptime.Standing = s.standing(to)
 		return
 	}
@@ -116,12 +117,13 @@ func (s *uptime) standing(p *peer) (x wire.Standing) {
 	theirs := helloAncestry(p.hello)
 	branch := genesis.BranchOf(theirs, &s.ancestry)
 	if !s.inHistory() || branch.Reason == 0 {
-		return x
+		return x // the peer's history has no forced fork
 	}
 	x.Ahead = s.isAhead(&branch.Base, wire.CommonPrefix(&s.ancestry, theirs))
 
 	// The age of the recovery comes from the clock of its own side, because a host often returns with a wrong clock.
 	now := s.clocks.Monotonic
+	// The recovery has no usable date if none was recorded, or if the peer's clock is behind that date.
 	recoveredAt, dated := now, branch.FirstRecovery != 0 && branch.FirstRecovery <= p.hello.Wall
 	if dated {
 		recoveredAt = p.helloAt - time.Duration(p.hello.Wall-branch.FirstRecovery)
@@ -129,7 +131,9 @@ func (s *uptime) standing(p *peer) (x wire.Standing) {
 	var since time.Duration
 	for _, up := range s.periods {
 		ongoing := now-up.to <= s.maxGap()
-		if !ongoing && recoveredAt > up.to-lossDetection*s.maxGap() {
+		// A period may have outlasted its quorum by the time that it takes to detect the loss.
+		endedBeforeRecovery := !ongoing && recoveredAt > up.to-lossDetection*s.maxGap()
+		if endedBeforeRecovery {
 			continue
 		}
 		if dated && up.from <= recoveredAt {
@@ -161,5 +165,7 @@ func (s *uptime) isAhead(base *wire.Parent, common uint64) bool {
 func (s *uptime) commandsInherited(base *wire.Parent, common uint64) bool {
 	last := s.lastCommand
 	onlyCommitted := base.Last <= common
-	return onlyCommitted || last.index <= common || (base.HistoryID == s.historyID && last.term == base.Term && last.index <= base.Last)
+	// Within a history, one leader writes all entries of a term. A fork that ends in that term therefore has its earlier entries too.
+	inForkedTerm := base.HistoryID == s.historyID && last.term == base.Term && last.index <= base.Last
+	return onlyCommitted || last.index <= common || inForkedTerm
 }

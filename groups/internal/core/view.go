@@ -29,7 +29,7 @@ func (ms *membership) viewOf(row *member.Row) recovery.Member {
 	m.Confirmed = m.Reachable
 	if p := ms.peers[row.Peer]; p != nil {
 		m.LastContact = p.lastSeen
-		m.Reachable = m.Reachable || (p.up && m.Dead == "")
+		m.Reachable = m.Reachable || (p.up && m.Dead == "")          // the bond may belong to a later member on the same node
 		m.Confirmed = m.Confirmed || (m.Reachable && p.introduced()) // a hello for another member ID would have proven it dead
 	}
 	return m
@@ -90,7 +90,9 @@ func (ms *membership) isVolatile(row *member.Row) bool {
 	case row.ID == ms.self:
 		return !ms.cfg.VoteInMemory
 	default:
-		return p != nil && (p.introduced() || p.condition != 0) && p.condition&wire.WantsVote == 0
+		// The condition outlives the bond, so a disconnected member counts as it last announced.
+		hasSentHello := p.introduced() || (p != nil && p.condition != 0)
+		return hasSentHello && !p.announces(wire.WantsVote)
 	}
 }
 
@@ -107,7 +109,7 @@ func (ms *membership) preference(row *member.Row) uint8 {
 	switch {
 	case row.ID == ms.self:
 		return uint8(ms.cfg.Preference)
-	case p != nil && p.preference.member == row.ID:
+	case p != nil && p.preference.member == row.ID: // the hello may be from another member on the same node
 		return p.preference.preference
 	default:
 		return row.Preference
@@ -116,6 +118,5 @@ func (ms *membership) preference(row *member.Row) uint8 {
 
 // isClosing reports whether a member has announced a graceful shutdown and has not returned since.
 func (ms *membership) isClosing(row *member.Row) bool {
-	p := ms.peers[row.Peer]
-	return p != nil && p.condition&wire.Closing != 0
+	return ms.peers[row.Peer].announces(wire.Closing)
 }

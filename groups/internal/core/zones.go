@@ -35,7 +35,9 @@ func (l *leaderState) yieldIfSurplus(states []member.State) {
 		return
 	}
 	l.surplusSince = cmp.Or(l.surplusSince, l.now)
-	if l.now-l.surplusSince >= yieldDelay && (l.lastTransfer == 0 || l.now-l.lastTransfer >= yieldInterval) {
+	// A transfer blocks proposals while it is in progress, so a failed one is not repeated at once.
+	triedRecently := l.lastTransfer != 0 && l.now-l.lastTransfer < yieldInterval
+	if l.now-l.surplusSince >= yieldDelay && !triedRecently {
 		to, _ := member.Successor(states)
 		l.transferTo(to)
 	}
