@@ -66,6 +66,24 @@ func TestRestartedLeaderIsFollowed(t *testing.T) {
 	}
 }
 
+// The exit of a process can be reported after its successor has connected, but before that has sent its hello.
+func TestLateReportOfExit(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	c.configure = func(cfg *Config) { cfg.Durable = true }
+	c.formGroup("a", "b", "c")
+	back, follower := c.leader(), c.followers()[0]
+	c.unbond(follower, back, false)
+	c.bond(follower, back)
+	follower.eng.ProcessExited(c.now, back.eng.cfg.BootNonce)
+	c.advance(2 * time.Second)
+	for range 20 {
+		if c.advance(back.eng.cfg.Tick); follower.eng.exited[back.eng.cfg.BootNonce] || follower.eng.lead != back.eng.self {
+			t.Fatal("the member gives up on a leader that is running again")
+		}
+	}
+}
+
 // The processes of a majority exit. One survivor runs on the same host and detects that; the other learns it from that
 // survivor.
 func TestProcessExitReachesOtherSurvivors(t *testing.T) {

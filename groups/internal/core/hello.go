@@ -54,7 +54,6 @@ func (r *Replica) PeerUp(now time.Duration, peerID id.PeerID, commands string) {
 	if !r.inHistory() {
 		return
 	}
-	r.recoverer.onPeerUp(peerID)
 	r.comparer.invalidate()
 	// Messages in flight to the member are lost, and it may have restarted. It needs the commit index, which an append
 	// carries and a heartbeat does not.
@@ -252,6 +251,9 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 	p := h.peers[from]
 	if p.introduced() && m.Seq < p.hello.Seq {
 		return // stale
+	}
+	if !p.introduced() && h.inHistory() {
+		h.r.recoverer.onIntroduced(from)
 	}
 	p.hello = m
 	p.condition = m.Condition
