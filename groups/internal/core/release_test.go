@@ -26,6 +26,21 @@ func TestObsoleteFetchKeepsState(t *testing.T) {
 	}
 }
 
+func TestStoppedEngineKeepsState(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	n := c.start("a", func(*Config) {})
+	c.stepUntil(t, "the group", func() bool { return c.converged(1) })
+	f := &n.eng.fetcher
+	f.lastAtOffer, _ = n.eng.log.LastIndex()
+	f.id = 1
+	n.eng.Stop(c.now)
+	n.eng.HandleRequest(c.now, &Request{Kind: RequestRelease})
+	if f.released {
+		t.Error("the state was released after Stop")
+	}
+}
+
 func TestFullMemoryDropsSnapshots(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

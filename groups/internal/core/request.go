@@ -128,7 +128,9 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 		r.catchUp.restart()
 		return
 	case q.Kind == RequestRelease:
-		r.fetcher.releaseState()
+		if !r.halted() {
+			r.guard(r.fetcher.releaseState)
+		}
 		return
 	case q.Kind == RequestWork:
 		if !r.halted() {
