@@ -119,3 +119,19 @@ func TestOutgoingMerge(t *testing.T) {
 		t.Error("prepared after the attempt was abandoned")
 	}
 }
+
+// A history without a grant has the attempt zero, which must not count as granted.
+func TestReproposeNeedsGrant(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	c.formGroup("a", "b")
+	leader := c.leader()
+	leader.eng.Receive(c.now, c.followers()[0].eng.cfg.Self, &wire.Repropose{
+		HistoryID: leader.eng.historyID, From: wire.HistoryID{9}, Items: []wire.ReproposedCall{reproposedCall(7, 1, "a")},
+	})
+	leader.flush()
+	c.settle()
+	if leader.index != 0 {
+		t.Errorf("%d commands were applied", leader.index)
+	}
+}
