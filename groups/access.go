@@ -10,21 +10,22 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 )
 
-// SetMergeGuard implements groupaccess.WithMergeGuard.
+// SetMergeGuard implements grouphistory.WithMergeGuard.
 func (o *options) SetMergeGuard(mayMerge func() bool) { o.mayMerge = mayMerge }
 
-// SetDeletedHistories implements groupaccess.WithDeletedHistories.
+// SetDeletedHistories implements grouphistory.WithDeletedHistories.
 func (o *options) SetDeletedHistories(deleted func(history string) bool) {
 	o.deleted = func(h wire.HistoryID) bool { return deleted(host.HistoryName(h)) }
 }
 
-// SetExists implements groupaccess.WithExistingHistory.
+// SetExists implements grouphistory.WithExistingHistory.
 func (o *options) SetExists() { o.exists = true }
 
-// SetNew implements groupaccess.WithNewHistory.
+// SetNew implements grouphistory.WithNewHistory.
 func (o *options) SetNew() { o.isNew = true }
 
 // Access implements groupaccess.Of.
@@ -39,9 +40,9 @@ func (*options) Access(k Key, signature id.ID, opts []Option) (groupaccess.Acces
 	}, nil
 }
 
-// Delay implements groupaccess.DelayOf.
-func (*options) Delay(group any) groupaccess.Delay {
-	return group.(interface{ delay() groupaccess.Delay }).delay()
+// Delay implements grouphealth.DelayOf.
+func (*options) Delay(group any) grouphealth.Delay {
+	return group.(interface{ delay() grouphealth.Delay }).delay()
 }
 
 // Denials implements groupaccess.Denials.
@@ -59,7 +60,7 @@ func (g *handle) denials() map[PeerID]string {
 	return reasons
 }
 
-// AwaitChange implements groupaccess.AwaitChange.
+// AwaitChange implements grouphealth.AwaitChange.
 func (*options) AwaitChange(ctx context.Context, group any, online, lagging bool) error {
 	_, err := group.(interface{ When() *When }).When().wait(ctx, "the status changes", func(s *host.State) bool {
 		return s.Online != online || (s.Online && s.Lag != core.NotLagging) != lagging
@@ -67,7 +68,7 @@ func (*options) AwaitChange(ctx context.Context, group any, online, lagging bool
 	return err
 }
 
-// QuorumSilence implements groupaccess.QuorumSilence.
+// QuorumSilence implements grouphealth.QuorumSilence.
 func (*options) QuorumSilence(group any) (time.Duration, bool) {
 	return group.(interface{ quorumSilence() (time.Duration, bool) }).quorumSilence()
 }
@@ -76,9 +77,9 @@ func (g *handle) quorumSilence() (time.Duration, bool) { return g.host.QuorumSil
 
 // delay adds the round trips to the leader and to the nearest quorum. The second stands for the leader's round trip to
 // its quorum, which a follower cannot measure.
-func (g *handle) delay() groupaccess.Delay {
+func (g *handle) delay() grouphealth.Delay {
 	s := g.host.State()
-	d := groupaccess.Delay{Transferring: g.host.Transferring(), Sync: g.host.SyncDelay()}
+	d := grouphealth.Delay{Transferring: g.host.Transferring(), Sync: g.host.SyncDelay()}
 	d.QuorumSync = min(d.Sync, 2*s.QuorumSync) // the announced latencies are rounded down by up to a half
 	voters := make([]time.Duration, 0, 8)
 	for _, m := range s.Members {

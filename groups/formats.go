@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
 )
 
 // A format guard is stored as a suffix of the codec's name, because v0.2 to v0.7 refuse a log with another codec and print its
@@ -42,7 +42,7 @@ func (s schema) checkGuard(stored schema) error {
 }
 
 // logFormats implements core.Formats. Its schemas have passed checkStored.
-type logFormats struct{ groupaccess.Formats }
+type logFormats struct{ groupformat.Formats }
 
 func (f logFormats) OfCall(payload []byte, count int, floor uint8) uint8 {
 	_, commands := wire.CutHead(payload)

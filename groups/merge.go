@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 )
 
 // Divergence holds the commands of a history that lost a merge and that were not applied unchanged in the winning
@@ -119,8 +119,8 @@ func guardResolver(log *slog.Logger, resolve resolver) resolver {
 }
 
 // Effects implements host.Auditable.
-func (a *adapter[C, Q, R]) Effects() groupaccess.EffectRecorder {
-	r, _ := any(a.machine).(groupaccess.EffectRecorder)
+func (a *adapter[C, Q, R]) Effects() grouphistory.EffectRecorder {
+	r, _ := any(a.machine).(grouphistory.EffectRecorder)
 	return r
 }
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -344,7 +344,7 @@ func TestMergeGuard(t *testing.T) {
 				net.Isolate(0)
 				var allowed atomic.Bool
 				opts := make([][]groups.Option, 2)
-				opts[guarded] = append(opts[guarded], groupaccess.WithMergeGuard[groups.Option](allowed.Load))
+				opts[guarded] = append(opts[guarded], grouphistory.WithMergeGuard[groups.Option](allowed.Load))
 				gs := []*counterGroup{join(t, net.Node(0), key, opts[0]...), join(t, net.Node(1), key, opts[1]...)}
 				for _, g := range []*counterGroup{gs[0], gs[0], gs[1]} {
 					within(t, time.Minute, "bootstrap", g.When().IsLeader)

@@ -147,11 +147,11 @@ type options struct {
 	codec          any     // a codec.Codec[C], or nil
 	merge          core.MergePolicy
 	resolve        any         // a func(Divergence[C]) []C, or nil
-	mayMerge       func() bool // see groupaccess.WithMergeGuard
+	mayMerge       func() bool // see grouphistory.WithMergeGuard
 
-	deleted        func(wire.HistoryID) bool // see groupaccess.WithDeletedHistories
-	exists         bool                      // see groupaccess.WithExistingHistory
-	isNew          bool                      // see groupaccess.WithNewHistory
+	deleted        func(wire.HistoryID) bool // see grouphistory.WithDeletedHistories
+	exists         bool                      // see grouphistory.WithExistingHistory
+	isNew          bool                      // see grouphistory.WithNewHistory
 	forkAfter      time.Duration             // set by AvailabilityFirst; zero means consistency first
 	waitForUpgrade bool                      // set by WaitForUpgrade
 	leaseError     time.Duration             // set by WithLeaseReads; zero disables lease reads

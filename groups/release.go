@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/mosaik-go/mosaik/groups/internal/host"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 )
 
 // ReleaseState implements transfer.Releaser. An empty state machine, which no query sees, replaces the current one.
@@ -60,8 +60,8 @@ func (a *adapter[C, Q, R]) rlockState(ctx context.Context, stopped <-chan struct
 			return nil
 		}
 		a.mu.runlock()
-		if ctx.Value(groupaccess.SkipReleased{}) != nil {
-			return groupaccess.ErrReleased
+		if ctx.Value(grouphealth.SkipReleased{}) != nil {
+			return grouphealth.ErrReleased
 		}
 		select {
 		case <-replaced:

@@ -7,7 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 )
 
 // Snapshotter is an optional interface of a [Machine] that enables log compaction. Members that join later then fetch a
@@ -79,7 +80,7 @@ func (a *adapter[C, Q, R]) Peek() (transfer.View, error) { return a.view(peek) }
 
 // peek returns a view that is not stored as a snapshot.
 func peek(m Snapshotter) (View, error) {
-	if v, ok := m.(groupaccess.VersionChecker); ok {
+	if v, ok := m.(groupformat.VersionChecker); ok {
 		return plainView{v.Peek()}, nil
 	}
 	return m.Snapshot()
@@ -95,7 +96,7 @@ func (a *adapter[C, Q, R]) view(take func(Snapshotter) (View, error)) (transfer.
 	a.mu.lock() // Snapshot may modify the state to mark it as copy-on-write
 	defer a.mu.unlock()
 	if a.released != nil {
-		return nil, groupaccess.ErrReleased
+		return nil, grouphealth.ErrReleased
 	}
 	a.call.Set(host.CallSnapshot, core.Index(a.index))
 	defer a.call.Done()

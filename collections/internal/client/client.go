@@ -22,6 +22,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/node/service"
 	"github.com/mosaik-go/mosaik/internal/policy/overload"
@@ -117,8 +118,8 @@ type HostedReplica interface {
 	// Now returns the group's time in Unix nanoseconds.
 	Now() int64
 	// Delay returns the delay between the replica and its quorum.
-	Delay() groupaccess.Delay
-	// QuorumSilence returns the result of [groupaccess.QuorumSilence].
+	Delay() grouphealth.Delay
+	// QuorumSilence returns the result of [grouphealth.QuorumSilence].
 	QuorumSilence() (_ time.Duration, known bool)
 }
 
@@ -195,10 +196,10 @@ func (*Client) RemainingTTL(replica.Text) int64 { return 0 }
 
 func (*Client) ValuesHaveOneForm() bool { return false }
 
-func (cl *Client) Delay() groupaccess.Delay {
+func (cl *Client) Delay() grouphealth.Delay {
 	switch r := cl.router.View().Route; {
 	case r == nil:
-		return groupaccess.Delay{}
+		return grouphealth.Delay{}
 	case r.Local != nil:
 		return r.Local.(HostedReplica).Delay()
 	default:

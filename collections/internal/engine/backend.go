@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 )
 
 // Backend executes the commands of a collection, and provides the state that they are built from. Each role of a handle has
@@ -42,7 +42,7 @@ type executor interface {
 	// must neither add data nor raise the format of the collection.
 	ExecuteMany(context.Context, ...replica.Command) ([]*exchange.Reply, error)
 	// Delay returns how the network currently delays commands.
-	Delay() groupaccess.Delay
+	Delay() grouphealth.Delay
 	// Abort reports that a write has failed before it reached Execute.
 	Abort(error)
 	// AwaitTurn waits until a command that is in the wait queue should be sent again.

@@ -5,7 +5,7 @@ package leasing
 import (
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
@@ -33,6 +33,6 @@ const (
 )
 
 // Initial returns the duration of the initial lease of a lock. It never exceeds the lease time.
-func Initial(ttl time.Duration, delay groupaccess.Delay) time.Duration {
+func Initial(ttl time.Duration, delay grouphealth.Delay) time.Duration {
 	return min(ttl, max(ttl/4, minInitialLease, timeouts.InitialLease.ForDisk(delay.RoundTrip, delay.Sync)))
 }

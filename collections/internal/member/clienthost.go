@@ -21,6 +21,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 )
 
 // clientHost serves the clients of a collection, on this node and on others, through one replica handle. It stops when
@@ -160,7 +161,7 @@ func (h *clientHost) run() {
 			limit = backoff.Coalesce(announceInterval)
 		}
 		ctx, cancel := context.WithTimeout(h.owner.Lifetime, limit)
-		err := groupaccess.AwaitChange[groups.Option](ctx, h.owner.group, announced.Online, announced.Lagging())
+		err := grouphealth.AwaitChange[groups.Option](ctx, h.owner.group, announced.Online, announced.Lagging())
 		cancel()
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			return
@@ -199,11 +200,11 @@ func (h *clientHost) Perform(ctx context.Context, digest uint64, x exchange.Exch
 func (h *clientHost) Now() int64 { return h.owner.Now() }
 
 // Delay implements client.HostedReplica.
-func (h *clientHost) Delay() groupaccess.Delay { return h.owner.Delay() }
+func (h *clientHost) Delay() grouphealth.Delay { return h.owner.Delay() }
 
 // QuorumSilence implements client.HostedReplica.
 func (h *clientHost) QuorumSilence() (time.Duration, bool) {
-	return groupaccess.QuorumSilence[groups.Option](h.owner.group)
+	return grouphealth.QuorumSilence[groups.Option](h.owner.group)
 }
 
 // serve implements remote.Handler.

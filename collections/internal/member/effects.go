@@ -1,6 +1,6 @@
 package member
 
-import "github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+import "github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 
 // maxEffects is the number of commands that an effectLog remembers, in 64 KiB.
 const maxEffects = 1 << 18
@@ -12,7 +12,7 @@ type effectLog struct {
 }
 
 // add records the effect of the command with a version.
-func (l *effectLog) add(version uint64, e groupaccess.Effect) {
+func (l *effectLog) add(version uint64, e grouphistory.Effect) {
 	if version != l.next { // a snapshot or an undecodable command has left a gap
 		l.first = version
 	}
@@ -24,13 +24,13 @@ func (l *effectLog) add(version uint64, e groupaccess.Effect) {
 	l.bits[at] = l.bits[at]&^(3<<shift) | byte(e)<<shift
 }
 
-func (l *effectLog) get(version uint64) groupaccess.Effect {
+func (l *effectLog) get(version uint64) grouphistory.Effect {
 	kept := version >= l.first && version < l.next && l.next-version <= maxEffects
 	if !kept {
-		return groupaccess.EffectUnknown
+		return grouphistory.EffectUnknown
 	}
 	at, shift := l.locate(version)
-	return groupaccess.Effect(l.bits[at] >> shift & 3)
+	return grouphistory.Effect(l.bits[at] >> shift & 3)
 }
 
 func (l *effectLog) locate(version uint64) (at int, shift uint64) {
@@ -38,7 +38,7 @@ func (l *effectLog) locate(version uint64) (at int, shift uint64) {
 	return int(slot / 4), slot % 4 * 2
 }
 
-var _ groupaccess.EffectRecorder = (*stateMachine)(nil)
+var _ grouphistory.EffectRecorder = (*stateMachine)(nil)
 
-// Effect implements groupaccess.EffectRecorder.
-func (m *stateMachine) Effect(index uint64) groupaccess.Effect { return m.effects.get(index) }
+// Effect implements grouphistory.EffectRecorder.
+func (m *stateMachine) Effect(index uint64) grouphistory.Effect { return m.effects.get(index) }

@@ -3,7 +3,7 @@ package member
 import (
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 )
 
 // The log keeps the latest maxEffects effects, and none from before a gap.
@@ -12,9 +12,9 @@ func TestEffectLogIsBounded(t *testing.T) {
 	check := func(first, last uint64) {
 		t.Helper()
 		for v := range last + 2 {
-			want := groupaccess.EffectUnknown
+			want := grouphistory.EffectUnknown
 			if v >= first && v <= last {
-				want = groupaccess.Effect(v % 7 % 4)
+				want = grouphistory.Effect(v % 7 % 4)
 			}
 			if got := l.get(v); got != want {
 				t.Fatalf("version %d has the effect %d, want %d", v, got, want)
@@ -23,7 +23,7 @@ func TestEffectLogIsBounded(t *testing.T) {
 	}
 	const last = maxEffects + 100
 	for v := uint64(1); v <= last; v++ {
-		l.add(v, groupaccess.Effect(v%7%4))
+		l.add(v, grouphistory.Effect(v%7%4))
 	}
 	check(101, last)
 	if len(l.bits) != maxEffects/4 {

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
 )
 
 // guardTimeout is the time after a change of format until which closing waits for the snapshot that replaces the log's guard.
@@ -20,14 +20,14 @@ type formatGuard struct {
 	removed chan struct{}
 }
 
-// formats implements groupaccess.Formats.
+// formats implements groupformat.Formats.
 type formats struct {
 	instance *instance
 	base     replica.Format
 }
 
-// Formats implements groupaccess.VersionChecker.
-func (m *stateMachine) Formats() groupaccess.Formats { return formats{m.instance, baseFormat(m.kind)} }
+// Formats implements groupformat.VersionChecker.
+func (m *stateMachine) Formats() groupformat.Formats { return formats{m.instance, baseFormat(m.kind)} }
 
 // baseFormat returns the highest format that excludes no release from a kind of collection.
 func baseFormat(k engine.Kind) replica.Format {

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 )
 
 // replicaView implements the reads that a [member] and a [txn] share. It sees the state machine that its state inspects.
@@ -79,7 +80,7 @@ func (c *replicaView) Strong(ctx context.Context) error {
 
 func (c *replicaView) Now() int64 { return c.group.Time().UnixNano() }
 
-func (c *replicaView) Delay() groupaccess.Delay { return groupaccess.DelayOf[groups.Option](c.group) }
+func (c *replicaView) Delay() grouphealth.Delay { return grouphealth.DelayOf[groups.Option](c.group) }
 
 // Denials implements collectionadmin.Replica.
 func (c *replicaView) Denials() map[groups.PeerID]string {

@@ -154,7 +154,7 @@ const (
 	rowOverhead      = 32 // estimated bytes that a row adds to a snapshot, besides its key and value
 )
 
-// MaxReplayBytes implements groupaccess.VersionChecker.
+// MaxReplayBytes implements groupformat.VersionChecker.
 func (m *stateMachine) MaxReplayBytes() func() int64 {
 	i := m.instance
 	return func() int64 {
@@ -162,7 +162,7 @@ func (m *stateMachine) MaxReplayBytes() func() int64 {
 	}
 }
 
-// SkipsLog implements groupaccess.VersionChecker.
+// SkipsLog implements groupformat.VersionChecker.
 func (m *stateMachine) SkipsLog() bool { return m.instance.neverVotes }
 
 // freeze returns an immutable copy of the rows. Calls at the same version return the same copy.

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 )
 
 // Status implements Handle.
@@ -35,8 +35,8 @@ func (c *replicaView) released() bool {
 	if c.instance.Node.Memory == nil {
 		return false
 	}
-	ctx := context.WithValue(context.Background(), groupaccess.SkipReleased{}, true)
-	return errors.Is(c.runQuery(ctx, queryFunc(func(*stateMachine) {}), groups.Weak), groupaccess.ErrReleased)
+	ctx := context.WithValue(context.Background(), grouphealth.SkipReleased{}, true)
+	return errors.Is(c.runQuery(ctx, queryFunc(func(*stateMachine) {}), groups.Weak), grouphealth.ErrReleased)
 }
 
 // summary returns the fields of the status that need no query.

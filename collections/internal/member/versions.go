@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/groupformat"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
@@ -27,9 +27,9 @@ const (
 	formatRetryDelay = 10 * time.Second
 )
 
-var _ groupaccess.VersionChecker = (*stateMachine)(nil)
+var _ groupformat.VersionChecker = (*stateMachine)(nil)
 
-// PeerVersionCheck implements groupaccess.VersionChecker.
+// PeerVersionCheck implements groupformat.VersionChecker.
 func (m *stateMachine) PeerVersionCheck() transport.VersionCheck {
 	i := m.instance
 	return func(peer transport.Versions) error {
@@ -43,7 +43,7 @@ func (m *stateMachine) PeerVersionCheck() transport.VersionCheck {
 	}
 }
 
-// SnapshotDue implements groupaccess.VersionChecker.
+// SnapshotDue implements groupformat.VersionChecker.
 func (m *stateMachine) SnapshotDue() func() bool {
 	i := m.instance
 	return func() bool { return i.Format.Load() > i.snapshotFormat.Load() || i.hasShrunk() }
@@ -61,7 +61,7 @@ func (i *instance) stateBytes() int64 {
 	return i.usage.size.Get() + rowOverhead*i.metrics.elements.Get()
 }
 
-// Peek implements groupaccess.VersionChecker. It does not cache the copy, which an idle collection would keep.
+// Peek implements groupformat.VersionChecker. It does not cache the copy, which an idle collection would keep.
 func (m *stateMachine) Peek() io.WriterTo { return m.clone() }
 
 // noteSnapshot records that the current state is in a snapshot.

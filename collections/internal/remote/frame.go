@@ -11,7 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 	"github.com/mosaik-go/mosaik/internal/net/handshake"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
@@ -93,13 +93,13 @@ type State struct {
 	// Restore is zero if the member runs a release before transport.VersionFormat6.
 	Restore RestorePoint
 	// Delay is the delay between the member and its quorum. It is sent in a frameDelay; clients use [Session.Delay].
-	Delay groupaccess.Delay
+	Delay grouphealth.Delay
 }
 
 // delayReport is the body of a frameDelay. Transferring also covers the session's own frames, and is valid until the next
 // heartbeat. RoundTrip includes QuorumSync, so that clients of earlier releases also wait for slow disks. It omits the rest of Sync,
 // because a client should leave a member whose own disk is slow.
-type delayReport groupaccess.Delay
+type delayReport grouphealth.Delay
 
 // Fields implements [wirefmt.Message].
 func (d *delayReport) Fields(c *wirefmt.Coder) {

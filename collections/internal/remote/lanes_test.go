@@ -10,7 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -49,7 +49,7 @@ func serveBulk(ctx context.Context, request []byte, send func(wirefmt.Message) e
 }
 
 // withSlowSession runs a test with a session to serveBulk at 1 Mbit/s. The member reports the given delay to its quorum.
-func withSlowSession(t *testing.T, version uint8, delay groupaccess.Delay, do func(*testing.T, *Session, *Metrics)) {
+func withSlowSession(t *testing.T, version uint8, delay grouphealth.Delay, do func(*testing.T, *Session, *Metrics)) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 2, testnet.Links(testnet.Link{Delay: 20 * time.Millisecond, Bandwidth: 125_000}))
 		net.DiscoverAll(t.Context())
@@ -93,7 +93,7 @@ func stalls(t *testing.T, s *Session, request payload, timeout time.Duration) (s
 func TestTransferIsNotAStall(t *testing.T) {
 	for _, version := range []uint8{transport.VersionFragments - 1, transport.VersionFragments} {
 		t.Run(fmt.Sprint("version ", version), func(t *testing.T) {
-			withSlowSession(t, version, groupaccess.Delay{}, func(t *testing.T, s *Session, _ *Metrics) {
+			withSlowSession(t, version, grouphealth.Delay{}, func(t *testing.T, s *Session, _ *Metrics) {
 				if stalls(t, s, make(payload, bulkSize), time.Minute) {
 					t.Error("an upload stalled the session")
 				}
@@ -109,7 +109,7 @@ func TestTransferIsNotAStall(t *testing.T) {
 }
 
 func TestSlowQuorumIsNotAStall(t *testing.T) {
-	for _, delay := range []groupaccess.Delay{{RoundTrip: time.Second}, {Transferring: true}} {
+	for _, delay := range []grouphealth.Delay{{RoundTrip: time.Second}, {Transferring: true}} {
 		withSlowSession(t, transport.VersionFragments, delay, func(t *testing.T, s *Session, _ *Metrics) {
 			if stalls(t, s, payload("hang"), 4*time.Second) {
 				t.Errorf("the session stalled despite %+v", delay)
@@ -119,7 +119,7 @@ func TestSlowQuorumIsNotAStall(t *testing.T) {
 }
 
 func TestSmallCallOvertakesBulkData(t *testing.T) {
-	withSlowSession(t, transport.VersionFragments, groupaccess.Delay{}, func(t *testing.T, s *Session, _ *Metrics) {
+	withSlowSession(t, transport.VersionFragments, grouphealth.Delay{}, func(t *testing.T, s *Session, _ *Metrics) {
 		for _, request := range []payload{make(payload, bulkSize), payload("download"), payload("stream")} {
 			var bulk sync.WaitGroup
 			bulk.Go(func() {
@@ -144,7 +144,7 @@ func TestSmallCallOvertakesBulkData(t *testing.T) {
 
 // A canceled write must not overwrite a later write that has overtaken it.
 func TestMemberIgnoresWithdrawnRequest(t *testing.T) {
-	withSlowSession(t, transport.VersionFragments, groupaccess.Delay{}, func(t *testing.T, s *Session, m *Metrics) {
+	withSlowSession(t, transport.VersionFragments, grouphealth.Delay{}, func(t *testing.T, s *Session, m *Metrics) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		s.Call(ctx, nil, Quorum, make(payload, bulkSize), nil)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 	"github.com/mosaik-go/mosaik/internal/net/handshake"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
@@ -200,7 +200,7 @@ func (l *serverLink) reportDelays() (transferring bool) {
 	return transferring
 }
 
-func (s *serverSession) sendDelay(d groupaccess.Delay) {
+func (s *serverSession) sendDelay(d grouphealth.Delay) {
 	if supportsLanes(s.link.stream) {
 		d.RoundTrip = min(d.RoundTrip+d.QuorumSync, maxRoundTrip)
 		s.link.writer.TryAppend(header{kind: frameDelay, session: s.id}.with((*delayReport)(&d)))

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 	"github.com/mosaik-go/mosaik/internal/net/handshake"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
@@ -77,7 +77,7 @@ type Session struct {
 	// receiving is set while a chunk or a response has arrived in part.
 	receiving bool
 	// reported is the member's latest delayReport, and reportedAt is link.heartbeats when it arrived.
-	reported   groupaccess.Delay
+	reported   grouphealth.Delay
 	reportedAt uint64
 	// closing is set by Close.
 	closing bool
@@ -152,12 +152,12 @@ func (s *Session) Health() Health {
 
 // Delay returns the delay between the client and the quorum. It omits the links between the members if the member runs a
 // release before transport.VersionFragments. RoundTrip includes the sync latency of the quorum.
-func (s *Session) Delay() groupaccess.Delay {
+func (s *Session) Delay() grouphealth.Delay {
 	l := s.link
 	rtt, _ := l.dialer.node.Host.RTT(l.peer)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return groupaccess.Delay{RoundTrip: rtt + s.reported.RoundTrip, Transferring: !l.silent.Load() && s.transferringLocked()}
+	return grouphealth.Delay{RoundTrip: rtt + s.reported.RoundTrip, Transferring: !l.silent.Load() && s.transferringLocked()}
 }
 
 // transferringLocked reports whether calls may be waiting for data that is crossing a link. That is rare on a fast link.

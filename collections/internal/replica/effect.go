@@ -1,16 +1,16 @@
 package replica
 
-import "github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+import "github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 
 // Effect classifies a command that was applied with a result. lock is true if the collection is a lock. The effect is not
 // part of the replicated state.
-func (c *Command) Effect(res *Result, lock bool) groupaccess.Effect {
+func (c *Command) Effect(res *Result, lock bool) grouphistory.Effect {
 	ops := c.Do
 	for len(ops) > 0 && ops[0].Act.prepares() {
 		ops = ops[1:]
 	}
 	if len(ops) == 0 || ops[0].isBackground(lock) {
-		return groupaccess.EffectNoWrite
+		return grouphistory.EffectNoWrite
 	}
 	op := &ops[0]
 	repeated := res.Problem == Duplicate || res.Problem == ResultDropped || (res.Replayed && res.Problem == None)
@@ -19,13 +19,13 @@ func (c *Command) Effect(res *Result, lock bool) groupaccess.Effect {
 	notGranted := op.Act == Grant && res.Token == 0
 	switch {
 	case repeated:
-		return groupaccess.EffectNoWrite
+		return grouphistory.EffectNoWrite
 	case res.Problem != None, missedTarget, notGranted:
-		return groupaccess.EffectFailed
+		return grouphistory.EffectFailed
 	case c.Since != 0, len(c.If) > 0, op.needsTarget(), op.Act.hasCondition():
-		return groupaccess.EffectConditional
+		return grouphistory.EffectConditional
 	default:
-		return groupaccess.EffectWrite
+		return grouphistory.EffectWrite
 	}
 }
 

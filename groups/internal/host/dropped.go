@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 )
 
 // This file counts the acknowledged writes that a merge drops. Only the members of the losing history can count them, because
@@ -17,7 +17,7 @@ import (
 // Auditable is an optional interface of a [StateMachine]. Its methods are called by the applier.
 type Auditable interface {
 	// Effects returns the effects of the commands in the current state, or nil if the state machine records none.
-	Effects() groupaccess.EffectRecorder
+	Effects() grouphistory.EffectRecorder
 
 	// Omitted returns the number of commands in calls that have no identical command in resolved.
 	Omitted(calls, resolved []core.Item) int
@@ -127,7 +127,7 @@ func (l *loop) finishAudit() {
 }
 
 // effects returns the effects of the commands in the current state, or nil if all commands are successful writes.
-func (a *applier) effects() groupaccess.EffectRecorder {
+func (a *applier) effects() grouphistory.EffectRecorder {
 	if m, ok := a.machine.(Auditable); ok {
 		return m.Effects()
 	}
@@ -151,11 +151,11 @@ func (a *applier) countDiscarded(n *core.Event) (writes writeCount) {
 }
 
 // acknowledged returns the number of successful writes that a command with an effect represents.
-func acknowledged(e groupaccess.Effect) writeCount {
+func acknowledged(e grouphistory.Effect) writeCount {
 	switch e {
-	case groupaccess.EffectWrite, groupaccess.EffectConditional:
+	case grouphistory.EffectWrite, grouphistory.EffectConditional:
 		return writeCount{1, 1}
-	case groupaccess.EffectUnknown:
+	case grouphistory.EffectUnknown:
 		return writeCount{0, 1}
 	default:
 		return writeCount{}
@@ -209,11 +209,11 @@ func (a *applier) newAudit(n *core.Event) *mergeAudit {
 		return nil
 	default:
 		m.tallies = make(map[commandKey]tally)
-		m.eachCommand(calls, func(key commandKey, e groupaccess.Effect) {
+		m.eachCommand(calls, func(key commandKey, e grouphistory.Effect) {
 			t := m.tallies[key]
 			t.reproposed++
 			t.succeeded = t.succeeded.plus(acknowledged(e))
-			t.conditional = t.conditional || e == groupaccess.EffectConditional || e == groupaccess.EffectUnknown
+			t.conditional = t.conditional || e == grouphistory.EffectConditional || e == grouphistory.EffectUnknown
 			m.tallies[key] = t
 		})
 	}
@@ -221,7 +221,7 @@ func (a *applier) newAudit(n *core.Event) *mergeAudit {
 }
 
 // eachCommand calls do for the commands of calls that were applied to the current state.
-func (m *mergeAudit) eachCommand(calls []core.Item, do func(commandKey, groupaccess.Effect)) {
+func (m *mergeAudit) eachCommand(calls []core.Item, do func(commandKey, grouphistory.Effect)) {
 	effects := m.machine.Effects()
 	for i := range calls {
 		payload := maphash.Bytes(m.seed, calls[i].Payload)
@@ -253,13 +253,13 @@ func (m *mergeAudit) observe(calls []core.Item) {
 	if !m.merged || len(m.tallies) == 0 {
 		return
 	}
-	m.eachCommand(calls, func(key commandKey, e groupaccess.Effect) {
+	m.eachCommand(calls, func(key commandKey, e grouphistory.Effect) {
 		t, ok := m.tallies[key]
-		if !ok || e == groupaccess.EffectUnknown {
+		if !ok || e == grouphistory.EffectUnknown {
 			return
 		}
 		t.seen++
-		if e != groupaccess.EffectFailed {
+		if e != grouphistory.EffectFailed {
 			t.kept++
 		}
 		m.tallies[key] = t

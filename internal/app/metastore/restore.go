@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/roundtrip"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -179,7 +179,7 @@ func isRestored(group *groups.Status) bool {
 func (s *Store) handOver(ctx context.Context, r *Restore, resume bool) (epoch uint64, err error) {
 	// The storage nodes may discard this history while this node is unreachable, so it must never merge with a later one.
 	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(1), collections.WithStorage(r.Scratch),
-		collections.WithGroup(groupaccess.WithMergeGuard[groups.Option](func() bool { return false })))
+		collections.WithGroup(grouphistory.WithMergeGuard[groups.Option](func() bool { return false })))
 	replica, err := jsoncollection.KindOf(r.Key.Kind).Replica(s.net, r.Key.Name, opts...)
 	if err != nil {
 		return 0, err

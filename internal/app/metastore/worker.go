@@ -19,7 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
-	"github.com/mosaik-go/mosaik/internal/bridge/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
@@ -213,14 +213,14 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 	}
 	meta := w.records.Status().Group
 	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(max(s.opts.Members, meta.Voters, 1)),
-		collections.WithGroup(groupaccess.WithMergeGuard[groups.Option](w.mayMerge), groupaccess.WithDeletedHistories[groups.Option](w.isDeletedHistory)))
+		collections.WithGroup(grouphistory.WithMergeGuard[groups.Option](w.mayMerge), grouphistory.WithDeletedHistories[groups.Option](w.isDeletedHistory)))
 	if first && r.State == stateActive && w.keeper.config.EpochFile != "" && !mayBeOmitted(&meta) {
 		// Only the first time, so that "mosaik store delete" ends the wait for a history that is lost.
-		opts = append(opts, collections.WithGroup(groupaccess.WithExistingHistory[groups.Option]()))
+		opts = append(opts, collections.WithGroup(grouphistory.WithExistingHistory[groups.Option]()))
 	}
 	votes := slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == meta.Self && m.Voter })
 	if votes && !r.Adopted && r.Applied < r.Epoch { // the quorums of the map's voters intersect, so they bootstrap only one history
-		opts = append(opts, collections.WithGroup(groupaccess.WithNewHistory[groups.Option]()))
+		opts = append(opts, collections.WithGroup(grouphistory.WithNewHistory[groups.Option]()))
 	}
 	staged := isStaged(w.records, w.key, r)
 	if staged {

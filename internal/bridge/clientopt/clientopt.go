@@ -98,7 +98,7 @@ type QuorumObserver interface {
 	QuorumSilence() (_ time.Duration, known bool)
 }
 
-// QuorumSilence returns the result of groupaccess.QuorumSilence for the replica that a client uses. known is false if that
+// QuorumSilence returns the result of grouphealth.QuorumSilence for the replica that a client uses. known is false if that
 // replica is on another node.
 func QuorumSilence(client any) (_ time.Duration, known bool) {
 	return collectionadmin.Backend[QuorumObserver](client).QuorumSilence()

@@ -1,4 +1,4 @@
-package groupaccess
+package grouphistory
 
 // Effect classifies an applied command, so that a merge can count the acknowledged writes that it drops.
 type Effect uint8

@@ -1,4 +1,4 @@
-package groupaccess
+package grouphealth
 
 import "errors"
 

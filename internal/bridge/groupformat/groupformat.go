@@ -1,4 +1,5 @@
-package groupaccess
+// Package groupformat lets a state machine tell its group which releases can read its commands and snapshots.
+package groupformat
 
 import (
 	"io"
