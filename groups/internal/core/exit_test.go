@@ -78,7 +78,8 @@ func TestLateReportOfExit(t *testing.T) {
 	follower.eng.ProcessExited(c.now, back.eng.cfg.BootNonce)
 	c.advance(2 * time.Second)
 	for range 20 {
-		if c.advance(back.eng.cfg.Tick); follower.eng.exited[back.eng.cfg.BootNonce] || follower.eng.lead != back.eng.self {
+		c.advance(back.eng.cfg.Tick)
+		if follower.eng.exited[back.eng.cfg.BootNonce] || follower.eng.lead != back.eng.self {
 			t.Fatal("the member gives up on a leader that is running again")
 		}
 	}
