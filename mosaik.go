@@ -258,11 +258,11 @@ func (n *Network) StatusOf(ctx context.Context, peer PeerID) (status.Node, error
 }
 
 // Close leaves the network gracefully. First, functions, worker pools, Cursor.Run and the HTTP API stop accepting work.
-// Their running handlers can still use the network, and are canceled after 7.5 s. If a function, job or batch is still running
-// two seconds later, Close releases none of the node's locks, which then expire as after a crash.
+// Their running handlers can still use the network, and are canceled at the shutdown limit of 7.5 s. If a function, job or
+// batch is still running two seconds later, Close releases none of the node's locks, which then expire as after a crash.
 //
-// Then groups transfer leadership, leave, and wait for up to 7.5 s for a function of Lead. Streams are closed, a signed departure is
-// announced, and the connections are closed. Afterwards, operations on the node's handles fail.
+// Then groups transfer leadership, leave, and wait for a function of Lead for up to the same limit. Streams are closed, a signed
+// departure is announced, and the connections are closed. Afterwards, operations on the node's handles fail.
 //
 // Close usually takes at most about ten seconds. It takes a few seconds longer for each component that the program's code
 // blocks, and can take much longer while it transfers the last copy of a group's state or items that were published over HTTP.

@@ -49,7 +49,8 @@ var ErrPoolStopped = fault.ErrPoolStopped
 // released immediately and the attempt does not count. RunPool returns nil once all handlers have returned and their
 // results have been sent. After the grace period, it waits for a response only until 1 s after the handler has returned.
 //
-// Closing the network also drains the pool, but cancels the handlers after 7.5 s with the cause [ErrLost].
+// Closing the network also drains the pool, but cancels the handlers with the cause [ErrLost] at the shutdown limit; see
+// [mosaik.Network.Close].
 //
 // RunPool waits while the queue is offline, and keeps trying to send each result until its lease or the grace period
 // expires. It returns an error if the configuration is invalid, if the queue cannot become managed, or if the handle is

@@ -33,8 +33,9 @@ func (election) Restore(io.Reader) error               { return nil }
 // goes offline, and work must then return. If work returns nil, it is called again at the next leadership. It runs in
 // the caller's goroutine.
 //
-// After a transfer, Close or Leave, the next leader starts work once the previous call has returned. It waits for up to 7.5 s, and
-// so do Close and Leave, unless work calls them in its own goroutine. Commands do not wait.
+// After a transfer, Close or Leave, the next leader starts work once the previous call has returned. It waits for up to the
+// shutdown limit of [mosaik.Network.Close], and so do Close and Leave, unless work calls them in its own goroutine. Commands
+// do not wait.
 //
 // Work may pass its own context to [Group.LeadershipTransfer] and [Group.Leave]; the end of the leadership does not cancel these calls.
 //
