@@ -6,6 +6,17 @@
 // only hints: a node dials a limited number of addresses, and each peer must prove that it belongs to the network.
 //
 // [Source] is the discovery source for a node. [Inspect] returns the DHT's content for diagnostics.
+//
+// # Schedule
+//
+//   - A node without peers searches one second after its start, and then every 3 to 15 s. It redials a listed address
+//     with a backoff of 2 to 13 s, until it finds a peer.
+//   - A node with peers searches at intervals that grow from 5 s to about 10 minutes, and that reset when a peer is lost.
+//   - A node announces itself about every 10 minutes, or within 15 s after a failure or an address change.
+//   - While it is offline, it retries about every 10 s, and its status reports the cause.
+//
+// Connected nodes that have found no peer through the DHT keep searching, together about every 10 s. In larger networks,
+// about 16 random nodes search and announce for all.
 package dht
 
 import (

@@ -2,7 +2,17 @@
 // Gateway Device protocol. It sends requests to the host's default gateway and to the SSDP multicast group of the local
 // network.
 //
-// It does not check that a mapped port is reachable from the internet. Package nat does that with dial-backs.
+// It does not check that a mapped port is reachable from the internet. Package nat does that with dial-backs. It publishes
+// the router's external address if that is public, and only confirmed addresses after a dial-back from the internet.
+//
+// # Renewals and retries
+//
+//   - A mapping with a limited lifetime is renewed after half of it, and at least every 5 minutes.
+//   - If another host has the external port, the mapping uses another one.
+//   - If the router has several WAN services, a connected service is preferred.
+//   - A check every 15 s detects a router that has restarted or changed its address. During an outage, requests are
+//     retried with a backoff of up to 25 s.
+//   - If no router responds, the backoff grows from 5 s to about 5 minutes.
 package portmap
 
 import (
