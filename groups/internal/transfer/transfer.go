@@ -6,6 +6,20 @@
 //   - [CatchUp] detects that a lagging member cannot obtain the state.
 //
 // Package snap defines the format and plans a fetch. Package core decides when to take or fetch a snapshot.
+//
+// # Parts
+//
+// The engine learns that a snapshot is written or fetched only after its parts are synced, so it neither compacts the log
+// nor promotes a member before then. A fetch has three steps:
+//
+//  1. It gets the manifest.
+//  2. It gets the missing parts, highest key first and four at a time. A member serves any part that it has, whichever
+//     snapshot names it.
+//  3. It gets the chunks and restores the state machine.
+//
+// Under load, the other members replace the snapshot before a long fetch finishes. The fetch keeps its parts, and the next
+// one starts without backoff and lacks only the newer parts. The member counts as stuck only if successive fetches do not
+// lack fewer bytes.
 package transfer
 
 import (

@@ -7,6 +7,19 @@
 //
 // The package does not dial peers itself. The transport provides connections through [Host] and [Conn], and addresses
 // cross that interface as multiaddr strings.
+//
+// # Dials and retries
+//
+// A dial gives the direct addresses of a peer a head start of 0.5 s over its relays. Up to 32 dials to one peer run
+// concurrently, so addresses that do not respond delay neither the other addresses nor the relays. The heartbeats of an
+// idle relayed connection carry its acknowledgments, and replace most heartbeats between its ends and the relay.
+//
+// No event reports that a blocked path works again, so a node retries after these delays:
+//
+//   - up to 6 s for its last three relays, if it has lost all relays;
+//   - up to 5 s for the seed addresses that have responded before, if it has lost all neighbors;
+//   - 35 s for a relayed peer whose direct path broke, for a day if a service uses the peer and otherwise for 10 minutes;
+//   - about 10 minutes for any other relayed peer, after four attempts in the first minute.
 package nat
 
 import (
