@@ -15,6 +15,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 	"github.com/mosaik-go/mosaik/internal/base/input"
+	"github.com/mosaik-go/mosaik/internal/base/platform"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -58,8 +59,13 @@ func WithKeyFile(path string) Option {
 }
 
 func readKey(path string) (ed25519.PrivateKey, error) {
-	text, err := input.ReadFile(path, maxKeyFileSize)
-	for deadline := time.Now().Add(time.Second); err == nil && len(text) == 0 && time.Now().Before(deadline); text, err = input.ReadFile(path, maxKeyFileSize) {
+	var text []byte
+	read := func() (err error) {
+		text, err = input.ReadFile(path, maxKeyFileSize)
+		return err
+	}
+	err := platform.RetryInUse(read) // On Windows, the file is in use while its creator removes the temporary name.
+	for deadline := time.Now().Add(time.Second); err == nil && len(text) == 0 && time.Now().Before(deadline); err = platform.RetryInUse(read) {
 		time.Sleep(10 * time.Millisecond) // another process may be about to write it
 	}
 	if err != nil {
