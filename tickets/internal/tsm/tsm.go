@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
+	"path"
 	"strings"
 	"sync"
 
@@ -59,10 +59,10 @@ func (d *Device) Probe() error {
 // Get returns a signed report that contains data, and the auxiliary data from the host. It verifies neither.
 func (d *Device) Get(data [64]byte) (out, aux []byte, err error) {
 	err = d.request(func(dir string) (err error) {
-		if err := d.Files.WriteFile(filepath.Join(dir, "inblob"), data[:]); err != nil {
+		if err := d.Files.WriteFile(path.Join(dir, "inblob"), data[:]); err != nil {
 			return err
 		}
-		out, err = d.Files.ReadFile(filepath.Join(dir, "outblob"))
+		out, err = d.Files.ReadFile(path.Join(dir, "outblob"))
 		if err == nil && len(out) == 0 { // Some kernels return no error.
 			err = fmt.Errorf("the %s is empty", d.Noun)
 		}
@@ -70,7 +70,7 @@ func (d *Device) Get(data [64]byte) (out, aux []byte, err error) {
 			return fmt.Errorf("%w: %s: %w", attest.ErrUnavailable, d.Remedy, err)
 		}
 		if d.Aux {
-			aux, err = d.Files.ReadFile(filepath.Join(dir, "auxblob"))
+			aux, err = d.Files.ReadFile(path.Join(dir, "auxblob"))
 		}
 		return err
 	})
@@ -81,7 +81,7 @@ func (d *Device) Get(data [64]byte) (out, aux []byte, err error) {
 func (d *Device) request(use func(dir string) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	dir := filepath.Join(ReportDir, "mosaik-"+rand.Text())
+	dir := path.Join(ReportDir, "mosaik-"+rand.Text())
 	err := d.Files.Mkdir(dir)
 	switch {
 	case errors.Is(err, fs.ErrPermission):
@@ -89,7 +89,7 @@ func (d *Device) request(use func(dir string) error) error {
 	case err != nil:
 		return fmt.Errorf("%w: the kernel does not support attestation: %w", attest.ErrUnavailable, err)
 	}
-	provider, err := d.Files.ReadFile(filepath.Join(dir, "provider"))
+	provider, err := d.Files.ReadFile(path.Join(dir, "provider"))
 	if name := strings.TrimSpace(string(provider)); err == nil && name != d.Provider {
 		err = fmt.Errorf("%w: this guest attests with %s, not with %s", attest.ErrUnavailable, name, d.Name)
 	}

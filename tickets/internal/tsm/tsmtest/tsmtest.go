@@ -4,7 +4,7 @@ package tsmtest
 import (
 	"bytes"
 	"io/fs"
-	"path/filepath"
+	"path"
 
 	"github.com/mosaik-go/mosaik/tickets/internal/tsm"
 )
@@ -20,26 +20,26 @@ type Kernel struct {
 	Requests map[string][]byte // maps each existing request directory to its inblob
 }
 
-func (k *Kernel) Mkdir(path string) error {
+func (k *Kernel) Mkdir(file string) error {
 	if k.MkdirErr != nil {
-		return &fs.PathError{Op: "mkdir", Path: path, Err: k.MkdirErr}
+		return &fs.PathError{Op: "mkdir", Path: file, Err: k.MkdirErr}
 	}
-	if filepath.Dir(path) != tsm.ReportDir || k.Requests[path] != nil {
+	if path.Dir(file) != tsm.ReportDir || k.Requests[file] != nil {
 		return fs.ErrExist
 	}
 	if k.Requests == nil {
 		k.Requests = make(map[string][]byte)
 	}
-	k.Requests[path] = []byte{}
+	k.Requests[file] = []byte{}
 	return nil
 }
 
-func (k *Kernel) ReadFile(path string) ([]byte, error) {
-	if text, ok := k.OtherFiles[path]; ok {
+func (k *Kernel) ReadFile(file string) ([]byte, error) {
+	if text, ok := k.OtherFiles[file]; ok {
 		return bytes.Clone(text), nil
 	}
-	data, ok := k.Requests[filepath.Dir(path)]
-	switch name := filepath.Base(path); {
+	data, ok := k.Requests[path.Dir(file)]
+	switch name := path.Base(file); {
 	case ok && name == "provider":
 		return []byte(k.Provider + "\n"), nil
 	case ok && name == "outblob" && k.Sign == nil:
@@ -52,18 +52,18 @@ func (k *Kernel) ReadFile(path string) ([]byte, error) {
 	return nil, fs.ErrNotExist
 }
 
-func (k *Kernel) WriteFile(path string, data []byte) error {
-	if _, ok := k.Requests[filepath.Dir(path)]; !ok || filepath.Base(path) != "inblob" {
+func (k *Kernel) WriteFile(file string, data []byte) error {
+	if _, ok := k.Requests[path.Dir(file)]; !ok || path.Base(file) != "inblob" {
 		return fs.ErrNotExist
 	}
-	k.Requests[filepath.Dir(path)] = bytes.Clone(data)
+	k.Requests[path.Dir(file)] = bytes.Clone(data)
 	return nil
 }
 
-func (k *Kernel) Remove(path string) error {
-	if _, ok := k.Requests[path]; !ok {
+func (k *Kernel) Remove(file string) error {
+	if _, ok := k.Requests[file]; !ok {
 		return fs.ErrNotExist
 	}
-	delete(k.Requests, path)
+	delete(k.Requests, file)
 	return nil
 }
