@@ -11,12 +11,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/dht"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/dhttest"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // startDHT starts a DHT of 20 nodes.
 func startDHT(t *testing.T) *dhttest.DHT {
 	t.Helper()
+	ostest.NeedLoopbackSources(t)
 	d, err := dhttest.New(20)
 	if err != nil {
 		t.Fatal(err)

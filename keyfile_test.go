@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 )
 
 // Nodes that create a key file concurrently all get the same identity. Invalid files are rejected.
@@ -37,7 +38,7 @@ func TestKeyFile(t *testing.T) {
 		}
 	}
 	info, err := os.Stat(path)
-	if err != nil || info.Mode().Perm() != 0o600 {
+	if err != nil || !ostest.HasMode(info, 0o600) {
 		t.Errorf("the file has mode %v, %v", info.Mode(), err)
 	}
 	others, _ := filepath.Glob(filepath.Join(filepath.Dir(path), ".*"))
@@ -87,7 +88,7 @@ func TestKeyFileSavesPeerAddresses(t *testing.T) {
 			t.Fatal(err)
 		}
 		file := path + ".peers-" + net.NetworkID().Short()
-		if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
+		if info, err := os.Stat(file); err != nil || !ostest.HasMode(info, 0o600) {
 			t.Errorf("%s: %v, %v", file, info, err)
 		}
 		if left, _ := filepath.Glob(path + "*"); len(left) != 3 {

@@ -15,7 +15,7 @@ func TestName(t *testing.T) {
 	t.Parallel()
 	a := openUnregistered(t, "names", mosaik.WithTags("matcher"))
 	b := openUnregistered(t, "names", mosaik.WithName("prices-2"), mosaik.WithBootstrap(a.Addr()))
-	if name := a.Discovery().Me().Name(); !strings.HasSuffix(name, "/"+filepath.Base(os.Args[0])) || strings.HasPrefix(name, "/") {
+	if name := a.Discovery().Me().Name(); !strings.HasSuffix(name, "/"+strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe")) || strings.HasPrefix(name, "/") {
 		t.Errorf("the default name is %q, want host and program", name)
 	}
 	waitFor(t, time.Minute, "the nodes discover each other", func() bool { return a.Discovery().Catalog().Len() == 1 && b.Discovery().Catalog().Len() == 1 })

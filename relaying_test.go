@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	inner "github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 )
 
 // relayingTransport gives only the transport the reach Internet, so that a node relays on loopback and does not use the
@@ -28,7 +29,7 @@ func TestWithoutRelaying(t *testing.T) {
 	nonRelay := openUnregistered(t, network, relayingTransport, mosaik.WithListen("127.0.0.1:0"), mosaik.WithoutRelaying())
 	relay := openUnregistered(t, network, relayingTransport, mosaik.WithListen("127.0.0.1:0"))
 	// This node's packets come from 127.0.0.1, where it does not listen.
-	hidden := openUnregistered(t, network, relayingTransport, mosaik.WithListen("/ip4/127.0.0.2/tcp/0"))
+	hidden := openUnregistered(t, network, relayingTransport, mosaik.WithListen(ostest.OtherLoopback()+"/tcp/0"))
 	reachability := func(n *mosaik.Network) transport.Reachability { return inner.Of(n).Host.Reachability() }
 	dial := func(n *mosaik.Network) {
 		t.Helper()

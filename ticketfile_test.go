@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -55,7 +56,7 @@ func TestTicketFile(t *testing.T) {
 			t.Helper()
 			waitFor(t, 20*time.Second, "the status reports "+what, func() bool { return strings.Contains(strings.Join(holder.Status().Notes, "\n"), what) })
 		}
-		waitForNote("no such file")
+		waitForNote(syscall.ENOENT.Error())
 		write(other.ID(), time.Hour, "")
 		waitForNote("bound to another peer")
 

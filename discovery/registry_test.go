@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
@@ -71,6 +72,7 @@ func TestNodesFindEachOtherThroughTheRegistry(t *testing.T) {
 
 // An unusable registry directory is reported, and the node works without it.
 func TestUnusableRegistryIsReported(t *testing.T) {
+	ostest.NeedModes(t)
 	t.Parallel()
 	w := newSimNetwork(t)
 	dir := registryDir(t)

@@ -44,8 +44,8 @@ func runChildMember(name string) error {
 // Two in-memory members run as processes on one host. When one is killed, the other detects the exit and continues with
 // all acknowledged commands. Only the long tier, which has an idle host, limits how long that takes.
 func TestOneOfTwoProcessesIsKilled(t *testing.T) {
-	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" {
-		t.Skip("process exit is detected only on Linux and macOS")
+	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" && runtime.GOOS != "windows" {
+		t.Skip("process exit is detected only on Linux, macOS and Windows")
 	}
 	t.Parallel()
 	for _, c := range []struct {

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/dht/krpc"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/dhttest"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -61,6 +62,7 @@ func followNoProducer(s *site) {
 }
 
 func followDHTNotAnnounced(s *site) {
+	ostest.NeedLoopbackSources(s.T)
 	d, err := dhttest.New(0)
 	s.check(nil, err)
 	s.Cleanup(d.Close)

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/dht"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/dhttest"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
@@ -37,6 +38,7 @@ func runDHT(t *testing.T, d *dhttest.DHT, args ...string) (string, error) {
 func TestDHTListsAnnouncements(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes many seconds")
 	t.Parallel()
+	ostest.NeedLoopbackSources(t)
 	d, err := dhttest.New(12)
 	if err != nil {
 		t.Fatal(err)

@@ -111,6 +111,8 @@ func TestEveryNetworkCommandReadsTicket(t *testing.T) {
 				args = append(args, "oldest")
 			case operand == "TOKEN":
 				args = append(args, "123e4567-e89b-42d3-a456-426614174000")
+			case operand == "NAME" || operand == "NETWORK": // The path of the test binary can be too long for a name.
+				args = append(args, "orders")
 			default:
 				args = append(args, os.Args[0]) // valid as a name and as a program
 			}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -140,10 +141,11 @@ func TestStoreBackupRestoreDelete(t *testing.T) {
 	fails("truncated", "check", file)
 	fails("truncated", "restore", second, file)
 	must("holds no groups", "list", second)
-	fails("no such file", "list", filepath.Join(second, "none"))
+	fails(syscall.ENOENT.Error(), "list", filepath.Join(second, "none"))
 	third := filepath.Join(t.TempDir(), "new", "store")
 	fails("truncated", "restore", third, file)
-	fails("is a directory", "restore", third, filepath.Dir(file))
+	_, isDirectory := os.ReadFile(filepath.Dir(file)) // The text depends on the system.
+	fails(errors.Unwrap(isDirectory).Error(), "restore", third, filepath.Dir(file))
 	if _, err := os.Stat(filepath.Dir(third)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("restoring a corrupt backup created a directory: %v", err)
 	}

@@ -227,7 +227,7 @@ func TestPagesAreReachable(t *testing.T) {
 			continue
 		}
 		reached[page] = true
-		for _, target := range links(page, readFile(t, strings.TrimPrefix(page, root+"/"))) {
+		for _, target := range links(page, readFile(t, strings.TrimPrefix(filepath.ToSlash(page), root+"/"))) {
 			file, _, _ := strings.Cut(target, "#")
 			next = append(next, file)
 		}

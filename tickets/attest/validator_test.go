@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -234,7 +235,7 @@ func TestRequireRejectsInvalidOptions(t *testing.T) {
 		"use AllowAnyACPI":         {attest.Accept(noACPI)},
 		"Accept: no profile":       {attest.Accept()},
 		"registers is empty":       {attest.Accept(attest.Profile{Name: "x", Kind: "fake"})},
-		"no such file":             {attest.Profiles("/nonexistent")},
+		syscall.ENOENT.Error():     {attest.Profiles("/nonexistent")},
 		"one path":                 {attest.Profiles("a"), attest.Profiles("b")},
 		"an id is missing":         {expected, attest.Machines()},
 		"MaxAge: 0s":               {expected, attest.MaxAge(0)},

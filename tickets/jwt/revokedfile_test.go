@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -40,7 +41,7 @@ func TestRevokedFileUnreadable(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "EdDSA")
 	path := filepath.Join(t.TempDir(), "revoked")
-	if _, err := NewValidator(Keys(k), RevokedFile(path)); err == nil || !strings.Contains(err.Error(), "no such file") {
+	if _, err := NewValidator(Keys(k), RevokedFile(path)); err == nil || !strings.Contains(err.Error(), syscall.ENOENT.Error()) {
 		t.Errorf("a missing file: %v", err)
 	}
 	write := func(text string) {

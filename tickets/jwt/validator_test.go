@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 	"unicode"
@@ -290,7 +291,7 @@ func TestKeyFileRotation(t *testing.T) {
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	step(byNext, byOld, "no such file")
+	step(byNext, byOld, syscall.ENOENT.Error())
 	replaceKeys(t, path, old)
 	step(byOld, byNext, "the keys are for ES256")
 	if v.Signature() != signature {

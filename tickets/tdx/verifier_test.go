@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -266,7 +267,7 @@ func TestInvalidOptions(t *testing.T) {
 	for reason, opts := range map[string][]Option{
 		"cannot check firmware versions": nil,
 		"contradict":                     {ChainOnly(), Collateral("x")},
-		"no such file":                   {Collateral("/nonexistent")},
+		syscall.ENOENT.Error():           {Collateral("/nonexistent")},
 		"one path":                       {Collateral("")},
 		`"Revoked" is not a level`:       {ChainOnly(), AllowLevel("Revoked")},
 		`"new" is not a level`:           {ChainOnly(), AllowLevel("new")},

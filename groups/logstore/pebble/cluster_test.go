@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -394,7 +394,7 @@ func TestDiskFullStopsTheGroup(t *testing.T) {
 		return
 	}
 	mem := vfs.NewMem()
-	f := &faults{err: syscall.ENOSPC, match: func(op errorfs.Op) bool {
+	f := &faults{err: ostest.ErrNoSpace, match: func(op errorfs.Op) bool {
 		return op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, ".log")
 	}}
 	cl := newCluster(t, 2)
@@ -414,7 +414,7 @@ func TestDiskFullStopsTheGroup(t *testing.T) {
 	defer cancel()
 	_, err := cl.groups[2].Execute(ctx, "two")
 	cl.net.WaitFor("the group to fail", func() bool { return cl.groups[2].Status().Failed != nil })
-	if st := cl.groups[2].Status(); !errors.Is(st.Failed, syscall.ENOSPC) || !strings.Contains(st.String(), "no space left") {
+	if st := cl.groups[2].Status(); !errors.Is(st.Failed, ostest.ErrNoSpace) || !strings.Contains(st.String(), ostest.ErrNoSpace.Error()) {
 		t.Errorf("status: %v", st)
 	}
 	cl.write(0, "three")
@@ -435,7 +435,7 @@ func TestDiskFullStopsTheGroup(t *testing.T) {
 		t.Errorf("the others have %q, and the call returned: %v", want, err)
 	}
 	cl.checkLines(want, 1)
-	if err := full.Close(); !errors.Is(err, syscall.ENOSPC) {
+	if err := full.Close(); !errors.Is(err, ostest.ErrNoSpace) {
 		t.Errorf("close: %v", err)
 	}
 	f.on.Store(false)

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -155,7 +156,7 @@ func TestDamagedEntryFile(t *testing.T) {
 		"truncated": func(path string, b []byte) error { return os.WriteFile(path, b[:len(b)-1], 0o600) },
 		"changed":   func(path string, b []byte) error { b[0] ^= 1; return os.WriteFile(path, b, 0o600) },
 	} {
-		dir := t.TempDir()
+		dir := filepath.Join(os.Getenv(scratchEnv), name)
 		s := open(t, dir, smallEntryFiles, pebble.WithTail(1))
 		l, n := openLog(t, s, group)
 		put(t, l, n, logstore.Batch{Entries: entries(1, 9, 1, large)})
@@ -172,7 +173,12 @@ func TestDamagedEntryFile(t *testing.T) {
 		_, err := l.Entries(1, 10, math.MaxUint64)
 		check("reading", err)
 		check("closing", s.Close())
-		if s, err = pebble.Open(dir); err == nil {
+		if runtime.GOOS == "windows" { // The failed store's open files prevent a restart within this process.
+			s, err = pebble.Open("store", pebble.WithFS(copyToMemory(t, dir)))
+		} else {
+			s, err = pebble.Open(dir)
+		}
+		if err == nil {
 			_, err = s.Open(group, func(uint64, error) {})
 			closeAll(t, s)
 		}

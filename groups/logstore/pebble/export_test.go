@@ -10,6 +10,9 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
+// ErrLockHeld is the system's error for a lock that another process holds.
+const ErrLockHeld = errLockHeld
+
 // WithFS replaces the file system.
 func WithFS(fs vfs.FS) Option { return func(c *config) { c.fs = fs } }
 

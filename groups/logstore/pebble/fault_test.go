@@ -21,6 +21,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
@@ -173,7 +174,12 @@ func killedStore(t testing.TB, w *workload, batches int) string {
 	for range batches {
 		put(t, l, n, w.batch())
 	}
-	if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
+	// Windows denies access to the lock file of an open store. The file is empty.
+	notLock := vfs.CloneSkip(func(path string) bool { return filepath.Base(path) == "LOCK" })
+	if ok, err := vfs.Clone(vfs.Default, vfs.Default, dir, copied, notLock); !ok || err != nil {
+		t.Fatal(ok, err)
+	}
+	if err := os.WriteFile(filepath.Join(copied, "LOCK"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	closeAll(t, l, s)
@@ -285,11 +291,11 @@ func TestDiskFault(t *testing.T) {
 		err   error
 		match func(errorfs.Op) bool
 	}{
-		{"no space for the log", syscall.ENOSPC, file(".log", errorfs.OpFileWrite)},
+		{"no space for the log", ostest.ErrNoSpace, file(".log", errorfs.OpFileWrite)},
 		{"the log cannot be synced", syscall.EIO, file(".log", errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo)},
-		{"no space for tables", syscall.ENOSPC, file(".sst", errorfs.OpCreate, errorfs.OpFileWrite)},
-		{"no space for a new log", syscall.ENOSPC, file(".log", errorfs.OpCreate, errorfs.OpReuseForWrite)},
-		{"no space for an entry file", syscall.ENOSPC, file("entries", errorfs.OpCreate, errorfs.OpFileWriteAt)},
+		{"no space for tables", ostest.ErrNoSpace, file(".sst", errorfs.OpCreate, errorfs.OpFileWrite)},
+		{"no space for a new log", ostest.ErrNoSpace, file(".log", errorfs.OpCreate, errorfs.OpReuseForWrite)},
+		{"no space for an entry file", ostest.ErrNoSpace, file("entries", errorfs.OpCreate, errorfs.OpFileWriteAt)},
 		{"an entry file cannot be synced", syscall.EIO, file("entries", errorfs.OpFileSync, errorfs.OpFileSyncData)},
 		{"the manifest cannot be written", syscall.EIO, file("MANIFEST", errorfs.OpFileWrite, errorfs.OpFileSync)},
 	} {
@@ -388,14 +394,14 @@ func TestOpenOnFullDisk(t *testing.T) {
 				left := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
 				closeAll(t, l, s)
 
-				f := &faults{err: syscall.ENOSPC, match: func(op errorfs.Op) bool {
+				f := &faults{err: ostest.ErrNoSpace, match: func(op errorfs.Op) bool {
 					grows := op.Kind == errorfs.OpCreate || op.Kind == errorfs.OpFileWrite || op.Kind == errorfs.OpFilePreallocate
 					return grows && strings.Contains(op.Path, match)
 				}}
 				f.after.Store(int64(after))
 				f.on.Store(true)
 				s, err := pebble.Open("store", pebble.WithFS(errorfs.Wrap(left, f)))
-				if !f.injected.Load() && err != nil || err != nil && !errors.Is(err, syscall.ENOSPC) {
+				if !f.injected.Load() && err != nil || err != nil && !errors.Is(err, ostest.ErrNoSpace) {
 					t.Fatalf("%d operations succeed: %v", after, err)
 				}
 				if err == nil { // Open needed fewer operations, or tolerated the failure.
@@ -419,9 +425,9 @@ func TestOpenFails(t *testing.T) {
 	t.Parallel()
 	mem := vfs.NewMem()
 	for _, kind := range []errorfs.OpKind{errorfs.OpMkdirAll, errorfs.OpCreate, errorfs.OpFileWrite, errorfs.OpFileSync} {
-		f := &faults{err: syscall.ENOSPC, match: func(op errorfs.Op) bool { return op.Kind == kind }}
+		f := &faults{err: ostest.ErrNoSpace, match: func(op errorfs.Op) bool { return op.Kind == kind }}
 		f.on.Store(true)
-		if _, err := pebble.Open("store", pebble.WithFS(errorfs.Wrap(mem, f))); !errors.Is(err, syscall.ENOSPC) {
+		if _, err := pebble.Open("store", pebble.WithFS(errorfs.Wrap(mem, f))); !errors.Is(err, ostest.ErrNoSpace) {
 			t.Errorf("operation %d fails: %v", kind, err)
 		}
 	}
@@ -468,6 +474,15 @@ func TestImages(t *testing.T) {
 		t.Fatal(err)
 	}
 	half.Write([]byte("half"))
+	// A killed process leaves this file behind, but closed. Windows cannot remove it while it is open.
+	unfinished, _ := filepath.Glob(filepath.Join(dir, "images", "*", "*.new"))
+	if len(unfinished) != 1 {
+		t.Fatalf("temporary files: %v", unfinished)
+	}
+	half.Abort()
+	if err := os.WriteFile(unfinished[0], []byte("half"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	aborted, err := images.Create(78)
 	if err != nil {
 		t.Fatal(err)

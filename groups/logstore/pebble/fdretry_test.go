@@ -107,7 +107,7 @@ type heldFS struct {
 
 func (f heldFS) Lock(name string) (io.Closer, error) {
 	if time.Now().Before(f.until) {
-		return nil, syscall.EAGAIN
+		return nil, pebble.ErrLockHeld
 	}
 	return f.FS.Lock(name)
 }

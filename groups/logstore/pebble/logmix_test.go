@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -22,6 +21,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/internal/testutil/logcheck"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -59,7 +59,7 @@ func background(f func(context.Context)) (stop func()) {
 // boot opens the log on a running node and starts its workload.
 func (m *logMix) boot(index int, disk *vfs.MemFS) *logHost {
 	h := &logHost{index: index, disk: disk, full: &faults{
-		err:   &os.PathError{Op: "write", Path: "disk", Err: syscall.ENOSPC},
+		err:   &os.PathError{Op: "write", Path: "disk", Err: ostest.ErrNoSpace},
 		match: func(op errorfs.Op) bool { return op.Kind == errorfs.OpFileWrite || op.Kind == errorfs.OpFileWriteAt },
 	}}
 	h.store = open(m.t, "store", pebble.WithFS(errorfs.Wrap(disk, h.full)))

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
@@ -127,14 +127,14 @@ func writesPart(op errorfs.Op) bool {
 func TestDiskFullForPart(t *testing.T) {
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
-		f := &faults{err: syscall.ENOSPC, match: writesPart}
+		f := &faults{err: ostest.ErrNoSpace, match: writesPart}
 		cl := newArchiveCluster(t, vtime.Net(t, 0), 1, keepAll)
 		cl.add(errorfs.Wrap(vfs.NewMem(), f))
 		cl.write(0, 8)
 		cl.waitFiles(0, 8, 8)
 		f.on.Store(true)
 		cl.write(0, 1)
-		cl.net.WaitFor("the group to fail", func() bool { return errors.Is(cl.groups[0].Status().Failed, syscall.ENOSPC) })
+		cl.net.WaitFor("the group to fail", func() bool { return errors.Is(cl.groups[0].Status().Failed, ostest.ErrNoSpace) })
 		cl.stop(0)
 		f.on.Store(false)
 		cl.restart(0)

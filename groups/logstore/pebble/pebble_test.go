@@ -24,6 +24,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
@@ -371,9 +372,7 @@ func TestLockHoldsUnderEveryPath(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(filepath.Dir(dir))
 	link := filepath.Join(t.TempDir(), "link")
-	if err := os.Symlink(dir, link); err != nil {
-		t.Fatal(err)
-	}
+	ostest.Symlink(t, dir, link)
 	s := open(t, dir)
 	for _, name := range []string{link, filepath.Base(dir)} {
 		if again, err := pebble.Open(name); !errors.Is(err, logstore.ErrLocked) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 )
 
 // readTree returns the contents of all files below a directory, by path.
@@ -58,7 +59,7 @@ func TestReadOnly(t *testing.T) {
 
 	full := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpLock {
-			return syscall.ENOSPC
+			return ostest.ErrNoSpace
 		}
 		return nil
 	}))

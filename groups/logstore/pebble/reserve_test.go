@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -66,7 +67,7 @@ func TestOpenWaitsForSpace(t *testing.T) {
 	closeAll(t, l, s)
 	// openFull opens the store on a full disk, and calls react at the second attempt to write.
 	openFull := func(ctx context.Context, react func(*faults)) (logstore.Store, error) {
-		f := &faults{err: syscall.ENOSPC}
+		f := &faults{err: ostest.ErrNoSpace}
 		f.match = func(op errorfs.Op) bool {
 			if op.Kind == errorfs.OpFileWrite && f.injected.Load() {
 				react(f)
@@ -78,7 +79,7 @@ func TestOpenWaitsForSpace(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	if _, err := openFull(ctx, func(*faults) { cancel() }); !errors.Is(err, syscall.ENOSPC) {
+	if _, err := openFull(ctx, func(*faults) { cancel() }); !errors.Is(err, ostest.ErrNoSpace) {
 		t.Fatalf("a canceled Open returned %v", err)
 	}
 	if _, err := pebble.Open("store", pebble.WithFS(mem), pebble.WaitForSpace(ctx)); !errors.Is(err, context.Canceled) {

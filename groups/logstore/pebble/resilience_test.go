@@ -17,6 +17,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 )
 
 // opFault fails one kind of operation, either every time or every other time.
@@ -40,7 +41,7 @@ func (*opFault) String() string { return "opFault" }
 func TestHarmlessErrors(t *testing.T) {
 	t.Parallel()
 	for name, f := range map[string]*opFault{
-		"ENOSPC in preallocation":   {kind: errorfs.OpFilePreallocate, err: syscall.ENOSPC},
+		"ENOSPC in preallocation":   {kind: errorfs.OpFilePreallocate, err: ostest.ErrNoSpace},
 		"EINTR in preallocation":    {kind: errorfs.OpFilePreallocate, err: syscall.EINTR},
 		"EINTR in disk usage query": {kind: errorfs.OpGetDiskUsage, err: syscall.EINTR},
 		"EINTR in sync":             {kind: errorfs.OpFileSyncData, err: syscall.EINTR, alternate: true},

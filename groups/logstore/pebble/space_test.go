@@ -2,7 +2,6 @@ package pebble_test
 
 import (
 	"errors"
-	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 )
 
 // A store that is waiting for space can be closed, and then has all acknowledged entries.
@@ -21,7 +21,7 @@ func TestCloseWhileWaitingForSpace(t *testing.T) {
 	}
 	mem := vfs.NewMem()
 	mem.TestingSetDiskUsage(vfs.DiskUsage{TotalBytes: 1 << 30})
-	f := &faults{err: syscall.ENOSPC, match: func(op errorfs.Op) bool { return op.Kind == errorfs.OpFileWrite }}
+	f := &faults{err: ostest.ErrNoSpace, match: func(op errorfs.Op) bool { return op.Kind == errorfs.OpFileWrite }}
 	s := open(t, "store", pebble.WithFS(errorfs.Wrap(mem, f)))
 	l, n := openLog(t, s, group)
 	put(t, l, n, logstore.Batch{Entries: entries(1, 4, 1, "acknowledged")})
@@ -36,7 +36,7 @@ func TestCloseWhileWaitingForSpace(t *testing.T) {
 	if _, err := s.Open(group, nil); !errors.Is(err, logstore.ErrOpen) {
 		t.Errorf("opening a log with queued writes returned %v", err)
 	}
-	if err := s.Close(); !errors.Is(err, syscall.ENOSPC) {
+	if err := s.Close(); !errors.Is(err, ostest.ErrNoSpace) {
 		t.Errorf("closing the store returned %v", err)
 	}
 	s = open(t, "store", pebble.WithFS(mem))

@@ -22,6 +22,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
@@ -305,7 +306,7 @@ type refusingLog struct{ logstore.Log }
 
 func (l refusingLog) Submit(b logstore.Batch) (uint64, bool, error) {
 	if b.Begin != nil {
-		return 0, false, syscall.ENOSPC
+		return 0, false, ostest.ErrNoSpace
 	}
 	return l.Log.Submit(b)
 }

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/ulikunitz/xz"
@@ -197,7 +198,7 @@ func TestBuildRejectsInvalidInput(t *testing.T) {
 		},
 		"the package has no boot/vmlinuz-": func(s *Spec) { s.Kernel = s.Firmware },
 		"the package has no usr/share":     func(s *Spec) { s.Firmware = s.Kernel },
-		"no such file":                     func(s *Spec) { s.Kernel = "none.deb" },
+		syscall.ENOENT.Error():             func(s *Spec) { s.Kernel = "none.deb" },
 		"is invalid or already in use":     func(s *Spec) { s.Files = map[string][]byte{"../init": nil} },
 	} {
 		s := testSpec(t)

@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/dht/krpc"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/testutil/dhttest"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
@@ -177,6 +178,7 @@ func TestReservedRouter(t *testing.T) {
 
 // The self-test of Inspect works in a DHT that does not support BEP 44.
 func TestInspectWithoutBEP44(t *testing.T) {
+	ostest.NeedLoopbackSources(t)
 	t.Parallel()
 	d := new(dhttest.DHT)
 	t.Cleanup(d.Close)

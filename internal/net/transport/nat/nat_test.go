@@ -18,6 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/transport/nat/portmap"
 	"github.com/mosaik-go/mosaik/internal/net/transport/p2p"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
@@ -48,7 +49,7 @@ func newHost(t *testing.T, network id.ID, options ...func(*transport.Config)) te
 }
 
 // behindNAT makes dial-backs fail: the host listens on a loopback address other than the source address of its packets.
-func behindNAT(c *transport.Config) { c.Listen = []string{"/ip4/127.0.0.2/tcp/0"} }
+func behindNAT(c *transport.Config) { c.Listen = []string{ostest.OtherLoopback() + "/tcp/0"} }
 
 // withoutManager gives a host reach Host, so that it has no manager.
 func withoutManager(c *transport.Config) { c.Reach = transport.ReachHost }

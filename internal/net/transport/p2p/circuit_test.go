@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/net/transport/nat"
 	"github.com/mosaik-go/mosaik/internal/net/transport/nat/relay"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
@@ -20,7 +21,7 @@ func reachInternet(c *transport.Config) { c.Reach = transport.ReachInternet }
 // behindNAT makes dial-backs fail: the host listens on a loopback address other than the source address of its packets.
 func behindNAT(c *transport.Config) {
 	reachInternet(c)
-	c.Listen = []string{"/ip4/127.0.0.2/tcp/0"}
+	c.Listen = []string{ostest.OtherLoopback() + "/tcp/0"}
 }
 
 // waitForRelays waits until the host has the given number of relays, and returns its circuit addresses.

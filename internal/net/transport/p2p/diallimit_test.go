@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 )
 
 // listenSilently opens TCP and UDP sockets that never respond, like the private addresses of another site, and returns
@@ -81,6 +82,7 @@ func TestSilentAddrsDoNotDelayDirectAddr(t *testing.T) {
 
 // A dial succeeds if more addresses respond than the peer accepts connections from one host.
 func TestDialManyWorkingAddrs(t *testing.T) {
+	ostest.NeedLoopbackRange(t)
 	t.Parallel()
 	network := id.Random()
 	to := openHost(t, network, "", func(c *transport.Config) {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -83,8 +84,12 @@ func TestDialFailureMessage(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
 	h, other := openHost(t, network, ""), openHost(t, network, "")
+	refused := "connection refused"
+	if runtime.GOOS == "windows" {
+		refused = " refused" // Windows and Wine have different texts.
+	}
 	for want, addrs := range map[string][]string{
-		"connection refused": {"/ip4/127.0.0.1/tcp/1"}, // No other test gets this port.
+		refused: {"/ip4/127.0.0.1/tcp/1"}, // No other test gets this port.
 		"peer " + other.ID().Short() + " responds at 127.0.0.1:": other.Addr().Addrs,
 	} {
 		// Use a new key for each case, because a host remembers a peer's addresses.

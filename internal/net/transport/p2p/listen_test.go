@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 )
 
 func TestListenAddrs(t *testing.T) {
@@ -168,7 +169,7 @@ func TestPortInUse(t *testing.T) {
 		if err == nil {
 			h.Close()
 			t.Errorf("a second host listens on %s", addr)
-		} else if !strings.Contains(err.Error(), addr) || !strings.Contains(err.Error(), "in use") {
+		} else if !strings.Contains(err.Error(), addr) || !strings.Contains(err.Error(), ostest.ErrAddrInUse.Error()) {
 			t.Errorf("the error does not report that %s is in use: %v", addr, err)
 		}
 	}

@@ -12,16 +12,18 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 )
 
 // newUDPRouter forwards the datagrams of one client to a host. Their source is 127.0.0.3, or 127.0.0.4 after renumber.
 func newUDPRouter(t *testing.T, to *host) (addr id.PeerAddr, renumber func()) {
+	ostest.NeedLoopbackSources(t)
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	listen := func(ip string) net.PacketConn {
 		s, err := net.ListenPacket("udp", ip+":0")
 		if err != nil {
-			t.Skipf("no loopback address %s: %v", ip, err)
+			t.Fatal(err)
 		}
 		t.Cleanup(func() { s.Close() })
 		return s

@@ -3,6 +3,7 @@ package p2p
 import (
 	"errors"
 	"net"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -21,6 +22,10 @@ const fastFailure = dialTimeoutLocal - 500*time.Millisecond
 func TestDialToClosedPortFailsFast(t *testing.T) {
 	t.Parallel()
 	for _, listen := range []string{"", overTCP, overQUIC} {
+		if runtime.GOOS == "windows" && listen != overTCP {
+			t.Logf("skipping the listen address %q: on Windows, Go does not report a closed UDP port", listen)
+			continue
+		}
 		network := id.Random()
 		from, closed := openHost(t, network, listen), openHost(t, network, listen)
 		addr := closed.Addr()
