@@ -31,7 +31,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, race, sim, e2e, faults, workers, clients, upgrade, beside, hostile, reach, wan, fuzz, qemu, 32bit, windows, macos, bench]
+        part: [tests, race, sim, e2e, faults, workers, clients, upgrade, beside, hostile, reach, wan, fuzz, qemu, arm, 32bit, windows, wine, winetest, macos, maclike, bench]
     container:
       image: golang:1.26-bookworm
       options: --privileged
