@@ -1,6 +1,8 @@
 // Package claiming schedules the claims of jobs, for queues and for the worker groups of logs. A [Queue] batches the calls that
 // wait on one handle, and runs the claim loop. [Held] tracks the jobs that a handle has claimed. [Offers] distributes ready jobs
 // among the clients of a member. A [Source] executes the commands that claim jobs.
+//
+// Its tests are in package collections.
 package claiming
 
 import (

@@ -1,6 +1,8 @@
 // Package coding converts between the Go types of a handle and the bytes that replicas store. [Types] encodes and decodes keys and
 // values, which it receives as pointers, and adapts to the collection's schema. [PairOf] and [EntryBufferOf] are the only parts that
 // are instantiated for each pair of types.
+//
+// Its tests are in package collections and in collections/internal/versionstest.
 package coding
 
 import (

@@ -4,6 +4,8 @@
 //
 // No type of this package refers to the state of a replica, because each package that can reach that state compiles its B-trees
 // again.
+//
+// Its tests are in package collections.
 package engine
 
 import (

@@ -1,4 +1,6 @@
 // Package ephemeral implements the owner's side of the ephemeral entries of a map, on any backend.
+//
+// Its tests are in package collections.
 package ephemeral
 
 import (

@@ -1,5 +1,7 @@
 // Package eventlog implements logs on any backend: appends, reads, retention, cursors and worker groups. [Handle], [Cursor] and
 // [Workers] are its interfaces to the typed handles.
+//
+// Its tests are in package collections.
 package eventlog
 
 import (

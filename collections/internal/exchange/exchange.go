@@ -1,5 +1,7 @@
 // Package exchange defines the protocol between a handle and the member that serves it. Each [Exchange] holds a request and its
 // response. A client encodes it for a member on another node, and a replica on the same node serves it in place.
+//
+// Its tests are in package collections.
 package exchange
 
 import (

@@ -1,5 +1,7 @@
 // Package fault holds the errors that the packages of collections share, and the functions that classify them. Each error of a
 // write says whether the write was not applied or has an unknown outcome.
+//
+// Its tests are in package collections.
 package fault
 
 import (

@@ -1,5 +1,7 @@
 // Package jobqueue runs the jobs of queues and worker groups on any backend. A [Claimer] claims jobs, renews their leases, runs their
 // handlers in pools, and settles them. [Queue], [Job] and [Leaser] are its interfaces to the typed handles.
+//
+// Its tests are in package collections.
 package jobqueue
 
 import (

@@ -1,5 +1,7 @@
 // Package leasing implements the holder's side of the leases of locks, jobs and cursors: how long a lease is guaranteed
 // ([Deadline]), when it is renewed ([Keep]), and the tokens with which other processes use it ([Credential]).
+//
+// Its tests are in package collections.
 package leasing
 
 import (

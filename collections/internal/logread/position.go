@@ -1,5 +1,7 @@
 // Package logread reads the items of a log. A member takes a [View] of its replica, and uses it to serve the requests [Locate]
 // and [Batch]. A reader, which may be on another node, turns consecutive batches into items with a [Scan].
+//
+// Its tests are in package collections.
 package logread
 
 import (

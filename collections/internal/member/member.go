@@ -2,6 +2,8 @@
 // transaction. It also has the state machine, the cache of decoded values, background maintenance, status and metrics.
 //
 // It is the only package that accesses the state of a replica. Other packages see it through the interfaces that [Open] returns.
+//
+// Most of its tests are in package collections, and those of crashed waiters are in internal/scenarios/overloadtest.
 package member
 
 import (

@@ -3,6 +3,8 @@
 // A client uses one member at a time. When that member fails or lags, the router opens sessions to the other members, and
 // switches only to a member that is in a better state. So a false positive does not interrupt calls that have nowhere else to go.
 // Only the writes that a full member rejects go to other members without a switch; see [Router.Avoid].
+//
+// Its tests are in package collections and in internal/scenarios/overloadtest.
 package routing
 
 import (

@@ -4,6 +4,8 @@
 // The process that writes a backup has a session with each node that provides states, and such a node has a session with
 // the leader of each of its groups. Both kinds of session send one [Request] at a time. A response is a sequence of
 // data frames and a final frame. A frame is its kind (1 byte), its length (4 bytes, big endian) and its content.
+//
+// Its tests are in groups/backup.
 package capture
 
 import (

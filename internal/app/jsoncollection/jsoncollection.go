@@ -1,5 +1,7 @@
 // Package jsoncollection opens collections whose Go types are not known at compile time, with keys and values as JSON.
 // The HTTP API and the mosaik command are built on it.
+//
+// Its tests are in cmd/mosaik and e2e/command.
 package jsoncollection
 
 import (

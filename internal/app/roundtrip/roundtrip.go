@@ -1,4 +1,6 @@
 // Package roundtrip extends the fixed timeouts of the command and the HTTP server for distant peers.
+//
+// Its tests are in cmd/mosaik and e2e/command.
 package roundtrip
 
 import (

@@ -1,4 +1,6 @@
 // Package clockskew defines how far the clock of a token's issuer may be ahead of the local clock.
+//
+// Its tests are in the packages that import it.
 package clockskew
 
 import "time"

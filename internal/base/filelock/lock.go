@@ -1,4 +1,6 @@
 // Package filelock locks files against other processes.
+//
+// Its tests are in groups/backup.
 package filelock
 
 import "os"

@@ -1,6 +1,8 @@
 // Package sentinel creates sentinel errors that match each other across packages. Each public package has its own
 // ErrClosed with its own message, and errors.Is treats all of them as the same condition. The same applies to the
 // errors that report the outcome of a call.
+//
+// Its tests are in the packages that import it.
 package sentinel
 
 import "errors"

@@ -3,6 +3,8 @@
 //
 // A call is traced if its context has a sampled span. The program's sampler therefore decides once, at the root of the
 // trace, and all nodes follow that decision.
+//
+// Its tests are in internal/testutil/spantest.
 package tracing
 
 import (

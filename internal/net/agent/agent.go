@@ -1,6 +1,8 @@
 // Package agent is the internal interface of discovery. The node and its services use it to start and stop discovery
 // and to advertise what they run. Package discovery implements it, and exports a separate API through which programs
 // cannot interfere with these operations.
+//
+// Its tests are in package discovery.
 package agent
 
 import (

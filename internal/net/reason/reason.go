@@ -1,5 +1,7 @@
 // Package reason pairs the message of a status reason or note with its [status.Code]. The component that detects a
 // condition creates the pair, so that no other component has to interpret the message.
+//
+// Its tests are in the packages that import it.
 package reason
 
 import (

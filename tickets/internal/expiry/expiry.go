@@ -1,4 +1,6 @@
 // Package expiry checks the validity periods of certificates and collateral for attestation verifiers.
+//
+// Its tests are in the packages that import it.
 package expiry
 
 import (

@@ -1,4 +1,6 @@
 // Package measure computes the measurement registers of confidential VMs.
+//
+// Its tests are in the packages that import it.
 package measure
 
 import (

@@ -1,5 +1,7 @@
 // Package tsm requests signed attestation reports through configfs-tsm, the vendor-neutral interface of Linux in
 // confidential VMs.
+//
+// Its tests are in the packages that import it.
 package tsm
 
 import (

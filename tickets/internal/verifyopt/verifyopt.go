@@ -1,4 +1,6 @@
 // Package verifyopt implements the options that the TDX and SEV-SNP verifiers have in common.
+//
+// Its tests are in the packages that import it.
 package verifyopt
 
 import (

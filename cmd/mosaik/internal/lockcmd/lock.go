@@ -1,4 +1,6 @@
 // Package lockcmd implements "mosaik lock".
+//
+// Its tests are in cmd/mosaik and e2e/command.
 package lockcmd
 
 import (

@@ -1,5 +1,7 @@
 // Package netflags defines the flags and environment variables with which subcommands join a network and get access to its
 // collections.
+//
+// Its tests are in cmd/mosaik and e2e/command.
 package netflags
 
 import (

@@ -1,4 +1,6 @@
 // Package restorecmd implements "mosaik restore".
+//
+// Its tests are in cmd/mosaik and e2e/command.
 package restorecmd
 
 import (
