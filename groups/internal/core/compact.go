@@ -76,7 +76,8 @@ const pinFactor = 4
 // minVotersToCompact is the number of voters from which compaction does not endanger a later merge of histories.
 const minVotersToCompact = 3
 
-// minCompactionDivisor batches compactions: a log within its limits is compacted only if that removes at least an eighth of it.
+// minCompactionDivisor batches compactions: each must remove at least an eighth of the entries, unless the log exceeds MaxLogBytes or has
+// released or forced entries.
 const minCompactionDivisor = 8
 
 // maxGrowthWhenFull is how far a log may grow after the memory has become full. It allows for the writes that were in flight.

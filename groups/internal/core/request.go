@@ -34,7 +34,7 @@ const (
 )
 
 // needsHistory reports whether a request fails on an unjoined member. A preference is a local setting, and a policy change and a
-// comparison stay pending while the member joins.
+// comparison stay pending while the member joins. It does not apply to the kinds that HandleRequest completes at once.
 func (k RequestKind) needsHistory() bool {
 	return k != RequestPolicy && k != RequestPreference && k != RequestCompare
 }
