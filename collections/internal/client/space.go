@@ -17,7 +17,8 @@ import (
 // that adds data to the other members. It leaves a member only after an attempt that had no effect. If no member accepts the
 // write, it returns the rejection of the client's own member.
 func (cl *Client) attemptWithSpares(ctx context.Context, v *routing.View, x exchange.Exchange, mode exchange.CallMode, each func() bool) error {
-	if !cl.mayUseSpares(v.Route, x) {
+	// Without deduplication, only one member's order keeps a write that has timed out from taking effect after the next write.
+	if mode == exchange.CallWriteOnce || !cl.mayUseSpares(v.Route, x) {
 		return cl.attemptChecked(ctx, v.Route, x, mode, each)
 	}
 	own := v.Route

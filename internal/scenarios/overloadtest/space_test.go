@@ -3,6 +3,7 @@ package overloadtest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -233,21 +234,37 @@ func TestClientDoesNotRepeatWriteOverQuota(t *testing.T) {
 func TestHTTPServerAvoidsFullMember(t *testing.T) {
 	t.Parallel()
 	withSpaceLab(t, func(t *testing.T, l *spaceLab) {
-		put := func(h http.Handler, want int) {
-			t.Helper()
+		keys := 0
+		put := func(h http.Handler, withKey bool) int {
 			w, r := httptest.NewRecorder(), localRequest(t.Context(), http.MethodPut, "/api/maps/m/k", "1")
-			h.ServeHTTP(w, r)
-			if w.Code != want {
-				t.Errorf("the response is %d %s, want %d", w.Code, w.Body, want)
+			if withKey {
+				keys++
+				r.Header.Set("Idempotency-Key", fmt.Sprint("key-", keys))
 			}
+			h.ServeHTTP(w, r)
+			return w.Code
 		}
 		gateway := web.Handler(l.Node(3))
-		for i := range l.members { // one of them is the member of the gateway
-			l.members[i].diskFull.Store(true)
-			put(gateway, http.StatusOK)
-			put(web.Handler(l.Node(i)), http.StatusInsufficientStorage)
-			l.members[i].diskFull.Store(false)
-			time.Sleep(5 * time.Second)
+		// Until the first key activates deduplication, the order of the writes depends on their using one member.
+		for _, c := range []struct {
+			withKey  bool
+			rejected int
+		}{{false, 1}, {true, 0}} {
+			rejected := 0
+			for i := range l.members { // one of them is the member of the gateway
+				l.members[i].diskFull.Store(true)
+				if put(gateway, c.withKey) != http.StatusOK {
+					rejected++
+				}
+				if got := put(web.Handler(l.Node(i)), c.withKey); got != http.StatusInsufficientStorage {
+					t.Errorf("the full member has responded with %d", got)
+				}
+				l.members[i].diskFull.Store(false)
+				time.Sleep(5 * time.Second)
+			}
+			if rejected != c.rejected {
+				t.Errorf("with keys %v: the gateway has rejected %d writes, want %d", c.withKey, rejected, c.rejected)
+			}
 		}
 	})
 }
