@@ -49,6 +49,9 @@ const (
 	maxFilteredWatches = 32
 	// currentCheckInterval is the interval at which a watch checks whether it has caught up after an outage.
 	currentCheckInterval = 50 * time.Millisecond
+	// currentCheckPause is the pause after such a check, as a multiple of its duration. A check transfers changes too, so it would
+	// otherwise take half of a slow link from the watch.
+	currentCheckPause = 4
 	// maxResetDelay is how long a watch then waits for a reset to start. It may get none, because its client can resume at a
 	// later position than the last change.
 	maxResetDelay = time.Second
@@ -270,42 +273,56 @@ func (w *collectionWatch) reportOffline() {
 	ctx := w.source.ctx
 	for w.collection.When().Offline(ctx) == nil {
 		w.setOffline(cmp.Or(w.collection.Connection().Reason, noQuorum))
-		if !w.collection.awaitOnline(ctx) {
-			return
+		for current := false; !current; {
+			if !w.collection.awaitOnline(ctx) {
+				return
+			}
+			// The quorum can be lost again before the watch has caught up. Other errors must not keep the subscribers offline.
+			current = w.awaitCurrent(ctx) == nil || w.collection.Connection().Online
+			if ctx.Err() != nil {
+				return
+			}
 		}
-		w.awaitCurrent(ctx)
 		w.setOffline("")
 	}
 }
 
-// awaitCurrent waits until the feeds have all changes that were committed before the call. It returns early if a read fails.
-func (w *collectionWatch) awaitCurrent(ctx context.Context) {
+// awaitCurrent waits until the feeds have all changes that were committed before the call. It fails if a read fails.
+func (w *collectionWatch) awaitCurrent(ctx context.Context) error {
 	_, now, err := w.collection.Client.(watchable).Resume(ctx)
-	for start := time.Now(); err == nil && w.isBehind(ctx, now, time.Since(start) < maxResetDelay); {
-		if !backoff.Sleep(ctx, currentCheckInterval) {
-			return
+	if err != nil {
+		return err
+	}
+	for start := time.Now(); ; {
+		checkStart := time.Now()
+		behind, err := w.isBehind(ctx, now, time.Since(start) < maxResetDelay)
+		if !behind || err != nil {
+			return err
+		}
+		if !backoff.Sleep(ctx, max(currentCheckInterval, currentCheckPause*time.Since(checkStart))) {
+			return ctx.Err()
 		}
 	}
 }
 
 // isBehind reports whether the feeds lack a change up to the given version. It asks the member, because a version need not
 // have a change that the watch receives. If the member does not have the changes after w.position, isBehind returns ifUnknown.
-func (w *collectionWatch) isBehind(ctx context.Context, version collections.Version, ifUnknown bool) bool {
+func (w *collectionWatch) isBehind(ctx context.Context, version collections.Version, ifUnknown bool) (bool, error) {
 	from := collections.Version(w.position.Load())
 	if from == noPosition { // The watch is receiving a reset.
-		return true
+		return true, nil
 	}
 	for c, err := range w.changes(ctx, w.filter, from, false) {
 		switch {
 		case err != nil:
-			return false
+			return false, err
 		case c.kind == collections.Reset:
-			return ifUnknown
+			return ifUnknown, nil
 		case c.kind != progressKind:
-			return c.version <= version
+			return c.version <= version, nil
 		}
 	}
-	return false
+	return false, nil
 }
 
 func (w *collectionWatch) setOffline(reason string) {
