@@ -158,6 +158,7 @@ func (r *Replica) isConfirmedBy(from id.PeerID, m *wire.Read) bool {
 // leader has committed an entry of its term, or while the member is suspended.
 func (r *Replica) startReadRound() {
 	q := &r.reads
+	// A suspended history may be replaced by another, whose state could contradict the result of a read.
 	if !q.HasRequests() || !r.isLeader() || r.suspended() {
 		return
 	}

@@ -31,6 +31,7 @@ func (c *catchUp) work() {
 	if c.current {
 		return
 	}
+	// Until a follower has its catch-up index, leaderCommit may be outdated, and the target would be too low.
 	knowsLeaderCommit := c.isLeader() || (c.following() && c.catchUpIndex != 0)
 	if c.firstTarget == 0 && knowsLeaderCommit {
 		if index, term := c.lastCommitted(); term == c.term {

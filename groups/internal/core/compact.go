@@ -179,6 +179,7 @@ func (c *compactor) applyProgress(s *logStats, row *member.Row, p *tracker.Progr
 	s.released = min(s.released, p.Match)
 	// A learner on a slow link would otherwise need another snapshot before it has received the entries after the previous one.
 	hasNextEntry := p.Match+1 >= s.first
+	// If its next entry is already compacted, it needs that snapshot anyway.
 	if p.IsLearner && hasNextEntry && c.r.monitor.receiving(row.ID) {
 		s.pinned = min(cmp.Or(s.pinned, p.Match), p.Match)
 	}
@@ -208,6 +209,7 @@ func (c *Config) compactionIndex(s logStats) uint64 {
 	upTo := uint64(0)
 	// A snapshot that lets a new member skip the log must not cause a compaction before a snapshot is due.
 	snapshotDue := count > uint64(c.MaxLogEntries) || s.bytes > c.MaxLogBytes/2
+	// Such snapshots exist only with MaxReplayBytes, and a compaction depends on a snapshot only if snapshots are persistent.
 	early := c.MaxReplayBytes != nil && s.persistent && !snapshotDue
 	if keep := uint64(c.KeepEntries); !s.fewVoters && !early && s.last > keep {
 		upTo = min(s.last-keep, s.minMatch)

@@ -295,6 +295,7 @@ func (c *comparer) process(q *Request) (response Response, done bool) {
 	leader, reachable := c.reachableLeader()
 	// Without the leader's hello, the request would fail below as if the leader could not compare states.
 	knowsRelease := c.isLeader() || c.peers[leader].introduced()
+	// An offline member is still catching up or serves no calls, so the request waits until its state is current.
 	ready := reachable && c.r.online() && knowsRelease
 	justSent := q.sent && c.now-q.lastAttempt < compareRetryInterval
 	switch {

@@ -165,7 +165,7 @@ func (c *confChanger) stableExceptAbsent(states []member.State) bool {
 	for i := range states {
 		if s := &states[i]; c.r.monitor.absent(c.table.Get(s.ID)) {
 			s.Healthy, s.Closing = true, false
-		} else if !s.Voter && !s.Observer && !s.CaughtUp {
+		} else if !s.Voter && !s.Observer && !s.CaughtUp { // an observer is never promoted, so it cannot be that replacement
 			return false
 		}
 	}
@@ -245,6 +245,7 @@ func (c *confChanger) plan() {
 	if l.TailUnknown || !l.ownTermCommitted() {
 		return
 	}
+	// Raft treats all entries of earlier terms as possible changes, so the leader must also have applied those.
 	if c.pending || c.applied < l.termStart || c.applied < c.pendingIndex {
 		return // raft accepts a change only after the previous change is applied
 	}

@@ -67,6 +67,7 @@ func (c *readConfirmer) canAsk(member uint64) bool {
 // intercept reports whether an outgoing raft message is a heartbeat that must be deferred or dropped.
 func (c *readConfirmer) intercept(m *raftpb.Message) bool {
 	// Only the heartbeats that start a read round may omit members. A member that missed the periodic ones would campaign.
+	// A heartbeat without a context belongs to no round.
 	if !c.starting || m.GetType() != raftpb.MsgHeartbeat || len(m.Context) == 0 {
 		return false
 	}

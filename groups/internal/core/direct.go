@@ -52,6 +52,7 @@ func (c *readConfirmer) directState() directState {
 		offset = 0
 	}
 	// While a follower may have committed more than this leader, a read at the commit index could miss a completed call.
+	// fastest is empty until a member responds to the latest full round, so there is no voter to choose yet.
 	if len(c.fastest) == 0 || !c.formsQuorumWith(c.fastest[0]) || c.r.early.ahead() {
 		return directState{}
 	}

@@ -124,6 +124,7 @@ func (e *earlyCommit) mayAnnounce() bool {
 		return false
 	}
 	// A recovery or a merge may replace this history, and the proof does not cover that.
+	// takesPartInReads is false during a recovery, and the merger is not idle while another history is known.
 	if !e.r.takesPartInReads() || !e.r.merger.idle() || e.cfg.Bugs.NoEarlyCommit {
 		return false
 	}

@@ -327,6 +327,7 @@ func (e *election) mayCampaign() bool { return e.isVoter() && !e.r.leases.promis
 // stalled and, for a limited time, if it prefers not to lead. The time limit also applies to an observer, which votes
 // only if it has recovered the group and may then be the only member with the whole log.
 func (e *election) suppressCampaign() bool {
+	// A member with a stalled disk could store neither its vote nor its entries, so its campaign would only disrupt the others.
 	// A standby member is Reluctant, but must take over without a delay.
 	delays := e.cfg.Preference == Observer || (e.cfg.Preference == Reluctant && !e.cfg.Standby)
 	return e.r.disk.stalled() || (delays && e.now < e.r.leaderChangedAt+reluctantFactor*e.cfg.ElectionTimeout)
@@ -398,7 +399,7 @@ func (c *leaderContact) skip(ticks int) {
 	c.lateness, c.age = c.lateness>>(c.age/latenessHalfLife), c.age%latenessHalfLife
 }
 
-// record records a message from a leader whose heartbeat interval is beat ticks.
+// record records a message from a leader. heartbeat is that leader's heartbeat interval in ticks.
 func (c *leaderContact) record(leader, term uint64, heartbeat int) {
 	late := c.ticks - heartbeat - 1 // a tick may fall between any two heartbeats
 	// The gap before the first message of a leader or a term includes an election, so it is not a measure of the link.
@@ -497,6 +498,7 @@ func (e *election) doubtsLeader() bool {
 		peerID, _ := e.peerOf(v)
 		_, campaigns := e.candidates[v]
 		follows := !campaigns && e.bondedWith(peerID) // a disconnected voter may be down, or may have lost the leader too
+		// This member still follows the leader, and the leader supports itself, so neither needs a bond to count.
 		if v == e.self || v == e.lead || follows {
 			supporters++
 		}

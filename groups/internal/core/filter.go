@@ -96,7 +96,7 @@ func (f *raftFilter) acceptable(m *raftpb.Message) bool {
 		f.abortOnLostEntries(m)
 		return false
 	case raftpb.MsgHeartbeatResp:
-		// The context is the number of a read round, which must have been started.
+		// Only appends carry entries. The context is the number of a read round, which must have been started.
 		return len(m.Entries) == 0 && contextOK(m.Context) && contextValue(m.Context) <= f.r.reads.Rounds
 	case raftpb.MsgAppResp:
 		if m.GetReject() && (m.GetRejectHint() < firstIndex || m.GetRejectHint() > m.GetIndex()) {

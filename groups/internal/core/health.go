@@ -102,6 +102,7 @@ func (hm *healthMonitor) states(since time.Duration) []member.State {
 		} else {
 			s.Healthy, s.Dead = hm.health(row)
 			s.Closing = hm.isClosing(row)
+			// A silent voter may be demoted while another voter departs. An unhealthy voter that still responds is not silent.
 			s.Silent = !s.Healthy && hm.silent(row) && !hm.cfg.Bugs.KeepSilentVoters
 			// A member that has announced its shutdown will not respond soon, so a spare need not wait for the timeout.
 			s.Away = !s.Healthy && (hm.away(row) || s.Closing)
@@ -160,6 +161,7 @@ func (hm *healthMonitor) timedOut(row *member.Row) bool {
 // irreplaceable reports whether a member is a durable voter that must stay however long it is silent. Two voters tolerate no
 // failure, while three tolerate one as soon as the silent voter returns, so it stays until a spare has caught up to replace it.
 func (hm *healthMonitor) irreplaceable(row *member.Row) bool {
+	// A volatile voter loses its log in a restart and returns as a new member, so it is not worth waiting for.
 	return row.Voter && row.Durable && hm.table.Voters() <= minTolerantVoters
 }
 

@@ -204,6 +204,7 @@ func (h *hellos) condition() wire.Condition {
 	if h.cfg.Durable && h.r.joiner.knowsHistory() {
 		c |= wire.KnowsHistory
 	}
+	// The flag describes this member's history, and the driver may leave it set while the member is unjoined.
 	if h.inHistory() && h.cfg.Provisional != nil && h.cfg.Provisional() {
 		c |= wire.Provisional
 	}

@@ -267,6 +267,7 @@ func (e *env) addEnded(x wire.Gone) bool {
 	if x.From.IsZero() || x.Into.IsZero() || x.From == x.Into {
 		return false // x may come from a peer, and must name two different histories
 	}
+	// Round is zero for a merge and nonzero for a fork. Only a merge proves that From has ended, so both records are kept.
 	same := func(o wire.Gone) bool { return o.From == x.From && o.Into == x.Into && o.Round == x.Round }
 	i := slices.IndexFunc(e.endedHistories, same)
 	// A repeated report is news only if it adds that the data was lost.

@@ -46,6 +46,7 @@ func announcesDurableHistory(h *wire.Hello) bool {
 
 // setKnown replaces the known history, and abandons this member's ballot.
 func (j *joiner) setKnown(k knownHistory) {
+	// Each hello repeats the same history, which must not cause another write or abandon a ballot.
 	// A restored member must not wait for the history that its backup replaces.
 	if k == j.known || j.startsFromBackup() || j.cfg.Bugs.ForgetHistories {
 		return
@@ -63,9 +64,10 @@ func (j *joiner) startsFromBackup() bool { return j.cfg.Restored && j.lastHistor
 
 // knowsHistory reports whether this member is unjoined and must wait for a history that it knows to exist.
 func (j *joiner) knowsHistory() bool {
-	// A deleted history has no members left to wait for.
+	// Config.Exists counts until the next tick moves it into j.known. A deleted history has no members left to wait for.
 	known := j.cfg.Exists || (j.known.exists && !j.isDeleted(j.known.id))
 	waived := j.cfg.BootstrapAlone || j.startsFromBackup() // an operator has given up that history
+	// A durable member that was removed knows from its removal that the group exists, even if j.known is not set.
 	mustWait := j.wasRemoved() || (known && !waived)
 	return j.historyID.IsZero() && mustWait
 }
@@ -77,6 +79,7 @@ func (j *joiner) witnesses() []id.PeerID {
 
 // overridden reports whether an operator has allowed a bootstrap although the group may exist.
 func (j *joiner) overridden() bool {
+	// A backup on any connected member shows that an operator is restoring the group, even if this member has no backup.
 	return j.cfg.BootstrapAlone || j.startsFromBackup() || len(j.backupHolders()) > 0
 }
 

@@ -182,6 +182,7 @@ func (ls *leases) onLeased(from id.PeerID, m *wire.Leased) {
 func (ls *leases) current() Lease {
 	h := &ls.held
 	switch {
+	// The driver uses the lease without the engine, so a member that has stepped down or halted must withdraw it.
 	case len(h.granted) == 0 || !ls.isLeader() || ls.halted():
 		return Lease{}
 	case h.transferring: // the successor can be elected in spite of the promises

@@ -227,6 +227,8 @@ func (d *departure) tick() {
 	case leaveFinish:
 		d.finish()
 	case leaveRequest:
+		// A lost voter that would leave the remaining voters without a quorum is removed before the transfer. A leader that only
+		// shuts down keeps its membership, so it transfers leadership at once.
 		if d.isLeader() && d.isLeaving() && slices.ContainsFunc(d.table.All(), d.r.monitor.blocksDeparture) {
 			d.r.confChanger.schedulePlan() // the successor may not know for how long that voter has been lost
 		} else if d.isLeader() {
@@ -320,6 +322,7 @@ func (d *departure) successorProgress() (found bool, progress uint64, restoring 
 		if x := d.r.sender.sent[m]; x != nil {
 			progress += x.done
 			// A member that has fetched the whole snapshot reports no further progress until it has restored it.
+			// total is zero while the size of the snapshot is unknown.
 			restoring = restoring || (x.total > 0 && x.done == x.total)
 		}
 	})
@@ -414,6 +417,8 @@ func (d *departure) awaitsSpare() bool {
 	}
 	if !d.isLeader() {
 		leader, ok := d.reachableLeader()
+		// p is nil if the known leader is on this node, which has no entry in peers. This member does not lead, so no leader
+		// can move its vote.
 		if p := d.peers[leader]; ok && (p == nil || p.condition == 0) {
 			return false // a leader that announces no conditions does not support Closing
 		}

@@ -151,7 +151,8 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 		r.checkSession()
 	}
 	r.voterChange.settle()
-	// A quorum of an even number of voters includes a quorum from before the last promotion.
+	// A promotion from an odd number of voters results in an even number. Each quorum of those includes a quorum of the previous
+	// voters, so a restart may forget that the promotion is committed.
 	mayForget := op.Kind == member.Promote && (voters%2 == 1 || r.cfg.Bugs.ForgetPromotions)
 	// A restarted member has usually synced the changes that it delivers without a leader. The removal of one of two voters is
 	// handled in full: the last voter may have just learned of the commit from a hello, and the removed voter must resume its wait.
