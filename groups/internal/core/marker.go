@@ -63,7 +63,7 @@ func (ms *markers) idle() bool { return !ms.wanted && ms.proposed == 0 }
 // onMemberAdded requests a marker in advance if a new member will need a snapshot, and none is suitable.
 func (ms *markers) onMemberAdded() {
 	needed := ms.compactedIndex() > firstIndex || ms.r.sender.skipsLogAfter(firstIndex)
-	// A marker makes all members write their state, so an existing snapshot is preferred.
+	// A marker makes all members write their state, so an existing snapshot is preferred. Without Config.Snapshots, none can be written.
 	if needed && ms.cfg.Snapshots && ms.r.sender.offer() == nil {
 		ms.want(ms.now)
 	}

@@ -87,6 +87,8 @@ func (ms *membership) replaying() bool { return ms.inHistory() && ms.delivered <
 // caughtUp reports whether the whole log is committed and applied.
 func (ms *membership) caughtUp() bool {
 	last, err := ms.log.LastIndex()
+	// Raft does not know that entries are applied until it gets applyResponses. A restarted member cannot tell whether its log is
+	// complete until it has had a leader.
 	return err == nil && ms.delivered == last && ms.commitIndex == last && ms.applied == last && len(ms.applyResponses) == 0 && !ms.resumed
 }
 
@@ -101,6 +103,7 @@ func (ms *membership) peerOf(member uint64) (id.PeerID, bool) {
 		return row.Peer, true
 	}
 	for peerID, p := range ms.peers {
+		// A peer that is unjoined or in another history cannot act as a member of this history, even if its ID matches.
 		if h := p.hello; h != nil && h.Member == member && h.HistoryID == ms.historyID {
 			return peerID, true // member IDs are random, so only one peer matches
 		}

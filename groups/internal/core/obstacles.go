@@ -65,7 +65,7 @@ func (j *joiner) handleSilent(q *Request) Response {
 }
 
 // wasRemoved reports whether this member's durable log was part of the group, so that it must not bootstrap a second
-// history.
+// history. A member in memory retains no log to protect, and BootstrapAlone means that the user accepts the risk.
 func (j *joiner) wasRemoved() bool { return j.removed && j.cfg.Durable && !j.cfg.BootstrapAlone }
 
 // recordBlocked restarts the bootstrap delay if a peer that may lead to other members blocks the bootstrap.
@@ -88,6 +88,7 @@ func (j *joiner) tickObstacles() {
 	// The members that slow discovery has just listed get one bootstrap delay to connect before they are reported.
 	connecting := j.delayedTo > j.unjoinedSince && j.now < j.delayedTo+2*j.cfg.BootstrapDelay
 	persistent := func(o Obstacle) bool {
+		// Every start waits for discovery, so that wait is no sign of a problem.
 		return o.Kind != bootstrap.Discovery && !(connecting && o.Kind == bootstrap.SilentMember)
 	}
 	v := j.verdict()
@@ -121,7 +122,8 @@ func (j *joiner) whyBlocked() string {
 		if o.Hosts > 0 && !slices.Contains(blocking, o) {
 			continue // the bootstrap does not wait for these silent seed hosts
 		}
-		if j.blocked || (j.overdue && !o.Kind.Rejected()) { // otherwise the driver lists the rejected peers
+		// Obstacles are normal until the bootstrap is overdue. Unless it is blocked, the driver lists the rejected peers itself.
+		if j.blocked || (j.overdue && !o.Kind.Rejected()) {
 			out.WriteString("; " + o.Text)
 		}
 	}
@@ -163,6 +165,7 @@ func (j *joiner) withoutVanished() []Obstacle {
 		lostProposer = lostProposer || before
 		return vanished
 	})
+	// At most one side of a partition may bootstrap. Neither of two members outnumbers the other, so their ranks break the tie.
 	if lost := len(j.obstacles) - len(rest); lost < j.unjoinedVoters() || (lost == 1 && lostProposer) {
 		return rest
 	}

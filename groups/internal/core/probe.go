@@ -55,6 +55,7 @@ func (c *confChanger) confirmed(op member.Op) bool {
 // does not know the logs of the learners yet, and would leave the group with fewer voters than necessary.
 func (c *confChanger) awaitsReplacement() bool {
 	op := c.probe.intent
+	// The wait is limited, so that a learner that stays behind does not block the removal.
 	return op.Kind == member.Remove && c.now-c.probe.startedAt < planInterval+c.groupLatency() &&
 		member.ReplacementPending(c.r.monitor.states(0), op.Member.ID)
 }

@@ -48,6 +48,7 @@ type idler interface{ idle() bool }
 // quiescence runs at the end of a Flush. It returns the state for the driver if the engine may quiesce, and nil
 // otherwise. busy means that the Flush produced other work.
 func (q *quiescer) quiescence(busy bool) *Quiescence {
+	// The driver must not exchange pulses for a halted engine, because the peers would consider the member alive.
 	if busy || q.halted() || !q.settled() {
 		q.busyAt = q.now
 		return nil
@@ -227,6 +228,7 @@ func (q *Quiescence) HandlePulse(from id.PeerID, m *wire.Pulse) bool {
 
 // HandlePulsed handles the response to a pulse. It returns false if the message must go to the engine.
 func (q *Quiescence) HandlePulsed(from id.PeerID, m *wire.Pulsed) bool {
+	// Only a leader sends pulses, and a response of another term does not show that the peer still follows this leader.
 	return q.IsLeader && m.Term == q.Term && q.MarkAlive(from)
 }
 

@@ -284,8 +284,10 @@ func (r *Replica) updateSoftState(rd *raft.Ready) {
 	} else if newTerm {
 		r.election.vote = voteWait{terms: r.election.vote.terms + 1, since: r.now}
 	}
+	// A candidate schedules another campaign in case of a split vote. A member that is waiting for its turn postpones that turn in a
+	// new term, so that it does not disrupt the election in progress.
 	if campaigned || (newTerm && !r.election.schedule.idle()) {
-		r.election.scheduleCampaigns(0, 2) // in case of a split vote
+		r.election.scheduleCampaigns(0, 2)
 	}
 	if role == raft.StateLeader && !wasLeader {
 		r.becomeLeader()

@@ -168,6 +168,7 @@ func (rr *recoveryRounds) inEveryQuorum(peerID id.PeerID) bool {
 		return false
 	}
 	row, voters := rr.table.Get(p.hello.Member), rr.table.Voters()
+	// Only voters count toward a quorum. A hello can name any member ID, so the table must confirm that the member is on that node.
 	peerVotes := row != nil && row.Voter && row.Peer == peerID
 	othersLackQuorum := voters-1 < voters/2+1
 	return peerVotes && othersLackQuorum

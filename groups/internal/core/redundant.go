@@ -90,6 +90,7 @@ func (ms *membership) lastQueued(to id.PeerID) *wire.Raft {
 // supersedes reports whether m makes an earlier message redundant. That holds for an empty append that only carried a
 // commit index, and for an acknowledgment of the same or a lower index.
 func supersedes(m, earlier *raftpb.Message) bool {
+	// Messages to the same node can involve different member IDs after a rejoin, and indices of different terms are not comparable.
 	if earlier.GetType() != m.GetType() || earlier.GetTo() != m.GetTo() || earlier.GetFrom() != m.GetFrom() ||
 		earlier.GetTerm() != m.GetTerm() {
 		return false

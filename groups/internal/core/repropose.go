@@ -56,13 +56,14 @@ func (mg *merger) itemsOf(calls []loggedCall) (items []Item) {
 func (mg *merger) discardedCommands(into wire.HistoryID) *Handover {
 	h, state := new(Handover), &mg.mergeState
 	known := mg.findShared(h, into)
-	// A member that has missed the freeze lacks the last commands.
+	// A member that has missed the freeze lacks the last commands. A freeze for a merge into another history may have been thawed since.
 	complete := state.Into == into && (state.Phase == genesis.Frozen || state.Phase == genesis.Dissolved)
 	resolved := mg.policy.Merge == MergeResolve && !state.Key.Compacted // Resolve cannot run on a compacted log
 	reproposedEarlier := state.Attempt > 1 && mg.policy.Merge != MergeSurface
 	h.Overlap = h.Overlap || reproposedEarlier
 	// Without the winner's ancestry, the number of shared commands is unknown. Only the leader then reports the loss, as an upper limit.
 	reportsLoss := known || mg.isLeader()
+	// Resolved commands are not lost, because their replacements are proposed; see toRepropose.
 	h.Discarded = complete && !resolved && reportsLoss
 	return h
 }

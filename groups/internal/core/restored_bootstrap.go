@@ -107,6 +107,7 @@ func (j *joiner) mayPropose(proposer id.PeerID) bool {
 		return true
 	}
 	own, chosen := j.backupOf(proposer), j.chooseBackup(holders)
+	// The new history starts from the backup in the store of its proposer, so only a holder of the chosen backup may propose.
 	return own != nil && chosen != nil && own.ID == chosen.ID
 }
 
@@ -148,6 +149,7 @@ func (j *joiner) whyRestoreBlocked() string {
 	}
 	old := j.bondedIf(func(p *peer) bool {
 		h := p.hello
+		// A peer may still announce a history that has ended, but such a history does not block the restore.
 		inLiveHistory := p.introduced() && !p.unjoined() && !j.hasEnded(h.HistoryID)
 		return inLiveHistory && h.Condition&wire.Stranded == 0 // a stranded member follows the restore without an operator
 	})
@@ -167,7 +169,8 @@ func (j *joiner) whyRestoreBlocked() string {
 			"; to start from the backup, stop each old host and move its data directory away; " +
 			"to keep the old group's data instead, stop the new hosts, recover an old host, and start the new hosts empty"
 	case len(old) == 0 && j.overdue && j.chooseBackup(holders) == nil:
-		// Until the bootstrap is overdue, more holders may connect and give one backup a quorum.
+		// Until the bootstrap is overdue, more holders may connect and give one backup a quorum. If a peer is in a live history, this
+		// member waits to join it, so the choice of a backup is not the cause.
 		backups := "a host with another backup was connected earlier"
 		if slices.ContainsFunc(holders, func(p id.PeerID) bool { return j.backupOf(p).ID != j.backupOf(holders[0]).ID }) {
 			backups = listPeers(holders, j.describeBackup)

@@ -76,6 +76,7 @@ func (s *snapshotSender) fallBackToLog() {
 func (s *snapshotSender) membersDeferCompaction() bool {
 	all := true
 	s.rn.WithProgress(func(id uint64, _ raft.ProgressType, _ tracker.Progress) {
+		// Only members on disk store snapshots. This member runs a release that defers compaction, and gets no hello from itself.
 		if row := s.table.Get(id); row != nil && row.Durable && id != s.self {
 			all = all && s.peers[row.Peer].announces(wire.DefersCompaction)
 		}

@@ -181,7 +181,8 @@ func (s *snapshotSender) onFetching(from id.PeerID, m *wire.Fetching) {
 	}
 	s.r.snapshots.trackFetch(from, m)
 	known := s.recordProgress(m)
-	if m.Failed && (known || s.pending()[m.Member] == m.Index) { // the fetch may fail before tick has added it to sent
+	// Raft needs to retry only if a snapshot is in flight to the member. The fetch may fail before tick has added it to sent.
+	if m.Failed && (known || s.pending()[m.Member] == m.Index) {
 		s.rn.SnapshotFailed(m.Member)
 		s.fallBackToLog()
 	}

@@ -15,8 +15,8 @@ import (
 //
 //  1. Raft asks the leader for a snapshot (raftStorage). If none is suitable, the leader appends a marker to the log
 //     (markers.proposeDue).
-//  2. At the marker, every member writes a snapshot of its state machine (markers.take). A snapshot consists of chunks
-//     and a manifest with the chunk hashes and the engine's state. Its root is the hash of the manifest. The driver
+//  2. At the marker, every member writes a snapshot of its state machine (markers.takeMarker). A snapshot consists of
+//     chunks and a manifest with the chunk hashes and the engine's state. Its root is the hash of the manifest. The driver
 //     reports completion with SnapshotWritten.
 //  3. The leader appends the root of its snapshot to the log (markers.proposeDue). A member with a different root
 //     reports a divergence and does not serve its snapshot (snapshots.agree). Either its state differs, or its state
@@ -197,7 +197,8 @@ func (s *snapshots) markFetched(index uint64) {
 // trackFetch records which snapshot a peer has fetched in part, so that the peer can continue after an outage, even if
 // it is removed and rejoins.
 func (s *snapshots) trackFetch(from id.PeerID, m *wire.Fetching) {
-	resumable := !m.Failed && m.Done != 0 && m.Done < m.Total // the peer has some of the bytes, and still needs the rest
+	// A peer that reports a failure has abandoned the fetch. A peer with none or all of the bytes has nothing to resume.
+	resumable := !m.Failed && m.Done != 0 && m.Done < m.Total
 	for _, sn := range s.all {
 		if sn.index != m.Index || !resumable {
 			delete(sn.incomplete, from)

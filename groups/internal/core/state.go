@@ -179,6 +179,8 @@ func covers(outer, inner *raftpb.ConfState) bool {
 	return true
 }
 
+// inConf reports whether m is a member of c. It checks the same lists as raft does for the receiver of a snapshot, including the
+// outgoing voters of a joint configuration.
 func inConf(c *raftpb.ConfState, m uint64) bool {
 	return slices.Contains(c.GetVoters(), m) || slices.Contains(c.GetLearners(), m) || slices.Contains(c.GetVotersOutgoing(), m)
 }

@@ -121,6 +121,7 @@ func (k *timekeeper) jumpIfPlausible(last clock.Time) {
 	w, complete := k.walls()
 	now := max(k.clock.LeaderTime(k.clocks.Monotonic), last)
 	gap := time.Duration(w.Low - now)
+	// The time only jumps forward, because it must not fall behind the stamps in the log.
 	jump := gap > 0 && (last == 0 || k.plausible(w, gap)) // a log without a time has nothing that could expire
 	unconfirmed := gap > 0 && !jump
 	// A voter that has not been heard yet may still confirm or contradict the leader's clock.

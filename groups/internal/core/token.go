@@ -11,6 +11,7 @@ func (k *timekeeper) processToken(q *Request) (a Response, done bool) {
 	switch {
 	case q.canceled:
 		return Response{Request: q, Outcome: FailedCanceled, Failure: "the request was canceled"}, true
+	// A token belongs to one leadership. Terms are comparable only within a history, so the history must be the same too.
 	case !k.isLeader() || q.history != k.historyID || k.tokenOutdated(q):
 		return Response{Request: q, Outcome: FailedOffline, Failure: "the leader has changed"}, true
 	case q.Token != 0 && k.time >= q.Token: // the stamp is committed

@@ -165,6 +165,8 @@ func (ms *membership) typesToWrite() wire.Types {
 
 // selfContained returns the payload of a logged call with its type included, so that any other history can decode it.
 func (ms *membership) selfContained(at uint64, it *Item) []byte {
+	// A call from before the first type was declared has no head, and counts as a call of that type. The scan of a compacted log
+	// reports the current types even for such a call, so only its position before typedAt identifies it.
 	if first := ms.policy.Types.First(); first != "" && (it.Types == "" || at < ms.typedAt) {
 		return append(wire.Types("").Head(first), it.Payload...)
 	}

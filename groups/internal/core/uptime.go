@@ -167,5 +167,6 @@ func (s *uptime) commandsInherited(base *wire.Parent, common uint64) bool {
 	onlyCommitted := base.Last <= common
 	// Within a history, one leader writes all entries of a term. A fork that ends in that term therefore has its earlier entries too.
 	inForkedTerm := base.HistoryID == s.historyID && last.term == base.Term && last.index <= base.Last
+	// The commands can differ only if both the inherited entries and the last command lie beyond the common prefix.
 	return onlyCommitted || last.index <= common || inForkedTerm
 }
