@@ -82,7 +82,7 @@ func (rc *reclaimer) snapshotDue() bool { return rc.wantedAt != 0 && rc.now >= r
 // tick advances the purge, and requests the snapshots that are needed. It must run before invalid snapshots are dropped.
 func (rc *reclaimer) tick() {
 	hasGoal := rc.mustReplaceLog() || rc.disk.LogShare != 0
-	// An offline member receives no markers, or is still catching up, so that its snapshot would soon be outdated.
+	// An offline member may be behind the group, or its history may be about to be replaced, so its snapshot would soon be outdated.
 	if !hasGoal || !rc.enabled() || !rc.r.online() {
 		rc.wantedAt = 0
 		return
