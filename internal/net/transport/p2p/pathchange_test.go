@@ -72,6 +72,7 @@ func TestPeerReportsNewAddress(t *testing.T) {
 
 // A host relays if it is reachable only at an advertised port that differs from its listen port.
 func TestRelayBehindForwardedPort(t *testing.T) {
+	ostest.NeedLoopbackRange(t) // The relay must listen on IPv4, like its forwarded port.
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
