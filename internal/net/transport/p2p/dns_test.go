@@ -126,8 +126,9 @@ func TestResolveService(t *testing.T) {
 			dns.service(service, net.SRV{Target: "one.example.com", Port: 7, Priority: 1}, net.SRV{Target: "two.example.com", Port: 8, Priority: 2})
 		},
 			"error: look up the service " + service + ": look up one.example.com: "},
-		{func() { dns.host("two.example.com", "10.0.0.2", "fd00::2") },
-			"/ip4/10.0.0.2/tcp/8 /ip4/10.0.0.2/udp/8/quic-v1, /ip6/fd00::2/tcp/8 /ip6/fd00::2/udp/8/quic-v1"},
+		// The resolver orders two addresses only if the host has a route to one of them.
+		{func() { dns.host("two.example.com", "127.0.0.1", "fd00::2") },
+			"/ip4/127.0.0.1/tcp/8 /ip4/127.0.0.1/udp/8/quic-v1, /ip6/fd00::2/tcp/8 /ip6/fd00::2/udp/8/quic-v1"},
 		{func() { dns.host("one.example.com", "10.0.0.1"); dns.host("two.example.com", "10.0.0.3") },
 			"/ip4/10.0.0.1/tcp/7 /ip4/10.0.0.1/udp/7/quic-v1, /ip4/10.0.0.3/tcp/8 /ip4/10.0.0.3/udp/8/quic-v1"},
 		{func() { dns.service(service, net.SRV{Target: "", Port: 0}) }, "error: look up the service " + service + ": it has no hosts"},
