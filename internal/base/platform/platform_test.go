@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/ostest"
 )
 
 func TestErrorCodes(t *testing.T) {
@@ -72,6 +74,7 @@ func TestRetry(t *testing.T) {
 }
 
 func TestOpenFileCanBeReplacedAndRemoved(t *testing.T) {
+	ostest.SkipOnWine(t, "an open file cannot be replaced")
 	path := filepath.Join(t.TempDir(), "file")
 	readers := make(map[string]*os.File)
 	for _, content := range []string{"old", "new"} {
