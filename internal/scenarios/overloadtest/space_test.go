@@ -234,9 +234,14 @@ func TestClientDoesNotRepeatWriteOverQuota(t *testing.T) {
 func TestHTTPServerAvoidsFullMember(t *testing.T) {
 	t.Parallel()
 	withSpaceLab(t, func(t *testing.T, l *spaceLab) {
+		var plain *collections.Map[string, int] // no Go client has activated its deduplication
+		for i := range l.members {
+			plain = must(collections.NewMap[string, int](l.Node(i), "plain", collections.ExpectMembers(3), collections.WithStorage(&l.members[i])))
+		}
+		l.WaitFor("all voters", func() bool { return plain.Status().Group.Voters == 3 })
 		keys := 0
 		put := func(h http.Handler, withKey bool) int {
-			w, r := httptest.NewRecorder(), localRequest(t.Context(), http.MethodPut, "/api/maps/m/k", "1")
+			w, r := httptest.NewRecorder(), localRequest(t.Context(), http.MethodPut, "/api/maps/plain/k", "1")
 			if withKey {
 				keys++
 				r.Header.Set("Idempotency-Key", fmt.Sprint("key-", keys))
