@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -137,6 +138,7 @@ func TestSlowTransactionCommitsWhileAnotherKeyIsContended(t *testing.T) {
 
 // The removals of a slow transaction must not affect the other keys of its handle, where a slower one would never commit.
 func TestSlowTransactionCommitsBesideOtherSlowOnes(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		m, slow := intMap(t, net.Node(0), "m"), intMap(t, net.Node(1), "m")

@@ -21,6 +21,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 	"github.com/mosaik-go/mosaik/tickets"
@@ -199,6 +200,7 @@ func useWorkers(t *testing.T, net *testnet.Sim) func(context.Context) error {
 
 // A callback fails once. The failure must be reported, and the same operation must work afterwards.
 func TestCallbackPanics(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for _, c := range []struct {
 		name       string
 		use        callbackUser

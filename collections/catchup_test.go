@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/testutil/memorytest"
 	"github.com/mosaik-go/mosaik/internal/testutil/slowdisk"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -73,6 +74,7 @@ func TestReleasedStateIsFreed(t *testing.T) {
 
 // A watch whose first elements are interrupted by a snapshot continues with a Reset, and is ready only after the new elements.
 func TestSnapshotInterruptsSlowWatch(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withSim(t, 0, func(t *testing.T, net *testnet.Sim) {
 		ctx := t.Context()
 		heaps, maps := limitedMaps[string](t, net, 3)

@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -333,6 +334,7 @@ func TestClientWithGoTypesOnJSONValues(t *testing.T) {
 
 // Clients are not members, and all clients of a node share one link.
 func TestManyClientsChangeNoMembership(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		m := openCounters(t, net.Node(0))
@@ -366,6 +368,7 @@ func TestClientPrefersLocalThenNearMember(t *testing.T) {
 // Concurrent writes share requests, and each still gets its own result and is checked against the quota. The results are
 // too large for one response.
 func TestClientBatchesConcurrentWrites(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		const n, size = 24, 700_000

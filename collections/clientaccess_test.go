@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 	"github.com/mosaik-go/mosaik/tickets"
 )
@@ -37,6 +38,7 @@ func newCounterClient(t *testing.T, node *mosaik.Network, opts ...collections.Op
 }
 
 func TestClientSecrets(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	localAndRemote(t, func(t *testing.T, member, client *mosaik.Network) {
 		created := collections.CreatedWith(collections.WithSecret("first"))

@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -57,6 +58,7 @@ func memberOf(net *testnet.Sim, c anyClient) int { return net.IndexOf(c.Connecti
 
 // No write fails or is applied twice, and a watch sees each write once and in order.
 func TestClientFailsOver(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for name, fault := range memberFaults {
 		t.Run(name, func(t *testing.T) {

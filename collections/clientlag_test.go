@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -165,6 +166,7 @@ func TestLaggingMemberRemainsUsable(t *testing.T) {
 
 // A client ignores short recoveries of the local replica.
 func TestClientReturnsToRecoveredReplica(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	withDelayedFollower(t, func(t *testing.T, net *testnet.Sim, follower *collections.Map[string, int], setDelay func(time.Duration)) {
 		c := connectCounters(t, net.Node(2))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -71,6 +72,7 @@ func checkRoundTrips[J interface{ Attempt() int }](t *testing.T, workers int, wo
 }
 
 func TestDistantWorkersNeedOneRoundTrip(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for _, c := range []struct {
 		workers int
 		work    time.Duration

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/jobs"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -161,6 +162,7 @@ func TestSourceRejectsSecondLog(t *testing.T) {
 }
 
 func TestStageWithOnlyDuplicatesHasNote(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withDuplicateWorld(t, func(w *duplicateWorld) {
 		run := func(cursor string, want int, sources ...string) {
 			w.Helper()

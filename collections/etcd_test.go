@@ -14,6 +14,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -207,6 +208,7 @@ func TestLeaderRecipe(t *testing.T) {
 
 // An outage ends the leases of healthy instances. The caller must keep them, and still drop an instance that has crashed.
 func TestRegistryRecipeBridgesOutage(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for _, outage := range []time.Duration{7 * time.Second, 10 * time.Second, time.Minute, 0} { // zero loses the servers' data
 		t.Run(outage.String(), func(t *testing.T) {

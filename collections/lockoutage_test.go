@@ -11,10 +11,12 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
 func TestLockOrderSurvivesQuorumLoss(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for _, role := range []string{"observers", "clients", "mixed"} {
 		for _, fault := range []string{"pause", "partition"} {
 			t.Run(fmt.Sprint(role, "/", fault), func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -161,6 +162,7 @@ func lastError(items iter.Seq2[paymentItem, error]) (last error) {
 }
 
 func TestLogPositions(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withLog(t, func(t *testing.T, c *logCluster) {
 		l, oldest, next, at := c.add(), collections.Oldest(), collections.Next(), collections.AtOffset
 		checkRead(t, l, oldest, next, "")
@@ -226,6 +228,7 @@ func TestLogEndIsLinearizable(t *testing.T) {
 }
 
 func TestLogTailAndAppendFromSurviveFailover(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withLog(t, func(t *testing.T, c *logCluster) {
 		writer, reader := c.add(), c.add()
 		var wg sync.WaitGroup

@@ -61,6 +61,7 @@ func TestBoundedQueueCountsDroppedDeadLetters(t *testing.T) {
 }
 
 func TestExpiredItemsStayExpired(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withLog(t, func(t *testing.T, c *logCluster) {
 		ctx, l := t.Context(), c.add()
 		appendPayments(t, l, 1, 10, 0)

@@ -23,6 +23,7 @@ import (
 // Ordered workers on two nodes write each item to a map and to a log. Half of the items have one key, handlers skip items and fail
 // between their writes, some items become dead letters for days, and the workers' nodes and the members are killed.
 func TestWorkersTakeEffectExactlyOnce(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	total := tier.Pick(600, 3_000, 120_000)
 	withSim(t, 5, func(t *testing.T, net *testnet.Sim) {

@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -20,6 +21,7 @@ func checkRejected(t *testing.T, err, want error, text string) {
 }
 
 func TestFullLogKeepsUnreadItems(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withLog(t, func(t *testing.T, c *logCluster) {
 		ctx, l := t.Context(), c.add()
 		audit, billing := l.Cursor("audit"), l.Workers("billing")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 type (
@@ -66,6 +67,7 @@ func workersInfo(t *testing.T, l paymentLog) collections.WorkersInfo {
 
 // Three pools share the items while handlers fail, a worker crashes and the leader fails.
 func TestWorkersKeepOrderPerKey(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withLog(t, func(t *testing.T, c *logCluster) {
 		const accounts, perAccount = 8, 25
 		logs := []paymentLog{c.add(), c.add(), c.add()}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/memorytest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -89,6 +90,7 @@ func TestWritesWaitForBriefMemoryShortage(t *testing.T) {
 
 // The caches of an idle map shrink when the memory becomes short. Watches and new members still get all data.
 func TestCachesShrinkWithMemory(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for _, members := range []int{1, 3} {
 		withSim(t, 0, func(t *testing.T, net *testnet.Sim) {
 			const keys = 120

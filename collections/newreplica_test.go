@@ -8,6 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -35,6 +36,7 @@ func putLarge(t *testing.T, m *textMap, prefix string, n, keys int) {
 }
 
 func TestNewReplicaSkipsLargeLog(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	retain := collections.WithGroup(groups.WithRetention(groups.Retention{MaxEntries: 500_000}))
 	observer := []collections.Option{collections.Observer()}
@@ -119,6 +121,7 @@ func TestLaggingReplicaReceivesLargeLog(t *testing.T) {
 
 // The voters of both histories keep their logs through a rolling restart, so a merge loses no write.
 func TestMergeAfterRollingRestarts(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	withSim(t, 10, func(t *testing.T, net *testnet.Sim) {
 		net.Partition([]int{0, 1, 2, 3, 4})

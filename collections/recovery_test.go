@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/jobs"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -169,6 +170,7 @@ func TestOldHostsReportWritesThatReplaceUncommittedOnes(t *testing.T) {
 
 // An operator recovers node 0 without the two others. Its work stays when they return, unless they have served all along.
 func TestOldHostsReturn(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for name, c := range map[string]struct{ writeBefore, fail, writeAfter, oldHostsWin bool }{
 		"without further commands":    {},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // cellDriver runs scripts on a Cell or a Once.
@@ -81,6 +82,7 @@ func (d cellDriver[T]) dump() (string, error) {
 }
 
 func TestCellScripts(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	numbers, texts := openCell[int], openCell[string]
 	runScripts(t, []script{

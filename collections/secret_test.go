@@ -5,12 +5,14 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
 // During a secret rotation, a node with both secrets shares the collection first with nodes that have the old secret,
 // and then with nodes that have the new secret. Afterwards the old secret grants no access.
 func TestSecretRotation(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	withNet(t, 4, func(t *testing.T, net *testnet.Net) {
 		open := func(i int, secret collections.Option) (*collections.Map[string, int], error) {

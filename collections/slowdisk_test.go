@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/slowdisk"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -62,6 +63,7 @@ func keepLease(t *testing.T, lease *collections.Lease, d time.Duration) {
 }
 
 func TestSlowDisksKeepLocks(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withDisks(t, func(t *testing.T, c *diskCluster) {
 		replica := openOnDisks(t, c, "k", collections.NewKeyedLock)[0]
 		client := mustConnect[*collections.KeyedLockClient](t)(collections.NewKeyedLockClient(c.Node(3), "k"))
@@ -123,6 +125,7 @@ func TestSlowDisksKeepEphemeralEntries(t *testing.T) {
 }
 
 func TestSlowDisksKeepJobs(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withDisks(t, func(t *testing.T, c *diskCluster) {
 		replica := openOnDisks(t, c, "jobs", collections.NewPriorityQueue[int, string, int])[0]
 		client := connectJobs(t, c.Node(3))

@@ -46,6 +46,7 @@ func concurrently(n int, do func(i int)) {
 }
 
 func TestSequenceErrorsAndDuplicates(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	localAndRemote(t, func(t *testing.T, member, client *mosaik.Network) {
 		openCounters(t, member)
 		ctx, m := t.Context(), connectCounters(t, client)

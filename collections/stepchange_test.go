@@ -14,12 +14,14 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/jobs"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
 // A retry is compared with the first write by its method and its keys, for replicas and for clients.
 func TestStepRetryDiffers(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	type write = collections.MapWrite[string, int]
 	keep := func(n int, _ bool) (int, bool) { return n + 1, true }
 	tx := func(tx *collections.Tx[string, int]) error { tx.Put("a", 1); return nil }

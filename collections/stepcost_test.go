@@ -19,6 +19,7 @@ import (
 // The memory of a target follows the unfinished jobs, although an early dead letter keeps its outcomes. The test is not parallel,
 // because it measures the heap.
 func TestStepMemoryStaysFlat(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	const rounds, batch = 10, 200
 	perRound := tier.Pick(batch, 2*batch, 100_000)
 	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {

@@ -26,6 +26,7 @@ var stepSeeds = flag.Int("step.seeds", tier.Pick(1, 3, 100), "the number of seed
 // Each finished item has the effects of exactly one run of a generated handler. Even seeds have one server, which is restored from
 // backups. Odd seeds have three servers, which are killed. A seed repeats the handlers and the faults, but not the order of goroutines.
 func TestStepProperty(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for _, consumer := range []string{"queue", "workers", "cursor"} {
 		for seed := range *stepSeeds {

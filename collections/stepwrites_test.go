@@ -14,6 +14,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/jobs"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -131,6 +132,7 @@ func (w *stepWorld) runAttempts(attempts ...func(context.Context)) {
 
 // Every write method gives a retry its first outcome, and accepts a repetition within an attempt.
 func TestStepWriteMethods(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for name, kind := range stepKinds() {
 		for _, role := range []string{"replica", "local client", "remote client"} {

@@ -319,6 +319,7 @@ func TestSyncBatchSizes(t *testing.T) {
 
 // spec: collections/sync/many_readers (M S V P)
 func TestSyncManyReaders(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	runSyncTest(t, 6, shortRetention(100), func(t *syncTest) {
 		t.add(0, 1000, 1000)
@@ -417,6 +418,7 @@ func TestSyncClear(t *testing.T) {
 // spec: collections/sync/large_values (M P)
 // spec: collections/sync/large_elements (S V)
 func TestSyncLarge(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for kind, c := range map[string]struct {
 		open       opener

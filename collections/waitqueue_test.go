@@ -53,6 +53,7 @@ var counters = map[string]counterOpener{
 
 // Conflicting writers do not starve, however far their node is from the leader.
 func TestWritersTakeTurns(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for name, open := range counters {
 		for _, callers := range []int{1, 20} {

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // memBook is an in-memory address book.
@@ -57,6 +58,7 @@ func (b *memBook) has(n *testNode) bool {
 
 // A restarted node finds its peers without its bootstrap peer, whether it was closed or killed.
 func TestRestartWithoutBootstrap(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for _, killed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("killed %v", killed), func(t *testing.T) {
 			runSim(t, func(t *testing.T, w *simNetwork) {

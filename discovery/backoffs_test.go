@@ -3,10 +3,13 @@ package discovery
 import (
 	"testing"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // After hours of outage, each kind of evidence makes a node dial its contact immediately.
 func TestEvidenceEndsContactBackoff(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for name, evidence := range map[string]func(w *simNetwork, a, b *testNode){
 		"connection":  func(w *simNetwork, a, b *testNode) { a.host.Connect(w.t.Context(), b.host.Addr()) },
 		"new address": func(w *simNetwork, a, _ *testNode) { w.fabric.Readdress(a.self) },
@@ -45,6 +48,7 @@ func TestNewAddressEndsLinkBackoff(t *testing.T) {
 
 // A node without neighbors soon finds a seed that returns with a new identity and knows no other node.
 func TestLostSeedIsFoundSoon(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		n := w.start(nodeOptions{peers: []string{"/memory/100"}})
 		for range 4 {

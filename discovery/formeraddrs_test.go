@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // While the only seed node is down, the other nodes restart one by one with new identities at their old addresses, and
 // still find each other. The seed node is found too when it returns.
 func TestRollingRestartWithSeedDown(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		open := func(n int) *testNode {
 			return w.start(nodeOptions{listen: fmt.Sprintf("/memory/%d", 100+n), peers: []string{"/memory/100"}})

@@ -63,6 +63,7 @@ func TestFiftyNodes(t *testing.T) {
 
 // In an idle network, only heartbeats are gossiped and no peer departs.
 func TestIdleNetworkIsStable(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(5, nodeOptions{})
 		time.Sleep(time.Second) // let the initial updates settle

@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // joinGroups adds n groups to a node, and waits until its catalog lists them.
@@ -27,6 +28,7 @@ func joinGroups(t *testing.T, node *testNode, n int) (groups []id.ID) {
 
 // Peers see all groups of a node, although its gossiped entry keeps the limits of earlier releases.
 func TestMoreGroupsThanAnEntryHolds(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.node()
 		early := w.node(a)

@@ -3,6 +3,8 @@ package discovery
 import (
 	"testing"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // discovery: depart/stale_peers_are_purged
@@ -37,6 +39,7 @@ func TestStalePeersArePurged(t *testing.T) {
 // A crash is detected almost immediately if connections break, and within 7 s if the peer falls silent. No node waits
 // for PurgeAfter, and no node resurrects the peer.
 func TestCrashesAreDetected(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for name, crash := range map[string]func(w *simNetwork, n *testNode) (within time.Duration){
 		"killed": func(w *simNetwork, n *testNode) time.Duration { n.kill(); return 300 * time.Millisecond },
 		"without power": func(w *simNetwork, n *testNode) time.Duration {
@@ -100,6 +103,7 @@ func TestPausedProcessIsRediscovered(t *testing.T) {
 // A crashed peer to which this node had no connection is marked as lost once its heartbeats are overdue and a dial
 // fails.
 func TestUnconnectedCrashedPeersAreLost(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(40, nodeOptions{})
 		time.Sleep(5 * time.Second)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/net/transport"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -46,6 +47,7 @@ func (h *probingHost) Connect(ctx context.Context, a PeerAddr) error {
 
 // In a large network, peers behind a relay get all probes only for MaxRTT or if they may be down.
 func TestProbesSpareRelays(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for name, c := range map[string]struct {
 		peers, want int
 		maxRTT      time.Duration

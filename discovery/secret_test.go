@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // A peer that has restarted may have another secret than at its last rejection.
@@ -24,6 +25,7 @@ func TestSecretMismatchBelongsToOneRun(t *testing.T) {
 
 // The number of secret mismatches that are tracked and logged is bounded, and old mismatches expire.
 func TestSecretMismatchesAreBounded(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	synctest.Test(t, func(t *testing.T) {
 		d := &Discovery{mismatches: newMismatchTable(), store: new(store)}
 		if d.Note() != "" {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -57,6 +58,7 @@ func offerCalls(n int, interval time.Duration, call func() error) int {
 // A bad handler gets few calls, the status says why, and the handler is used again when it recovers. Each call has its
 // own caller.
 func TestBadHandlerIsAvoided(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	const often, rarely = 20 * time.Millisecond, 1100 * time.Millisecond
 	broken := func(context.Context) error { return functions.Errorf(functions.Unavailable, "no database") }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -134,6 +135,7 @@ func TestNodeClosesDuringCloseOfAHandler(t *testing.T) {
 
 // Calls to a node that shuts down gracefully fail over to another node, even if they arrive after the shutdown.
 func TestNodeClosesUnderLoad(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		net.SetLinks(testnet.Link{Delay: 20 * time.Millisecond, Bandwidth: 100 << 20})
 		for i := range 2 {

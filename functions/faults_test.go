@@ -149,6 +149,7 @@ func TestRandomFaults(t *testing.T) {
 // While two of three handlers crash, freeze and are partitioned, calls fail over within 1 s of a crash and within 7 s
 // of a handler becoming unresponsive.
 func TestOneHealthyHandler(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for _, c := range []struct {
 		name  string
 		kinds []testnet.FaultKind

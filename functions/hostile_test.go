@@ -21,6 +21,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/link"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -247,6 +248,7 @@ func TestCallerThatDoesNotRead(t *testing.T) {
 // Items that are canceled while they wait for a slow caller stop counting as unsent, so the caller's next calls are
 // served.
 func TestCanceledItemsAreNotCountedAsUnsent(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	simulatedSerial(t, 2, func(t *testing.T, net *testnet.Sim) {
 		release, item := make(chan struct{}), strings.Repeat("x", 1<<20)
 		h, err := functions.ServeStream(net.Node(0), "f", func(_ context.Context, _ string, send func(string) error) error {
@@ -402,6 +404,7 @@ func TestCallersShareBinding(t *testing.T) {
 // Ten thousand calls are in flight between two nodes; some are queued at the handler and some wait at the caller. They
 // use little memory, and all succeed.
 func TestTenThousandCalls(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	simulatedSerial(t, 2, func(t *testing.T, net *testnet.Sim) {
 		release := make(chan struct{})
 		h := serve(t, net.Node(0), "f", func(ctx context.Context, s string) (string, error) {

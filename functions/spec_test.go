@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -159,6 +160,7 @@ func TestAllowAppliesToQueuedCallsAndStreams(t *testing.T) {
 
 // A stream with long idle periods stays open until the caller's ticket expires, and is canceled soon after.
 func TestStreamLastsAsLongAsTheTicket(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		i := tickettest.New("i")
 		i.Give(t, time.Hour, net.Node(1))

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -133,6 +134,7 @@ func TestBlockedImagesDoNotBlockMember(t *testing.T) {
 
 // A member whose log blocks goes offline, lets its callers return, and continues when the log does.
 func TestBlockedLogIsReported(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for _, leader := range []int{0, 2} {
 		synctest.Test(t, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -33,6 +34,7 @@ func wantBootstrapBlockedBy(t *testing.T, s groups.Status, reasons ...string) {
 // A node whose bootstrap peer has never responded may be partitioned from an existing group, so it does not bootstrap
 // until the peer responds.
 func TestSilentBootstrapPeerBlocksBootstrap(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 1)

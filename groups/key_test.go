@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // Derived keys are deterministic, and differ from each other and from their parent.
@@ -35,6 +36,7 @@ func TestDeriveKey(t *testing.T) {
 // Secrets, labels and names are normalized. The key that v0.2 derived from the unnormalized string is a former key, so
 // that its stores still open. The expected fingerprints come from v0.2.
 func TestKeyNormalization(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	secret := groups.KeyFrom("a long secret")
 	for _, c := range []struct {

@@ -44,6 +44,7 @@ func runChildMember(name string) error {
 // Two in-memory members run as processes on one host. When one is killed, the other detects the exit and continues with
 // all acknowledged commands. Only the long tier, which has an idle host, limits how long that takes.
 func TestOneOfTwoProcessesIsKilled(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" && runtime.GOOS != "windows" {
 		t.Skip("process exit is detected only on Linux, macOS and Windows")
 	}

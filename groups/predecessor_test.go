@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -31,6 +32,7 @@ func newSnapCounterV2() *snapCounterV2 { return &snapCounterV2{*newSnapCounter()
 // Three nodes do a rolling restart to a new state machine under load. The new group has each command that either group
 // acknowledged exactly once, and the commands of the earlier group come first.
 func TestRolloutOfNewStateMachine(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3)

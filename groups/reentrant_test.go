@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -34,6 +35,7 @@ func (h reentrantHandler) Handle(context.Context, slog.Record) error {
 
 // A log handler may call the network that is logging, because no lock is held while a record is handled.
 func TestLogHandlerMayUseTheNetwork(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := reentrantHandler{slog.DiscardHandler, new(atomic.Pointer[func()]), new(atomic.Int64)}

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/testutil/memorytest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -42,6 +43,7 @@ func (c *largeCounter) Restore(r io.Reader) error {
 
 // A member releases its old state only if the new state does not fit beside it. Reads then wait for the new state.
 func TestCatchUpUnderMemoryLimit(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for name, c := range map[string]struct{ ample, stored, removed, newLeader, leaderLost bool }{
 		"ample memory":             {ample: true},

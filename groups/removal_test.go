@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -91,6 +92,7 @@ func TestRemoveMemberWithoutQuorum(t *testing.T) {
 
 // A lost third voter fails no comparison, and keeps neither the leader nor the follower from leaving.
 func TestLostVoterAllowsVerifyAndLeave(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for name, offset := range map[string]int{"leader": 0, "follower": 1} {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, 3, func(t *testing.T, net *testnet.Sim) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -34,6 +35,7 @@ func TestShortLivedPeerWithOtherSecret(t *testing.T) {
 // Nodes with the same network name and different secrets do not bootstrap, because the other node may have the group.
 // Both log the reason once, and show it in the status of groups and streams while the other node runs.
 func TestOtherSecretIsReported(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 0)
@@ -76,6 +78,7 @@ func TestOtherSecretIsReported(t *testing.T) {
 // A running group rotates its secret in two rolling restarts. It keeps its state and accepts commands throughout.
 // Afterwards the old secret is rejected.
 func TestGroupSecretRotation(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		old, next := groups.KeyFrom("old secret"), groups.KeyFrom("next secret")
 		var gs [3]*counterGroup

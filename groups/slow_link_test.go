@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -35,6 +36,7 @@ func (c *callCounter) Query(struct{}) int { return c.n }
 // A member behind a link with low bandwidth or high latency gets the throughput of the link, regardless of the number
 // of pending calls, because each call is sent once. A strong read does not queue behind the calls.
 func TestThroughputOverSlowLink(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	const size, took = 8000, 15 * time.Second
 	for _, c := range []struct {

@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
 // A node serves only eight snapshots to a peer at once. The other groups wait for over a minute, and are not stuck.
 func TestSnapshotsQueueOnSlowLink(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		retention, keys := smallRetention(1<<20), make([]groups.Key, 10)
 		state := slices.Repeat([]int64{math.MaxInt64}, 120_000) // 1.2 MB

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -47,6 +48,7 @@ func TestCommandsSurviveBootstrapMemberLoss(t *testing.T) {
 // If the bootstrapping member is lost before the others have fetched its state, the others bootstrap the group
 // themselves.
 func TestBootstrapMemberLostBeforeStateTransfer(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		data, sum := makeBackup(t, 50)

@@ -61,6 +61,7 @@ func wantAllCommands(t *testing.T, net *testnet.Sim, gs []*callCounterGroup) {
 // Three in-memory members crash and restart in turn, faster than a member can fetch the whole state. No command is
 // lost, because each member resumes from the entries that it already has.
 func TestCrashesInTurn(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net, gs := startLoadedGroup(t, 3, 5*time.Second)

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -78,6 +79,7 @@ func wantTimeNear(t testing.TB, what string, got, want time.Time) {
 // Each command has the time at which it was submitted. That time is the same on all members, across leader changes and
 // snapshots. Every member knows the current time while the group is idle, including a member that has just joined.
 func TestTime(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3)

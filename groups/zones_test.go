@@ -13,6 +13,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -30,6 +31,7 @@ func zonedNetwork(t *testing.T, zones string) *testnet.Sim {
 // Nine members start zone by zone. The group survives the loss of each zone, and then reports that it would not survive
 // the loss of another.
 func TestZoneLosesPower(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for zone := range 3 {
 		t.Run(fmt.Sprint(zone), func(t *testing.T) {

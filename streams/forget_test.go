@@ -8,6 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -46,6 +47,7 @@ func TestForget(t *testing.T) {
 
 // Forgotten keys do not count toward the producer's limit, and a consumer that misses some gets one gap.
 func TestForgottenKeysThatConsumerMisses(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	const tooMany = 2*streams.MaxLatestKeys + 5000
 	for name, test := range map[string]struct {
 		node, keys int

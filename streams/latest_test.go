@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -37,6 +38,7 @@ func failOnGap(t *testing.T) streams.Option {
 
 // The producer sends 5,000 items per second for 100 keys, and the consumer reads at most 100.
 func TestKeepLatestStaysFresh(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for name, test := range map[string]struct {
 		node, padding int
 		link          testnet.Link

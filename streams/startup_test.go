@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -56,6 +57,7 @@ func closesWithin(t *testing.T, limit time.Duration, closeFunc func() error) {
 }
 
 func TestStartupReachesRunningConsumers(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for _, delay := range []time.Duration{10 * time.Millisecond, 400 * time.Millisecond} {
 		for _, buffer := range []int{1 << 10, 1 << 20} {
 			for _, closes := range []string{"nothing", "producer", "network"} {

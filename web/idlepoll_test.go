@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -102,6 +103,7 @@ func TestIdlePollsLeaveGroupQuiescent(t *testing.T) {
 
 // An idle long poll ends within 2.5 s if its server loses the quorum, and continues otherwise.
 func TestIdlePollDetectsOutage(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	const leader, follower = 0, 1 // indexes of idleQueue.nodes
 	cutOneWay := func(inbound bool) func(*idleQueue, int) {

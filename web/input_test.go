@@ -14,6 +14,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
@@ -141,6 +142,7 @@ func TestUploadTimeoutAndRateLimit(t *testing.T) {
 
 // A subscriber that never reads is disconnected and does not slow down other subscribers.
 func TestStalledSubscriberIsDisconnected(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
 		program, gateway := twoNodes(t)

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/platform"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/memorytest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -137,6 +138,7 @@ func TestSmallBodiesAreBounded(t *testing.T) {
 
 // Feeds drop even their only event when memory is scarce, and their subscribers continue.
 func TestFeedsShrink(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withLimitedNode(t, func(c *cluster, s *server, heap *memorytest.Heap) {
 		cached := func() int64 {
 			time.Sleep(2 * time.Second)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 func TestDeletePrefix(t *testing.T) {
@@ -42,6 +43,7 @@ func TestDeletePrefix(t *testing.T) {
 
 // A subscriber gets the same events whether the member or the server filters them.
 func TestFollowPrefix(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for name, test := range map[string]struct {
 		otherKeys       int
 		untyped, shared bool

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -121,6 +122,7 @@ func TestLeaderFailure(t *testing.T) {
 
 // Without a quorum, every route responds by the end of its wait or its timeout.
 func TestWaitAndTimeoutWithoutQuorum(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withCluster(t, kinds, func(c *cluster) {
 		const limit = 3 * time.Second
 		placeholder := regexp.MustCompile(`{\w+}`)

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/tickets"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
@@ -59,6 +60,7 @@ func (s ticketedServer) setRevoked(id string) {
 }
 
 func TestOwnTicketRejected(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for name, test := range map[string]struct {
 		server int
@@ -111,6 +113,7 @@ func TestOwnTicketRejected(t *testing.T) {
 
 // Each server in turn rejects all tickets, which does not affect the others.
 func TestOnePeerRejectsAllTickets(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		i := newIssuer(t)
@@ -228,6 +231,7 @@ func TestTicketOfOneCollectionExpires(t *testing.T) {
 
 // Renewals that the node's own validator rejects neither displace the valid ticket nor hide its expiry.
 func TestRejectedRenewals(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
 		path, key := filepath.Join(t.TempDir(), "node.jwt"), noError[jwt.Key](t)(jwt.GenerateKey("EdDSA"))

@@ -90,6 +90,7 @@ func networkCommands(cmd *cobra.Command) (all []*cobra.Command) {
 // TestEveryNetworkCommandReadsTicket checks that every command that joins a network supports --identity and --ticket.
 // The ticket belongs to another node, so each command fails before it opens its node.
 func TestEveryNetworkCommandReadsTicket(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	f := newTicketFixture(t)
 	f.identity("own")

@@ -100,6 +100,7 @@ func TestPasteRecoveryAdvice(t *testing.T) {
 
 // A restarted survivor opens its run-time collections only after mosaik.meta is recovered.
 func TestRecoverAll(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for _, restart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -162,6 +163,7 @@ func TestRecoverAllWithSilentNode(t *testing.T) {
 
 // Another survivor is slow to open its run-time collections, so they may still have a quorum.
 func TestRecoverAllWaitsForOtherHosts(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, true)

@@ -18,6 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/lockcmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 var update = flag.Bool("update", false, "regenerate docs/reference/commands.md")
@@ -48,6 +49,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 // TestReferenceListsAllEnvVars checks that envVars lists exactly the MOSAIK_* variables that occur in non-test code,
 // including the Python and JavaScript clients.
 func TestReferenceListsAllEnvVars(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	pattern := regexp.MustCompile(`\bMOSAIK_[A-Z0-9_]+`)
 	used := make(map[string]string) // from a variable to a file that mentions it

@@ -82,6 +82,7 @@ func agingBackup(t *testing.T, at time.Time) string {
 
 // A restore names the data that retention then removes, and --keep-expired keeps that data.
 func TestRestoreOfExpiredData(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	taken := time.Date(2001, 1, 1, 0, 0, 0, 0, time.UTC)
 	saved := agingBackup(t, taken)
@@ -130,6 +131,7 @@ func TestRestoreOfExpiredData(t *testing.T) {
 
 // The data of a stopped node ages from its last write, even if the backup is new.
 func TestRestoreOfExpiredDataFromStoppedNode(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d, ctx := &agingData{T: t}, t.Context()

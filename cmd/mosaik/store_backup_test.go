@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -37,6 +38,7 @@ func (c *snapshotCounter) Restore(r io.Reader) error {
 //
 // The test runs in real time, because "mosaik node" calls signal.Notify, which does not work in a synctest bubble.
 func TestStoreBackupRestoreDelete(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()

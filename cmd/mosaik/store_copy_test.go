@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 )
 
@@ -18,6 +19,7 @@ import (
 // drops the writes that the copy lacks. The second round copies a store that has been recovered before, and runs the node
 // on the copy before it is recovered.
 func TestStoreRecoverCopyOfOnlyVoter(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	vtime.Run(t, func(t *testing.T) {
 		net := vtime.Net(t, 1)

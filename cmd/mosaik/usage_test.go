@@ -6,6 +6,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // TestNegativeValuesAreRejected checks the errors for a negative argument, which looks like a flag, and for negative
@@ -64,6 +66,7 @@ func TestUnknownCommand(t *testing.T) {
 // TestHelpFits100Columns checks that the help of every command fits in 100 columns and does not show pflag's type
 // names.
 func TestHelpFits100Columns(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	var all func(*cobra.Command)
 	all = func(cmd *cobra.Command) {

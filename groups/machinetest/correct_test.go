@@ -20,9 +20,11 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/machinetest"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 func TestCorrectMachines(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	// either returns values that are equal but represented differently.
 	either := func(a, b any) behavior {
 		return behavior{apply: third(func(*state) any { return []any{a, b}[firstKey()-1] })}

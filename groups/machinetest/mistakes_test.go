@@ -45,6 +45,7 @@ func third(do func(*state) any) func(*state, int) any {
 func put(s *state, n int) any { s.Map[n] = n; return nil }
 
 func TestMistakes(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	const order, clock, omits, writes = "map iteration order", "reads the wall clock", "snapshot omits state", "Query modifies"
 	const aliased, batch = "result shares memory", "ApplyBatch differs"
 	var always needs

@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // The fast path behaves like the generic codec, including on corrupt input.
 func TestCodecMatchesGenericCodec(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	general, own := codec.Must(codec.For[Command]()), Codec()
 	if own.Name() != general.Name() || own.Fingerprint() != general.Fingerprint() || codec.Description(own) != codec.Description(general) {

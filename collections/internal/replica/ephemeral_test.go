@@ -5,10 +5,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // A replica that is restored before each command behaves like the original, and its indexes match its leases.
 func TestEntryLeasesSurviveSnapshots(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	r, typ := newDeclared(KindTable, 0)
 	rng, tokens := rand.New(rand.NewPCG(1, 2)), make([]uint64, 3)
 	for now := int64(2); now < 3000; now++ {

@@ -24,6 +24,7 @@ func (l *testLog) rewrite() bool {
 
 // Reads agree with a plain slice during trims and rewrites, and the rewrites leave no trimmed item in a part.
 func TestTrimMatchesModel(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for seed := range uint64(tier.Pick(3, 20, 200)) {
 		rng, l := rand.New(rand.NewPCG(seed, 3)), newTestLog(t)
 		values, times := []string{""}, []int64{0} // by offset

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // newDeclared returns a replica with one declared type, and the digest of that type.
@@ -326,6 +328,7 @@ func TestTokensIncrease(t *testing.T) {
 
 // A schema accepts at most maxTypes types and reports TooManyTypes afterwards.
 func TestTypesAreBounded(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	r := New(KindTable)
 	version := func(i uint64) string { return fmt.Sprintf("postcard/1 {A i64, B%d i64}", i) }

@@ -5,11 +5,14 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // After any operation, Size is the sum over the rows, MaxGrowth bounds its growth, and DryRun predicts it. A restored
 // replica has the same size and quota.
 func TestSize(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
 	text := func() Text { return Text(strings.Repeat("x", rng.IntN(5))) }

@@ -144,6 +144,7 @@ func TestItemsOfSeveralHistories(t *testing.T) {
 // A worker group with skewed keys delivers items to handlers that skip some, fail before or after their write, and leave dead
 // letters that are retried at the end. The target applies each write once, and its memory does not grow with the finished items.
 func TestItemsTakeEffectOnce(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	total := tier.Pick[uint64](15_000, 120_000, 1_000_000)
 	rng, l, target := rand.New(rand.NewPCG(1, 2)), newTestLog(t), newDedupTest()
 	l.do(OpenWorkersOp("w", "key", 1), SetRetentionOp(0, -1, true))

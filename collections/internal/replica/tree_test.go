@@ -7,10 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // A tree behaves like a sorted map, and its copies do not change.
 func TestTree(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for seed := range uint64(30) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -125,6 +128,7 @@ func TestHeads(t *testing.T) {
 
 // A tree keeps its rows in order when inner nodes are split and merged.
 func TestLargeTree(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	const n = 20_000
 	r := rand.New(rand.NewPCG(1, 1))

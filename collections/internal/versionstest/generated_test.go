@@ -115,6 +115,7 @@ func TestGeneratedTypes(t *testing.T) {
 
 // The model must detect the losses that each of the writers' steps prevents.
 func TestGeneratedTypesNeedEachStep(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for _, w := range []writers{{checkWrites: true}, {declareCompanions: true}} {
 		seed := 0
 		for seed < 400 && runGenerated(seed, w, new(outcomes)) == nil {

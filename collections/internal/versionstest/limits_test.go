@@ -8,6 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 func TestSkippedEntriesBeyondLimit(t *testing.T) {
@@ -41,6 +42,7 @@ func TestSkippedEntriesBeyondLimit(t *testing.T) {
 
 // A schema that is almost full has no room for companions.
 func TestTypesBeyondLimit(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	const limit = 256
 	version := func(name string) *typ {
 		return &typ{kind: record, fields: []field{{"Key", &typ{kind: text}}, {name, &typ{kind: text}}}}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // runBallots simulates members that start ballots at random on a network that drops, duplicates and delays messages.
@@ -102,6 +103,7 @@ func runBallots(seed uint64, expect, incarnations, quorum int) map[ID]bool {
 // With at most 2Q-1 incarnations, at most one history is bootstrapped, whichever messages are lost or delayed. Most
 // runs do bootstrap a history.
 func TestAtMostOneBootstrap(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	done := 0
 	for seed := range uint64(3000) {

@@ -280,6 +280,7 @@ func explore(seed uint64, b bugs) error {
 // TestExploreMerging checks that every random schedule ends with one history that contains each command exactly once,
 // in session order.
 func TestExploreMerging(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	runs := tier.Pick[uint64](100, 1000, 1000)
 	for seed := range runs {
@@ -291,6 +292,7 @@ func TestExploreMerging(t *testing.T) {
 
 // TestExplorerFindsBugs shows that the checks can fail.
 func TestExplorerFindsBugs(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for name, b := range map[string]bugs{
 		"dissolve before all commands are transferred": {dissolveEarly: true},

@@ -68,6 +68,7 @@ func runFollowerReads(t *testing.T, seed uint64, bugs core.InjectedBugs) (depose
 }
 
 func TestFollowerReadsAreLinearizable(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	total := 0
 	for seed := *first; seed < *first+uint64(tier.Pick(6, 40, 1000)); seed++ {
 		n, err := runFollowerReads(t, seed, core.InjectedBugs{})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // onSlowLinks runs a test with several seeds and round-trip times. Either all links are slow, or only those of node 2.
@@ -65,6 +66,7 @@ func (f *fixture) submitEvery(n *Node, interval time.Duration) {
 }
 
 func TestSlowLinkFailover(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for _, silent := range []bool{false, true} {
 		onSlowLinks(t, func(s *fixture, rtt time.Duration) {
 			s.startVoters(3 + 2*int(s.seed%2))
@@ -157,6 +159,7 @@ func TestSlowLinkCatchUp(t *testing.T) {
 }
 
 func TestSlowLinkMergeSendsCallsOnce(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	onSlowLinks(t, func(s *fixture, _ time.Duration) {
 		s.partition(func(i int) int { return i / 2 }, 4)
 		for i := range 4 {

@@ -9,6 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // seededFixture returns an empty fixture whose groups start from an initial state.
@@ -23,6 +24,7 @@ func seededFixture(t *testing.T, seed uint64) *fixture {
 // A seeded group accepts no commands until a bootstrap quorum has entered its history. A member that the leader has
 // added but that does not know this yet does not count, because it could still bootstrap another history.
 func TestSeededGroupWaitsForQuorum(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for _, c := range []struct{ members, voters int }{{3, 1}, {3, 5}, {5, 1}, {5, 3}, {7, 3}, {7, 5}} {
 		t.Run(fmt.Sprintf("%d members, at most %d vote", c.members, c.voters), func(t *testing.T) {

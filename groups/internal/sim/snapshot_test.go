@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // smallLogs configures engines to take snapshots and compact their logs after a few entries.
@@ -278,6 +279,7 @@ func TestCallsInsideSnapshot(t *testing.T) {
 
 // A node whose snapshots diverge is reported and does not harm the other nodes.
 func TestDivergentSnapshotsDoNoHarm(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	diverged, installed := 0, 0
 	for seed := uint64(1); seed <= sample(20); seed++ {
 		s, err := runSeed(t, seed, Bugs{DivergentSnapshots: true}, false, time.Minute)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // zoneFixture is a group whose nodes have zones.
@@ -92,6 +93,7 @@ var zoneLayouts = []struct{ layout, votes string }{
 
 // Each zone in turn crashes or is partitioned, for a random time. The other zones keep committing, and the votes return.
 func TestZonesFailAndReturn(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for seed := uint64(1); seed <= sample(420); seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			x := zoneLayouts[int(seed)%len(zoneLayouts)]
@@ -128,6 +130,7 @@ func TestZonesFailAndReturn(t *testing.T) {
 
 // Rolling restarts add zones to a group, change them, and remove them. No shutdown waits for its timeout.
 func TestRollingRestartsChangeZones(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for seed := uint64(1); seed <= sample(100); seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			s := newZoneFixture(t, seed, "------", true)

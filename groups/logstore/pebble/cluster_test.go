@@ -388,6 +388,7 @@ func TestJoinRejectsStoreOfOtherNode(t *testing.T) {
 // When the disk of a node is full, its group fails and reports the error. The other members continue, and the node
 // catches up once it has space.
 func TestDiskFullStopsTheGroup(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	if !inSubprocess() {
 		runInSubprocess(t) // A failed database hangs, which leaks goroutines.

@@ -246,6 +246,7 @@ func TestDamagedEndOfManifest(t *testing.T) {
 
 // TestCorruptWAL corrupts the WAL well before its end. The store must report this instead of opening with less data.
 func TestCorruptWAL(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	t.Run("large", func(t *testing.T) { testCorruptWAL(t, tier.Pick(40, 200, 200)) })
 	t.Run("six", func(t *testing.T) { testCorruptWAL(t, 6) })

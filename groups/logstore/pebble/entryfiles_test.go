@@ -19,6 +19,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 var (
@@ -146,6 +147,7 @@ func TestFilesOfReplacedEntriesAreRemoved(t *testing.T) {
 }
 
 func TestDamagedEntryFile(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	if !inSubprocess() {
 		runInSubprocess(t) // A failed store leaks its goroutines.

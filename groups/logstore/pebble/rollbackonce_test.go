@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/backup"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/jobs"
 )
 
@@ -35,6 +36,7 @@ func consumeOnce(ctx context.Context, how string, l *collections.LogClient[int],
 
 // A write for an input that the backup lacks waits for its target while the servers are restored.
 func TestRestoreRejectsWriteForLostInput(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for _, how := range []string{"Step", "ExactlyOnce", "WithBatch"} {
 		for _, handle := range []string{"client", "replica"} {

@@ -169,6 +169,7 @@ func TestFullDisks(t *testing.T) {
 
 // The disk is full below the reserve of inodes, until it has a sixteenth more.
 func TestInodeReserve(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	if !inSubprocess() {
 		runWithPrivateMounts(t)

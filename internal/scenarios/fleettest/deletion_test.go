@@ -184,6 +184,7 @@ func TestDeletionAfterMergedDefinitions(t *testing.T) {
 
 // A creation that waits for the lost history of a former flag can be undone, and then repeated.
 func TestUnfinishedCreationCanBeDeleted(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	simulate(t, func(f *fleet) {
 		pods := f.cluster()
 		f.loseQuorum(pods, "stock")

@@ -25,6 +25,7 @@ func (f *fleet) loseQuorum(pods []*pod, name string) {
 }
 
 func TestEmptyPodsWaitForRecovery(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for _, name := range []string{"stock", metastore.MapName} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(f *fleet) {
@@ -116,6 +117,7 @@ func TestDefinedCollectionIsNotBootstrappedAgain(t *testing.T) {
 }
 
 func TestCollectionOmittedByRestoreStartsEmpty(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	simulate(t, func(f *fleet) {
 		pods := f.cluster()
 		pods[0].create("carts")

@@ -318,6 +318,7 @@ func TestLeaderCannotWork(t *testing.T) {
 }
 
 func TestAllFunctionsFail(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for _, retryAfter := range []time.Duration{10 * time.Millisecond, time.Second} {
 		runElection(t, retryAfter.String(), 0, func(e *election) {

@@ -79,6 +79,7 @@ func (f *fleet) removedPod() []*pod {
 }
 
 func TestRemovedMemberKeepsItsLog(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for _, othersReturn := range []bool{true, false} {
 		t.Run(fmt.Sprint(othersReturn), func(t *testing.T) {
 			simulate(t, func(f *fleet) {

@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 )
 
 // Each pod becomes ready with a new collection, and the first stays ready while the second bootstraps it.
 func TestRolloutAddsCollection(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for _, flags := range [][]string{nil, {"stock"}} {
 		t.Run(fmt.Sprint(flags), func(t *testing.T) {
 			simulate(t, func(f *fleet) {

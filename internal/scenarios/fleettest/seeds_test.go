@@ -33,6 +33,7 @@ func TestNewPodsWaitForSilentHosts(t *testing.T) {
 }
 
 func TestFirstStartWithSilentSeeds(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	for name, c := range map[string]struct {
 		pods, stale int
 		listed      bool // the seeds list the stale addresses apart from the name
@@ -101,6 +102,7 @@ func TestOlderHistoryEndsReadiness(t *testing.T) {
 
 // Only the younger of two provisional histories stops being ready.
 func TestOlderHistoryStaysReady(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	simulate(t, func(f *fleet) {
 		f.stale = []string{"/memory/100"}
 		old, fresh := f.cluster(), f.add(3)
@@ -115,6 +117,7 @@ func TestOlderHistoryStaysReady(t *testing.T) {
 }
 
 func TestSeparateInstallationsStayReady(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	simulate(t, func(f *fleet) {
 		prod, staging := f.cluster(), f.add(3)
 		for _, p := range staging {
@@ -137,6 +140,7 @@ func TestSeparateInstallationsStayReady(t *testing.T) {
 
 // A program that reaches both sides relays the entries of the old pods, which does not make them reachable.
 func TestRelayedEntriesDoNotEndWait(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	simulate(t, func(f *fleet) {
 		old, fresh, program := f.cluster(), f.add(2), f.addProgram("/memory/50")
 		f.wait("the program's peers", func() bool { return program.Discovery().Catalog().Len() >= 3 })

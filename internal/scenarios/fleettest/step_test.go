@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/jobs"
 	"github.com/mosaik-go/mosaik/testnet"
 	"github.com/mosaik-go/mosaik/web"
@@ -22,6 +23,7 @@ import (
 // Two of three servers restart, and the third stays down. The first step proceeds if their address books have its release.
 // Otherwise the step waits, and uses no attempt.
 func TestFirstStepWhileMemberIsDown(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for name, known := range map[string]bool{"known release": true, "unknown release": false} {
 		t.Run(name, func(t *testing.T) {

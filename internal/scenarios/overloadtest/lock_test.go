@@ -152,6 +152,7 @@ func checkOverloadedLock(t *testing.T, load lockLoad) {
 }
 
 func TestOverloadedLock(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	loads := []lockLoad{
 		{"lease", 1, 20 * ms, 0, 300},
 		{"client", 1, 2 * ms, 0, 1000},
@@ -166,6 +167,7 @@ func TestOverloadedLock(t *testing.T) {
 
 // Calls that have time for only one command must not keep each other from a free key.
 func TestOverloadedLockWithShortTimeouts(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	lockLoad{"client", 1, 100 * ms, 0, 1000}.run(t, func(t *testing.T, c *lockCallers) {
 		c.every(c.each/10, func() { c.tasks.Go(func() { c.use(c.each * 9 / 10) }) })
 		time.Sleep(20 * c.each)
@@ -179,6 +181,7 @@ func TestOverloadedLockWithShortTimeouts(t *testing.T) {
 
 // A call that passes the gate late has no more time than a call with a short timeout.
 func TestOverloadedLockAfterWaitInGate(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	lockLoad{"client", 1, 100 * ms, 0, 1000}.run(t, func(t *testing.T, c *lockCallers) {
 		c.every(c.each/10, func() { c.tasks.Go(func() { c.use(c.each * 22 / 10) }) })
 		time.Sleep(20 * c.each)
@@ -209,6 +212,7 @@ func TestShortTimeoutsDoNotAffectLongerOnes(t *testing.T) {
 
 // Virtual time hides the CPU time of a handover, so allocations stand in for it.
 func TestCostOfHandoverInLongQueue(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	lockLoad{"replica", 2, 2 * ms, 0, 0}.run(t, func(t *testing.T, c *lockCallers) {
 		drain := func(waiters uint64) (allocs uint64, took time.Duration) {
 			var before, after runtime.MemStats
@@ -315,6 +319,7 @@ func TestLockServesBurst(t *testing.T) {
 
 // Close cancels the calls that wait in the gate of an overloaded key.
 func TestCloseEndsHeldAcquireLease(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	simulate(t, "", func(t *testing.T, l *lab) {
 		const wait = 10 * time.Second
 		serve(l, "l", collections.NewKeyedLock)

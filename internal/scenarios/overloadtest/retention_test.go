@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/web"
 )
 
@@ -43,6 +44,7 @@ func (s *slowSubscriber) Write(p []byte) (int, error) {
 
 // This is TestSlowFirstLoadCatchesUp for a subscriber over HTTP.
 func TestSlowSubscriberCatchesUp(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	const entries = 1500
 	simulate(t, "", func(t *testing.T, l *lab) {
 		node, m := filledMap(l, entries)

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/testutil/memorytest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 	"github.com/mosaik-go/mosaik/web"
 )
@@ -232,6 +233,7 @@ func TestClientDoesNotRepeatWriteOverQuota(t *testing.T) {
 
 // An HTTP server without a replica uses another member. A server with a replica reports its own shortage.
 func TestHTTPServerAvoidsFullMember(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	withSpaceLab(t, func(t *testing.T, l *spaceLab) {
 		var plain *collections.Map[string, int] // no Go client has activated its deduplication

@@ -10,10 +10,12 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // A loop is eight times as fast as the writer, but its listing outlasts the changes that a replica usually retains.
 func TestSlowFirstLoadCatchesUp(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	const entries = 1500
 	value := strings.Repeat("x", 16<<10)
 	for _, role := range []string{"replica", "client", "memory limit"} {

@@ -194,6 +194,7 @@ func TestThousandHalfOpenStreams(t *testing.T) {
 
 // Opening and aborting thousands of streams leaks none of them.
 func TestStreamChurn(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	overBothTransports(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "")
 		a := newAttacker(t, listen)

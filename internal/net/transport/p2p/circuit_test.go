@@ -56,6 +56,7 @@ func relayTo(h *host, p id.PeerID) (relay id.PeerID, ok bool) {
 // Peers reach an undialable host through a relay. If the relay crashes, the connections migrate to another relay and
 // their streams see no error.
 func TestConnectionSurvivesRelayCrash(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	network := id.Random()
 	relays := []*host{openHost(t, network, "127.0.0.1:0", reachInternet), openHost(t, network, "127.0.0.1:0", reachInternet)}

@@ -43,6 +43,7 @@ func overBothTransports(t *testing.T, test func(t *testing.T, listen string)) {
 }
 
 func TestConformance(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for _, c := range []struct {
 		name string

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/net/transport/nat"
 	"github.com/mosaik-go/mosaik/internal/net/transport/nat/relay"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // frequentMaintenance keeps the idle timeout long, so that only backdate makes a connection idle.
@@ -46,6 +47,7 @@ func backdate(t *testing.T, h *host, p id.PeerID) (c *conn) {
 
 // A relayed connection stays open only while it is needed.
 func TestIdleCircuits(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	middle, target, at := relayWithTarget(t)
 	network := middle.cfg.Network
@@ -125,6 +127,7 @@ func TestIdleCircuits(t *testing.T) {
 
 // A new stream works even if only the peer considers the relayed connection idle.
 func TestOpenWhilePeerClosesIdleCircuit(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for name, handler := range map[string]func(transport.Stream){
 		"renewed":  serveRenewal,
@@ -170,6 +173,7 @@ func TestUnusedDuplicateCircuitExpires(t *testing.T) {
 // A peer's connection to its relay has room for all of its circuits. At that limit, the relay reports its load, and a
 // dialer learns the reason even if another address of the peer outlasts the dial.
 func TestFullRelay(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	middle, target, at := relayWithTarget(t)
 	target.Handle(relay.CarrierProtocol, echoHandler)
