@@ -52,6 +52,8 @@ const (
 	// currentCheckPause is the pause after such a check, as a multiple of its duration. A check transfers changes too, so it would
 	// otherwise take half of a slow link from the watch.
 	currentCheckPause = 4
+	// maxCurrentCheckPause limits that pause, because a check also takes long if it waits for a quorum.
+	maxCurrentCheckPause = 5 * time.Second
 	// maxResetDelay is how long a watch then waits for a reset to start. It may get none, because its client can resume at a
 	// later position than the last change.
 	maxResetDelay = time.Second
@@ -299,7 +301,8 @@ func (w *collectionWatch) awaitCurrent(ctx context.Context) error {
 		if !behind || err != nil {
 			return err
 		}
-		if !backoff.Sleep(ctx, max(currentCheckInterval, currentCheckPause*time.Since(checkStart))) {
+		pause := min(currentCheckPause*time.Since(checkStart), maxCurrentCheckPause)
+		if !backoff.Sleep(ctx, max(currentCheckInterval, pause)) {
 			return ctx.Err()
 		}
 	}
