@@ -24,7 +24,7 @@ func SkipOnWine(t testing.TB, gap string) {
 // the user lacks the privilege.
 func Symlink(t testing.TB, target, link string) {
 	t.Helper()
-	SkipOnWine(t, "creating a symbolic link has no effect")
+	SkipOnWine(t, "os.Symlink creates no link")
 	if err := os.Symlink(target, link); lacksPrivilege(err) {
 		t.Skip(err)
 	} else if err != nil {
