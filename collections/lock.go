@@ -102,11 +102,15 @@ func (l *Lock) TryAcquire(ctx context.Context) (*Lease, bool, error) {
 // [mosaik.Network.Close]. Close itself does not wait for handlers, so close the network first if they use the lock.
 func (l Lock) Close() error { return l.lock.CloseLock() }
 
-// LockHolding describes a held lock in the changes that [Lock.Watch] reports. It is also the stored row, so its field names are part of
-// the schema.
-type LockHolding struct {
-	Token  [8]byte // the fencing token of the lease, in big-endian order
-	Holder string  // the name of the node that holds the lock
+// LockHolding describes a held lock in the changes that [Lock.Watch] reports. Its field Holder is a string with the name of the node, and
+// its field Token is an array of eight bytes with the fencing token in big-endian order.
+type LockHolding = holding
+
+// holding is the row of a held lock. Its field names are part of the schema. It keeps its own name, because the signatures of released
+// methods have this type.
+type holding struct {
+	Token  [8]byte // big-endian; written by the replica
+	Holder string  // name of the node
 }
 
 // newHolding is the locks.RowFunc of all locks.

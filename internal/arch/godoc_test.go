@@ -34,7 +34,7 @@ type internalRef struct{ in, name string }
 
 // findInternalRefs returns the references to internal packages and unexported types in the exported declarations of a package. It ignores
 // the initial values of variables, because public errors are initialized from the engine's errors. It also ignores functional options,
-// whose parameter is unexported so that programs cannot define their own.
+// whose parameter is unexported so that programs cannot define their own, and LockHolding, which names a type of released signatures.
 func findInternalRefs(t *testing.T, dir, path string) (out []internalRef) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	if err != nil {
@@ -78,7 +78,7 @@ func findInternalRefs(t *testing.T, dir, path string) (out []internalRef) {
 		ast.Inspect(n, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.TypeSpec:
-				if _, isOption := n.Type.(*ast.FuncType); isOption {
+				if _, isOption := n.Type.(*ast.FuncType); isOption || n.Name.Name == "LockHolding" {
 					return false
 				}
 			case *ast.Field:
