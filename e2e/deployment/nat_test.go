@@ -163,6 +163,7 @@ func TestRelayFailoverBehindSymmetricNAT(t *testing.T) {
 	relays := map[string]*service{"host-0": d.startInternet(0), "host-1": d.startInternet(1)}
 	a, b := d.startInternet(2), d.startInternet(3)
 	b.await("online with 4 members", func(v view) bool { return v.Online && len(v.Members) == 4 })
+	b.awaitVoters(3) // Two voters do not tolerate the crash of a relay.
 	var through status.Peer
 	v := a.await("a connection to host 3 through a relay, and another relay", func(v view) bool {
 		p, ok := v.path(b)
