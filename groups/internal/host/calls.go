@@ -46,12 +46,15 @@ type Call struct {
 	abortCause error
 
 	// Group.mu guards the following fields.
-	inWindow   bool                  // whether the window counts the call
-	size       int                   // bytes counted in the window
-	prev, next *Call                 // links of the window's list
-	flight     overload.Flight       // set while inWindow
-	entry      overload.Entry[*Call] // the deadline, and the place in the window's queue
+	size   int                   // bytes counted in the window
+	link   **Call                // the pointer to this call in the window's list, or nil
+	next   *Call                 // the next call in that list
+	flight overload.Flight       // set while the call is in the window
+	entry  overload.Entry[*Call] // the deadline, and the place in the window's queue
 }
+
+// inWindow reports whether the window counts the call as in flight.
+func (c *Call) inWindow() bool { return c.link != nil }
 
 // NewCall returns a new Call.
 func NewCall() *Call {

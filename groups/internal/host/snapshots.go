@@ -257,13 +257,13 @@ func (g *Group) expireQueuedLocked(now time.Duration) (expired []*Call, failure 
 		if g.mailbox.window.pacing || g.mailbox.window.lastProgress > before { // a paced call waits until its deadline
 			return nil, 0, nil
 		}
-		return g.mailbox.window.expire(before, nil), core.FailedOverloaded, nil
+		return g.mailbox.window.expire(before), core.FailedOverloaded, nil
 	}
 	s := g.State().Stuck
 	if s == nil || s.Since > before {
 		return nil, 0, nil
 	}
-	expired = g.mailbox.window.expire(before, nil)
+	expired = g.mailbox.window.expire(before)
 	if len(expired) == 0 {
 		return nil, 0, nil
 	}

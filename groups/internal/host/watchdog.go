@@ -89,7 +89,7 @@ func (w *watchdog) expireCallsLocked(before time.Duration) {
 	for _, c := range window.olderThan(before) {
 		c.complete(0, core.FailedUnknown, errBlocked)
 	}
-	for _, c := range window.expire(before, nil) {
+	for _, c := range window.expire(before) {
 		w.g.metrics.countOutcome(FailedStuck)
 		c.complete(0, FailedStuck, errBlocked)
 	}

@@ -38,13 +38,12 @@ func (w *window) admit(c *Call) bool {
 	if w.queue.Len() == 0 {
 		w.pacer.ForgetIfDrained()
 	}
-	c.entry.Weight = c.Count
+	c.entry.Weight, c.entry.Value = c.Count, c
 	unhindered := c.entry.Timeout == 0 && w.queue.Len() == 0 // saves the estimate
 	if w.fits(c) && (unhindered || w.queue.Bypasses(w.now, c.entry.Call, w.backlog())) {
 		w.add(c)
 		return true
 	}
-	c.entry.Value = c
 	w.queue.Add(&c.entry, c.Upkeep)
 	return false
 }
@@ -68,10 +67,9 @@ func (w *window) add(c *Call) {
 	w.calls++
 	c.size = len(c.Payload)
 	w.bytes += c.size
-	c.inWindow = true
-	c.prev, c.next = nil, w.head
-	if w.head != nil {
-		w.head.prev = c
+	c.link, c.next = &w.head, w.head
+	if c.next != nil {
+		c.next.link = &c.next
 	}
 	w.head = c
 }
@@ -79,22 +77,17 @@ func (w *window) add(c *Call) {
 // release removes a finished call. It must be called before the call is completed, because the owner may reuse the call
 // immediately.
 func (w *window) release(c *Call) {
-	if !c.inWindow {
+	if !c.inWindow() {
 		return // already removed by drain
 	}
-	c.inWindow = false
 	w.pacer.Finish(c.flight)
 	w.calls--
 	w.bytes -= c.size
-	if c.prev != nil {
-		c.prev.next = c.next
-	} else {
-		w.head = c.next
-	}
+	*c.link = c.next
 	if c.next != nil {
-		c.next.prev = c.prev
+		c.next.link = c.link
 	}
-	c.prev, c.next = nil, nil
+	c.link, c.next = nil, nil
 }
 
 // committed records tasks for the applier.
@@ -103,7 +96,7 @@ func (w *window) committed(tasks []applyTask) {
 		for j := range tasks[i].run.Items {
 			it := &tasks[i].run.Items[j]
 			var local *overload.Flight
-			if it.Call != nil && it.Call.Host.(*Call).inWindow {
+			if it.Call != nil && it.Call.Host.(*Call).inWindow() {
 				local = &it.Call.Host.(*Call).flight
 			}
 			w.pacer.Committed(w.now, it.Count, local)
@@ -141,15 +134,9 @@ func (w *window) admitQueued(out []*Call) []*Call {
 	return out
 }
 
-// expire removes the queued calls that were made at or before the given time and appends them to out.
-func (w *window) expire(before time.Duration, out []*Call) []*Call {
-	for _, e := range w.queue.Entries() {
-		if e.Value.Since <= before {
-			w.queue.Remove(e)
-			out = append(out, e.Value)
-		}
-	}
-	return out
+// expire removes and returns the queued calls that were made at or before the given time.
+func (w *window) expire(before time.Duration) []*Call {
+	return w.queue.RemoveFunc(func(c *Call) bool { return c.Since <= before })
 }
 
 // olderThan returns the calls in flight that were made at or before the given time.
@@ -164,10 +151,9 @@ func (w *window) olderThan(before time.Duration) (out []*Call) {
 
 // drain empties the window and returns the calls in flight and the queued calls.
 func (w *window) drain() (in, waiting []*Call) {
-	in, waiting = w.olderThan(math.MaxInt64), w.expire(math.MaxInt64, nil)
-	for _, c := range in {
-		c.prev, c.next, c.inWindow = nil, nil, false
+	for w.head != nil {
+		in = append(in, w.head)
+		w.release(w.head)
 	}
-	*w = window{maxCalls: w.maxCalls, maxBytes: w.maxBytes}
-	return in, waiting
+	return in, w.expire(math.MaxInt64)
 }

@@ -16,7 +16,7 @@ func TestWindowExpiresCallsBehindUpkeep(t *testing.T) {
 		c.Since = time.Duration(i) * time.Second
 		w.admit(c)
 	}
-	expired := w.expire(time.Second, nil)
+	expired := w.expire(time.Second)
 	slices.SortFunc(expired, func(a, b *Call) int { return cmp.Compare(a.Since, b.Since) })
 	if !slices.Equal(expired, calls[:2]) {
 		t.Errorf("expired %v, want %v", expired, calls[:2])

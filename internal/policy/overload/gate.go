@@ -20,6 +20,7 @@ type Gate struct {
 }
 
 // NewGate returns a gate for capacity calls. It calls onReject for each call that times out in the gate because of overload.
+// onReject must not use the gate.
 func NewGate(capacity int, onReject func()) *Gate {
 	return &Gate{capacity: capacity, onReject: onReject, epoch: time.Now()}
 }
@@ -57,24 +58,16 @@ func (g *Gate) Enter(ctx context.Context, abandon <-chan struct{}, upkeep Upkeep
 	case <-ctx.Done():
 	case <-abandon:
 	}
-	if rejected := g.withdraw(e); rejected {
-		g.onReject()
-	}
-	return Pass{}, false
-}
-
-// withdraw removes a call that will not be made, and reports whether it was rejected.
-func (g *Gate) withdraw(e *Entry[chan Pass]) (rejected bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	now := time.Since(g.epoch)
-	if e.Queued() {
-		rejected = g.queue.Withdraw(now, e, g.meter.served.last)
-	} else {
+	now = time.Since(g.epoch)
+	if !e.Queued() { // the call has its pass, but will not be made
 		g.meter.inFlight--
+	} else if rejected := g.queue.Withdraw(now, e, g.meter.served.last); rejected {
+		g.onReject()
 	}
 	g.admit(now)
-	return rejected
+	return Pass{}, false
 }
 
 // Leave records that a call has returned err. A call that gives up just before its deadline passes context.DeadlineExceeded.

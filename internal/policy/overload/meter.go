@@ -45,10 +45,13 @@ func (m *meter) serve(now time.Duration, p Pass, queued int) {
 	m.served = results{m.served.count + 1, now}
 	took, count := now-p.started, time.Duration(m.served.count-p.before.count)
 	// The server has also worked on the first of these results before the call started, unless it was idle.
-	m.spacing = min((took+min(p.started-p.before.last, took/count))/count, took)
-	m.fastest = min(cmp.Or(m.fastest, took), took)
+	spacing, latency := min((took+min(p.started-p.before.last, took/count))/count, took), took
+	if p.Timeout == 0 { // the call may have waited through a pause of any length, so it can only lower the estimates
+		spacing, latency = min(spacing, m.spacing), min(latency, m.latency)
+	}
+	m.spacing, m.latency, m.fastest = spacing, latency, min(cmp.Or(m.fastest, took), took)
 	// A call that has waited less than the cost refutes it, but may only have been lucky, so each such call halves the cost at most.
-	m.cost, m.latency = min(m.cost, m.spacing, max(took-m.fastest, (m.cost+1)/2)), took
+	m.cost = min(m.cost, m.spacing, max(took-m.fastest, (m.cost+1)/2))
 	if m.inFlight == 0 && (count == 1 || queued == 0) { // the call has met no backlog, or has left none
 		*m = meter{served: m.served}
 	} else if m.cost == 0 || queued == 0 {

@@ -1,18 +1,9 @@
 package overload
 
 import (
+	"cmp"
 	"container/list"
 	"time"
-)
-
-// class is the list of a Queue that holds an entry.
-type class uint8
-
-const (
-	upkeep class = iota
-	waiting
-	late
-	classes
 )
 
 // Entry is the place of a value in a Queue.
@@ -20,12 +11,12 @@ type Entry[T any] struct {
 	Call
 	Value T
 
-	class   class
-	element *list.Element // nil unless the entry is in a queue
+	list    *list.List // nil unless the entry is in a queue
+	element *list.Element
 }
 
 // Queued reports whether the entry is in a queue.
-func (e *Entry[T]) Queued() bool { return e.element != nil }
+func (e *Entry[T]) Queued() bool { return e.list != nil }
 
 // Queue holds the calls that have not started. They start in order of arrival, after the upkeep calls. A call that would miss its
 // deadline waits, because the estimate may be wrong, until the newest call would be in time. It is then late, and never starts,
@@ -34,26 +25,18 @@ func (e *Entry[T]) Queued() bool { return e.element != nil }
 //
 // The zero value is an empty queue. It reads no clock, and is not safe for concurrent use.
 type Queue[T any] struct {
-	lists    *[classes]list.List // nil while the queue is empty, to keep an idle group small
+	*lists   // nil until the first call waits, to keep an idle group small
 	length   int
 	lateWork int
 }
+
+type lists struct{ upkeep, waiting, late list.List }
 
 // Len returns the number of calls in the queue, including the late ones.
 func (q *Queue[T]) Len() int { return q.length }
 
 // LateWork returns the total weight of the late calls.
 func (q *Queue[T]) LateWork() int { return q.lateWork }
-
-// Entries returns all entries.
-func (q *Queue[T]) Entries() (all []*Entry[T]) {
-	for c := upkeep; c < classes && q.lists != nil; c++ {
-		for e := q.lists[c].Front(); e != nil; e = e.Next() {
-			all = append(all, e.Value.(*Entry[T]))
-		}
-	}
-	return all
-}
 
 // Bypasses reports whether a new call may start without entering the queue.
 func (q *Queue[T]) Bypasses(now time.Duration, c Call, b Backlog) bool {
@@ -63,27 +46,42 @@ func (q *Queue[T]) Bypasses(now time.Duration, c Call, b Backlog) bool {
 // Add adds an entry that is in no queue.
 func (q *Queue[T]) Add(e *Entry[T], isUpkeep Upkeep) {
 	if q.lists == nil {
-		q.lists = new([classes]list.List)
+		q.lists = new(lists)
 	}
 	q.length++
-	e.class = waiting
+	e.list = &q.waiting
 	if isUpkeep {
-		e.class = upkeep
+		e.list = &q.upkeep
 	}
-	e.element = q.lists[e.class].PushBack(e)
+	e.element = e.list.PushBack(e)
 }
 
 // Remove removes an entry of this queue.
 func (q *Queue[T]) Remove(e *Entry[T]) {
-	if e.class == late {
+	if e.list == &q.late {
 		q.lateWork -= e.Weight
 	}
-	q.lists[e.class].Remove(e.element)
-	e.element = nil
+	e.list.Remove(e.element)
+	e.list, e.element = nil, nil
 	q.length--
+}
+
+// RemoveFunc removes the entries whose values match, and returns those values.
+func (q *Queue[T]) RemoveFunc(match func(T) bool) (removed []T) {
 	if q.length == 0 {
-		q.lists = nil
+		return nil
 	}
+	for _, next := range []*list.Element{q.upkeep.Front(), q.waiting.Front(), q.late.Front()} {
+		for next != nil {
+			e := next.Value.(*Entry[T])
+			next = next.Next()
+			if match(e.Value) {
+				q.Remove(e)
+				removed = append(removed, e.Value)
+			}
+		}
+	}
+	return removed
 }
 
 // Withdraw removes an entry whose caller has stopped waiting. It reports whether overload has made the call miss its deadline, which
@@ -100,15 +98,15 @@ func (q *Queue[T]) Next(now time.Duration, b Backlog) *Entry[T] {
 		if b.inTime(now, e.Call, q.lateWork) || idle && e.element.Next() == nil && now < e.Deadline {
 			return e
 		}
-		rival := q.lists[waiting].Back().Value.(*Entry[T]).Call
+		rival := q.waiting.Back().Value.(*Entry[T]).Call
 		if rival.Timeout == 0 { // that call can wait, so compare with a new call that has the timeout of e
 			rival = Call{now + e.Timeout, e.Timeout, e.Weight}
 		}
 		if !idle && !b.inTime(now, rival, q.lateWork) {
 			break
 		}
-		q.lists[e.class].Remove(e.element)
-		e.class, e.element = late, q.lists[late].PushBack(e)
+		e.list.Remove(e.element)
+		e.list, e.element = &q.late, q.late.PushBack(e)
 		q.lateWork += e.Weight
 	}
 	return nil
@@ -116,12 +114,10 @@ func (q *Queue[T]) Next(now time.Duration, b Backlog) *Entry[T] {
 
 // first returns the first entry that is not late, or nil.
 func (q *Queue[T]) first() *Entry[T] {
-	for c := upkeep; c < late && q.lists != nil; c++ {
-		if e := q.lists[c].Front(); e != nil {
-			return e.Value.(*Entry[T])
-		}
+	if q.length == 0 || q.length == q.late.Len() {
+		return nil
 	}
-	return nil
+	return cmp.Or(q.upkeep.Front(), q.waiting.Front()).Value.(*Entry[T])
 }
 
 // Upkeep is true for a call that renews or releases earlier work, such as a lease. Such a call does not wait behind other calls,

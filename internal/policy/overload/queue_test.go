@@ -89,6 +89,7 @@ func TestMeter(t *testing.T) {
 		"a timeout below the latency": {[]result{first, {1100 * ms, 1150 * ms, 50 * ms, true, 0}}, 0},
 		"two distant pauses":          {[]result{first, {5000 * ms, 5100 * ms, time.Second, false, 0}, {5100 * ms, 5200 * ms, time.Second, false, 0}, {6000 * ms, 7000 * ms, time.Second, true, 0}}, 0},
 		"a wider spacing":             {[]result{first, second, {0, 2500 * ms, time.Hour, false, 1}}, 100 * ms},
+		"a bulk call in a pause":      {[]result{first, {0, 2000 * ms, 0, false, 0}, second}, 100 * ms},
 		"no call is queued":           {[]result{first, second, {0, 2500 * ms, time.Hour, false, 0}}, 0},
 	} {
 		m := meter{inFlight: 1}
@@ -112,8 +113,9 @@ func TestMeter(t *testing.T) {
 // A call that starts just before a result has not waited for all of it, so its latency alone would give half of the cost.
 func TestMeterDoesNotUnderestimateCost(t *testing.T) {
 	var m meter
-	first, second := m.start(0, Call{}), m.start(99*ms, Call{})
-	m.start(99*ms, Call{})
+	c := Call{Timeout: time.Second}
+	first, second := m.start(0, c), m.start(99*ms, c)
+	m.start(99*ms, c)
 	m.serve(100*ms, first, 0)
 	m.serve(200*ms, second, 0)
 	if m.spacing < 75*ms {

@@ -240,8 +240,8 @@ func sketch(calls []*callResult) string {
 // is repeated while the sum of its results shows harm.
 const maxPairs = 10
 
-// hardSeeds draw a rare load: a bulk load that alone exceeds the timeout.
-var hardSeeds = []uint64{292, 672}
+// hardSeeds draw rare loads: a bulk load that alone exceeds the timeout (292 and 672), or that meets a long pause (463).
+var hardSeeds = []uint64{292, 463, 672}
 
 // TestRandomLoads runs each load with and without the overload control, which must do no harm.
 func TestRandomLoads(t *testing.T) {
