@@ -362,6 +362,20 @@ func TestShortPause(t *testing.T) {
 	})
 }
 
+// Timeouts grow with the round trip, so a pause that counted as one would delay the recovery from it.
+func TestPauseDuringDialIsNoRoundTrip(t *testing.T) {
+	t.Parallel()
+	withFabric(t, func(t *testing.T, w fixture) {
+		a, b := w.host("a"), w.host("b")
+		w.Pause(b.ID())
+		time.AfterFunc(time.Second, func() { w.Resume(b.ID()) })
+		w.connect(a, b)
+		if rtt, ok := a.RTT(b.ID()); !ok || rtt > 20*time.Millisecond {
+			t.Errorf("RTT is %v, %v; want at most that of the link", rtt, ok)
+		}
+	})
+}
+
 // A paused process can be killed, and is not paused after a restart.
 func TestKillPaused(t *testing.T) {
 	t.Parallel()
