@@ -27,6 +27,21 @@ func TestWindowExpiresCallsBehindUpkeep(t *testing.T) {
 	}
 }
 
+func TestWindowReleasesCallsInAnyOrder(t *testing.T) {
+	w := window{maxCalls: 4}
+	calls := []*Call{{}, {}, {}, {}, {}}
+	for _, c := range calls {
+		w.admit(c)
+	}
+	w.release(calls[2])
+	w.release(calls[3])
+	w.release(calls[3])
+	in, waiting := w.drain()
+	if !slices.Equal(in, []*Call{calls[1], calls[0]}) || !slices.Equal(waiting, calls[4:]) || w.calls != 0 {
+		t.Errorf("drained %v and %v of %v, and %d calls remain", in, waiting, calls, w.calls)
+	}
+}
+
 // Slow commands hold a call back only while they are queued.
 func TestWindowForgetsSlowCommands(t *testing.T) {
 	w := window{maxCalls: 10}

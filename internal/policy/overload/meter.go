@@ -21,11 +21,11 @@ type Pass struct {
 // meter estimates the backlog of a server from the results of the calls in flight. The zero value has none in flight.
 //
 // The spacing of results equals the cost of a call only if the server is the bottleneck, so it counts only if calls keep missing
-// their deadlines. It never rises without another miss: holding calls back also widens the spacing, which would hold back further calls.
+// their deadlines. The cost never rises without another miss: holding calls back also widens the spacing, which would hold back further calls.
 type meter struct {
 	inFlight      int
 	served        results
-	spacing       time.Duration // average time between results while the latest served call was in flight
+	spacing       time.Duration // average time between results while a recently served call was in flight
 	fastest       time.Duration // lowest latency of a served call
 	firstMiss     time.Duration // start of the current series of missed deadlines, or zero
 	cost, latency time.Duration // zero unless there is an overload
@@ -47,7 +47,7 @@ func (m *meter) serve(now time.Duration, p Pass, queued int) {
 	// The server has also worked on the first of these results before the call started, unless it was idle.
 	spacing, latency := min((took+min(p.started-p.before.last, took/count))/count, took), took
 	if p.Timeout == 0 { // the call may have waited through a pause of any length, so it can only lower the estimates
-		spacing, latency = min(spacing, m.spacing), min(latency, m.latency)
+		spacing, latency = min(spacing, cmp.Or(m.spacing, spacing)), min(latency, m.latency)
 	}
 	m.spacing, m.latency, m.fastest = spacing, latency, min(cmp.Or(m.fastest, took), took)
 	// A call that has waited less than the cost refutes it, but may only have been lucky, so each such call halves the cost at most.

@@ -113,13 +113,26 @@ func TestMeter(t *testing.T) {
 // A call that starts just before a result has not waited for all of it, so its latency alone would give half of the cost.
 func TestMeterDoesNotUnderestimateCost(t *testing.T) {
 	var m meter
-	c := Call{Timeout: time.Second}
-	first, second := m.start(0, c), m.start(99*ms, c)
-	m.start(99*ms, c)
+	first, second := m.start(0, Call{}), m.start(99*ms, Call{})
+	m.start(99*ms, Call{})
 	m.serve(100*ms, first, 0)
 	m.serve(200*ms, second, 0)
 	if m.spacing < 75*ms {
 		t.Errorf("the spacing is %v", m.spacing)
+	}
+}
+
+// Calls without a deadline can only lower the estimates.
+func TestMeterAfterLongPause(t *testing.T) {
+	m := meter{inFlight: 1, spacing: 100 * ms, cost: 100 * ms, latency: 500 * ms, fastest: 200 * ms}
+	m.serve(9*time.Second, Pass{}, 1)
+	if m.spacing != 100*ms || m.latency != 500*ms {
+		t.Errorf("the spacing is %v and the latency is %v", m.spacing, m.latency)
+	}
+	m.served.count = 179
+	m.serve(9*time.Second, Pass{}, 1)
+	if m.cost != 50*ms {
+		t.Errorf("after many quick results, the cost is %v", m.cost)
 	}
 }
 
