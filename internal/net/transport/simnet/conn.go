@@ -88,8 +88,8 @@ func (e *endpoint) establish(rtt time.Duration) {
 	e.since = time.Now()
 	e.lastReceived = e.since
 	// A real hello follows the handshakes of the transport, so its round trip includes no outage that has delayed the dial.
-	out, in := e.f.linkOf(e.out.dir).link, e.f.linkOf(e.other.out.dir).link
-	e.rtt = min(rtt, out.Delay+out.Jitter+in.Delay+in.Jitter)
+	// The limit also omits queues and retransmissions, which the first heartbeat measures.
+	e.rtt = min(rtt, e.f.linkOf(e.out.dir).controlDelay()+e.f.linkOf(e.other.out.dir).controlDelay())
 	h.supersede(e.peer, e.incarnation, e.lastReceived)
 	h.conns[e.peer] = append(h.conns[e.peer], e)
 	if len(h.conns[e.peer]) == 1 {

@@ -376,6 +376,18 @@ func TestPauseDuringDialIsNoRoundTrip(t *testing.T) {
 	})
 }
 
+func TestFirstRoundTripIncludesTransmission(t *testing.T) {
+	t.Parallel()
+	withFabric(t, func(t *testing.T, w fixture) {
+		w.SetLinks(simnet.Link{Bandwidth: 6400})
+		a, b := w.host("a"), w.host("b")
+		w.connect(a, b)
+		if rtt, ok := a.RTT(b.ID()); !ok || rtt != 20*time.Millisecond {
+			t.Errorf("RTT is %v, %v; want the 20ms that two messages of 64 bytes take", rtt, ok)
+		}
+	})
+}
+
 // A paused process can be killed, and is not paused after a restart.
 func TestKillPaused(t *testing.T) {
 	t.Parallel()

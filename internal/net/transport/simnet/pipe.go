@@ -64,6 +64,19 @@ func (s *linkState) segmentSize() int {
 	return min(max(s.link.Bandwidth/int(time.Second/segmentTime), minSegment), maxSegment)
 }
 
+// transmission returns the time for which a packet occupies the link.
+func (s *linkState) transmission(size int) time.Duration {
+	if s.link.Bandwidth == 0 {
+		return 0
+	}
+	return time.Duration(size) * time.Second / time.Duration(s.link.Bandwidth)
+}
+
+// controlDelay returns the longest delay of a control message that is neither queued nor lost.
+func (s *linkState) controlDelay() time.Duration {
+	return s.transmission(controlSize) + s.link.Delay + s.link.Jitter
+}
+
 // arrival returns a randomized arrival time for a packet that is sent now.
 func (s *linkState) arrival(now time.Time, size int) time.Time {
 	departure := now
@@ -71,7 +84,7 @@ func (s *linkState) arrival(now time.Time, size int) time.Time {
 		if s.busyUntil.After(departure) {
 			departure = s.busyUntil
 		}
-		departure = departure.Add(time.Duration(size) * time.Second / time.Duration(s.link.Bandwidth))
+		departure = departure.Add(s.transmission(size))
 		s.busyUntil = departure
 	}
 	d := s.link.Delay
