@@ -20,7 +20,7 @@ type Gate struct {
 }
 
 // NewGate returns a gate for capacity calls. It calls onReject for each call that times out in the gate because of overload.
-// onReject runs with the gate locked, so it must not block or use the gate.
+// onReject runs with the gate locked, so it must return quickly and must not use the gate.
 func NewGate(capacity int, onReject func()) *Gate {
 	return &Gate{capacity: capacity, onReject: onReject, epoch: time.Now()}
 }

@@ -46,7 +46,7 @@ func (m *meter) serve(now time.Duration, p Pass, queued int) {
 	took, count := now-p.started, time.Duration(m.served.count-p.before.count)
 	// The server has also worked on the first of these results before the call started, unless it was idle.
 	spacing, latency := min((took+min(p.started-p.before.last, took/count))/count, took), took
-	if p.Timeout == 0 { // the call may have waited through a pause of any length, so it can only lower the estimates
+	if p.Timeout == 0 { // the call may have waited through a pause of any length, so it cannot raise an estimate
 		spacing, latency = min(spacing, cmp.Or(m.spacing, spacing)), min(latency, m.latency)
 	}
 	m.spacing, m.latency, m.fastest = spacing, latency, min(cmp.Or(m.fastest, took), took)

@@ -122,7 +122,7 @@ func TestMeterDoesNotUnderestimateCost(t *testing.T) {
 	}
 }
 
-// Calls without a deadline can only lower the estimates.
+// Calls without a deadline cannot raise an estimate.
 func TestMeterAfterLongPause(t *testing.T) {
 	m := meter{inFlight: 1, spacing: 100 * ms, cost: 100 * ms, latency: 500 * ms, fastest: 200 * ms}
 	m.serve(9*time.Second, Pass{}, 1)
