@@ -1,18 +1,20 @@
 package arch
 
 import (
-	"encoding/json"
-	"errors"
-	"io"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	tier.RelaxGC()
+	goleak.VerifyTestMain(m)
+}
 
 // TestImportGraph checks every package of the module against the import rules.
 func TestImportGraph(t *testing.T) {
@@ -30,6 +32,7 @@ func TestImportGraph(t *testing.T) {
 
 // If a package has internal tests, Go compiles all packages again that import it and that its external tests need.
 func TestRecompilation(t *testing.T) {
+	tier.Need(t, tier.CI, "it loads all dependencies of all tests")
 	t.Parallel()
 	allowed := map[string][]string{
 		// Examples must be in the directory of the package that they document.
@@ -52,34 +55,6 @@ func TestRecompilation(t *testing.T) {
 		compiled, _ := inModule(strings.TrimSuffix(paths[1], "_test"))
 		if compiled != tested && !slices.Contains(allowed[tested], compiled) {
 			t.Errorf("the tests of %s compile %s again; move the tests that import higher layers", tested, compiled)
-		}
-	}
-}
-
-// listPackages returns the packages of the module that have Go files.
-func listPackages(t *testing.T) []Package {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-e", "-json=ImportPath,Doc,Imports,GoFiles", Module+"/...")
-	var stderr strings.Builder
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("go list: %v\n%s", err, stderr.String())
-	}
-	var packages []Package
-	for dec := json.NewDecoder(strings.NewReader(string(out))); ; {
-		var p struct {
-			ImportPath, Doc string
-			Imports         []string
-			GoFiles         []string
-		}
-		if err := dec.Decode(&p); errors.Is(err, io.EOF) {
-			return packages
-		} else if err != nil {
-			t.Fatalf("go list: %v", err)
-		}
-		if len(p.GoFiles) > 0 {
-			packages = append(packages, Package{p.ImportPath, p.Doc, p.Imports})
 		}
 	}
 }

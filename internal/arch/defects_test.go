@@ -114,6 +114,9 @@ func TestDefectsAreTested(t *testing.T) {
 	numbers := regexp.MustCompile(`(?m)^(?://|#) .*\bdefects:? (\d+(?:, \d+)*)`)
 	tested := make(map[int]bool)
 	find := func(path, text string) {
+		if !strings.Contains(text, "defect") { // much faster than the pattern
+			return
+		}
 		for _, m := range numbers.FindAllStringSubmatch(text, -1) {
 			for number := range strings.SplitSeq(m[1], ", ") {
 				n, err := strconv.Atoi(number)

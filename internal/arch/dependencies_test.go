@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 const installPage = "docs/start/install.md"
@@ -78,6 +80,7 @@ func licenseOf(t *testing.T, dir string) string {
 
 // TestInstallPageListsLicenses checks the page against the license files of all modules that code outside of tests imports.
 func TestInstallPageListsLicenses(t *testing.T) {
+	tier.Need(t, tier.CI, "it loads all dependencies")
 	t.Parallel()
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{with .Module}}{{.Path}} {{.Dir}}{{end}}", "./...")
 	cmd.Dir, cmd.Stderr = root, t.Output()

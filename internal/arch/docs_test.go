@@ -1,7 +1,6 @@
 package arch
 
 import (
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,18 +8,6 @@ import (
 	"strings"
 	"testing"
 )
-
-// root is the module's root directory.
-const root = "../.."
-
-func readFile(t *testing.T, path string) string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, path))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
-}
 
 // TestWorkflowRunsAllLongParts checks that the scheduled workflow has a job for each part of .ci/long.
 func TestWorkflowRunsAllLongParts(t *testing.T) {
@@ -186,24 +173,6 @@ func TestREADMEQuotesPerformancePage(t *testing.T) {
 	}
 }
 
-// walk calls fn for each file of the module whose name has the given suffix.
-func walk(t *testing.T, suffix string, fn func(path, text string)) {
-	t.Helper()
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || !strings.HasSuffix(path, suffix) {
-			return err
-		}
-		text, err := os.ReadFile(path)
-		if err == nil {
-			fn(path, string(text))
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 var (
 	diagramPackage = regexp.MustCompile(`class="[a-z]+ (pkg|part)"[^>]*>([^<]+)<`)
 	testFunc       = regexp.MustCompile(`(?m)^func ((?:Test|Benchmark|Fuzz|Example)\w+)\(`)
@@ -243,14 +212,15 @@ func TestPagesAreReachable(t *testing.T) {
 func TestLinksResolve(t *testing.T) {
 	t.Parallel()
 	checked := 0
+	headings := make(map[string]map[string]bool)
+	walk(t, ".md", func(path, page string) { headings[path] = anchors(page) })
 	walk(t, ".md", func(path, page string) {
 		for _, l := range links(path, page) {
 			checked++
 			target, anchor, _ := strings.Cut(l, "#")
-			text, err := os.ReadFile(target)
-			if err != nil {
-				t.Errorf("%s: %v", path, err)
-			} else if anchor != "" && !anchors(string(text))[anchor] {
+			if info, err := os.Stat(target); err != nil || info.IsDir() {
+				t.Errorf("%s: %s is not a file", path, target)
+			} else if anchor != "" && !headings[target][anchor] {
 				t.Errorf("%s: %s has no heading #%s", path, target, anchor)
 			}
 		}
@@ -292,7 +262,8 @@ func TestSourcesNameExistingPages(t *testing.T) {
 	named := 0
 	for _, suffix := range []string{".go", ".py", ".mjs", ".js", ".ts", ".mts", ".html", ".json", ".yml", ".yaml", ".service", ".timer"} {
 		walk(t, suffix, func(path, text string) {
-			if strings.Contains(path, "node_modules") {
+			mayNamePage := strings.Contains(text, ".md") // much faster than the pattern
+			if !mayNamePage || strings.Contains(path, "node_modules") {
 				return
 			}
 			for _, m := range page.FindAllStringSubmatch(text, -1) {

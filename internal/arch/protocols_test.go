@@ -1,9 +1,7 @@
 package arch
 
 import (
-	"io/fs"
 	"maps"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,23 +17,14 @@ var protocolName = regexp.MustCompile(`(?m)^\s*(?:const )?\w*[pP]rotocol\w*\s*=\
 func TestProtocolsAreListed(t *testing.T) {
 	t.Parallel()
 	found := make(map[string]bool)
-	root := filepath.Join("..", "..")
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
-			return err
+	walk(t, ".go", func(path, text string) {
+		if strings.HasSuffix(path, "_test.go") || !strings.Contains(text, "rotocol") {
+			return
 		}
-		rel, err := filepath.Rel(root, path)
-		if err != nil {
-			return err
-		}
-		for _, m := range protocolName.FindAllStringSubmatch(readFile(t, filepath.ToSlash(rel)), -1) {
+		for _, m := range protocolName.FindAllStringSubmatch(text, -1) {
 			found[m[1]] = true
 		}
-		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	delete(found, "mosaik/1") // appears in peer entries, but is not a stream protocol
 	listed := slices.Sorted(maps.Keys(transport.Protocols))
 	if got := slices.Sorted(maps.Keys(found)); !slices.Equal(got, listed) {

@@ -2,7 +2,6 @@ package arch
 
 import (
 	"go/ast"
-	"go/parser"
 	"go/token"
 	"go/types"
 	"os"
@@ -28,11 +27,7 @@ func hidesSideEffect(s *ast.IfStmt) bool {
 func TestIfHeadersHideNoSideEffects(t *testing.T) {
 	t.Parallel()
 	walk(t, ".go", func(path, text string) {
-		files := token.NewFileSet()
-		file, err := parser.ParseFile(files, path, text, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
-		}
+		file, files := parse(t, path, text)
 		for node := range ast.Preorder(file) {
 			if s, ok := node.(*ast.IfStmt); ok && hidesSideEffect(s) {
 				t.Errorf("%s: move the statement out of the if header", files.Position(s.Pos()))
@@ -52,11 +47,10 @@ func TestPanicsAreGuardedInOnePackage(t *testing.T) {
 		if strings.HasSuffix(path, "_test.go") || filepath.Base(filepath.Dir(path)) == "panics" {
 			return
 		}
-		files := token.NewFileSet()
-		file, err := parser.ParseFile(files, path, text, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
+		if !strings.Contains(text, "recover") && !strings.Contains(text, "panics.") {
+			return // parsing is much slower than searching
 		}
+		file, files := parse(t, path, text)
 		for node := range ast.Preorder(file) {
 			var discarded ast.Expr
 			switch n := node.(type) {
@@ -97,11 +91,7 @@ func TestReplicatedCodeHasPlainStatements(t *testing.T) {
 	}
 	for _, dir := range replicatedPackages {
 		walkSources(t, dir, func(path, text string) {
-			files := token.NewFileSet()
-			file, err := parser.ParseFile(files, path, text, parser.SkipObjectResolution)
-			if err != nil {
-				t.Fatal(err)
-			}
+			file, files := parse(t, path, text)
 			for node := range ast.Preorder(file) {
 				if a, ok := node.(*ast.AssignStmt); ok && len(a.Rhs) > 2 {
 					t.Errorf("%s: assign at most two expressions in one statement", files.Position(a.Pos()))
