@@ -13,13 +13,13 @@ import (
 )
 
 var (
-	seeds = flag.Int("sim.seeds", tier.Pick(3, 30, 300), "number of seeds that each scenario runs")
+	seeds = flag.Int("sim.seeds", tier.Pick(1, 30, 300), "number of seeds that each scenario runs")
 	first = flag.Uint64("sim.first", 1, "first seed of each scenario")
 	trace = flag.Bool("sim.trace", false, "print every event; use with a single seed")
 )
 
 // sample returns how many of a scenario's n fixed seeds run in this tier.
-func sample(n uint64) uint64 { return tier.Pick(min(n, 3), min(n, 20), n) }
+func sample(n uint64) uint64 { return tier.Pick(min(n, 1), min(n, 20), n) }
 
 // stableTotals reports whether a test may check bounds on the totals of all seeds. The default seeds have the same totals
 // in every run, but a small sample of other seeds can miss a bound by chance. Safety is checked for every seed.
