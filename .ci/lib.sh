@@ -1,6 +1,10 @@
 # shellcheck shell=bash
 # Shared by .ci/run and .ci/long, which source it from the root of the repository.
 
+# The tag alltests adds the packages whose tests the README's command omits. It changes no other package, so the scripts
+# share their build cache with that command.
+tags=pebblegozstd,alltests
+
 temporary=$(mktemp -d)
 trap 'rm -rf "$temporary"' EXIT
 
@@ -96,7 +100,7 @@ packages=$(packages_with '^\s*go [a-z(]|\.Go\(|mosaik-go/mosaik(/testnet)?"' |
 mapfile -t concurrent <<<"$packages"
 
 # The build for the race detector shares nothing with the plain build, so it can skip zstd and the debug information.
-race=(-race -tags pebblegozstd -gcflags=all=-dwarf=false)
+race=(-race -tags "$tags" -gcflags=all=-dwarf=false)
 
 # test_race [FLAG...] runs these packages under the race detector. Tests need many times as much CPU time there, so fewer
 # run in parallel; otherwise nodes miss their heartbeats.

@@ -166,6 +166,7 @@ func TestSnapshotFillsLongLink(t *testing.T) {
 
 // One source needs longer for the snapshot than the leader waits for one to be ready, and the log would take 80 s.
 func TestObserverSkipsLogOnSlowestLink(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
 		voters := openVoters(t, net, 0, 3)

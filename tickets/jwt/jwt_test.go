@@ -13,6 +13,7 @@ import (
 	jose "github.com/golang-jwt/jwt/v5"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
@@ -95,6 +96,7 @@ func checkRejected(t testing.TB, v *validator, token []byte, peer id.PeerID, now
 //
 // defects: 91, 92
 func TestAlgorithms(t *testing.T) {
+	tier.Need(t, tier.CI, "it generates RSA keys")
 	t.Parallel()
 	for _, alg := range algorithms {
 		t.Run(alg, func(t *testing.T) {

@@ -1,4 +1,6 @@
 // Package schedule computes the ticks of periodic jobs from intervals and cron expressions, and validates schedules.
+//
+// Its tests need the build tag alltests.
 package schedule
 
 import (

@@ -1,4 +1,6 @@
 // Package storecmd implements "mosaik store", which operates on the store of a stopped node.
+//
+// Its tests need the build tag alltests.
 package storecmd
 
 import (

@@ -1,4 +1,6 @@
 // Package tdxcmd implements "mosaik tdx".
+//
+// Its tests need the build tag alltests.
 package tdxcmd
 
 import (
