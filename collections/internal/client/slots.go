@@ -105,8 +105,9 @@ type abandonedSlot struct {
 	isClaim  bool
 }
 
-// maxFenceRounds limits the rounds in progress. With only one, a write would often wait for two rounds in a row.
-const maxFenceRounds = 4
+// maxFenceRounds limits the rounds in progress. Each write that is abandoned within one latency can start a round. At the limit, a
+// write waits for two rounds in a row, so it takes three latencies instead of two.
+const maxFenceRounds = 64
 
 // fenceRound is an attempt to fence abandoned slots.
 type fenceRound struct {

@@ -5,6 +5,7 @@ package overloadtest
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -78,10 +79,10 @@ func TestFailedFenceRoundIsRepeated(t *testing.T) {
 	})
 }
 
-// A write also waits for the fences of the slots that the four rounds in progress do not include.
+// A write also waits for the fences of the slots that the 64 rounds in progress do not include.
 func TestMoreAbandonedWritesThanFenceRounds(t *testing.T) {
 	simulate(t, "", func(t *testing.T, l *lab) {
-		const writes, step = 6, 20 * ms
+		const writes, step = 66, 2 * ms
 		c := strandClient(l)
 		for i := range writes {
 			l.tasks.Go(func() {
@@ -96,5 +97,26 @@ func TestMoreAbandonedWritesThanFenceRounds(t *testing.T) {
 		}
 		l.tasks.Wait()
 		c.expectFenced(t)
+	})
+}
+
+// A write waits for the fences of many abandoned writes concurrently, so it takes two latencies.
+func TestFencesCostOneLatency(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		s := openNarrowClient(l, 1) // its writes are too large to wait for a batch
+		s.settle(l, 200*ms)
+		put := s.calls[0]
+		latency := must(l.timed(time.Minute, put))
+		var hasty sync.WaitGroup
+		for i := range 20 {
+			hasty.Go(func() {
+				l.timed(time.Duration(i+1)*2*ms, put)
+				l.timed(ms, put) // starts a round for the abandoned slot
+			})
+		}
+		hasty.Wait()
+		if took := must(l.timed(time.Minute, put)); took > latency*5/2 {
+			t.Errorf("the write took %v, and the latency is %v", took, latency)
+		}
 	})
 }
