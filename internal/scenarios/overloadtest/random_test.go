@@ -5,6 +5,7 @@ package overloadtest
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
@@ -85,11 +87,12 @@ func drawLoad(seed uint64) load {
 
 // callResult describes a call whose timeout is at least three latencies.
 type callResult struct {
-	settled bool // the call is made recoveryTimeouts after the start of a calm phase, and ends in it
-	served  bool
+	settled  bool // the call is made recoveryTimeouts after the start of a calm phase, and ends in it
+	served   bool
+	rejected bool // the call has failed without being applied
 }
 
-// scale holds the times that turn a load into calls. Both runs of a load use the same.
+// scale holds the times that turn a load into calls. Both runs of a pair use the same.
 type scale struct{ latency, timeout, cost, spacing time.Duration }
 
 // measure returns the scale for an idle service.
@@ -140,7 +143,8 @@ func (x *load) run(l *lab, s service, sc scale, control bool) [][]*callResult {
 				if !control {
 					ctx = withoutDeadline{ctx}
 				}
-				r.served = do(ctx) == nil
+				err := do(ctx)
+				r.served, r.rejected = err == nil, errors.Is(err, groups.ErrNotApplied)
 			})
 		}
 		s.setCost(times(sc.cost, p.cost))
@@ -190,6 +194,10 @@ type score struct {
 	pairs, calls   int
 	plain, control int // served calls
 	stale          int // settled calls that only the plain queue has served
+	rejected       int // stale calls that the control has not started
+	// atLimit is set if even the plain queue loses settled calls, because a bulk load takes about a whole timeout. Chance then
+	// decides which of the started calls are too late.
+	atLimit bool
 	// followsOverload is set if the control may use its recoveryTimeouts in this phase.
 	followsOverload bool
 }
@@ -197,6 +205,7 @@ type score struct {
 func (s *score) add(plain, control []*callResult) {
 	s.pairs++
 	s.calls += len(plain)
+	s.atLimit = s.atLimit || slices.ContainsFunc(plain, func(r *callResult) bool { return r.settled && !r.served })
 	for i := range plain {
 		if plain[i].served {
 			s.plain++
@@ -205,6 +214,9 @@ func (s *score) add(plain, control []*callResult) {
 			s.control++
 		} else if plain[i].served && plain[i].settled {
 			s.stale++
+			if control[i].rejected {
+				s.rejected++
+			}
 		}
 	}
 }
@@ -220,7 +232,7 @@ func (s score) harm() string {
 		return "want 99%"
 	case (s.control+noise)*10 < s.plain*9:
 		return "want 90% of the plain queue"
-	case s.stale > noise:
+	case s.rejected > noise, s.stale > noise && !s.atLimit:
 		return "want no rejection long after the overload"
 	}
 	return ""
@@ -277,6 +289,7 @@ func TestRandomLoads(t *testing.T) {
 		}
 		scores := make([]score, len(x.phases))
 		for range maxPairs {
+			sc = scale{} // the measured latency also varies
 			control, plain := run(true), run(false)
 			for i := range scores {
 				scores[i].add(plain[i], control[i])
