@@ -108,6 +108,7 @@ func TestStrongQuery(t *testing.T) {
 
 		// A strong read takes one round trip on any of three voters, and a weak read takes none. Compare the
 		// minimum of many measurements, because single measurements are noisy.
+		waitForMembership(t, g) // a leader that is still the only voter needs no round trip
 		fastest := func(best time.Duration, g *counterGroup, c groups.Consistency) time.Duration {
 			for range 30 {
 				started := time.Now()
@@ -131,7 +132,6 @@ func TestStrongQuery(t *testing.T) {
 		}
 		if vtime.Active() {
 			const roundTrip = 2 * time.Millisecond // of a simulated link; its jitter adds less than another one
-			waitForMembership(t, g)
 			equal(t, "round trips of a strong read on the leader", fastest(time.Hour, g[0], groups.Strong)/roundTrip, 1)
 			equal(t, "round trips of a strong read on the follower", fastest(time.Hour, g[1], groups.Strong)/roundTrip, 1)
 			equal(t, "duration of a weak read", weak, 0)
