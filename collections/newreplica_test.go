@@ -95,6 +95,7 @@ func TestNewReaderReceivesLargeLog(t *testing.T) {
 
 // A snapshot would reset the loop, although only other keys have changed.
 func TestLaggingReplicaReceivesLargeLog(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
 		writer := openVoters(t, net, 0, 3)[0]

@@ -90,6 +90,7 @@ func TestSlowDisksKeepLocks(t *testing.T) {
 }
 
 func TestLeasesSurviveRenewalsOfHalfTheLeaseTime(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		c := &diskCluster{net, []*slowdisk.Store{slowdisk.New(), slowdisk.New(), slowdisk.New()}, time.Second}
 		lock := mustAcquire(t, openOnDisks(t, c, "l", collections.NewLock)[0])
@@ -104,6 +105,7 @@ func TestLeasesSurviveRenewalsOfHalfTheLeaseTime(t *testing.T) {
 }
 
 func TestSlowDisksKeepEphemeralEntries(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withDisks(t, func(t *testing.T, c *diskCluster) {
 		replica := openOnDisks(t, c, "m", collections.NewMap[string, int])[0]
 		client := connectCounters(t, c.Node(3))
@@ -147,6 +149,7 @@ func TestSlowDisksKeepJobs(t *testing.T) {
 }
 
 func TestSlowDisksKeepCursors(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	withDisks(t, func(t *testing.T, c *diskCluster) {
 		replica := openOnDisks(t, c, "l", collections.NewLog[payment])[0]
 		client := mustConnect[*collections.LogClient[payment]](t)(collections.NewLogClient[payment](c.Node(3), "l"))

@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -84,6 +85,7 @@ func TestInvalidSchedules(t *testing.T) {
 }
 
 func TestScheduleLimits(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
 		for _, limit := range []struct{ schedules, size int }{{1000, 0}, {16, 250_000}} {

@@ -194,6 +194,7 @@ func (t *syncTest) checkConverged(n int, all ...driver) {
 //
 // defects: 42
 func TestSyncFrozen(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for _, c := range []struct {
 		items, batch int
@@ -305,6 +306,7 @@ func TestSyncReaderFirst(t *testing.T) {
 
 // spec: collections/sync/extreme_batch_sizes (M S V P)
 func TestSyncBatchSizes(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for _, c := range []struct{ items, batch int }{{10, 10_000}, {100, 100_000}, {100, 1}, {1000, 1}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {

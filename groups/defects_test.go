@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/testutil/vtime"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -227,6 +228,7 @@ func TestVotersAreChosenAndReplaced(t *testing.T) {
 //
 // defects: 29
 func TestLargeCommandsBothWays(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3, testnet.Links(testnet.Link{Delay: 5 * time.Millisecond, Bandwidth: 4 << 20}))

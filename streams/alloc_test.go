@@ -5,11 +5,13 @@ package streams_test
 import (
 	"testing"
 
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
 )
 
 // Sending and receiving items without pointers does not allocate per item.
 func TestAllocations(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs alone for a second")
 	net := loopback(t, "tcp", 2)
 	p := produce[quote](t, net.Node(0), streams.OnLag(streams.Block))
 	c := consume[quote](t, net.Node(1))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
@@ -125,6 +126,7 @@ func runRenew(t *testing.T, life, before time.Duration, test func(*testing.T, *f
 //
 // defects: 89
 func TestRenewKeepsValidTicket(t *testing.T) {
+	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for _, c := range []struct {
 		life, before, least time.Duration
