@@ -194,10 +194,11 @@ type score struct {
 	pairs, calls   int
 	plain, control int // served calls
 	stale          int // settled calls that only the plain queue has served
-	rejected       int // stale calls that the control has not started
-	// atLimit is set if even the plain queue loses settled calls, because a bulk load takes about a whole timeout. Chance then
-	// decides which of the started calls are too late.
-	atLimit bool
+	rejected       int // stale calls that were not applied
+	lost           int // settled calls that the plain queue has not served
+	// hasBulk is set if a bulk load can keep even the plain queue at the limit of the timeout. Chance then decides which calls are too
+	// late, so the control may lose as many of the calls that it has started.
+	hasBulk bool
 	// followsOverload is set if the control may use its recoveryTimeouts in this phase.
 	followsOverload bool
 }
@@ -205,10 +206,11 @@ type score struct {
 func (s *score) add(plain, control []*callResult) {
 	s.pairs++
 	s.calls += len(plain)
-	s.atLimit = s.atLimit || slices.ContainsFunc(plain, func(r *callResult) bool { return r.settled && !r.served })
 	for i := range plain {
 		if plain[i].served {
 			s.plain++
+		} else if plain[i].settled {
+			s.lost++
 		}
 		if control[i].served {
 			s.control++
@@ -232,7 +234,7 @@ func (s score) harm() string {
 		return "want 99%"
 	case (s.control+noise)*10 < s.plain*9:
 		return "want 90% of the plain queue"
-	case s.rejected > noise, s.stale > noise && !s.atLimit:
+	case s.rejected > noise, s.stale > noise && !s.hasBulk, s.stale > noise+s.lost:
 		return "want no rejection long after the overload"
 	}
 	return ""
@@ -293,6 +295,7 @@ func TestRandomLoads(t *testing.T) {
 			control, plain := run(true), run(false)
 			for i := range scores {
 				scores[i].add(plain[i], control[i])
+				scores[i].hasBulk = x.phases[i].bulk > 0
 				scores[i].followsOverload = i > 0 && scores[i-1].overloaded()
 			}
 			if !slices.ContainsFunc(scores, func(s score) bool { return s.harm() != "" }) {
