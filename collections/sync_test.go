@@ -194,7 +194,6 @@ func (t *syncTest) checkConverged(n int, all ...driver) {
 //
 // defects: 42
 func TestSyncFrozen(t *testing.T) {
-	tier.Need(t, tier.CI, "it is slow")
 	t.Parallel()
 	for _, c := range []struct {
 		items, batch int

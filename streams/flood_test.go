@@ -16,7 +16,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
-	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -95,7 +94,6 @@ const (
 // A flood of retry frames uses bounded memory while the node's loop is blocked, and does not starve other streams while
 // the loop runs.
 func TestFloodOfRetries(t *testing.T) {
-	tier.Need(t, tier.CI, "it runs alone for a second")
 	net := loopback(t, "tcp", 3)
 	bad, victim := net.Node(1), net.Node(0)
 	var b barrier
@@ -156,7 +154,6 @@ func TestFloodOfRetries(t *testing.T) {
 // A flood of cancel frames, for unknown channels or directly after subscribe frames, uses bounded memory even while the
 // node's loop is blocked.
 func TestFloodOfCancels(t *testing.T) {
-	tier.Need(t, tier.CI, "it runs alone for a second")
 	net := loopback(t, "tcp", 2)
 	victim := net.Node(0)
 	var b barrier

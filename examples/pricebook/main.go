@@ -6,8 +6,6 @@
 //	curl localhost:8080/BTC
 //
 // docs/start/three-hosts.md shows how to start it, and the pages in docs/operate how to upgrade, back up and repair it.
-//
-// Its tests need the build tag alltests.
 package main
 
 import (

@@ -6,8 +6,6 @@
 // The first consumer subscribes to all symbols, and the second only to ETH and BTC. The third is slow, so newer prices
 // replace those that it has not read. One feed stops halfway, and every consumer still ends with the last price of each
 // of its symbols. The file prices.go has the parts to copy.
-//
-// Its tests need the build tag alltests.
 package main
 
 import (

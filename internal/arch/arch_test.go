@@ -46,7 +46,7 @@ func TestRecompilation(t *testing.T) {
 		"internal/net/transport/nat":  {"internal/net/transport/p2p"},
 	}
 	const format = "{{if .ForTest}}{{.ForTest}} {{.ImportPath}}{{end}}"
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-test", "-deps", "-f", format, Module+"/...").Output()
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-test", "-deps", "-tags=alltests", "-f", format, Module+"/...").Output()
 	if err != nil || len(out) == 0 {
 		t.Fatalf("go list found no tests: %v", err)
 	}
