@@ -1,9 +1,8 @@
 # shellcheck shell=bash
 # Shared by .ci/run and .ci/long, which source it from the root of the repository.
 
-# The tag alltests adds the packages whose tests the README's command omits. It changes no other package, so the scripts
-# share their build cache with that command.
-tags=pebblegozstd,alltests
+# The README's commands have the same tag, so the scripts share their build cache.
+tags=pebblegozstd
 
 temporary=$(mktemp -d)
 trap 'rm -rf "$temporary"' EXIT

@@ -2,7 +2,6 @@ package arch
 
 import (
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -46,7 +45,7 @@ func TestRecompilation(t *testing.T) {
 		"internal/net/transport/nat":  {"internal/net/transport/p2p"},
 	}
 	const format = "{{if .ForTest}}{{.ForTest}} {{.ImportPath}}{{end}}"
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-test", "-deps", "-tags=alltests", "-f", format, Module+"/...").Output()
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-test", "-deps", "-f", format, Module+"/...").Output()
 	if err != nil || len(out) == 0 {
 		t.Fatalf("go list found no tests: %v", err)
 	}
@@ -58,26 +57,6 @@ func TestRecompilation(t *testing.T) {
 			t.Errorf("the tests of %s compile %s again; move the tests that import higher layers", tested, compiled)
 		}
 	}
-}
-
-// Without the tag, go test only reports that such a package has no test files. One file without it would link the binary again.
-func TestTaggedPackagesNameTheirTag(t *testing.T) {
-	t.Parallel()
-	const notice = "// Its tests need the build tag alltests.\npackage "
-	named := make(map[string]bool)
-	walk(t, ".go", func(path, text string) {
-		if strings.Contains(text, notice) {
-			named[filepath.Dir(path)] = true
-		}
-	})
-	if len(named) == 0 {
-		t.Fatal("no package comment names the tag")
-	}
-	walk(t, "_test.go", func(path, text string) {
-		if tagged := strings.HasPrefix(text, "//go:build alltests"); tagged != named[filepath.Dir(path)] {
-			t.Errorf("%s has the tag alltests: %v; its package comment must agree", path, tagged)
-		}
-	})
 }
 
 // TestCheckReportsViolations checks that each rule detects a violation.

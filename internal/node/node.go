@@ -1,7 +1,5 @@
 // Package node implements a running node: its transport, its discovery and the services attached to it. Package mosaik
 // wraps it as the public Network type, and services such as streams and groups access it through [Of].
-//
-// Its tests need the build tag alltests.
 package node
 
 import (

@@ -173,7 +173,7 @@ func build(ctx context.Context, revision, pkg, dir string) (suite, error) {
 	}
 	s := suite{binary: filepath.Join(dir, "benchmarks.test"), dir: filepath.Join(root, pkg)}
 	// With -trimpath, the packages that are the same at both commits are compiled only once.
-	for _, step := range append(steps, []string{"go", "test", "-C", s.dir, "-c", "-trimpath", "-vet=off", "-tags=alltests", "-o", s.binary}) {
+	for _, step := range append(steps, []string{"go", "test", "-C", s.dir, "-c", "-trimpath", "-vet=off", "-o", s.binary}) {
 		if _, err := output(exec.CommandContext(ctx, step[0], step[1:]...)); err != nil {
 			return suite{}, err
 		}

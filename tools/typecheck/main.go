@@ -54,7 +54,7 @@ type listedPackage struct {
 
 // list returns the packages of the module in dir, their tests and their dependencies. Each package follows its imports.
 func list(dir, goos, goarch string) ([]listedPackage, error) {
-	cmd := exec.Command("go", "list", "-C", dir, "-deps", "-test", "-tags=alltests", "-json=ImportPath,DepOnly,Dir,GoFiles,ImportMap", "./...")
+	cmd := exec.Command("go", "list", "-C", dir, "-deps", "-test", "-json=ImportPath,DepOnly,Dir,GoFiles,ImportMap", "./...")
 	cmd.Env = append(os.Environ(), "GOOS="+goos, "GOARCH="+goarch, "CGO_ENABLED=0")
 	out, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {

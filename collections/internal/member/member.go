@@ -4,8 +4,6 @@
 // It is the only package that accesses the state of a replica. Other packages see it through the interfaces that [Open] returns.
 //
 // Most of its tests are in package collections, and those of crashed waiters are in internal/scenarios/overloadtest.
-//
-// Its tests need the build tag alltests.
 package member
 
 import (

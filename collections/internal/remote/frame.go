@@ -3,8 +3,6 @@
 //
 // A client's node has one link to each member's node that it uses. The link carries one session per client, and each
 // session carries any number of concurrent calls. A call has one request, optional chunks and one response.
-//
-// Its tests need the build tag alltests.
 package remote
 
 import (

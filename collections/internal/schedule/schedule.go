@@ -1,6 +1,4 @@
 // Package schedule computes the ticks of periodic jobs from intervals and cron expressions, and validates schedules.
-//
-// Its tests need the build tag alltests.
 package schedule
 
 import (

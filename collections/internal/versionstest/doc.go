@@ -1,4 +1,2 @@
 // Package versionstest tests collections that programs with different versions of a type share. It contains only tests.
-//
-// Its tests need the build tag alltests.
 package versionstest

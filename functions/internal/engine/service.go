@@ -3,8 +3,6 @@
 // On each node, a [Service] holds the handlers and the callers. A call is sent from the calling goroutine over a link
 // to the handler's node, where the function runs in a new goroutine. A loop updates each caller's candidate handlers
 // when the catalog changes.
-//
-// Its tests need the build tag alltests.
 package engine
 
 import (

@@ -4,8 +4,6 @@
 //
 // A node's [Mesh] reads from the catalog which peers are in which groups, and opens the necessary links and bonds. It
 // retries rejected bonds with exponential backoff.
-//
-// Its tests need the build tag alltests.
 package bond
 
 import (

@@ -20,8 +20,6 @@
 // Under load, the other members replace the snapshot before a long fetch finishes. The fetch keeps its parts, and the next
 // one starts without backoff and lacks only the newer parts. The member counts as stuck only if successive fetches do not
 // lack fewer bytes.
-//
-// Its tests need the build tag alltests.
 package transfer
 
 import (

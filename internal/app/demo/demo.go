@@ -1,7 +1,5 @@
 // Package demo implements examples/demo and "mosaik demo". It starts several processes on this host that discover each
 // other and form a group, kills the leader with SIGKILL, and verifies that no acknowledged command was lost.
-//
-// Its tests need the build tag alltests.
 package demo
 
 import (

@@ -6,8 +6,6 @@
 // log store has it. A [Keeper] replicates the collections that the map defines.
 //
 // docs/decisions/0020-runtime-collections.md explains the life cycle of a collection.
-//
-// Its tests need the build tag alltests.
 package metastore
 
 import (

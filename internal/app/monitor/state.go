@@ -1,8 +1,6 @@
 // Package monitor maintains a view of a running network for the web page and its API: the status of all nodes, rates,
 // current problems with advice, and a log of events. [Watcher] polls the nodes. [Analyzer] derives the view from their
 // responses and performs no I/O.
-//
-// Its tests need the build tag alltests.
 package monitor
 
 import (

@@ -1,4 +1,4 @@
-//go:build alltests && !(linux && amd64)
+//go:build !(linux && amd64)
 
 package restoretest
 

@@ -1,8 +1,6 @@
 // Package logcheck runs a workload on a [collections.Log] and verifies its history. Fault tests use it on real processes
 // and on a simulated network. It checks the anomalies that Jepsen's Kafka workload looks for, and also sources, cursors
 // the order per key, conditional appends, trims and the protection of unread items.
-//
-// Its tests need the build tag alltests.
 package logcheck
 
 import (

@@ -1,5 +1,3 @@
-//go:build alltests
-
 package spantest_test
 
 import (
@@ -45,7 +43,7 @@ const (
 // configurations alternate in short time slots, so that all see the same host load. A second uninstrumented network,
 // the control, shows the measurement noise:
 //
-//	go test -tags alltests ./internal/testutil/spantest -run '^$' -bench Cost -benchtime 150x
+//	go test ./internal/testutil/spantest -run '^$' -bench Cost -benchtime 150x
 func BenchmarkCost(b *testing.B) {
 	provider := sdk.NewTracerProvider(sdk.WithBatcher(discard{}))
 	defer provider.Shutdown(context.Background())

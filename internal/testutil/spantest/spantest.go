@@ -2,8 +2,6 @@
 //
 // All tests that need the OpenTelemetry SDK are in this package. In a public package, they would add the SDK to the
 // go.sum of every program that imports it.
-//
-// Its tests need the build tag alltests.
 package spantest
 
 import (

@@ -1,7 +1,6 @@
 // Package tier selects how much a test run does. CONTRIBUTING.md describes the three tiers and their commands.
 //
 // A test that is too slow for the default tier calls [Need]. A test that can run at several sizes calls [Pick].
-// A package whose test binary is too slow to link for the default tier has the build tag alltests in all of its test files.
 package tier
 
 import (

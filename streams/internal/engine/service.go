@@ -7,8 +7,6 @@
 // Items do not pass through the loop. A sink's fan-out goroutine adds them to the queue of each subscription
 // (producerSide), the link's writer sends them to the consumer's node, and the link's reader there adds them to the
 // source.
-//
-// Its tests need the build tag alltests.
 package engine
 
 import (

@@ -1,5 +1,3 @@
 // Package nodetest tests package jwt on nodes. As external tests of that package, these tests would make go test compile
 // the groups and the collections a second time, because they import it.
-//
-// Its tests need the build tag alltests.
 package nodetest

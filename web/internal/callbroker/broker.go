@@ -2,8 +2,6 @@
 //
 // A node serves a function while workers poll it, and hands each call to one poll. The call stays in the memory of that
 // node. Its id names the node, so any other node can forward the worker's reports to it.
-//
-// Its tests need the build tag alltests.
 package callbroker
 
 import (

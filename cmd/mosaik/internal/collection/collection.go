@@ -1,8 +1,6 @@
 // Package collection implements the subcommands of "mosaik map", "set", "vec", "cell", "queue" and "log". It reads and writes
 // collections as JSON, so it does not need the Go types of the programs that use them. It is a client of the
 // collections, and joins one only if all members run a release without the client protocol.
-//
-// Its tests need the build tag alltests.
 package collection
 
 import (

@@ -1,6 +1,4 @@
 // Package credentials implements "mosaik ticket" and "mosaik token".
-//
-// Its tests need the build tag alltests.
 package credentials
 
 import (

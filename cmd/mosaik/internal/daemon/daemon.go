@@ -1,7 +1,5 @@
 // Package daemon implements "mosaik node", a long-lived node that prints how to join its network and replicates
 // collections.
-//
-// Its tests need the build tag alltests.
 package daemon
 
 import (

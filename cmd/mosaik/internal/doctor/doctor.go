@@ -1,8 +1,6 @@
 // Package doctor implements "mosaik doctor", which checks a host and a network for anything that prevents nodes from
 // connecting, and prints a remedy for each problem. Remedies for conditions that have a status code come from package
 // diagnose.
-//
-// Its tests need the build tag alltests.
 package doctor
 
 import (

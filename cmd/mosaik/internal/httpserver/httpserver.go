@@ -1,7 +1,5 @@
 // Package httpserver is the HTTP server of "mosaik node" and "mosaik web". It owns the listener, TLS, the monitoring
 // paths and the graceful shutdown.
-//
-// Its tests need the build tag alltests.
 package httpserver
 
 import (

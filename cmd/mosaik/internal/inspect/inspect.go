@@ -1,7 +1,5 @@
 // Package inspect implements the commands status, peers, groups, streams and dht. They join a network as an unlisted
 // node, request the status of all other nodes, and print it once or repeatedly.
-//
-// Its tests need the build tag alltests.
 package inspect
 
 import (

@@ -1,7 +1,5 @@
 // Package localcmd implements commands such as "mosaik backup" and "mosaik recover", which operate on the running group
 // members on this host, and "mosaik verify".
-//
-// Its tests need the build tag alltests.
 package localcmd
 
 import (

@@ -1,7 +1,5 @@
 // Package records converts CSV and JSON records, as spreadsheets and scripts save them, to the export format of a
 // collection.
-//
-// Its tests need the build tag alltests.
 package records
 
 import (

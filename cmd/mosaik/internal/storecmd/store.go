@@ -1,6 +1,4 @@
 // Package storecmd implements "mosaik store", which operates on the store of a stopped node.
-//
-// Its tests need the build tag alltests.
 package storecmd
 
 import (

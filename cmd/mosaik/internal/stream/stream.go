@@ -1,7 +1,5 @@
 // Package stream implements "mosaik stream pub", which publishes lines of input, and "mosaik stream sub", which prints
 // the items of a stream.
-//
-// Its tests need the build tag alltests.
 package stream
 
 import (

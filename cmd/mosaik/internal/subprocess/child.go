@@ -1,6 +1,4 @@
 // Package subprocess runs and signals the child processes of "mosaik serve" and "mosaik lock".
-//
-// Its tests need the build tag alltests.
 package subprocess
 
 import (

@@ -1,6 +1,4 @@
 // Package tdxcmd implements "mosaik tdx".
-//
-// Its tests need the build tag alltests.
 package tdxcmd
 
 import (

@@ -20,8 +20,6 @@
 //   - up to 5 s for the seed addresses that have responded before, if it has lost all neighbors;
 //   - 35 s for a relayed peer whose direct path broke, for a day if a service uses the peer and otherwise for 10 minutes;
 //   - about 10 minutes for any other relayed peer, after four attempts in the first minute.
-//
-// Its tests need the build tag alltests.
 package nat
 
 import (

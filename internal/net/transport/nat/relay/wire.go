@@ -7,8 +7,6 @@
 //
 // The stream that a [Conn] currently uses is its carrier. A Conn can migrate to another carrier: to a circuit through
 // another relay, or to a stream of a direct connection. It then retransmits the data that was in flight.
-//
-// Its tests need the build tag alltests.
 package relay
 
 import (
