@@ -264,7 +264,7 @@ func (n *Network) StatusOf(ctx context.Context, peer PeerID) (status.Node, error
 // Then groups transfer leadership, leave, and wait for a function of Lead for up to the same limit. Streams are closed, a signed
 // departure is announced, and the connections are closed. Afterwards, operations on the node's handles fail.
 //
-// Close usually takes at most about ten seconds. It takes a few seconds longer for each component that the program's code
+// Close can therefore take about 15 s. It takes a few seconds longer for each other component that the program's code
 // blocks, and can take much longer while it transfers the last copy of a group's state or items that were published over HTTP.
 // It is idempotent, and every call waits until the node has stopped. Close also waits for handlers, so a handler must call
 // it in a new goroutine.

@@ -85,16 +85,26 @@
 // [MapReader.Watch] yields the current entries and then each [Change]. [MapReader.WatchPrefix] watches only the keys
 // with a prefix.
 //
+// # Contexts
+//
+// These functions return a context instead of an option. It affects only the calls to which you pass it:
+//
+//   - [Step], [WithIdempotencyKey], [WithSequence], [WithSequenceAfter] and the deprecated [WithBatch] give a write an identity.
+//   - [WithStaleReads] lets a client read without a quorum.
+//   - [WithReady] makes a watch report when it has caught up.
+//
 // # Jobs
 //
+// Use package [github.com/mosaik-go/mosaik/jobs] for a job queue. It has a small API for queues with string keys and
+// integer priorities. A job runs again if its worker crashes, so give each write of a handler a [Step].
+//
+// Open a [PriorityQueue] directly for other types of keys or priorities, for local reads, or for transactions.
 // [PriorityQueue.Enqueue] adds a [JobSpec], and [PriorityQueue.RunPool] runs a handler for each [Job] with the settings
 // of a [Pool]. A job whose handler fails is retried according to the queue's [JobPolicy]; a handler can also return
-// [Permanent] or [Snooze]. A job runs again if its worker crashes, so give each write of a handler a [Step].
+// [Permanent] or [Snooze].
 //
 // [PriorityQueue.SetSchedule] stores a schedule, for which the queue itself enqueues a job at each tick. Use
 // [PriorityQueue.RunPeriodic] only if your program must compute the job for each tick.
-//
-// Package [github.com/mosaik-go/mosaik/jobs] is a smaller API for queues with string keys and integer priorities.
 //
 // # Locks
 //

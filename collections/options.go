@@ -81,7 +81,7 @@ func WithSecret(secret string) Option {
 }
 
 // WithChangingSecret replaces [WithSecret] while the secret is rotated from old to next. Nodes that know either secret
-// can join. Do a rolling restart with this option, and then a second rolling restart with [WithChangedSecret]. The
+// can join. Do a rolling restart with this option, and then a second one with [CreatedWith] and WithSecret(next). The
 // collection keeps its content and stays available.
 //
 // If old is not the secret that the collection was created with, also pass [CreatedWith]. Otherwise the handle refers
@@ -97,7 +97,10 @@ func WithChangingSecret(old, next string) Option {
 
 // WithChangedSecret replaces [WithSecret] after the secret has been rotated from old to next. Only nodes that know next
 // can join. old must be the secret that the collection was created with, even after further rotations, because the
-// collection's id is derived from it. Combined with [CreatedWith], the option is equivalent to WithSecret(next).
+// collection's id is derived from it.
+//
+// Prefer the equivalent pair CreatedWith(WithSecret(old)) and WithSecret(next), because [CreatedWith] also covers further
+// rotations and changes of validators. Combined with CreatedWith, this option is equivalent to WithSecret(next).
 func WithChangedSecret(old, next string) Option {
 	return changeSecret("WithChangedSecret", old, next, groups.Key.Changed)
 }

@@ -32,5 +32,19 @@
 // history; see [MergeRepropose], [MergeSurface] and [MergeFunc]. [ExpectMembers] prevents a second bootstrap as long as
 // no more than the expected number of members take part.
 //
+// # Stores and backups
+//
+// A member keeps its log in memory, unless [mosaik.WithStorage] or [WithStorage] gives it a durable store.
+// [Group.Backup] writes a backup of a running group, [CheckBackup] verifies one, and [StartFrom] bootstraps a group from
+// one. These functions work on the store of a stopped node:
+//
+//   - [InspectStore] describes the stored groups.
+//   - [BackupStore] writes a backup of one group, and [SalvageStore] does so even if some [Parts] are damaged.
+//   - [RestoreAll] writes the groups of a backup into the store. It replaces the deprecated [RestoreStore].
+//   - [RecoverStore] makes the node the only voter of a group whose other voters are permanently lost.
+//   - [DeleteStored] deletes a group.
+//
+// # Manual
+//
 // The manual is in docs/guide/groups.md, and the pages for operators are in docs/operate.
 package groups

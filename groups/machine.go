@@ -52,13 +52,15 @@ type Historian interface {
 	Continue(history string, from []Ancestor)
 }
 
-// MaxLineage is the maximum number of ancestors that a history records. The oldest ancestors are dropped.
-const MaxLineage = 64
+const (
+	// MaxLineage is the maximum number of ancestors that a history records. The oldest ancestors are dropped.
+	MaxLineage = 64
 
-// LineageMost equals [MaxLineage].
-//
-// Deprecated: Use [MaxLineage].
-const LineageMost = MaxLineage
+	// LineageMost equals [MaxLineage].
+	//
+	// Deprecated: Use [MaxLineage].
+	LineageMost = MaxLineage
+)
 
 var _ = [1]struct{}{}[MaxLineage-wire.MaxParents] // fails to compile if the two limits differ
 
