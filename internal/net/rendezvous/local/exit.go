@@ -29,7 +29,7 @@ func (e Entry) SameProcess(o Entry) bool { return e.process == o.process }
 func (e Entry) Exited() bool { return e.process.exited() }
 
 // AwaitExit waits until the process that wrote the entry has exited. It returns false if ctx is canceled first or the
-// entry is not Watchable. It is not misled by pid reuse.
+// entry is not Watchable. If a process in another time namespace has reused the pid, it waits for that process.
 func (e Entry) AwaitExit(ctx context.Context) bool {
 	if !e.Watchable() {
 		return false

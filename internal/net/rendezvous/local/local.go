@@ -317,7 +317,7 @@ func (r *Registry) Unreachable(p id.PeerID) {
 	if err != nil || time.Since(f.touched) <= orphanAge {
 		return
 	}
-	if mayResume := f.Watchable() && f.process.running(); !mayResume {
+	if mayResume := f.Watchable() && f.process.mayBeRunning(); !mayResume {
 		os.Remove(r.file(p))
 	}
 }

@@ -30,8 +30,23 @@ func (p process) exited() bool {
 		return true
 	}
 	exited, startTime, err := inspect(p.PID)
-	pidReused := p.StartTime != "" && startTime != p.StartTime
-	return err == nil && (exited || pidReused)
+	return err == nil && (exited || p.pidReused(startTime))
+}
+
+// pidReused reports whether the process that now has the pid, and has the given start time, is known to be another process.
+func (p process) pidReused(startTime string) bool {
+	// A process in another time namespace may be p, which has read another start time for itself. The kernel is asked for
+	// the namespace because files do not record it.
+	return p.StartTime != "" && startTime != p.StartTime && sharesBootTime(p.PID)
+}
+
+// mayBeRunning reports whether a live process has the pid and is not known to be another process.
+func (p process) mayBeRunning() bool {
+	if !p.local() {
+		return false
+	}
+	exited, startTime, err := inspect(p.PID)
+	return err == nil && !exited && !p.pidReused(startTime)
 }
 
 // running reports whether the process is known to be running. It returns false if that is uncertain.

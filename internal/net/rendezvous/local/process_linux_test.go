@@ -1,11 +1,15 @@
 package local
 
 import (
+	"encoding/json"
 	"os"
+	"os/exec"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // A process in a new PID namespace that still has the host's /proc would read the start times of other processes.
@@ -19,6 +23,52 @@ func TestForeignProcFS(t *testing.T) {
 	}
 	if got := child.Expect("^namespace ?(.*)$")[1]; got != "" {
 		t.Errorf("the process can be judged in the namespace %q", got)
+	}
+}
+
+// startInTimeNamespace starts a process whose boot time differs, and returns the identity that it writes to its file. The
+// process runs until it reads a byte.
+func startInTimeNamespace(t *testing.T) (*proctest.Process, process) {
+	t.Helper()
+	unshare := []string{tier.Tool(t, "unshare"), "--map-root-user", "--time", "--boottime", "1000", "--kill-child"}
+	if out, err := proctest.Run(t, exec.Command(unshare[0], append(unshare[1:], "true")...)); err != nil {
+		tier.Unavailable(t, "this system has no time namespaces: %v: %s", err, out)
+	}
+	cmd := proctest.Self(childEnv + "=1")
+	cmd.Path, cmd.Args = unshare[0], append(unshare, cmd.Args...)
+	child := proctest.Start(t, cmd)
+	var p process
+	if err := json.Unmarshal([]byte(child.Expect("^process (.*)$")[1]), &p); err != nil {
+		t.Fatal(err)
+	}
+	return child, p
+}
+
+// A process in another time namespace reads another start time for itself. It counts as running until it exits.
+func TestOtherTimeNamespace(t *testing.T) {
+	t.Parallel()
+	child, shifted := startInTimeNamespace(t)
+	if _, startTime, err := inspect(shifted.PID); err != nil || startTime == shifted.StartTime {
+		t.Fatalf("start time %s, %v; want another one than in the namespace", startTime, err)
+	}
+	a := publish(t, base(t), 1)
+	writeAs(t, a, 2, shifted)
+	old := time.Now().Add(-2 * orphanAge)
+	if err := os.Chtimes(a.file(peer(2)), old, old); err != nil {
+		t.Fatal(err)
+	}
+	a.Unreachable(peer(2))
+	found, err := a.Running()
+	if err != nil || len(found) != 1 {
+		t.Fatalf("live process: found %v, %v; want one node", found, err)
+	}
+
+	child.Send("exit")
+	if !found[0].AwaitExit(t.Context()) {
+		t.Error("AwaitExit returned false for an exited process")
+	}
+	if found, err := a.Running(); err != nil || len(found) != 0 {
+		t.Errorf("exited process: found %v, %v", found, err)
 	}
 }
 

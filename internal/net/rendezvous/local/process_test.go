@@ -19,7 +19,8 @@ const childEnv = "MOSAIK_REGISTRY_TEST_CHILD"
 
 func init() {
 	if os.Getenv(childEnv) != "" {
-		os.Stdout.WriteString("up\nnamespace " + thisProcess().Namespace + "\n")
+		identity, _ := json.Marshal(thisProcess())
+		os.Stdout.WriteString("up\nnamespace " + thisProcess().Namespace + "\nprocess " + string(identity) + "\n")
 		bufio.NewReader(os.Stdin).ReadByte()
 		os.Exit(0)
 	}
