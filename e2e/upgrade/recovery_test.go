@@ -13,6 +13,7 @@ import (
 func TestOldHostsReturn(t *testing.T) {
 	for _, tc := range []struct{ survivor, oldHosts release }{
 		{currentRelease, currentRelease}, {latestRelease, currentRelease}, {currentRelease, latestRelease},
+		{oldMergeRelease, currentRelease}, {currentRelease, oldMergeRelease},
 	} {
 		t.Run(fmt.Sprintf("survivor %s, old hosts %s", tc.survivor, tc.oldHosts), func(t *testing.T) {
 			needPrograms(t, tc.survivor, tc.oldHosts)
@@ -39,7 +40,7 @@ func TestOldHostsReturn(t *testing.T) {
 			c.awaitHealthy()
 			survivor.retry("push merged")
 			c.awaitLine(c.journal(), "finish merged")
-			prevails := tc.survivor == tc.oldHosts
+			prevails := tc.survivor != oldMergeRelease && tc.oldHosts != oldMergeRelease
 			if merged := survivor.status().History; (merged == recovered) != prevails {
 				t.Errorf("the recovered history is %s, and the merged history is %s", recovered, merged)
 			}
