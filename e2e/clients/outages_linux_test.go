@@ -233,6 +233,28 @@ func TestFailoverWithoutDNS(t *testing.T) {
 	scripts.finish()
 }
 
+// The clients do not write to the last address of a name that no longer exists, because another network may have that
+// address. That also holds if the name was deleted during an outage of the name server.
+func TestDeletedName(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, 1, "--map m")
+	url := strings.Replace(s.nodes[0].url, "127.0.0.1", "host.test", 1)
+	scripts := append(startOutageScripts(t, s, "deleted", url), startOutageScripts(t, s, "deleted-outage", url)...)
+	scripts.next(t, "written")
+	s.nodes[0].Kill() // closes the connections, which need no lookup
+	s.nodes[0].start()
+	s.nodes[0].awaitReady()
+	scripts.send("write")
+	scripts.finish()
+}
+
+// A dispatcher that may choose a proxy by the host name gets that name, also while the name server is down.
+func TestProxyChoiceWithoutDNS(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, 1, "--map m")
+	s.script(t, node, strings.Replace(s.nodes[0].url, "127.0.0.1", "host.test", 1), "outages", "dispatchers", "node").Finish()
+}
+
 // A detached entry lives only as long as the program extends its lease.
 func TestDetachedEntries(t *testing.T) {
 	t.Parallel()

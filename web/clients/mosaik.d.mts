@@ -189,7 +189,7 @@ export type HTTPRequest = {
     body: string | undefined;
     signal: AbortSignal;
     /**
-     * an IP address to connect to instead of resolving the URL's host; fetch ignores it
+     * an IP address to connect to instead of resolving the URL's host, unless a proxy may be used
      */
     address?: string | undefined;
 };

@@ -3,16 +3,17 @@
 import os
 import socket
 import sys
-import threading
 import time
 from typing import Any
+from unittest import mock
 
 import mosaik
 from support import equal, fails, wait_until
 
 scenario, name = sys.argv[1], sys.argv[2] + sys.argv[1]
 urls = os.environ["MOSAIK_WEB_URL"].split(",")
-m = mosaik.connect(timeout=20).map("m")
+net = mosaik.connect(timeout=20)
+m = net.map("m")
 
 
 def disk() -> None:
@@ -42,24 +43,47 @@ def follow() -> None:
                 time.sleep(0.02)
 
 
-def dns() -> None:
-    resolve, down = socket.getaddrinfo, threading.Event()
+class NameServer:
+    """Resolves all names to loopback while the state is "up". Other states are "silent" and the errors of a lookup."""
 
-    def getaddrinfo(host: str, port: int, **options: Any) -> Any:
+    def __init__(self) -> None:
+        self.state, self._resolve = "up", socket.getaddrinfo
+        socket.getaddrinfo = self._getaddrinfo  # type: ignore[assignment]
+
+    def _getaddrinfo(self, host: str, port: int, **options: Any) -> Any:
         if options.get("flags"):
-            return resolve(host, port, **options)
-        if not down.is_set():
-            return resolve("127.0.0.1", port, **options)
-        if scenario == "dns-silent":
-            time.sleep(3600)
-        raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
+            return self._resolve(host, port, **options)
+        if self.state == "up":
+            return self._resolve("127.0.0.1", port, **options)
+        time.sleep(3600 if self.state == "silent" else 0.002)
+        raise socket.gaierror(getattr(socket, self.state), self.state)
 
-    socket.getaddrinfo = getaddrinfo  # type: ignore[assignment]
+
+def dns() -> None:
+    server = NameServer()
     equal(m.add(name), 1)
     print("resolved")
     input()
-    down.set()
+    server.state = "silent" if scenario == "dns-silent" else "EAI_AGAIN"
     equal(m.add(name), 2)
+    server.state = "silent"
+    net.close()  # The next request needs a new connection.
+    equal(m.add(name), 3)
+
+
+@mock.patch("mosaik._SLOW_LOOKUP", 10)  # A lookup that a busy host delays would count as an outage.
+def deleted() -> None:
+    server = NameServer()
+    equal(m.add(name), 1)
+    if scenario == "deleted-outage":
+        server.state = "EAI_AGAIN"
+        net.close()  # The next request needs a new connection.
+        equal(m.add(name), 2)
+    print("written")
+    input()
+    net._core._transport.timeout = 2
+    for server.state in "EAI_NONAME", "EAI_AGAIN":  # A later outage does not restore the addresses.
+        fails("unavailable", "none", "", lambda: m.add(name))
 
 
 def detached() -> None:
@@ -80,4 +104,4 @@ def detached() -> None:
     fails("aborted", "none", "", lambda: m.release_lease(token))
 
 
-{"disk": disk, "follow": follow, "dns": dns, "detached": detached}[scenario.split("-")[0]]()
+{"disk": disk, "follow": follow, "dns": dns, "deleted": deleted, "detached": detached}[scenario.split("-")[0]]()

@@ -6,7 +6,7 @@
  * @property {Record<string, string>} headers
  * @property {string | undefined} body
  * @property {AbortSignal} signal
- * @property {string} [address] an IP address to connect to instead of resolving the URL's host; fetch ignores it
+ * @property {string} [address] an IP address to connect to instead of resolving the URL's host, unless a proxy may be used
  *
  * @typedef {object} HTTPResponse
  * @property {number} status
@@ -87,6 +87,27 @@ function fetchDispatcher() {
 }
 
 /**
+ * Report whether a dispatcher is known to connect directly to every host. Any other may choose a proxy by the host's name,
+ * as for NO_PROXY. undici has no API for this, so a version with other internals counts as unknown.
+ * @param {any} dispatcher
+ */
+function connectsDirectly(dispatcher) {
+  // undici 8 wraps its dispatcher for callers of the earlier interface.
+  const wrapped = dispatcher.constructor?.name === "Dispatcher1Wrapper";
+  const agent = wrapped ? /** @type {any} */ (globalThis)[Symbol.for("undici.globalDispatcher.2")] : dispatcher;
+  if (agent?.constructor?.name !== "Agent") return false;
+  const symbols = Object.getOwnPropertySymbols(agent);
+  const field = (/** @type {string} */ name) => agent[symbols.find((s) => s.description === name) ?? ""];
+  // An Agent can reach a proxy through an interceptor, a factory or a connector.
+  return (
+    agent.dispatch === Object.getPrototypeOf(agent).dispatch &&
+    !field("options")?.interceptors &&
+    field("factory")?.name === "defaultFactory" &&
+    typeof field("options")?.connect !== "function"
+  );
+}
+
+/**
  * Return the URL and the headers that send a request to its address. The Host header also names the expected certificate.
  * @param {string} url @param {Pick<HTTPRequest, "headers" | "address">} request
  */
@@ -133,7 +154,8 @@ function dispatch(dispatcher, url, { method, body, signal, ...request }) {
       if (!complete) abort?.(signal.reason);
       fail(signal.reason);
     });
-    const { target, headers } = atAddress(url, request);
+    const address = request.address && connectsDirectly(dispatcher) ? request.address : undefined;
+    const { target, headers } = atAddress(url, { headers: request.headers, address });
     const { origin, pathname, search } = target;
     const defaults = { "User-Agent": "node", "Accept-Encoding": "identity", "Cache-Control": "no-cache" };
     dispatcher.dispatch(

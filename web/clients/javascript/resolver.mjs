@@ -16,11 +16,12 @@ const maxPrefetchDelay = 1000; // after the first request
 class Resolver {
   #host;
   #enabled;
-  /** @type {string[]} of the latest lookup that has succeeded; the first one is tried next */
+  /** @type {string[]} of the latest lookup that got a response; the first one is tried next */
   #addresses = [];
   #failed = false; // the latest lookup has failed
   #inProgress = false;
   #started = -Infinity; // of the latest lookup
+  #finishedOrSlow = Promise.resolve(); // the latest lookup
 
   /** @param {string} host */
   constructor(host) {
@@ -33,23 +34,32 @@ class Resolver {
   async refresh() {
     if (!this.#enabled || this.#inProgress || performance.now() < this.#started + lookupInterval) return;
     [this.#inProgress, this.#started] = [true, performance.now()];
+    let finish = () => {};
+    this.#finishedOrSlow = new Promise((resolve) => (finish = resolve));
+    const timer = setTimeout(finish, slowLookup);
     try {
       const [dns, util] = await Promise.all([importBuiltin("dns"), importBuiltin("util")]);
       /** @type {{address: string}[]} */
       const found = await util.promisify(dns.default.lookup)(this.#host, { all: true });
       [this.#addresses, this.#failed] = [found.map(({ address }) => address), false];
-    } catch {
+    } catch (e) {
+      // The name no longer exists, so its addresses may now belong to a server of another network.
+      if (/** @type {any} */ (e)?.code === "ENOTFOUND") this.#addresses = [];
       this.#failed = true;
     }
     this.#inProgress = false;
+    clearTimeout(timer);
+    finish();
   }
 
   /**
    * Send a request to the host, or to one of its last addresses if the name server seems to be down.
    * @param {HTTPClient} client @param {string} url @param {HTTPRequest} request
    */
-  send(client, url, request) {
+  async send(client, url, request) {
     this.refresh();
+    // The name server may have recovered since the last failure, and the name may have been deleted in the meantime.
+    if (this.#failed && this.#addresses.length > 0) await this.#finishedOrSlow;
     const down = this.#failed || (this.#inProgress && performance.now() > this.#started + slowLookup);
     const [address] = this.#addresses;
     if (!down || !address) return client(url, request);

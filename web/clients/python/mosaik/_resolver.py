@@ -14,20 +14,28 @@ from typing import Any, Callable
 from ._runtime import process_id
 
 _SLOW_LOOKUP = 0.2  # seconds after which new connections stop waiting for a lookup; less than the hedge delay
+# The name server has responded that the name does not exist or has no address. Some systems lack EAI_NODATA.
+_NAME_NOT_FOUND = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 
 
 @dataclasses.dataclass
 class _LastResult:
     """What the finished lookups of a host have found."""
 
-    addresses: Sequence[Any] = ()  # of the latest lookup that has succeeded
+    addresses: Sequence[Any] = ()  # of the latest lookup that got a response
     failed: bool = False  # the latest lookup has failed
 
 
-class Lookup:
-    """One resolution of a host. Until done is set, a duplicate of the socket "finished" can be used to wait for it."""
+def _notify(notifier: socket.socket) -> None:
+    """Make the other socket of a pair readable."""
+    with notifier, contextlib.suppress(OSError):
+        notifier.shutdown(socket.SHUT_WR)  # Closing is not enough if a forked child has inherited the socket.
 
-    finished: socket.socket  # becomes readable when done is set
+
+class Lookup:
+    """One resolution of a host. Until it is ready, a duplicate of the socket "finished" can be used to wait for it."""
+
+    finished: socket.socket  # becomes readable when done is set or, during an outage, when the lookup is slow
 
     def __init__(self, host: str, port: int, last: _LastResult) -> None:
         self.done, self.owner = False, process_id()
@@ -41,7 +49,7 @@ class Lookup:
 
     def is_ready(self) -> bool:
         """Report whether the lookup is done, or the name server seems to be down and earlier addresses are known."""
-        down = self._last.failed or time.monotonic() > self._started + _SLOW_LOOKUP
+        down = time.monotonic() > self._started + _SLOW_LOOKUP
         return self.done or (down and bool(self._last.addresses))
 
     def addresses(self) -> Sequence[Any]:
@@ -54,6 +62,12 @@ class Lookup:
         self.finished, notifier = socket.socketpair()
         weakref.finalize(self, self.finished.close).atexit = False
         try:
+            # An earlier failure does not justify the last addresses, because the name may have been deleted since.
+            # The timer limits the wait for this lookup, also for a request that is not hedged.
+            if self._last.failed and self._last.addresses:
+                timer = threading.Timer(_SLOW_LOOKUP, _notify, [notifier.dup()])
+                timer.daemon = True
+                timer.start()
             threading.Thread(target=self._run, args=(host, port, notifier), name="mosaik resolver", daemon=True).start()
         except RuntimeError:  # No thread can start while the interpreter exits.
             self._run(host, port, notifier)
@@ -63,10 +77,11 @@ class Lookup:
             self._last.addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
         except Exception as e:
             self._failure = e
+            if isinstance(e, socket.gaierror) and e.errno in _NAME_NOT_FOUND:
+                self._last.addresses = ()  # They may now belong to a server of another network.
         self._last.failed = self._failure is not None
         self.done = True
-        with notifier, contextlib.suppress(OSError):
-            notifier.shutdown(socket.SHUT_WR)  # Closing is not enough if a forked child has inherited the socket.
+        _notify(notifier)
 
 
 class Resolver:
