@@ -53,6 +53,9 @@ func (election) Restore(io.Reader) error               { return nil }
 // A leader that is not in Lead, or whose work has failed or is stuck, transfers leadership to a voter that waits in Lead. If there is
 // none, the status has a note, and another call of Lead continues with a new token. These rules and the waits need the current release on
 // all voters.
+//
+// A member can be in several calls of Lead. It keeps the leadership while one of their functions works, even if another one fails or is
+// stuck. A function that starts within two seconds of a failure on its member counts as working only after those two seconds.
 func (g *handle) Lead(ctx context.Context, work func(ctx context.Context, token uint64) error) error {
 	const op = "groups: lead"
 	if work == nil {

@@ -23,14 +23,16 @@ const (
 	WorkChanged Work = 1 << iota // always set, so that a Work is never zero
 	WorkWanted                   // a call waits for the leadership, or runs a function that is not stuck
 	WorkRunning                  // a function runs, or is about to
-	WorkFailed                   // a function has failed since the previous RequestWork
+	WorkFailed                   // a function has failed, and no other one works; each failure is reported once
 )
 
 const (
 	// minLeadership lets the member that has requested a transfer see its result, before a leader without work passes the role on.
 	minLeadership = transferRetryInterval
-	// failureMemory is how long a member whose function has failed ranks below the other candidates.
-	failureMemory = yieldInterval
+	// FailureMemory is how long a member whose function has failed ranks below the other candidates.
+	FailureMemory = yieldInterval
+	// RecoveryTime is how long a function must run after a failure to count as working again.
+	RecoveryTime = yieldDelay
 )
 
 // candidacy announces this member's Work, and compares it with the Work of the other members.
@@ -167,8 +169,8 @@ func (c *candidacy) idle() bool { return c.failedAt == 0 && !c.outranked() }
 
 // tick forgets an old failure, and transfers leadership to a better candidate.
 func (c *candidacy) tick() {
-	hasRecovered := c.work&WorkRunning != 0 && c.now-c.startedAt >= yieldDelay
-	if hasRecovered || c.now-c.failedAt >= failureMemory {
+	hasRecovered := c.work&WorkRunning != 0 && c.now-c.startedAt >= RecoveryTime
+	if hasRecovered || c.now-c.failedAt >= FailureMemory {
 		c.failedAt = 0
 	}
 	l := &c.r.leader

@@ -14,9 +14,12 @@ import (
 
 // leadCalls tracks the calls of Lead on a member, and reports them to the engine; see core.Work.
 type leadCalls struct {
-	mu      sync.Mutex // guards all, and the function of each call
-	all     map[*LeadCall]struct{}
 	changed chan struct{} // capacity 1; only the goroutine that closes the group waits for it
+
+	mu             sync.Mutex // guards the following fields, and the function of each call
+	all            map[*LeadCall]struct{}
+	failedAt       time.Time // time of the latest failure of a function
+	failurePending bool      // that failure was not reported to the engine, because another function works
 }
 
 // LeadCall is one call of Lead. Its methods must be called from the goroutine of that call.
@@ -31,30 +34,37 @@ type leadFunction struct {
 	cancel  context.CancelFunc
 	stuck   bool // it has not returned within Node.DrainTimeout after its cancellation
 	closing bool // it is in a call of Close or Leave, which therefore cannot wait for it
+	// A function that starts just after a failure may be a retry, so it does not count as working until probationEnd. Two functions
+	// that fail in turn would otherwise keep the leadership for each other.
+	probationEnd time.Time
 }
+
+// works reports whether the function keeps the leadership on this member if another function fails or is stuck.
+func (f *leadFunction) works() bool { return !f.stuck && !time.Now().Before(f.probationEnd) }
 
 // StartLead makes the member a candidate until End is called.
 func (g *Group) StartLead() *LeadCall {
 	g.leads.CompareAndSwap(nil, &leadCalls{all: make(map[*LeadCall]struct{}), changed: make(chan struct{}, 1)})
 	c := &LeadCall{g: g, goroutine: currentGoroutine()}
-	g.updateLeads(0, func(l *leadCalls) { l.all[c] = struct{}{} })
+	g.updateLeads(func(l *leadCalls) { l.all[c] = struct{}{} })
 	return c
 }
 
 // End ends the call. failed is set if its function has returned an error or has panicked.
 func (c *LeadCall) End(failed bool) {
-	var flags core.Work
-	if failed {
-		flags = core.WorkFailed
-	}
-	c.g.updateLeads(flags, func(l *leadCalls) { delete(l.all, c) })
+	c.g.updateLeads(func(l *leadCalls) {
+		delete(l.all, c)
+		if failed {
+			l.failedAt, l.failurePending = time.Now(), true
+		}
+	})
 }
 
 // Run calls work, for which the next leader and a closing group then wait. cancel must end ctx, which is the context of work.
 func (c *LeadCall) Run(ctx context.Context, cancel context.CancelFunc, work func() error) error {
 	g, f := c.g, &leadFunction{cancel: cancel}
-	g.updateLeads(0, func(*leadCalls) { c.function = f })
-	defer g.updateLeads(0, func(*leadCalls) { c.function = nil })
+	g.updateLeads(func(l *leadCalls) { c.function, f.probationEnd = f, l.failedAt.Add(core.RecoveryTime) })
+	defer g.updateLeads(func(*leadCalls) { c.function = nil })
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	running, returned := context.WithCancel(context.Background())
@@ -63,14 +73,14 @@ func (c *LeadCall) Run(ctx context.Context, cancel context.CancelFunc, work func
 		limit := g.svc.node.DrainTimeout()
 		if chans.Wait(running, ctx.Done()) && !chans.WaitFor(limit, running.Done()) {
 			g.log.Warn("the function of Lead has not returned after the end of its context, so another member may start its own", "waited", limit)
-			g.updateLeads(0, func(*leadCalls) { f.stuck = true })
+			g.updateLeads(func(*leadCalls) { f.stuck = true })
 		}
 	})
 	return work()
 }
 
-// updateLeads changes the calls of Lead, and reports them to the engine with further flags. It does nothing if Lead was never called.
-func (g *Group) updateLeads(flags core.Work, change func(*leadCalls)) {
+// updateLeads changes the calls of Lead, and reports them to the engine. It does nothing if Lead was never called.
+func (g *Group) updateLeads(change func(*leadCalls)) {
 	l := g.leads.Load()
 	if l == nil {
 		return
@@ -78,9 +88,18 @@ func (g *Group) updateLeads(flags core.Work, change func(*leadCalls)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	change(l)
-	flags |= core.WorkChanged
-	if len(l.all) > 0 && !l.hasFunction(func(f *leadFunction) bool { return f.stuck }) {
+	flags := core.WorkChanged
+	// The engine reacts to a failed or stuck function with a transfer of the leadership, which would interrupt a working function.
+	working := l.hasFunction((*leadFunction).works)
+	stuck := !working && l.hasFunction(func(f *leadFunction) bool { return f.stuck })
+	if len(l.all) > 0 && !stuck {
 		flags |= core.WorkWanted
+	}
+	if l.failurePending && !working {
+		l.failurePending = false
+		if time.Since(l.failedAt) < core.FailureMemory { // the engine would have forgotten an older failure
+			flags |= core.WorkFailed
+		}
 	}
 	if l.hasFunction(func(*leadFunction) bool { return true }) {
 		flags |= core.WorkRunning
@@ -103,7 +122,7 @@ func (l *leadCalls) hasFunction(match func(*leadFunction) bool) bool {
 // must call after if the group may have stayed open.
 func (g *Group) BeforeClose() (after func()) {
 	setClosing := func(closing bool) {
-		g.updateLeads(0, func(l *leadCalls) {
+		g.updateLeads(func(l *leadCalls) {
 			caller := currentGoroutine()
 			for c := range l.all {
 				if c.function != nil && c.goroutine == caller {

@@ -339,6 +339,86 @@ func TestAllFunctionsFail(t *testing.T) {
 	}
 }
 
+// keepFailing calls Lead again and again on a member, with a function that fails after a time. It returns the number of calls.
+func (e *election) keepFailing(node int, after, retryAfter time.Duration) *atomic.Int64 {
+	g, calls := e.members[node], new(atomic.Int64)
+	e.programs.Go(func() {
+		for again := true; again; again = backoff.Sleep(e.Context(), retryAfter) {
+			_ = g.Lead(e.Context(), func(ctx context.Context, _ uint64) error {
+				calls.Add(1)
+				backoff.Sleep(ctx, after)
+				return errors.New("the mail server is down")
+			})
+		}
+	})
+	return calls
+}
+
+func TestFailingFunctionBesideWorkingOne(t *testing.T) {
+	t.Parallel()
+	for name, result := range map[string]error{"fails": errors.New("the database is down"), "returns": nil} {
+		runElection(t, name, 0, func(e *election) {
+			healthy, stop := context.WithCancel(e.Context())
+			defer stop()
+			e.boot(func(node int) {
+				work := e.work(node, 0)
+				if node == 0 {
+					work = func(ctx context.Context, token uint64) error {
+						defer context.AfterFunc(ctx, stop)()
+						_ = e.work(0, 0)(healthy, token)
+						return result
+					}
+				}
+				e.lead(node, work)
+			})
+			calls := e.keepFailing(0, 0, 5*time.Second)
+			e.keepFailing(1, 0, time.Second)
+			e.keepFailing(2, 0, time.Second)
+			time.Sleep(31 * time.Second)
+			if e.count() != 1 || calls.Load() != 7 {
+				e.Fatalf("the working function was called %d times, and the failing one %d times", e.count(), calls.Load())
+			}
+			start := time.Now()
+			stop()
+			e.expect(start, 0, e.handover())
+			if e.count() != 2 { // the successor starts both functions at once
+				e.Errorf("the working function was called %d times", e.count())
+			}
+		})
+	}
+}
+
+func TestStuckFunctionBesideWorkingOne(t *testing.T) {
+	t.Parallel()
+	runElection(t, "", 0, func(e *election) {
+		e.bootWith(0)
+		ctx, cancel := context.WithTimeout(e.Context(), time.Second)
+		defer cancel()
+		_ = e.members[0].Lead(ctx, func(context.Context, uint64) error { time.Sleep(2 * handoverLimit); return nil })
+		if e.count() != 1 {
+			e.Errorf("the working function was called %d times", e.count())
+		}
+	})
+}
+
+// One of the two functions is always running, but neither works.
+func TestFunctionsFailInTurn(t *testing.T) {
+	t.Parallel()
+	runElection(t, "", 0, func(e *election) {
+		e.join()
+		for range 2 {
+			e.keepFailing(0, time.Second, time.Millisecond)
+			time.Sleep(500 * time.Millisecond)
+		}
+		e.join()
+		node := e.join()
+		time.Sleep(15 * time.Second)
+		start := time.Now()
+		e.lead(node, e.work(node, 0))
+		e.expect(start, 0, e.handover())
+	})
+}
+
 func TestNotACandidate(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"watcher", "preferred watcher"} {
