@@ -101,6 +101,10 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 	if wait {
 		w.admit(ctx)
 		defer w.leaveBacklog(context.Canceled)
+		if w.wouldAbandonTurn() {
+			<-ctx.Done() // callers that loop must not spin
+			return nil, l.waitError(context.Cause(ctx))
+		}
 	}
 	call := engine.QueuedTurn{Turn: l.NewTurn(), Key: key}
 	l.trackCall(call, true)
@@ -150,9 +154,14 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 			if !w.left {
 				l.AbandonTurn(call)
 			}
-			return nil, fmt.Errorf("collections: lock %q: %w: %w", l.Name, groups.ErrNotApplied, sentinel.Nested(err, groups.ErrNotApplied))
+			return nil, l.waitError(err)
 		}
 	}
+}
+
+// waitError returns the error of an Acquire call that has stopped waiting without a grant.
+func (l *lock) waitError(cause error) error {
+	return fmt.Errorf("collections: lock %q: %w: %w", l.Name, groups.ErrNotApplied, sentinel.Nested(cause, groups.ErrNotApplied))
 }
 
 // renewIfLate renews an initial lease whose grant took so long that the response to the first renewal might miss the

@@ -3,8 +3,10 @@ package locks
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
 
@@ -21,7 +23,7 @@ type backlog struct {
 }
 
 // admit starts a call that waits until ctx is done. The gate rejects a call after half of its timeout, or at once if the call has
-// less than minTime. A rejected call makes only a last attempt. The caller must call leaveBacklog.
+// less than minTime or is short of time. A rejected call makes only a last attempt. The caller must call leaveBacklog.
 func (w *waiter) admit(ctx context.Context) {
 	end, ok := ctx.Deadline()
 	if !ok {
@@ -37,7 +39,7 @@ func (w *waiter) admit(ctx context.Context) {
 	w.backlog.calls++
 	minTime, hold := w.backlog.minTime, w.timeout/2 // the other half is for the last attempt
 	w.lock.leaseMu.Unlock()
-	if w.timeout < minTime {
+	if w.timeout < minTime || w.shortOfTime() { // minTime stays zero as long as no attempt gets a response
 		hold = 0
 	}
 	held, cancel := context.WithTimeout(w.lock.acquireCtx, hold)
@@ -45,6 +47,21 @@ func (w *waiter) admit(ctx context.Context) {
 	w.pass, ok = w.backlog.gate.Enter(ctx, held.Done(), false)
 	w.timeout, w.rejected = time.Until(end), !ok
 	w.last = w.rejected || w.timeout < minTime
+}
+
+// roundTripsAfterTimeout is the time that a client's command can take after an earlier command has timed out: one round trip to fence
+// the earlier command, one to wait for the group's batch in progress, and its own.
+const roundTripsAfterTimeout = 3
+
+// shortOfTime reports whether the call has a deadline that leaves no room for such a delay.
+func (w *waiter) shortOfTime() bool {
+	return !w.end.IsZero() && w.timeout < roundTripsAfterTimeout*w.lock.Backend.Delay().RoundTrip
+}
+
+// wouldAbandonTurn reports whether an admitted call has too little time for an attempt, because the handle is still removing an
+// abandoned turn of the key. The attempt would time out and delay the next call in the same way, so no call would ever get the key.
+func (w *waiter) wouldAbandonTurn() bool {
+	return w.shortOfTime() && slices.ContainsFunc(w.lock.Turns.Pending(), func(t engine.QueuedTurn) bool { return t.Key == w.key })
 }
 
 // leaveBacklog removes the call from its backlog, if it has one. err is nil if the call has the key.

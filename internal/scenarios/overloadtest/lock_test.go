@@ -193,6 +193,43 @@ func TestOverloadedLockAfterWaitInGate(t *testing.T) {
 	})
 }
 
+// A few callers repeat calls that have time for one command, but not for also fencing the command of a call that has timed out.
+func TestBusyLockWithShortTimeouts(t *testing.T) {
+	for _, timeout := range []time.Duration{16 * ms, 20 * ms} {
+		simulate(t, timeout.String(), func(t *testing.T, l *lab) {
+			const callers, hold, uses = 8, 100 * ms, 10
+			serve(l, "l", collections.NewKeyedLock)
+			lock := must(collections.NewKeyedLockClient(l.add(), "l"))
+			for _, n := range l.running {
+				l.move(n, 4*ms)
+			}
+			time.Sleep(5 * time.Second)
+			var grants atomic.Int64
+			use := func(ctx context.Context) error {
+				lease, err := lock.Acquire(ctx, "k")
+				if err != nil {
+					return err
+				}
+				grants.Add(1)
+				time.Sleep(hold)
+				return lease.Release(l.ctx)
+			}
+			for range callers {
+				l.tasks.Go(func() {
+					for l.ctx.Err() == nil {
+						l.timed(timeout, use)
+					}
+				})
+				time.Sleep(timeout / callers)
+			}
+			time.Sleep(uses * hold)
+			if got := grants.Load(); got < uses/2 {
+				t.Errorf("%d grants in the time of %d uses", got, uses)
+			}
+		})
+	}
+}
+
 // Calls that have timed out behind one holder must not keep a later call with more time from waiting for the key.
 func TestShortTimeoutsDoNotAffectLongerOnes(t *testing.T) {
 	lockLoad{"client", 1, 100 * ms, 0, 0}.run(t, func(t *testing.T, c *lockCallers) {
