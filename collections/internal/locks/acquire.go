@@ -102,6 +102,7 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 		w.admit(ctx)
 		defer w.leaveBacklog(context.Canceled)
 		if w.wouldAbandonTurn() {
+			w.leaveBacklog(context.DeadlineExceeded)
 			<-ctx.Done() // callers that loop must not spin
 			return nil, l.waitError(context.Cause(ctx))
 		}

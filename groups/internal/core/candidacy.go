@@ -31,8 +31,6 @@ const (
 	minLeadership = transferRetryInterval
 	// FailureMemory is how long a member whose function has failed ranks below the other candidates.
 	FailureMemory = yieldInterval
-	// RecoveryTime is how long a function must run after a failure to count as working again.
-	RecoveryTime = yieldDelay
 )
 
 // candidacy announces this member's Work, and compares it with the Work of the other members.
@@ -169,7 +167,7 @@ func (c *candidacy) idle() bool { return c.failedAt == 0 && !c.outranked() }
 
 // tick forgets an old failure, and transfers leadership to a better candidate.
 func (c *candidacy) tick() {
-	hasRecovered := c.work&WorkRunning != 0 && c.now-c.startedAt >= RecoveryTime
+	hasRecovered := c.work&WorkRunning != 0 && c.now-c.startedAt >= yieldDelay
 	if hasRecovered || c.now-c.failedAt >= FailureMemory {
 		c.failedAt = 0
 	}

@@ -34,13 +34,13 @@ type leadFunction struct {
 	cancel  context.CancelFunc
 	stuck   bool // it has not returned within Node.DrainTimeout after its cancellation
 	closing bool // it is in a call of Close or Leave, which therefore cannot wait for it
-	// A function that starts just after a failure may be a retry, so it does not count as working until probationEnd. Two functions
-	// that fail in turn would otherwise keep the leadership for each other.
-	probationEnd time.Time
+	// A function that starts just after a failure may be a retry, so it does not count as working until it has run for as long as the
+	// engine remembers a failure. Two functions that fail in turn would otherwise keep the leadership for each other.
+	onProbation bool
 }
 
 // works reports whether the function keeps the leadership on this member if another function fails or is stuck.
-func (f *leadFunction) works() bool { return !f.stuck && !time.Now().Before(f.probationEnd) }
+func (f *leadFunction) works() bool { return !f.stuck && !f.onProbation }
 
 // StartLead makes the member a candidate until End is called.
 func (g *Group) StartLead() *LeadCall {
@@ -63,16 +63,23 @@ func (c *LeadCall) End(failed bool) {
 // Run calls work, for which the next leader and a closing group then wait. cancel must end ctx, which is the context of work.
 func (c *LeadCall) Run(ctx context.Context, cancel context.CancelFunc, work func() error) error {
 	g, f := c.g, &leadFunction{cancel: cancel}
-	g.updateLeads(func(l *leadCalls) { c.function, f.probationEnd = f, l.failedAt.Add(core.RecoveryTime) })
+	g.updateLeads(func(l *leadCalls) { c.function, f.onProbation = f, time.Since(l.failedAt) < core.FailureMemory })
 	defer g.updateLeads(func(*leadCalls) { c.function = nil })
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	running, returned := context.WithCancel(context.Background())
 	defer returned()
+	if f.onProbation {
+		watcher.Go(func() {
+			if !chans.WaitFor(core.FailureMemory, running.Done()) {
+				g.updateLeads(func(*leadCalls) { f.onProbation = false })
+			}
+		})
+	}
 	watcher.Go(func() {
 		limit := g.svc.node.DrainTimeout()
 		if chans.Wait(running, ctx.Done()) && !chans.WaitFor(limit, running.Done()) {
-			g.log.Warn("the function of Lead has not returned after the end of its context, so another member may start its own", "waited", limit)
+			g.log.Warn("the function of Lead has not returned after the end of its context, so the next leader does not wait for it", "waited", limit)
 			g.updateLeads(func(*leadCalls) { f.stuck = true })
 		}
 	})

@@ -404,18 +404,41 @@ func TestStuckFunctionBesideWorkingOne(t *testing.T) {
 // One of the two functions is always running, but neither works.
 func TestFunctionsFailInTurn(t *testing.T) {
 	t.Parallel()
+	for _, lifetime := range []time.Duration{time.Second, 5 * time.Second} {
+		runElection(t, "", 0, func(e *election) {
+			e.join()
+			for range 2 {
+				e.keepFailing(0, lifetime, time.Millisecond)
+				time.Sleep(lifetime / 2)
+			}
+			e.join()
+			node := e.join()
+			time.Sleep(15 * time.Second)
+			start := time.Now()
+			e.lead(node, e.work(node, 0))
+			e.expect(start, 0, e.handover())
+		})
+	}
+}
+
+// A retry that keeps running counts as working, although nothing else happens on its member.
+func TestRetryBesideStuckFunction(t *testing.T) {
+	t.Parallel()
 	runElection(t, "", 0, func(e *election) {
 		e.join()
-		for range 2 {
-			e.keepFailing(0, time.Second, time.Millisecond)
-			time.Sleep(500 * time.Millisecond)
+		g, ctx := e.members[0], e.Context()
+		canceled, cancel := context.WithCancel(ctx)
+		defer cancel()
+		e.programs.Go(func() {
+			_ = g.Lead(canceled, func(context.Context, uint64) error { cancel(); time.Sleep(time.Minute); return nil })
+		})
+		time.Sleep(10*time.Second + handoverLimit)
+		_ = g.Lead(ctx, func(context.Context, uint64) error { return context.DeadlineExceeded })
+		e.lead(0, e.work(0, 0))
+		time.Sleep(20 * time.Second)
+		if slices.Contains(e.net.Node(0).Status().Groups[0].NoteCodes, status.CodeNoCandidate) {
+			e.Errorf("the member has the note %q", g.Status().Note)
 		}
-		e.join()
-		node := e.join()
-		time.Sleep(15 * time.Second)
-		start := time.Now()
-		e.lead(node, e.work(node, 0))
-		e.expect(start, 0, e.handover())
 	})
 }
 
