@@ -2,6 +2,7 @@ package groups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -51,6 +52,26 @@ func (g *handle) Backup(ctx context.Context, w io.Writer) (Index, error) {
 func (i *instance) Backup(ctx context.Context, g *host.Group, w io.Writer) error {
 	_, err := (&handle{instance: i, host: g, done: make(chan struct{})}).Backup(ctx, w)
 	return err
+}
+
+// writeLocalBackup writes the state that this member has applied, which needs no leader.
+func writeLocalBackup(ctx context.Context, g *host.Group, a untypedAdapter, network id.ID, own schema, w io.Writer) error {
+	var view View
+	var index Index
+	var failed error
+	err := g.RunOnApplier(ctx, func() {
+		index = a.lastIndex()
+		view, failed = a.Peek()
+	})
+	switch {
+	case err != nil:
+		return err
+	case failed != nil:
+		return fmt.Errorf("the state machine's Snapshot: %w", failed)
+	case view == nil:
+		return errors.New("the state machine's Snapshot returned no view")
+	}
+	return writeBackup(ctx, g, network, own, view, index, id.Random(), w)
 }
 
 // writeBackup writes view to w in the backup format and releases the view.

@@ -15,7 +15,6 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
-	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 )
 
 // Divergence holds the commands of a history that lost a merge and that were not applied unchanged in the winning
@@ -118,13 +117,7 @@ func guardResolver(log *slog.Logger, resolve resolver) resolver {
 	}
 }
 
-// Effects implements host.Auditable.
-func (a *adapter[C, Q, R]) Effects() grouphistory.EffectRecorder {
-	r, _ := any(a.machine).(grouphistory.EffectRecorder)
-	return r
-}
-
-// Omitted implements host.Auditable. It compares commands in their current encoding, because the log may hold older types.
+// Omitted implements core.Auditor. It compares commands in their current encoding, because the log may hold older types.
 func (a *adapter[C, Q, R]) Omitted(calls, resolved []core.Item) (n int) {
 	c, balance := a.payloads.codec, make(map[string]int)
 	count := func(items []core.Item, delta int) {

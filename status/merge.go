@@ -232,7 +232,10 @@ func mergeViews(nodes []Peer, views []view, metastoreDown bool) Group {
 			code := codeAt(v.NoteCodes, i)
 			redundant := code == CodeMemberDiverged && selfReported(views, note)
 			if code == CodeWritesDropped { // The members of the losing history all count the same writes.
-				redundant = slices.ContainsFunc(g.Notes, func(n string) bool { return strings.HasSuffix(n, ": "+note) })
+				count, file, _ := strings.Cut(note, ";") // Each member has its own copy of the state.
+				redundant = slices.ContainsFunc(g.Notes, func(n string) bool {
+					return strings.Contains(n, ": "+count+";") || (file == "" && strings.HasSuffix(n, ": "+count))
+				})
 			}
 			if !redundant && !slices.Contains(g.Notes, note) {
 				g.addNote(code, v.node.Label()+": "+note)

@@ -45,7 +45,7 @@ var (
 		"discovery/internal/...", "groups/internal/calls", "groups/internal/clock", "groups/internal/core",
 		"groups/internal/genesis", "groups/internal/member", "groups/internal/recovery", "groups/internal/sim",
 		"groups/internal/snap", "groups/internal/wire", "internal/base/humanize", "internal/base/wirefmt", "internal/policy/bootstrap",
-		"internal/policy/timeouts",
+		"internal/bridge/grouphistory", "internal/policy/timeouts",
 	}
 	// These packages are not pure as a whole, but provide types and pure functions.
 	pureImports = []string{

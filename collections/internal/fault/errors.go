@@ -54,6 +54,9 @@ var (
 var ErrOffsetReused = fmt.Errorf("%w: %w: the source has accepted this offset for an earlier item; continue with a new source name",
 	groups.ErrNotApplied, ErrHistoryChanged)
 
+// ErrDroppedByMerge reports that a call in flight has lost a command in a merge. Its other commands may have been applied.
+var ErrDroppedByMerge = fmt.Errorf("%w: a merge of two histories has dropped the write", groups.ErrOutcomeUnknown)
+
 // ErrBatchRejected makes a client send the commands of a batch separately.
 var ErrBatchRejected = errors.New("the commands must be sent separately")
 

@@ -106,6 +106,11 @@ func (c *member) sendProposal(ctx context.Context, p *proposal) (res proposalRes
 	default:
 		res.Result, err = c.group.Execute(ctx, p.command)
 	}
+	// The losing history of a merge has committed the call without this member's knowledge, and the winner has dropped a command.
+	dropped := func(r *exchange.Reply) bool { return r != nil && r.Problem == replica.DroppedByMerge }
+	if err == nil && (dropped(res.Value) || slices.ContainsFunc(res.Values, dropped)) {
+		return proposalResult{}, fault.ErrDroppedByMerge
+	}
 	return res, err
 }
 

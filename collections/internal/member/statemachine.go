@@ -11,7 +11,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/bridge/inplace"
 	"github.com/mosaik-go/mosaik/internal/policy/overload"
 )
@@ -27,7 +26,6 @@ type stateMachine struct {
 	// parts holds the sealed items of a log. It is nil for other kinds.
 	parts *groups.Parts
 
-	// effects is used only by the goroutine that applies commands.
 	effects effectLog
 
 	// obsolete counts the bytes that commands have replaced or removed, under a memory limit.
@@ -200,7 +198,7 @@ func (m *stateMachine) Restore(r io.Reader) error {
 // AddsData implements groups.CommandClassifier. Locks are exempt, because their holders must be able to renew them. So is the
 // metastore, whose writes delete collections, lower their limits and revoke tokens.
 func (m *stateMachine) AddsData(c replica.Command) bool {
-	exempt := m.kind.IsLock() || (m.kind == engine.KindMap && m.instance.Name == collectionadmin.MetastoreName)
+	exempt := m.kind.IsLock() || m.isMetastore()
 	return !exempt && c.AddsData()
 }
 

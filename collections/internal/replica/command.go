@@ -226,6 +226,7 @@ const (
 	WrongOffset             // the log does not end at the offset of an AppendIf
 	UnitFinished            // the unit of Identity.Step is finished, and its outcomes are gone; the result's Key names the source
 	TooManySteps            // there is no room for the outcome of a step
+	DroppedByMerge          // a merge has replaced the command; see Screen; it is neither stored nor sent to clients
 )
 
 // TooManyConsumers means that a log has no room for a new cursor or worker group. It has the encoding of QueueFull.

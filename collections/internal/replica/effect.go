@@ -5,13 +5,13 @@ import "github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 // Effect classifies a command that was applied with a result. lock is true if the collection is a lock. The effect is not
 // part of the replicated state.
 func (c *Command) Effect(res *Result, lock bool) grouphistory.Effect {
-	ops := c.Do
-	for len(ops) > 0 && ops[0].Act.prepares() {
-		ops = ops[1:]
+	if c.isDropped() {
+		return grouphistory.EffectFailed
 	}
-	if len(ops) == 0 || ops[0].isBackground(lock) {
+	if !c.isWrite(lock) {
 		return grouphistory.EffectNoWrite
 	}
+	ops := c.mainOps()
 	op := &ops[0]
 	repeated := res.Problem == Duplicate || res.Problem == ResultDropped || (res.Replayed && res.Problem == None)
 	// With several operations, Result.OK may describe any of them.
@@ -22,11 +22,24 @@ func (c *Command) Effect(res *Result, lock bool) grouphistory.Effect {
 		return grouphistory.EffectNoWrite
 	case res.Problem != None, missedTarget, notGranted:
 		return grouphistory.EffectFailed
-	case c.Since != 0, len(c.If) > 0, op.needsTarget(), op.Act.hasCondition():
-		return grouphistory.EffectConditional
 	default:
 		return grouphistory.EffectWrite
 	}
+}
+
+// mainOps returns the operations without those that only accompany them.
+func (c *Command) mainOps() []Op {
+	ops := c.Do
+	for len(ops) > 0 && ops[0].Act.prepares() {
+		ops = ops[1:]
+	}
+	return ops
+}
+
+// isWrite reports whether the command is a user's write. lock is true if the collection is a lock.
+func (c *Command) isWrite(lock bool) bool {
+	ops := c.mainOps()
+	return len(ops) > 0 && !ops[0].isBackground(lock)
 }
 
 // prepares reports whether an action only accompanies the operations that follow it.
@@ -67,16 +80,6 @@ func (o *Op) needsTarget() bool {
 	case Insert:
 		index := new(o.plain()).index()
 		return index != 0 && index != Last
-	default:
-		return false
-	}
-}
-
-// hasCondition reports whether an action checks a condition of its own.
-func (a Action) hasCondition() bool {
-	switch a {
-	case Grant, PutEphemeral, UpdateEntry, AppendIf, CommitCursor, Trim:
-		return true
 	default:
 		return false
 	}

@@ -239,6 +239,9 @@ func (r *Replica) execute(c *Command) Result {
 			return Result{Problem: UnknownTypes}
 		}
 	}
+	if c.isDropped() {
+		return Result{Problem: DroppedByMerge}
+	}
 	if c.Since != 0 && r.changedSince(c) {
 		return Result{Problem: VersionConflict}
 	}

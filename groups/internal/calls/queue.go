@@ -186,6 +186,9 @@ func (q *Queue) advanceTail(x *QueuedRun, notify func(*QueuedRun, Index)) {
 	notify(x, at)
 }
 
+// Runs returns the queued calls, oldest first. The caller must not modify them.
+func (q *Queue) Runs() []QueuedRun { return q.runs }
+
 // Idle reports whether the queue has no pending work.
 func (q *Queue) Idle() bool { return !q.TailUnknown && len(q.runs) == 0 && len(q.deferred) == 0 }
 

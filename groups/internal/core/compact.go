@@ -64,7 +64,7 @@ type logStats struct {
 	minMatch    uint64 // a reachable member still needs the entries after this index
 	released    uint64 // the store needs the entries up to this index compacted, and no healthy member needs them
 	forced      uint64 // the entries up to this index are compacted even if a member needs them
-	pinned      uint64 // oldest marker whose snapshot is being fetched, or position of such a learner, or zero
+	pinned      uint64 // oldest marker whose snapshot is being fetched, or position of such a learner or of a merge, or zero
 	snapshot    uint64 // index of the newest durable snapshot, if persistent is set
 	persistent  bool
 	fewVoters   bool // fewer than minVotersToCompact voters, so a merge may need the whole log
@@ -86,7 +86,7 @@ const maxGrowthWhenFull = 2 * raftCommittedBytes
 // enabled reports whether the log may be compacted. The merge of a frozen history needs the whole log. A seeded history that
 // has accepted no commands must lose a merge, which a compacted history would win.
 func (c *compactor) enabled() bool {
-	if !c.inHistory() || !c.cfg.Snapshots {
+	if !c.takesEntries() || !c.cfg.Snapshots {
 		return false
 	}
 	return c.mergeState.Phase == genesis.Active && !c.awaitingMembers()
@@ -138,6 +138,9 @@ func (c *compactor) tick() {
 	}
 	s.minMatch, s.released = s.applied, c.r.reclaimer.releasable(first, last)
 	s.pinned, s.snapshot = c.r.snapshots.pins()
+	if pin := c.r.merger.tracker.pin(); pin != 0 {
+		s.pinned = min(cmp.Or(s.pinned, pin), pin)
+	}
 	c.applyShare(&s)
 	if c.isLeader() {
 		c.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {

@@ -26,7 +26,7 @@ const (
 // so two protected histories without a common ancestor belong to different installations: they are in conflict. Neither
 // leader freezes its history for the other or agrees to absorb it. This needs no extra state, because it follows from
 // the ancestry, the policy and the members, which every release stores. A restore also causes conflicts; see
-// restored_conflict.go.
+// restored_conflict.go. So does a merge that would discard a history on disk, because its log is compacted.
 //
 // Example: a leads one history and c the other. An operator asks b, a follower of a, to merge them.
 //
@@ -50,6 +50,8 @@ type Conflict struct {
 	Peers     []id.PeerID // its connected members, sorted by peer ID
 	Seeded    bool        // it or an ancestor started from a saved state
 	Older     bool        // it was bootstrapped or restored before this member's history, which started empty
+	// Discards is the history whose state a merge would discard. It is zero if the histories are separate installations.
+	Discards HistoryID
 }
 
 // protected reports whether this member's history is protected. A seeded history is not protected until a quorum has
@@ -101,12 +103,37 @@ func (e *env) related(h *wire.Hello, g wire.HistoryID, parents []wire.Parent) bo
 	return slices.ContainsFunc(e.lineage(h.HistoryID, h.Parents), func(x wire.HistoryID) bool { return slices.Contains(other, x) })
 }
 
-// conflictsWith reports whether the history of a peer conflicts with this member's history. h may be nil.
-func (c *conflictDetector) conflictsWith(h *wire.Hello) bool {
+// conflictsWith reports whether the history of a peer conflicts with this member's history.
+func (c *conflictDetector) conflictsWith(p *peer) bool {
+	return c.isOtherInstallation(p.hello) || !c.discardedBy(p).IsZero()
+}
+
+// isOtherInstallation reports whether the history of a peer has its own bootstrap or restore, which no merge may undo. h may be nil.
+func (c *conflictDetector) isOtherInstallation(h *wire.Hello) bool {
 	if !namesHistory(h) || c.related(h, c.historyID, c.ancestry.Parents) {
 		return false
 	}
 	return c.bothProtected(h) || c.separatedByRestore(c.ownOrigin(), c.originOf(h))
+}
+
+// keepsCompacted reports whether only an operator may discard this history's state if its log cannot be reproposed.
+func (ms *membership) keepsCompacted() bool { return ms.table.Durable() && !ms.acceptsLoss() }
+
+// discardedBy returns the history on disk whose state a merge with the history of a peer would discard, or zero if there is none.
+func (c *conflictDetector) discardedBy(p *peer) wire.HistoryID {
+	if !c.inHistory() || !c.r.merger.inOtherHistory(p) || c.hasEnded(p.hello.HistoryID) || c.cfg.Bugs.MergeAll {
+		return wire.HistoryID{}
+	}
+	// The peer's standing is zero until it has this member's hello. The hello does not have its policy, which is normally the same.
+	peerKeeps := p.hello.Heard != 0 && !p.announces(wire.InMemory) && !c.acceptsLoss()
+	switch x := c.r.merger.rivalOf(p); {
+	case c.keepsCompacted() && x.Local.IsDiscardedBy(x.Side):
+		return c.historyID
+	case peerKeeps && x.IsDiscardedBy(x.Local):
+		return p.hello.HistoryID
+	default:
+		return wire.HistoryID{}
+	}
 }
 
 // bothProtected reports whether the histories of this member and of a peer are protected.
@@ -116,36 +143,49 @@ func (c *conflictDetector) bothProtected(h *wire.Hello) bool {
 
 // detectedBy reports whether the release of a peer detects its conflict with this member's history.
 func (c *conflictDetector) detectedBy(h *wire.Hello) bool {
+	if !c.isOtherInstallation(h) {
+		return h.Condition&wire.CountsDrops != 0 // earlier releases discard a compacted history
+	}
 	// A release that detects conflicts but not restores knows only the conflict between two protected histories.
 	return h.Condition&wire.DetectsRestores != 0 || (h.Condition&wire.DetectsConflicts != 0 && c.bothProtected(h))
 }
 
-// blocks reports whether a conflict prevents a merge with the history of a peer. h may be nil.
-func (c *conflictDetector) blocks(h *wire.Hello) bool {
-	if !c.conflictsWith(h) {
-		return false
-	}
-	at, ordered := c.ordered[h.HistoryID]
-	return !ordered || c.now-at >= orderTTL
+// blocks reports whether a conflict prevents a merge with the history of a peer.
+func (c *conflictDetector) blocks(p *peer) bool {
+	return c.conflictsWith(p) && !c.isOrdered(p.hello.HistoryID)
+}
+
+// isOrdered reports whether an operator wants this history to merge with another.
+func (c *conflictDetector) isOrdered(other wire.HistoryID) bool {
+	at, ordered := c.ordered[other]
+	return ordered && c.now-at < orderTTL
+}
+
+// mayRequestGrant reports whether this frozen history may ask a peer's history to absorb it.
+func (c *conflictDetector) mayRequestGrant(p *peer) bool {
+	// The freeze decides whether the commands are reproposed, and the leader that wrote it may have had a shorter log.
+	x := c.r.merger.rivalOf(p)
+	discards := c.mergeState.Key.Compacted && c.keepsCompacted() && x.Local.HasOwnCommands(x.Side) && !c.cfg.Bugs.MergeAll
+	return c.isOrdered(p.hello.HistoryID) || (!c.conflictsWith(p) && !discards)
 }
 
 // vetoed reports whether [Config.MayMerge] postpones all merges.
 func (c *conflictDetector) vetoed() bool { return c.cfg.MayMerge != nil && !c.cfg.MayMerge() }
 
 // mayAbsorb reports whether this history may absorb a peer's history.
-func (c *conflictDetector) mayAbsorb(h *wire.Hello) bool {
-	return !c.blocks(h) && !c.vetoed() && !c.isDeleted(h)
+func (c *conflictDetector) mayAbsorb(p *peer) bool {
+	return !c.blocks(p) && !c.vetoed() && !c.isDeleted(p.hello)
 }
 
 // isDeleted reports whether a merge with a peer's history would bring back deleted data; see [Config.Deleted]. Histories
-// that are protected or in conflict are left to the operator.
+// that are protected or restored are left to the operator.
 func (c *conflictDetector) isDeleted(h *wire.Hello) bool {
 	descends := func(g wire.HistoryID, parents []wire.Parent) bool {
 		return c.cfg.Deleted(g) || slices.ContainsFunc(parents, func(p wire.Parent) bool {
 			return p.Reason != wire.Restored && c.cfg.Deleted(p.HistoryID)
 		})
 	}
-	if c.cfg.Deleted == nil || c.peerProtected(h) || c.conflictsWith(h) {
+	if c.cfg.Deleted == nil || c.peerProtected(h) || c.isOtherInstallation(h) {
 		return false
 	}
 	return descends(h.HistoryID, h.Parents) && !descends(c.historyID, c.ancestry.Parents)
@@ -153,23 +193,22 @@ func (c *conflictDetector) isDeleted(h *wire.Hello) bool {
 
 // mayMergeInto reports whether this history may merge into a peer's history. During a conflict it does not merge into
 // an unrelated third history either, because the other side of the conflict could do the same.
-func (c *conflictDetector) mayMergeInto(h *wire.Hello) bool {
+func (c *conflictDetector) mayMergeInto(p *peer) bool {
 	if c.vetoed() {
 		return false
 	}
-	if c.conflictsWith(h) {
-		return !c.blocks(h)
+	if c.conflictsWith(p) {
+		return c.isOrdered(p.hello.HistoryID)
 	}
-	return c.related(h, c.historyID, c.ancestry.Parents) || len(c.list()) == 0
+	return c.related(p.hello, c.historyID, c.ancestry.Parents) || len(c.list()) == 0
 }
 
-// annotateHello adds the fields that the receiver of m needs to detect a conflict. theirs is the receiver's last hello,
-// or nil.
-func (c *conflictDetector) annotateHello(m, theirs *wire.Hello) {
+// annotateHello adds the fields that the receiver of m needs to detect a conflict.
+func (c *conflictDetector) annotateHello(m *wire.Hello, to *peer) {
 	if c.cfg.Bugs.MergeAll {
 		return
 	}
-	m.Condition |= wire.DetectsConflicts | wire.DetectsRestores
+	m.Condition |= wire.DetectsConflicts | wire.DetectsRestores | wire.CountsDrops
 	if c.inHistory() && !c.table.Durable() {
 		m.Condition |= wire.InMemory
 	}
@@ -177,7 +216,7 @@ func (c *conflictDetector) annotateHello(m, theirs *wire.Hello) {
 		m.Condition |= wire.Protected
 	}
 	// The peer would start a merge, unless it sees this history as frozen.
-	if c.blocks(theirs) && !c.detectedBy(theirs) {
+	if c.blocks(to) && !c.detectedBy(to.hello) {
 		m.Frozen = true
 	}
 }
@@ -194,14 +233,18 @@ func (c *conflictDetector) list() (out []Conflict) {
 	match := c.conflictsWith
 	if !c.inHistory() {
 		_, tied := c.joinable()
-		match = func(h *wire.Hello) bool { return h != nil && slices.Contains(tied, h.HistoryID) }
+		match = func(p *peer) bool { return p.introduced() && slices.Contains(tied, p.hello.HistoryID) }
 	}
-	for _, peerID := range c.bondedIf(func(p *peer) bool { return match(p.hello) }) {
+	for _, peerID := range c.bondedIf(match) {
 		g := c.peers[peerID].hello.HistoryID
 		i := slices.IndexFunc(out, func(x Conflict) bool { return x.HistoryID == g })
 		if i < 0 {
 			h := c.peers[peerID].hello
-			i, out = len(out), append(out, Conflict{HistoryID: g, Seeded: !wire.SeedOf(h.Parents).IsZero(), Older: c.predates(h)})
+			x := Conflict{HistoryID: g, Seeded: !wire.SeedOf(h.Parents).IsZero(), Older: c.predates(h)}
+			if c.inHistory() && !c.isOtherInstallation(h) {
+				x = Conflict{HistoryID: g, Discards: c.discardedBy(c.peers[peerID])}
+			}
+			i, out = len(out), append(out, x)
 		}
 		out[i].Peers = append(out[i].Peers, peerID)
 	}
@@ -330,9 +373,26 @@ func (c *conflictDetector) conflictsText(all []Conflict, joined bool) string {
 		return "cannot join: history conflict: the group was bootstrapped more than once (" + list + "); " +
 			"give this node bootstrap peers of only one installation"
 	}
-	if advice := RestoreAdvice(&c.ancestry, all...); advice != "" {
-		return fmt.Sprintf("history conflict: this history, %x, does not merge with %s: %s", c.historyID[:5], list, advice)
+	return fmt.Sprintf("history conflict: this history, %x, does not merge with %s%s", c.historyID[:5], list, conflictCause(&c.ancestry, all))
+}
+
+// conflictCause completes the sentence of conflictsText.
+func conflictCause(own *wire.Ancestry, all []Conflict) string {
+	if advice := ConflictAdvice(own, all...); advice != "" {
+		return ": " + advice
 	}
-	return fmt.Sprintf("history conflict: this history, %x, does not merge with %s, because they are on disk and were bootstrapped separately; "+
-		`give each installation its own network name, or merge them with "mosaik merge" or Group.Merge`, c.historyID[:5], list)
+	return ", because they are on disk and were bootstrapped separately; " +
+		`give each installation its own network name, or merge them with "mosaik merge" or Group.Merge`
+}
+
+// ConflictAdvice returns the cause and the remedy of conflicts, or an empty string if their histories were only bootstrapped
+// separately. own is the ancestry of this member's history.
+func ConflictAdvice(own *wire.Ancestry, conflicts ...Conflict) string {
+	i := slices.IndexFunc(conflicts, func(c Conflict) bool { return !c.Discards.IsZero() })
+	if i < 0 {
+		return restoreAdvice(own, conflicts...)
+	}
+	return fmt.Sprintf("a merge would discard the state of history %x, whose log is compacted; to keep that state, stop the hosts of the "+
+		`other history and move their data directories away, or give them their own network name; to discard it, use "mosaik merge" `+
+		"or Group.Merge", conflicts[i].Discards[:5])
 }

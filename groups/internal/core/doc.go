@@ -67,6 +67,7 @@
 //	reclaim.go                              the store's budget for logs, and purges
 //	merge.go, merge_tracker.go              merging two histories
 //	uptime.go, repropose.go                 whether a recovery prevails; the commands of the loser
+//	screen.go, drops.go, dissolve.go        the writes that a merge drops, their number, and their copy
 //	conflict.go                             histories that must not merge
 //	restored*.go                            restores: old hosts, replicas in memory, different backups
 //	recover.go, recovery_round.go, fork.go  recovery from quorum loss

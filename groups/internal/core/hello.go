@@ -123,7 +123,7 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 		HistoryID: h.historyID, Nonce: h.cfg.BootNonce, Member: h.self, Preference: uint8(h.cfg.Preference),
 		Expect: h.r.joiner.initialPolicy.Expect, Heartbeat: h.cfg.Heartbeat, Leaving: h.r.departure.isLeaving(),
 		Joining: h.joining(), Leader: h.leaderPeer(), Commands: h.userIndex, Forced: h.ancestry.Forced, Cut: h.compactedIndex(),
-		Parents: h.ancestry.Parents, Frozen: h.mergeState.Phase == genesis.Frozen, Gone: h.endedHistories,
+		Parents: h.ancestry.Parents, Frozen: h.mergeState.Phase == genesis.Frozen || h.dissolution != nil, Gone: h.endedHistories,
 		Condition: h.condition() | wire.HasWall, Wall: h.clocks.Wall, Zone: h.cfg.Zone, Backup: h.r.joiner.ownBackup(),
 	}
 	if m.Backup != nil {
@@ -133,7 +133,7 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 		m.Condition |= wire.HadBackup
 	}
 	p.sentClocks = h.clocks
-	h.r.conflicts.annotateHello(m, p.hello)
+	h.r.conflicts.annotateHello(m, p)
 	h.r.uptime.annotateHello(m, p)
 	m.Committed, m.CommittedTerm = h.lastCommitted()
 	if !h.historyID.IsZero() {

@@ -96,6 +96,9 @@ func (r *Replica) startRaft(conf *raftpb.ConfState) {
 // rejoin abandons a history that has removed this member, usually after a long silence, or whose state it has released.
 // The member joins again under a new ID, with an empty state machine.
 func (r *Replica) rejoin() {
+	if r.dissolution != nil && !r.fetcher.released {
+		return // the member leaves once it has saved its state
+	}
 	r.joiner.removed = true
 	retained := r.retainLog()
 	r.resetStateMachine()
@@ -272,6 +275,10 @@ func (e *env) addEnded(x wire.Gone) bool {
 	i := slices.IndexFunc(e.endedHistories, same)
 	// A repeated report is news only if it adds that the data was lost.
 	if i >= 0 && (e.endedHistories[i].Lost || !x.Lost) {
+		if e.endedHistories[i].Dropped.Bound == wire.Uncounted && x.Dropped.Bound != wire.Uncounted { // the record does not hold the number
+			e.endedHistories = slices.Clone(e.endedHistories)
+			e.endedHistories[i].Dropped = x.Dropped
+		}
 		return false
 	}
 	e.endedHistories = slices.DeleteFunc(slices.Clone(e.endedHistories), same) // queued hellos share the old slice
@@ -282,8 +289,8 @@ func (e *env) addEnded(x wire.Gone) bool {
 	return true
 }
 
-// onEndedHistories handles the ended histories in a hello. It reports whether this member has left its history as a
-// result.
+// onEndedHistories handles the ended histories in a hello. It reports whether this member's history is
+// among them.
 func (r *Replica) onEndedHistories(from id.PeerID, m *wire.Hello) bool {
 	for _, x := range m.Gone {
 		mine := !r.historyID.IsZero() && x.From == r.historyID
@@ -291,7 +298,7 @@ func (r *Replica) onEndedHistories(from id.PeerID, m *wire.Hello) bool {
 		case !mine && x.Round == 0:
 			r.recordEnded(x) // a merge is committed, so it holds for every member that learns of it
 		case mine && x.Round == 0:
-			r.moveTo(x, false)
+			r.merger.onDissolved(x)
 			return true
 		case mine && r.rounds.pausedBy(x.Round):
 			// Only the participants of a recovery follow its fork. For any other member, this history may still have a quorum.
@@ -340,9 +347,11 @@ const (
 	// EventDowntime reports that the group time has jumped by more than clock.MaxUnconfirmedJump to a wall clock that
 	// nothing confirms. Reason is the size of the jump.
 	EventDowntime
-	// EventReproposing reports that this member leads From, which is frozen with Commands commands, and is about to send
-	// calls to Into. The attempt may still be aborted.
-	EventReproposing
+	// EventSaveCopy asks the driver to save the current state, because the merge of From into Into drops writes. The driver has
+	// applied the commands, and responds with a RequestCopySaved.
+	EventSaveCopy
+	// EventDropped reports that the merge of From into Into has dropped acknowledged writes.
+	EventDropped
 )
 
 // Event is a change to the group's history that is reported to users.
@@ -355,5 +364,6 @@ type Event struct {
 	Lossy      bool // acknowledged commands may be missing or, in a merge, were not carried over
 	State      bool
 	Reason     string
-	Handover   *Handover // for EventDivergence and EventReproposing
+	Handover   Handover   // for EventDivergence
+	Dropped    wire.Drops // for EventSaveCopy and EventDropped
 }

@@ -55,6 +55,7 @@ type membership struct {
 	grownAt           time.Duration // time at which this member last learned of another durable member
 	resumed           bool          // the member has restarted and has not had a leader since
 	superseded        bool          // see merger.updateSuperseded
+	dissolution       *dissolution  // nil unless the history has merged into another
 
 	deadMembers map[uint64]string // members that will never act again, with the proof
 	departed    map[uint64]bool   // members that reported having left
@@ -65,6 +66,10 @@ type membership struct {
 
 // inHistory reports whether this member is a part of a history. Otherwise it is unjoined, and has neither raft nor a table of members.
 func (ms *membership) inHistory() bool { return ms.rn != nil }
+
+// takesEntries reports whether this member is in a history that has not ended. After the end, a change of the members or a snapshot
+// could take the state from a member that has yet to save it.
+func (ms *membership) takesEntries() bool { return ms.inHistory() && ms.dissolution == nil }
 
 func (ms *membership) isLeader() bool { return ms.inHistory() && ms.role == raft.StateLeader }
 
@@ -93,7 +98,10 @@ func (ms *membership) caughtUp() bool {
 }
 
 // suspended reports whether this member serves no calls or strong reads, even if the history has a leader.
-func (ms *membership) suspended() bool { return ms.superseded || ms.awaitingMembers() }
+func (ms *membership) suspended() bool { return ms.yielded() || ms.awaitingMembers() }
+
+// yielded reports whether another history has taken the place of this history.
+func (ms *membership) yielded() bool { return ms.superseded || ms.dissolution != nil }
 
 func (ms *membership) fenced() bool { return ms.inHistory() && ms.mergeState.Phase == genesis.Fenced }
 
@@ -138,9 +146,9 @@ func (ms *membership) reachableLeader() (id.PeerID, bool) {
 	return peerID, true
 }
 
-// leaderForCalls is like reachableLeader, but returns no leader while the history is superseded, so that calls and reads wait.
+// leaderForCalls is like reachableLeader, but returns no leader once the history has yielded, so that calls and reads wait.
 func (ms *membership) leaderForCalls() (id.PeerID, bool) {
-	if ms.superseded {
+	if ms.yielded() {
 		return id.PeerID{}, false
 	}
 	return ms.reachableLeader()
@@ -194,6 +202,29 @@ func (ms *membership) compactedIndex() uint64 {
 		return math.MaxUint64
 	}
 	return first - 1
+}
+
+// scanBatchBytes limits the entries that eachEntry reads from the log at once.
+const scanBatchBytes = 4 << 20
+
+// eachEntry calls visit for the entries from first to last that hold calls or a control entry. It stops at the first error.
+func (ms *membership) eachEntry(first, last uint64, visit func(*raftpb.Entry) error) error {
+	for at := first; at <= last; {
+		entries, err := ms.log.Entries(at, last+1, scanBatchBytes)
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			at = e.GetIndex() + 1
+			if e.GetType() != raftpb.EntryNormal || len(e.Data) == 0 {
+				continue
+			}
+			if err := visit(e); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // logReport describes this member's log.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/calls"
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
@@ -34,7 +35,16 @@ type incomingMerge struct {
 	at      uint64            // position to acknowledge
 	need    map[uint64]uint64 // last sequence number per session; nil once all are committed
 	request *wire.Absorb      // request to respond to once its entry is committed
+
+	screen *replayScreen // nil until the first calls arrive, and for a state machine without one
+	// The leader keeps its log from the raft index pinned on, for the screen and for the audit. The merge counts as abandoned if
+	// no calls arrive until pinnedUntil.
+	pinned      uint64
+	pinnedUntil time.Duration
 }
+
+// pinTimeout exceeds the longest backoff between two attempts of a merge.
+const pinTimeout = 30 * time.Second
 
 // outgoingMerge holds the calls that this history sends to the absorbing history.
 type outgoingMerge struct {
@@ -42,6 +52,9 @@ type outgoingMerge struct {
 	ready   bool // calls has been computed for this attempt
 	calls   []loggedCall
 	acked   uint64 // highest position that was acknowledged
+
+	unaudited []loggedCall // the calls whose effects the absorbing history has yet to report; see inAuditOrder
+	dropped   wire.Drops   // the result of the audit, or of the function of MergeResolve
 }
 
 // loggedCall is a call that was read from the log.
@@ -56,12 +69,25 @@ func (m *mergeTracker) incomingFrom(g wire.HistoryID, peer id.PeerID, attempt ui
 		m.incoming = make(map[wire.HistoryID]*incomingMerge)
 	}
 	x := m.incoming[g]
-	if x == nil || x.attempt != attempt {
-		x = &incomingMerge{attempt: attempt}
+	if x == nil {
+		x = new(incomingMerge)
 		m.incoming[g] = x
+	}
+	if x.attempt != attempt { // the screen stays, because a later attempt continues the same calls
+		x.attempt, x.at, x.need, x.request = attempt, 0, nil, nil
 	}
 	x.peer = peer
 	return x
+}
+
+// pin returns the lowest raft index that a merge into this history needs, or zero.
+func (m *mergeTracker) pin() (index uint64) {
+	for _, x := range m.incoming {
+		if m.now < x.pinnedUntil && (index == 0 || x.pinned < index) {
+			index = x.pinned
+		}
+	}
+	return index
 }
 
 // hasIncomingCalls reports whether calls from another history are waiting to be committed.

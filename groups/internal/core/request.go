@@ -31,6 +31,7 @@ const (
 	RequestSilent                            // list the unreachable members in Silent; fails unless only they block the bootstrap
 	RequestBootstrap                         // like RequestSilent, and stop waiting for these members
 	RequestWork                              // record this member's Work; has no response
+	RequestCopySaved                         // completes the EventSaveCopy of History, or reports its Failure; has no response
 )
 
 // needsHistory reports whether a request fails on an unjoined member. A preference is a local setting, and a policy change and a
@@ -51,6 +52,7 @@ type Request struct {
 	Work       Work
 	History    HistoryID
 	Hold       time.Duration
+	Failure    string
 	// MaxWait limits how long a RequestToken waits for the function of an earlier leader, from the start of the leadership.
 	MaxWait time.Duration
 
@@ -137,6 +139,11 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 			r.guard(func() { r.candidacy.update(q.Work) })
 		}
 		return
+	case q.Kind == RequestCopySaved:
+		if !r.halted() {
+			r.guard(func() { r.merger.onCopySaved(q) })
+		}
+		return
 	case r.halted():
 		fail("the group is closed on this node")
 		return
@@ -195,6 +202,10 @@ func (rq *requestQueue) startRecovery(q *Request, fail func(string)) {
 	}
 	if !rq.r.syncRaft() {
 		fail("this member has just left its history")
+		return
+	}
+	if rq.dissolution != nil {
+		fail("the history has merged into another: " + rq.dissolution.reason().Text)
 		return
 	}
 	survivors := rq.r.recoverer.survivors()

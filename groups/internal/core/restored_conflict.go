@@ -73,9 +73,9 @@ func (c *conflictDetector) separatedFromPeer(h *wire.Hello) bool {
 	})) > 0
 }
 
-// RestoreAdvice returns the cause and the remedy of conflicts in which a history started from a backup, and an empty string for
+// restoreAdvice returns the cause and the remedy of conflicts in which a history started from a backup, and an empty string for
 // other conflicts. own is the ancestry of this member's history.
-func RestoreAdvice(own *wire.Ancestry, conflicts ...Conflict) string {
+func restoreAdvice(own *wire.Ancestry, conflicts ...Conflict) string {
 	here, there := !wire.SeedOf(own.Parents).IsZero(), slices.ContainsFunc(conflicts, func(c Conflict) bool { return c.Seeded })
 	const remedy = ", or else give each installation its own network name; a merge can overwrite the writes since the restore"
 	switch {

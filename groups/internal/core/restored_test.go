@@ -44,8 +44,9 @@ func TestConflictsOfRestoredHistory(t *testing.T) {
 	} {
 		x.peer.HistoryID, r.cfg.HasSeed = HistoryID{9}, x.startFrom
 		var sent wire.Hello
-		r.conflicts.annotateHello(&sent, &x.peer)
-		if conflict := r.conflicts.conflictsWith(&x.peer); conflict != x.conflict || sent.Frozen != x.frozen {
+		p := &peer{up: true, hello: &x.peer}
+		r.conflicts.annotateHello(&sent, p)
+		if conflict := r.conflicts.conflictsWith(p); conflict != x.conflict || sent.Frozen != x.frozen {
 			t.Errorf("%s: conflict: %v, announced as frozen: %v", name, conflict, sent.Frozen)
 		}
 	}

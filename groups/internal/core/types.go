@@ -89,7 +89,7 @@ func (pm *policyManager) proposeType() (wait bool) {
 // by all connected peers. Later types must be readable by disconnected members as well, until their removal timeout.
 func (pm *policyManager) nextType() string {
 	activeType, types := pm.policy.Types.Last(), []string{pm.cfg.Type}
-	for _, peerID := range pm.bondedIf(func(p *peer) bool { return !pm.r.conflicts.conflictsWith(p.hello) }) {
+	for _, peerID := range pm.bondedIf(func(p *peer) bool { return !pm.r.conflicts.conflictsWith(p) }) {
 		types = append(types, pm.peers[peerID].commandType)
 	}
 	if activeType != "" {

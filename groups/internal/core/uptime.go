@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// establishedAfter distinguishes hosts that have just returned from hosts on which users rely again.
+	// establishedAfter distinguishes hosts that have just returned from hosts on which users rely again. It matters only if a merge
+	// may discard their state; see keepsCompacted.
 	establishedAfter = time.Hour
 	// lossDetection is the number of election timeouts for which a member may keep a leader that has lost its quorum: two
 	// until that leader steps down, and one until its followers notice.
@@ -141,7 +142,8 @@ func (s *uptime) standing(p *peer) (x wire.Standing) {
 		}
 		since += up.to - up.from // includes earlier time only if the quorum was kept or the recovery has no date
 	}
-	x.Established = since >= establishedAfter
+	// A history that is never discarded does not have to win. It would undo the recovery, even if it had served no call.
+	x.Established = since >= establishedAfter && !s.keepsCompacted()
 	return x
 }
 

@@ -17,7 +17,7 @@
 //
 // A history can be reproposed only if its log reaches back to the point where the two histories diverged. Otherwise it
 // counts as compacted. If it loses nevertheless, the third step is skipped and its members pass its state to the
-// application.
+// application. On disk, such a merge needs an operator's order; see [Side.IsDiscardedBy].
 //
 // An attempt that makes no progress is aborted: the history thaws and later retries with a higher attempt number.
 // Responses to earlier attempts are ignored. A history grants requests only while it is not frozen. If two frozen
@@ -86,6 +86,19 @@ func (s Side) YieldsTo(o Side) bool {
 		wouldLoseState := s.Compacted && !o.Compacted
 		return !(forgotten && wouldLoseState)
 	}
+}
+
+// IsDiscardedBy reports whether a merge with o would discard commands of s, because s loses and cannot repropose them.
+func (s Side) IsDiscardedBy(o Side) bool {
+	return s.Compacted && s.HasOwnCommands(o) && o.Outranks(s)
+}
+
+// HasOwnCommands reports whether the history s may have commands that o lacks.
+func (s Side) HasOwnCommands(o Side) bool {
+	if o.Branch.Reason != 0 { // only then does s report its standing
+		return s.Standing.Ahead
+	}
+	return s.Commands > s.Branch.Base.Commands
 }
 
 // Outranks compares two histories of which only the keys are known.

@@ -226,6 +226,13 @@ func (m *Merger) HandleReproposed(now time.Duration, l *MergeState, of ID, attem
 	}
 }
 
+// HandleAudited records the response to a request that the leader has sent instead of RequestFinalize.
+func (m *Merger) HandleAudited(now time.Duration) {
+	if m.stage == finalizing {
+		m.progress(now, finalizing)
+	}
+}
+
 // Abort aborts the attempt in progress.
 func (m *Merger) Abort() { m.aborting = true }
 

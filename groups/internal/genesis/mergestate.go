@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 )
 
@@ -24,6 +25,8 @@ type MergeState struct {
 	Into     ID     // the merge target, while the history is frozen or dissolved
 	Key      Key    // the key at the time of the freeze
 	Absorbed []Absorption
+	// Dropped is set by the Dissolve entry. Snapshots do not have it.
+	Dropped wire.Drops
 }
 
 // Absorption records a history that this history has absorbed or is absorbing.
@@ -80,6 +83,12 @@ type Entry struct {
 	// For Absorb, Commands is the number of commands in the other history. For Dissolve, it is the raft index up to
 	// which both logs are identical.
 	Commands uint64
+}
+
+// DissolveEntry returns the Dissolve entry of an attempt. common is the raft index up to which both logs are identical. The number of
+// dropped writes takes the place of the key, which earlier releases ignore in this entry and leave zero.
+func DissolveEntry(attempt, common uint64, d wire.Drops) Entry {
+	return Entry{Kind: Dissolve, Attempt: attempt, Commands: common, Key: Key{Forced: uint64(d.Bound), Commands: d.Writes}}
 }
 
 // errEntry is returned for an entry of an unknown kind.
@@ -146,6 +155,7 @@ func (s *MergeState) Apply(e *Entry) bool {
 			return false
 		}
 		s.Phase = Dissolved
+		s.Dropped = wire.Drops{Writes: e.Key.Commands, Bound: wire.Bound(min(e.Key.Forced, uint64(wire.AtMost)))}
 	case Absorb:
 		return s.absorb(e)
 	}

@@ -116,7 +116,6 @@ type applier struct {
 
 	history *wire.Ancestry // last value passed to SetHistory; nil before the first call
 	marks   []*mark        // marks that are not reached yet
-	audit   *mergeAudit    // nil unless this member has led a history that is merging into another
 
 	batchSize int           // see Pacer.BatchSize; zero means maxApplyBatch
 	waited    time.Duration // time for which the latest batch has waited for queries
@@ -250,9 +249,6 @@ func (a *applier) applyPart(part []core.Item, term uint64, commands, bytes int) 
 	user := last.First + core.Index(last.Count) - 1
 	if failed || !a.recordApplied(part, commands, bytes, user, start, before) {
 		return false
-	}
-	if a.audit != nil {
-		a.audit.observe(part)
 	}
 	a.reachMarks(user)
 	return true

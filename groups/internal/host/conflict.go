@@ -63,7 +63,7 @@ func (l *loop) reportConflicts(before, after *State) {
 	was, now := before.ConflictNames(), after.ConflictNames()
 	for i, name := range now {
 		if !slices.Contains(was, name) {
-			text := cmp.Or(core.RestoreAdvice(&after.Ancestry, after.Conflicts[i]),
+			text := cmp.Or(core.ConflictAdvice(&after.Ancestry, after.Conflicts[i]),
 				"the group was bootstrapped more than once, and the histories do not merge; "+
 					`give each installation its own network name, or merge them with "mosaik merge" or Group.Merge`)
 			l.log.Error("history conflict: "+text, "history", HistoryName(after.HistoryID), "other", name, "peer", after.Conflicts[i].Peers[0])

@@ -61,8 +61,11 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 		ev.Kind = Merged
 		l.metrics.merges.Inc()
 		logMerge(log, n, "this history of the group was merged into another one")
-	case core.EventReproposing:
-		l.prepareAudit(*n)
+	case core.EventSaveCopy:
+		l.saveCopy(*n)
+		return
+	case core.EventDropped:
+		l.reportDropped(n)
 		return
 	case core.EventDivergence:
 		ev.Kind, ev.Commands = Divergence, 0

@@ -75,7 +75,7 @@ type groupMetrics struct {
 	slow, disk                                       metric.Number // seconds
 
 	clock atomic.Pointer[groupClock] // nil once the group has stopped
-	drops atomic.Pointer[dropReport] // written by the applier; nil until a merge drops writes
+	drops atomic.Pointer[dropReport] // written by the loop and by saveCopy, which it waits for; nil until a merge drops writes
 
 	calls     [len(outcomes)]metric.Number
 	latency   histogram
@@ -283,10 +283,10 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 			out <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{key.Name, key.ID}, labels...)...)
 		}
-		total, droppedWrites := new(groupMetrics), 0
+		total, droppedWrites := new(groupMetrics), uint64(0)
 		for _, m := range ms {
 			total.addCounters(m)
-			droppedWrites += m.drops.Load().current().max
+			droppedWrites += m.drops.Load().writes()
 		}
 		show(dropped, prometheus.GaugeValue, float64(droppedWrites))
 		for i, o := range outcomes {

@@ -211,7 +211,7 @@ func (g *Group) notes(s *State) reason.List {
 	var notes reason.List
 	older := g.olderHistoryNote(s)
 	notes.Add(status.CodeOlderHistory, older)
-	notes.Add(status.CodeWritesDropped, g.metrics.drops.Load().note())
+	notes.Add(status.CodeWritesDropped, g.dropNote())
 	notes.Add(status.CodeMemberLagging, g.lagNote(s))
 	notes.Add(status.CodeVotePending, g.voteNote(s))
 	for _, n := range s.Notes {

@@ -113,6 +113,10 @@ func newMessage(kind byte) Message {
 		return new(Repropose)
 	case kindReproposed:
 		return new(Reproposed)
+	case kindAudit:
+		return new(Audit)
+	case kindAudited:
+		return new(Audited)
 	case kindRecoveryRound:
 		return new(RecoveryRound)
 	case kindRecoveryAbort:
@@ -178,6 +182,11 @@ func (m *Hello) Fields(c *wirefmt.Coder) {
 	}
 	if m.Condition&HasUptime != 0 {
 		m.Uptime.Fields(c)
+	}
+	if m.Condition&CountsDrops != 0 {
+		for i := range m.Gone {
+			m.Gone[i].Dropped.Fields(c)
+		}
 	}
 }
 

@@ -19,6 +19,8 @@ func (m *Fetching) History() HistoryID      { return m.HistoryID }
 func (m *Verdict) History() HistoryID       { return m.HistoryID }
 func (m *Repropose) History() HistoryID     { return m.HistoryID }
 func (m *Reproposed) History() HistoryID    { return m.HistoryID }
+func (m *Audit) History() HistoryID         { return m.HistoryID }
+func (m *Audited) History() HistoryID       { return m.HistoryID }
 func (m *RecoveryRound) History() HistoryID { return m.HistoryID }
 func (m *RecoveryAbort) History() HistoryID { return m.HistoryID }
 func (m *LogReport) History() HistoryID     { return m.HistoryID }

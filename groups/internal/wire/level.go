@@ -2,7 +2,7 @@ package wire
 
 // Level is the protocol level of this release. Members exchange their levels when they connect, so that a group can
 // have members of several releases. A release that sends no level has level 0.
-const Level = 6
+const Level = 7
 
 // Condition is a set of flags that describe the sender of a Hello. It was added in level 1. Receivers ignore unknown
 // bits.
@@ -39,6 +39,7 @@ const (
 	CommitsEarly                              // the sender understands Stored, Raft.Stored and ReadIndex.Term
 	WantsEarlyCommit                          // the sender allows announcements for forwarded calls and on disk
 	HasUptime                                 // the hello has the field Uptime, and a recovery can prevail in the sender's merges; added in level 6
+	CountsDrops                               // the hello has Gone.Dropped, and the sender understands Audit and keeps compacted histories on disk; added in level 7
 )
 
 // The flags that describe the sender's calls of Lead follow the Delays.
@@ -51,6 +52,11 @@ const (
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
 func ForLevel(level int, m Message) Message {
+	if h, ok := m.(*Hello); ok && level < 7 && h.Condition&CountsDrops != 0 {
+		old := *h
+		old.Condition &^= CountsDrops
+		m = &old
+	}
 	if h, ok := m.(*Hello); ok && level < 6 && h.Condition&HasUptime != 0 {
 		old := *h
 		old.Condition &^= HasUptime

@@ -157,6 +157,9 @@ type Gone struct {
 	Round      uint64 // recovery round in which a survivor forked Into; zero if From dissolved by consensus
 	Lost       bool   // Into does not contain the data of From
 	Surfaced   bool   // the merge policy of From passed its commands to the application instead of reproposing them
+
+	// Dropped is not stored, and is sent only in a hello with the condition CountsDrops.
+	Dropped Drops
 }
 
 // Join asks the leader to add the sender as the given member.

@@ -27,7 +27,7 @@ const MaxPeriods = 8
 type Standing struct {
 	Ahead       bool // the history has commands that the fork has not inherited
 	KeptQuorum  bool // the history had a quorum when an operator recovered the fork
-	Established bool // the history has served for a long time since that recovery
+	Established bool // the history has served for a long time since that recovery, and a merge may discard its state
 }
 
 // Fields implements [wirefmt.Message].

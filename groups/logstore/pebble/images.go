@@ -41,8 +41,8 @@ func appendChecksum(b, data []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(data, castagnoli))
 }
 
-// removeTempImages removes the incomplete images or parts that a crashed process left behind. kind is imagesDir or
-// partsDir.
+// removeTempImages removes the incomplete files that a crashed process left behind. kind is imagesDir, partsDir or
+// archiveDir.
 func (s *store) removeTempImages(kind string) error {
 	root := s.fs.PathJoin(s.dir, kind)
 	groups, err := listDir(s.fs, root)

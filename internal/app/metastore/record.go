@@ -10,12 +10,13 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
 // The keys of the map have one of these prefixes.
 const (
 	// collectionPrefix is followed by KIND/NAME.
-	collectionPrefix = "collection/"
+	collectionPrefix = collectionadmin.DefinitionPrefix
 	// programPrefix is followed by KIND/NAME of a collection that a program has stored. The record is zero.
 	programPrefix = "program/"
 	// historyPrefix is followed by the name of a history of a removed collection, or by a placeholder if that is unknown. The

@@ -13,6 +13,9 @@ import (
 // MetastoreName is the name of the map that defines the run-time collections.
 const MetastoreName = "mosaik.meta"
 
+// DefinitionPrefix starts the keys of the definitions in that map.
+const DefinitionPrefix = "collection/"
+
 // Settings is one change to the configuration of a collection. It is applied atomically.
 type Settings struct {
 	// Revision orders the changes. A change has no effect if one with the same or a higher revision was applied.

@@ -1,0 +1,122 @@
+package core
+
+import (
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mosaik-go/mosaik/groups/internal/genesis"
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/net/reason"
+	"github.com/mosaik-go/mosaik/status"
+)
+
+// A member erases its log when it leaves a history that has merged into another. If the merge has dropped writes, the driver of a
+// durable member first saves a copy of the state. Until then the member serves no calls, and stores nothing about the end of its
+// history. After a crash it therefore resumes in that history, and learns of the end again.
+
+// copyRetryInterval is the time between two attempts to save the copy. Each attempt may write the whole state.
+const copyRetryInterval = 10 * time.Second
+
+// dissolution is the state of a member that knows that its history has merged, and has not left it yet.
+type dissolution struct {
+	gone    wire.Gone
+	saving  bool          // the driver is saving the copy
+	saved   bool          // the copy is safe, or the member leaves without one
+	failure string        // why the last attempt to save the copy has failed, or empty
+	retryAt time.Duration // earliest time of the next attempt
+}
+
+// mergeOf describes the merge of this history for which state is frozen or dissolved.
+func (mg *merger) mergeOf(state *genesis.MergeState) wire.Gone {
+	return wire.Gone{From: mg.historyID, Into: state.Into, Lost: state.Key.Compacted, Surfaced: mg.policy.Merge != MergeRepropose,
+		Dropped: state.Dropped}
+}
+
+// onDissolved handles the news that this history has merged into another. The member leaves it at once, or in a later call of
+// leaveDissolved.
+func (mg *merger) onDissolved(x wire.Gone) {
+	if mg.dissolution == nil {
+		if x.Dropped.Bound == wire.Uncounted {
+			x.Dropped = mg.proposedDrops(x.Into)
+		}
+		mg.dissolution = &dissolution{gone: x}
+		mg.statusChanged()
+	}
+	// The first peer may have restarted or run an earlier release, and a later one may know the number.
+	if d := mg.dissolution; d.gone.Dropped.Bound == wire.Uncounted && !d.saving && !d.saved {
+		d.gone.Dropped = x.Dropped
+	}
+	mg.leaveDissolved()
+}
+
+// proposedDrops returns the number from a Dissolve entry that this member has stored but not delivered. The leader often leaves
+// the history before the followers learn that the entry is committed.
+func (mg *merger) proposedDrops(into wire.HistoryID) wire.Drops {
+	end := mg.newScanner()
+	last, err := mg.log.LastIndex()
+	if err == nil {
+		err = mg.eachEntry(mg.delivered+1, last, func(e *raftpb.Entry) error { return end.scan(e, nil) })
+	}
+	if err != nil || end.mergeState.Into != into {
+		return wire.Drops{}
+	}
+	return end.mergeState.Dropped
+}
+
+// leaveDissolved leaves a history that has merged, unless the member must first count the dropped writes or save a copy.
+func (mg *merger) leaveDissolved() {
+	d := mg.dissolution
+	x, dropped := d.gone, d.gone.Dropped
+	mayHaveDropped := dropped.Writes > 0 || dropped.Bound == wire.Uncounted
+	if mayHaveDropped && mg.replaying() && mg.mergeState.Phase != genesis.Dissolved {
+		return // the member has restarted, and does not know all of its commands yet
+	}
+	if dropped.Bound == wire.Uncounted {
+		if !mg.effectsKnown() {
+			return
+		}
+		dropped = mg.countDrops(x, nil)
+	}
+	// A member that has stopped before the histories diverged has nothing to report. Neither has one that has released its state.
+	hasOwnCommands := dropped.Writes > 0 && mg.userIndex > mg.findShared(x.Into).Shared && !mg.r.fetcher.released
+	event := Event{From: x.From, Into: x.Into, Commands: mg.userIndex, Dropped: dropped}
+	if hasOwnCommands && mg.cfg.SavesCopies && !d.saved {
+		if !d.saving && mg.now >= d.retryAt && mg.applied >= mg.r.uptime.lastCommand.index {
+			d.saving, event.Kind = true, EventSaveCopy
+			mg.out.Events = append(mg.out.Events, event)
+		}
+		return
+	}
+	if hasOwnCommands {
+		event.Kind = EventDropped
+		mg.out.Events = append(mg.out.Events, event)
+	}
+	mg.r.moveTo(x, mg.mergeState.Phase == genesis.Dissolved)
+}
+
+// onCopySaved handles the driver's response to an EventSaveCopy.
+func (mg *merger) onCopySaved(q *Request) {
+	d := mg.dissolution
+	if d == nil || q.History != mg.historyID {
+		return
+	}
+	d.saving, d.failure, d.retryAt = false, q.Failure, mg.now+copyRetryInterval
+	d.saved = q.Failure == "" || mg.acceptsLoss()
+	mg.statusChanged()
+	mg.leaveDissolved()
+}
+
+// acceptsLoss reports whether the group's policy prefers a merge that loses writes to one that waits for an operator.
+func (ms *membership) acceptsLoss() bool {
+	return ms.policy.Merge != MergeRepropose || ms.policy.Available != 0
+}
+
+// reason explains why the member is offline.
+func (d *dissolution) reason() reason.Reason {
+	if d.failure != "" {
+		return reason.Newf(status.CodeMergeBlocked, "merge blocked: the merge into history %x drops acknowledged writes, "+
+			"and this member cannot save a copy of them: %s", d.gone.Into[:5], d.failure)
+	}
+	return reason.Newf(status.CodeMerging, "merging into history %x: saving what the merge drops", d.gone.Into[:5])
+}

@@ -1,0 +1,133 @@
+package core
+
+import (
+	"cmp"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mosaik-go/mosaik/groups/internal/calls"
+	"github.com/mosaik-go/mosaik/groups/internal/genesis"
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// replayScreen passes the calls of a losing history through the state machine's [Screen], on the leader of the winning history.
+// That leader knows every call that precedes them in the log, and it decides before it proposes them, so replicas of all releases
+// apply the result identically.
+type replayScreen struct {
+	Screen
+	// protects is set after a recovery. The screen then observes the winner's own calls since the histories diverged.
+	protects bool
+	observed uint64 // raft index up to which it has observed the log
+	// replayed holds the calls that this leader has queued for the loser, by session. It takes the calls that an earlier leader has
+	// replayed for the winner's own, which can only drop more.
+	replayed map[uint64]wire.CallRange
+	dropped  uint64 // number of dropped writes, including those that had failed in the losing history
+}
+
+// newReplayScreen returns the screen for the history of a peer.
+func (mg *merger) newReplayScreen(h *wire.Hello) *replayScreen {
+	theirs := helloAncestry(h)
+	common := wire.CommonPrefix(&mg.ancestry, theirs)
+	own, other := genesis.BranchOf(&mg.ancestry, theirs), genesis.BranchOf(theirs, &mg.ancestry)
+	// A recovery on either side counts, because the operator may have recovered the wrong side.
+	afterRecovery := common != 0 && (own.Reason == wire.Ordered || other.Reason == wire.Ordered)
+	screen := mg.auditor.NewScreen(afterRecovery)
+	// A fork has not written the entries that it has inherited, even those that it did not know to be committed.
+	return &replayScreen{Screen: screen, protects: afterRecovery, observed: max(common, own.Base.Last), replayed: make(map[uint64]wire.CallRange)}
+}
+
+// catchUp observes the winner's calls that the leader has appended or queued since the last call.
+func (s *replayScreen) catchUp(l *leaderState) error {
+	if !s.protects {
+		return nil
+	}
+	observe := func(session, number uint64, count int, payload []byte) {
+		if r := s.replayed[session]; number < r.First || number > r.Last {
+			s.Observe(&Item{Count: count, Payload: payload, Types: l.tail.policy.Types})
+		}
+	}
+	if compacted := l.compactedIndex(); compacted > s.observed {
+		s.Observe(nil)
+		s.observed = compacted
+	}
+	last, err := l.log.LastIndex()
+	if err != nil {
+		return err
+	}
+	err = l.eachEntry(s.observed+1, last, func(e *raftpb.Entry) error {
+		if isControl(e.Data) {
+			return nil
+		}
+		var session uint64
+		return calls.EachItem(e.Data, func(id uint64, _ int) { session = id },
+			func(number uint64, count int, payload []byte) { observe(session, number, count, payload) })
+	})
+	if err != nil {
+		return err
+	}
+	s.observed = last
+	for _, run := range l.Runs() {
+		for i, it := range run.Items {
+			observe(run.Session, run.First+uint64(i), int(it.Count), it.Payload)
+		}
+	}
+	return nil
+}
+
+// filter returns a copy of a message in which the calls that the leader lacks have passed the screen.
+func (s *replayScreen) filter(m *wire.Repropose, l *leaderState) *wire.Repropose {
+	out := *m
+	out.Items = slices.Clone(m.Items)
+	for i := range out.Items {
+		c := &out.Items[i]
+		if c.Number <= l.LastOf(c.Session) {
+			continue // the history has the call, from an earlier message or from its own caller
+		}
+		var dropped int
+		c.Payload, dropped = s.Filter(&Item{Count: int(c.Count), Payload: c.Payload, Types: l.tail.policy.Types})
+		s.dropped += uint64(dropped)
+		r, ok := s.replayed[c.Session]
+		if !ok {
+			r.First = c.Number
+		}
+		r.Last = c.Number
+		s.replayed[c.Session] = r
+	}
+	return &out
+}
+
+// screen returns the calls to queue for a message from a peer. It returns false if the sender must retry.
+func (mg *merger) screen(from id.PeerID, m *wire.Repropose) (*wire.Repropose, bool) {
+	if mg.effects() == nil {
+		return m, true
+	}
+	l, p := &mg.r.leader, mg.peers[from]
+	// The screen needs the sender's ancestry, the type of the commands, and a log that has all entries that raft has accepted.
+	if !p.announcesHistory(m.From) || !l.typed || !mg.r.syncRaft() || !l.knowsTail() {
+		return nil, false
+	}
+	x := mg.tracker.incomingFrom(m.From, from, m.Attempt)
+	if x.screen == nil {
+		x.screen = mg.newReplayScreen(p.hello)
+	}
+	x.pinned, x.pinnedUntil = cmp.Or(x.pinned, mg.commitIndex), mg.now+pinTimeout
+	if err := x.screen.catchUp(l); err != nil {
+		return nil, false
+	}
+	return x.screen.filter(m, l), true
+}
+
+// onAbsorbed releases the leader's state for a merge that is finalized. A leader of an earlier release cannot count what the screen
+// has dropped from its history, so this member reports it instead.
+func (mg *merger) onAbsorbed(from wire.HistoryID) {
+	x := mg.tracker.incoming[from]
+	if x == nil || x.screen == nil {
+		return
+	}
+	if n := x.screen.dropped; n > 0 && !mg.peers[x.peer].announces(wire.CountsDrops) {
+		mg.out.Events = append(mg.out.Events, Event{Kind: EventDropped, From: from, Into: mg.historyID, Dropped: wire.Drops{Writes: n, Bound: wire.AtMost}})
+	}
+	x.screen, x.pinned, x.pinnedUntil = nil, 0, 0
+}

@@ -1,0 +1,71 @@
+package host
+
+import (
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+
+	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/base/panics"
+)
+
+// maxSavedCopies limits the copies of one group in a store. Only an operator deletes them, because each may be the last record of
+// some writes.
+const maxSavedCopies = 8
+
+// savesCopies reports whether a group can save its state before a merge drops writes.
+func (cfg *GroupConfig) savesCopies() bool {
+	_, archives := cfg.Storage.(logstore.Archive)
+	return archives && cfg.Storage.Durable() && cfg.WriteBackup != nil
+}
+
+// saveCopy handles an EventSaveCopy. It writes the copy in the background, and then responds to the engine.
+func (g *Group) saveCopy(n core.Event) {
+	g.svc.background(func() {
+		var path string
+		var err error
+		if p := panics.Isolate(func() { path, err = g.writeCopy(n.From) }); p != nil { // the store is application code
+			err = p
+		}
+		response := &core.Request{Kind: core.RequestCopySaved, History: n.From}
+		switch {
+		case g.Err() != nil:
+			return // the next run saves the copy
+		case err != nil:
+			response.Failure = err.Error()
+			g.log.Error("cannot save the state from before a merge that drops acknowledged writes", "from", HistoryName(n.From), "err", err)
+		default:
+			g.recordDrops(&n, path)
+			g.storeDropReport() // before the log is erased, so that a restart finds one of the two
+			g.log.Warn("saved the state from before a merge; delete the file when you no longer need it", "from", HistoryName(n.From), "file", path)
+		}
+		g.post(func(b *batch) { b.requests = append(b.requests, response) })
+	})
+}
+
+// writeCopy writes the current state of a history to the store's archive, and returns the path of the file.
+func (g *Group) writeCopy(history core.HistoryID) (path string, err error) {
+	archive, name := g.cfg.Storage.(logstore.Archive), HistoryName(history)+".backup"
+	others, err := archive.ListArchive(g.store.storedAs)
+	if err != nil {
+		return "", err
+	}
+	// A crash after an earlier attempt may have left a copy of this history, which the new copy replaces.
+	others = slices.DeleteFunc(others, func(path string) bool { return filepath.Base(path) == name })
+	if len(others) >= maxSavedCopies {
+		return "", fmt.Errorf("%s holds %s from earlier merges; move or delete one", filepath.Dir(others[0]), humanize.Count(len(others), "file"))
+	}
+	return archive.AddToArchive(g.store.storedAs, name, func(w io.Writer) error { return g.cfg.WriteBackup(g.svc.ctx, g, w) })
+}
+
+// logSavedCopies reminds the operator of the copies that earlier runs have saved, because their note expires.
+func (g *Group) logSavedCopies() {
+	if archive, ok := g.cfg.Storage.(logstore.Archive); ok {
+		if paths, _ := archive.ListArchive(g.store.storedAs); len(paths) > 0 {
+			g.log.Warn("the store has states from before merges that dropped writes; delete the files when you no longer need them", "files", paths)
+		}
+	}
+}
