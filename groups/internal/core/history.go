@@ -83,7 +83,7 @@ func (r *Replica) startRaft(conf *raftpb.ConfState) {
 		r.abort(fmt.Errorf("core: start raft: %w", err))
 		return
 	}
-	r.rn, r.conf = &raftNode{rn, true}, conf
+	r.rn, r.conf = &raftNode{RawNode: rn, rounds: &r.rounds, mayBeReady: true}, conf
 	r.seeder.drop()
 	r.bootstrapper.reset()
 	r.seeder.seed = seed{}

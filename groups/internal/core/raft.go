@@ -22,8 +22,13 @@ const (
 )
 
 // raftNode wraps raft.RawNode and tracks whether it may have a Ready, which [Replica.drainRaft] then processes.
+//
+// It rejects all proposals and leadership transfers while a recovery round has paused the member. The member has reported its last
+// entry to that round, and the fork may put another entry at the next index in the same term. Raft would take the two for the same
+// entry, and the logs would differ forever.
 type raftNode struct {
 	*raft.RawNode
+	rounds     *recoveryRounds
 	mayBeReady bool // raft has received input since HasReady last returned false
 }
 
@@ -50,7 +55,11 @@ func (n *raftNode) SendHeartbeats() {
 
 func (n *raftNode) ReadIndex(context []byte) { n.markDirty().ReadIndex(context) }
 
-func (n *raftNode) TransferLeader(to uint64) { n.markDirty().TransferLeader(to) }
+func (n *raftNode) TransferLeader(to uint64) {
+	if !n.rounds.paused() { // a paused member sends no raft messages, so the target would never be asked to campaign
+		n.markDirty().TransferLeader(to)
+	}
+}
 
 func (n *raftNode) ReportUnreachable(m uint64) { n.markDirty().ReportUnreachable(m) }
 
@@ -61,12 +70,14 @@ func (n *raftNode) ApplyConfChange(c raftpb.ConfChangeI) *raftpb.ConfState {
 	return n.markDirty().ApplyConfChange(c)
 }
 
-// Propose appends an entry to the log. It returns false, with no effect, if too much data is uncommitted or a
-// leadership transfer is in progress.
-func (n *raftNode) Propose(data []byte) bool { return n.accepted(n.RawNode.Propose(data)) }
+// Propose appends an entry to the log. It returns false, with no effect, if the member is paused, too much data is
+// uncommitted or a leadership transfer is in progress.
+func (n *raftNode) Propose(data []byte) bool {
+	return !n.rounds.paused() && n.accepted(n.RawNode.Propose(data))
+}
 
 func (n *raftNode) ProposeConfChange(c raftpb.ConfChangeI) bool {
-	return n.accepted(n.RawNode.ProposeConfChange(c))
+	return !n.rounds.paused() && n.accepted(n.RawNode.ProposeConfChange(c))
 }
 
 func (n *raftNode) accepted(err error) bool {

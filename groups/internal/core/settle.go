@@ -88,7 +88,7 @@ func (v *voterChange) work() {
 	case v.removesSelf() && v.r.departure.confirmed:
 		v.settle()
 	case v.previous == nil || !v.isLeader():
-	case v.entry == 0 && !v.r.rounds.paused(): // a paused member has reported its last entry, and must not append another
+	case v.entry == 0:
 		appended := v.rn.Propose(nil) && v.r.syncRaft()
 		if appended && v.previous != nil { // the change may have settled during syncRaft
 			v.entry, _ = v.log.LastIndex() // a failed log stops the engine
