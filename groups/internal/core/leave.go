@@ -52,6 +52,7 @@ type departure struct {
 	mustConfirm    bool          // started by RequestLeave: never give up
 	confirmed      bool          // the group has confirmed the removal
 	reported       bool          // Output.Left has been set
+	forked         bool          // a recovery has chosen this member's log since the start of the departure
 	since          time.Duration // start of the departure
 	lastAttempt    time.Duration // time of the last attempt
 	lastHello      uint64        // version of the last hello before the departure
@@ -157,6 +158,9 @@ func (d *departure) isLeaving() bool { return d.active && !d.keepMembership }
 // isShuttingDown reports whether this member is shutting down and keeping its membership.
 func (d *departure) isShuttingDown() bool { return d.active && d.keepMembership }
 
+// mayStop reports whether the departure can end at any time, without waiting for another member.
+func (d *departure) mayStop() bool { return d.active && (!d.mustConfirm || d.confirmed || d.reported) }
+
 // confirm records that the group has removed this member.
 func (d *departure) confirm() { d.confirmed = d.active }
 
@@ -252,8 +256,10 @@ func (d *departure) state() (s departureState) {
 		d.drainedAt = d.commitIndex
 	}
 	if d.table.Len() == 1 {
-		// The table of a member that is still joining lists another member as the only one.
-		s.alone = !d.joining() && !d.expectsJoin() && !d.awaitsAbsent()
+		// The table of a member that is still joining lists another member as the only one. The table of a new fork does not list the
+		// other survivors yet, and they may lack the end of this member's log.
+		hasOthers := d.joining() || d.forked
+		s.alone = !hasOthers && !d.expectsJoin() && !d.awaitsAbsent()
 		s.isolated = len(d.bonded()) == 0
 	}
 	found, progress, restoring := d.successorProgress()

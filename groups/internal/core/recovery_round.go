@@ -110,7 +110,7 @@ func (rr *recoveryRounds) unpause(round uint64) {
 // onRecoveryRound pauses this member and reports its log. It rejects the round if this member has more recent
 // information than the coordinator.
 func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound) {
-	if rr.r.departure.active && m.Peek {
+	if rr.r.departure.mayStop() && m.Peek {
 		return // a dry run ignores rejections, so any report would list this member as a survivor
 	}
 	for _, id := range m.Ended {
@@ -124,7 +124,9 @@ func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound)
 	s := rr.logReport(m.Round)
 	hasLeader := rr.lead != 0 && rr.leaderPeer() != from // a leader that starts a round has stepped down
 	switch lost := rr.view().QuorumLost(); {
-	case rr.r.departure.active:
+	case rr.r.departure.mayStop():
+		// It could not finish a fork, and the round must not ignore its log. A member that waits for the confirmation of its
+		// departure takes part, because it cannot get that confirmation without a recovery.
 		s.Refused = true
 	case m.Peek: // a dry run neither pauses nor forks, so there is nothing to reject
 	case hasLeader && rr.following():
