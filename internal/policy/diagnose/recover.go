@@ -14,6 +14,9 @@ const recoverTemplate = `"mosaik recover NETWORK GROUP"`
 // maxNamedGroups is the largest number of groups that a command lists by name.
 const maxNamedGroups = 5
 
+// metastoreName is the name of the group that defines the run-time collections.
+const metastoreName = "map mosaik.meta"
+
 // recoverCommands returns a "mosaik recover" command for each host that must recover groups with the given code. Each command
 // is on a line of its own, below a line that names the host. The commands lack --yes, so they only print their plans.
 func recoverCommands(code status.Code, network string, all []status.Group) (text string) {
@@ -61,8 +64,10 @@ func recoveryHost(g *status.Group, code status.Code) string {
 // recoverCommand returns the command line that recovers the selected groups of a network.
 func recoverCommand(network string, selected []*status.Group, all []status.Group) string {
 	many := len(selected) > maxNamedGroups
+	// A restarted node opens its run-time collections only after this group is recovered, so their names may be unknown.
+	incomplete := slices.ContainsFunc(selected, func(g *status.Group) bool { return g.Name == metastoreName })
 	// The flag does not start groups that have no data.
-	useAll := many && !slices.ContainsFunc(selected, func(g *status.Group) bool { return g.History == "" })
+	useAll := (many || incomplete) && !slices.ContainsFunc(selected, func(g *status.Group) bool { return g.History == "" })
 	words := []string{"mosaik", "recover"}
 	if useAll {
 		words = append(words, "--all")

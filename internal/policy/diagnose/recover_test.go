@@ -32,6 +32,7 @@ func TestRecoverCommands(t *testing.T) {
 		{"shop", append(lost("stock"), status.Group{Name: "stock", Replaced: true}), "shop 0100000000"},
 		{"shop", append(lost("stock"), status.Group{Name: "map stock", Online: true, Collection: status.Collection{Name: "stock"}}), "shop 0100000000"},
 		{"shop", lost("a", "b", "c", "d", "e", "f"), "--all shop"},
+		{"shop", lost("map mosaik.meta", "map stock"), "--all shop"},
 	} {
 		got := For(status.CodeQuorumLost).Text(tc.network, tc.groups...)
 		want := "Without --yes, the following command only prints its plan.\n  On the host of db (0000000000), which has the data:\n    mosaik recover " + tc.want
