@@ -77,6 +77,8 @@ type Store struct {
 
 	statuses sharedStatus
 
+	quorumWanted chan struct{} // signals that a call waits for quorumSeen; capacity 1
+
 	demand  chan struct{} // signals that a call needs the map; capacity 1
 	waiting atomic.Int64  // the number of calls that wait for the map
 	view    atomic.Pointer[view]
@@ -124,6 +126,7 @@ func Open(net *mosaik.Network, opts Options) (*Store, error) {
 	return node.Attach(node.Of(net), "metastore "+group.String(), func(n *node.Node) (*Store, error) {
 		ctx, cancel := context.WithCancel(context.Background())
 		s := &Store{net: net, opts: opts, log: n.Logger, group: group, started: time.Now(), cancel: cancel, demand: make(chan struct{}, 1)}
+		s.quorumWanted = make(chan struct{}, 1)
 		s.view.Store(&view{absent: !stored, changed: make(chan struct{})})
 		s.ticket.Store(newTicketPeriod())
 		s.access.Store(newTicketPeriod())

@@ -97,8 +97,11 @@ func (s *Store) Revoked(ctx context.Context, tokenID string) (bool, error) {
 		case !s.expectsMap():
 			s.absentWarning.Do(s.warnWithoutStorageNodes)
 			return false, nil
-		case !backoff.Sleep(ctx, peersInterval):
-			return false, s.unavailable()
+		default:
+			chans.Signal(s.quorumWanted)
+			if !backoff.Sleep(ctx, peersInterval) {
+				return false, s.unavailable()
+			}
 		}
 	}
 }
