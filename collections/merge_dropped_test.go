@@ -80,7 +80,7 @@ func TestMergeReportsDroppedWrites(t *testing.T) {
 		"puts":                           {puts, [2]collections.Option{none, none}, ""},
 		"puts behind a snapshot":         {puts, [2]collections.Option{compact, none}, ""},
 		"conditions":                     {conditionalPuts, [2]collections.Option{none, none}, "2 acknowledged writes"},
-		"conditions behind a snapshot":   {conditionalPuts, [2]collections.Option{compact, none}, "up to 4 acknowledged writes"},
+		"conditions behind a snapshot":   {conditionalPuts, [2]collections.Option{compact, none}, "2 acknowledged writes"},
 		"conditions with compacted logs": {conditionalPuts, [2]collections.Option{compact, compact}, "5 acknowledged writes"},
 		"transactions":                   {transactions, [2]collections.Option{none, none}, "4 acknowledged writes"},
 		"jobs":                           {jobs, [2]collections.Option{none, none}, "3 acknowledged writes"},

@@ -113,6 +113,7 @@ func runForcedRecovery(t *testing.T, seed uint64, x recoveryOptions) (r *splitRu
 			w.Start(i, core.Normal, r.n)
 		}
 	}
+	r.resolveConflicts()
 	r.stopped = true
 	for range 2 { // some entries are committed only by later entries
 		if !w.Until(180*time.Second, func() bool { return r.err != nil || r.converged() }) {
@@ -120,7 +121,7 @@ func runForcedRecovery(t *testing.T, seed uint64, x recoveryOptions) (r *splitRu
 		}
 		w.Run(3 * time.Second)
 	}
-	return r, recoveries, errors.Join(r.err, r.checkExactlyOnce(false), r.linearizable())
+	return r, recoveries, errors.Join(r.err, r.checkExactlyOnce(false), r.checkDiscarded(), r.linearizable())
 }
 
 // partition splits the nodes into up to three sides and closes the bonds between them.

@@ -65,7 +65,7 @@ func runRecoveries(t *testing.T, seed uint64, undo bool) (*recoveryRun, error) {
 	if err := r.run(); err != nil {
 		return r, err
 	}
-	err := errors.Join(r.err, r.checkExactlyOnce(!r.durable), r.checkReports())
+	err := errors.Join(r.err, r.checkExactlyOnce(!r.durable), r.checkReports(), r.checkDiscarded())
 	if mixed { // the histories must merge, but either may win
 		return r, err
 	}
@@ -100,6 +100,7 @@ func (r *recoveryRun) run() error {
 	if err := r.bringBack(); err != nil {
 		return err
 	}
+	r.resolveConflicts()
 	w.Run(10 * time.Second)
 	r.stopped = true
 	for range 2 { // some entries are committed only by later entries
@@ -311,6 +312,7 @@ func (r *recoveryRun) checkWinner() error {
 		case !o.OK:
 		case o.HistoryID == r.winner && o.Call != "" && results[o.Index] != o.Call+" "+o.Result:
 			return fmt.Errorf("%w: %v returned %q at index %d, where the final log has %q", errUndone, o, o.Result, o.Index, results[o.Index])
+		case slices.Contains(r.inConflict, o.HistoryID): // both sides of a conflict keep serving
 		case o.HistoryID != r.winner && !r.wrong && o.Start > r.healedAt+greeting:
 			return fmt.Errorf("%w: %v at %v in %x", errStaleServed, o, o.Start, o.HistoryID[:4])
 		}

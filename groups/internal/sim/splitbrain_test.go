@@ -22,6 +22,8 @@ type splitRun struct {
 	err     error
 	stopped bool
 	seq     int
+
+	inConflict []core.HistoryID // the histories whose merge an operator has ordered
 }
 
 func (r *splitRun) client(c int) {
