@@ -45,6 +45,7 @@ var ErrStateGone = transfer.ErrStateGone
 // A history cannot be proposed again if compaction has removed commands that the other history lacks. If only one
 // history is in that condition, it wins, unless a recovery has replaced it. A loser in that condition is handled as with
 // [MergeSurface], regardless of the policy: its members emit a [Diverged] event and keep a [Divergence] with its final state.
+// With this policy and without [AvailabilityFirst], such a loser on disk merges only on request; see [Group.Merge].
 func MergeRepropose() Option {
 	return func(o *options) error {
 		o.merge, o.resolve, o.shared = core.MergeRepropose, nil, o.shared|core.PartMerge
@@ -210,10 +211,11 @@ func (w *countingWriter) Write(p []byte) (int, error) {
 // Merge merges this member's history with a conflicting history, which must be one of the names in [Status.Conflicts].
 //
 // Two histories are in conflict if both are on disk and were bootstrapped separately with an [ExpectMembers] of 2 or
-// more. They usually belong to different installations, so they merge only on request. One call on any member of either
+// more. They usually belong to different installations, so they merge only on request. The same holds if the loser is on
+// disk and its log is compacted; see [MergeRepropose]. One call on any member of either
 // history is enough. The merge then follows the group's merge policy: by default, the commands of the losing history
-// are applied after the commands of the winning history. If both logs were compacted, the loser's state is discarded;
-// see [Group.Divergences]. A merge cannot be undone, so back up both histories first.
+// are applied after the commands of the winning history. If the loser's log is compacted, its state is discarded,
+// and its members on disk save a backup of it, which their [Status] names. A merge cannot be undone, so back up both histories first.
 //
 // A history on disk that started from a saved state is also in conflict with unrelated histories on disk, however many
 // members it expects. Do not merge a restored history with the history that it replaces; stop the old hosts instead.

@@ -75,10 +75,11 @@ const (
 	CodeOlderHistory Code = "older-history"
 	// CodeMerging means that the member knows other histories of the group, and that they will merge.
 	CodeMerging Code = "merging"
-	// CodeMergeBlocked means that the member's history cannot merge with another, because it has no quorum.
+	// CodeMergeBlocked means that the member's history cannot merge with another, because it has no quorum, or because
+	// the member cannot save a copy of the writes that the merge drops.
 	CodeMergeBlocked Code = "merge-blocked"
 	// CodeWritesDropped means that a merge has dropped acknowledged writes of the member's former history. The note has their
-	// number, and ends after 24 hours or when the member restarts.
+	// number and the path of a saved copy. It ends after 24 hours, or when a member in memory restarts.
 	CodeWritesDropped Code = "writes-dropped"
 	// CodeNoCandidate means that members have called groups.Group.Lead, but no voter is in that call now, so its function does not run.
 	CodeNoCandidate Code = "no-candidate"

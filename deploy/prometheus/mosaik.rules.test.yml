@@ -220,10 +220,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: shop, instance: host1, network: shop, group: stock, group_id: "1"}
             exp_annotations:
-              summary: "stock on host1: the group was bootstrapped more than once"
+              summary: "stock on host1: the group has histories that do not merge"
               description: >-
                 Two installations use the same network and group, and each has its own data. Give each its own network
                 name, or merge them if they belong together. After a restore, stop the old hosts instead.
+                After a recovery, follow the note in "mosaik status".
                 Manual: operate/split-brain.md, Two installations meet
 
   - name: a merge drops writes, on host2 before the first scrape
@@ -242,16 +243,16 @@ tests:
               summary: "stock on host1: a merge has dropped acknowledged writes"
               description: >-
                 Two histories of the group have merged, and up to 20 acknowledged writes of the losing history have no effect.
-                Check the data that was written during the split, and repeat the missing writes. The alert ends after 24 hours,
-                or when the node restarts.
+                On disk, the note in "mosaik status" names a copy of that history. Repeat the missing writes from it.
+                The alert ends after 24 hours.
                 Manual: operate/split-brain.md, What a merge keeps
           - exp_labels: {severity: warning, job: shop, instance: host2, network: shop, group: stock, group_id: "1"}
             exp_annotations:
               summary: "stock on host2: a merge has dropped acknowledged writes"
               description: >-
                 Two histories of the group have merged, and up to 1500000 acknowledged writes of the losing history have no effect.
-                Check the data that was written during the split, and repeat the missing writes. The alert ends after 24 hours,
-                or when the node restarts.
+                On disk, the note in "mosaik status" names a copy of that history. Repeat the missing writes from it.
+                The alert ends after 24 hours.
                 Manual: operate/split-brain.md, What a merge keeps
       - {alertname: MosaikWritesDropped, eval_time: 3m}
 

@@ -85,10 +85,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: the group was bootstrapped more than once"
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: the group has histories that do not merge"
           description: >-
             Two installations use the same network and group, and each has its own data. Give each its own network name,
             or merge them if they belong together. After a restore, stop the old hosts instead.
+            After a recovery, follow the note in "mosaik status".
             Manual: operate/split-brain.md, Two installations meet
 
       - alert: MosaikWritesDropped
@@ -100,8 +101,8 @@ groups:
           description: >-
             Two histories of the group have merged, and up to {{ $value | printf "%.0f" }}
             acknowledged writes of the losing history have no effect.
-            Check the data that was written during the split, and repeat the missing writes. The alert ends after 24 hours,
-            or when the node restarts.
+            On disk, the note in "mosaik status" names a copy of that history. Repeat the missing writes from it.
+            The alert ends after 24 hours.
             Manual: operate/split-brain.md, What a merge keeps
 
       - alert: MosaikBackupOld

@@ -134,12 +134,12 @@ var advice = map[status.Code]Advice{
 	},
 
 	status.CodeHistoryConflict: {
-		Action: "If a node reports an older history, follow its advice. After a restore, stop the old hosts and move their data " +
+		Action: "If a node reports an older history, or one that a merge would discard, follow its advice. After a restore, stop the old hosts and move their data " +
 			`directories away. Otherwise, give each installation its own network name. If the histories belong together, back up both and run "mosaik merge".`,
 	},
 	status.CodeWritesDropped: {
-		Action: "Check the data that was written while the group had two histories, and repeat the missing writes. A program " +
-			"with its own state machine finds the commands in Group.Divergences until it restarts.",
+		Action: "Compare the data with the saved state that the note names, repeat the missing writes, and delete the file. Members in " +
+			"memory save no state; a program with its own state machine finds the commands in Group.Divergences until it restarts.",
 	},
 	status.CodeOlderHistory: {
 		Action: "Stop the hosts that started empty, and move their data directories away. Recover the older history if it has " +
@@ -147,7 +147,8 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeMerging: wait,
 	status.CodeMergeBlocked: {
-		Action: `Start the missing members of this history. If they are permanently lost, recover it with "mosaik recover NETWORK GROUP".`,
+		Action: "If the member cannot save a copy, free disk space or move its earlier copies away. " +
+			`Otherwise, start the missing members of this history. If they are permanently lost, recover it with "mosaik recover NETWORK GROUP".`,
 	},
 	status.CodeTransferStalled: {
 		Action: "Fix the error that the reason names, in this member's Restore or in the other members' Snapshot. If the " +
@@ -478,7 +479,7 @@ var notes = map[status.Code]Note{
 	status.CodeAlone:               {"alone", Warn, "{who} finds no other node"},
 	status.CodeSyncFailed:          {"comparison", Info, "{who} could not synchronize its catalog"},
 
-	status.CodeHistoryConflict:      {"history-conflict", Error, "{group} was bootstrapped more than once"},
+	status.CodeHistoryConflict:      {"history-conflict", Error, "{group} has histories that do not merge"},
 	status.CodeOlderHistory:         {"history-conflict", Error, "{who} has started {group} again beside an older history"},
 	status.CodeWritesDropped:        {OtherKind, Warn, "a merge has dropped acknowledged writes of {group}"},
 	status.CodeNoCandidate:          {OtherKind, Warn, "no member of {group} runs the function of Lead"},
