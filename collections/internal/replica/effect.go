@@ -58,8 +58,10 @@ func (o *Op) isBackground(lock bool) bool {
 	switch o.Act {
 	case Claim, ClaimItems, Extend, Detach, AcquireCursor, ReleaseCursor, RenewEntries, ExtendEntry,
 		RegisterSchedule, Tick, TickSchedule, RewritePart,
-		Configure, SetQuota, SetCapacity, SetPolicy, SetRetention, SetKeepUnread, OpenWorkers:
+		Configure, SetQuota, SetCapacity, OpenWorkers:
 		return true
+	case SetRetention, SetKeepUnread:
+		return o.TTL == 0 // without an override, it comes from the options of a handle
 	case Put, Edit:
 		return lock // a renewal
 	case CommitCursor:

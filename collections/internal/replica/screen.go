@@ -30,7 +30,7 @@ type Screen struct {
 	unknown bool                      // it may have changed anything
 	rows    btree.Map[string, bool]   // the rows that it has changed; true if it has only added to the number in the row
 	ranges  btree.Map[string, string] // the ranges that it has deleted, by their start; they do not overlap
-	named   map[setting]bool          // the settings, schedules and consumers that it has changed
+	named   map[setting]operation     // its latest change of each setting, schedule and consumer
 
 	created map[string]bool // the definitions that the loser has created
 }
@@ -62,9 +62,9 @@ func (s *Screen) Observe(c *Command) {
 		switch key, isSetting := op.setting(); {
 		case isSetting:
 			if s.named == nil {
-				s.named = make(map[setting]bool)
+				s.named = make(map[setting]operation)
 			}
-			s.named[setting{key.act, strings.Clone(key.name)}] = true
+			s.named[key] = op
 		case op.act.changesRow():
 			onlyAdded, known := s.rows.Get(op.key)
 			s.rows.Set(strings.Clone(op.key), op.act == Add && (onlyAdded || !known))
@@ -135,6 +135,7 @@ func (s *Screen) Filter(c *Command) (replaced, write bool) {
 // conflicts reports whether an operation of the loser could change what the winner has written or deleted.
 func (s *Screen) conflicts(op *operation) bool {
 	key, isSetting := op.setting()
+	latest, changed := s.named[key]
 	switch {
 	case op.act == Declare:
 		return false // types are only added, and later commands need them
@@ -142,7 +143,9 @@ func (s *Screen) conflicts(op *operation) bool {
 		return true
 	case op.act == Configure:
 		return true // it applies a change of the collection's definition, which is dropped too
-	case op.act.sweeps() && s.wrote, isSetting && (s.unknown || s.named[key]):
+	case changed && latest == *op && !s.unknown:
+		return false // programs on both sides set the same policies and schedules when they start
+	case op.act.sweeps() && s.wrote, isSetting && (s.unknown || changed):
 		return true
 	case op.act.changesRow():
 		onlyAdded, written := s.rows.Get(op.key)

@@ -37,9 +37,6 @@ func (mg *merger) mergeOf(state *genesis.MergeState) wire.Gone {
 // leaveDissolved.
 func (mg *merger) onDissolved(x wire.Gone) {
 	if mg.dissolution == nil {
-		if x.Dropped.Bound == wire.Uncounted {
-			x.Dropped = mg.proposedDrops(x.Into)
-		}
 		mg.dissolution = &dissolution{gone: x}
 		mg.statusChanged()
 	}
@@ -51,7 +48,8 @@ func (mg *merger) onDissolved(x wire.Gone) {
 }
 
 // proposedDrops returns the number from a Dissolve entry that this member has stored but not delivered. The leader often leaves
-// the history before the followers learn that the entry is committed.
+// the history before the followers learn that the entry is committed. The entry may belong to an abandoned attempt, so the number
+// holds for the commands of this member, but must not be passed on.
 func (mg *merger) proposedDrops(into wire.HistoryID) wire.Drops {
 	end := mg.newScanner()
 	last, err := mg.log.LastIndex()
@@ -67,25 +65,26 @@ func (mg *merger) proposedDrops(into wire.HistoryID) wire.Drops {
 // leaveDissolved leaves a history that has merged, unless the member must first count the dropped writes or save a copy.
 func (mg *merger) leaveDissolved() {
 	d := mg.dissolution
+	if d.saving || (!d.saved && mg.now < d.retryAt) {
+		return
+	}
 	x, dropped := d.gone, d.gone.Dropped
-	mayHaveDropped := dropped.Writes > 0 || dropped.Bound == wire.Uncounted
-	if mayHaveDropped && mg.replaying() && mg.mergeState.Phase != genesis.Dissolved {
-		return // the member has restarted, and does not know all of its commands yet
+	nothingDropped := dropped.Writes == 0 && dropped.Bound != wire.Uncounted
+	if !nothingDropped && !mg.hasFinalState() {
+		return
 	}
 	if dropped.Bound == wire.Uncounted {
-		if !mg.effectsKnown() {
-			return
-		}
+		dropped = mg.proposedDrops(x.Into)
+	}
+	if dropped.Bound == wire.Uncounted {
 		dropped = mg.countDrops(x, nil)
 	}
 	// A member that has stopped before the histories diverged has nothing to report. Neither has one that has released its state.
 	hasOwnCommands := dropped.Writes > 0 && mg.userIndex > mg.findShared(x.Into).Shared && !mg.r.fetcher.released
 	event := Event{From: x.From, Into: x.Into, Commands: mg.userIndex, Dropped: dropped}
 	if hasOwnCommands && mg.cfg.SavesCopies && !d.saved {
-		if !d.saving && mg.now >= d.retryAt && mg.applied >= mg.r.uptime.lastCommand.index {
-			d.saving, event.Kind = true, EventSaveCopy
-			mg.out.Events = append(mg.out.Events, event)
-		}
+		d.saving, event.Kind = true, EventSaveCopy
+		mg.out.Events = append(mg.out.Events, event)
 		return
 	}
 	if hasOwnCommands {
@@ -93,6 +92,13 @@ func (mg *merger) leaveDissolved() {
 		mg.out.Events = append(mg.out.Events, event)
 	}
 	mg.r.moveTo(x, mg.mergeState.Phase == genesis.Dissolved)
+}
+
+// hasFinalState reports whether this member has delivered its commands, and has applied them if their count or a copy needs that.
+func (mg *merger) hasFinalState() bool {
+	delivered := !mg.replaying() || mg.mergeState.Phase == genesis.Dissolved // no commands follow the end
+	needsState := mg.cfg.SavesCopies || mg.effects() != nil
+	return mg.r.fetcher.released || (delivered && (!needsState || mg.applied >= mg.r.uptime.lastCommand.index))
 }
 
 // onCopySaved handles the driver's response to an EventSaveCopy.

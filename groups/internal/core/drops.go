@@ -94,13 +94,24 @@ func (mg *merger) onAudit(from id.PeerID, m *wire.Audit) {
 	if !mg.r.leader.established() || m.Attempt == 0 || m.Attempt != mg.mergeState.Grant(m.From) {
 		return
 	}
+	// The scan is expensive, and the sender repeats its request until the response arrives.
+	x := mg.tracker.incomingFrom(m.From, from, m.Attempt)
+	if x.audited == nil && mg.applied >= x.auditAfter {
+		x.audited, x.auditAfter = mg.audit(m)
+	}
+	if x.audited != nil {
+		mg.send(from, x.audited)
+	}
+}
+
+// audit returns the response to an Audit. It returns nil until the state machine has applied the raft index lastEntry.
+func (mg *merger) audit(m *wire.Audit) (_ *wire.Audited, lastEntry uint64) {
 	wanted, missing := make(map[uint64]wire.CallRange), uint64(0)
 	for _, r := range m.Calls {
 		wanted[r.Session] = r
 		missing += r.Last + 1 - r.First
 	}
 	var found []loggedCall
-	var lastEntry uint64
 	offset, err := mg.scanCalls(func(entry, session, number uint64, it Item) {
 		if r := wanted[session]; r.First <= number && number <= r.Last {
 			found = append(found, loggedCall{wire.ReproposedCall{Session: session, Number: number, Item: wire.Item{Count: uint32(it.Count)}}, it.First})
@@ -108,13 +119,13 @@ func (mg *merger) onAudit(from id.PeerID, m *wire.Audit) {
 		}
 	})
 	if err != nil || mg.applied < lastEntry {
-		return // the sender retries
+		return nil, lastEntry
 	}
 	response := &wire.Audited{HistoryID: m.From, Of: mg.historyID, Attempt: m.Attempt}
 	if effects := mg.effects(); effects != nil && missing == 0 {
 		response.Failed = failedCommands(inAuditOrder(found), offset, effects)
 	}
-	mg.send(from, response)
+	return response, lastEntry
 }
 
 // failedCommands returns [wire.Audited.Failed] for calls whose user indices are too low by offset.

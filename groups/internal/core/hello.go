@@ -306,7 +306,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 		h.r.uptime.learn(from, m)
 		h.clock.ObservePeer(h.clocks.Monotonic, m.Time, 0)
 	case !h.hasEnded(m.HistoryID) && h.r.conflicts.isDeleted(m): // a merge would bring back deleted data, so end that history instead
-		h.r.recordEnded(wire.Gone{From: m.HistoryID, Into: h.historyID, Surfaced: true})
+		h.r.recordEnded(wire.Gone{From: m.HistoryID, Into: h.historyID, Surfaced: true, Dropped: wire.Drops{Bound: wire.Exact}})
 		h.announce()
 	default:
 		h.r.merger.onRivalSeen()

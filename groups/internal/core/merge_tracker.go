@@ -36,6 +36,9 @@ type incomingMerge struct {
 	need    map[uint64]uint64 // last sequence number per session; nil once all are committed
 	request *wire.Absorb      // request to respond to once its entry is committed
 
+	audited    *wire.Audited // response to the attempt's Audit, or nil
+	auditAfter uint64        // raft index that must be applied before that response is known
+
 	screen *replayScreen // nil until the first calls arrive, and for a state machine without one
 	// The leader keeps its log from the raft index pinned on, for the screen and for the audit. The merge counts as abandoned if
 	// no calls arrive until pinnedUntil.
@@ -74,7 +77,7 @@ func (m *mergeTracker) incomingFrom(g wire.HistoryID, peer id.PeerID, attempt ui
 		m.incoming[g] = x
 	}
 	if x.attempt != attempt { // the screen stays, because a later attempt continues the same calls
-		x.attempt, x.at, x.need, x.request = attempt, 0, nil, nil
+		*x = incomingMerge{attempt: attempt, screen: x.screen, pinned: x.pinned, pinnedUntil: x.pinnedUntil}
 	}
 	x.peer = peer
 	return x

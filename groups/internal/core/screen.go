@@ -24,6 +24,8 @@ type replayScreen struct {
 	// replayed for the winner's own, which can only drop more.
 	replayed map[uint64]wire.CallRange
 	dropped  uint64 // number of dropped writes, including those that had failed in the losing history
+	// senderCounts is set if the losing leader counts the dropped writes itself. It may have disconnected when the merge is finalized.
+	senderCounts bool
 }
 
 // newReplayScreen returns the screen for the history of a peer.
@@ -112,6 +114,7 @@ func (mg *merger) screen(from id.PeerID, m *wire.Repropose) (*wire.Repropose, bo
 	if x.screen == nil {
 		x.screen = mg.newReplayScreen(p.hello)
 	}
+	x.screen.senderCounts = p.announces(wire.CountsDrops)
 	x.pinned, x.pinnedUntil = cmp.Or(x.pinned, mg.commitIndex), mg.now+pinTimeout
 	if err := x.screen.catchUp(l); err != nil {
 		return nil, false
@@ -120,14 +123,14 @@ func (mg *merger) screen(from id.PeerID, m *wire.Repropose) (*wire.Repropose, bo
 }
 
 // onAbsorbed releases the leader's state for a merge that is finalized. A leader of an earlier release cannot count what the screen
-// has dropped from its history, so this member reports it instead.
+// has dropped from its history, so this member reports it instead. It does not know which other commands have failed only here.
 func (mg *merger) onAbsorbed(from wire.HistoryID) {
 	x := mg.tracker.incoming[from]
 	if x == nil || x.screen == nil {
 		return
 	}
-	if n := x.screen.dropped; n > 0 && !mg.peers[x.peer].announces(wire.CountsDrops) {
-		mg.out.Events = append(mg.out.Events, Event{Kind: EventDropped, From: from, Into: mg.historyID, Dropped: wire.Drops{Writes: n, Bound: wire.AtMost}})
+	if n := x.screen.dropped; n > 0 && !x.screen.senderCounts {
+		mg.out.Events = append(mg.out.Events, Event{Kind: EventDropped, From: from, Into: mg.historyID, Dropped: wire.Drops{Writes: n, Bound: wire.Uncounted}})
 	}
 	x.screen, x.pinned, x.pinnedUntil = nil, 0, 0
 }

@@ -27,7 +27,7 @@ type dropReport struct {
 	Merges  int
 	From    core.HistoryID // the loser of the last merge
 	At      time.Time      // the time of the last merge
-	Copy    string         // path of the latest saved copy, or empty
+	Copy    string         // path of the copy from the last merge, or empty
 }
 
 func dropReportKey(storedAs id.ID) id.ID { return storedAs.Derive([]byte("dropped writes")) }
@@ -66,11 +66,11 @@ func (r *dropReport) with(from core.HistoryID, d wire.Drops, saved string) *drop
 	}
 	if r.From == from { // a merge is reported with its copy, when the member leaves, and again if it has crashed in between
 		*next = *r
+		next.Copy = cmp.Or(saved, r.Copy)
 	} else {
 		next.Merges += r.Merges
 		next.Dropped = r.Dropped.Plus(d)
 	}
-	next.Copy = cmp.Or(saved, r.Copy)
 	return next
 }
 

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -24,15 +25,15 @@ func (cfg *GroupConfig) savesCopies() bool {
 
 // saveCopy handles an EventSaveCopy. It writes the copy in the background, and then responds to the engine.
 func (g *Group) saveCopy(n core.Event) {
-	g.svc.background(func() {
+	g.snapshots.Go(func(ctx context.Context) {
 		var path string
 		var err error
-		if p := panics.Isolate(func() { path, err = g.writeCopy(n.From) }); p != nil { // the store is application code
+		if p := panics.Isolate(func() { path, err = g.writeCopy(ctx, n.From) }); p != nil { // the store is application code
 			err = p
 		}
 		response := &core.Request{Kind: core.RequestCopySaved, History: n.From}
 		switch {
-		case g.Err() != nil:
+		case ctx.Err() != nil:
 			return // the next run saves the copy
 		case err != nil:
 			response.Failure = err.Error()
@@ -47,7 +48,7 @@ func (g *Group) saveCopy(n core.Event) {
 }
 
 // writeCopy writes the current state of a history to the store's archive, and returns the path of the file.
-func (g *Group) writeCopy(history core.HistoryID) (path string, err error) {
+func (g *Group) writeCopy(ctx context.Context, history core.HistoryID) (path string, err error) {
 	archive, name := g.cfg.Storage.(logstore.Archive), HistoryName(history)+".backup"
 	others, err := archive.ListArchive(g.store.storedAs)
 	if err != nil {
@@ -58,7 +59,7 @@ func (g *Group) writeCopy(history core.HistoryID) (path string, err error) {
 	if len(others) >= maxSavedCopies {
 		return "", fmt.Errorf("%s holds %s from earlier merges; move or delete one", filepath.Dir(others[0]), humanize.Count(len(others), "file"))
 	}
-	return archive.AddToArchive(g.store.storedAs, name, func(w io.Writer) error { return g.cfg.WriteBackup(g.svc.ctx, g, w) })
+	return archive.AddToArchive(g.store.storedAs, name, func(w io.Writer) error { return g.cfg.WriteBackup(ctx, g, w) })
 }
 
 // logSavedCopies reminds the operator of the copies that earlier runs have saved, because their note expires.

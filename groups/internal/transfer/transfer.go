@@ -185,6 +185,9 @@ func New(d Driver, group id.ID, m Snapshotter, store logstore.Images, table *par
 	return s
 }
 
+// Go runs a further write in the background. Stop cancels its context, and Wait waits for it.
+func (s *Snapshots) Go(write func(context.Context)) { s.work.Go(func() { write(s.ctx) }) }
+
 // Stop cancels all writes and fetches without waiting for them.
 func (s *Snapshots) Stop() {
 	s.stop()
