@@ -77,22 +77,18 @@ func TestPoliciesMergeCompactedLogs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runLab(t, kindJournal, func(l *lab) {
 				l.use(smallLog, policy)
-				states := make(map[string]state)
+				states, histories := make(map[string]state), make([]string, 0, 2)
 				for _, prefix := range []string{"a", "b"} {
 					h := l.bootstrap(1, onDisk)[0]
 					states[h.history()] = state{}.after(l.kind, l.write(h, series(put, prefix, 3)...)...)
+					histories = append(histories, h.history())
 					l.compact(h)
 				}
-				first := l.hosts[0].history()
-				loser, lost := l.hosts[0], states[first]
-				second := l.hosts[1].history()
 				l.heal()
 				l.awaitUnited(l.hosts...)
-				if loser.history() == first {
-					loser, lost = l.hosts[1], states[second]
-				}
-				l.awaitState(states[loser.history()], l.hosts...)
-				l.wantCopy(lost, loser)
+				winner := slices.Index(histories, l.hosts[0].history())
+				l.awaitState(states[histories[winner]], l.hosts...)
+				l.wantCopy(states[histories[1-winner]], l.hosts[1-winner])
 			})
 		})
 	}

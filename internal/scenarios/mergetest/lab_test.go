@@ -106,7 +106,9 @@ func (h *host) openStore() {
 		reserve = 1 << 60
 	}
 	if h.dir != "" {
-		h.store = must(pebble.Open(h.dir, pebble.WithReserve(reserve), pebble.WithLogger(slog.New(slog.DiscardHandler))))
+		// The memory limit also shrinks the write-ahead log, whose allocation would dominate the CPU time.
+		h.store = must(pebble.Open(h.dir, pebble.WithReserve(reserve), pebble.WithMemoryLimit(32<<20),
+			pebble.WithLogger(slog.New(slog.DiscardHandler))))
 	}
 }
 

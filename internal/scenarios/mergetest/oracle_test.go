@@ -26,7 +26,7 @@ type result struct {
 }
 
 // results returns all correct results. Each write of the loser is either applied after the winner's writes, or dropped and counted.
-func (m *merge) results() []result {
+func (m merge) results() []result {
 	won, protected := m.shared, make(map[string]bool)
 	for _, w := range m.winner {
 		next := won.after(m.kind, w)
@@ -69,8 +69,21 @@ func (m *merge) results() []result {
 	return results
 }
 
+// reversedStates returns the states that the loser may have reached if it was the winner of an attempt that a fault has interrupted.
+func (m merge) reversedStates() (states []state) {
+	writes := m.winner
+	m.winner, m.mayDiscard = m.loser, false
+	for n := range writes {
+		m.loser = writes[:n+1]
+		for _, r := range m.results() {
+			states = append(states, r.state)
+		}
+	}
+	return states
+}
+
 // mayDrop reports whether a replay may drop the loser's write i. protected has the keys that the winner has written or deleted.
-func (m *merge) mayDrop(i int, protected map[string]bool) bool {
+func (m merge) mayDrop(i int, protected map[string]bool) bool {
 	w, own := m.loser[i], m.winner
 	if m.interrupted {
 		own = slices.Concat(own, m.loser[:i])

@@ -59,12 +59,11 @@ const (
 
 // side is one of the two histories.
 type side struct {
-	hosts     []*host
-	history   string
-	writes    []write
-	state     state
-	padded    bool // its log was compacted past all of its writes
-	compacted bool // its log may be compacted
+	hosts   []*host
+	history string
+	writes  []write
+	state   state
+	padded  bool // its log was compacted past all of its writes
 }
 
 func (s *side) onDisk() bool { return s.hosts[0].dir != "" }
@@ -76,11 +75,12 @@ type randomRun struct {
 	delay time.Duration
 
 	origin      origin
-	smallLog    bool
-	items       int // number of unique keys and values so far
+	smallLog    bool // any log may be compacted at any time
+	items       int  // number of unique keys and values so far
 	shared      side
 	sides       [2]side
 	interrupted bool
+	closed      bool    // a node has closed gracefully, which releases the jobs that it holds
 	ordered     bool    // an operator has ordered the merge
 	emptied     []*host // hosts in memory that have restarted
 }
@@ -141,7 +141,6 @@ func (r *randomRun) work(s *side) {
 	}
 	r.awaitState(s.state, s.hosts...)
 	s.history = s.hosts[0].history()
-	s.compacted = slices.ContainsFunc(s.hosts, func(h *host) bool { return h.status().LogCut })
 	r.Logf("history %s on %d hosts, padded: %v, writes: %v", s.history, len(s.hosts), s.padded, s.writes)
 }
 
@@ -210,7 +209,7 @@ func (r *randomRun) interrupt() {
 	r.interrupted = true
 	s := &r.sides[r.rng.IntN(2)]
 	victims := []*host{pick(r.rng, s.hosts...)}
-	downtime, stop := pick(r.rng, 0, 300*time.Millisecond, 4*time.Second), pick(r.rng, r.net.Kill, r.net.Kill, r.net.PowerOff, r.net.Close)
+	downtime, how := pick(r.rng, 0, 300*time.Millisecond, 4*time.Second), pick(r.rng, "kill", "kill", "power off", "close")
 	switch {
 	case s.onDisk() && r.rng.IntN(3) == 0:
 		victims = s.hosts
@@ -225,7 +224,9 @@ func (r *randomRun) interrupt() {
 		}
 		return
 	}
-	r.stop(stop, victims...)
+	r.Logf("%s %d hosts of history %s for %v", how, len(victims), s.history, downtime)
+	r.closed = r.closed || how == "close"
+	r.stop(map[string]func(int){"kill": r.net.Kill, "power off": r.net.PowerOff, "close": r.net.Close}[how], victims...)
 	time.Sleep(downtime)
 	r.revive(victims...)
 }
@@ -234,7 +235,7 @@ func (r *randomRun) interrupt() {
 func (r *randomRun) checkConflict() {
 	a, b := &r.sides[0], &r.sides[1]
 	separate := r.origin == installations && a.onDisk() && b.onDisk()
-	if !separate && !(a.onDisk() && a.compacted) && !(b.onDisk() && b.compacted) {
+	if mayDiscard := r.smallLog && (a.onDisk() || b.onDisk()); !separate && !mayDiscard {
 		r.Fatal("the histories are in conflict, although a merge would discard no log on disk")
 	}
 	r.Log("conflict")
@@ -243,6 +244,11 @@ func (r *randomRun) checkConflict() {
 		r.awaitState(a.state, a.hosts...)
 		r.awaitState(b.state, b.hosts...)
 	}
+}
+
+// withoutEmptied returns the hosts that have not restarted empty. An empty host may have joined either history during the merge.
+func (r *randomRun) withoutEmptied(hosts []*host) []*host {
+	return slices.DeleteFunc(slices.Clone(hosts), func(h *host) bool { return slices.Contains(r.emptied, h) })
 }
 
 // check compares the merged state, the notes and the copies with the correct results.
@@ -264,18 +270,21 @@ func (r *randomRun) check() {
 
 	m := merge{
 		kind: r.kind, shared: r.shared.state, winner: winner.writes, loser: loser.writes, afterRecovery: r.afterRecovery(),
-		uncertain: winner.compacted, interrupted: r.interrupted, mayDiscard: loser.compacted && (r.ordered || !loser.onDisk()),
+		uncertain: r.smallLog, interrupted: r.interrupted, mayDiscard: r.smallLog && (r.ordered || !loser.onDisk()),
 	}
 	correct := m.results()
-	results := slices.DeleteFunc(slices.Clone(correct), func(x result) bool { return !slices.Equal(x.state, got) })
+	results := slices.DeleteFunc(slices.Clone(correct), func(x result) bool {
+		return !slices.Equal(x.state, got) && !(r.closed && got.equalsReleased(x.state))
+	})
 	if len(results) == 0 {
 		r.Fatalf("history %s has won with the state %v; the correct results are %v", winner.history, got, correct)
 	}
-	r.wantNothingDropped(winner.hosts...)
-	for _, h := range loser.hosts {
-		if slices.Contains(r.emptied, h) {
-			continue
-		}
+	copies := []state{loser.state}
+	if r.interrupted {
+		copies = append(copies, m.reversedStates()...)
+	}
+	r.wantNothingDropped(r.withoutEmptied(winner.hosts)...)
+	for _, h := range r.withoutEmptied(loser.hosts) {
 		note := r.reportOf(h)
 		r.Logf("host %d has lost, and reports %q %d", h.index, note.precision, note.writes)
 		results = slices.DeleteFunc(results, func(x result) bool { return !note.admits(x.dropped) })
@@ -287,7 +296,7 @@ func (r *randomRun) check() {
 		case note == report{}:
 			r.wantNothingDropped(h)
 		case loser.onDisk():
-			r.wantCopy(loser.state, h)
+			r.wantCopyAmong(copies, h)
 		}
 	}
 }

@@ -110,15 +110,20 @@ func (l *lab) wantCounted(n int, hosts ...*host) {
 	}
 }
 
-// wantCopy checks that the note of each host names a copy with a state. A restore ends the claims of jobs, so their state may differ.
+// wantCopy checks that the note of each host names a copy with a state.
 func (l *lab) wantCopy(want state, hosts ...*host) {
 	l.Helper()
-	same := func(a, b item) bool { return a.key == b.key && (a.value == b.value || b.value == delivered) }
 	for _, h := range hosts {
-		if path := l.reportOf(h).copy; path == "" || !slices.Contains(h.copies(), path) {
-			l.Errorf("the note of host %d names the copy %q, and its store has %q", h.index, path, h.copies())
-		} else if got := l.readCopy(path); !slices.EqualFunc(got, want, same) {
-			l.Errorf("the copy of host %d has %v, want %v", h.index, got, want)
-		}
+		l.wantCopyAmong([]state{want}, h)
+	}
+}
+
+// wantCopyAmong checks that the note of a host names a copy with one of some states. A restore ends the claims of jobs.
+func (l *lab) wantCopyAmong(want []state, h *host) {
+	l.Helper()
+	if path := l.reportOf(h).copy; path == "" || !slices.Contains(h.copies(), path) {
+		l.Errorf("the note of host %d names the copy %q, and its store has %q", h.index, path, h.copies())
+	} else if got := l.readCopy(path); !slices.ContainsFunc(want, got.equalsReleased) {
+		l.Errorf("the copy of host %d has %v, want one of %v", h.index, got, want)
 	}
 }

@@ -63,6 +63,11 @@ func (s state) sorted() state {
 	return slices.SortedFunc(slices.Values(s), func(a, b item) int { return cmp.Compare(a.key, b.key) })
 }
 
+// equalsReleased reports whether s equals another state, except that jobs that were delivered there may be ready again.
+func (s state) equalsReleased(other state) bool {
+	return slices.EqualFunc(s, other, func(a, b item) bool { return a.key == b.key && (a.value == b.value || b.value == delivered) })
+}
+
 // after returns the state after some writes.
 func (s state) after(k kind, writes ...write) state {
 	s = slices.Clone(s)
