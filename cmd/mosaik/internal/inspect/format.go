@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/mosaik-go/mosaik/internal/net/transport"
@@ -13,10 +14,19 @@ const lineWidth = 98
 // none is the cell for a missing value.
 const none = "-"
 
-// wrap starts each text on a new line and wraps it between words.
+// commandPrefix precedes a shell command at the end of a note, such as the command that restores dropped writes.
+const commandPrefix = "run on that host: "
+
+// wrap starts each text on a new line and wraps it between words. A command at the end of a text gets a line of its own and stays
+// intact, so that it can be pasted.
 func wrap(indent string, texts []string) string {
 	var b strings.Builder
 	for _, text := range texts {
+		var command string
+		// A note comes from a peer, and its line breaks must not reach the terminal.
+		if i := strings.Index(text, commandPrefix); i >= 0 && !strings.ContainsFunc(text, unicode.IsControl) {
+			text, command = text[:i+len(commandPrefix)], indent+"    "+text[i+len(commandPrefix):]+"\n"
+		}
 		line := indent
 		for word := range strings.FieldsSeq(text) {
 			if len(line) > len(indent) && utf8.RuneCountInString(line)+1+utf8.RuneCountInString(word) > lineWidth {
@@ -28,7 +38,7 @@ func wrap(indent string, texts []string) string {
 			}
 			line += word
 		}
-		b.WriteString(line + "\n")
+		b.WriteString(line + "\n" + command)
 	}
 	return b.String()
 }
