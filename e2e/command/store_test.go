@@ -58,10 +58,22 @@ const serverFlags = " --http 127.0.0.1:0 --tls-cert cert.pem --tls-key key.pem -
 
 // start starts nodes and waits until they are ready.
 func (s *store) start(nodes ...int) {
+	s.launch("", nodes...)
+	s.awaitReady(nodes...)
+}
+
+// launch starts nodes with further flags, and does not wait until they are ready.
+func (s *store) launch(flags string, nodes ...int) {
 	for _, i := range nodes {
-		s.nodes[i] = proctest.Start(s.t, s.command(fmt.Sprint("node NET --members 3 --data data", i, serverFlags)), proctest.MergeStderr())
+		args := fmt.Sprint("node NET --members 3 --data data", i, " ", flags, serverFlags)
+		s.nodes[i] = proctest.Start(s.t, s.command(args), proctest.MergeStderr())
 		s.urls[i] = s.nodes[i].Expect(`url=(https://\S+)`)[1]
 	}
+}
+
+// awaitReady waits until nodes are ready.
+func (s *store) awaitReady(nodes ...int) {
+	s.t.Helper()
 	for _, i := range nodes {
 		s.await(200, "ready", i, "GET ready")
 	}
