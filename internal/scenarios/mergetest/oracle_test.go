@@ -10,6 +10,7 @@ type merge struct {
 	kind          kind
 	shared        state   // the state at which the histories have diverged
 	winner, loser []write // the acknowledged writes since then
+	settings      int     // number of settings that the loser has changed, which count as writes if its log is discarded
 	afterRecovery bool
 	// uncertain is set if the winner may not know which keys it has written, because its log is compacted.
 	uncertain bool
@@ -37,7 +38,7 @@ func (m merge) results() []result {
 		}
 		won = next
 	}
-	results, discarded := []result{{state: won}}, result{state: won}
+	results, discarded := []result{{state: won}}, result{won, m.settings}
 	for i, w := range m.loser {
 		count := 1
 		if w.action == claim {

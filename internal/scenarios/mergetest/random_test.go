@@ -59,11 +59,12 @@ const (
 
 // side is one of the two histories.
 type side struct {
-	hosts   []*host
-	history string
-	writes  []write
-	state   state
-	padded  bool // its log was compacted past all of its writes
+	hosts    []*host
+	history  string
+	writes   []write
+	state    state
+	settings int  // number of changed settings
+	padded   bool // its log was compacted past all of its writes
 }
 
 func (s *side) onDisk() bool { return s.hosts[0].dir != "" }
@@ -126,6 +127,7 @@ func (r *randomRun) afterRecovery() bool { return r.origin == recovery || r.orig
 func (r *randomRun) work(s *side) {
 	if q, ok := s.hosts[0].replica.(queueReplica); ok && (s == &r.shared || !r.afterRecovery()) {
 		must(q.SetPolicy(r.Context(), collections.JobPolicy{MaxAttempts: 1}))
+		s.settings++
 	}
 	for range r.rng.IntN(9) {
 		h := pick(r.rng, s.hosts...)
@@ -175,8 +177,8 @@ func (r *randomRun) meet() {
 			r.Fatal("the histories have not merged")
 		}
 		if !r.ordered && all(r.hosts, inConflict) {
-			r.checkConflict()
-			r.ordered, start = true, time.Now()
+			r.ordered = r.checkConflict()
+			start = time.Now()
 		}
 		h := r.hosts[0]
 		if other := h.status().Conflicts; r.ordered && len(other) > 0 && ordering.CompareAndSwap(false, true) {
@@ -231,19 +233,22 @@ func (r *randomRun) interrupt() {
 	r.revive(victims...)
 }
 
-// checkConflict checks that a conflict has a cause, and that both sides keep their data.
-func (r *randomRun) checkConflict() {
+// checkConflict checks that a conflict has a cause, and that both sides keep their data. It reports whether the conflict lasts.
+func (r *randomRun) checkConflict() bool {
 	a, b := &r.sides[0], &r.sides[1]
 	separate := r.origin == installations && a.onDisk() && b.onDisk()
 	if mayDiscard := r.smallLog && (a.onDisk() || b.onDisk()); !separate && !mayDiscard {
 		r.Fatal("the histories are in conflict, although a merge would discard no log on disk")
 	}
 	r.Log("conflict")
-	r.awaitConflict()
-	if !r.interrupted { // an interrupted merge may have replayed some writes
-		r.awaitState(a.state, a.hosts...)
-		r.awaitState(b.state, b.hosts...)
+	if r.interrupted { // the merge may have replayed some writes, and may still complete
+		time.Sleep(10 * time.Second)
+		return all(r.hosts, inConflict)
 	}
+	r.awaitConflict()
+	r.awaitState(a.state, a.hosts...)
+	r.awaitState(b.state, b.hosts...)
+	return true
 }
 
 // withoutEmptied returns the hosts that have not restarted empty. An empty host may have joined either history during the merge.
@@ -270,7 +275,8 @@ func (r *randomRun) check() {
 
 	m := merge{
 		kind: r.kind, shared: r.shared.state, winner: winner.writes, loser: loser.writes, afterRecovery: r.afterRecovery(),
-		uncertain: r.smallLog, interrupted: r.interrupted, mayDiscard: r.smallLog && (r.ordered || !loser.onDisk()),
+		settings: loser.settings, uncertain: r.smallLog, interrupted: r.interrupted,
+		mayDiscard: r.smallLog && (r.ordered || !loser.onDisk()),
 	}
 	correct := m.results()
 	results := slices.DeleteFunc(slices.Clone(correct), func(x result) bool {
