@@ -224,6 +224,10 @@ func mergeViews(nodes []Peer, views []view, metastoreDown bool) Group {
 		}
 		g.addNote(CodeVotersMissing, fmt.Sprintf("the group has %d of %d expected voters: %s", g.Voters, g.VotersExpected, remedy))
 	}
+	if i := slices.Index(g.NoteCodes, CodeWritesDropped); i >= 0 && i < len(g.Notes) && strings.Contains(g.Notes[i], ";") {
+		g.Notes = slices.Clone(g.Notes)
+		g.Notes[i] = first.node.Label() + ": " + g.Notes[i] // The note names a file on that node's host.
+	}
 	for _, v := range views[1:] {
 		if v.isLeader() && first.isLeader() && v.Online {
 			g.addNote(CodeStaleLeader, fmt.Sprintf("%s still acts as the leader of the earlier term %d", v.node.Label(), v.Term))

@@ -87,6 +87,21 @@ func TestMergeNotesDroppedWritesOnce(t *testing.T) {
 	}
 }
 
+// Each member has its own copy, and the leader may have been a member of the losing history.
+func TestMergeNamesHostOfSavedCopy(t *testing.T) {
+	t.Parallel()
+	withCopy := func(role, path string) Group {
+		g := onlineGroup(role, a, 1)
+		g.Notes, g.NoteCodes = []string{"a merge has dropped 2 acknowledged writes; the state is in " + path}, []Code{CodeWritesDropped}
+		return g
+	}
+	reports := []Node{report(a, withCopy("leader", "/a"), a, b, c), report(b, withCopy("follower", "/b"), a, b, c), report(c, onlineGroup("follower", a, 1), a, b, c)}
+	want := reports[0].Label() + ": " + reports[0].Groups[0].Notes[0]
+	if got := Merge([]Peer{{ID: a}, {ID: b}, {ID: c}}, reports).Groups[0].Notes; len(got) != 1 || got[0] != want {
+		t.Errorf("the notes are %q, want %q", got, want)
+	}
+}
+
 func TestMergeGroups(t *testing.T) {
 	t.Parallel()
 	here := []Peer{{ID: a, Name: "alpha"}, {ID: b, Name: "beta"}, {ID: c, Name: "gamma", Problem: "it cannot be reached"}}

@@ -392,7 +392,11 @@ func ConflictAdvice(own *wire.Ancestry, conflicts ...Conflict) string {
 	if i < 0 {
 		return restoreAdvice(own, conflicts...)
 	}
-	return fmt.Sprintf("a merge would discard the state of history %x, whose log is compacted; to keep that state, stop the hosts of the "+
-		`other history and move their data directories away, or give them their own network name; to discard it, use "mosaik merge" `+
-		"or Group.Merge", conflicts[i].Discards[:5])
+	loser, winner := conflicts[i].Discards, conflicts[i].HistoryID
+	if winner == loser {
+		winner = own.HistoryID
+	}
+	return fmt.Sprintf("a merge would discard the writes that only history %[1]x has, because its log is compacted; "+
+		`to keep %[2]x, merge them with "mosaik merge" or Group.Merge; to keep %[1]x, stop the hosts of %[2]x and move their data directories away, `+
+		"with the writes that only they have; to keep both, give each its own network name", loser[:5], winner[:5])
 }

@@ -62,11 +62,22 @@ func (g *Group) writeCopy(ctx context.Context, history core.HistoryID) (path str
 	return archive.AddToArchive(g.store.storedAs, name, func(w io.Writer) error { return g.cfg.WriteBackup(ctx, g, w) })
 }
 
-// logSavedCopies reminds the operator of the copies that earlier runs have saved, because their note expires.
-func (g *Group) logSavedCopies() {
+// loadDrops restores the report of earlier runs, and reminds the operator of their copies, because the note expires.
+func (g *Group) loadDrops() {
+	r := readDropReport(g.cfg.Storage, g.store.storedAs)
 	if archive, ok := g.cfg.Storage.(logstore.Archive); ok {
-		if paths, _ := archive.ListArchive(g.store.storedAs); len(paths) > 0 {
+		paths, err := archive.ListArchive(g.store.storedAs)
+		if len(paths) > 0 {
 			g.log.Warn("the store has states from before merges that dropped writes; delete the files when you no longer need them", "files", paths)
 		}
+		if r != nil && err == nil { // the operator may have deleted the copy or moved the store
+			isCopy := func(path string) bool { return filepath.Base(path) == filepath.Base(r.Copy) }
+			if i := slices.IndexFunc(paths, isCopy); i >= 0 {
+				r.Copy = paths[i]
+			} else {
+				r.Copy = ""
+			}
+		}
 	}
+	g.metrics.drops.Store(r)
 }

@@ -8,7 +8,7 @@ type Drops struct {
 	Bound  Bound
 }
 
-// Bound says how Drops.Writes relates to the true number.
+// Bound describes how Drops.Writes relates to the true number.
 type Bound uint8
 
 const (

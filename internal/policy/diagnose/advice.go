@@ -138,7 +138,8 @@ var advice = map[status.Code]Advice{
 			`directories away. Otherwise, give each installation its own network name. If the histories belong together, back up both and run "mosaik merge".`,
 	},
 	status.CodeWritesDropped: {
-		Action: "Compare the data with the saved state that the note names, repeat the missing writes, and delete the file. Members in " +
+		Action: "Compare the data with the saved state that the note names, repeat the missing writes, and delete the file on each host. " +
+			"For mosaik.meta, check whether deleted run-time collections exist again. Members in " +
 			"memory save no state; a program with its own state machine finds the commands in Group.Divergences until it restarts.",
 	},
 	status.CodeOlderHistory: {

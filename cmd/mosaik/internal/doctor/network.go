@@ -297,12 +297,14 @@ func slowMembers(groups []status.Group, lags diagnose.Lags) (out []Result) {
 	return out
 }
 
-// checkGroups reports the groups that are offline, have dropped writes or have no candidate. Results with the same remedy are adjacent.
+// checkGroups reports the groups that are offline, have dropped writes, are in conflict or have no candidate.
+// Results with the same remedy are adjacent.
 func (chk *checker) checkGroups(groups []status.Group) (out []Result) {
 	remedies := make(map[status.Code]string) // The text for one code covers all groups, and is too costly to build for each.
 	for _, g := range groups {
 		for i, note := range g.Notes {
-			if code := diagnose.CodeAt(g.NoteCodes, i); code == status.CodeWritesDropped || code == status.CodeNoCandidate {
+			switch code := diagnose.CodeAt(g.NoteCodes, i); code {
+			case status.CodeWritesDropped, status.CodeHistoryConflict, status.CodeNoCandidate:
 				out = append(out, Result{Warning, "group " + g.Label(), note, remedy(code)})
 			}
 		}

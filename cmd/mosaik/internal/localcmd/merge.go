@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/internal/base/input"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // MergeCommand returns "mosaik merge".
@@ -25,7 +26,8 @@ the log and in "mosaik groups". Run it as the user of the service, on a host wit
 
 Histories that are on disk and were bootstrapped separately usually belong to different
 installations, so they merge only on request. By default the commands of the losing history are
-applied after the winner's commands. If both logs were compacted, the loser's state is discarded.
+applied after the winner's commands. If the loser's log is compacted, its state is discarded instead,
+so on disk such a merge also needs a request, and the loser's members save a copy first.
 A merge cannot be undone: run "mosaik backup" in both installations first.
 
 Without --yes the command only prints what it would merge.`,
@@ -46,6 +48,9 @@ Without --yes the command only prints what it would merge.`,
 			}
 			what := fmt.Sprintf("the histories %s and %s of %s (%s)", member.group.History, history, member.group.Name, member.group.ID.Short())
 			if !yes {
+				if i := slices.Index(member.group.NoteCodes, status.CodeHistoryConflict); i >= 0 && i < len(member.group.Notes) {
+					fmt.Fprintln(out, member.group.Notes[i]) // it names a history that the merge would discard
+				}
 				fmt.Fprintf(out, "nothing was changed; --yes merges %s\n", what)
 				return nil
 			}

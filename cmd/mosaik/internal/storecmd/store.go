@@ -199,7 +199,7 @@ entries. Run "mosaik store list" on each remaining store to compare them.
 If the node is the only voter of a group, recover the store when it is an older copy, such as a
 volume snapshot. The group keeps its data and starts a new history, which resets its watchers.
 
-If the lost voters return, their commands can overwrite or delete newer values. To avoid that, start
+If the lost voters return, their commands are applied again or dropped. To avoid that, start
 the old hosts with empty directories. "mosaik recover --help" describes the merge.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withStore(cmd, args[0], yes, func(store logstore.Store, all []groups.StoredGroup) error {
