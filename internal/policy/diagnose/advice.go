@@ -148,8 +148,8 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeMerging: wait,
 	status.CodeMergeBlocked: {
-		Action: "If the member cannot save a copy, free disk space or move its earlier copies away. " +
-			`Otherwise, start the missing members of this history. If they are permanently lost, recover it with "mosaik recover NETWORK GROUP".`,
+		Action: `Start the missing members of this history. If they are permanently lost, recover it with "mosaik recover NETWORK GROUP". ` +
+			"If the member cannot save a copy, free disk space or move its earlier copies away instead.",
 	},
 	status.CodeTransferStalled: {
 		Action: "Fix the error that the reason names, in this member's Restore or in the other members' Snapshot. If the " +

@@ -26,6 +26,15 @@ func TestCopyAndNoteSurviveRestart(t *testing.T) {
 		l.wantDropped(1, hosts[1:]...)
 		l.wantCopy(state{{"key", "stale"}}, hosts[1:]...)
 		l.wantNothingDropped(hosts[0])
+
+		if err := os.Remove(l.reportOf(hosts[1]).copy); err != nil {
+			l.Fatal(err)
+		}
+		l.restart(hosts[1])
+		l.awaitUnited(hosts...)
+		if r := l.reportOf(hosts[1]); r != (report{writes: 1}) {
+			l.Errorf("after the deletion of its copy, the host reports %+v", r)
+		}
 	})
 }
 

@@ -54,3 +54,11 @@ func TestGroupsShareRemedy(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlineGroupInConflict(t *testing.T) {
+	t.Parallel()
+	g := status.Group{Name: "a", Online: true, Notes: []string{"history conflict"}, NoteCodes: []status.Code{status.CodeHistoryConflict}}
+	if results := new(checker).checkGroups([]status.Group{g}); len(results) != 1 || results[0].State != Warning {
+		t.Errorf("the results are %+v, want one warning", results)
+	}
+}
