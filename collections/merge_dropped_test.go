@@ -116,3 +116,33 @@ func TestMergeReportsDroppedWrites(t *testing.T) {
 		})
 	}
 }
+
+// A change by position is applied again only if it finds the same element.
+func TestMergeKeepsSetBesideUnchangedList(t *testing.T) {
+	t.Parallel()
+	for pushes, want := range []string{"2", "0"} {
+		withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
+			ctx := t.Context()
+			var lists []*collections.Vec[int]
+			for _, n := range net.Nodes() {
+				lists = append(lists, mustOpen[*collections.Vec[int]](t)(collections.NewVec[int](n, "c")))
+			}
+			survivor, old := lists[0], lists[1]
+			net.WaitFor("three voters", func() bool { return survivor.Status().Group.Voters == 3 })
+			must(survivor.PushBack(ctx, 1))
+			time.Sleep(time.Second)
+			net.Partition([]int{0})
+			time.Sleep(5 * time.Second)
+			must(old.Set(ctx, 0, 2))
+			net.Partition([]int{0}, []int{1}, []int{2})
+			time.Sleep(30 * time.Second)
+			checkNoError(t, survivor.Recover(ctx, must(survivor.RecoveryPlan(ctx))))
+			for range pushes {
+				must(survivor.PushFront(ctx, 0))
+			}
+			net.Heal()
+			net.WaitFor("the merge", func() bool { return old.Status().Online && old.Status().Group.History == survivor.Status().Group.History })
+			expect(t, want+" true")(survivor.Get(0))
+		})
+	}
+}

@@ -29,6 +29,12 @@ type callScreen[C any] struct {
 	header   []byte // describes this program's command type to any history
 }
 
+// Observes implements core.Screen.
+func (s *callScreen[C]) Observes() bool { return s.screen.Observes() }
+
+// Unalign implements core.Screen.
+func (s *callScreen[C]) Unalign() { s.screen.Unalign() }
+
 // Observe implements core.Screen.
 func (s *callScreen[C]) Observe(call *core.Item) {
 	var commands []C

@@ -7,7 +7,8 @@ import (
 )
 
 // Archive is an optional interface of a durable [Store] that keeps plain files for the operator. A group saves its state there
-// before a merge drops acknowledged writes. Only the operator deletes the files, also after the group was deleted.
+// before a merge drops acknowledged writes. Only the operator deletes the files, also after the group was deleted. A store that
+// wraps another one must forward this interface, or its groups save no copies.
 type Archive interface {
 	// ListArchive returns the paths of a group's files, in any order.
 	ListArchive(group id.ID) (paths []string, err error)

@@ -65,8 +65,11 @@ func (m *stateMachine) NewScreen(afterRecovery bool) grouphistory.Screen[replica
 	return s
 }
 
-// Restorable implements grouphistory.Collection. A lock has no data to read, and a restore does not create a metastore.
-func (m *stateMachine) Restorable() bool { return !m.kind.IsLock() && !m.isMetastore() }
+// Restorable implements grouphistory.Collection. The metastore holds no data of users.
+func (m *stateMachine) Restorable() bool { return !m.isMetastore() }
+
+// Transient implements grouphistory.Collection.
+func (m *stateMachine) Transient() bool { return m.kind.IsLock() }
 
 func (m *stateMachine) isMetastore() bool {
 	return m.kind == engine.KindMap && m.instance.Name == collectionadmin.MetastoreName

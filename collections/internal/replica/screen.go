@@ -10,7 +10,8 @@ import (
 // Screen decides which commands of a history that has lost a merge may be applied in the winning history. It implements
 // grouphistory.Screen. It has two rules:
 //
-//   - A command that selects its item by position would take another item than its caller has received, so it is always dropped.
+//   - A pop or a claim could take another item than its caller has received, so it is always dropped. Another change by position is
+//     dropped unless the list is the same as when the losing history applied it.
 //   - After a recovery, a command is dropped if it could change what the winning history has written or deleted since.
 //
 // The screen sees commands but not their results, so a write of the winner that has failed protects its key too. Its memory is
@@ -22,6 +23,8 @@ type Screen struct {
 	// Definitions, unless it is empty, is the prefix of the keys whose rows define data elsewhere. The winner may have written to that
 	// data without changing the row, so after a recovery, the loser may change only those rows that it has created.
 	Definitions string
+
+	unaligned bool // the two histories may have different items at a position
 
 	// What the winner has done since the recovery.
 	wrote   bool                      // it has written anything
@@ -50,13 +53,20 @@ var droppedCommand = Command{Since: NoPosition}
 
 func (c *Command) isDropped() bool { return c.Since == droppedCommand.Since && len(c.Do) == 0 }
 
+// Observes implements grouphistory.Screen.
+func (s *Screen) Observes() bool { return s.AfterRecovery || (s.Kind == KindList && !s.unaligned) }
+
+// Unalign implements grouphistory.Screen.
+func (s *Screen) Unalign() { s.unaligned = true }
+
 // Observe implements grouphistory.Screen.
 func (s *Screen) Observe(c *Command) {
 	if c == nil {
-		s.wrote, s.cleared, s.unknown = true, true, true
+		s.wrote, s.cleared, s.unknown, s.unaligned = true, true, true, true
 		return
 	}
 	s.wrote = s.wrote || c.isWrite(s.Lock)
+	s.unaligned = s.unaligned || s.wrote || c.StartsWith(Configure)
 	for i := range c.Do {
 		op := c.Do[i].plain()
 		switch key, isSetting := op.setting(); {
@@ -116,11 +126,13 @@ func (s *Screen) Filter(c *Command) (replaced, write bool) {
 	write = c.isWrite(s.Lock)
 	for i := range c.Do {
 		op := c.Do[i].plain()
-		if op.selectsByPosition() || (s.AfterRecovery && (s.conflicts(&op) || s.changesDefinition(c, &op))) {
-			*c = droppedCommand
+		missesItem := op.takesItem() || (op.act.editsByPosition() && s.unaligned)
+		if missesItem || (s.AfterRecovery && (s.conflicts(&op) || s.changesDefinition(c, &op))) {
+			*c, s.unaligned = droppedCommand, true
 			return true, write
 		}
 	}
+	s.unaligned = s.unaligned || c.Since != 0 // a transaction fails in another history
 	for i := range c.Do {
 		if key := string(c.Do[i].Key); s.isDefinition(key) {
 			if s.created == nil {
@@ -176,10 +188,13 @@ func (s *Screen) changesDefinition(c *Command, op *operation) bool {
 	return s.isDefinition(op.key) && !s.created[op.key] && !slices.ContainsFunc(c.If, creates)
 }
 
-// selectsByPosition reports whether the state, and not the operation, determines which item it takes or overwrites.
-func (o *operation) selectsByPosition() bool {
+// editsByPosition reports whether an action changes elements of a list that it does not return to its caller.
+func (a Action) editsByPosition() bool { return a == Replace || a == Swap || a == Truncate }
+
+// takesItem reports whether the operation hands its caller an item that the state selects.
+func (o *operation) takesItem() bool {
 	switch o.act {
-	case Replace, Remove, Swap, Truncate, PopMin, PopMax, ClaimItems:
+	case Remove, PopMin, PopMax, ClaimItems:
 		return true
 	case Claim:
 		return o.worker() != "" // otherwise it is a part of the import of a failed job; see TopPriority

@@ -67,7 +67,7 @@ func TestScreenDropsPositions(t *testing.T) {
 	} {
 		c, r := NewCommand(0, op), New(KindList)
 		r.Apply(LogPosition{Version: 1}, new(NewCommand(0, ListOp(Insert, 0, "x"))))
-		new(Screen).Filter(&c)
+		(&Screen{unaligned: true}).Filter(&c)
 		res := r.Apply(LogPosition{Version: 2}, &c)
 		if r.Changed() != 1 || c.Effect(&res, false) != grouphistory.EffectFailed {
 			t.Errorf("action %d has become %+v, with the result %+v", op.Act, c, res)
@@ -129,6 +129,33 @@ func TestScreenCountsSettings(t *testing.T) {
 		s.Observe(nil)
 		if replaced, write := s.Filter(new(NewCommand(0, op))); !replaced || write != want {
 			t.Errorf("%+v: replaced is %v, and write is %v", op, replaced, write)
+		}
+	}
+}
+
+func TestScreenKeepsEditsOfEqualLists(t *testing.T) {
+	push, pop := NewCommand(0, ListOp(Insert, Last, "x")), NewCommand(0, ListOp(Remove, 0, ""))
+	tx := push
+	tx.Since = 1
+	for name, c := range map[string]struct {
+		winner, loser []Command
+		dropped       bool
+	}{
+		"an idle winner":     {winner: []Command{NewCommand(0, DeclareOp(RowType{}, 0))}, loser: []Command{push}},
+		"the winner's push":  {winner: []Command{push}, dropped: true},
+		"the loser's pop":    {loser: []Command{pop}, dropped: true},
+		"the loser's Tx":     {loser: []Command{tx}, dropped: true},
+		"a smaller capacity": {winner: []Command{NewCommand(0, ConfigureOp(false), SetCapacityOp(1))}, dropped: true},
+	} {
+		s := &Screen{Kind: KindList}
+		for _, command := range c.winner {
+			s.Observe(&command)
+		}
+		for _, command := range c.loser {
+			s.Filter(&command)
+		}
+		if got := dropsAfter(s, nil, ListOp(Replace, 0, "y")); got != c.dropped {
+			t.Errorf("%s: dropped is %v", name, got)
 		}
 	}
 }

@@ -17,6 +17,9 @@ type Auditor interface {
 
 // Screen is a [grouphistory.Screen] for encoded calls.
 type Screen interface {
+	Observes() bool
+	Unalign()
+
 	// Observe records a call of the winning history. A nil call stands for calls that the log no longer has.
 	Observe(call *Item)
 

@@ -113,9 +113,9 @@ func (mg *merger) onCopySaved(q *Request) {
 	mg.leaveDissolved()
 }
 
-// acceptsLoss reports whether the group's policy prefers a merge that loses writes to one that waits for an operator.
+// acceptsLoss reports whether the group prefers a merge that loses writes to one that waits for an operator.
 func (ms *membership) acceptsLoss() bool {
-	return ms.policy.Merge != MergeRepropose || ms.policy.Available != 0
+	return ms.policy.Merge != MergeRepropose || ms.policy.Available != 0 || ms.cfg.Transient
 }
 
 // reason explains why the member is offline.

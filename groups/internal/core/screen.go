@@ -17,8 +17,6 @@ import (
 // apply the result identically.
 type replayScreen struct {
 	Screen
-	// protects is set after a recovery. The screen then observes the winner's own calls since the histories diverged.
-	protects bool
 	observed uint64 // raft index up to which it has observed the log
 	// replayed holds the calls that this leader has queued for the loser, by session. It takes the calls that an earlier leader has
 	// replayed for the winner's own, which can only drop more.
@@ -36,17 +34,22 @@ func (mg *merger) newReplayScreen(h *wire.Hello) *replayScreen {
 	// A recovery on either side counts, because the operator may have recovered the wrong side.
 	afterRecovery := common != 0 && (own.Reason == wire.Ordered || other.Reason == wire.Ordered)
 	screen := mg.auditor.NewScreen(afterRecovery)
+	// Each history may have started from a saved state of its own, and a fork may have inherited entries that its parent has replaced.
+	seeded := common == 0 && !(wire.SeedOf(mg.ancestry.Parents).IsZero() && wire.SeedOf(h.Parents).IsZero())
+	if seeded || own.Base.Last > common {
+		screen.Unalign()
+	}
 	// A fork has not written the entries that it has inherited, even those that it did not know to be committed.
-	return &replayScreen{Screen: screen, protects: afterRecovery, observed: max(common, own.Base.Last), replayed: make(map[uint64]wire.CallRange)}
+	return &replayScreen{Screen: screen, observed: max(common, own.Base.Last), replayed: make(map[uint64]wire.CallRange)}
 }
 
 // catchUp observes the winner's calls that the leader has appended or queued since the last call.
 func (s *replayScreen) catchUp(l *leaderState) error {
-	if !s.protects {
+	if !s.Observes() {
 		return nil
 	}
 	observe := func(session, number uint64, count int, payload []byte) {
-		if r := s.replayed[session]; number < r.First || number > r.Last {
+		if r := s.replayed[session]; s.Observes() && (number < r.First || number > r.Last) {
 			s.Observe(&Item{Count: count, Payload: payload, Types: l.tail.policy.Types})
 		}
 	}

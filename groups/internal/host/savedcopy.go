@@ -20,7 +20,7 @@ const maxSavedCopies = 8
 // savesCopies reports whether a group can save its state before a merge drops writes.
 func (cfg *GroupConfig) savesCopies() bool {
 	_, archives := cfg.Storage.(logstore.Archive)
-	return archives && cfg.Storage.Durable() && cfg.WriteBackup != nil
+	return archives && cfg.Storage.Durable() && cfg.WriteBackup != nil && !cfg.Engine.Transient
 }
 
 // saveCopy handles an EventSaveCopy. It writes the copy in the background, and then responds to the engine.

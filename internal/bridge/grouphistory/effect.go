@@ -29,17 +29,27 @@ type Merger[C any] interface {
 
 // Screen decides which commands of a losing history may be applied in the winning history. It is not safe for concurrent use.
 type Screen[C any] interface {
+	// Observes reports whether Filter still depends on the commands of the winning history. Once it is false, it stays false.
+	Observes() bool
+
 	// Observe records a command that the winning history has accepted since the histories diverged. A nil command stands for any
-	// commands that are no longer known. Observe is called only after a recovery, and may be called twice for a command.
+	// commands that are no longer known. Observe may be called twice for a command.
 	Observe(c *C)
+
+	// Unalign records that the two histories may have had different states before the observed commands.
+	Unalign()
 
 	// Filter replaces a command of the losing history with one that has EffectFailed, unless it may follow the observed commands.
 	// write reports whether the original was a user's write.
 	Filter(c *C) (replaced, write bool)
 }
 
-// Collection is implemented by state machines whose backups "mosaik restore --as" can show.
+// Collection is implemented by the state machines of collections.
 type Collection interface {
-	// Restorable reports whether that applies to this state machine.
+	// Restorable reports whether "mosaik restore --as" can show a backup of the state.
 	Restorable() bool
+
+	// Transient reports whether the state consists of leases, which a merge ends anyway. Such a state is worth neither a copy nor a
+	// conflict, during which both histories would keep granting leases.
+	Transient() bool
 }
