@@ -62,7 +62,8 @@ func (s *Screen) Unalign() { s.unaligned = true }
 // Observe implements grouphistory.Screen.
 func (s *Screen) Observe(c *Command) {
 	if c == nil {
-		s.wrote, s.cleared, s.unknown, s.unaligned = true, true, true, true
+		s.unknown, s.unaligned = true, true
+		s.wrote, s.cleared = true, true
 		return
 	}
 	s.wrote = s.wrote || c.isWrite(s.Lock)
@@ -111,7 +112,8 @@ func (s *Screen) addRange(from, to string) {
 // overlap returns a deleted range that has a key in common with the range from <= key < to.
 func (s *Screen) overlap(from, to string) (start, end string, ok bool) {
 	check := func(a, b string) bool {
-		start, end, ok = a, b, (to == noEnd || a < to) && (b == noEnd || from < b)
+		start, end = a, b
+		ok = (to == noEnd || a < to) && (b == noEnd || from < b)
 		return false
 	}
 	s.ranges.Descend(from, check)

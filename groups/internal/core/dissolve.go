@@ -107,7 +107,8 @@ func (mg *merger) onCopySaved(q *Request) {
 	if d == nil || q.History != mg.historyID {
 		return
 	}
-	d.saving, d.failure, d.retryAt = false, q.Failure, mg.now+copyRetryInterval
+	d.saving = false
+	d.failure, d.retryAt = q.Failure, mg.now+copyRetryInterval
 	d.saved = q.Failure == "" || mg.acceptsLoss()
 	mg.statusChanged()
 	mg.leaveDissolved()

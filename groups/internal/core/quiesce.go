@@ -115,7 +115,7 @@ func (q *quiescer) settled() bool {
 	for _, p := range [...]idler{
 		q.rn, &q.r.requests, &q.r.disk, &q.r.snapshots, &q.r.markers, &q.r.fetcher, &q.r.recoverer, &q.r.rounds,
 		&q.r.election.schedule, &q.r.departure, &q.r.fencer,
-		&q.r.merger, &q.r.reclaimer, q.r.lag, q.r.voterChange, q.r.candidacy,
+		q.r.merger, &q.r.reclaimer, q.r.lag, q.r.voterChange, q.r.candidacy,
 	} {
 		if !p.idle() {
 			return false

@@ -135,5 +135,6 @@ func (mg *merger) onAbsorbed(from wire.HistoryID) {
 	if n := x.screen.dropped; n > 0 && !x.screen.senderCounts {
 		mg.out.Events = append(mg.out.Events, Event{Kind: EventDropped, From: from, Into: mg.historyID, Dropped: wire.Drops{Writes: n, Bound: wire.Uncounted}})
 	}
-	x.screen, x.pinned, x.pinnedUntil = nil, 0, 0
+	x.screen = nil
+	x.pinned, x.pinnedUntil = 0, 0
 }

@@ -27,7 +27,8 @@ func TestInstallationsMeet(t *testing.T) {
 				tier.Need(t, tier.CI, "it runs six nodes")
 			}
 			runLab(t, kindMap, func(l *lab) {
-				if l.use(smallLog); c.expect {
+				l.use(smallLog)
+				if c.expect {
 					l.use(groups.ExpectMembers(3))
 				}
 				production, staging := l.bootstrap(c.hosts, onDisk), l.bootstrap(c.hosts, c.other)

@@ -90,7 +90,8 @@ type randomRun struct {
 func (r *randomRun) diverge() {
 	r.origin = pick(r.rng, recovery, recovery, recovery, wrongRecovery, separateStarts, installations)
 	m := pick(r.rng, inMemory, onDisk, onDisk)
-	if r.smallLog = r.rng.IntN(5) < 2; r.smallLog {
+	r.smallLog = r.rng.IntN(5) < 2
+	if r.smallLog {
 		r.use(smallLog)
 	}
 	r.Logf("%s, %s, %s, small log: %v", r.origin, r.kind, m, r.smallLog)
@@ -138,7 +139,8 @@ func (r *randomRun) work(s *side) {
 		}
 		s.writes, s.state = append(s.writes, w), s.state.after(r.kind, w)
 	}
-	if s.padded = r.smallLog && r.rng.IntN(2) == 0; s.padded {
+	s.padded = r.smallLog && r.rng.IntN(2) == 0
+	if s.padded {
 		r.compact(s.hosts...)
 	}
 	r.awaitState(s.state, s.hosts...)

@@ -53,7 +53,8 @@ func (l *lab) reportOf(h *host) (r report) {
 	if count == nil {
 		l.Fatalf("host %d has an unexpected note: %s", h.index, g.Notes[i])
 	}
-	if r.precision = precision(count[1]); r.precision != unknown {
+	r.precision = precision(count[1])
+	if r.precision != unknown {
 		r.writes = must(strconv.Atoi(count[2]))
 	}
 	if path := copyPattern.FindStringSubmatch(g.Notes[i]); path != nil {
