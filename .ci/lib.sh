@@ -101,10 +101,16 @@ mapfile -t concurrent <<<"$packages"
 # The build for the race detector shares nothing with the plain build, so it can skip zstd and the debug information.
 race=(-race -tags "$tags" -gcflags=all=-dwarf=false)
 
-# test_race [FLAG...] runs these packages under the race detector. Tests need many times as much CPU time there, so fewer
-# run in parallel; otherwise nodes miss their heartbeats.
+# test_race [FLAG...] runs these packages and the scenarios under the race detector.
 test_race() {
-	local log=$temporary/race.log command=(go test "${race[@]}" -parallel 4 "$@" "${concurrent[@]}")
+	race_in . "$@" "${concurrent[@]}"
+	race_in e2e "$@" ./scenarios/...
+}
+
+# race_in MODULE ARG... runs tests under the race detector. They need many times as much CPU time there, so fewer run in
+# parallel; otherwise nodes miss their heartbeats.
+race_in() {
+	local log=$temporary/race.log command=(go test -C "$1" "${race[@]}" -parallel 4 "${@:2}")
 	"${command[@]}" 2>&1 | tee "$log" && return
 	# The race detector of Go 1.26 can crash when timers of a synctest bubble fire at the same instant (compare
 	# golang/go#78156), and can fail its own internal checks. Packages that crashed like that run once more; the results of

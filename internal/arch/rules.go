@@ -14,7 +14,7 @@ const Module = "github.com/mosaik-go/mosaik"
 // layers lists the layers from the top down. A pattern is a package, relative to the module, or a tree of packages if it
 // ends in "/...". A package may import only packages of a lower layer or of its own pattern.
 var layers = [][]string{
-	{"cmd/...", "examples/...", "deploy", "internal/arch", "internal/scenarios/...", "internal/testutil/..."},
+	{"cmd/...", "examples/...", "deploy", "internal/arch", "internal/testutil/..."},
 	{"web/...", "testnet"},
 	{"internal/app/..."},
 	{"jobs"},

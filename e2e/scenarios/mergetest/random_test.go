@@ -30,7 +30,7 @@ func TestRandomMerges(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Cleanup(func() {
 				if t.Failed() {
-					t.Logf("to repeat: go test ./internal/scenarios/mergetest -run TestRandomMerges -merge.first=%d -merge.seeds=1 -merge.logs -v", seed)
+					t.Logf("to repeat: go test -C e2e ./scenarios/mergetest -run TestRandomMerges -merge.first=%d -merge.seeds=1 -merge.logs -v", seed)
 				}
 			})
 			rng := rand.New(rand.NewPCG(seed, 1))
