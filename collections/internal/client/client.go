@@ -1,7 +1,7 @@
 // Package client implements the backend of a handle without a replica. A [Client] sends each command and each read to a member as an
 // exchange, repeats it at another member after a failure, and deduplicates the repeated writes.
 //
-// Its tests are in package collections and in internal/scenarios/overloadtest.
+// Its tests are in package collections and in e2e/scenarios/overloadtest.
 package client
 
 import (

@@ -1,7 +1,7 @@
 // Package locks implements locks and keyed locks on any backend: acquisition in FIFO order, lease renewal and detached leases.
 // [Handle] and [Lease] are its interfaces to the typed handles.
 //
-// Its tests are in package collections and in internal/scenarios/overloadtest.
+// Its tests are in package collections and in e2e/scenarios/overloadtest.
 package locks
 
 import (

@@ -3,7 +3,7 @@
 //
 // It is the only package that accesses the state of a replica. Other packages see it through the interfaces that [Open] returns.
 //
-// Most of its tests are in package collections, and those of crashed waiters are in internal/scenarios/overloadtest.
+// Most of its tests are in package collections, and those of crashed waiters are in e2e/scenarios/overloadtest.
 package member
 
 import (

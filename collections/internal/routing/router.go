@@ -4,7 +4,7 @@
 // switches only to a member that is in a better state. So a false positive does not interrupt calls that have nowhere else to go.
 // Only the writes that a full member rejects go to other members without a switch; see [Router.Avoid].
 //
-// Its tests are in package collections and in internal/scenarios/overloadtest.
+// Its tests are in package collections and in e2e/scenarios/overloadtest.
 package routing
 
 import (

@@ -1,7 +1,7 @@
 // Package restoring records the groups of a store whose restore has started but not finished, so that no node starts with a part
 // of a backup.
 //
-// Its tests are in cmd/mosaik and internal/scenarios/restoretest.
+// Its tests are in cmd/mosaik and e2e/scenarios/restoretest.
 package restoring
 
 import (

@@ -1,7 +1,7 @@
 // Package overload keeps queues productive while calls with deadlines arrive faster than they are served. A plain FIFO
 // queue then starts every call just before its deadline, so that no call succeeds.
 //
-// The tests with whole groups and random loads are in internal/scenarios/overloadtest.
+// The tests with whole groups and random loads are in e2e/scenarios/overloadtest.
 package overload
 
 import (
