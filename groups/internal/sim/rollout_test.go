@@ -60,6 +60,7 @@ func runRollout(t *testing.T, seed uint64) (*splitRun, error) {
 			w.Run(time.Duration(w.Rng.IntN(4000)) * time.Millisecond)
 		}
 	}
+	r.resolveConflicts()
 	w.Run(5 * time.Second)
 	r.stopped = true
 	w.Net.Loss, w.Net.Duplicate = 0, 0
