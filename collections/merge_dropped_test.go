@@ -141,7 +141,9 @@ func TestMergeKeepsSetBesideUnchangedList(t *testing.T) {
 				must(survivor.PushFront(ctx, 0))
 			}
 			net.Heal()
-			net.WaitFor("the merge", func() bool { return old.Status().Online && old.Status().Group.History == survivor.Status().Group.History })
+			net.WaitFor("the merge", func() bool {
+				return old.Status().Online && old.Status().Group.History == survivor.Status().Group.History
+			})
 			expect(t, want+" true")(survivor.Get(0))
 		})
 	}
