@@ -102,8 +102,8 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 		w.admit(ctx)
 		defer w.leaveBacklog(context.Canceled)
 		if w.wouldAbandonTurn() {
-			w.leaveBacklog(context.DeadlineExceeded)
-			<-ctx.Done() // callers that loop must not spin
+			// The call keeps its place at the gate, or the next one would start at once. Callers that loop must not spin either.
+			<-ctx.Done()
 			return nil, l.waitError(context.Cause(ctx))
 		}
 	}
