@@ -8,8 +8,9 @@
 //	res, err := group.Execute(ctx, 3)                       // committed by a quorum and applied locally
 //	sum, err := group.Query(ctx, struct{}{}, groups.Strong) // linearizable
 //
-// Implement [Machine] to define the state, and [Snapshotter] to enable log compaction and backups. Test the
-// implementation with [github.com/mosaik-go/mosaik/groups/machinetest.Check].
+// Implement [Machine] to define the state, and [Snapshotter] to enable log compaction and backups. A state machine that keeps
+// its state in a database also implements [StateFlusher] and [StateCloser]. Test the implementation with
+// [github.com/mosaik-go/mosaik/groups/machinetest.Check].
 //
 // # Guarantees
 //

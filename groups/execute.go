@@ -75,7 +75,9 @@ func rangeOf[C, R any](c *call[C, R]) Range {
 //
 // Both kinds wait while the state machine applies commands, up to 512 at a time, or takes a snapshot. This wait is
 // short unless the state machine is slow. If ctx is done first, the query fails with the context's error.
-// Queries also wait while the member replaces a state that does not fit twice into the node's memory limit.
+// Queries also wait while the member restores its stored snapshot after a restart, or replaces a state that does not fit
+// twice into the node's memory limit. While it replays its log after a restart, a weak query can return an older state
+// than before the restart.
 //
 // The state machine's Query method runs in the caller's goroutine, concurrently with other queries.
 func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency) (Result[R], error) {

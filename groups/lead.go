@@ -31,7 +31,7 @@ func (election) Restore(io.Reader) error               { return nil }
 
 // Lead calls work each time this member becomes the leader. The context of work ends when the member stops leading or
 // goes offline, and work must then return. If work returns nil, it is called again at the next leadership. It runs in
-// the caller's goroutine.
+// the caller's goroutine, and starts once this member has applied all acknowledged commands, so its weak queries see them.
 //
 // After a transfer, Close or Leave, the next leader starts work once the previous call has returned. It waits for up to the
 // shutdown limit of [mosaik.Network.Close], and so do Close and Leave, unless work calls them in its own goroutine. Commands
@@ -55,7 +55,8 @@ func (election) Restore(io.Reader) error               { return nil }
 // all voters.
 //
 // A member can be in several calls of Lead. It keeps the leadership while one of their functions works, even if another one fails or is
-// stuck. A function works while it runs and is not stuck. If it starts within 10 s of a failure on its member, it must first run for 10 s.
+// stuck. A function works while it runs and is not stuck. If it starts within 10 s of a failure on its member, it counts as
+// working only after it has run for 10 s.
 func (g *handle) Lead(ctx context.Context, work func(ctx context.Context, token uint64) error) error {
 	const op = "groups: lead"
 	if work == nil {
@@ -98,6 +99,9 @@ func (g *handle) leadOnce(ctx context.Context, call *host.LeadCall, start *host.
 
 	err := call.Run(ctx, cancel, func() error {
 		token, err := g.host.FencingToken(ctx, g.done)
+		if err == nil { // a new leader may not have applied the commands of its predecessors yet
+			err = g.awaitReadIndex(ctx, "groups: lead", nil)
+		}
 		if err != nil { // Lead retries, because the member stays the leader if a Leave in progress fails.
 			chans.WaitFor(host.Tick, ctx.Done())
 			cancel()

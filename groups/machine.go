@@ -21,8 +21,8 @@ type Machine[C, Q, R any] interface {
 	// the command. Apply may retain cmd, which was decoded for this call.
 	//
 	// Apply must be deterministic: the result and the new state may depend only on the state, ctx and cmd, and not on
-	// clocks, random numbers, I/O or map iteration order. If Apply panics, the group fails on this node; see
-	// [PanicError].
+	// clocks, random numbers, other services or map iteration order. It may read and write local files that hold the
+	// state, and must panic if that fails. If Apply panics, the group fails on this node; see [PanicError].
 	Apply(ctx ApplyContext, cmd C) R
 
 	// Query reads the state and must not modify it. Later calls of Apply must not modify the returned value. Query runs
@@ -37,6 +37,31 @@ type BatchApplier[C, R any] interface {
 	// first command. The commands have consecutive indices and the same time. Batch boundaries differ between members,
 	// so the effect must not depend on them. Both slices are reused after the call returns.
 	ApplyBatch(ctx ApplyContext, cmds []C, results []R)
+}
+
+// StateFlusher is an optional interface of a [Machine] that commits several commands together, such as in one transaction of
+// an embedded database. See docs/guide/database.md.
+type StateFlusher interface {
+	// FlushState ends a run of calls of Apply or ApplyBatch. The group calls it before any result, query or snapshot can see
+	// the commands of the run, and never concurrently with Apply or Query. It is not called after Restore.
+	//
+	// A run has the commands that are waiting, up to 512 or one larger call of [Group.ExecuteMany] or [Group.FeedMany]. No
+	// command waits for a run to fill. Runs differ between members, so the state must not depend on where they end.
+	//
+	// FlushState must panic if it fails. After a panic anywhere in a run, the group fails on this node without a further call
+	// of FlushState, and the calls of the run fail with [ErrOutcomeUnknown].
+	FlushState()
+}
+
+// StateCloser is an optional interface of a [Machine] that holds resources, such as files and locks. A group can have
+// several instances at a time, for example while it restores a snapshot. See docs/guide/database.md.
+type StateCloser interface {
+	// CloseState is called once for each instance that newMachine has returned, after its last method and query have
+	// returned and its last [View] was released. That includes instances that have never applied a command, and those whose
+	// Restore or Apply has failed. It can run concurrently with the methods of other instances. A panic is logged.
+	//
+	// Closing the last handle of a group waits for these calls, or fails with [ErrMachineBusy].
+	CloseState()
 }
 
 // Historian is an optional interface of a [Machine] that needs to know which history its state belongs to. An [Index]

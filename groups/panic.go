@@ -18,8 +18,8 @@ type PanicError struct {
 	Value any    // value passed to panic
 	Stack []byte // stack of the panicking goroutine, as returned by [runtime/debug.Stack]
 
-	// Index is the index of the command, or zero if the panic was not in Apply or ApplyBatch. Count is 1 for Apply. For
-	// ApplyBatch, Count is the size of the batch that starts at Index; any of its commands may be the cause.
+	// Index is the index of the command, or zero if the panic was not in Apply, ApplyBatch or FlushState. Count is 1 for
+	// Apply. Otherwise it is the size of the batch or run that starts at Index; any of its commands may be the cause.
 	Index Index
 	Count int
 
@@ -73,6 +73,9 @@ func (a *adapter[C, Q, R]) LocatePanic(failure error, items []core.Item) core.In
 		if again := panics.Isolate(func() { p.Command = a.panickedCommand(items) }); again != nil {
 			p.Stack = fmt.Appendf(p.Stack, "\ncannot decode the command for this report: %v\n", again)
 		}
+	}
+	if a.flusher != nil {
+		return items[0].First // no command of the run was flushed
 	}
 	return a.applying.first
 }

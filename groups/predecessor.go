@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -39,13 +40,14 @@ import (
 // group can then be deleted with [DeleteStored]. To roll back, give the earlier state machine a new Signature, and make
 // the current state machine its Predecessor.
 func Predecessor[M Machine[C, Q, R], C, Q, R any](newMachine func() M, opts ...Option) Source {
-	group := func(key Key, o options) (gid id.ID) {
+	group := func(key Key, o options, log *slog.Logger) (gid id.ID) {
 		for _, opt := range opts {
 			if opt != nil {
 				_ = opt(&o) // Join reports the error
 			}
 		}
 		if m := newMachine(); !isNil(m) {
+			defer closeState(m, log)
 			gid = o.groupID(key, m.Signature())
 		}
 		return gid

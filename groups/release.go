@@ -5,6 +5,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphistory"
 )
 
 // ReleaseState implements transfer.Releaser. An empty state machine, which no query sees, replaces the current one.
@@ -13,15 +14,29 @@ func (a *adapter[C, Q, R]) ReleaseState() {
 	if a.released != nil {
 		return
 	}
-	m, set := a.newMachine(), newPartSet(a.table)
-	useParts(m, set)
+	empty := a.prepare(a.newMachine(), newPartSet(a.table))
 	a.mu.lock()
 	defer a.mu.unlock()
 	index := a.index
-	a.parts.Load().Release()
-	a.released = make(chan struct{})
-	a.install(m, set)
+	a.discard()
+	a.blockQueries()
+	a.install(empty)
 	a.index = index
+}
+
+// AwaitRestore implements host.RestoreAwaiter.
+func (a *adapter[C, Q, R]) AwaitRestore() {
+	// Opening a collection and its local reads take no context, so they must not wait for as long as a restore can take.
+	if _, isCollection := any(a.machine).(grouphistory.Collection); !isCollection {
+		a.blockQueries()
+	}
+}
+
+// blockQueries makes queries wait until another state machine is installed. The caller must hold mu, unless the group has not started.
+func (a *adapter[C, Q, R]) blockQueries() {
+	if a.released == nil {
+		a.released = make(chan struct{})
+	}
 }
 
 // ReleasePreReset implements transfer.Releaser.
@@ -34,7 +49,7 @@ func (a *adapter[C, Q, R]) ReleasePreReset() {
 	defer a.mu.unlock()
 	replaced := a.preReset.CompareAndSwap(f, &preResetState[C, Q, R]{index: f.index, published: f.published})
 	if replaced {
-		f.parts.Release()
+		f.discard()
 	}
 }
 

@@ -32,12 +32,14 @@ type Snapshotter interface {
 	//
 	// If Snapshot returns an error or panics, the group continues without a snapshot, and retries every second while a
 	// member needs it. The [Status] of both members shows the error. A member that cannot get a snapshot from any other
-	// member is stuck; see [ErrStuck].
+	// member is stuck; see [ErrStuck]. Otherwise a leader retries with a backoff of up to 30 s. After three failures in a
+	// row, it transfers leadership to a voter whose snapshots work.
 	Snapshot() (View, error)
 
 	// Restore reads a snapshot that a [View] wrote. It is called on a new state machine, in a separate goroutine, while
 	// the data is still arriving. The state machine is used only if Restore returns nil. Data from other members has
 	// been verified against its hash. Restore must return when a read fails. Any data that it leaves unread is skipped.
+	// It may pause between reads for any time.
 	//
 	// If Restore returns an error or panics, it is retried on another new state machine, with a backoff of up to 30 s.
 	// The member is stuck until Restore succeeds; see [ErrStuck].
@@ -101,35 +103,37 @@ func (a *adapter[C, Q, R]) view(take func(Snapshotter) (View, error)) (transfer.
 	a.call.Set(host.CallSnapshot, core.Index(a.index))
 	defer a.call.Done()
 	view, err := take(a.machine.(Snapshotter))
-	if err != nil || view == nil || a.table == nil {
+	if err != nil || view == nil {
 		return view, err
+	}
+	view = a.life.keepOpen(view)
+	if a.table == nil {
+		return view, nil
 	}
 	return &transfer.PartView{View: view, Parts: a.parts.Load().Clone(), Index: core.Index(a.index)}, nil
 }
 
-// preparedState is a restored state machine that is not installed yet.
-type preparedState[C, Q, R any] struct {
-	machine Machine[C, Q, R]
-	parts   *parts.Set
-}
-
 // Prepare implements transfer.Snapshotter.
 func (a *adapter[C, Q, R]) Prepare(r io.Reader, set *parts.Set) (any, error) {
-	m := a.newMachine()
-	useParts(m, set)
-	if err := any(m).(Snapshotter).Restore(r); err != nil {
+	p, restored := a.prepare(a.newMachine(), set), false
+	defer func() {
+		if !restored { // Restore may also have panicked
+			p.Discard()
+		}
+	}()
+	if err := any(p.machine).(Snapshotter).Restore(r); err != nil {
 		return nil, err
 	}
-	return preparedState[C, Q, R]{m, set}, nil
+	restored = true
+	return p, nil
 }
 
 // Install implements transfer.Snapshotter.
 func (a *adapter[C, Q, R]) Install(prepared any, index core.Index) {
 	a.mu.lock()
 	defer a.mu.unlock()
-	p := prepared.(preparedState[C, Q, R])
-	a.parts.Load().Release()
-	a.install(p.machine, p.parts)
+	a.discard()
+	a.install(prepared.(preparedState[C, Q, R]))
 	a.setApplied(Index(index))
 	a.endRelease()
 }

@@ -29,10 +29,20 @@ type CommandClassifier[C any] interface {
 	AddsData(cmd C) bool
 }
 
+// classifier is an instance that implements CommandClassifier.
+type classifier[C any] struct {
+	CommandClassifier[C]
+	life *lifetime
+}
+
 // addsData classifies a command. It asks the current state machine, so that a replaced state machine can be freed.
 func (a *adapter[C, Q, R]) addsData(cmd C) bool {
 	c := a.classifier.Load()
-	return c == nil || (*c).AddsData(cmd)
+	if c == nil || !c.life.acquire() {
+		return true
+	}
+	defer c.life.release()
+	return c.AddsData(cmd)
 }
 
 // awaitSpace returns an error unless there is space for commands that add data.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"time"
 
@@ -12,7 +13,6 @@ import (
 	format "github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
-	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
@@ -28,7 +28,7 @@ type Source struct {
 	rollsBack   bool // see rollback.Reader
 
 	// Predecessor sets the following functions instead of open.
-	predecessorID   func(Key, options) id.ID
+	predecessorID   func(Key, options, *slog.Logger) id.ID
 	joinPredecessor func(*mosaik.Network, Key, id.ID, options) (predecessorGroup, error)
 }
 
@@ -80,8 +80,14 @@ func StartFrom(s Source) Option {
 
 // restorable is an adapter without its type parameters. Its state machine is a [Snapshotter].
 type restorable interface {
-	host.StateMachine
 	View() (transfer.View, error)
+
+	// replay applies a call to an adapter that no other goroutine uses. flushReplayed must follow the last call.
+	replay(item core.Item, term uint64)
+	flushReplayed()
+
+	// discard ends the adapter's use of its current state machine and parts. Views keep their own references.
+	discard()
 
 	// bind sets the ids that the state machine receives in its ApplyContext, and returns the state machine and its
 	// parts, which are nil unless it is a [PartKeeper].
@@ -126,7 +132,7 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 func readBackup(in *format.Reader, a restorable, own schema, rollsBack bool) (*transfer.InitialState, error) {
 	h := &in.Header
 	m, set := a.bind(h.Group, h.Network)
-	defer set.Release() // the view has its own references
+	defer a.discard()
 	if h.Parts > 0 && set == nil {
 		return nil, transfer.ErrNotPartKeeper
 	}
@@ -167,11 +173,12 @@ func readBackup(in *format.Reader, a restorable, own schema, rollsBack bool) (*t
 			}
 			continue
 		}
-		a.Apply([]core.Item{{First: call.First, Count: call.Count, Payload: call.Payload, Time: clock.FromTime(call.Time), Types: types}}, call.Term)
+		a.replay(core.Item{First: call.First, Count: call.Count, Payload: call.Payload, Time: clock.FromTime(call.Time), Types: types}, call.Term)
 		if call.Time.After(latest) {
 			latest = call.Time
 		}
 	}
+	a.flushReplayed()
 	if x, ok := m.(rollback.Handler); ok && rollsBack {
 		x.RolledBack(rollback.Backup{Taken: h.Taken, GroupTime: latest, KeepExpired: h.KeepExpired})
 	}

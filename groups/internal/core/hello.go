@@ -157,6 +157,9 @@ func (h *hellos) condition() wire.Condition {
 	if h.r.lag.cause != NotLagging {
 		c |= wire.Lagging
 	}
+	if h.r.snapshots.failing() {
+		c |= wire.SnapshotsFail
+	}
 	if h.cfg.Snapshots {
 		c |= wire.ComparesStates
 	}

@@ -58,7 +58,10 @@ func (ms *markers) wantedFor() time.Duration {
 // startAt records that the log starts after a snapshot at index.
 func (ms *markers) startAt(index uint64) { ms.latest = index }
 
-func (ms *markers) idle() bool { return !ms.wanted && ms.proposed == 0 }
+func (ms *markers) idle() bool {
+	awaitsRetry := ms.r.snapshots.backingOff() && ms.due()
+	return !ms.wanted && ms.proposed == 0 && !awaitsRetry
+}
 
 // onMemberAdded requests a marker in advance if a new member will need a snapshot, and none is suitable.
 func (ms *markers) onMemberAdded() {
@@ -102,7 +105,7 @@ func (ms *markers) proposeDue() {
 	if ms.wanted && ms.now-ms.wantedAt > snapshotRequestTTL {
 		ms.wanted = false
 	}
-	if !ms.wanted && !ms.due() {
+	if !ms.wanted && (!ms.due() || ms.r.snapshots.backingOff()) {
 		return
 	}
 	if busy || ms.proposed == ms.term {

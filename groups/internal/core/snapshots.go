@@ -124,11 +124,13 @@ func (sn *snapshot) replacesLog() bool {
 // restarts.
 type snapshots struct {
 	*env
-	persistent    bool        // snapshots survive restarts, so the newest agreed snapshot is always kept
-	all           []*snapshot // oldest first
-	lastID        uint64      // ID of the latest snapshot; IDs are never reused
-	loggedBytes   int64       // bytes of committed commands since this member started, joined, or installed a snapshot
-	bytesAtMarker int64       // loggedBytes at the latest marker, even if this member skipped it
+	persistent    bool          // snapshots survive restarts, so the newest agreed snapshot is always kept
+	failures      uint8         // consecutive snapshots that this member could not write; see snapshot_failures.go
+	failedAt      time.Duration // time of the latest of them
+	all           []*snapshot   // oldest first
+	lastID        uint64        // ID of the latest snapshot; IDs are never reused
+	loggedBytes   int64         // bytes of committed commands since this member started, joined, or installed a snapshot
+	bytesAtMarker int64         // loggedBytes at the latest marker, even if this member skipped it
 }
 
 // newID returns the ID for the next snapshot.
@@ -227,6 +229,7 @@ func (s *snapshots) onWritten(id uint64, root Root) {
 		sn.written = true
 		sn.invalid = sn.invalid || root == Root{}
 		sn.root, sn.lastUsed = root, s.now
+		s.countResult(root != Root{})
 		s.checkRoot(sn)
 		s.statusChanged()
 	}

@@ -24,7 +24,7 @@ type applyTask struct {
 
 // Limits of the applier.
 const (
-	maxApplyBatch      = 512       // commands applied while the state machine's lock is held
+	MaxApplyBatch      = 512       // commands applied while the state machine's lock is held
 	maxUnreportedBytes = 256 << 10 // bytes applied before the engine is woken for a progress report
 )
 
@@ -117,8 +117,8 @@ type applier struct {
 	history *wire.Ancestry // last value passed to SetHistory; nil before the first call
 	marks   []*mark        // marks that are not reached yet
 
-	batchSize int           // see Pacer.BatchSize; zero means maxApplyBatch
-	waited    time.Duration // time for which the latest batch has waited for queries
+	batchSize int           // see Pacer.BatchSize; zero means MaxApplyBatch
+	overhead  time.Duration // result of the latest call of Apply
 }
 
 // run executes tasks until the queue is empty. It returns true if the caller must become the loop to report progress to
@@ -137,6 +137,9 @@ func (a *applier) run() (again bool) {
 			return again
 		}
 		a.mu.Unlock()
+		if a.cfg.FlushesState {
+			next = joinRuns(next)
+		}
 		for i := range next {
 			if !a.execute(&next[i]) {
 				break
@@ -191,7 +194,7 @@ func (a *applier) execute(task *applyTask) bool {
 func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 	items := run.Items
 	for len(items) > 0 {
-		n, commands, bytes, limit := 0, 0, 0, maxApplyBatch
+		n, commands, bytes, limit := 0, 0, 0, MaxApplyBatch
 		for n < len(items) {
 			// A mark needs the state at exactly its index, so it ends the batch.
 			if n > 0 && (commands+items[n].Count > limit || a.marked(items[n].First)) {
@@ -199,7 +202,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 			}
 			// Only a call with a deadline shortens its batch. A bulk load that got its results earlier would keep the queue full.
 			if c := items[n].Call; c != nil && c.Host.(*Call).entry.Timeout > 0 {
-				limit = cmp.Or(a.batchSize, maxApplyBatch)
+				limit = cmp.Or(a.batchSize, MaxApplyBatch)
 			}
 			commands += items[n].Count
 			bytes += len(items[n].Payload)
@@ -231,7 +234,7 @@ func (a *applier) applyPart(part []core.Item, term uint64, commands, bytes int) 
 		start = time.Now()
 	}
 	before, failed := a.svc.now(), false
-	panics.Handle(func() { a.waited = a.machine.Apply(part, term) }, func(p *panics.Panic) {
+	panics.Handle(func() { a.overhead = a.machine.Apply(part, term) }, func(p *panics.Panic) {
 		failed = true
 		failure := a.cfg.PanicError(p.Value, p.Stack)
 		applied, count, user := a.locatePanic(failure, part)
@@ -291,7 +294,7 @@ func (a *applier) advanceWindowLocked(items []core.Item, commands int, now, took
 	w.now = now
 	w.applied(items, commands, took)
 	if !a.cfg.AppliesBatches {
-		a.batchSize = w.pacer.BatchSize((took-a.waited)/time.Duration(max(commands, 1)), maxApplyBatch)
+		a.batchSize = w.pacer.BatchSize((took-a.overhead)/time.Duration(max(commands, 1)), MaxApplyBatch)
 	}
 	a.admitQueuedLocked()
 }

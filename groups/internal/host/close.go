@@ -218,6 +218,9 @@ func (s *Service) releaseLog(ctx context.Context, m *membership, exited <-chan s
 		<-exited
 		g.snapshots.Wait() // for the snapshots that terminate has released
 		release()
+		if c, ok := g.machine.(Closer); ok { // last, because it waits for the views of backups in progress
+			c.Close()
+		}
 	})
 	if chans.Ready(exited) && chans.WaitGrace(ctx, storeGrace, released) {
 		s.removeMembership(m)

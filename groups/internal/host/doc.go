@@ -51,7 +51,7 @@
 //	overload.go                 calls with deadlines under overload
 //	loop.go, batching.go        the event loop
 //	roles.go                    the goroutines of the loop and of the applier
-//	applier.go                  the apply queue and the applier
+//	applier.go, runs.go         the apply queue and the applier; batches for a state machine that flushes
 //	statemachine.go             the state machine interface, its panics and its slow calls
 //	workers.go, timer.go        the worker pool, and the timer for the engine's deadlines
 //	calls.go, direct.go         calls, strong reads and the applied index

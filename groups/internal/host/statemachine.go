@@ -16,12 +16,12 @@ import (
 
 // StateMachine is the driver's view of the typed state machine. Apply is called by one goroutine at a time.
 type StateMachine interface {
-	// Apply applies the items in order. For an item with a Call, it sets the Call's Results or Rejected. It returns how long it has
-	// waited for queries.
-	Apply(items []core.Item, term uint64) (waited time.Duration)
+	// Apply applies the items in order. For an item with a Call, it sets the Call's Results or Rejected. It returns the time that
+	// does not depend on the number of commands: the wait for queries, and a flush.
+	Apply(items []core.Item, term uint64) (overhead time.Duration)
 
 	// LocatePanic returns the index of the command at which the last Apply of these items panicked, and records it in
-	// failure. If several commands were applied as a batch, it returns the index of the first of them. All earlier
+	// failure. If several commands were applied as a batch or await one flush, it returns the index of the first of them. All earlier
 	// commands were applied.
 	LocatePanic(failure error, items []core.Item) core.Index
 
@@ -35,6 +35,18 @@ type StateMachine interface {
 
 	// Publish makes the new state visible to weak reads. It does not block.
 	Publish()
+}
+
+// Closer is an optional interface of a [StateMachine] that holds resources.
+type Closer interface {
+	// Close releases them, and waits for that. It is called once, after the group has stopped and its goroutines have exited.
+	Close()
+}
+
+// RestoreAwaiter is an optional interface of a [StateMachine] that hides its initial state after a restart.
+type RestoreAwaiter interface {
+	// AwaitRestore is called before the group starts, if its first task is to restore a stored snapshot.
+	AwaitRestore()
 }
 
 // supervisor watches the application's state machine. It converts its panics into errors, detects its slow calls, and
@@ -96,6 +108,7 @@ const (
 	CallRestore                          // restoring a chunk of a fetched snapshot
 	CallRestoreSaved                     // restoring a snapshot from the local store
 	CallAwaitParts                       // waiting for parts to be stored before applying a command
+	CallFlush                            // flushing a run of commands
 )
 
 var callFormats = [...]string{
@@ -106,6 +119,7 @@ var callFormats = [...]string{
 	CallRestore:      "the state machine's Restore has been processing chunk %d of the state",
 	CallRestoreSaved: "the state machine's Restore has been reading the saved state as of command %d",
 	CallAwaitParts:   "writing parts of the state to the disk has blocked command %d",
+	CallFlush:        "the state machine's FlushState has been committing the commands from %d",
 }
 
 // CallTracker records the state machine call in progress. The caller of the state machine sets it, and the loop samples

@@ -24,7 +24,12 @@ type State struct {
 	Lagging    bool   // stays behind the other voters
 	Restarting bool   // is Closing, and has not been silent for longer than a restart takes
 	Rank       Rank
+
+	SnapshotsFail bool // has recently failed to write a snapshot
 }
+
+// staysLeader reports whether the member would keep the leadership by its own preference.
+func (s *State) staysLeader() bool { return s.Willing && !s.SnapshotsFail }
 
 // Rank orders members by their ability to run the program's function as the leader.
 type Rank uint8
@@ -205,7 +210,7 @@ func HasQuorumWithoutLeader(all []State) bool {
 
 // Successor returns the best target for a leadership transfer and whether it is willing to lead. Among the healthy
 // voters that are not departing, it prefers members that are not lagging, then the highest rank, then willing members, and then the
-// longest log. A lagging member counts as unwilling. The ID is zero if there is no such voter.
+// longest log. A member that is lagging or cannot write snapshots counts as unwilling. The ID is zero if there is no such voter.
 func Successor(all []State) (id uint64, willing bool) {
 	var pick State
 	for _, m := range all {
@@ -219,14 +224,14 @@ func Successor(all []State) (id uint64, willing bool) {
 			better = !m.Lagging
 		case m.Rank != pick.Rank:
 			better = m.Rank > pick.Rank
-		case m.Willing != pick.Willing:
-			better = m.Willing
+		case m.staysLeader() != pick.staysLeader():
+			better = m.staysLeader()
 		}
 		if better {
 			pick = m
 		}
 	}
-	return pick.ID, pick.Willing && !pick.Lagging
+	return pick.ID, pick.staysLeader() && !pick.Lagging
 }
 
 // countEligible counts the members that may vote and are not departing. It excludes learners that are away, because

@@ -88,6 +88,9 @@ func (s *Snapshots) Fetch(request core.Fetch) bool {
 		state, err := f.run()
 		f.cancel()
 		f.wg.Wait()
+		if err != nil {
+			f.discardState()
+		}
 		close(f.done)
 		if s.ctx.Err() != nil {
 			return
@@ -119,7 +122,15 @@ func (f *fetch) abort() {
 			f.store.Drop(f.name)
 		}
 		f.set.Release()
+		f.discardState()
 	})
+}
+
+// discardState discards the state machine that the fetch has restored, if there is one.
+func (f *fetch) discardState() {
+	if d, ok := f.state.(Discarder); ok {
+		d.Discard()
+	}
 }
 
 // Fetching reports whether a fetch is in progress or waits for Install.
@@ -220,6 +231,9 @@ func (f *fetch) run() ([]byte, error) {
 				feed, restored = f.restore()
 				feeding = true
 			}
+		}
+		if head != nil { // the fetch waits for Restore or for the store, so the sources are not at fault
+			plan.Resume(now())
 		}
 		plan.LimitWindow(f.limits.chunks.Share())
 		f.dispatch(plan)

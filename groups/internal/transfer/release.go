@@ -101,6 +101,7 @@ func (s *Snapshots) ReleasePreReset() {
 
 // openStaged opens a staged snapshot for Install, because the engine may drop the snapshot before the applier gets to it.
 func (f *fetch) openStaged() error {
+	f.discardState()
 	abandoned := f.set // Restore may have modified it
 	f.state, f.set = nil, f.partsIn(f.manifest)
 	abandoned.Release()

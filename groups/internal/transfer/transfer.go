@@ -59,6 +59,12 @@ type Snapshotter interface {
 	Install(prepared any, index core.Index)
 }
 
+// Discarder is an optional interface of the result of [Snapshotter.Prepare].
+type Discarder interface {
+	// Discard reports that the state machine will not be installed. It is idempotent, and does not block.
+	Discard()
+}
+
 // Driver is the interface through which [Snapshots] reaches its group. Its methods are safe for concurrent use. Only
 // Guard, Open and InitialState may block.
 type Driver interface {

@@ -1,0 +1,46 @@
+package groups
+
+import (
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/host"
+)
+
+// applyAndFlush applies items to a [StateFlusher] as one run, and returns the duration of FlushState. The caller must hold mu.
+func (a *adapter[C, Q, R]) applyAndFlush(items []core.Item, term uint64) time.Duration {
+	flushed := false
+	defer func() {
+		if !flushed { // a panic fails the group, and the waiting queries must not see the run before then
+			a.blockQueries()
+		}
+	}()
+	a.applyItems(items, term)
+	first, last := items[0].First, &items[len(items)-1]
+	a.applying = commandRange{first, int(last.First-first) + last.Count}
+	a.call.Set(host.CallFlush, first)
+	start := time.Now()
+	a.flusher.FlushState()
+	flushed = true
+	return time.Since(start)
+}
+
+// replay implements restorable.
+func (a *adapter[C, Q, R]) replay(item core.Item, term uint64) {
+	if a.table != nil {
+		a.table.Throttle()
+	}
+	if a.unflushed+item.Count > host.MaxApplyBatch {
+		a.flushReplayed()
+	}
+	a.applyItems([]core.Item{item}, term)
+	a.unflushed += item.Count
+}
+
+// flushReplayed implements restorable.
+func (a *adapter[C, Q, R]) flushReplayed() {
+	if a.flusher != nil && a.unflushed > 0 {
+		a.flusher.FlushState()
+	}
+	a.unflushed = 0
+}
