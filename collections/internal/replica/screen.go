@@ -67,7 +67,8 @@ func (s *Screen) Observe(c *Command) {
 		return
 	}
 	s.wrote = s.wrote || c.isWrite(s.Lock)
-	s.unaligned = s.unaligned || s.wrote || c.StartsWith(Configure)
+	// A dropped command is from an earlier leader of this merge, and the losing history has applied its original.
+	s.unaligned = s.unaligned || s.wrote || c.StartsWith(Configure) || c.isDropped()
 	for i := range c.Do {
 		op := c.Do[i].plain()
 		switch key, isSetting := op.setting(); {
@@ -190,7 +191,7 @@ func (s *Screen) changesDefinition(c *Command, op *operation) bool {
 	return s.isDefinition(op.key) && !s.created[op.key] && !slices.ContainsFunc(c.If, creates)
 }
 
-// editsByPosition reports whether an action changes elements of a list that it does not return to its caller.
+// editsByPosition reports whether an action overwrites, moves or truncates the elements of a list by their indices.
 func (a Action) editsByPosition() bool { return a == Replace || a == Swap || a == Truncate }
 
 // takesItem reports whether the operation hands its caller an item that the state selects.

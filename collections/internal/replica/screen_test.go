@@ -144,6 +144,7 @@ func TestScreenKeepsEditsOfEqualLists(t *testing.T) {
 		"an idle winner":     {winner: []Command{NewCommand(0, DeclareOp(RowType{}, 0))}, loser: []Command{push}},
 		"the winner's push":  {winner: []Command{push}, dropped: true},
 		"the loser's pop":    {loser: []Command{pop}, dropped: true},
+		"a dropped pop":      {winner: []Command{droppedCommand}, dropped: true},
 		"the loser's Tx":     {loser: []Command{tx}, dropped: true},
 		"a smaller capacity": {winner: []Command{NewCommand(0, ConfigureOp(false), SetCapacityOp(1))}, dropped: true},
 	} {

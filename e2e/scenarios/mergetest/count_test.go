@@ -32,7 +32,7 @@ func TestLoserRestarts(t *testing.T) {
 					victim = old[1]
 				}
 				l.heal()
-				for end := time.Now().Add(patience); victim.history() == history && time.Now().Before(end); {
+				for end := time.Now().Add(waitTimeout); victim.history() == history && time.Now().Before(end); {
 					time.Sleep(5 * time.Millisecond)
 				}
 				l.stop(stop, victim)

@@ -206,13 +206,13 @@ func (l *lab) leaderFirst(hosts []*host) []*host {
 	return slices.Concat(hosts[i:], hosts[:i])
 }
 
-// patience is the virtual time after which a wait fails.
-const patience = 2 * time.Minute
+// waitTimeout is the virtual time after which a wait fails.
+const waitTimeout = 2 * time.Minute
 
 func (l *lab) await(what string, cond func() bool) {
 	l.Helper()
 	for start := time.Now(); !cond(); time.Sleep(max(5*time.Millisecond, time.Since(start)/10)) {
-		if time.Since(start) > patience {
+		if time.Since(start) > waitTimeout {
 			l.Fatalf("timed out waiting for: %s", what)
 		}
 	}
@@ -296,7 +296,7 @@ func (l *lab) fail(hosts ...*host) {
 	}
 }
 
-// revive heals the network, and starts those of the hosts that are down.
+// revive heals the network, and starts the given hosts if they are down.
 func (l *lab) revive(hosts ...*host) {
 	l.net.Heal()
 	for _, h := range hosts {

@@ -175,7 +175,7 @@ func (r *randomRun) meet() {
 	faults := pick(r.rng, 0, 1, 1, 2)
 	var ordering atomic.Bool
 	for start := time.Now(); !united(r.hosts); time.Sleep(max(r.delay, time.Since(start)/100)) {
-		if time.Since(start) > patience {
+		if time.Since(start) > waitTimeout {
 			r.Fatal("the histories have not merged")
 		}
 		if !r.ordered && all(r.hosts, inConflict) {
@@ -208,7 +208,7 @@ func (r *randomRun) merging() bool {
 	})
 }
 
-// interrupt restarts hosts of one side. If the side would lose its data or its quorum for good, it breaks connections instead.
+// interrupt restarts hosts of one side. If the side would permanently lose its data or its quorum, it breaks connections instead.
 func (r *randomRun) interrupt() {
 	r.interrupted = true
 	s := &r.sides[r.rng.IntN(2)]

@@ -16,7 +16,7 @@ func TestReplayUndoesNewWrites(t *testing.T) {
 	old, added := series(put, "old", n), series(put, "new", n)
 	for i, c := range []struct {
 		kind        kind
-		lost, since []write // the writes of the lost hosts, and those of the survivor
+		lost, since []write // the lost hosts' writes, and the survivor's writes
 	}{
 		{kindQueue, series(complete, "", n), slices.Concat(series(complete, "", n), added)},
 		{kindQueue, series(pop, "", n), slices.Concat(series(pop, "", n), added)},
@@ -78,7 +78,7 @@ func TestPopsOfSeparateStarts(t *testing.T) {
 				l.awaitReplicated(l.hosts...)
 				for _, it := range remaining {
 					if got := l.hosts[0].state(); !got.has(it.key) {
-						l.Errorf("nobody has received %s, and the state is %v", it.key, got)
+						l.Errorf("no caller has received %s, and the state is %v", it.key, got)
 					}
 				}
 			})

@@ -398,5 +398,5 @@ func ConflictAdvice(own *wire.Ancestry, conflicts ...Conflict) string {
 	}
 	return fmt.Sprintf("a merge would discard the writes that only history %[1]x has, because its log is compacted; "+
 		`to keep %[2]x, merge them with "mosaik merge" or Group.Merge; to keep %[1]x, stop the hosts of %[2]x and move their data directories away, `+
-		"with the writes that only they have; to keep both, give each its own network name", loser[:5], winner[:5])
+		"which discards the writes that only they have; to keep both, give each its own network name", loser[:5], winner[:5])
 }

@@ -309,7 +309,11 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 		h.r.uptime.learn(from, m)
 		h.clock.ObservePeer(h.clocks.Monotonic, m.Time, 0)
 	case !h.hasEnded(m.HistoryID) && h.r.conflicts.isDeleted(m): // a merge would bring back deleted data, so end that history instead
-		h.r.recordEnded(wire.Gone{From: m.HistoryID, Into: h.historyID, Surfaced: true, Dropped: wire.Drops{Bound: wire.Exact}})
+		gone := wire.Gone{From: m.HistoryID, Into: h.historyID, Surfaced: true}
+		if h.isDeleted(m.HistoryID) { // a fork may have writes that the deletion did not mean, so its members report and save them
+			gone.Dropped.Bound = wire.Exact
+		}
+		h.r.recordEnded(gone)
 		h.announce()
 	default:
 		h.r.merger.onRivalSeen()

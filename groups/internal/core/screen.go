@@ -39,8 +39,9 @@ func (mg *merger) newReplayScreen(h *wire.Hello) *replayScreen {
 	if seeded || own.Base.Last > common {
 		screen.Unalign()
 	}
-	// A fork has not written the entries that it has inherited, even those that it did not know to be committed.
-	return &replayScreen{Screen: screen, observed: max(common, own.Base.Last), replayed: make(map[uint64]wire.CallRange)}
+	// A fork has not written the entries that it has inherited, even those that it did not know to be committed. Every log counts
+	// as compacted up to firstIndex, which holds no command.
+	return &replayScreen{Screen: screen, observed: max(common, own.Base.Last, firstIndex), replayed: make(map[uint64]wire.CallRange)}
 }
 
 // catchUp observes the winner's calls that the leader has appended or queued since the last call.

@@ -29,7 +29,7 @@ type State struct {
 }
 
 // staysLeader reports whether the member would keep the leadership by its own preference.
-func (s *State) staysLeader() bool { return s.Willing && !s.SnapshotsFail }
+func (m *State) staysLeader() bool { return m.Willing && !m.SnapshotsFail }
 
 // Rank orders members by their ability to run the program's function as the leader.
 type Rank uint8

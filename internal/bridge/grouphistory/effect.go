@@ -49,7 +49,7 @@ type Collection interface {
 	// Restorable reports whether "mosaik restore --as" can show a backup of the state.
 	Restorable() bool
 
-	// Transient reports whether the state consists of leases, which a merge ends anyway. Such a state is worth neither a copy nor a
-	// conflict, during which both histories would keep granting leases.
+	// Transient reports whether the state consists of leases, which expire soon anyway. Such a state is not worth a copy. Its
+	// compacted log causes no conflict, during which both histories would keep granting leases.
 	Transient() bool
 }

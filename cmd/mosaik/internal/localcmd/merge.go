@@ -27,7 +27,8 @@ the log and in "mosaik groups". Run it as the user of the service, on a host wit
 Histories that are on disk and were bootstrapped separately usually belong to different
 installations, so they merge only on request. By default the commands of the losing history are
 applied after the winner's commands. If the loser's log is compacted, its state is discarded.
-On disk, such a merge also needs a request, and the loser's members save a copy first.
+On disk, such a merge by default needs a request too, and the loser's members save a copy first,
+except for locks.
 A merge cannot be undone: run "mosaik backup" in both installations first.
 
 Without --yes the command only prints what it would merge.`,
