@@ -102,7 +102,8 @@ func (l *lock) Acquire(ctx context.Context, key replica.Text, wait bool) (Lease,
 		w.admit(ctx)
 		defer w.leaveBacklog(context.Canceled)
 		if w.wouldAbandonTurn() {
-			// The call keeps its place at the gate, or the next one would start at once. Callers that loop must not spin either.
+			// The call keeps its pass until its deadline. Otherwise the gate would admit the next call at once, and callers that loop
+			// would spin.
 			<-ctx.Done()
 			return nil, l.waitError(context.Cause(ctx))
 		}

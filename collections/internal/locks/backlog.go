@@ -53,9 +53,9 @@ func (w *waiter) admit(ctx context.Context) {
 // the earlier command, one to wait for the group's batch in progress, and its own.
 const roundTripsAfterTimeout = 3
 
-// shortOfTime reports whether the call has a deadline that leaves no room for such a delay.
+// shortOfTime reports whether a client's call has less than roundTripsAfterTimeout round trips left. A member needs no fence.
 func (w *waiter) shortOfTime() bool {
-	return !w.end.IsZero() && w.timeout < roundTripsAfterTimeout*w.lock.Backend.Delay().RoundTrip
+	return !w.lock.IsReplica && !w.end.IsZero() && w.timeout < roundTripsAfterTimeout*w.lock.Backend.Delay().RoundTrip
 }
 
 // wouldAbandonTurn reports whether an admitted call has too little time for an attempt, because the handle is still removing an
