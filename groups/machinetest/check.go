@@ -53,6 +53,7 @@ func WithInterval(d time.Duration) Option {
 //   - a snapshot that omits state, is not canonical, or changes when later commands are applied;
 //   - a Query or Snapshot that modifies the state, and a result that later calls modify;
 //   - an ApplyBatch that differs from Apply;
+//   - a state or result that depends on how many commands one call of FlushState covers;
 //   - a panic, and an error from Snapshot or Restore.
 //
 // The error names the first command that shows the mistake, counting from 1, both values and the likely cause. Its text
@@ -64,6 +65,14 @@ func WithInterval(d time.Duration) Option {
 // Check can miss a mistake that shows in only a few states.
 //
 // Check calls the state machine only from the calling goroutine, so it does not detect data races.
+//
+// # Flushing and closing
+//
+// For a [groups.StateFlusher], Check calls FlushState after each run of commands, before it reads their results, runs a
+// query or takes a snapshot. It varies the runs from one command to all commands, which then have different times.
+//
+// For a [groups.StateCloser], Check calls CloseState once for each instance, after it has released the instance's views.
+// At most three instances are open at a time. All are closed when Check returns, even if it fails.
 //
 // # The wall clock
 //

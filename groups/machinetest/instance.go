@@ -20,13 +20,14 @@ type instance struct {
 	plan
 
 	machine  any
-	parts    *groups.Parts // nil unless the state machine is a PartKeeper
-	index    int           // index of the latest command
-	views    []groups.View // not released yet
+	parts    *groups.Parts      // nil unless the state machine is a PartKeeper
+	closer   groups.StateCloser // nil unless the state machine is a StateCloser that is still open
+	index    int                // index of the latest command
+	views    []groups.View      // not released yet
 	retained []retained
 
 	call string // the latest method that was called
-	note string // the latest restore or batch, for the report
+	note string // the latest restore, batch or run, for the report
 }
 
 // retained is an output that can be read again.
@@ -69,10 +70,14 @@ func must(err error) {
 
 // create replaces the state machine with a new one, which it prepares as a group does. from may be nil.
 func (in *instance) create(from *snapshot) {
+	in.close()
 	in.call = "newMachine"
 	in.machine = in.newMachine()
 	if v := reflect.ValueOf(in.machine); !v.IsValid() || (v.Kind() == reflect.Pointer && v.IsNil()) {
 		must(errors.New("the state machine is nil"))
+	}
+	if closer, ok := in.machine.(groups.StateCloser); ok {
+		in.closer, in.open[in] = closer, true
 	}
 	must(checkSnapshotMethods(in.machine))
 	if keeper, ok := in.machine.(groups.PartKeeper); ok {
@@ -198,11 +203,24 @@ func (in *instance) write(view groups.View) string {
 }
 
 func (in *instance) release() {
-	views := in.views
-	in.call, in.views = "View.Release", nil
-	for _, view := range views {
+	in.call = "View.Release"
+	for len(in.views) > 0 {
+		view := in.views[0]
+		in.views = in.views[1:]
 		view.Release()
 	}
+}
+
+// close releases the views of an open StateCloser, and closes it. If a Release panics, the next call continues.
+func (in *instance) close() {
+	closer := in.closer
+	if closer == nil {
+		return
+	}
+	in.release()
+	delete(in.open, in)
+	in.call, in.closer = "CloseState", nil
+	closer.CloseState()
 }
 
 func (in *instance) partContents() map[uint64][]byte {

@@ -18,6 +18,7 @@ const (
 	causeSnapshotWrites   = "Snapshot modifies the state; the instances differ only in their snapshots"
 	causeRestore          = "the snapshot omits state, such as an unexported field, or Restore does not rebuild the state exactly"
 	causeBatch            = "ApplyBatch differs from Apply, or retains the slices that it is passed"
+	causeFlush            = "the state depends on when FlushState is called, which differs between members; Apply must see unflushed commands"
 	causeResultModified   = "the result shares memory with the state; return a copy"
 )
 

@@ -14,13 +14,14 @@ type plan struct {
 	want trace // the expected outputs, to which the run adds missing ones; nil selects the reference
 
 	sampled bool // compare the state only at the end, and at every stride-th index
-	offset  int  // shifts those indices
+	offset  int  // shifts those indices, and the ends of the runs of commands
 
 	queriesFrom, snapshotsFrom int // first index at which Query and Snapshot are called
 	extraQueries               int // number of times that the queries are repeated
 
-	batchSize int  // number of consecutive commands with the same time; zero means 1
-	useBatch  bool // pass those commands to ApplyBatch
+	batchSize  int  // number of consecutive commands with the same time; zero means 1
+	useBatch   bool // pass those commands to ApplyBatch
+	flushEvery int  // number of commands between two calls of FlushState; zero means one command or batch
 
 	retain  bool                 // keep results and views, and check that they do not change
 	restore func(index int) bool // whether to continue on a restored instance; may be nil
@@ -53,7 +54,8 @@ type trace map[output]string
 
 var groupID, networkID = id.Of("machinetest group"), id.Of("machinetest network")
 
-// run applies the commands up to the index last to a new instance, and returns the first failure or nil.
+// run applies the commands up to the index last to a new instance, and returns the first failure or nil. After a failure, the
+// instance stays open, so that the caller can look for the cause.
 func (c *checker) run(p plan, last int) *failure {
 	if p.want == nil {
 		p.want = c.reference
@@ -69,11 +71,35 @@ func (c *checker) run(p plan, last int) *failure {
 		}
 		in.checkpoint()
 	})
-	return cmp.Or(f, in.try(in.release))
+	if f := cmp.Or(f, in.try(in.release)); f != nil {
+		return f
+	}
+	return in.try(in.close)
 }
 
-// advance applies the next command, or the next batch up to the index last.
+// advance applies the next run of commands up to the index last, flushes it, and compares its results.
 func (in *instance) advance(last int) {
+	first := in.index + 1
+	results := in.applyNext(last)
+	if in.flushEvery > 0 {
+		end := min(last, first+in.flushEvery-1-(first-1+in.offset)%in.flushEvery)
+		for in.index < end {
+			in.note = fmt.Sprintf("had no call of FlushState between commands %d and %d", first, end)
+			results = append(results, in.applyNext(last)...)
+		}
+	}
+	if flusher, ok := in.machine.(groups.StateFlusher); ok {
+		in.call = "FlushState"
+		flusher.FlushState()
+	}
+	for i, result := range results {
+		in.index = first + i
+		in.compareResult(applyOutput, 0, result)
+	}
+}
+
+// applyNext applies the next command, or the next batch up to the index last, and returns the results.
+func (in *instance) applyNext(last int) []any {
 	size := max(in.batchSize, 1)
 	elapsed := time.Duration(in.index/size*size+1) * in.interval
 	in.index++
@@ -83,15 +109,16 @@ func (in *instance) advance(last int) {
 	}
 	if !in.useBatch {
 		in.call = "Apply"
-		in.compareResult(applyOutput, 0, in.apply(in.machine, ctx))
-		return
+		return []any{in.apply(in.machine, ctx)}
 	}
 	first, count := in.index, min(size, last-in.index+1)
-	in.call, in.note = "ApplyBatch", fmt.Sprintf("applied commands %d to %d as one batch", first, first+count-1)
-	for i, result := range in.applyBatch(in.machine, ctx, count) {
-		in.index = first + i
-		in.compareResult(applyOutput, 0, result)
+	in.call = "ApplyBatch"
+	if in.flushEvery == 0 {
+		in.note = fmt.Sprintf("applied commands %d to %d as one batch", first, first+count-1)
 	}
+	results := in.applyBatch(in.machine, ctx, count)
+	in.index += count - 1
+	return results
 }
 
 // checkpoint performs what the plan requires between two commands.

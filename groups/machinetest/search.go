@@ -35,18 +35,23 @@ type checker struct {
 	start              time.Time // group time before the first command
 	stride             int       // distance between the indices at which a sampled run compares the state
 	reference          trace
-	snapshots, batches bool // whether the state machine is a Snapshotter, and a BatchApplier
+	snapshots, batches bool               // whether the state machine is a Snapshotter, and a BatchApplier
+	flushes            bool               // whether it is a StateFlusher
+	open               map[*instance]bool // the instances that still need a call of CloseState
 }
 
 // search returns the first failure, or nil. Each test relies on the tests before it to have excluded their causes.
 func (c *checker) search() *failure {
-	c.start, c.reference = startTime(), trace{}
+	c.start, c.reference, c.open = startTime(), trace{}, map[*instance]bool{}
+	defer c.closeFailed(nil)
 	c.stride = 1 + int((int64(len(c.commands))*int64(len(c.commands))-1)/(maxExhaustive*maxExhaustive))
 	if f := c.recordReference(); f != nil {
 		return f
 	}
 	var sampled *failure
-	for _, test := range []func() *failure{c.testRepeats, c.testClock, c.testReads, c.testRetained, c.testRestore, c.testBatches} {
+	for _, test := range []func() *failure{
+		c.testRepeats, c.testClock, c.testReads, c.testRetained, c.testRestore, c.testFlushes, c.testBatches, c.testBatchFlushes,
+	} {
 		f := test()
 		if f != nil && c.stride > 1 && f.cause != causeClock { // the clock cannot be set back for another attempt
 			// The mistake may show at a skipped index, or be caused by skipped queries. Continue without sampling.
@@ -69,8 +74,19 @@ func (c *checker) earliest(cause string, plans ...plan) (first *failure) {
 			f.cause = cmp.Or(f.cause, cause)
 			first, last = f, f.index
 		}
+		c.closeFailed(first)
 	}
 	return first
+}
+
+// closeFailed closes the instances that failures have left open, except for the instance of keep, which may be nil. It
+// ignores further failures, because only the first one is reported.
+func (c *checker) closeFailed(keep *failure) {
+	for in := range c.open {
+		for c.open[in] && (keep == nil || in != keep.instance) {
+			in.try(in.close)
+		}
+	}
 }
 
 // repeated returns copies of p. All but the first are sampled, at different indices.
@@ -90,6 +106,7 @@ func (c *checker) recordReference() *failure {
 	if f := idle.try(func() {
 		idle.create(nil)
 		_, c.snapshots = idle.machine.(groups.Snapshotter)
+		_, c.flushes = idle.machine.(groups.StateFlusher)
 		c.batches = c.canBatch(idle.machine)
 		idle.state() // if a query writes, the first results may be different
 		initial = idle.state()
@@ -111,7 +128,7 @@ func (c *checker) recordReference() *failure {
 			shared = nil
 		}
 	}}, len(c.commands))
-	return cmp.Or(shared, f)
+	return cmp.Or(shared, f, idle.try(idle.close))
 }
 
 // testRepeats repeats the reference run.
@@ -168,6 +185,32 @@ func (c *checker) testRestore() *failure {
 		plans = append(plans, plan{sampled: true, restore: func(index int) bool { return index == at }})
 	}
 	return c.earliest(causeRestore, append(plans, repeated(plan{restore: func(int) bool { return true }})...)...)
+}
+
+// testFlushes varies the number of calls of Apply between two calls of FlushState.
+func (c *checker) testFlushes() *failure {
+	if !c.flushes {
+		return nil
+	}
+	return c.earliest(causeFlush, c.varyFlushes(plan{})...)
+}
+
+// testBatchFlushes does the same for ApplyBatch.
+func (c *checker) testBatchFlushes() *failure {
+	if !c.flushes || !c.batches {
+		return nil
+	}
+	return c.earliest(causeFlush, c.varyFlushes(plan{useBatch: true})...)
+}
+
+// varyFlushes returns copies of p that call FlushState at different indices.
+func (c *checker) varyFlushes(p plan) []plan {
+	sizes := []int{2, 3, len(c.commands)}
+	plans := repeated(p)
+	for i := range plans {
+		plans[i].flushEvery, plans[i].offset, plans[i].sampled = sizes[i%len(sizes)], i/len(sizes), i >= len(sizes)
+	}
+	return plans
 }
 
 // testBatches compares ApplyBatch with Apply. The commands of a batch have the same time, so each batch size needs its
