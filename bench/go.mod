@@ -14,6 +14,7 @@ require (
 	github.com/nats-io/nats.go v1.55.0 // the NATS client
 	github.com/riverqueue/river v0.51.2 // jobs: a compared system, on PostgreSQL
 	github.com/riverqueue/river/riverdriver/riverpgxv5 v0.51.2 // jobs: River's driver for pgx, which supports LISTEN/NOTIFY
+	go.etcd.io/bbolt v1.5.0 // groups: the state machine of the database rows
 	go.etcd.io/etcd/client/pkg/v3 v3.7.4 // groups: the TLS settings of etcd
 	go.etcd.io/etcd/client/v3 v3.7.4 // groups: the etcd client
 	go.etcd.io/etcd/server/v3 v3.7.4 // groups: a compared system, embedded
@@ -156,7 +157,6 @@ require (
 	github.com/x448/float16 v0.8.4 // indirect
 	github.com/xiang90/probing v0.0.0-20221125231312-a49e3df8f510 // indirect
 	github.com/zeebo/blake3 v0.3.0 // indirect
-	go.etcd.io/bbolt v1.5.0 // indirect
 	go.etcd.io/etcd/api/v3 v3.7.4 // indirect
 	go.etcd.io/etcd/pkg/v3 v3.7.4 // indirect
 	go.etcd.io/raft/v3 v3.7.0 // indirect

@@ -10,6 +10,8 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -24,8 +26,8 @@ type cluster struct {
 }
 
 // startCluster starts the members, and waits until each of them accepts commands or knows a leader. Their logs are in
-// dir, or in memory if dir is empty. keys and earlyCommit are as in memberConfig.
-func startCluster(binary, system, dir string, keys, earlyCommit bool) (_ *cluster, err error) {
+// dir, or in memory if dir is empty.
+func startCluster(binary, system, dir string, f features) (_ *cluster, err error) {
 	configs, err := newConfigs(dir, dir != "")
 	if err != nil {
 		return nil, err
@@ -37,7 +39,7 @@ func startCluster(binary, system, dir string, keys, earlyCommit bool) (_ *cluste
 		}
 	}()
 	for _, config := range configs {
-		config.Keys, config.EarlyCommit = keys, earlyCommit
+		config.features = f
 		spec, _ := json.Marshal(config) // strings and numbers cannot fail
 		m, err := startChild(binary, "member", system, string(spec))
 		if err != nil {
@@ -139,7 +141,7 @@ func runMember(system, spec string) error {
 		return err
 	}
 	rows := make(map[string]scenario)
-	for _, r := range append(throughputScenarios(p.Durable, p.EarlyCommit), warmUp) {
+	for _, r := range slices.Concat(throughputScenarios(p.Durable, p.EarlyCommit), databaseScenarios, []scenario{warmUp}) {
 		rows[r.name] = r
 	}
 	in := bufio.NewScanner(os.Stdin)
@@ -160,6 +162,17 @@ func runMember(system, spec string) error {
 			fmt.Println(runLoad(m, rows[name], d))
 		case "write":
 			fmt.Println(awaitWrite(m))
+		case "fill-log":
+			fmt.Println(fillLog(m))
+		case "acknowledged":
+			fmt.Println(acknowledged.count.Swap(0), acknowledged.sum.Swap(0))
+		case "stored":
+			count, _ := strconv.ParseUint(argument, 10, 64) // formatted by the parent
+			stored, lastCommit, err := awaitStored(count)
+			if err != nil {
+				return err
+			}
+			fmt.Println(stored.count, stored.sum, lastCommit.UnixNano())
 		}
 	}
 	os.RemoveAll(p.Certs) // the parent has died

@@ -73,15 +73,19 @@ func startHashicorp(p memberConfig, transport *raft.NetworkTransport) (member, e
 			return nil, err
 		}
 	}
+	fsm := raft.FSM(&m.count)
+	if p.Database {
+		fsm = hashicorpDatabase(p.Dir, config)
+	}
 	var err error
-	if m.raft, err = raft.NewRaft(config, &m.count, logs, stable, snapshots, transport); err != nil {
+	if m.raft, err = raft.NewRaft(config, fsm, logs, stable, snapshots, transport); err != nil {
 		return nil, err
 	}
 	var all raft.Configuration
 	for _, a := range p.Addrs {
 		all.Servers = append(all.Servers, raft.Server{ID: raft.ServerID(a), Address: raft.ServerAddress(a)})
 	}
-	if err := m.raft.BootstrapCluster(all).Error(); err != nil {
+	if err := m.raft.BootstrapCluster(all).Error(); err != nil && !errors.Is(err, raft.ErrCantBootstrap) { // as after a restart
 		return nil, err
 	}
 	for { // wait for a leader
@@ -101,6 +105,10 @@ type boltStore interface {
 // hashicorpStore opens the durable store. It is nil in the programs that [build] creates, which do not link the store.
 var hashicorpStore func(path string) (boltStore, error)
 
+// hashicorpDatabase creates the state machine of the database scenarios, and adjusts config for it. It is nil in the same
+// programs.
+var hashicorpDatabase func(dir string, config *raft.Config) raft.FSM
+
 type hashicorpMember struct {
 	keyless
 	raft  *raft.Raft
@@ -108,8 +116,10 @@ type hashicorpMember struct {
 	count hashicorpCount
 }
 
-func (m *hashicorpMember) execute(context.Context) error {
-	return mapNotLeader(m.raft.Apply(payload, 5*time.Second).Error())
+func (m *hashicorpMember) execute(ctx context.Context) error { return m.submit(ctx, payload) }
+
+func (m *hashicorpMember) submit(_ context.Context, cmd []byte) error {
+	return mapNotLeader(m.raft.Apply(cmd, 5*time.Second).Error())
 }
 
 func (m *hashicorpMember) read(context.Context) error {

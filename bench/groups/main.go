@@ -12,6 +12,9 @@
 //
 // In the "early commit" rows, mosaik uses groups.WithEarlyCommit, and the other systems are unchanged.
 //
+// In the "database" rows, mosaik and hashicorp/raft run the same bbolt database as their state machine. After each
+// measurement, every member's database must hold exactly the acknowledged commands.
+//
 // To compare with an earlier release, copy this directory into a checkout of that release, build it there with -tags baseline,
 // and pass the program to -baseline. It takes part in the throughput scenarios, always without early commit.
 package main
@@ -41,7 +44,7 @@ type measurement struct {
 	cpu      time.Duration // CPU time of all members per call
 	switches float64       // context switches of all members per call
 	syncs    float64       // disk flushes per command
-	took     time.Duration // failover time
+	took     time.Duration // failover or replay time
 	memory   float64       // resident memory in MiB
 }
 
@@ -65,7 +68,9 @@ func (s suite) run(ctx context.Context, names []string) table {
 	for i, system := range names {
 		r, err := s.start(system)
 		if err != nil {
-			log.Printf("%s: %v", system, err)
+			if !errors.Is(err, errUnsupported) {
+				log.Printf("%s: %v", system, err)
+			}
 			continue
 		}
 		defer r.close()
@@ -124,7 +129,7 @@ func main() {
 	short := flag.Bool("short", false, "run two rounds without the failover and memory scenarios")
 	chosen := flag.String("systems", "hashicorp,hashicorptls,dragonboat,etcd,nats,floor", "comma-separated systems to compare with; may be empty")
 	rows := flag.String("rows", ".", "regular expression that selects rows by name")
-	rounds := flag.Int("rounds", 10, "number of rounds of the throughput scenarios")
+	rounds := flag.Int("rounds", 10, "number of rounds of the throughput and replay scenarios")
 	failovers := flag.Int("failovers", 1, "number of rounds of the failover and memory scenarios")
 	duration := flag.Duration("time", 200*time.Millisecond, "duration of each measurement")
 	disk := flag.String("dir", os.TempDir(), "directory for the logs of the rows on disk")
@@ -159,7 +164,10 @@ func main() {
 			suites = append(suites, suite{throughputScenarios(dir != "", earlyCommit), *rounds, clusterStarter(dir, *baseline, earlyCommit, *duration)})
 		}
 	}
-	suites = append(suites, suite{slices.Clone(processScenarios), *failovers, build})
+	suites = append(suites,
+		suite{slices.Clone(databaseScenarios), *rounds, databaseStarter(*disk, *duration, (*databaseRunner).warmUp)},
+		suite{[]scenario{replayScenario}, *rounds, databaseStarter(*disk, *duration, (*databaseRunner).fillLog)},
+		suite{slices.Clone(processScenarios), *failovers, build})
 	if all := rowNames(suites); !slices.ContainsFunc(all, wanted.MatchString) {
 		log.Fatalf("-rows %q matches none of these rows:\n%s", *rows, strings.Join(all, "\n"))
 	}

@@ -38,13 +38,19 @@ var errUnsupported = errors.New("not supported")
 
 // memberConfig describes the addresses and files of one member.
 type memberConfig struct {
-	Index       int       // this member's index in Addrs
-	Addrs       [3]string // host:port of all members
-	Dir         string    // this member's data directory; on a RAM disk unless Durable is set
-	Durable     bool
-	Keys        bool   // whether puts and gets are measured too
-	EarlyCommit bool   // mosaik uses groups.WithEarlyCommit; the other systems ignore it
-	Certs       string // directory that holds ca.pem, cert.pem and key.pem
+	Index   int       // this member's index in Addrs
+	Addrs   [3]string // host:port of all members
+	Dir     string    // this member's data directory; on a RAM disk unless Durable is set
+	Durable bool
+	Certs   string // directory that holds ca.pem, cert.pem and key.pem
+	features
+}
+
+// features are the settings in which the clusters of the suites differ.
+type features struct {
+	Keys        bool // whether puts and gets are measured too
+	EarlyCommit bool // mosaik uses groups.WithEarlyCommit; the other systems ignore it
+	Database    bool // the state machine is a database instead of a counter; only for databaseSystems
 }
 
 // systems maps the name of each system to the function that starts a member. Each system's file registers its entry.

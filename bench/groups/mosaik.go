@@ -27,7 +27,7 @@ func startMosaik(ctx context.Context, p memberConfig) (member, error) {
 		if err != nil {
 			return nil, err
 		}
-		opts = append(opts, storage)
+		opts = append(opts, storage, mosaik.WithKeyFile(p.Dir+".key"))
 	}
 	var err error
 	if m.net, err = mosaik.New(ctx, "bench groups", opts...); err != nil {
@@ -37,7 +37,11 @@ func startMosaik(ctx context.Context, p memberConfig) (member, error) {
 	if p.EarlyCommit {
 		groupOpts = append(groupOpts, mosaikEarlyCommit...)
 	}
-	m.group, err = groups.Join(m.net, groups.KeyFrom("bench groups"), func() *count { return new(count) }, groupOpts...)
+	if key := groups.KeyFrom("bench groups"); p.Database {
+		m.group, err = mosaikDatabase(m.net, key, p.Dir, groupOpts...)
+	} else {
+		m.group, err = groups.Join(m.net, key, func() *count { return new(count) }, groupOpts...)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -52,24 +56,29 @@ func startMosaik(ctx context.Context, p memberConfig) (member, error) {
 	return m, ctx.Err()
 }
 
-// These functions open the durable store and the map. They are nil in the programs that [build] creates, which link
-// neither.
+// These functions open the durable store, the map and the group with a database. They are nil in the programs that
+// [build] creates, which link none of them.
 var (
-	mosaikStore func(dir string) (mosaik.Option, error)
-	mosaikKeys  func(context.Context, *mosaik.Network) (keyValueStore, error)
+	mosaikStore    func(dir string) (mosaik.Option, error)
+	mosaikKeys     func(context.Context, *mosaik.Network) (keyValueStore, error)
+	mosaikDatabase func(net *mosaik.Network, key groups.Key, dir string, opts ...groups.Option) (*mosaikGroup, error)
 )
 
 // mosaikEarlyCommit is empty in a baseline, whose release may lack the option.
 var mosaikEarlyCommit []groups.Option
 
+type mosaikGroup = groups.Group[[64]byte, struct{}, uint64]
+
 type mosaikMember struct {
 	keyValueStore
 	net   *mosaik.Network
-	group *groups.Group[[64]byte, struct{}, uint64]
+	group *mosaikGroup
 }
 
-func (m *mosaikMember) execute(ctx context.Context) error {
-	_, err := m.group.Execute(ctx, [64]byte{})
+func (m *mosaikMember) execute(ctx context.Context) error { return m.submit(ctx, payload) }
+
+func (m *mosaikMember) submit(ctx context.Context, cmd []byte) error {
+	_, err := m.group.Execute(ctx, [64]byte(cmd))
 	return err
 }
 

@@ -55,7 +55,7 @@ func (p memberProgram) measure(r scenario) (f measurement, err error) {
 	if p.system == floorSystem {
 		return f, errUnsupported
 	}
-	c, err := startCluster(p.binary, p.system, "", false, false)
+	c, err := startCluster(p.binary, p.system, "", features{})
 	if err != nil {
 		return f, err
 	}

@@ -68,7 +68,7 @@ func clusterStarter(dir, baseline string, earlyCommit bool, d time.Duration) fun
 		if system == baselineSystem {
 			binary, system = baseline, "mosaik"
 		}
-		c, err := startCluster(binary, system, dir, true, earlyCommit)
+		c, err := startCluster(binary, system, dir, features{Keys: true, EarlyCommit: earlyCommit})
 		if err != nil {
 			return nil, err
 		}
