@@ -42,6 +42,9 @@ func combine() (map[string]string, error) {
 	overlay := make(map[string]string)
 	var imports, cases strings.Builder
 	for _, file := range files {
+		if _, err := os.Stat(filepath.Join(build.Root(), filepath.Dir(file), "go.mod")); err == nil {
+			continue // The main module cannot import a separate module.
+		}
 		source, err := os.ReadFile(filepath.Join(build.Root(), file))
 		if err != nil {
 			return nil, err

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,6 +41,9 @@ var machineChecks = map[string][]string{
 		{{position{3, 1}, Order{"ann", true, 12, 4}}}}, []struct{}{{}}`},
 	"examples/statemachine/main.go": {counterArguments},
 }
+
+// checkedElsewhere lists the files whose state machines have their own tests, and a page that quotes one of them.
+var checkedElsewhere = []string{"examples/pricebook/book.go", "examples/database/ledger.go", "docs/guide/database.md"}
 
 const (
 	// excerptHeader precedes the declarations of a page that shows no complete program.
@@ -152,7 +156,7 @@ func readSource(file string) string {
 func TestEveryStateMachineIsChecked(t *testing.T) {
 	for _, root := range []string{"README.md", "docs", "examples"} {
 		err := fs.WalkDir(os.DirFS(build.Root()), root, func(file string, d fs.DirEntry, err error) error {
-			if err != nil || d.IsDir() || file == "examples/pricebook/book.go" { // the price book has its own test
+			if err != nil || d.IsDir() || slices.Contains(checkedElsewhere, file) {
 				return err
 			}
 			if n := len(applyMethod.FindAllString(readSource(file), -1)); n > len(machineChecks[file]) {

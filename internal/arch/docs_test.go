@@ -115,6 +115,31 @@ func TestGuideShowsRestartTest(t *testing.T) {
 	}
 }
 
+// TestGuideShowsDatabaseExample checks that the lines of each excerpt occur, in the same order, in the file that the line
+// before it links to. "..." stands for omitted lines.
+func TestGuideShowsDatabaseExample(t *testing.T) {
+	t.Parallel()
+	const page = "docs/guide/database.md"
+	excerpts := regexp.MustCompile("(?s)\\(\\.\\./\\.\\./(examples/database/\\w+\\.go)\\)[^\n]*\n\n```go\n(.*?)```")
+	text := readFile(t, page)
+	matches := excerpts.FindAllStringSubmatch(text, -1)
+	if len(matches) == 0 || len(matches) != strings.Count(text, "```go\n") {
+		t.Fatalf("in %s, the line before each excerpt must link to its file", page)
+	}
+	for _, m := range matches {
+		rest, found := readFile(t, m[1]), false
+		for line := range strings.Lines(m[2]) {
+			if strings.TrimSpace(line) == "..." {
+				continue
+			}
+			_, rest, found = strings.Cut(rest, line)
+			if !found {
+				t.Fatalf("%s shows %q, which %s lacks", page, line, m[1])
+			}
+		}
+	}
+}
+
 // TestExamplesHandleSIGTERM checks that an example that stops gracefully on an interrupt also does so in a deployment.
 func TestExamplesHandleSIGTERM(t *testing.T) {
 	t.Parallel()
