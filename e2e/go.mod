@@ -106,6 +106,7 @@ require (
 
 require (
 	github.com/mosaik-go/mosaik v0.0.0
+	go.etcd.io/bbolt v1.5.0 // e2e/database reads the files of examples/database
 	golang.org/x/mod v0.43.0
 	k8s.io/api v0.35.12 // the types against which e2e/kubernetes validates the manifests; no other package imports it
 	k8s.io/apimachinery v0.35.12 // the metadata and quantities of those types, and splitting YAML into documents

@@ -57,6 +57,16 @@ func Programs(out string, overlay map[string]string, packages ...string) error {
 	return nil
 }
 
+// Module builds the program in the root of a separate module into the file out. dir is relative to [Root].
+func Module(out, dir string) error {
+	cmd := exec.Command("go", "build", "-ldflags=-w", "-o", out, ".")
+	cmd.Dir = filepath.Join(Root(), dir)
+	if printed, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("go build in %s: %w\n%s", dir, err, printed)
+	}
+	return nil
+}
+
 // OnPath builds packages like [Programs] into a temporary directory, puts that directory first on PATH, and calls run,
 // which runs the tests. It returns the exit code for TestMain.
 func OnPath(run func() int, overlay map[string]string, packages ...string) int {
