@@ -20,7 +20,7 @@ func (a *adapter[C, Q, R]) applyAndFlush(items []core.Item, term uint64) time.Du
 	a.applying = commandRange{first, int(last.First-first) + last.Count}
 	a.call.Set(host.CallFlush, first)
 	start := time.Now()
-	a.flusher.FlushState()
+	a.flush()
 	flushed = true
 	return time.Since(start)
 }
@@ -31,16 +31,21 @@ func (a *adapter[C, Q, R]) replay(item core.Item, term uint64) {
 		a.table.Throttle()
 	}
 	if a.unflushed+item.Count > host.MaxApplyBatch {
-		a.flushReplayed()
+		a.flush()
 	}
 	a.applyItems([]core.Item{item}, term)
-	a.unflushed += item.Count
 }
 
-// flushReplayed implements restorable.
-func (a *adapter[C, Q, R]) flushReplayed() {
-	if a.flusher != nil && a.unflushed > 0 {
+// flush implements restorable. It does not call FlushState for a run whose commands were all skipped.
+func (a *adapter[C, Q, R]) flush() {
+	if a.unflushed > 0 {
 		a.flusher.FlushState()
 	}
 	a.unflushed = 0
+}
+
+func (a *adapter[C, Q, R]) countUnflushed(commands int) {
+	if a.flusher != nil {
+		a.unflushed += commands
+	}
 }

@@ -13,7 +13,8 @@ import (
 // PanicError. Use [errors.As] to get it. Because all members apply the same command, they usually all fail in the same
 // way. A call of [runtime.Goexit], as in t.Fatal, counts as a panic whose Value is an error.
 //
-// The commands before Index were applied. The node logs Index and Stack, but not the command.
+// The commands before Index were applied, except for those that a [StateFlusher] had not flushed yet. The node logs Index and
+// Stack, but not the command.
 type PanicError struct {
 	Value any    // value passed to panic
 	Stack []byte // stack of the panicking goroutine, as returned by [runtime/debug.Stack]

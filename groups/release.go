@@ -18,9 +18,8 @@ func (a *adapter[C, Q, R]) ReleaseState() {
 	a.mu.lock()
 	defer a.mu.unlock()
 	index := a.index
-	a.discard()
 	a.blockQueries()
-	a.install(empty)
+	a.replace(empty)
 	a.index = index
 }
 

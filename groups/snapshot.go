@@ -32,14 +32,15 @@ type Snapshotter interface {
 	//
 	// If Snapshot returns an error or panics, the group continues without a snapshot, and retries every second while a
 	// member needs it. The [Status] of both members shows the error. A member that cannot get a snapshot from any other
-	// member is stuck; see [ErrStuck]. Otherwise a leader retries with a backoff of up to 30 s. After three failures in a
-	// row, it transfers leadership to a voter whose snapshots work.
+	// member is stuck; see [ErrStuck]. If no member needs the snapshot, a leader retries with a backoff of up to 30 s. After
+	// three failures in a row, it transfers leadership to a voter whose snapshots work, even against the members' [Preference],
+	// unless that voter could not run the function of [Group.Lead].
 	Snapshot() (View, error)
 
 	// Restore reads a snapshot that a [View] wrote. It is called on a new state machine, in a separate goroutine, while
 	// the data is still arriving. The state machine is used only if Restore returns nil. Data from other members has
 	// been verified against its hash. Restore must return when a read fails. Any data that it leaves unread is skipped.
-	// It may pause between reads for any time.
+	// A pause between reads causes no timeout, but the fetch restarts if the log outgrows its [Retention] meanwhile.
 	//
 	// If Restore returns an error or panics, it is retried on another new state machine, with a backoff of up to 30 s.
 	// The member is stuck until Restore succeeds; see [ErrStuck].
@@ -132,8 +133,7 @@ func (a *adapter[C, Q, R]) Prepare(r io.Reader, set *parts.Set) (any, error) {
 func (a *adapter[C, Q, R]) Install(prepared any, index core.Index) {
 	a.mu.lock()
 	defer a.mu.unlock()
-	a.discard()
-	a.install(prepared.(preparedState[C, Q, R]))
+	a.replace(prepared.(preparedState[C, Q, R]))
 	a.setApplied(Index(index))
 	a.endRelease()
 }

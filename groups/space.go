@@ -38,8 +38,11 @@ type classifier[C any] struct {
 // addsData classifies a command. It asks the current state machine, so that a replaced state machine can be freed.
 func (a *adapter[C, Q, R]) addsData(cmd C) bool {
 	c := a.classifier.Load()
-	if c == nil || !c.life.acquire() {
+	if c == nil {
 		return true
+	}
+	if !c.life.acquire() { // the instance has just been replaced, or the group is closed
+		return a.classifier.Load() == c || a.addsData(cmd)
 	}
 	defer c.life.release()
 	return c.AddsData(cmd)

@@ -82,9 +82,9 @@ func StartFrom(s Source) Option {
 type restorable interface {
 	View() (transfer.View, error)
 
-	// replay applies a call to an adapter that no other goroutine uses. flushReplayed must follow the last call.
+	// replay applies a call to an adapter that no other goroutine uses. flush must follow the last call.
 	replay(item core.Item, term uint64)
-	flushReplayed()
+	flush()
 
 	// discard ends the adapter's use of its current state machine and parts. Views keep their own references.
 	discard()
@@ -178,7 +178,7 @@ func readBackup(in *format.Reader, a restorable, own schema, rollsBack bool) (*t
 			latest = call.Time
 		}
 	}
-	a.flushReplayed()
+	a.flush()
 	if x, ok := m.(rollback.Handler); ok && rollsBack {
 		x.RolledBack(rollback.Backup{Taken: h.Taken, GroupTime: latest, KeepExpired: h.KeepExpired})
 	}

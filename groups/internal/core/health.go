@@ -92,7 +92,8 @@ func (hm *healthMonitor) states(since time.Duration) []member.State {
 			ID: row.ID, Voter: row.Voter, Observer: preference == member.Observer, Willing: preference == member.Normal,
 			Leader: row.ID == hm.self, Leaving: hm.r.departure.departing(row), Durable: row.Durable, Volatile: hm.isVolatile(row),
 			CaughtUp: matches && !hm.r.confChanger.onProbation(row.Peer),
-			Zone:     hm.zoneOf(row), Lagging: hm.isLagging(row), SnapshotsFail: hm.cannotSnapshot(row),
+			Zone:     hm.zoneOf(row), Lagging: hm.isLagging(row),
+			SnapshotsFail: hm.cannotSnapshot(row) && !hm.r.snapshots.failing(),
 		}
 		if log.RecentActive {
 			s.Match = log.Match

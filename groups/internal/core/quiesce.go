@@ -65,6 +65,9 @@ func (q *quiescer) quiescence(busy bool) *Quiescence {
 	if q.r.hellos.announced.Delays().Sync != 0 {
 		x.wakeWithin(int(syncMemory / q.cfg.Tick)) // to announce that the measurement has expired
 	}
+	if s := &q.r.snapshots; s.failing() {
+		x.wakeWithin(int((s.failedAt+snapshotFailureMemory-q.now)/q.cfg.Tick) + 1) // to withdraw the announcement
+	}
 	if at := q.r.comparer.wakeAt(); at != 0 {
 		x.wakeWithin(int((at-q.now)/q.cfg.Tick) + 1)
 	}

@@ -14,8 +14,10 @@ import (
 
 const (
 	maxMarkerBackoff = 30 * time.Second
-	// failuresBeforeTransfer keeps a passing fault from causing an election.
-	failuresBeforeTransfer = 3
+	// A transient fault must not move the leadership. The announcement comes first, so that a leader knows of failures that all
+	// members share before it considers a transfer.
+	failuresBeforeAnnouncement = 2
+	failuresBeforeTransfer     = 3
 	// snapshotFailureMemory is how long a member announces a failure. Only the next marker could show that it was repaired, and a
 	// quiet group may have none for days.
 	snapshotFailureMemory = 10 * time.Minute
@@ -32,8 +34,10 @@ func (s *snapshots) countResult(succeeded bool) {
 	}
 }
 
-// failing reports whether the latest snapshot has recently failed.
-func (s *snapshots) failing() bool { return s.failures > 0 && s.now-s.failedAt < snapshotFailureMemory }
+// failing reports whether this member announces that its snapshots fail.
+func (s *snapshots) failing() bool {
+	return s.failures >= failuresBeforeAnnouncement && s.now-s.failedAt < snapshotFailureMemory
+}
 
 // backingOff reports whether a failure is too recent for another marker.
 func (s *snapshots) backingOff() bool {
@@ -48,7 +52,7 @@ func (hm *healthMonitor) cannotSnapshot(row *member.Row) bool {
 	return hm.bondedWith(row.Peer) && hm.peers[row.Peer].announces(wire.SnapshotsFail)
 }
 
-// yieldIfSnapshotsFail transfers leadership if this member's snapshots keep failing, and another voter can do better.
+// yieldIfSnapshotsFail transfers leadership if this member's snapshots keep failing, and another voter has working snapshots.
 func (l *leaderState) yieldIfSnapshotsFail() {
 	s := &l.r.snapshots
 	// A member that has failed only before its election gets another attempt, because an operator may have repaired and chosen it.
@@ -59,7 +63,9 @@ func (l *leaderState) yieldIfSnapshotsFail() {
 	}
 	states := l.r.monitor.states(0)
 	rank := member.Find(states, l.self).Rank
-	passesRoleOn := func(m member.State) bool { return m.SnapshotsFail || m.Lagging || m.Rank < rank }
+	passesRoleOn := func(m member.State) bool {
+		return m.Lagging || m.Rank < rank || l.r.monitor.cannotSnapshot(l.table.Get(m.ID))
+	}
 	if to, _ := member.Successor(slices.DeleteFunc(states, passesRoleOn)); to != 0 {
 		l.transferTo(to)
 	}

@@ -87,12 +87,12 @@ func (x *captureSession) handle(ctx context.Context, req *capture.Request, w io.
 		delete(x.marks, req.Groups[0])
 		return nil, nil
 	}
-	return readSaved(ctx, m, req, w)
+	return m.read(func(view transfer.View) (any, error) { return readSaved(ctx, m, view, req, w) })
 }
 
 // readSaved handles a request that reads the state of a completed mark.
-func readSaved(ctx context.Context, m *mark, req *capture.Request, w io.Writer) (_ any, err error) {
-	set := transfer.PartsOf(m.view)
+func readSaved(ctx context.Context, m *mark, view transfer.View, req *capture.Request, w io.Writer) (_ any, err error) {
+	set := transfer.PartsOf(view)
 	switch {
 	case req.Op == capture.OpDescribe:
 		d := &capture.Description{Header: *m.header}
@@ -109,7 +109,7 @@ func readSaved(ctx context.Context, m *mark, req *capture.Request, w io.Writer) 
 		return nil, err
 	case req.Op == capture.OpState:
 		out := bufio.NewWriterSize(w, 64<<10)
-		if err := transfer.WriteView(ctx, m.group.supervisor.guard, m.view, out); err != nil {
+		if err := transfer.WriteView(ctx, m.group.supervisor.guard, view, out); err != nil {
 			return nil, err
 		}
 		return nil, out.Flush()

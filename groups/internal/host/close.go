@@ -98,10 +98,14 @@ func extendDeadline(ctx context.Context, d time.Duration) (context.Context, cont
 
 // busyError returns the reason why a stopped group has not released its log.
 func (g *Group) busyError() error {
-	if g.applyPending() {
+	switch {
+	case g.applyPending():
 		return ErrMachineBusy
+	case g.supervisor.closing.Load():
+		return errInstanceOpen
+	default:
+		return storeBusyError{}
 	}
-	return storeBusyError{}
 }
 
 // Release releases the reference from one Join. Releasing the last reference leaves the group, or shuts the member down
@@ -218,9 +222,7 @@ func (s *Service) releaseLog(ctx context.Context, m *membership, exited <-chan s
 		<-exited
 		g.snapshots.Wait() // for the snapshots that terminate has released
 		release()
-		if c, ok := g.machine.(Closer); ok { // last, because it waits for the views of backups in progress
-			c.Close()
-		}
+		g.supervisor.closeMachine() // last, because it waits for the views of backups in progress
 	})
 	if chans.Ready(exited) && chans.WaitGrace(ctx, storeGrace, released) {
 		s.removeMembership(m)
@@ -228,7 +230,7 @@ func (s *Service) releaseLog(ctx context.Context, m *membership, exited <-chan s
 	}
 	defer s.removeLater(m, released)
 	err := g.busyError()
-	if err == ErrMachineBusy {
+	if err == ErrMachineBusy || err == errInstanceOpen {
 		g.log.Warn("group closed, but a state machine call is still running; the log is released when it returns")
 	} else {
 		g.log.Warn("group closed, but its log is not released yet", "err", err)
@@ -258,7 +260,7 @@ func (s *Service) awaitRemoval(g *Group, removed <-chan struct{}) error {
 	case <-s.ctx.Done():
 		return ErrClosed
 	case <-time.After(releaseTimeout):
-		return storeBusyError{}
+		return g.busyError()
 	}
 }
 

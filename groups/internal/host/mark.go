@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/capture"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 var errMarkMissed = errors.New("the member has passed the point of the backup")
@@ -21,9 +22,11 @@ type mark struct {
 	history string // short name of the history; empty selects the current state
 	index   core.Index
 	done    chan struct{} // closed when the applier has set the result
+	ended   chan struct{} // closed when the mark is discarded
 
-	mu        sync.Mutex // guards the following fields until done is closed
+	mu        sync.Mutex // guards the following fields; header and err are constant once done is closed
 	discarded bool
+	reading   bool // see read
 	view      transfer.View
 	header    *backup.Header
 	err       error
@@ -32,7 +35,7 @@ type mark struct {
 // placeMark passes a mark to the applier, ahead of all commands that are committed later. It does not block. The caller
 // must discard the mark.
 func placeMark(g *Group, history string, index core.Index) *mark {
-	m := &mark{group: g, history: history, index: index, done: make(chan struct{})}
+	m := &mark{group: g, history: history, index: index, done: make(chan struct{}), ended: make(chan struct{})}
 	place := func() {
 		a := &g.applier
 		a.marks = append(a.marks, m)
@@ -43,6 +46,11 @@ func placeMark(g *Group, history string, index core.Index) *mark {
 	if !g.mailbox.closed {
 		g.applyQueue.add(applyTask{call: &applierCall{do: place, done: make(chan struct{})}})
 		g.roles.startApplierLocked()
+		g.snapshots.Go(func(running context.Context) { // an idle backup must not keep the state machine of a stopped group open
+			if !chans.Wait(running, m.ended) {
+				m.discard()
+			}
+		})
 	}
 	return m
 }
@@ -96,14 +104,43 @@ func (m *mark) await(ctx context.Context) capture.Result {
 	return resultOf(m.err)
 }
 
-// discard releases the view, or prevents the applier from taking it.
+// read calls use with the view of a completed mark. Calls must not overlap.
+func (m *mark) read(use func(transfer.View) (any, error)) (any, error) {
+	m.mu.Lock()
+	view := m.view
+	m.reading = view != nil
+	m.mu.Unlock()
+	if view == nil {
+		return nil, ErrClosed
+	}
+	defer func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.reading = false
+		m.releaseIfUnusedLocked()
+	}()
+	return use(view)
+}
+
+// discard releases the view after any read in progress, or prevents the applier from taking it. It is idempotent.
 func (m *mark) discard() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if !m.discarded {
+		m.discarded = true
+		close(m.ended)
+	}
+	m.releaseIfUnusedLocked()
+}
+
+func (m *mark) releaseIfUnusedLocked() {
+	if !m.discarded || m.reading {
+		return
+	}
 	if m.view != nil && m.err == nil {
 		m.group.ReleaseView(m.view)
 	}
-	m.discarded, m.view = true, nil
+	m.view = nil
 }
 
 // machineIndex returns the index of the last command that the state machine has applied.

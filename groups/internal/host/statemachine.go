@@ -56,6 +56,7 @@ type supervisor struct {
 	restoreCall CallTracker        // Restore call in progress; written by the fetch and by the applier
 	monitors    [2]slowCallMonitor // monitors of the applier's calls and of Restore; used only by the loop
 	failed      atomic.Bool        // set before the group fails because of an error in its state machine
+	closing     atomic.Bool        // set by closeMachine
 	reporter    panics.Reporter
 }
 
@@ -84,6 +85,14 @@ func (g *Group) ReleaseView(v transfer.View) { g.snapshots.ReleaseView(v) }
 func (s *supervisor) fail(cause error) {
 	s.failed.Store(true)
 	s.g.fail(cause)
+}
+
+// closeMachine closes the state machine if it is a Closer.
+func (s *supervisor) closeMachine() {
+	if c, ok := s.g.machine.(Closer); ok {
+		s.closing.Store(true)
+		c.Close()
+	}
 }
 
 // publishReset makes the new state visible to callers if they still see the state from before a reset.

@@ -25,7 +25,7 @@ type State struct {
 	Restarting bool   // is Closing, and has not been silent for longer than a restart takes
 	Rank       Rank
 
-	SnapshotsFail bool // has recently failed to write a snapshot
+	SnapshotsFail bool // its snapshots keep failing, and the leader's do not
 }
 
 // staysLeader reports whether the member would keep the leadership by its own preference.

@@ -106,7 +106,7 @@ func (srv *Server) handle(s transport.Stream) {
 // serve responds to requests until the stream fails or is closed, and returns the cause.
 func (srv *Server) serve(s transport.Stream) error {
 	var in, out []byte
-	var last readerCache
+	last := readerCache{abort: func() { s.Abort(link.CodeShutdown) }}
 	defer last.close()
 	var meter link.Meter
 	opened := time.Now()
@@ -143,9 +143,17 @@ func (srv *Server) serve(s transport.Stream) error {
 }
 
 // readerCache holds the reader of the snapshot that a stream has read last.
-type readerCache struct{ *reader }
+type readerCache struct {
+	*reader
+	abort        func()      // aborts the stream
+	stopWatching func() bool // nil unless the reader holds a view
+}
 
 func (c *readerCache) close() {
+	if c.stopWatching != nil {
+		c.stopWatching()
+		c.stopWatching = nil
+	}
 	if c.reader != nil {
 		c.reader.close()
 		c.reader = nil
@@ -159,6 +167,9 @@ func (c *readerCache) open(s *Snapshots, root id.ID) (status snap.Status) {
 	}
 	c.close()
 	c.reader, status = s.open(root)
+	if c.reader != nil && c.view != nil { // an idle stream must not keep the state machine of a stopped group open
+		c.stopWatching = context.AfterFunc(s.ctx, c.abort)
+	}
 	return status
 }
 

@@ -40,7 +40,7 @@ const (
 	WantsEarlyCommit                          // the sender allows announcements for forwarded calls and on disk
 	HasUptime                                 // the hello has the field Uptime, and a recovery can prevail in the sender's merges; added in level 6
 	CountsDrops                               // the hello has Gone.Dropped, and the sender understands Audit and keeps compacted histories on disk; added in level 7
-	SnapshotsFail                             // the sender has recently failed to write a snapshot
+	SnapshotsFail                             // the sender's snapshots keep failing
 )
 
 // The flags that describe the sender's calls of Lead follow the Delays.
