@@ -39,7 +39,8 @@ type host struct {
 	index int
 	dir   string // empty for a host in memory
 	store logstore.Store
-	full  bool // the disk is full from the next start on
+	full  bool          // the disk is full from the next start on
+	sync  time.Duration // the duration of a sync from the next start on, or zero for a fast disk
 }
 
 // lab is a simulated network whose hosts all open the same group.
@@ -109,6 +110,9 @@ func (h *host) openStore() {
 		// The memory limit also shrinks the write-ahead log, whose allocation would dominate the CPU time.
 		h.store = must(pebble.Open(h.dir, pebble.WithReserve(reserve), pebble.WithMemoryLimit(32<<20),
 			pebble.WithLogger(slog.New(slog.DiscardHandler))))
+	}
+	if h.sync > 0 {
+		h.store = slowDown(h.store, h.sync)
 	}
 }
 

@@ -63,6 +63,36 @@ func TestReplayedTrimKeepsNewItems(t *testing.T) {
 	})
 }
 
+// TestEditsOfSeparateStarts replays edits by position in a list to which the winner has never written.
+func TestEditsOfSeparateStarts(t *testing.T) {
+	runLab(t, kindList, func(l *lab) {
+		winner, loser := l.bootstrap(1, onDisk)[0], l.bootstrap(1, onDisk)[0]
+		l.write(loser, series(put, "item", 3)...)
+		list := loser.replica.(listReplica)
+		must(list.Set(l.Context(), 0, "changed"))
+		must(list.Swap(l.Context(), 0, 1))
+		must(list.Truncate(l.Context(), 2))
+
+		// The history with more commands wins. A start with another quota adds a command that is not a write.
+		for quota := int64(1 << 20); winner.status().Committed <= loser.status().Committed; quota++ {
+			before := winner.status().Committed
+			l.stop(l.net.Kill, winner)
+			winner.openStore()
+			node, group := l.net.Restart(winner.index), collections.WithGroup(l.options...)
+			winner.replica = listReplica{must(collections.NewVec[string](node, groupName, group, collections.Quota(quota)))}
+			l.await("the quota is stored", func() bool { return winner.status().Committed > before })
+		}
+		history := winner.history()
+		l.heal()
+		l.awaitUnited(winner, loser)
+		if winner.history() != history {
+			l.Fatal("the history with the edits has won")
+		}
+		l.awaitState(state{{key: "item001"}, {key: "changed"}}, winner, loser)
+		l.wantNothingDropped(winner, loser)
+	})
+}
+
 // TestPopsOfSeparateStarts lets two nodes start apart, add two items each, and pop one. Each item must be received or remain.
 func TestPopsOfSeparateStarts(t *testing.T) {
 	for _, k := range []kind{kindList, kindQueue} {
