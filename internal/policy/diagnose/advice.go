@@ -96,7 +96,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeStateMachineFailed: {
 		Action: "Fix the state machine for the command or snapshot that the node's log names, and restart all nodes with " +
-			"the fix.",
+			"the fix. If the cause is local, such as a full disk, repair that host and restart only its node.",
 	},
 	status.CodeStoreFailed: {
 		Action: "Free disk space or replace the disk, and restart the program. If the store is corrupt, move its " +
