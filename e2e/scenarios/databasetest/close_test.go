@@ -248,6 +248,18 @@ func TestCloseWaitsForCloseState(t *testing.T) {
 		h.set(behavior{})
 		wantBusy(t, h)
 	})
+	simulate(t, "hung after a second Join", setup{}, func(t *testing.T, l *lab) {
+		h := l.hosts[0]
+		h.set(behavior{close: time.Minute})
+		start := time.Now()
+		must(h.join(l.key)).Close()
+		if took := time.Since(start); took > time.Second {
+			t.Fatalf("Join waited %v for CloseState", took)
+		}
+		time.Sleep(time.Second)
+		h.set(behavior{})
+		wantBusy(t, h)
+	})
 	simulate(t, "running query", setup{}, func(t *testing.T, l *lab) {
 		h := l.hosts[0]
 		l.tasks.Go(func() { h.Query(t.Context(), time.Minute, groups.Weak) })

@@ -37,6 +37,27 @@ func TestWeakReadDuringRestore(t *testing.T) {
 		}
 		l.Heal()
 	})
+	simulate(t, "collection", setup{}, func(t *testing.T, l *lab) {
+		h, m := l.hosts[0], l.openTables()[0]
+		for i := range 50 {
+			must(m.Put(t.Context(), i, i))
+		}
+		l.WaitFor("a compaction", func() bool { return m.Status().Group.LogCut })
+		h.stop()
+		h.locked(func() { h.disk.readDelay = 10 * time.Second })
+		h.start()
+		m = h.openTable()
+		start := time.Now()
+		l.tasks.Go(func() {
+			m.Status()
+			if time.Since(start) > time.Second {
+				t.Error("Status waits for the restore")
+			}
+		})
+		if _, ok := m.Get(1); !ok {
+			t.Errorf("a key is missing %v after the restart", time.Since(start))
+		}
+	})
 }
 
 // A leader that sends the rows of an outbox must see which rows earlier leaders have marked as sent.
