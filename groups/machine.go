@@ -60,7 +60,8 @@ type StateCloser interface {
 	// returned and its last [View] was released. That includes instances that have never applied a command, and those whose
 	// Restore or Apply has failed. It can run concurrently with the methods of other instances. A panic is logged.
 	//
-	// Closing the last handle of a group waits for these calls, or fails with [ErrMachineBusy].
+	// [Join] closes the instances that it does not use before it returns. Closing the last handle of a group waits for the other
+	// calls, or fails with [ErrMachineBusy].
 	CloseState()
 }
 

@@ -248,17 +248,15 @@ func TestCloseWaitsForCloseState(t *testing.T) {
 		h.set(behavior{})
 		wantBusy(t, h)
 	})
-	simulate(t, "hung after a second Join", setup{}, func(t *testing.T, l *lab) {
+	simulate(t, "slow in a second Join", setup{}, func(t *testing.T, l *lab) {
 		h := l.hosts[0]
 		h.set(behavior{close: time.Minute})
 		start := time.Now()
 		must(h.join(l.key)).Close()
-		if took := time.Since(start); took > time.Second {
-			t.Fatalf("Join waited %v for CloseState", took)
+		if took := time.Since(start); took < time.Minute {
+			t.Errorf("Join returned after %v, before it had closed its unused instance", took)
 		}
-		time.Sleep(time.Second)
 		h.set(behavior{})
-		wantBusy(t, h)
 	})
 	simulate(t, "running query", setup{}, func(t *testing.T, l *lab) {
 		h := l.hosts[0]

@@ -46,16 +46,15 @@ func TestWeakReadDuringRestore(t *testing.T) {
 		h.stop()
 		h.locked(func() { h.disk.readDelay = 10 * time.Second })
 		h.start()
-		m = h.openTable()
 		start := time.Now()
-		l.tasks.Go(func() {
-			m.Status()
-			if time.Since(start) > time.Second {
-				t.Error("Status waits for the restore")
-			}
-		})
+		m = h.openTable()
+		m.Status()
+		if took := time.Since(start); took > time.Second {
+			t.Errorf("calls without a context have waited %v for the restore", took)
+		}
+		must(0, m.Strong(t.Context()))
 		if _, ok := m.Get(1); !ok {
-			t.Errorf("a key is missing %v after the restart", time.Since(start))
+			t.Error("a key is missing after the restore")
 		}
 	})
 }
