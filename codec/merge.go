@@ -6,7 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
+
+	"github.com/mosaik-go/mosaik/internal/base/slicematch"
 )
 
 // Merger overwrites stored values of a target type with values of a source type, and preserves the fields that only the
@@ -15,7 +16,7 @@ import (
 //
 // Slice elements have no identity, so they are matched by content and position. An element keeps its unknown fields if
 // its known fields are unchanged, even if it has moved. A modified element keeps them if the number of elements between
-// its unchanged neighbors stays the same. [Merger.Check] detects other modified elements.
+// its unchanged neighbors stays the same. [Merger.Check] detects where that may be wrong.
 type Merger struct {
 	// MaxBytes is the maximum size of a merged value. New slice elements get the fields that the source type lacks,
 	// which can make a small value very large. If MaxBytes is zero, Most applies, which [Merge] sets to
@@ -266,9 +267,9 @@ func (m *Merger) mergeElems(dst []byte, s, to *shape, r, oldReader *reader, n, k
 			return dst, errConvertedSize
 		}
 	}
-	matches := matchElems(elems, oldAsSource)
+	matches := slicematch.Pair(elems, oldAsSource)
 	if m.loss != nil {
-		m.checkMatches(s, elems, old, matches, depth)
+		m.checkMatches(s, elems, old, oldAsSource, matches, depth)
 	}
 	for i, from := range matches {
 		var before []byte
@@ -280,57 +281,4 @@ func (m *Merger) mergeElems(dst []byte, s, to *shape, r, oldReader *reader, n, k
 		}
 	}
 	return dst, nil
-}
-
-// matchElems returns the previous index of each element of a slice, or -1 for a new element. Equal elements match
-// first. A run of unmatched elements then matches the run between the same neighbors in old, if both runs have the same
-// length.
-func matchElems(elems [][]byte, old []string) []int {
-	from, matched := slices.Repeat([]int{-1}, len(elems)), make([]bool, len(old))
-	tryMatch := func(i, k int) bool {
-		same := !matched[k] && string(elems[i]) == old[k]
-		if same {
-			from[i], matched[k] = k, true
-		}
-		return same
-	}
-	for i := 0; i < min(len(elems), len(old)) && tryMatch(i, i); i++ {
-	}
-	for i, k := len(elems)-1, len(old)-1; i >= 0 && k >= 0 && from[i] < 0 && tryMatch(i, k); i, k = i-1, k-1 {
-	}
-	moved := make(map[string][]int)
-	for k, text := range old {
-		if !matched[k] {
-			moved[text] = append(moved[text], k)
-		}
-	}
-	for i := range elems {
-		if list := moved[string(elems[i])]; from[i] < 0 && len(list) > 0 {
-			tryMatch(i, list[0])
-			moved[string(elems[i])] = list[1:]
-		}
-	}
-	for i := 0; i < len(elems); i++ {
-		if from[i] >= 0 {
-			continue
-		}
-		first, end := 0, i // The unmatched run is [i, end), and its counterpart in old starts at first.
-		for end < len(elems) && from[end] < 0 {
-			end++
-		}
-		if i > 0 {
-			first = from[i-1] + 1
-		}
-		after := len(old)
-		if end < len(elems) {
-			after = from[end]
-		}
-		if after-first == end-i && !slices.Contains(matched[first:after], true) {
-			for k := i; k < end; k++ {
-				from[k] = first + k - i
-			}
-		}
-		i = end
-	}
-	return from
 }

@@ -5,8 +5,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
+
+	"github.com/mosaik-go/mosaik/internal/base/slicematch"
 )
 
 // Replicas merge values when they apply a command, so the results of Merger.Append must never change. This file lets a writer find out
@@ -16,7 +16,8 @@ import (
 // would pass to another element. The error is also an [ErrValue] if Append would not even recognize the unchanged element, because it lacks
 // a field of the source type that has binary methods. Otherwise Check returns the error of Append.
 //
-// Check recognizes an element by a non-zero value that no other element has, in the first field or in a string or binary field.
+// Check recognizes a modified element by a non-zero value that no other element has, in the first field or in a string or binary field.
+// It accepts every write that only appends elements, removes one or modifies one, unless the error is an ErrValue.
 func (m *Merger) Check(value, old []byte) error {
 	checking := m.withLoss(new(error))
 	_, err := checking.Append(nil, value, old)
@@ -30,31 +31,52 @@ func (m *Merger) withLoss(loss *error) *Merger {
 	return &c
 }
 
-// checkMatches implements Check for one slice. s is the shape of its elements, and matches is the result of matchElems. It records the
-// first loss, but an ErrValue takes precedence, because some callers tolerate the other losses.
-func (m *Merger) checkMatches(s *shape, elems, old [][]byte, matches []int, depth int) {
-	for i, origins := range m.identifyElems(s, elems, old, matches, depth) {
-		if len(origins) == 0 || slices.Contains(origins, matches[i]) {
+// checkMatches implements Check for one slice. s is the shape of its elements, and matches holds the origins that Append uses. It records
+// the first loss, but an ErrValue takes precedence, because only another type can avoid it.
+func (m *Merger) checkMatches(s *shape, elems, old [][]byte, oldAsSource []string, matches []int, depth int) {
+	before, after := make([]slicematch.Element, len(old)), make([]slicematch.Element, len(elems))
+	for k := range old {
+		before[k] = elementOf(s, oldAsSource[k], func(f field) []byte { return fieldOf(m.target[s], f.name, old[k], depth) })
+	}
+	for i := range elems {
+		after[i] = elementOf(s, string(elems[i]), func(f field) []byte {
+			converted, err := m.convertValue(nil, f.shape, fieldOf(s, f.name, elems[i], depth), depth, false)
+			if err != nil { // the field is zero, or has a part without a known zero value
+				return nil
+			}
+			return converted
+		})
+	}
+	from, doubts := slicematch.Match(before, after)
+	for i, k := range from {
+		doubts = append(doubts, slicematch.Doubt{Index: i, Origin: k})
+	}
+	old = append([][]byte{nil}, old...) // slicematch.New has no stored element
+	for _, d := range doubts {
+		if d.Origin == matches[d.Index] {
 			continue
 		}
-		var matched []byte
-		if matches[i] >= 0 {
-			matched = old[matches[i]]
-		}
-		for _, k := range origins {
-			loss := m.elemLoss(s, old[k], depth)
-			if loss == nil && matched != nil {
-				loss = m.elemLoss(s, matched, depth)
-			}
-			takesPrecedence := loss != nil && (*m.loss == nil || errors.Is(loss, ErrValue) && !errors.Is(*m.loss, ErrValue))
-			if takesPrecedence && !m.mergesEqually(s, elems[i], old[k], matched, depth) {
-				*m.loss = loss
-			}
+		origin, matched := old[d.Origin+1], old[matches[d.Index]+1]
+		loss := cmp.Or(m.elemLoss(s, origin, depth), m.elemLoss(s, matched, depth))
+		takesPrecedence := loss != nil && (*m.loss == nil || errors.Is(loss, ErrValue) && !errors.Is(*m.loss, ErrValue))
+		if takesPrecedence && !m.mergesEqually(s, elems[d.Index], origin, matched, depth) {
+			*m.loss = loss
 		}
 	}
 }
 
-// mergesEqually reports whether an element gets the same unknown fields from matched, which may be nil, as from its origin.
+// elementOf describes an element with the shape s. valueOf returns one of its fields in the target type, or nil if the field is zero.
+func elementOf(s *shape, content string, valueOf func(field) []byte) slicematch.Element {
+	e, fields := slicematch.Element{Content: content}, pointee(s).fields
+	for n, f := range fields {
+		if len(fields) > 1 && (n == 0 || isText(pointee(f.shape))) {
+			e.AddID(f.name, string(valueOf(f)))
+		}
+	}
+	return e
+}
+
+// mergesEqually reports whether an element gets the same unknown fields from matched as from its origin. Both may be nil.
 func (m *Merger) mergesEqually(s *shape, elem, origin, matched []byte, depth int) bool {
 	var nestedLoss error
 	want, err1 := m.withLoss(&nestedLoss).value(nil, s, elem, origin, depth)
@@ -64,6 +86,9 @@ func (m *Merger) mergesEqually(s *shape, elem, origin, matched []byte, depth int
 
 // elemLoss returns the error for an old element that is not recognized, or nil if the source type has all of its fields.
 func (m *Merger) elemLoss(s *shape, old []byte, depth int) error {
+	if old == nil {
+		return nil
+	}
 	_, loss := (&reader{buf: old, allowNil: true}).skip(m.reverseShape[s], depth)
 	if loss == nil {
 		return nil
@@ -71,68 +96,7 @@ func (m *Merger) elemLoss(s *shape, old []byte, depth int) error {
 	if _, err := m.reverse.convertValue(nil, m.reverseShape[s], old, depth, false); errors.Is(err, ErrValue) {
 		return fmt.Errorf("%w; the stored slice element lacks a field with binary methods, so make that field a pointer: %w", loss, err)
 	}
-	return fmt.Errorf("%w; modify slice elements in one write, and add, remove or move them in another", loss)
-}
-
-// identifyElems returns, for each element, the indexes of the old elements with which it shares an identifier.
-func (m *Merger) identifyElems(s *shape, elems, old [][]byte, matches []int, depth int) [][]int {
-	origins, isMatched := make([][]int, len(elems)), make([]bool, len(old))
-	for _, k := range matches {
-		if k >= 0 {
-			isMatched[k] = true
-		}
-	}
-	for n, f := range pointee(s).fields {
-		isNumber := !isText(pointee(f.shape))
-		if n > 0 && isNumber {
-			continue // other numbers are often equal by chance
-		}
-		before := indexBy(old, func(elem []byte) []byte { return fieldOf(m.target[s], f.name, elem, depth) })
-		after := indexBy(elems, func(elem []byte) []byte {
-			converted, err := m.convertValue(nil, f.shape, fieldOf(s, f.name, elem, depth), depth, false)
-			if err != nil { // the field is zero, or has a part without a known zero value
-				return nil
-			}
-			return converted
-		})
-		common := make(map[int]int)
-		for identifier, i := range after {
-			if k, found := before[identifier]; found {
-				common[i] = k
-			}
-		}
-		mayBeCounter := isNumber && len(common) < min(len(before), len(after))
-		for i, k := range common {
-			if mayBeCounter && (matches[i] >= 0 || isMatched[k]) {
-				continue // the number may have been incremented in place
-			}
-			if !slices.Contains(origins[i], k) {
-				origins[i] = append(origins[i], k)
-			}
-		}
-	}
-	return origins
-}
-
-// indexBy maps the identifiers that are unique and not empty to the indexes of their elements. It returns nil if most elements repeat the
-// value of another, because the field is then a category.
-func indexBy(elems [][]byte, identifierOf func(elem []byte) []byte) map[string]int {
-	const repeated = -1
-	index, repetitions := make(map[string]int, len(elems)), 0
-	for i, elem := range elems {
-		identifier := string(identifierOf(elem))
-		if _, known := index[identifier]; known {
-			index[identifier] = repeated
-			repetitions++
-		} else if identifier != "" {
-			index[identifier] = i
-		}
-	}
-	if repetitions > len(elems)/2 {
-		return nil
-	}
-	maps.DeleteFunc(index, func(_ string, i int) bool { return i == repeated })
-	return index
+	return fmt.Errorf("%w; %s", loss, slicematch.Advice)
 }
 
 // fieldOf returns the encoding of a field, or nil if the field is zero. s is a struct, or a pointer to one.

@@ -85,11 +85,12 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 	if err := cl.EnsureDeclared(ctx); err != nil {
 		return engine.Outcome{}, err
 	}
+	r.Seen = old
 	op, err := cl.EncodeRequest(&r)
 	if err != nil {
 		return engine.Outcome{}, err
 	}
-	expected, err := cl.EncodeValue(old)
+	expected, err := cl.EncodeOver(old, old)
 	if err != nil {
 		return engine.Outcome{}, err
 	}

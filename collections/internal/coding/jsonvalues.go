@@ -103,15 +103,23 @@ func (convertingCoder) description() (name, text string) {
 }
 
 func (c convertingCoder) Append(dst []byte, v any) ([]byte, error) {
-	encoded, err := c.coder.Append(nil, v)
+	text, err := c.toJSON(v)
 	if err != nil {
 		return dst, err
 	}
-	var text json.RawMessage
-	if err := c.json.Decode(encoded, &text); err != nil {
-		return dst, fmt.Errorf("%w: %w", codec.ErrValue, err)
-	}
 	return appendCanonical(dst, text)
+}
+
+// toJSON returns the JSON of a value, with the members in the order of its fields.
+func (c convertingCoder) toJSON(v any) (text json.RawMessage, err error) {
+	encoded, err := c.coder.Append(nil, v)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.json.Decode(encoded, &text); err != nil {
+		return nil, fmt.Errorf("%w: %w", codec.ErrValue, err)
+	}
+	return text, nil
 }
 
 func (c convertingCoder) decode(src []byte, v any) error {
@@ -178,16 +186,31 @@ func (t *Types) CurrentDigest(digest uint64) uint64 {
 }
 
 // Preserve returns the value to write instead of encoded, if the write is conditional on the stored value. For JSON
-// values, it keeps the members that the handle's type lacks. For other types, the replicas do that.
-func (t *Types) Preserve(typ, stored, encoded string) string {
+// values, it keeps the members that the handle's type lacks. For other types, the replicas do that. Its error is a
+// fault.FieldLoss.
+func (t *Types) Preserve(typ, stored string, encoded replica.Text) (replica.Text, error) {
 	if typ == "" || !t.Converts() {
-		return encoded
+		return encoded, nil
 	}
-	seen, err := t.Reencode(typ, stored)
-	if err != nil || seen == stored {
-		return encoded
+	c := t.Pin().Value.(convertingCoder)
+	v := c.NewValue()
+	if t.DecodeValue(typ, stored, v) != nil {
+		return encoded, nil
 	}
-	return jsonvalue.Merge(stored, seen, encoded)
+	seen, err := c.toJSON(v)
+	if err != nil || isCanonicalFormOf(stored, seen) {
+		return encoded, nil
+	}
+	merged, err := jsonvalue.Merge(stored, string(seen), string(encoded))
+	if err != nil {
+		return "", fault.FieldLoss(err)
+	}
+	return replica.Text(merged), nil
+}
+
+func isCanonicalFormOf(canonical string, text []byte) bool {
+	rewritten, err := jsonvalue.Canonical(nil, text)
+	return err == nil && string(rewritten) == canonical
 }
 
 // GoType returns the type string of the Go type that the handle converts JSON values to. It returns an empty string if

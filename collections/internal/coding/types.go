@@ -40,6 +40,9 @@ type Types struct {
 	// stubErrors returns the error messages of the binary methods that decode nothing. It is set if hasMethods is.
 	stubErrors func() []string
 	Skipped    Skipped
+	// versions belongs to the latest schema that a JSON handle has seen, and foreign caches the result of foreignFields.
+	versions atomic.Pointer[replica.Versions]
+	foreign  atomic.Pointer[foreignFields]
 
 	// mu guards decoders, and writes to current and pinned.
 	mu sync.RWMutex
@@ -223,6 +226,14 @@ func (t *Types) DecodeValue(typ, data string, v any) error {
 	if typ == "" {
 		return nil
 	}
+	if versions := t.versions.Load(); versions != nil {
+		typ, data = versions.WithoutRemoved(t.Current.Load().Row.Value, typ, data)
+	}
+	return t.decodeStored(typ, data, v)
+}
+
+// decodeStored is DecodeValue for a value that exists, with all fields of typ.
+func (t *Types) decodeStored(typ, data string, v any) error {
 	decode, err := t.Decoder(typ)
 	if err != nil {
 		return err
@@ -361,6 +372,7 @@ func (t *Types) AdoptSchema(s *replica.Schema) {
 	if !t.JSON || !s.Declared() {
 		return
 	}
+	defer t.adoptVersions(s.Versions()) // DecodeValue needs the codecs first
 	latest := replica.RowType{Key: s.Key, Priority: s.Priority, Value: s.Types[len(s.Types)-1]}
 	if c := t.Current.Load(); c != nil && c.Row == latest {
 		return
@@ -379,6 +391,12 @@ func (t *Types) AdoptSchema(s *replica.Schema) {
 		return
 	}
 	_ = t.setCodecs(key, value, s.Priority)
+}
+
+func (t *Types) adoptVersions(versions *replica.Versions) {
+	if _, isJSON := t.Value.(jsonCoder); isJSON && t.Current.Load() != nil && versions != t.versions.Load() {
+		t.versions.Store(versions)
+	}
 }
 
 // Pin returns the codecs for a write. They do not change afterwards.

@@ -133,6 +133,8 @@ type Request struct {
 	Act replica.Action
 	// Key, Priority and Value point to the caller's arguments. They are nil if the action does not use them.
 	Key, Priority, Value any
+	// Seen points to the value that Value replaces, or is nil if that is unknown; see coding.Types.EncodeOver.
+	Seen any
 	// Index is a list index, or the new length for Truncate. OtherIndex is the second index of a Swap.
 	Index, OtherIndex uint64
 	// TTL is the TTL of an entry or the delay of a job, in nanoseconds. Zero means none.

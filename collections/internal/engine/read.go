@@ -3,10 +3,12 @@ package engine
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
@@ -30,9 +32,15 @@ func (c *Collection) NewRow(key, priority, value, typ string) Row {
 	return Row{c, key, priority, value, typ}
 }
 
-// DecodeValue decodes the row's value, if it has one. After an error, the row counts as skipped.
+// DecodeValue decodes the row's value, if it has one. After an error, the row counts as skipped, and a transaction cannot
+// commit, because its writes may depend on the row's absence.
 func (r *Row) DecodeValue(v any) error {
-	return r.coll.(*Collection).Types.DecodeEntry(r.Key, r.Type, r.value, v)
+	c := r.coll.(*Collection)
+	err := c.Types.DecodeEntry(r.Key, r.Type, r.value, v)
+	if err != nil && c.InTxn {
+		c.Backend.Abort(fmt.Errorf("%w: %w", fault.ErrCannotHold, err))
+	}
+	return err
 }
 
 // Read decodes the key, priority and value into the pointers that are not nil. It returns false if the handle's types

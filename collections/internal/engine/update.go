@@ -99,11 +99,14 @@ func (c *Collection) computeStep(key replica.Text, row exchange.Reply, e *Update
 	if !e.Call(row.OK) { // the function may modify what OldValue points to
 		return updateStep{op: replica.Op{Act: replica.Delete, Key: key}}
 	}
-	value, err := c.EncodeValue(e.NewValue)
+	value, err := c.EncodeOver(e.NewValue, e.OldValue)
 	if err == nil {
 		err = c.Reject(coding.CheckDecodes(c.Types, string(value)))
 	}
-	s := c.putStep(key, row.OK, replica.Text(c.Types.Preserve(row.Type, row.Value.Data, string(value))))
+	if err == nil {
+		value, err = c.Types.Preserve(row.Type, row.Value.Data, value)
+	}
+	s := c.putStep(key, row.OK, value)
 	s.err = err
 	return s
 }

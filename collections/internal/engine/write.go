@@ -33,6 +33,12 @@ func (c *Collection) EncodeValue(value any) (replica.Text, error) {
 	return replica.Text(v), c.Reject(err)
 }
 
+// EncodeOver returns the encoding of a value that replaces seen; see [coding.Types.EncodeOver].
+func (c *Collection) EncodeOver(value, seen any) (replica.Text, error) {
+	v, err := c.Types.EncodeOver(value, seen)
+	return replica.Text(v), c.Reject(err)
+}
+
 // EncodeRequest converts a request to an operation.
 func (c *Collection) EncodeRequest(r *Request) (op replica.Op, err error) {
 	switch r.Act {
@@ -43,7 +49,7 @@ func (c *Collection) EncodeRequest(r *Request) (op replica.Op, err error) {
 	default:
 		op = replica.Op{Act: r.Act, TTL: r.TTL}
 	}
-	k, v, err := c.Types.Encode(r.Key, r.Value)
+	k, v, err := c.encodeEntry(r.Key, r.Value, r.Seen)
 	if err == nil && r.Value != nil {
 		err = coding.CheckDecodes(c.Types, v)
 	}
@@ -52,6 +58,17 @@ func (c *Collection) EncodeRequest(r *Request) (op replica.Op, err error) {
 		op.To, err = c.encodePriority(r.Priority)
 	}
 	return op, err
+}
+
+// encodeEntry encodes a key, and a value that replaces seen. Each argument may be nil.
+func (c *Collection) encodeEntry(key, value, seen any) (k, v string, err error) {
+	if k, v, err = c.Types.Encode(key, value); err == nil || value == nil || seen == nil {
+		return k, v, err
+	}
+	if k, err = c.Types.EncodeKey(key); err == nil {
+		v, err = c.Types.EncodeOver(value, seen)
+	}
+	return k, v, err
 }
 
 // Command returns a command with the operations. The command has no effect unless the schema contains the handle's
@@ -110,6 +127,7 @@ func (c *Collection) ApplyIf(ctx context.Context, old any, r Request) (*exchange
 	if err := c.PrepareWrite(ctx); err != nil {
 		return nil, 0, err
 	}
+	r.Seen = old
 	op, err := c.PrepareRequest(ctx, &r)
 	if err != nil {
 		return nil, 0, err
@@ -119,7 +137,7 @@ func (c *Collection) ApplyIf(ctx context.Context, old any, r Request) (*exchange
 		if err := c.settleTypes(ctx, nil, old); err != nil {
 			return nil, 0, err
 		}
-		was, err := c.EncodeValue(old)
+		was, err := c.EncodeOver(old, old)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -163,8 +181,12 @@ func (c *Collection) applyChecked(ctx context.Context, cmd replica.Command, meth
 		case adjusted:
 			cmd.Do = slices.Clone(cmd.Do)
 			for i, op := range given {
-				if string(op.Key) == res.Key && op.Value != "" {
-					cmd.Do[i].Value = replica.Text(c.Types.Preserve(res.Type, res.Value.Data, string(op.Value)))
+				if string(op.Key) != res.Key || op.Value == "" {
+					continue
+				}
+				if cmd.Do[i].Value, err = c.Types.Preserve(res.Type, res.Value.Data, op.Value); err != nil {
+					c.Backend.Abort(err)
+					return res, version, err
 				}
 			}
 		case cmd.Identity != nil && cmd.Identity.Tentative:
@@ -265,8 +287,30 @@ func (c *Collection) PrepareRequest(ctx context.Context, r *Request) (replica.Op
 		if err := c.settleTypes(ctx, r.Key, r.Value); err != nil {
 			return replica.Op{}, err
 		}
+		if r.Seen == nil && r.Act.ReplacesValue() && c.Types.HasForeignFields(r.Value) {
+			seen, err := c.readReplaced(ctx, r)
+			if err != nil {
+				return replica.Op{}, c.Reject(err)
+			}
+			r.Seen = seen
+		}
 	}
 	return c.EncodeRequest(r)
+}
+
+// readReplaced returns the value that a request replaces, or nil if there is none.
+func (c *Collection) readReplaced(ctx context.Context, r *Request) (value any, err error) {
+	x := new(exchange.ReadRow)
+	if r.Act == replica.Replace {
+		x.Selector, x.Index = exchange.RowByIndex, r.Index
+	} else if x.Key, err = c.Types.EncodeKey(r.Key); err != nil {
+		return nil, err
+	}
+	if err := c.Backend.Perform(ctx, x, exchange.CallRead); err != nil {
+		return nil, err
+	}
+	row := x.Result()
+	return c.Types.Seen(r.Value, row.Type, row.Value.Data), nil
 }
 
 // ApplyRemoval executes an operation that removes an element and returns it, unless the handle's type cannot hold the
@@ -290,7 +334,7 @@ func (c *Collection) WriteAll(ctx context.Context, conditions []Condition, reque
 	ops := make([]replica.Op, len(requests))
 	size := 0 // stops the encoding of a write that is too large, which may be far larger than its JSON
 	for i := range requests {
-		if ops[i], err = c.EncodeRequest(&requests[i]); err != nil {
+		if ops[i], err = c.PrepareRequest(ctx, &requests[i]); err != nil {
 			return out, err
 		}
 		size += ops[i].Size()
@@ -300,7 +344,7 @@ func (c *Collection) WriteAll(ctx context.Context, conditions []Condition, reque
 	}
 	cmd := c.Command(c.withCheckedAdds(ops)...)
 	for _, cond := range conditions {
-		key, value, err := c.Types.Encode(cond.Key, cond.Value)
+		key, value, err := c.encodeEntry(cond.Key, cond.Value, cond.Value)
 		if err != nil {
 			return out, c.Reject(err)
 		}

@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
@@ -16,14 +17,28 @@ import (
 
 // Put implements Txn.
 func (t *txn) Put(r engine.Request) {
-	if op, err := t.EncodeRequest(&r); err == nil {
-		if op.Act == replica.Put && t.Types.Converts() && t.readSet[string(op.Key)] != nil {
-			row, _ := t.copy.data.Table().Get(string(op.Key))
-			op.Value = replica.Text(t.Types.Preserve(t.copy.data.Schema().Type(row.Value.Type), row.Value.Data, string(op.Value)))
-		}
-		cmd := t.Command(op)
-		t.stage(&cmd, t.Now())
+	if r.Value != nil && t.Types.HasForeignFields(r.Value) {
+		key, _ := t.Types.EncodeKey(r.Key) // EncodeRequest reports the error
+		typ, data := t.valueAt(key)
+		r.Seen = t.Types.Seen(r.Value, typ, data)
 	}
+	op, err := t.EncodeRequest(&r)
+	if err == nil && op.Act == replica.Put && t.readSet[string(op.Key)] != nil {
+		typ, data := t.valueAt(string(op.Key))
+		op.Value, err = t.Types.Preserve(typ, data, op.Value)
+	}
+	if err != nil {
+		t.Abort(err)
+		return
+	}
+	cmd := t.Command(op)
+	t.stage(&cmd, t.Now())
+}
+
+// valueAt returns the value of a key in the transaction's copy. typ is empty if there is none.
+func (t *txn) valueAt(key string) (typ, data string) {
+	row, _ := t.copy.data.Table().Get(key)
+	return t.copy.data.Schema().Type(row.Value.Type), row.Value.Data
 }
 
 // txn is the backend of a transaction. Its writes are applied immediately to a private copy of the collection. On commit
@@ -220,7 +235,12 @@ func (t *txn) Get(a *coding.Lookup) bool {
 	now := t.Now()
 	t.dependOn(k, now)
 	has, expires := t.copy.lookupRow(t.Types, s)
-	return has && (expires == 0 || expires > now)
+	live := expires == 0 || expires > now
+	if typ, data := t.valueAt(k); !has && live && typ != "" { // the entry must not count as absent
+		_, value := s.Pointers()
+		t.Abort(fmt.Errorf("%w: %w", fault.ErrCannotHold, t.Types.DecodeValue(typ, data, value)))
+	}
+	return has && live
 }
 
 // inspect implements inspector. The transaction then depends on the whole collection.

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/mosaik-go/mosaik/codec"
 )
 
 // A replica applies a write even if it cannot preserve the fields that the writer's type lacks. A member therefore checks such writes
@@ -21,10 +19,10 @@ func (a Action) ReplacesValue() bool {
 	}
 }
 
-// FieldLoss returns an error if a command would now lose fields; see lossCheck. It does not change the replica. It
+// FieldLoss returns an error if a command would now lose fields; see [Versions.NeedsCheck]. It does not change the replica. It
 // checks the operations up to the first that makes the keys or indexes of the later ones depend on the state.
 func (r *Replica) FieldLoss(c *Command) error {
-	typ, check := r.schema.find(c.Type), r.schema.versions.checkOf(c.Type)
+	typ := r.schema.find(c.Type)
 	for i := range c.If {
 		if !r.evalCheck(&c.If[i], typ, new(Result)) {
 			return nil
@@ -51,7 +49,7 @@ func (r *Replica) FieldLoss(c *Command) error {
 			old = v
 		}
 		var err error
-		if written[at], err = r.schema.checkedMerge(old, Value{op.value, typ}, check); err != nil {
+		if written[at], err = r.schema.checkedMerge(old, Value{op.value, typ}); err != nil {
 			return err
 		}
 	}
@@ -63,9 +61,9 @@ var (
 	errNoRoom     = fmt.Errorf("%w, and the collection has too many versions of its type; export it and import it into a new collection", errNoSuperset)
 )
 
-// checkedMerge is mergeFields with an error for the losses that check selects.
-func (s *Schema) checkedMerge(old, next Value, check lossCheck) (_ Value, err error) {
-	if old.Type == 0 || check == checkNothing {
+// checkedMerge is mergeFields with an error for a loss, if the type of next needs a check.
+func (s *Schema) checkedMerge(old, next Value) (_ Value, err error) {
+	if old.Type == 0 || next.Type == 0 || !s.versions.NeedsCheck(s.digests[next.Type-1]) {
 		return next, nil
 	}
 	m := s.mergeFields(old, next)
@@ -77,16 +75,20 @@ func (s *Schema) checkedMerge(old, next Value, check lossCheck) (_ Value, err er
 	case m.merger != nil:
 		err = m.merger.Check([]byte(next.Data), []byte(m.before))
 	}
-	if check == checkUnchanged && !errors.Is(err, codec.ErrValue) {
-		err = nil
+	if err != nil && m.merger != nil { // the loss may concern only fields that the writer has removed
+		own := s.Type(next.Type)
+		live := s.versions.liveType(own)
+		before, ok := convertExactly(s.Type(m.Type), m.before, live)
+		if merger := conversionOf(own, live).merge; ok && merger != nil {
+			err = merger.Check([]byte(next.Data), []byte(before))
+		}
 	}
 	return m.Value, err
 }
 
 // fieldProbe detects the losses of a command that is applied to a copy of the replica.
 type fieldProbe struct {
-	typ   string
-	check lossCheck
+	typ string
 	// forgotten holds the removed elements whose unknown fields the command does not remember, with the reason.
 	forgotten map[element]error
 	err       error
@@ -119,9 +121,9 @@ func (r *Replica) elementOf(key, value string) element {
 // TxnFieldLoss is like FieldLoss for any operations, which it applies to a copy that the caller then discards. It also fails if the
 // command adds a removed value again without its unknown fields.
 func (r *Replica) TxnFieldLoss(at LogPosition, c *Command) error {
-	r.probe = &fieldProbe{typ: r.schema.Type(r.schema.find(c.Type)), check: r.schema.versions.checkOf(c.Type), forgotten: make(map[element]error)}
+	r.probe = &fieldProbe{typ: r.schema.Type(r.schema.find(c.Type)), forgotten: make(map[element]error)}
 	clears := slices.ContainsFunc(c.Do, func(op Op) bool { return op.Act == Clear })
-	if clears && r.kind == KindList && r.probe.check == checkAll {
+	if clears && r.kind == KindList && r.schema.versions.NeedsCheck(c.Type) {
 		for _, v := range r.List().All() {
 			r.forget(removedValue{Value: v}, errCleared)
 		}

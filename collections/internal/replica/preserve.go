@@ -54,7 +54,7 @@ func (r *Replica) preserveFields(key string, old, next Value) Value {
 		r.removed = slices.Delete(r.removed, i, i+1)
 	}
 	if r.probe != nil && r.probe.err == nil {
-		_, r.probe.err = r.schema.checkedMerge(old, next, r.probe.check)
+		_, r.probe.err = r.schema.checkedMerge(old, next)
 	}
 	return r.schema.mergeFields(old, next).Value
 }

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -102,7 +101,10 @@ type Versions struct {
 
 	once       sync.Once // computes the following fields
 	completion []Op
-	checks     map[uint64]lossCheck // by digest
+	checked    map[uint64]bool // by digest; see NeedsCheck
+
+	// These fields cache the methods in removed.go by their argument.
+	liveTypes, combinedTypes sync.Map
 }
 
 // Versions returns nil unless the schema has several types. It returns the same pointer until a type is added.
@@ -118,27 +120,21 @@ func (v *Versions) Completion() []Op {
 	return v.completion
 }
 
-// lossCheck selects the losses for which the writes of a type fail.
-type lossCheck uint8
+// AllFields returns the description of a type with the fields of all types, or an empty string if there is none.
+func (v *Versions) AllFields() string {
+	_, all := descriptionsOf(v.schema.Types)
+	superset, _ := codec.Superset(all...)
+	return codec.Optional(superset, all...)
+}
 
-const (
-	// checkNothing is for a type that has all fields, except those that were removed on purpose.
-	checkNothing lossCheck = iota
-	// checkUnchanged is for such a type with binary methods, whose writes can erase the removed fields of unchanged slice elements.
-	checkUnchanged
-	// checkAll is for a type that lacks a field which a later type has added, or any field if the schema has no room for a superset.
-	checkAll
-)
-
-// NeedsCheck reports whether [Replica.FieldLoss] can reject a command with the digest.
-func (v *Versions) NeedsCheck(digest uint64) bool { return v.checkOf(digest) != checkNothing }
-
-func (v *Versions) checkOf(digest uint64) lossCheck {
+// NeedsCheck reports whether [Replica.FieldLoss] can reject a command with the digest. That is so if its type lacks a field which a later
+// type has added, or any field if the schema has no room for a superset. v may be nil.
+func (v *Versions) NeedsCheck(digest uint64) bool {
 	if v == nil {
-		return checkNothing
+		return false
 	}
 	v.once.Do(v.analyze)
-	return v.checks[digest]
+	return v.checked[digest]
 }
 
 func (v *Versions) analyze() {
@@ -151,14 +147,9 @@ func (v *Versions) analyze() {
 			known, _ = codec.Superset(known, next)
 		}
 	}
-	v.checks = make(map[uint64]lossCheck)
+	v.checked = make(map[uint64]bool)
 	for i, t := range all {
-		lacksField := func() bool { return len(unreadFields(known, t)) > 0 }
-		if i < lastAddition || (lacksRoom(all) && lacksField()) {
-			v.checks[s.digests[i]] = checkAll
-		} else if strings.Contains(t, "binary(") && lacksField() {
-			v.checks[s.digests[i]] = checkUnchanged
-		}
+		v.checked[s.digests[i]] = i < lastAddition || (lacksRoom(all) && len(unreadFields(known, t)) > 0)
 	}
 	superset, last := companions(s.Types)
 	if superset != "" && last == "" { // the latest type must be the last again, which takes another order of its fields

@@ -109,6 +109,9 @@ func TestGeneratedTypes(t *testing.T) {
 			if count.rejected > count.applied/20 {
 				t.Error("too many writes are rejected")
 			}
+			if count.removedLost > 1+count.applied/100 {
+				t.Error("too many writes lose removed fields")
+			}
 		})
 	}
 }

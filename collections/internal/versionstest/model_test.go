@@ -184,20 +184,9 @@ func (g *generator) maybePointer(t *typ) *typ {
 	return t
 }
 
-func (t *typ) clone() *typ {
-	c := &typ{kind: t.kind}
-	if t.elem != nil {
-		c.elem = t.elem.clone()
-	}
-	for _, f := range t.fields {
-		c.fields = append(c.fields, field{f.name, f.clone()})
-	}
-	return c
-}
-
 // release returns a type with some of the changes that the guide calls compatible.
 func (g *generator) release(t *typ) *typ {
-	t = t.clone()
+	t = t.without("", nil) // a copy
 	for range 1 + g.IntN(4) {
 		var parent *typ
 		var i, seen int
@@ -353,7 +342,7 @@ type program struct {
 }
 
 // outcomes counts the writes of some runs.
-type outcomes struct{ applied, rejected int }
+type outcomes struct{ applied, rejected, removedLost int }
 
 // writeInTurns returns an error unless each field keeps the last value that a program which knows it has written. The programs must be
 // in the order of their declarations.
@@ -373,16 +362,49 @@ func (g *generator) writeInTurns(programs []program, turns int, count *outcomes)
 		case err == nil:
 			model = next
 			count.applied++
-		case !(isOutdated && w.mixed) && !strings.Contains(err.Error(), "make that field a pointer"):
+		case !(isOutdated && w.mixed) && !(isOutdated && strings.Contains(err.Error(), "make that field a pointer")):
 			return fmt.Errorf("program %d of %v cannot write: %w", i, types, err)
 		default:
 			count.rejected++
 		}
-		for k, reader := range programs {
-			if got, want := jsonOf(withoutZeros(reader.read())), jsonOf(withoutZeros(reader.view(model))); got != want {
-				return fmt.Errorf("after a write of program %d of %v, program %d reads\n%s, want\n%s", i, types, k, got, want)
+		err := compareReads(programs, model, nil)
+		// A program is not rejected for the fields that it has removed. Replicas cannot match an element that lacks one of its binary fields.
+		if err != nil && (w.mixed || strings.Contains(p.String(), string(binary))) {
+			removed := pathsOf(types[:i]...)
+			maps.DeleteFunc(removed, func(path string, _ bool) bool { return pathsOf(p.typ)[path] })
+			if err = compareReads(programs, model, removed); err == nil {
+				count.removedLost++
+				return nil // the model no longer knows those fields
 			}
+		}
+		if err != nil {
+			return fmt.Errorf("after a write of program %d of %v, %w", i, types, err)
 		}
 	}
 	return nil
+}
+
+// compareReads returns an error unless each program reads its part of the model. It ignores the fields with the given paths.
+func compareReads(programs []program, model any, ignored map[string]bool) error {
+	for k, reader := range programs {
+		t := reader.without("", ignored)
+		if got, want := jsonOf(withoutZeros(t.view(reader.read()))), jsonOf(withoutZeros(t.view(model))); got != want {
+			return fmt.Errorf("program %d reads\n%s, want\n%s", k, got, want)
+		}
+	}
+	return nil
+}
+
+// without returns a copy of the type at a path, without some fields.
+func (t *typ) without(path string, ignored map[string]bool) *typ {
+	c := &typ{kind: t.kind}
+	if t.elem != nil {
+		c.elem = t.elem.without(path, ignored)
+	}
+	for _, f := range t.fields {
+		if at := path + "." + f.name; !ignored[at] {
+			c.fields = append(c.fields, field{f.name, f.without(at, ignored)})
+		}
+	}
+	return c
 }

@@ -219,7 +219,6 @@ func TestElementLosesFieldAndGainsBinaryOne(t *testing.T) {
 		must(old.Put(l.ctx, "k", []oldItem{{"tea", 1}}))
 		next := release[[]replaced[uid]](l, 1)
 		must(next.Put(l.ctx, "other", []replaced[uid]{{"tea", someUID}}))
-		l.expectRejected(update(l, next, func(v *[]replaced[uid]) { *v = append(*v, replaced[uid]{"milk", someUID}) }), "field ID", "pointer")
 		check(update(l, release[[]replaced[*uid]](l, 2), func(v *[]replaced[*uid]) { *v = append(*v, replaced[*uid]{"milk", &someUID}) }))
 		expect(l, old, []oldItem{{"tea", 1}, {"milk", 0}})
 	})

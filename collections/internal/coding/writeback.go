@@ -1,0 +1,112 @@
+package coding
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+)
+
+// A JSON handle writes one version of the value type, but reads values with the fields of other versions. It can write such a value back
+// as long as those foreign fields are unchanged, because the replicas preserve them.
+
+// foreignFields converts between the type of a JSON handle and a type with the fields of all versions.
+type foreignFields struct {
+	versions *replica.Versions
+	own      *Codecs
+
+	// The remaining fields are nil if the handle's type has all fields.
+	all    codec.Codec[json.RawMessage]
+	toOwn  *codec.Converter
+	merger *codec.Merger
+}
+
+// foreignFields returns nil unless the handle has JSON for values, and its type lacks a field of the schema.
+func (t *Types) foreignFields() *foreignFields {
+	versions := t.versions.Load()
+	if _, isJSON := t.Value.(jsonCoder); !isJSON || versions == nil {
+		return nil
+	}
+	f := t.foreign.Load()
+	if own := t.Pin(); f == nil || f.versions != versions || f.own != own {
+		f = newForeignFields(versions, own)
+		t.foreign.Store(f)
+	}
+	if f.merger == nil {
+		return nil
+	}
+	return f
+}
+
+func newForeignFields(versions *replica.Versions, own *Codecs) *foreignFields {
+	f := &foreignFields{versions: versions, own: own}
+	format, description := own.Value.description()
+	all := versions.AllFields()
+	c, err := codec.Compare(all, description)
+	if err != nil || len(c.Unread()) == 0 {
+		return f
+	}
+	if f.all, err = codec.JSON(format, all); err != nil {
+		return f
+	}
+	if f.toOwn, err = codec.Convert(format, all, description); err != nil {
+		return f
+	}
+	if merger, err := codec.Merge(format, description, all); err == nil {
+		f.merger = merger
+	}
+	return f
+}
+
+// HasForeignFields reports whether the handle can encode a value only with [Types.EncodeOver].
+func (t *Types) HasForeignFields(v any) bool {
+	f := t.foreignFields()
+	if f == nil {
+		return false
+	}
+	if _, err := t.EncodeValue(v); err == nil {
+		return false
+	}
+	_, err := t.encodeAll(f, v)
+	return err == nil
+}
+
+// EncodeOver is like EncodeValue for a value that replaces seen, which may be nil. It omits the fields of other versions of the type if
+// they are equal in both.
+func (t *Types) EncodeOver(v, seen any) (string, error) {
+	encoded, rejection := t.EncodeValue(v)
+	if rejection == nil || seen == nil {
+		return encoded, rejection
+	}
+	f := t.foreignFields()
+	if f == nil {
+		return "", rejection
+	}
+	want, err1 := t.encodeAll(f, v)
+	old, err2 := t.encodeAll(f, seen)
+	own, err3 := f.toOwn.Append(nil, want)
+	got, err4 := f.merger.Append(nil, own, old)
+	if cmp.Or(err1, err2, err3, err4) != nil || !bytes.Equal(got, want) {
+		return "", rejection
+	}
+	return string(own), nil
+}
+
+// Seen returns a stored value as the writer of v has probably read it, or nil if there is none. The writer may have used a handle of an
+// earlier version, which also shows the fields that this handle's type has removed.
+func (t *Types) Seen(v any, typ, data string) any {
+	seen := t.Pin().Value.NewValue()
+	if typ == "" || t.DecodeValue(typ, data, seen) != nil {
+		return nil
+	}
+	if _, err := t.EncodeOver(v, seen); err != nil && t.decodeStored(typ, data, seen) != nil {
+		return nil
+	}
+	return seen
+}
+
+func (t *Types) encodeAll(f *foreignFields, v any) ([]byte, error) {
+	return f.all.Append(nil, new(json.RawMessage(t.Value.(jsonCoder).text(v))))
+}

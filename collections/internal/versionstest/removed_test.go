@@ -1,0 +1,202 @@
+package versionstest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/collections"
+)
+
+type basket[I any] struct{ Items []I }
+
+func TestRemovedFieldRejectsNoWrite(t *testing.T) {
+	type withID struct {
+		SKU string
+		ID  uid
+	}
+	stored := basket[item[string]]{[]item[string]{{"tea", 1, "gift"}, {"jam", 1, "sale"}}}
+	simulate(t, "beside a new field with binary methods", func(t *testing.T, l *lab) {
+		old, m := release[basket[item[string]]](l, 0), release[basket[withID]](l, 1)
+		for _, want := range [][]withID{{{SKU: "tea"}, {SKU: "jam"}, {"egg", someUID}}, {{SKU: "jam"}}, {{"tea", someUID}}} {
+			must(old.Delete(l.ctx, "k"))
+			must(old.Put(l.ctx, "k", stored))
+			check(update(l, m, func(v *basket[withID]) { v.Items = want }))
+			expect(l, m, basket[withID]{want})
+		}
+	})
+	simulate(t, "after a later addition and a rollback", func(t *testing.T, l *lab) {
+		type priced struct {
+			SKU          string
+			Count, Cents int
+		}
+		must(release[basket[item[string]]](l, 0).Put(l.ctx, "k", stored))
+		m, next := release[basket[oldItem]](l, 1), release[basket[priced]](l, 2)
+		editAndAppend := func(v *basket[oldItem]) {
+			v.Items[len(v.Items)-1].Count++
+			v.Items = append(v.Items, oldItem{strings.Repeat("x", len(v.Items)), 1})
+		}
+		check(update(l, m, editAndAppend))
+		check(update(l, next, func(v *basket[priced]) { v.Items[2].Cents = 5 }))
+		l.expectRejected(update(l, m, editAndAppend), "Cents") // it has not removed this field
+	})
+}
+
+type (
+	withPassword struct{ Name, Password string }
+	withHash     struct{ Name, Hash string }
+)
+
+func exportOf[V any](l *lab, m *collections.Map[string, V]) string {
+	check(m.Strong(l.ctx))
+	var text bytes.Buffer
+	check(m.Export(l.ctx, &text))
+	return text.String()
+}
+
+func TestReplacedField(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		old := release[withPassword](l, 0)
+		must(old.Put(l.ctx, "k", withPassword{"Ann", "secret"}))
+		m := release[withHash](l, 1)
+		must(m.Put(l.ctx, "k", withHash{"Ann", "2bb8"}))
+		script := release[collections.JSON](l, 2)
+		expect(l, script, `{"Name":"Ann","Hash":"2bb8"}`)
+		expect(l, old, withPassword{"Ann", "secret"})
+		if strings.Contains(exportOf(l, m), "secret") || !containsAll(exportOf(l, old)+exportOf(l, script), "secret", "2bb8") {
+			t.Errorf("the programs export %s and %s, and a script exports %s", exportOf(l, old), exportOf(l, m), exportOf(l, script))
+		}
+		must(m.Import(l.ctx, strings.NewReader(exportOf(l, m))))
+
+		// This is the manual's way to erase the field.
+		must(old.Put(l.ctx, "not rewritten", withPassword{"Bob", "secret"}))
+		for key := range old.Keys() {
+			must(old.Update(l.ctx, key, func(u withPassword, exists bool) (withPassword, bool) {
+				u.Password = ""
+				return u, exists
+			}))
+		}
+		if text := exportOf(l, script); strings.Contains(text, "secret") || !containsAll(text, "2bb8", "Bob") {
+			t.Errorf("after the erasure, a script exports %s", text)
+		}
+		expect(l, script, `{"Name":"Ann","Hash":"2bb8"}`)
+	})
+}
+
+func TestJSONClientWritesBack(t *testing.T) {
+	type client = collections.MapClient[string, collections.JSON]
+	rename := func(v collections.JSON) collections.JSON {
+		return collections.JSON(strings.Replace(string(v), "Ann", "Anne", 1))
+	}
+	writes := map[string]func(*lab, *client, collections.JSON) error{
+		"Put": func(l *lab, c *client, v collections.JSON) error { return second(c.Put(l.ctx, "k", v)) },
+		"CompareAndSwap": func(l *lab, c *client, v collections.JSON) error {
+			seen, _, _ := c.Get(l.ctx, "k")
+			return second(c.CompareAndSwap(l.ctx, "k", seen, v))
+		},
+		"Update": func(l *lab, c *client, v collections.JSON) error {
+			return second(c.Update(l.ctx, "k", func(collections.JSON, bool) (collections.JSON, bool) { return v, true }))
+		},
+		"Tx": func(l *lab, _ *client, v collections.JSON) error {
+			return second(release[collections.JSON](l, 2).Tx(l.ctx, func(tx *collections.Tx[string, collections.JSON]) error {
+				tx.Put("k", v)
+				return nil
+			}))
+		},
+	}
+	read := func(l *lab, c *client) collections.JSON {
+		v, _, err := c.Get(l.ctx, "k")
+		check(err)
+		return v
+	}
+	for name, write := range writes {
+		simulate(t, name+" with a removed field", func(t *testing.T, l *lab) {
+			old := release[withPassword](l, 0)
+			must(old.Put(l.ctx, "k", withPassword{"Ann", "secret"}))
+			next := release[withHash](l, 1)
+			c := must(collections.NewMapClient[string, collections.JSON](l.Node(2), "m"))
+			l.expectRejected(write(l, c, `{"Name":"Ann","Password":"changed"}`), "Password")
+			check(write(l, c, rename(read(l, c))))
+			check(write(l, c, `{"Name":"Anne","Password":"secret","Hash":"2bb8"}`))
+			expect(l, old, withPassword{"Anne", "secret"})
+			expect(l, next, withHash{"Anne", "2bb8"})
+		})
+		simulate(t, name+" with a later field", func(t *testing.T, l *lab) {
+			old := release[withPassword](l, 0)
+			c := must(collections.NewMapClient[string, collections.JSON](l.Node(2), "m"))
+			must(c.Put(l.ctx, "k", `{"Name":"Ann","Password":"secret"}`)) // from now on, the client writes this type
+			next := release[withHash](l, 1)
+			must(next.Put(l.ctx, "k", withHash{"Ann", "2bb8"}))
+			check(write(l, c, rename(read(l, c))))
+			expect(l, old, withPassword{"Anne", "secret"})
+			expect(l, next, withHash{"Anne", "2bb8"})
+		})
+	}
+	simulate(t, "list", func(t *testing.T, l *lab) {
+		old := must(collections.NewVec[withPassword](l.Node(0), "v"))
+		must(old.PushBack(l.ctx, withPassword{"Ann", "secret"}))
+		must(must(collections.NewVec[withHash](l.Node(1), "v")).PushBack(l.ctx, withHash{}))
+		c := must(collections.NewVecClient[collections.JSON](l.Node(2), "v"))
+		const anne, ann = `{"Name":"Anne","Password":"secret"}`, `{"Name":"Ann","Password":"secret"}`
+		must(c.Set(l.ctx, 0, anne))
+		if !must(c.CompareAndSwap(l.ctx, 0, anne, ann)).OK {
+			t.Error("CompareAndSwap fails with the value that was written")
+		}
+		check(old.Strong(l.ctx))
+		if got, _ := old.Get(0); got != (withPassword{"Ann", "secret"}) {
+			t.Errorf("the list has %v", got)
+		}
+	})
+}
+
+// phase is an enumeration whose decoder rejects the values above maxPhase, as an earlier release would.
+type phase byte
+
+var (
+	maxPhase        phase
+	errUnknownPhase = errors.New("unknown phase")
+)
+
+func (p phase) MarshalBinary() ([]byte, error) { return []byte{byte(p)}, nil }
+
+func (p *phase) UnmarshalBinary(b []byte) error {
+	if len(b) != 1 || phase(b[0]) > maxPhase {
+		return errUnknownPhase
+	}
+	*p = phase(b[0])
+	return nil
+}
+
+func TestUndecodableEntryIsNotAbsent(t *testing.T) {
+	type account struct {
+		Phase phase
+		Cents int
+	}
+	simulate(t, "", func(t *testing.T, l *lab) {
+		maxPhase = 3
+		m, list := release[account](l, 0), must(collections.NewVec[account](l.Node(0), "v"))
+		must(m.Put(l.ctx, "k", account{3, 500}))
+		must(list.PushBack(l.ctx, account{3, 500}))
+		maxPhase = 2
+		l.expectRejected(update(l, m, func(a *account) { a.Cents++ }), errUnknownPhase.Error())
+		l.expectRejected(second(m.Tx(l.ctx, func(tx *collections.Tx[string, account]) error {
+			a, _ := tx.Get("k")
+			tx.Put("k", account{Cents: a.Cents + 1})
+			return nil
+		})), errUnknownPhase.Error())
+		l.expectRejected(second(list.Tx(l.ctx, func(ctx context.Context, tx *collections.Vec[account]) error {
+			a, _ := tx.Get(0)
+			return second(tx.Set(ctx, 0, account{Cents: a.Cents + 1}))
+		})), errUnknownPhase.Error())
+		maxPhase = 3
+		expect(l, m, account{3, 500})
+
+		maxPhase = 2
+		must(m.Tx(l.ctx, func(tx *collections.Tx[string, account]) error { // this write does not depend on the entry
+			tx.Put("k", account{2, 500})
+			return nil
+		}))
+	})
+}

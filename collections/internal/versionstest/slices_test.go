@@ -1,0 +1,288 @@
+package versionstest
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+)
+
+// inBothEncodings runs f with a program that knows only the fields of Old, beside one that knows all. The map has binary values in one
+// run, and JSON values in the other.
+func inBothEncodings[Old, New any](t *testing.T, name string, f func(*lab, *collections.Map[string, Old], *collections.Map[string, New])) {
+	simulate(t, name+"/binary", func(_ *testing.T, l *lab) { f(l, release[Old](l, 0), release[New](l, 0)) })
+	simulate(t, name+"/JSON", func(_ *testing.T, l *lab) {
+		must(release[any](l, 0).Put(l.ctx, "other", json.RawMessage("null")))
+		f(l, release[Old](l, 0), release[New](l, 0))
+	})
+}
+
+type (
+	knownPart struct {
+		Name string
+		N    int
+	}
+	// taggedPart has a tag that identifies it, and that the writer does not know.
+	taggedPart struct {
+		Name string
+		N    int
+		Tag  int
+	}
+)
+
+func (p taggedPart) known() knownPart { return knownPart{p.Name, p.N} }
+
+func knownOf(parts []taggedPart) (known []knownPart) {
+	for _, p := range parts {
+		known = append(known, p.known())
+	}
+	return known
+}
+
+func hasRepeats(parts []taggedPart) bool {
+	seen := map[knownPart]bool{}
+	for _, p := range parts {
+		seen[p.known()] = true
+	}
+	return len(seen) < len(parts)
+}
+
+// change is what a program does to one element.
+type change int
+
+const (
+	modification change = iota
+	removal
+	addition
+	move
+)
+
+// sliceWriter draws slices and changes. Its elements either have unique names, or take their known fields from four combinations.
+type sliceWriter struct {
+	*rand.Rand
+	uniqueNames bool
+	names       int
+}
+
+func (w *sliceWriter) element() taggedPart {
+	w.names++
+	if w.uniqueNames {
+		return taggedPart{Name: fmt.Sprint("n", w.names), N: w.IntN(3)}
+	}
+	return taggedPart{Name: fmt.Sprint("n", w.IntN(2)), N: w.IntN(2)}
+}
+
+func (w *sliceWriter) apply(c change, parts []taggedPart) []taggedPart {
+	parts, i := slices.Clone(parts), w.IntN(len(parts))
+	switch p := parts[i]; c {
+	case modification:
+		parts[i].N = (p.N + 1 + w.IntN(2)) % 3
+	case removal:
+		parts = slices.Delete(parts, i, i+1)
+	case addition:
+		parts = append(parts, w.element())
+	case move:
+		parts = slices.Insert(slices.Delete(parts, i, i+1), w.IntN(len(parts)), p)
+	}
+	return parts
+}
+
+// checkTags returns an error if an element has a wrong tag, as far as the known fields can show that. want has the true tags.
+func (w *sliceWriter) checkTags(changes []change, before, want, got []taggedPart) error {
+	only := func(c change) bool {
+		return !slices.ContainsFunc(changes, func(other change) bool { return other != c })
+	}
+	if !slices.Equal(knownOf(got), knownOf(want)) {
+		return errors.New("the known fields are wrong")
+	}
+	used := map[int]bool{}
+	for i, p := range got {
+		sameLength := len(got) == len(before)
+		keptPosition := sameLength && p.Tag == before[i].Tag
+		fromEqual := slices.Contains(before, p)
+		switch {
+		case p.Tag != 0 && used[p.Tag]:
+			return fmt.Errorf("element %d repeats a tag", i)
+		case p.Tag == want[i].Tag:
+		case w.uniqueNames && want[i].Tag == 0 && slices.Contains(changes, removal):
+			// A new element in the place of a removed one looks like its modification.
+		case w.uniqueNames, only(addition), only(modification) && (hasRepeats(before) || hasRepeats(want)):
+			return fmt.Errorf("element %d has a wrong tag", i)
+		case only(removal) && !fromEqual, only(move) && !fromEqual && !keptPosition:
+			return fmt.Errorf("element %d has the tag of a different element", i)
+		}
+		used[p.Tag] = true
+	}
+	return nil
+}
+
+// TestRandomSliceWrites modifies, removes, appends and moves elements whose known fields may repeat.
+func TestRandomSliceWrites(t *testing.T) {
+	seeds := max(*seedCount, tier.Pick(200, 2000, 20_000))
+	inBothEncodings(t, "", func(l *lab, old *collections.Map[string, []knownPart], all *collections.Map[string, []taggedPart]) {
+		var rejected, wrong int
+		for seed := range seeds {
+			w := &sliceWriter{Rand: rand.New(rand.NewPCG(uint64(seed), 0)), uniqueNames: seed%2 == 0}
+			before := make([]taggedPart, 4+w.IntN(4))
+			for i := range before {
+				before[i] = w.element()
+				before[i].Tag = 100 + i
+			}
+			changes, want := make([]change, 1+w.IntN(3)), before
+			for i := range changes {
+				changes[i] = change(w.IntN(4))
+				if i > 0 && w.IntN(2) == 0 {
+					changes[i] = changes[0]
+				}
+				want = w.apply(changes[i], want)
+			}
+			must(all.Put(l.ctx, "k", before))
+			err := update(l, old, func(v *[]knownPart) { *v = knownOf(want) })
+			got, _ := all.Get("k")
+			mustSucceed := len(changes) == 1 && (changes[0] != move || !hasRepeats(before))
+			switch {
+			case err == nil:
+				err = w.checkTags(changes, before, want, got)
+			case errors.Is(err, collections.ErrNotApplied) && !mustSucceed && slices.Equal(got, before):
+				rejected, err = rejected+1, nil
+			}
+			if err != nil {
+				wrong++
+				if wrong <= 3 {
+					l.t.Errorf("seed %d, changes %v: %v\nbefore %v\n  want %v\n   got %v", seed, changes, err, before, want, got)
+				}
+			}
+		}
+		l.t.Logf("of %d writes, %d were rejected, and %d had a wrong result", seeds, rejected, wrong)
+		if rejected > seeds/3 {
+			l.t.Error("too many writes are rejected")
+		}
+	})
+}
+
+// keepsOrFails requires that a write either gives the wanted value, or fails without effect and names a way that works.
+func keepsOrFails[Old, New any](l *lab, old *collections.Map[string, Old], f func(*Old), all *collections.Map[string, New], before, want New) {
+	l.t.Helper()
+	must(all.Put(l.ctx, "k", before))
+	if err := update(l, old, f); err != nil {
+		l.expectRejected(err, "only one slice element")
+		want = before
+	}
+	expect(l, all, want)
+}
+
+func TestJSONArrayElements(t *testing.T) {
+	type line struct {
+		SKU string `mosaik:"sku"`
+		Qty int    `mosaik:"qty"`
+	}
+	type step struct {
+		Done bool `mosaik:"done"`
+	}
+	simulate(t, "", func(t *testing.T, l *lab) {
+		const tea, pot = `{"cents":1,"qty":1,"sku":"tea"}`, `{"cents":9,"qty":1,"sku":"pot"}`
+		script := release[any](l, 0)
+		set := func(text string) { must(script.Put(l.ctx, "k", json.RawMessage(text))) }
+		set("[" + tea + "," + pot + "]")
+		cart := release[[]line](l, 1)
+		check(update(l, cart, func(v *[]line) { (*v)[1].Qty++; *v = append(*v, line{"cup", 1}) }))
+		want := treeOf("[" + tea + `,{"cents":9,"qty":2,"sku":"pot"},{"qty":1,"sku":"cup"}]`)
+		expect(l, script, want)
+
+		mixed := []line{{"oil", 1}, {"tea", 2}, {"pot", 2}, {"cup", 1}}
+		seen, _ := cart.Get("k")
+		l.expectRejected(update(l, cart, func(v *[]line) { *v = mixed }), `"cents"`)
+		l.expectRejected(second(cart.CompareAndSwap(l.ctx, "k", seen, mixed)), `"cents"`)
+		inTx := func(values ...[]line) error {
+			return second(cart.Tx(l.ctx, func(tx *collections.Tx[string, []line]) error {
+				tx.Get("k")
+				for _, v := range values {
+					tx.Put("k", v)
+				}
+				return nil
+			}))
+		}
+		l.expectRejected(inTx(mixed), `"cents"`)
+		expect(l, script, want)
+		check(inTx(mixed[1:], mixed))
+		expect(l, script, treeOf(`[{"qty":1,"sku":"oil"},{"cents":1,"qty":2,"sku":"tea"},{"cents":9,"qty":2,"sku":"pot"},{"qty":1,"sku":"cup"}]`))
+
+		const steps = `[{"done":%v,"run":"build"},{"done":false,"run":"test"},{"done":false,"run":"deploy"}]`
+		set(fmt.Sprintf(steps, false))
+		check(update(l, release[[]step](l, 1), func(v *[]step) { (*v)[0].Done = true }))
+		expect(l, script, treeOf(fmt.Sprintf(steps, true)))
+	})
+}
+
+func TestEditsInPlace(t *testing.T) {
+	type oldShard struct{ Owner string }
+	type shard struct {
+		Owner  string
+		Offset int
+	}
+	shards := func(owners string) (all []shard) {
+		for i, owner := range owners {
+			all = append(all, shard{string(owner), 100 + i})
+		}
+		return all
+	}
+	inBothEncodings(t, "", func(l *lab, old *collections.Map[string, []oldShard], all *collections.Map[string, []shard]) {
+		for _, c := range [][2]string{{"ababab", "cbabac"}, {"abcabc", "abaabb"}, {"aaaa", "baab"}, {"abb", "bab"}, {"abbb", "cabb"}} {
+			setOwners := func(from, to int) func(*[]oldShard) {
+				return func(v *[]oldShard) {
+					for i := from; i < to; i++ {
+						(*v)[i].Owner = c[1][i : i+1]
+					}
+				}
+			}
+			keepsOrFails(l, old, setOwners(0, len(c[1])), all, shards(c[0]), shards(c[1]))
+			must(all.Put(l.ctx, "k", shards(c[0])))
+			for i := range c[1] { // as the error advises
+				check(update(l, old, setOwners(i, i+1)))
+			}
+			expect(l, all, shards(c[1]))
+		}
+	})
+}
+
+func TestRemoveEditAppend(t *testing.T) {
+	type oldLine struct{ ID, Qty int }
+	type line struct{ ID, Qty, Cents int }
+	inBothEncodings(t, "", func(l *lab, old *collections.Map[string, []oldLine], all *collections.Map[string, []line]) {
+		keepsOrFails(l, old, func(v *[]oldLine) { *v = []oldLine{{72, 2}, {73, 1}} },
+			all, []line{{71, 1, 100}, {72, 1, 900}}, []line{{72, 2, 900}, {73, 1, 0}})
+		// The first field does not identify these elements.
+		keepsOrFails(l, old, func(v *[]oldLine) { *v = []oldLine{{1, 71}, {2, 72}, {1, 73}} },
+			all, []line{{1, 71, 100}, {1, 72, 900}}, []line{{1, 71, 100}, {2, 72, 900}, {1, 73, 0}})
+	})
+}
+
+func TestSlidingWindow(t *testing.T) {
+	type oldLogin struct {
+		At   int
+		From string
+	}
+	type login struct {
+		At          int
+		From, Agent string
+	}
+	inBothEncodings(t, "", func(l *lab, old *collections.Map[string, []oldLogin], all *collections.Map[string, []login]) {
+		a, b, c := login{1, "home", "a"}, login{2, "work", "b"}, login{3, "cafe", "c"}
+		must(all.Put(l.ctx, "k", []login{a, b, c}))
+		check(update(l, old, func(v *[]oldLogin) { *v = append((*v)[1:], oldLogin{4, "home"}) }))
+		expect(l, all, []login{b, c, {4, "home", ""}})
+
+		must(all.Put(l.ctx, "k", []login{c, b, a}))
+		check(update(l, old, func(v *[]oldLogin) { *v = append([]oldLogin{{4, "home"}}, (*v)[:2]...) }))
+		expect(l, all, []login{{4, "home", ""}, c, b})
+
+		// The first field shows that this element is modified and moved.
+		keepsOrFails(l, old, func(v *[]oldLogin) { *v = append((*v)[1:], oldLogin{1, "park"}) },
+			all, []login{a, b, c}, []login{b, c, {1, "park", "a"}})
+	})
+}

@@ -1,0 +1,159 @@
+// Package slicematch decides which stored element of a slice a written element replaces, when the writer knows only some fields of
+// the elements. Binary and JSON values share its rule, which docs/reference/types.md states.
+package slicematch
+
+import "slices"
+
+// New is the origin of an element that replaces no stored element.
+const New = -1
+
+// Advice names the writes that Match never doubts.
+const Advice = "modify or remove only one slice element in one write, and add or move elements in other writes; " +
+	"equal elements cannot move, so let this program's type have a field that distinguishes them"
+
+// Element is the part of an element that the writer knows.
+type Element struct {
+	Content string // equal for equal elements
+	ids     []string
+}
+
+// AddID adds a field that may identify the element: its first field, and then its text fields. value is empty for a zero field. An
+// element with a single field has no such fields, because any modification changes that field.
+func (e *Element) AddID(name, value string) {
+	if value != "" {
+		value = name + "\x00" + value
+	}
+	e.ids = append(e.ids, value)
+}
+
+// Doubt says that the written element at Index may also come from Origin, which is an index of a stored element or New.
+type Doubt struct{ Index, Origin int }
+
+// Match returns the most likely origin of each written element, and the other origins that the content allows. A write keeps the unknown
+// fields only if each doubt leads to the same fields as the likely origin.
+func Match(old, next []Element) (from []int, doubts []Doubt) {
+	before, after := contents(old), contents(next)
+	from = Pair(after, before)
+	sameLength := len(old) == len(next)
+	if sameLength && !anyMoved(before, after) {
+		for i := range from {
+			from[i] = i
+		}
+	}
+	paired := slices.DeleteFunc(slices.Clone(from), func(k int) bool { return k == New })
+	reordered := !slices.IsSorted(paired)
+	repeats := len(uniqueIndexes(before)) < len(old) || len(uniqueIndexes(after)) < len(next)
+
+	// A list that drops its oldest elements often gets a new one with the text of a dropped one, such as an address.
+	window := slides(from, paired, len(old))
+	oldIDs, nextIDs := identifiers(old, window), identifiers(next, window)
+	for i, k := range from {
+		switch origins := holders(next[i], oldIDs, nextIDs); {
+		case repeats && sameLength && k != i: // modifications in place can look like moves
+			doubts = append(doubts, Doubt{i, i})
+		case repeats && reordered && !sameLength && k != New:
+			doubts = append(doubts, Doubt{i, New})
+		case slices.Contains(origins, k):
+		case k == New && slices.Equal(origins, []int{i}) && len(next) >= len(old): // the position and the identifier agree
+			from[i] = i
+		default:
+			for _, origin := range origins {
+				doubts = append(doubts, Doubt{i, origin})
+			}
+		}
+	}
+	// A dropped element without an identifier may have been modified, if a new element is in its place.
+	i, anyNew, to := 0, slices.Index(from, New), uniqueIndexes(from)
+	for k := range old {
+		switch at, kept := to[k]; {
+		case kept:
+			i = at + 1
+		case len(holders(old[k], oldIDs, oldIDs)) > 0:
+		case i < len(next) && from[i] == New:
+			doubts = append(doubts, Doubt{i, k})
+		case reordered && anyNew >= 0:
+			doubts = append(doubts, Doubt{anyNew, k})
+		}
+	}
+	return from, doubts
+}
+
+func contents(elems []Element) (out []string) {
+	for _, e := range elems {
+		out = append(out, e.Content)
+	}
+	return out
+}
+
+// anyMoved reports whether content that has left one position appears at another. The slices have the same length.
+func anyMoved(before, after []string) bool {
+	left := make(map[string]bool)
+	for i, content := range before {
+		left[content] = left[content] || content != after[i]
+	}
+	for i, content := range after {
+		if left[content] && content != before[i] {
+			return true
+		}
+	}
+	return false
+}
+
+// slides reports whether a write only drops elements at one end and adds others at the other end. paired is from without the new
+// elements. If only one element remains, the write could as well modify an element and exchange it with that one.
+func slides(from, paired []int, oldLen int) bool {
+	n := len(paired)
+	if n < 2 || !slices.IsSorted(paired) || paired[n-1]-paired[0] != n-1 {
+		return false
+	}
+	appends := paired[n-1] == oldLen-1 && slices.Equal(from[:n], paired)
+	prepends := paired[0] == 0 && slices.Equal(from[len(from)-n:], paired)
+	return appends || prepends
+}
+
+// identifiers maps the IDs that only one element has to the index of that element. With onlyFirst, it considers only the first field,
+// and only if that identifies all elements.
+func identifiers(elems []Element, onlyFirst bool) map[string]int {
+	var ids []string
+	var holder []int
+	for i, e := range elems {
+		for n, id := range e.ids {
+			if id != "" && (n == 0 || !onlyFirst) {
+				ids, holder = append(ids, id), append(holder, i)
+			}
+		}
+	}
+	unique := uniqueIndexes(ids)
+	if onlyFirst && len(unique) < len(elems) {
+		return nil
+	}
+	for id, n := range unique {
+		unique[id] = holder[n]
+	}
+	return unique
+}
+
+// holders returns the indexes of the stored elements that share an identifier with an element, whose slice has the identifiers own.
+func holders(e Element, old, own map[string]int) (indexes []int) {
+	for _, id := range e.ids {
+		_, identifies := own[id]
+		if k, shared := old[id]; identifies && shared && !slices.Contains(indexes, k) {
+			indexes = append(indexes, k)
+		}
+	}
+	return indexes
+}
+
+// uniqueIndexes maps the values that occur once to their indexes.
+func uniqueIndexes[T comparable](values []T) map[T]int {
+	indexes, seen := make(map[T]int, len(values)), make(map[T]bool, len(values))
+	for i, v := range values {
+		if seen[v] {
+			delete(indexes, v)
+		} else {
+			indexes[v] = i
+		}
+		seen[v] = true
+	}
+	return indexes
+}
