@@ -290,7 +290,8 @@ func WithAggregatedMetrics() Option {
 //
 // A call is traced if its context has a sampled span. The program's sampler therefore decides once per request, and
 // other nodes follow that decision. Function calls and stream items also carry the context's baggage and the ids of an
-// unsampled span. Nodes without this option add no spans and do not propagate the trace context.
+// unsampled span. A job without a trace starts its own. Nodes without this option add no spans, and propagate only the
+// trace context of HTTP requests and of their collections' clients.
 //
 // mosaik never uses the global provider implicitly, so untraced networks pay nothing for tracing. To use the global
 // provider, pass otel.GetTracerProvider().

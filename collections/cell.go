@@ -117,7 +117,8 @@ func (r OnceReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[
 }
 
 // Wait blocks until the value is set and returns it. It fails if ctx is done or the handle is closed.
-func (r *OnceReader[T]) Wait(ctx context.Context) (T, error) {
+func (r *OnceReader[T]) Wait(ctx context.Context) (_ T, err error) {
+	defer r.local.Base().StartCall(&ctx, "wait").End(&err)
 	for {
 		committed := r.When().group.Committed()
 		if v, ok := r.Load(); ok {

@@ -105,6 +105,7 @@ func (o *OnceClient[T]) Load(ctx context.Context) (T, bool, error) {
 // Wait blocks until the value is set and returns it. It fails if ctx is done, the client is closed, or its type is
 // incompatible with the collection.
 func (o *OnceClient[T]) Wait(ctx context.Context) (v T, err error) {
+	defer o.collection.StartCall(&ctx, "wait").End(&err)
 	set := false
 	err = o.core.Changes(ctx, 0, true, func(e *engine.Event) bool {
 		set = e.Kind == replica.ChangePut && e.New.Read(nil, nil, &v)

@@ -11,19 +11,25 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/ephemeral"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
+	"github.com/mosaik-go/mosaik/collections/internal/traced"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
 // clientHandle provides the methods that are common to the clients of all kinds. It is embedded like a handle.
 type clientHandle struct {
 	baseHandle
-	core client.Handle
+	collection *engine.Collection
+	core       client.Handle
 	// leases is set for a queue and a log.
 	leases jobqueue.Leaser
 }
 
-func clientHandleOf(cl client.Handle, leases jobqueue.Leaser) *clientHandle {
-	return &clientHandle{baseHandle{collectionadmin.NewHandle(&clientAdmin{cl, leases}), cl}, cl, leases}
+func clientHandleOf(cl *client.Client, leases jobqueue.Leaser) *clientHandle {
+	core := traced.Client(cl.Collection, cl)
+	if leases != nil {
+		leases = traced.Leaser(cl.Collection, leases)
+	}
+	return &clientHandle{baseHandle{collectionadmin.NewHandle(&clientAdmin{core, leases}), traced.Collection(cl.Collection, cl)}, cl.Collection, core, leases}
 }
 
 // openClientHandle opens a client. It also returns a handle for the writer type of its kind, which performs the writes.
@@ -32,15 +38,15 @@ func openClientHandle(net *mosaik.Network, k engine.Kind, name string, pair, pri
 	if err != nil {
 		return nil, nil, err
 	}
-	writer := &handle{core: cl}
+	writer := &handle{core: traced.Collection(cl.Collection, cl)}
 	if k == engine.KindMap {
-		writer.ephemeral = ephemeral.New(cl.Collection, o.Lease)
+		writer.ephemeral = traced.Ephemeral(cl.Collection, ephemeral.New(cl.Collection, o.Lease))
 	}
 	if !k.Prioritized {
 		return clientHandleOf(cl, nil), writer, nil
 	}
 	claims := jobqueue.NewClientClaims(cl, o)
-	writer.jobs = claims.Claimer
+	writer.jobs = traced.Queue(cl.Collection, claims.Claimer)
 	return clientHandleOf(cl, claims), writer, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/ephemeral"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/member"
+	"github.com/mosaik-go/mosaik/collections/internal/traced"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
@@ -34,18 +35,24 @@ func replicaHandle(c member.Handle, jobs jobqueue.Queue) *handle {
 	return &handle{baseHandle: baseHandle{collectionadmin.NewHandle(c), c}, core: c, local: c, jobs: jobs}
 }
 
+// tracedHandle is replicaHandle for an open replica, whose calls have spans, unlike those within a transaction.
+func tracedHandle(m member.Opened) *handle {
+	core := traced.Collection(m.Base(), m)
+	return &handle{baseHandle: baseHandle{collectionadmin.NewHandle(m), core}, core: core, local: traced.Member(m.Base(), m)}
+}
+
 // openHandle opens a collection and wraps it in a handle.
 func openHandle(net *mosaik.Network, k engine.Kind, name string, reader bool, pair, priorityPair coding.Pair, opts []Option) (*handle, error) {
 	m, o, err := openReplica(net, k, name, reader, pair, priorityPair, opts)
 	if err != nil {
 		return nil, err
 	}
-	h := replicaHandle(m, nil)
+	h := tracedHandle(m)
 	if k == engine.KindMap && !reader {
-		h.ephemeral = ephemeral.New(m.Base(), o.Lease)
+		h.ephemeral = traced.Ephemeral(m.Base(), ephemeral.New(m.Base(), o.Lease))
 	}
 	if k.Prioritized && !reader {
-		h.jobs = m.NewClaimer(o)
+		h.jobs = traced.Queue(m.Base(), m.NewClaimer(o))
 	}
 	return h, nil
 }
@@ -153,7 +160,10 @@ func (h *handle) RemoveMember(ctx context.Context, peer mosaik.PeerID) error {
 // Failed waits until the collection has failed on this node, for example because its store is not writable. Status
 // reports the reason. Afterwards, reads return nothing and writes fail, so a process that depends on the collection
 // should exit and be restarted.
-func (w *When) Failed(ctx context.Context) error { return w.group.Failed(ctx) }
+func (w *When) Failed(ctx context.Context) (err error) {
+	defer w.local.Base().StartCall(&ctx, "wait failed").End(&err)
+	return w.group.Failed(ctx)
+}
 
 // When waits for conditions of a collection on this node. Each method returns immediately if its condition holds, and
 // fails if ctx is done or the handle is closed.
@@ -164,7 +174,8 @@ type When struct {
 
 // Online waits until the collection accepts writes and the local replica has caught up. It fails with [ErrTypeMismatch]
 // if the handle's types are incompatible with the collection.
-func (w *When) Online(ctx context.Context) error {
+func (w *When) Online(ctx context.Context) (err error) {
+	defer w.local.Base().StartCall(&ctx, "wait online").End(&err)
 	if err := w.group.Online(ctx); err != nil {
 		return err
 	}
@@ -172,16 +183,21 @@ func (w *When) Online(ctx context.Context) error {
 }
 
 // Offline waits until the collection does not accept writes from this node.
-func (w *When) Offline(ctx context.Context) error { return w.group.Offline(ctx) }
+func (w *When) Offline(ctx context.Context) (err error) {
+	defer w.local.Base().StartCall(&ctx, "wait offline").End(&err)
+	return w.group.Offline(ctx)
+}
 
 // Reaches waits until reads on this node reflect a version.
-func (w *When) Reaches(ctx context.Context, v Version) error {
+func (w *When) Reaches(ctx context.Context, v Version) (err error) {
+	defer w.local.Base().StartCall(&ctx, "wait version").End(&err)
 	return w.group.Committed().Reaches(ctx, v)
 }
 
 // Updated waits for the next change and returns its version. Writes that change nothing do not count. Changes between
 // two calls can be missed; use [MapReader.Watch] to receive all changes.
-func (w *When) Updated(ctx context.Context) (Version, error) {
+func (w *When) Updated(ctx context.Context) (_ Version, err error) {
+	defer w.local.Base().StartCall(&ctx, "wait updated").End(&err)
 	before := w.local.Changed()
 	for {
 		committed := w.group.Committed()

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/locks"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/collections/internal/traced"
 )
 
 // defaultLeaseTime is the default of [LeaseTime].
@@ -136,7 +137,7 @@ func openLock(net *mosaik.Network, k engine.Kind, name string, pair coding.Pair,
 	if err != nil {
 		return lockHandle{}, err
 	}
-	return lockHandle{replicaHandle(m, nil), locks.New(m.Base(), o.Lease, newHolding)}, nil
+	return lockHandle{tracedHandle(m), traced.Lock(m.Base(), locks.New(m.Base(), o.Lease, newHolding))}, nil
 }
 
 // Lease is the right to hold a [Lock], or a key of a [KeyedLock], until the lease is released or expires. Its methods are safe for concurrent use.

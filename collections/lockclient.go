@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/locks"
+	"github.com/mosaik-go/mosaik/collections/internal/traced"
 )
 
 // LockClient acquires a [Lock] without holding a replica; see [MapClient]. Its leases stay valid when the member that it
@@ -33,7 +34,7 @@ func openLockClient(net *mosaik.Network, k engine.Kind, name string, pair coding
 	if err != nil {
 		return nil, lockHandle{}, err
 	}
-	return clientHandleOf(cl, nil), lockHandle{lock: locks.New(cl.Collection, o.Lease, newHolding)}, nil
+	return clientHandleOf(cl, nil), lockHandle{lock: traced.Lock(cl.Collection, locks.New(cl.Collection, o.Lease, newHolding))}, nil
 }
 
 // Holder returns the name of the node that holds the lock. It returns false if the lock is free.

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/eventlog"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
+	"github.com/mosaik-go/mosaik/collections/internal/traced"
 	"github.com/mosaik-go/mosaik/groups"
 )
 
@@ -241,7 +242,7 @@ func openLogClient(net *mosaik.Network, name string, pair coding.Pair, opts []Op
 	}
 	claims := jobqueue.NewClientClaims(cl, o)
 	h := clientHandleOf(cl, claims)
-	return &logHandle{h.baseHandle, eventlog.New(claims.Claimer, cl, o, newTrimmedError)}, h, nil
+	return &logHandle{h.baseHandle, traced.Log(cl.Collection, eventlog.New(claims.Claimer, cl, o, newTrimmedError))}, h, nil
 }
 
 // Len returns the number of retained items.
@@ -270,6 +271,6 @@ func openLog(net *mosaik.Network, name string, pair coding.Pair, opts []Option) 
 	if err != nil {
 		return nil, nil, err
 	}
-	h := replicaHandle(m, nil)
-	return &logHandle{h.baseHandle, eventlog.NewOnMember(m.NewClaimer(o), m, o, newTrimmedError)}, h, nil
+	h := tracedHandle(m)
+	return &logHandle{h.baseHandle, traced.Log(m.Base(), eventlog.NewOnMember(m.NewClaimer(o), m, o, newTrimmedError))}, h, nil
 }

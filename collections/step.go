@@ -63,4 +63,7 @@ var ErrAlreadyFinished = fault.ErrAlreadyFinished
 // ID returns 32 hexadecimal digits that are the same in all attempts of the job, and differ for every other job, even for one with
 // the same key. Use it as the idempotency key for an external API. The first call of an attempt reads the queue or the log, and
 // can fail like a [Step].
-func (j jobOps) ID(ctx context.Context) (string, error) { return j.held.Attempt().ID(ctx) }
+func (j jobOps) ID(ctx context.Context) (_ string, err error) {
+	defer j.held.Collection().StartCall(&ctx, "job id").End(&err)
+	return j.held.Attempt().ID(ctx)
+}

@@ -20,6 +20,7 @@ var layers = [][]string{
 	{"jobs"},
 
 	{"collections"},
+	{"collections/internal/traced"},
 	{"collections/internal/member", "collections/internal/eventlog"},
 	{"collections/internal/jobqueue"},
 	{"collections/internal/client", "collections/internal/locks", "collections/internal/ephemeral"},

@@ -38,8 +38,11 @@ var operationNames = map[replica.Action]string{
 	replica.UpdateEntry: "update ephemeral",
 }
 
-// operationName returns the name of a command in spans.
-func operationName(cmd *replica.Command) string {
+// OperationName returns the name of an action in spans.
+func OperationName(act replica.Action) string { return operationNames[act] }
+
+// commandName returns the name of a command in spans.
+func commandName(cmd *replica.Command) string {
 	if len(cmd.Do) == 0 && cmd.Identity != nil {
 		return "deduplicate"
 	}
@@ -66,7 +69,7 @@ func (c *Collection) WithSpanName(ctx context.Context, cmd *replica.Command) con
 	if !c.Tracer.Traces(ctx) {
 		return ctx
 	}
-	do := operationName(cmd)
+	do := commandName(cmd)
 	attrs := c.Attributes(do)
 	if n := len(cmd.Do); n > 1 {
 		attrs = append(attrs, dbBatchSize.Int(n))

@@ -67,7 +67,7 @@ func withItem(ctx context.Context, step string, identify func(context.Context) (
 // WithJob is withItem for a job from workers.Take, whose item has the given time.
 func WithJob(ctx context.Context, step string, j jobqueue.Job, itemTime time.Time) context.Context {
 	return withItem(ctx, step, func(ctx context.Context) (*claimedItem, error) {
-		log, claim := j.(*jobqueue.ClaimedJob).Collection(), j.Claim()
+		log, claim := j.Collection(), j.Claim()
 		item, err := identifyItem(ctx, log, replica.JobRef{Key: claim.Row.Key, Token: claim.Token}, claim.History, itemTime.UnixNano())
 		if err == nil {
 			item.input.Uses = &j.Attempt().Steps

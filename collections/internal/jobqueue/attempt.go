@@ -65,8 +65,21 @@ func (j *ClaimedJob) RunHandler(ctx context.Context, timeout time.Duration, hand
 		a.claim = keeper.stop()
 	}
 	a.stopped = ctx.Err() != nil
-	endSpan(a.err)
+	if a.interrupted() {
+		endSpan(nil)
+	} else {
+		endSpan(a.err)
+	}
 	return a.report
+}
+
+// interrupted reports whether an error of the handler is attributed to the worker's stop, and is therefore no failure.
+func (a *attempt) interrupted() bool {
+	if !a.stopped {
+		return false
+	}
+	_, panicked := errors.AsType[*panicError](a.err)
+	return !panicked && !isPermanent(a.err)
 }
 
 // formatSnooze is the delay of a job whose step waits for a format.
@@ -146,7 +159,7 @@ func (a *attempt) report() {
 		}
 	case snoozed:
 		err = a.settle(a.fail)
-	case a.stopped && !panicked && !isPermanent(a.err):
+	case a.interrupted():
 		err = j.releaseUntried(a.ctx)
 	default:
 		err = a.reportFailure()
@@ -275,8 +288,9 @@ const jobAttempt = attribute.Key("mosaik.job.attempt")
 // startSpan returns the context for the job's handler, and a function that ends the handler's span with its result.
 func (j *ClaimedJob) startSpan(ctx context.Context) (context.Context, func(error)) {
 	c := j.claimer.Collection
-	ctx = engine.WithJobTrace(ctx, j.claim.Origin.Trace)
-	if j.claim.Origin.Trace == "" || !c.Tracer.Traces(ctx) {
+	ctx = engine.WithJobTrace(tracing.WithoutSpan(ctx), j.claim.Origin.Trace)
+	// A job follows the sampling decision of its push. A job without a trace starts its own.
+	if c.Tracer == nil || trace.SpanContextFromContext(ctx).IsValid() && !c.Tracer.Traces(ctx) {
 		return ctx, func(error) {}
 	}
 	attributes := append(c.Attributes("process"), jobAttempt.Int(j.claim.Attempt))

@@ -49,6 +49,8 @@ type Job interface {
 	Claim() *Claim
 	// Attempt identifies the steps of this claim.
 	Attempt() *engine.Attempt
+	// Collection returns the queue or the log of the job.
+	Collection() *engine.Collection
 	SetResult(any) error
 	Extend(ctx context.Context, lease time.Duration) error
 	Done(context.Context) error

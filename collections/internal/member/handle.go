@@ -28,6 +28,7 @@ type Handle interface {
 	CheckSchema() error
 	Status() exchange.Status
 	Admin() GroupAdmin
+	Base() *engine.Collection
 
 	// Get finds the key of an entry buffer, and stores its value in that buffer. It returns false if the key is missing.
 	Get(*coding.Lookup) bool
@@ -67,7 +68,6 @@ type GroupAdmin interface {
 // Opened is the result of Open. It adds what is needed to build jobs, locks and logs on the member.
 type Opened interface {
 	Handle
-	Base() *engine.Collection
 	// NewClaimer returns the claimer for a writer of a queue or for a log.
 	NewClaimer(*engine.Config) *jobqueue.Claimer
 	// Prepare and RetentionCommand implement eventlog.Role.
@@ -130,7 +130,8 @@ func (c *member) Configure(ctx context.Context, s collectionadmin.Settings) erro
 	return fault.DeduplicationError(&res.Value.Result)
 }
 
-func (c *member) Base() *engine.Collection { return c.Collection }
+// Base implements Handle.
+func (c *replicaView) Base() *engine.Collection { return c.Collection }
 
 func (c *replicaView) Admin() GroupAdmin { return c.group }
 

@@ -22,7 +22,8 @@ const (
 	// MaxBaggage is the size limit of the W3C header, in bytes. Larger baggage is not propagated.
 	MaxBaggage = 8192
 
-	maxTraceState = 512 // bytes; a larger trace state is not propagated
+	// MaxTraceState is the size limit of the W3C header tracestate, in bytes. A larger trace state is not propagated.
+	MaxTraceState = 512
 )
 
 // Parent returns the trace context of ctx even if its span is not sampled, because the receiving node would otherwise
@@ -85,14 +86,14 @@ func (p *Parent) spanFields(c *wirefmt.Coder) {
 	traceID, spanID, flags, state := p.TraceID(), p.SpanID(), p.TraceFlags(), ""
 	if c.Writes() && p.TraceState().Len() > 0 {
 		state = p.TraceState().String()
-		if len(state) > maxTraceState {
+		if len(state) > MaxTraceState {
 			state = ""
 		}
 	}
 	c.Array(traceID[:])
 	c.Array(spanID[:])
 	wirefmt.Byte(c, &flags)
-	c.Text(&state, maxTraceState)
+	c.Text(&state, MaxTraceState)
 	if !c.Writes() {
 		parsed, _ := trace.ParseTraceState(state)
 		p.SpanContext = trace.NewSpanContext(trace.SpanContextConfig{TraceID: traceID, SpanID: spanID, TraceFlags: flags, TraceState: parsed, Remote: true})

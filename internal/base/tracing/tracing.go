@@ -55,8 +55,19 @@ func sampled(ctx context.Context) bool {
 	return s.IsRecording() || s.SpanContext().IsSampled()
 }
 
+// WithoutSpan returns a context that belongs to no trace. It keeps the baggage, and allocates nothing if ctx has no trace.
+func WithoutSpan(ctx context.Context) context.Context {
+	if Forwarded(ctx) != nil {
+		ctx = Forward(ctx, nil)
+	}
+	if trace.SpanContextFromContext(ctx).IsValid() {
+		ctx = trace.ContextWithSpanContext(ctx, trace.SpanContext{})
+	}
+	return ctx
+}
+
 // Start starts a child of the span in ctx. The caller must end the span. Call Start only if Traces returns true for
-// ctx, or if ctx comes from [Parent.Context].
+// ctx, if ctx comes from [Parent.Context], or to start a new trace, which the program's sampler may drop.
 func (t *Tracer) Start(ctx context.Context, name string, kind trace.SpanKind, opts ...trace.SpanStartOption) (context.Context, trace.Span) {
 	var span trace.Span
 	panics.Handle(func() { ctx, span = t.tracer.Start(ctx, name, append(opts, trace.WithSpanKind(kind))...) }, t.reportPanic)

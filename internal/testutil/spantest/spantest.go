@@ -35,6 +35,9 @@ func New(opts ...sdk.TracerProviderOption) *Spans {
 // Len returns the number of spans.
 func (s *Spans) Len() int { return len(s.out.GetSpans()) }
 
+// Ended returns the spans that have ended.
+func (s *Spans) Ended() tracetest.SpanStubs { return s.out.GetSpans() }
+
 // Start starts a span, as a program does for a request. Calling end finishes the span.
 func (s *Spans) Start(ctx context.Context, name string) (traced context.Context, end func()) {
 	ctx, span := s.Tracer("program").Start(ctx, name)

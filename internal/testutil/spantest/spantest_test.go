@@ -64,14 +64,16 @@ func TestThreeNodes(t *testing.T) {
 		const want = `request
   order, client on 0: handler chosen
     order, server on 1
-      put orders, client on 1: sent to the leader; committed
-        commit map orders, server on 2: proposed; committed
-        apply map orders on 1
-      delete orders, client on 1: sent to the leader; committed
-        commit map orders, server on 2: proposed; committed
-        apply map orders on 1
+      map.put orders on 1
+        put orders, client on 1: sent to the leader; committed
+          commit map orders, server on 2: proposed; committed
+          apply map orders on 1
+      map.delete orders on 1
+        delete orders, client on 1: sent to the leader; committed
+          commit map orders, server on 2: proposed; committed
+          apply map orders on 1
 `
-		if got := ids.ReplaceAllString(spans.Await(t, ctx, 9, net.Nodes()...), ""); got != want {
+		if got := ids.ReplaceAllString(spans.Await(t, ctx, 11, net.Nodes()...), ""); got != want {
 			t.Errorf("the trace is\n%swant\n%s", got, want)
 		}
 		const attrs = "db.collection.name=orders db.operation.batch.size=2 db.operation.name=delete db.system.name=mosaik mosaik.commands=1 mosaik.group=map orders"
