@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -117,7 +118,7 @@ func (p *JSONProducer) send(ctx context.Context, encode func(*jsonType) ([]byte,
 		ctx, parent, end = p.startSendSpan(ctx)
 		defer func() { end(err) }()
 	} else {
-		parent = p.tracer.Parent(ctx)
+		parent = cmp.Or(tracing.Forwarded(ctx), p.tracer.Parent(ctx))
 	}
 	ctx, done := withLifetime(ctx, p.lifetime)
 	defer done()

@@ -77,8 +77,8 @@ func logRoutes() []*route {
 	return slices.Concat([]*route{
 		logKind.listRoute(),
 		{method: "GET", path: "api/logs/{name}", summary: "Show the offsets, the retention and the consumers of a log", serve: showLog, response: logInfo{}, params: []param{strongParam, timeoutParam}},
-		{method: "POST", path: "api/logs/{name}", summary: "Append the request body", serve: appendItem, access: scope.Produce, request: anyValue{}, response: logSpan{}, forwardsTrace: true, params: appending},
-		{method: "POST", path: "api/logs/{name}/batch", summary: "Append the elements of a JSON array atomically", serve: appendBatch, access: scope.Produce, request: []json.RawMessage{}, response: logSpan{}, forwardsTrace: true, params: appending},
+		{method: "POST", path: "api/logs/{name}", summary: "Append the request body", serve: appendItem, access: scope.Produce, request: anyValue{}, response: logSpan{}, params: appending},
+		{method: "POST", path: "api/logs/{name}/batch", summary: "Append the elements of a JSON array atomically", serve: appendBatch, access: scope.Produce, request: []json.RawMessage{}, response: logSpan{}, params: appending},
 		{method: "GET", path: "api/logs/{name}/sequence", summary: "Read the highest sequence number that the log has accepted from a source", serve: showSequence, access: scope.Produce, response: sourceSequence{}, neverStale: true,
 			params: []param{sourceParam, timeoutParam}},
 		{method: "GET", path: "api/logs/{name}/items", summary: "Read items; responds with 410 if retention has removed the first one", serve: readLog, response: logPage{}, neverStale: true,

@@ -149,11 +149,9 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 			object{"name": "If-Match", "in": "header", "description": "Write only if the value has this ETag. With *, write only if a value exists.", "schema": object{"type": "string"}},
 			object{"name": "If-None-Match", "in": "header", "description": "With *, write only if no value exists.", "schema": object{"type": "string"}})
 	}
-	if r.forwardsTrace {
-		for _, name := range []string{"traceparent", "tracestate", "baggage"} {
-			params = append(params, object{"name": name, "in": "header", "schema": stringParam.schema(),
-				"description": "Part of the W3C trace context, which a managed queue stores with the job."})
-		}
+	for _, name := range []string{"traceparent", "tracestate", "baggage"} {
+		params = append(params, object{"name": name, "in": "header", "schema": stringParam.schema(),
+			"description": "Part of the W3C trace context, which the request continues."})
 	}
 	if !isSafeMethod(r.method) && !t.streaming {
 		params = append(params, object{"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string"},

@@ -79,9 +79,7 @@ func TestOpenAPI(t *testing.T) {
 			if r.conditional {
 				params += 2
 			}
-			if r.forwardsTrace {
-				params += 3
-			}
+			params += 3 // traceparent, tracestate and baggage
 			if !isSafeMethod(r.method) {
 				params += 3 // Idempotency-Key, Mosaik-Idempotency and Mosaik-Server
 			}

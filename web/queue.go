@@ -52,10 +52,10 @@ func queueRoutes() []*route {
 		queueKind.listRoute(),
 		{method: "GET", path: "api/queues/{name}", summary: "List entries in dequeue order", serve: listQueue, response: jobs{},
 			params: []param{{"after", intParam, "Number of entries to skip. Pass the next field of the previous page."}, {"state", stringParam, "Return only entries in this state: ready, delayed, taken or failed."}, limitParam, strongParam, timeoutParam}},
-		{method: "POST", path: "api/queues/{name}", summary: "Enqueue the request body under a random key; requires string keys", serve: pushNew, access: scope.Produce, request: anyValue{}, response: pushed{}, forwardsTrace: true,
+		{method: "POST", path: "api/queues/{name}", summary: "Enqueue the request body under a random key; requires string keys", serve: pushNew, access: scope.Produce, request: anyValue{}, response: pushed{},
 			params: []param{priorityParam, delayParam, timeoutParam}},
 		{method: "GET", path: "api/queues/{name}/{key}", summary: "Read the value of a key", serve: getHandler[*jsonQueue], response: anyValue{}, params: []param{strongParam, timeoutParam}},
-		{method: "PUT", path: "api/queues/{name}/{key}", summary: "Add or replace the entry for a key", serve: pushEntry, access: scope.Produce, request: anyValue{}, response: outcome{}, conditional: true, forwardsTrace: true,
+		{method: "PUT", path: "api/queues/{name}/{key}", summary: "Add or replace the entry for a key", serve: pushEntry, access: scope.Produce, request: anyValue{}, response: outcome{}, conditional: true,
 			params: []param{
 				priorityParam, delayParam, timeoutParam,
 				{"unique", boolParam, "Skip the entry if its key is ready, delayed or taken; ok reports whether it was added. This makes the queue managed."},

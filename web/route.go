@@ -32,8 +32,6 @@ type route struct {
 
 	// conditional is set if the route supports If-Match and If-None-Match.
 	conditional bool
-	// forwardsTrace is set if the route stores the request's trace context with the job that it pushes.
-	forwardsTrace bool
 	// claims is set if the route waits for a lease. Such a request is canceled when its client disconnects, even
 	// if it has an Idempotency-Key, and when the server shuts down.
 	claims bool

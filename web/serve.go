@@ -231,6 +231,9 @@ func (c *call) serve(query url.Values) (status int) {
 	if err == nil {
 		err = c.checkWriteHeaders()
 	}
+	if err == nil { // A rejected request must not cause spans.
+		c.continueTrace()
+	}
 	if err == nil && c.waits() {
 		ctx, stop := c.whileAdmitted(c.http.Context())
 		defer stop()
@@ -382,9 +385,6 @@ func (c *call) timeout() time.Duration {
 
 // run calls the route handler with the request's timeout.
 func (c *call) run(ctx context.Context) (response, error) {
-	if c.route.forwardsTrace {
-		ctx = forwardTrace(ctx, c.http.Header)
-	}
 	if c.route.kind == nil || c.route.claims || c.params.wait() > 0 { // Other calls end when the node closes their collection.
 		var stop context.CancelFunc
 		ctx, stop = c.requestContext(ctx)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
+	"github.com/mosaik-go/mosaik/internal/base/tracing"
 )
 
 const followPath = "api/follow"
@@ -92,7 +93,8 @@ func (c *call) newSubscriber(out http.ResponseWriter) (s *subscriber, end func()
 	}
 	c.subscribers.Add(1)
 	c.metrics.subscribers.Inc()
-	ctx, cancel := c.requestContext(c.http.Context())
+	// A subscription can last for days, and each of its polls would add spans to the request's trace.
+	ctx, cancel := c.requestContext(tracing.WithoutSpan(c.http.Context()))
 	return &subscriber{call: c, ctx: ctx, cancel: cancel, out: out, wakeup: make(chan struct{}, 1)}, func() {
 		cancel()
 		c.metrics.subscribers.Dec()

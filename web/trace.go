@@ -12,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // traceContext has the W3C headers of a trace context.
@@ -33,12 +34,24 @@ func traceContextOf(ctx context.Context) traceContext {
 // traceparentPattern captures the version, trace ID, span ID, flags and further fields of a traceparent header.
 var traceparentPattern = regexp.MustCompile(`^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$`)
 
-// forwardTrace returns a context whose pushed jobs store the trace context in the headers. The span of a middleware
-// takes precedence. Malformed headers are ignored, as the W3C specification requires.
-func forwardTrace(ctx context.Context, h http.Header) context.Context {
-	m := traceparentPattern.FindStringSubmatch(h.Get("traceparent"))
-	if m == nil || m[1] == "ff" || m[1] == "00" && m[5] != "" || trace.SpanContextFromContext(ctx).IsValid() {
-		return ctx
+// continueTrace makes the request's context continue the trace in its headers. The span of a middleware takes precedence.
+func (c *call) continueTrace() {
+	ctx, parent := c.http.Context(), parseTrace(c.http.Header)
+	switch {
+	case parent == nil || trace.SpanContextFromContext(ctx).IsValid():
+	case node.Of(c.net).Tracer == nil:
+		c.http = c.http.WithContext(tracing.Forward(ctx, parent))
+	default: // Other nodes get this node's span as their parent, and with it the decision of the program's sampler.
+		c.http = c.http.WithContext(parent.Context(ctx))
+	}
+}
+
+// parseTrace returns the trace context in the headers, or nil if there is none. Malformed headers are ignored, as the W3C
+// specification requires, and so are those that exceed the limits for messages between nodes.
+func parseTrace(h http.Header) *tracing.Parent {
+	m := traceparentPattern.FindStringSubmatch(h.Get("Traceparent")) // Get allocates unless the name is canonical.
+	if m == nil || m[1] == "ff" || m[1] == "00" && m[5] != "" {
+		return nil
 	}
 	// The pattern has checked the digits. An ID of zeros makes the span context invalid.
 	config := trace.SpanContextConfig{Remote: true}
@@ -46,14 +59,16 @@ func forwardTrace(ctx context.Context, h http.Header) context.Context {
 	config.SpanID, _ = trace.SpanIDFromHex(m[3])
 	flags, _ := hex.DecodeString(m[4])
 	config.TraceFlags = trace.TraceFlags(flags[0])
-	config.TraceState, _ = trace.ParseTraceState(strings.Join(h.Values("tracestate"), ","))
+	if state, _ := trace.ParseTraceState(strings.Join(h.Values("tracestate"), ",")); len(state.String()) <= tracing.MaxTraceState {
+		config.TraceState = state
+	}
 	parent := &tracing.Parent{SpanContext: trace.NewSpanContext(config)}
 	if !parent.IsValid() {
-		return ctx
+		return nil
 	}
 	members, _ := baggage.Parse(strings.Join(h.Values("baggage"), ","))
 	if encoded := members.String(); len(encoded) <= tracing.MaxBaggage {
 		parent.Baggage = encoded
 	}
-	return tracing.Forward(ctx, parent)
+	return parent
 }

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -75,7 +76,7 @@ func (c *client) propagate(ctx context.Context, f *wire.Frame) {
 	if c.version < transport.VersionTraced {
 		return
 	}
-	switch p := c.svc.node.Tracer.Parent(ctx); {
+	switch p := cmp.Or(tracing.Forwarded(ctx), c.svc.node.Tracer.Parent(ctx)); {
 	case p == nil:
 	case p.Baggage != "" && c.version >= transport.VersionBaggage:
 		f.Kind, f.Parent = wire.KindBaggage, p
