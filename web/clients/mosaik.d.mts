@@ -513,7 +513,7 @@ export type Job<T = any> = {
      */
     traceback?: string | undefined;
     /**
-     * the trace context of the push
+     * the trace context of the push, which doneAndEnqueue passes on to the next jobs
      */
     trace: Trace;
     /**
@@ -1172,7 +1172,7 @@ export class PermanentError extends Error {
  * @property {string} enqueued the time of the push, in RFC 3339 format
  * @property {string} lastError the error message of the latest failed attempt
  * @property {string} [traceback] the innermost stack frames of that attempt, if it has any
- * @property {Trace} trace the trace context of the push
+ * @property {Trace} trace the trace context of the push, which doneAndEnqueue passes on to the next jobs
  * @property {AbortSignal} signal aborted when another worker may get the job, when a renewal finds that the job was
  *   replaced or removed, at the pool's timeout, and at the end of its grace period
  * @property {Step} step returns a collection or a log for one write, which happens once for this job
@@ -1278,7 +1278,7 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
         every?: number;
         catchUp?: number;
     }): Promise<void>;
-    /** Return the stored schedules with their last and next ticks; see docs/reference/jobs.md. @returns {Promise<any[]>} */
+    /** Return the stored schedules with their ticks, `last_job` and `skip_reason`; see docs/reference/jobs.md. @returns {Promise<any[]>} */
     schedules(): Promise<any[]>;
     /** Pause a schedule, and return whether it exists. The ticks during the pause are skipped. @param {string} name */
     pauseSchedule(name: string): Promise<boolean>;

@@ -1,12 +1,20 @@
 // Checks results, follow-up jobs, schedules and the administration of a queue.
 import assert from "node:assert/strict";
-import { connect, JobFailedError } from "./mosaik.mjs";
+import { isDeepStrictEqual } from "node:util";
+import { connect, JobFailedError, PermanentError } from "./mosaik.mjs";
 
 const queue = connect().queue("jobs");
+const trace = {
+  traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+  tracestate: "a=1",
+  baggage: "b=2",
+};
 const stop = new AbortController();
 const pool = queue.runPool(
   async (job) => {
     if (job.value === "chain") await job.doneAndEnqueue([{ value: "last", key: "next" }], { result: "chained" });
+    if (job.value === "last" && !isDeepStrictEqual(job.trace, trace))
+      throw new PermanentError("the follow-up job has no trace");
     return job.value === "object" ? new Map() : job.value === "large" ? "x".repeat(300_000) : [job.value];
   },
   { signal: stop.signal },
@@ -14,7 +22,10 @@ const pool = queue.runPool(
 await queue.setPolicy({ resultTTL: 60_000 });
 assert.equal((await queue.policy()).resultTTL, 60_000);
 assert.deepEqual(await queue.result(await queue.push("a"), { timeout: 30_000 }), ["a"]);
-assert.deepEqual([await queue.result(await queue.push("chain")), await queue.result("next")], ["chained", ["last"]]);
+assert.deepEqual(
+  [await queue.result(await queue.push("chain", { trace })), await queue.result("next")],
+  ["chained", ["last"]],
+);
 for (const value of ["object", "large"]) {
   const result = queue.result(await queue.push(value));
   await assert.rejects(result, (e) => e instanceof JobFailedError && e.lastError.includes("result"));

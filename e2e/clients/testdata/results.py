@@ -5,11 +5,18 @@ import threading
 import mosaik
 
 queue = mosaik.connect().queue("jobs")
+trace = {
+    "traceparent": "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+    "tracestate": "a=1",
+    "baggage": "b=2",
+}
 
 
 def handle(job: mosaik.Job) -> object:
     if job.value == "chain":
         job.done_and_enqueue(mosaik.JobSpec("last", key="next"), result="chained")
+    if job.value == "last" and job.trace != trace:
+        raise mosaik.PermanentError(f"the follow-up job has the trace {job.trace}")
     return {"object": object(), "large": "x" * 300_000}.get(job.value, [job.value])
 
 
@@ -27,7 +34,7 @@ pool.start()
 queue.set_policy(mosaik.JobPolicy(result_ttl=60))
 assert queue.policy().result_ttl == 60
 assert queue.result(queue.push("a"), timeout=30) == ["a"]
-assert (queue.result(queue.push("chain")), queue.result("next")) == ("chained", ["last"])
+assert (queue.result(queue.push("chain", trace=trace)), queue.result("next")) == ("chained", ["last"])
 for value in ("object", "large"):
     error = error_of(queue.push(value))
     assert isinstance(error, mosaik.JobFailedError) and "result" in error.last_error, error

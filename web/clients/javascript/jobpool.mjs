@@ -238,7 +238,7 @@ async function processJob(claim, grant, run, batcher, lateResults, controller, s
     const body = await completionBody(grant, next, result);
     if (steps.error) throw steps.error;
     settled = true;
-    await completeJob(claim, body);
+    await completeJob(claim, body, grant.trace);
     return body.next.map((job) => job.key);
   };
   claim.startRenewing((reason) => controller.abort(reason));

@@ -5,7 +5,7 @@ import { parsePolicy, policyBody } from "./config.mjs";
 import { durationText, plainText, quoted } from "./encoding.mjs";
 import { isTemporary, JobFailedError, MosaikError, warnUnknownOptions } from "./errors.mjs";
 import { runJobs } from "./jobpool.mjs";
-import { jobBody } from "./jobspec.mjs";
+import { jobBody, traceHeaders } from "./jobspec.mjs";
 import { delayParameter } from "./settle.mjs";
 import { sleep } from "./timing.mjs";
 import { maxWait } from "./transport.mjs";
@@ -29,7 +29,7 @@ import { maxWait } from "./transport.mjs";
  * @property {string} enqueued the time of the push, in RFC 3339 format
  * @property {string} lastError the error message of the latest failed attempt
  * @property {string} [traceback] the innermost stack frames of that attempt, if it has any
- * @property {Trace} trace the trace context of the push
+ * @property {Trace} trace the trace context of the push, which doneAndEnqueue passes on to the next jobs
  * @property {AbortSignal} signal aborted when another worker may get the job, when a renewal finds that the job was
  *   replaced or removed, at the pool's timeout, and at the end of its grace period
  * @property {Step} step returns a collection or a log for one write, which happens once for this job
@@ -190,7 +190,7 @@ export class Queue extends Collection {
     await this._write("PUT", schedulePath(name), { body });
   }
 
-  /** Return the stored schedules with their last and next ticks; see docs/reference/jobs.md. @returns {Promise<any[]>} */
+  /** Return the stored schedules with their ticks, `last_job` and `skip_reason`; see docs/reference/jobs.md. @returns {Promise<any[]>} */
   async schedules() {
     return (await this._read({}, "/jobs/schedules")).schedules;
   }
@@ -309,9 +309,3 @@ function pushRequest(body, { priority = 0, delay = 0, trace, ...unknown }, query
 
 /** @param {string} name */
 const schedulePath = (name) => "/jobs/schedules/" + quoted(name);
-
-/** @param {Trace} [trace] */
-export function traceHeaders(trace = {}) {
-  const names = ["traceparent", "tracestate", "baggage"];
-  return Object.fromEntries(Object.entries(trace).filter(([name, value]) => value && names.includes(name)));
-}

@@ -3,6 +3,8 @@
 import { durationText } from "./encoding.mjs";
 import { warnUnknownOptions } from "./errors.mjs";
 
+/** @import { Trace } from "./jobs.mjs" */
+
 /**
  * @typedef {object} JobOptions The fields mean the same as for Queue.push and Queue.pushUnique.
  * @property {any} [key]
@@ -21,4 +23,10 @@ import { warnUnknownOptions } from "./errors.mjs";
 export function jobBody({ value, key, priority, delay = 0, unique, uniqueFor = 0, ...unknown }) {
   warnUnknownOptions("doneAndEnqueue", unknown);
   return { value, key, priority, unique, delay: durationText(Math.max(delay, 0)), unique_for: durationText(uniqueFor) };
+}
+
+/** @param {Trace} [trace] @returns {Record<string, string>} */
+export function traceHeaders(trace = {}) {
+  const names = ["traceparent", "tracestate", "baggage"];
+  return Object.fromEntries(Object.entries(trace).filter(([name, value]) => value && names.includes(name)));
 }

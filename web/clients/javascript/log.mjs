@@ -5,7 +5,7 @@ import { identifier, quoted, wholeMilliseconds } from "./encoding.mjs";
 import { invalid, isConflict, LogFullError, MosaikError, TrimmedError, warnUnknownOptions } from "./errors.mjs";
 import { resumableEvents } from "./events.mjs";
 import { runJobs } from "./jobpool.mjs";
-import { traceHeaders } from "./jobs.mjs";
+import { traceHeaders } from "./jobspec.mjs";
 import { withLease } from "./leases.mjs";
 import { checkCallable } from "./pool.mjs";
 import { isStageOutage, runBatches } from "./stage.mjs";

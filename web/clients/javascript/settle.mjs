@@ -13,8 +13,9 @@ import {
   withoutStack,
 } from "./errors.mjs";
 import { failureText } from "./handlers.mjs";
-import { jobBody } from "./jobspec.mjs";
+import { jobBody, traceHeaders } from "./jobspec.mjs";
 import { randomKey } from "./platform.mjs";
+/** @import { Trace } from "./jobs.mjs" */
 /** @import { JobSpec } from "./jobspec.mjs" */
 /** @import { Claim } from "./leases.mjs" */
 
@@ -36,12 +37,12 @@ export async function completionBody(grant, next, result) {
 
 /**
  * Complete a job with a result and the next jobs. If the server rejects that, report a failed attempt and throw.
- * @param {Claim} claim @param {unknown} body
+ * @param {Claim} claim @param {unknown} body @param {Trace} [trace] the trace context of the next jobs
  */
-export async function completeJob(claim, body) {
+export async function completeJob(claim, body, trace) {
   await claim.stopRenewing();
   try {
-    await claim.ask("complete", { body });
+    await claim.ask("complete", { body, headers: traceHeaders(trace) });
   } catch (e) {
     if (e instanceof MosaikError && e.effect === "none" && !hasCode(e, "aborted", "unavailable"))
       await failJob(claim, e.status === 413 ? new PermanentError(e.message) : e).catch(() => {}); // or the lease expires

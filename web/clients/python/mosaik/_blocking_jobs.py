@@ -93,6 +93,7 @@ class Job:
     def done_and_enqueue(self, *jobs: JobSpec, result: Any = None) -> list[Any]:
         """Complete the job and add the next jobs to the same queue in one atomic write. Return their keys.
 
+        The next jobs get this job's trace.
         If the server rejects the write, for example because the queue is full, that error is a failed attempt.
         """
         return run_blocking(self._core.done_and_enqueue(*jobs, result=result))
@@ -310,7 +311,7 @@ class Queue(Collection[AsyncQueue], JobSource):
         )
 
     def schedules(self) -> list[dict[str, Any]]:
-        """Return the stored schedules with their last and next ticks, as docs/reference/jobs.md describes."""
+        """Return the stored schedules with their ticks, last_job and skip_reason; see docs/reference/jobs.md."""
         return run_blocking(self._core.schedules())
 
     def pause_schedule(self, name: str) -> bool:

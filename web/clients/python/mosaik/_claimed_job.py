@@ -15,7 +15,7 @@ from ._downloads import JobDownload
 from ._encoding import encoded, parameters
 from ._errors import Error, PermanentError, Snooze, error_message, is_format_pending, is_permanent, log_failure, logger
 from ._failures import failure_traceback, worker_header
-from ._job_spec import JobSpec, job_body
+from ._job_spec import JobSpec, job_body, trace_headers
 from ._leases import Claim
 from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
 from ._steps import StepUses, strict_query
@@ -83,10 +83,11 @@ class AsyncJob:
         completion: dict[str, Any] = {"next": [job_body(job) for job in keyed]}
         if result is not None and self.keeps_result:
             completion["result"] = result
-        body = encoded(completion)
+        headers = trace_headers(self.trace if jobs else None)
+        request = Request("POST", self._claim.path + "/complete", body=encoded(completion), headers=headers)
         await self._claim.stop_renewing()
         try:
-            await self._claim.ask("complete", None, body)
+            await self._claim.transport.ask(request)
         except Error as e:
             if e.effect == "none" and e.code not in ("aborted", "unavailable"):  # The job is still claimed.
                 await self._report(PermanentError(str(e)) if e.status == 413 else e)

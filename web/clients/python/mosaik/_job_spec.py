@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Mapping
 from typing import Any
 
 from ._encoding import duration_string
@@ -29,3 +30,7 @@ def job_body(job: JobSpec) -> dict[str, Any]:
     if job.priority != 0:  # The server's default also fits priorities that are strings.
         body["priority"] = job.priority
     return body
+
+
+def trace_headers(trace: Mapping[str, str] | None) -> dict[str, str]:
+    return {name: trace[name] for name in ("traceparent", "tracestate", "baggage") if trace and name in trace}

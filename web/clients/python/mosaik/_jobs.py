@@ -15,7 +15,7 @@ from ._config import JobPolicy, parse_policy, policy_body
 from ._encoding import duration_string, encoded, key_string, parameters, plain_text, quoted
 from ._errors import Error, JobFailedError, is_temporary
 from ._job_pool import JobPool, PoolOptions
-from ._job_spec import JobSpec, job_body
+from ._job_spec import JobSpec, job_body, trace_headers
 from ._pool import StopEvent
 from ._transport import MAX_WAIT
 
@@ -201,7 +201,3 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
 
 def schedule_path(name: str) -> str:
     return "/jobs/schedules/" + quoted(name)
-
-
-def trace_headers(trace: Mapping[str, str] | None) -> dict[str, str]:
-    return {name: trace[name] for name in ("traceparent", "tracestate", "baggage") if trace and name in trace}

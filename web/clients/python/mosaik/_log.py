@@ -15,7 +15,8 @@ from ._attempts import Backoff, Delivery, Request, StoppedError
 from ._encoding import encoded, milliseconds, parameters, quoted
 from ._errors import Error, TrimmedError, logger, response_error
 from ._events import closing, resumable_events
-from ._jobs import AsyncJobSource, trace_headers
+from ._job_spec import trace_headers
+from ._jobs import AsyncJobSource
 from ._leases import AsyncLease, Claim
 from ._pool import StopEvent
 from ._runtime import AsyncFlag, Flag, T
