@@ -85,12 +85,11 @@ func (cl *Client) WriteAtIf(ctx context.Context, old any, r engine.Request, valu
 	if err := cl.EnsureDeclared(ctx); err != nil {
 		return engine.Outcome{}, err
 	}
-	r.Seen = old
-	op, err := cl.EncodeRequest(&r)
+	expected, err := cl.EncodeExpected(ctx, &r, old)
 	if err != nil {
 		return engine.Outcome{}, err
 	}
-	expected, err := cl.EncodeOver(old, old)
+	op, err := cl.PrepareRequest(ctx, &r)
 	if err != nil {
 		return engine.Outcome{}, err
 	}

@@ -19,6 +19,7 @@ type foreignFields struct {
 
 	// The remaining fields are nil if the handle's type has all fields.
 	all    codec.Codec[json.RawMessage]
+	live   codec.Codec[json.RawMessage] // lacks the fields that the handle's type has removed
 	toOwn  *codec.Converter
 	merger *codec.Merger
 }
@@ -51,6 +52,9 @@ func newForeignFields(versions *replica.Versions, own *Codecs) *foreignFields {
 	if f.all, err = codec.JSON(format, all); err != nil {
 		return f
 	}
+	if f.live, err = codec.JSON(replica.SplitType(versions.LiveType(own.Row.Value))); err != nil {
+		return f
+	}
 	if f.toOwn, err = codec.Convert(format, all, description); err != nil {
 		return f
 	}
@@ -69,7 +73,7 @@ func (t *Types) HasForeignFields(v any) bool {
 	if _, err := t.EncodeValue(v); err == nil {
 		return false
 	}
-	_, err := t.encodeAll(f, v)
+	_, err := t.encodeWith(f.all, v)
 	return err == nil
 }
 
@@ -84,8 +88,8 @@ func (t *Types) EncodeOver(v, seen any) (string, error) {
 	if f == nil {
 		return "", rejection
 	}
-	want, err1 := t.encodeAll(f, v)
-	old, err2 := t.encodeAll(f, seen)
+	want, err1 := t.encodeWith(f.all, v)
+	old, err2 := t.encodeWith(f.all, seen)
 	own, err3 := f.toOwn.Append(nil, want)
 	got, err4 := f.merger.Append(nil, own, old)
 	if cmp.Or(err1, err2, err3, err4) != nil || !bytes.Equal(got, want) {
@@ -94,19 +98,23 @@ func (t *Types) EncodeOver(v, seen any) (string, error) {
 	return string(own), nil
 }
 
-// Seen returns a stored value as the writer of v has probably read it, or nil if there is none. The writer may have used a handle of an
-// earlier version, which also shows the fields that this handle's type has removed.
+// Seen returns the stored value to compare with v, which has foreign fields, or nil if there is none. It has the fields that the handle's
+// type has removed only if v names one of them, because reads can omit them.
 func (t *Types) Seen(v any, typ, data string) any {
-	seen := t.Pin().Value.NewValue()
-	if typ == "" || t.DecodeValue(typ, data, seen) != nil {
+	f := t.foreignFields()
+	if f == nil || typ == "" {
 		return nil
 	}
-	if _, err := t.EncodeOver(v, seen); err != nil && t.decodeStored(typ, data, seen) != nil {
+	seen, decode := t.Pin().Value.NewValue(), t.DecodeValue
+	if _, err := t.encodeWith(f.live, v); err != nil {
+		decode = t.decodeStored
+	}
+	if decode(typ, data, seen) != nil {
 		return nil
 	}
 	return seen
 }
 
-func (t *Types) encodeAll(f *foreignFields, v any) ([]byte, error) {
-	return f.all.Append(nil, new(json.RawMessage(t.Value.(jsonCoder).text(v))))
+func (t *Types) encodeWith(c codec.Codec[json.RawMessage], v any) ([]byte, error) {
+	return c.Append(nil, new(json.RawMessage(t.Value.(jsonCoder).text(v))))
 }

@@ -3,7 +3,6 @@ package engine
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -38,7 +37,7 @@ func (r *Row) DecodeValue(v any) error {
 	c := r.coll.(*Collection)
 	err := c.Types.DecodeEntry(r.Key, r.Type, r.value, v)
 	if err != nil && c.InTxn {
-		c.Backend.Abort(fmt.Errorf("%w: %w", fault.ErrCannotHold, err))
+		c.Backend.Abort(fault.CannotHold(err))
 	}
 	return err
 }

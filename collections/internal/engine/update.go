@@ -94,12 +94,16 @@ type updateStep struct {
 func (c *Collection) computeStep(key replica.Text, row exchange.Reply, e *UpdateFunc) updateStep {
 	coding.SetZero(e.OldValue) // it may hold the value from an earlier attempt
 	if err := c.Types.DecodeValue(row.Type, row.Value.Data, e.OldValue); err != nil {
-		return updateStep{err: fault.NotApplied(err)}
+		return updateStep{err: fault.NotApplied(fault.CannotHold(err))}
 	}
 	if !e.Call(row.OK) { // the function may modify what OldValue points to
 		return updateStep{op: replica.Op{Act: replica.Delete, Key: key}}
 	}
-	value, err := c.EncodeOver(e.NewValue, e.OldValue)
+	var seen any
+	if c.Types.HasForeignFields(e.NewValue) {
+		seen = c.Types.Seen(e.NewValue, row.Type, row.Value.Data)
+	}
+	value, err := c.EncodeOver(e.NewValue, seen)
 	if err == nil {
 		err = c.Reject(coding.CheckDecodes(c.Types, string(value)))
 	}

@@ -33,12 +33,6 @@ func (c *Collection) EncodeValue(value any) (replica.Text, error) {
 	return replica.Text(v), c.Reject(err)
 }
 
-// EncodeOver returns the encoding of a value that replaces seen; see [coding.Types.EncodeOver].
-func (c *Collection) EncodeOver(value, seen any) (replica.Text, error) {
-	v, err := c.Types.EncodeOver(value, seen)
-	return replica.Text(v), c.Reject(err)
-}
-
 // EncodeRequest converts a request to an operation.
 func (c *Collection) EncodeRequest(r *Request) (op replica.Op, err error) {
 	switch r.Act {
@@ -49,7 +43,7 @@ func (c *Collection) EncodeRequest(r *Request) (op replica.Op, err error) {
 	default:
 		op = replica.Op{Act: r.Act, TTL: r.TTL}
 	}
-	k, v, err := c.encodeEntry(r.Key, r.Value, r.Seen)
+	k, v, err := c.encodeEntry(r)
 	if err == nil && r.Value != nil {
 		err = coding.CheckDecodes(c.Types, v)
 	}
@@ -58,17 +52,6 @@ func (c *Collection) EncodeRequest(r *Request) (op replica.Op, err error) {
 		op.To, err = c.encodePriority(r.Priority)
 	}
 	return op, err
-}
-
-// encodeEntry encodes a key, and a value that replaces seen. Each argument may be nil.
-func (c *Collection) encodeEntry(key, value, seen any) (k, v string, err error) {
-	if k, v, err = c.Types.Encode(key, value); err == nil || value == nil || seen == nil {
-		return k, v, err
-	}
-	if k, err = c.Types.EncodeKey(key); err == nil {
-		v, err = c.Types.EncodeOver(value, seen)
-	}
-	return k, v, err
 }
 
 // Command returns a command with the operations. The command has no effect unless the schema contains the handle's
@@ -82,18 +65,17 @@ func (c *Collection) Write(ctx context.Context, r Request, value any) (Outcome, 
 	if err := c.PrepareWrite(ctx); err != nil {
 		return Outcome{}, err
 	}
-	op, err := c.PrepareRequest(ctx, &r)
-	if err != nil {
-		return Outcome{}, err
-	}
-	if op.Act == replica.Add {
-		return c.add(ctx, op, value)
-	}
 	var res *exchange.Reply
 	var version groups.Index
-	if op.Act == replica.Remove {
+	op, err := c.PrepareRequest(ctx, &r)
+	switch {
+	case err != nil:
+		res, version, err = c.recordedWriteBack(ctx, r, err)
+	case op.Act == replica.Add:
+		return c.add(ctx, op, value)
+	case op.Act == replica.Remove:
 		res, version, err = c.ApplyRemoval(ctx, op)
-	} else {
+	default:
 		res, version, err = c.ApplyIdentified(ctx, c.Command(op))
 	}
 	c.DecodeResult(res, value)
@@ -127,22 +109,25 @@ func (c *Collection) ApplyIf(ctx context.Context, old any, r Request) (*exchange
 	if err := c.PrepareWrite(ctx); err != nil {
 		return nil, 0, err
 	}
-	r.Seen = old
+	var expected *replica.Text
+	if old != nil {
+		if err := c.settleTypes(ctx, r.Key, r.Value); err != nil { // it rejects an invalid request without waiting for the group
+			return nil, 0, err
+		}
+		if err := c.settleTypes(ctx, nil, old); err != nil {
+			return nil, 0, err
+		}
+		was, err := c.EncodeExpected(ctx, &r, old)
+		if err != nil {
+			return nil, 0, err
+		}
+		expected = &was
+	}
 	op, err := c.PrepareRequest(ctx, &r)
 	if err != nil {
 		return nil, 0, err
 	}
-	check := replica.Check{Key: op.Key}
-	if old != nil {
-		if err := c.settleTypes(ctx, nil, old); err != nil {
-			return nil, 0, err
-		}
-		was, err := c.EncodeOver(old, old)
-		if err != nil {
-			return nil, 0, err
-		}
-		check.Value = &was
-	}
+	check := replica.Check{Key: op.Key, Value: expected}
 	if op.Act == replica.Edit {
 		op.TTL = c.Backend.RemainingTTL(op.Key)
 	}
@@ -287,30 +272,11 @@ func (c *Collection) PrepareRequest(ctx context.Context, r *Request) (replica.Op
 		if err := c.settleTypes(ctx, r.Key, r.Value); err != nil {
 			return replica.Op{}, err
 		}
-		if r.Seen == nil && r.Act.ReplacesValue() && c.Types.HasForeignFields(r.Value) {
-			seen, err := c.readReplaced(ctx, r)
-			if err != nil {
-				return replica.Op{}, c.Reject(err)
-			}
-			r.Seen = seen
+		if err := c.ReadSeen(ctx, r); err != nil {
+			return replica.Op{}, err
 		}
 	}
 	return c.EncodeRequest(r)
-}
-
-// readReplaced returns the value that a request replaces, or nil if there is none.
-func (c *Collection) readReplaced(ctx context.Context, r *Request) (value any, err error) {
-	x := new(exchange.ReadRow)
-	if r.Act == replica.Replace {
-		x.Selector, x.Index = exchange.RowByIndex, r.Index
-	} else if x.Key, err = c.Types.EncodeKey(r.Key); err != nil {
-		return nil, err
-	}
-	if err := c.Backend.Perform(ctx, x, exchange.CallRead); err != nil {
-		return nil, err
-	}
-	row := x.Result()
-	return c.Types.Seen(r.Value, row.Type, row.Value.Data), nil
 }
 
 // ApplyRemoval executes an operation that removes an element and returns it, unless the handle's type cannot hold the
@@ -344,17 +310,21 @@ func (c *Collection) WriteAll(ctx context.Context, conditions []Condition, reque
 	}
 	cmd := c.Command(c.withCheckedAdds(ops)...)
 	for _, cond := range conditions {
-		key, value, err := c.encodeEntry(cond.Key, cond.Value, cond.Value)
+		key, err := c.EncodeKey(cond.Key)
+		var value replica.Text
+		if err == nil && cond.Value != nil {
+			value, err = c.EncodeExpected(ctx, &Request{Key: cond.Key}, cond.Value)
+		}
 		if err != nil {
-			return out, c.Reject(err)
+			return out, err
 		}
 		size += len(key) + len(value)
 		if size > groups.MaxCallBytes {
 			return out, c.Reject(groups.ErrTooLarge)
 		}
-		check := replica.Check{Key: replica.Text(key)}
+		check := replica.Check{Key: key}
 		if cond.Value != nil {
-			check.Value = new(replica.Text(value))
+			check.Value = &value
 		}
 		cmd.If = append(cmd.If, check)
 	}

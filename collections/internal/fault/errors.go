@@ -66,6 +66,14 @@ var ErrStopped = errors.New("the consumer has stopped")
 // ErrCannotHold rejects a write that would remove a value that the caller cannot decode, and so lose it.
 var ErrCannotHold = fmt.Errorf("%w: the type of this program cannot hold the element", ErrTypeMismatch)
 
+// CannotHold returns the error for a write that depends on a value which the caller cannot decode because of cause.
+func CannotHold(cause error) error {
+	if errors.Is(cause, ErrTypeMismatch) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", ErrCannotHold, cause)
+}
+
 // FieldLoss returns the error for a write that would lose fields that the writer's type lacks.
 func FieldLoss(cause error) error {
 	return NotApplied(fmt.Errorf("%w: the write would lose fields that this program does not know: %s", ErrTypeMismatch, cause))

@@ -127,6 +127,11 @@ func (w jobWriter) enqueueJobs(ctx context.Context, jobs []Request, announce fun
 			return engine.CountOutcome(0, w.Collection.Backend.Version(), false), fmt.Errorf("job 0: %w", err)
 		}
 	}
+	for i := range jobs {
+		if err := w.Collection.ReadSeen(ctx, &jobs[i].Request); err != nil {
+			return engine.Outcome{}, fmt.Errorf("job %d: %w", i, err)
+		}
+	}
 	ops, err := w.appendEnqueues(nil, jobs)
 	if err != nil || len(ops) == 0 && !engine.IsStep(ctx) {
 		return engine.CountOutcome(0, w.Collection.Backend.Version(), false), err

@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
@@ -19,6 +18,7 @@ import (
 func (t *txn) Put(r engine.Request) {
 	if r.Value != nil && t.Types.HasForeignFields(r.Value) {
 		key, _ := t.Types.EncodeKey(r.Key) // EncodeRequest reports the error
+		t.dependOn(key, t.Now())
 		typ, data := t.valueAt(key)
 		r.Seen = t.Types.Seen(r.Value, typ, data)
 	}
@@ -38,6 +38,9 @@ func (t *txn) Put(r engine.Request) {
 // valueAt returns the value of a key in the transaction's copy. typ is empty if there is none.
 func (t *txn) valueAt(key string) (typ, data string) {
 	row, _ := t.copy.data.Table().Get(key)
+	if row.Expires != 0 && row.Expires <= t.Now() {
+		return "", ""
+	}
 	return t.copy.data.Schema().Type(row.Value.Type), row.Value.Data
 }
 
@@ -218,7 +221,7 @@ func (t *txn) dependOn(key string, now int64) {
 	}
 	text, err := t.Types.CheckValue(t.base.Schema().Type(row.Value.Type), row.Value.Data)
 	if err != nil {
-		t.Abort(err)
+		t.Abort(fault.CannotHold(err))
 	}
 	t.readSet[key] = &text
 }
@@ -235,12 +238,14 @@ func (t *txn) Get(a *coding.Lookup) bool {
 	now := t.Now()
 	t.dependOn(k, now)
 	has, expires := t.copy.lookupRow(t.Types, s)
-	live := expires == 0 || expires > now
-	if typ, data := t.valueAt(k); !has && live && typ != "" { // the entry must not count as absent
-		_, value := s.Pointers()
-		t.Abort(fmt.Errorf("%w: %w", fault.ErrCannotHold, t.Types.DecodeValue(typ, data, value)))
+	if has {
+		return expires == 0 || expires > now
 	}
-	return has && live
+	if typ, data := t.valueAt(k); typ != "" { // the entry must not count as absent
+		_, value := s.Pointers()
+		t.Abort(fault.CannotHold(t.Types.DecodeValue(typ, data, value)))
+	}
+	return false
 }
 
 // inspect implements inspector. The transaction then depends on the whole collection.

@@ -77,7 +77,7 @@ func (s *Schema) checkedMerge(old, next Value) (_ Value, err error) {
 	}
 	if err != nil && m.merger != nil { // the loss may concern only fields that the writer has removed
 		own := s.Type(next.Type)
-		live := s.versions.liveType(own)
+		live := s.versions.LiveType(own)
 		before, ok := convertExactly(s.Type(m.Type), m.before, live)
 		if merger := conversionOf(own, live).merge; ok && merger != nil {
 			err = merger.Check([]byte(next.Data), []byte(before))

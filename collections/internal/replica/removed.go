@@ -10,13 +10,13 @@ import (
 // A type has removed the fields that it lacks and an earlier type has. Replicas preserve them, because an earlier program may still
 // run. However, they cause no rejection of that type's writes, and do not show in the values that it has rewritten.
 
-// WithoutRemoved returns a stored value without the fields that the type own has removed, if the value has a combined type. Other
-// values have no fields of a later type than those fields, and stay as they were written. v may be nil.
+// WithoutRemoved returns a stored value without the fields that the type own has removed, if the value has a combined type. A value
+// of a program's own type keeps the fields that it was written with. v may be nil.
 func (v *Versions) WithoutRemoved(own, typ, data string) (_, _ string) {
 	if v == nil || typ == own || !v.isCombined(typ) {
 		return typ, data
 	}
-	if live := v.liveType(own); live != "" && len(conversionOf(typ, live).unread()) > 0 {
+	if live := v.LiveType(own); live != "" && len(conversionOf(typ, live).unread()) > 0 {
 		if converted, ok := convertExactly(typ, data, live); ok {
 			return live, converted
 		}
@@ -24,9 +24,9 @@ func (v *Versions) WithoutRemoved(own, typ, data string) (_, _ string) {
 	return typ, data
 }
 
-// liveType returns a type with the fields of own and the fields that later programs have added. It returns an empty string if own is
+// LiveType returns a type with the fields of own and the fields that later programs have added. It returns an empty string if own is
 // not declared.
-func (v *Versions) liveType(own string) string {
+func (v *Versions) LiveType(own string) string {
 	return cached(&v.liveTypes, own, func() string {
 		at := slices.Index(v.schema.Types, own)
 		if at < 0 {

@@ -120,6 +120,7 @@ func TestJSONClientWritesBack(t *testing.T) {
 			l.expectRejected(write(l, c, `{"Name":"Ann","Password":"changed"}`), "Password")
 			check(write(l, c, rename(read(l, c))))
 			check(write(l, c, `{"Name":"Anne","Password":"secret","Hash":"2bb8"}`))
+			l.expectRejected(write(l, c, `{"Name":"Anne","Password":"","Hash":"2bb8"}`), "Password") // reads omit it now
 			expect(l, old, withPassword{"Anne", "secret"})
 			expect(l, next, withHash{"Anne", "2bb8"})
 		})
@@ -134,6 +135,19 @@ func TestJSONClientWritesBack(t *testing.T) {
 			expect(l, next, withHash{"Anne", "2bb8"})
 		})
 	}
+	simulate(t, "after another program's change", func(t *testing.T, l *lab) {
+		old := release[withPassword](l, 0)
+		must(old.Put(l.ctx, "k", withPassword{"Ann", "secret"}))
+		release[withHash](l, 1)
+		c, keyed := must(collections.NewMapClient[string, collections.JSON](l.Node(2), "m")), collections.WithIdempotencyKey(l.ctx, "rename")
+		anne := rename(read(l, c))
+		must(c.Put(keyed, "k", anne))
+		must(old.Put(l.ctx, "k", withPassword{"Anne", "changed"}))
+		if !must(c.Put(keyed, "k", anne)).Duplicate || must(c.CompareAndSwap(l.ctx, "k", anne, rename(anne))).OK {
+			t.Error("the repetition is no duplicate, or the condition ignores the changed field")
+		}
+		expect(l, old, withPassword{"Anne", "changed"})
+	})
 	simulate(t, "list", func(t *testing.T, l *lab) {
 		old := must(collections.NewVec[withPassword](l.Node(0), "v"))
 		must(old.PushBack(l.ctx, withPassword{"Ann", "secret"}))
@@ -180,16 +194,16 @@ func TestUndecodableEntryIsNotAbsent(t *testing.T) {
 		must(m.Put(l.ctx, "k", account{3, 500}))
 		must(list.PushBack(l.ctx, account{3, 500}))
 		maxPhase = 2
-		l.expectRejected(update(l, m, func(a *account) { a.Cents++ }), errUnknownPhase.Error())
+		l.expectRejected(update(l, m, func(a *account) { a.Cents++ }), errUnknownPhase.Error(), collections.ErrTypeMismatch.Error())
 		l.expectRejected(second(m.Tx(l.ctx, func(tx *collections.Tx[string, account]) error {
 			a, _ := tx.Get("k")
 			tx.Put("k", account{Cents: a.Cents + 1})
 			return nil
-		})), errUnknownPhase.Error())
+		})), errUnknownPhase.Error(), collections.ErrTypeMismatch.Error())
 		l.expectRejected(second(list.Tx(l.ctx, func(ctx context.Context, tx *collections.Vec[account]) error {
 			a, _ := tx.Get(0)
 			return second(tx.Set(ctx, 0, account{Cents: a.Cents + 1}))
-		})), errUnknownPhase.Error())
+		})), errUnknownPhase.Error(), collections.ErrTypeMismatch.Error())
 		maxPhase = 3
 		expect(l, m, account{3, 500})
 

@@ -52,6 +52,20 @@ func hasRepeats(parts []taggedPart) bool {
 	return len(seen) < len(parts)
 }
 
+// looksMoved reports whether modifications in place have given an element the unique content that another one had, in a place whose
+// content was unique too. No content distinguishes that from a move.
+func looksMoved(before, after []taggedPart) bool {
+	count := func(parts []taggedPart, p taggedPart) int {
+		return len(slices.DeleteFunc(knownOf(parts), func(k knownPart) bool { return k != p.known() }))
+	}
+	for i, p := range after {
+		if p.known() != before[i].known() && count(before, p) == 1 && count(after, p) == 1 && count(before, before[i]) == 1 {
+			return true
+		}
+	}
+	return false
+}
+
 // change is what a program does to one element.
 type change int
 
@@ -111,7 +125,7 @@ func (w *sliceWriter) checkTags(changes []change, before, want, got []taggedPart
 		case p.Tag == want[i].Tag:
 		case w.uniqueNames && want[i].Tag == 0 && slices.Contains(changes, removal):
 			// A new element in the place of a removed one looks like its modification.
-		case w.uniqueNames, only(addition), only(modification) && (hasRepeats(before) || hasRepeats(want)):
+		case w.uniqueNames, only(addition), only(modification) && !looksMoved(before, want):
 			return fmt.Errorf("element %d has a wrong tag", i)
 		case only(removal) && !fromEqual, only(move) && !fromEqual && !keptPosition:
 			return fmt.Errorf("element %d has the tag of a different element", i)
@@ -284,5 +298,28 @@ func TestSlidingWindow(t *testing.T) {
 		// The first field shows that this element is modified and moved.
 		keepsOrFails(l, old, func(v *[]oldLogin) { *v = append((*v)[1:], oldLogin{1, "park"}) },
 			all, []login{a, b, c}, []login{b, c, {1, "park", "a"}})
+	})
+}
+
+func TestIdentifiersBesideCategories(t *testing.T) {
+	type oldLine struct {
+		Currency, SKU string
+		Qty           int
+	}
+	type line struct {
+		Currency, SKU string
+		Qty, Cents    int
+	}
+	inBothEncodings(t, "", func(l *lab, old *collections.Map[string, []oldLine], all *collections.Map[string, []line]) {
+		keepsOrFails(l, old, func(v *[]oldLine) { *v = []oldLine{{"EUR", "milk", 2}, {"EUR", "tea", 2}} },
+			all, []line{{"EUR", "tea", 1, 5}, {"EUR", "milk", 1, 7}}, []line{{"EUR", "milk", 2, 7}, {"EUR", "tea", 2, 5}})
+		a, b, c := line{"EUR", "a", 1, 1}, line{"", "b", 1, 2}, line{"USD", "c", 1, 3}
+		keepsOrFails(l, old, func(v *[]oldLine) { *v = append((*v)[1:], oldLine{"EUR", "a", 2}) },
+			all, []line{a, b, c}, []line{b, c, {"EUR", "a", 2, 1}})
+
+		twin := line{"USD", "c", 1, 4}
+		must(all.Put(l.ctx, "k", []line{a, b, c, twin}))
+		check(update(l, old, func(v *[]oldLine) { (*v)[0], (*v)[1] = (*v)[1], (*v)[0] })) // the equal elements stay in place
+		expect(l, all, []line{b, a, c, twin})
 	})
 }

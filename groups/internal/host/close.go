@@ -230,9 +230,12 @@ func (s *Service) releaseLog(ctx context.Context, m *membership, exited <-chan s
 	}
 	defer s.removeLater(m, released)
 	err := g.busyError()
-	if err == ErrMachineBusy || err == errInstanceOpen {
+	switch err {
+	case errInstanceOpen:
+		g.log.Warn("group closed, but its state machine is not closed yet", "err", err)
+	case ErrMachineBusy:
 		g.log.Warn("group closed, but a state machine call is still running; the log is released when it returns")
-	} else {
+	default:
 		g.log.Warn("group closed, but its log is not released yet", "err", err)
 	}
 	return err

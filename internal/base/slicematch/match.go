@@ -7,7 +7,7 @@ import "slices"
 // New is the origin of an element that replaces no stored element.
 const New = -1
 
-// Advice names the writes that Match never doubts.
+// Advice names the writes that Match always accepts.
 const Advice = "modify or remove only one slice element in one write, and add or move elements in other writes; " +
 	"equal elements cannot move, so let this program's type have a field that distinguishes them"
 
@@ -42,16 +42,17 @@ func Match(old, next []Element) (from []int, doubts []Doubt) {
 	}
 	paired := slices.DeleteFunc(slices.Clone(from), func(k int) bool { return k == New })
 	reordered := !slices.IsSorted(paired)
-	repeats := len(uniqueIndexes(before)) < len(old) || len(uniqueIndexes(after)) < len(next)
+	oldCount, nextCount := counts(before), counts(after)
+	repeats := func(content string) bool { return oldCount[content] > 1 || nextCount[content] > 1 }
 
 	// A list that drops its oldest elements often gets a new one with the text of a dropped one, such as an address.
 	window := slides(from, paired, len(old))
 	oldIDs, nextIDs := identifiers(old, window), identifiers(next, window)
 	for i, k := range from {
 		switch origins := holders(next[i], oldIDs, nextIDs); {
-		case repeats && sameLength && k != i: // modifications in place can look like moves
+		case sameLength && k != i && (repeats(before[i]) || repeats(after[i])): // modifications in place can look like moves
 			doubts = append(doubts, Doubt{i, i})
-		case repeats && reordered && !sameLength && k != New:
+		case !sameLength && k != New && reordered && repeats(after[i]):
 			doubts = append(doubts, Doubt{i, New})
 		case slices.Contains(origins, k):
 		case k == New && slices.Equal(origins, []int{i}) && len(next) >= len(old): // the position and the identifier agree
@@ -103,7 +104,8 @@ func anyMoved(before, after []string) bool {
 // elements. If only one element remains, the write could as well modify an element and exchange it with that one.
 func slides(from, paired []int, oldLen int) bool {
 	n := len(paired)
-	if n < 2 || !slices.IsSorted(paired) || paired[n-1]-paired[0] != n-1 {
+	dropsAndAdds := n < oldLen && n < len(from)
+	if n < 2 || !dropsAndAdds || !slices.IsSorted(paired) || paired[n-1]-paired[0] != n-1 {
 		return false
 	}
 	appends := paired[n-1] == oldLen-1 && slices.Equal(from[:n], paired)
@@ -112,7 +114,7 @@ func slides(from, paired []int, oldLen int) bool {
 }
 
 // identifiers maps the IDs that only one element has to the index of that element. With onlyFirst, it considers only the first field,
-// and only if that identifies all elements.
+// and not even that if it is a category, which most elements share with others.
 func identifiers(elems []Element, onlyFirst bool) map[string]int {
 	var ids []string
 	var holder []int
@@ -124,7 +126,7 @@ func identifiers(elems []Element, onlyFirst bool) map[string]int {
 		}
 	}
 	unique := uniqueIndexes(ids)
-	if onlyFirst && len(unique) < len(elems) {
+	if onlyFirst && 2*len(unique) < len(elems) {
 		return nil
 	}
 	for id, n := range unique {
@@ -146,14 +148,19 @@ func holders(e Element, old, own map[string]int) (indexes []int) {
 
 // uniqueIndexes maps the values that occur once to their indexes.
 func uniqueIndexes[T comparable](values []T) map[T]int {
-	indexes, seen := make(map[T]int, len(values)), make(map[T]bool, len(values))
+	indexes, count := make(map[T]int, len(values)), counts(values)
 	for i, v := range values {
-		if seen[v] {
-			delete(indexes, v)
-		} else {
+		if count[v] == 1 {
 			indexes[v] = i
 		}
-		seen[v] = true
 	}
 	return indexes
+}
+
+func counts[T comparable](values []T) map[T]int {
+	count := make(map[T]int, len(values))
+	for _, v := range values {
+		count[v]++
+	}
+	return count
 }
