@@ -5,7 +5,7 @@
 //	go run . -dir /tmp/ledger2 -http 127.0.0.1:8082
 //	go run . -dir /tmp/ledger3 -http 127.0.0.1:8083
 //
-// The account "bank" may be overdrawn, so it pays first:
+// The account "bank" may be overdrawn, so it pays first. A transfer returns the sender's new balance:
 //
 //	curl -d '{"From": "bank", "To": "ann", "Cents": 500, "Memo": "salary"}' 127.0.0.1:8081/transfers
 //	curl 127.0.0.1:8082/accounts/ann
