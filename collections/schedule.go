@@ -61,6 +61,9 @@ func Cron(expression string, location *time.Location) (Schedule, error) {
 // by its time: if hosts have different time zone rules, a [Cron] tick can be enqueued once at each of their times. Ticks
 // are measured on the group's clock, and the first is the one after the name was first used.
 //
+// If the schedule has changed since the latest tick, and less than one of its periods has passed, RunPeriodic skips a tick that
+// is already in the past when it starts. Moving a nightly job from 03:00 to 03:10 at 03:20 thus does not run it again.
+//
 // build returns the job for a tick. Several processes may call it for the same tick, so it must have no side effects.
 // Include the tick in the key to run every tick, or use a fixed key with Unique to skip ticks while the previous job is
 // unfinished.
@@ -86,7 +89,7 @@ type ScheduleSpec struct {
 	Cron, TimeZone string
 	// Every is an interval for [Every]. The minimum is 10 ms.
 	Every time.Duration
-	// CatchUp is as in [Periodic].
+	// CatchUp is as in [Periodic]. It applies once the queue has no room, or a tick is 10 s late.
 	CatchUp int
 }
 
@@ -96,11 +99,17 @@ type ScheduleInfo struct {
 	// Job is the template of the schedule's jobs.
 	Job    JobSpec[JSON, JSON, JSON]
 	Paused bool
-	// Last is the latest tick that was enqueued, or zero. Next is the tick after it. Next is in the past while the queue has no
-	// room for the job, and zero if the schedule is paused or has an Error.
+	// Last is the latest tick that the queue has recorded, even if it created no job, or zero. Next is the tick after it. Next is
+	// in the past while the queue has no room for the job, and zero if the schedule is paused or has an Error.
 	Last, Next time.Time
 	// Error is why the member that was asked cannot compute the ticks, such as an unknown time zone. It is usually empty.
 	Error string
+	// LastJob is when a tick last created a job, or zero if none has. It can also be zero for a unique template whose latest job
+	// was completed before the member restarted or joined, and it is zero if the member runs v0.12 or an earlier release.
+	LastJob time.Time
+	// SkipReason explains why the latest tick of a unique template created no job. It is empty if the tick created one. The text
+	// is meant for people, and may change.
+	SkipReason string
 }
 
 // Validate returns the error with which SetSchedule would reject the specification, or nil.
@@ -142,6 +151,7 @@ func scheduleInfos(x *exchange.ReadSchedules, err error) ([]ScheduleInfo, error)
 			ScheduleSpec: ScheduleSpec{s.Name, s.Cron, s.TimeZone, s.Every, s.CatchUp},
 			Job:          JobSpec[JSON, JSON, JSON]{JSON(priority(s.Priority)), JSON(key(s.Key)), JSON(coding.ValueAsJSON(x.Schema.Type(s.Type), s.Value)), s.Delay, s.Unique, s.UniqueFor},
 			Paused:       s.Paused, Last: engine.TimeOrZero(s.Last), Next: engine.TimeOrZero(s.Next), Error: s.Problem,
+			LastJob: engine.TimeOrZero(s.LastJob), SkipReason: s.SkipReason,
 		}
 	}
 	return infos, nil

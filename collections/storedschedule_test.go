@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -63,6 +64,21 @@ func TestStoredScheduleCatchesUpAndPauses(t *testing.T) {
 		time.Sleep(time.Minute)
 		expect(t, "3 true false")(q.Len(), must(c.DeleteSchedule(ctx, "s")), must(c.DeleteSchedule(ctx, "s")))
 	})
+}
+
+// A client lists the schedules of a member whose protocol lacks the outcomes of ticks.
+func TestSchedulesOfEarlierMember(t *testing.T) {
+	t.Parallel()
+	for version, want := range map[uint8]string{transport.VersionTickOutcomes - 1: "false false", transport.VersionTickOutcomes: "true true"} {
+		withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
+			ctx, q := t.Context(), openJobs(t, net.Add(announcingVersion(version)))
+			net.DiscoverAll(ctx)
+			checkNoError(t, q.SetSchedule(ctx, collections.ScheduleSpec{Name: "s", Every: time.Second}, intSpec{Unique: true}))
+			time.Sleep(3 * time.Second)
+			s := must(connectJobs(t, net.Node(0)).Schedules(ctx))[0]
+			expect(t, want)(!s.LastJob.IsZero(), s.SkipReason != "")
+		})
+	}
 }
 
 func TestInvalidSchedules(t *testing.T) {

@@ -52,6 +52,8 @@ const (
 	methodFindClaim     method = 18
 	methodPages         method = 19
 
+	methodScheduleOutcomes method = 20
+
 	MethodLogLocate       method = 32
 	methodLogRead         method = 33
 	methodLogInspect      method = 34
@@ -82,10 +84,12 @@ var Methods = map[method]func() Exchange{
 	methodJobStatus:     func() Exchange { return new(ReadJobStatus) },
 	methodCompletedJobs: func() Exchange { return new(ReadCompleted) },
 	methodPolicy:        func() Exchange { return new(ReadPolicy) },
-	methodSchedules:     func() Exchange { return new(ReadSchedules) },
+	methodSchedules:     func() Exchange { return &ReadSchedules{omitOutcomes: true} },
 	methodStepMark:      func() Exchange { return new(ReadStepMark) },
 	methodFindClaim:     func() Exchange { return new(FindClaim) },
 	methodPages:         func() Exchange { return &ReadPages{new(ReadPage)} },
+
+	methodScheduleOutcomes: func() Exchange { return new(ReadSchedules) },
 
 	MethodLogLocate:       func() Exchange { return new(LogLocate) },
 	methodLogRead:         func() Exchange { return &LogRead{new(logread.Batch)} },
@@ -250,7 +254,12 @@ func AdaptToMember(x Exchange, version uint8) error {
 		if version < transport.VersionFormat7 {
 			return fault.ErrEarlierMember
 		}
-	case *ReadJobStatus, *ReadCompleted, *ReadPolicy, *ReadSchedules, *LogTrimPoint:
+	case *ReadSchedules:
+		x.omitOutcomes = version < transport.VersionTickOutcomes
+		if version < transport.VersionFormat6 {
+			return fault.ErrEarlierMember
+		}
+	case *ReadJobStatus, *ReadCompleted, *ReadPolicy, *LogTrimPoint:
 		if version < transport.VersionFormat6 {
 			return fault.ErrEarlierMember
 		}

@@ -150,6 +150,8 @@ func (x *ReadPolicy) response(c *wirefmt.Coder) {
 // ReadSchedules reads the stored schedules.
 type ReadSchedules struct {
 	Stale bool
+	// omitOutcomes selects the method of earlier releases, whose response lacks LastJob and SkipReason.
+	omitOutcomes bool
 
 	Schema    replica.Schema
 	Schedules []ListedSchedule
@@ -161,9 +163,18 @@ type ListedSchedule struct {
 	// Next is the first tick that is not enqueued, or zero. Problem is why the member cannot compute it.
 	Next    int64
 	Problem string
+	// LastJob is as in replica.TickOutcome. SkipReason is why the latest tick has created no job, or empty.
+	LastJob    int64
+	SkipReason string
 }
 
-func (*ReadSchedules) method() method             { return methodSchedules }
+func (x *ReadSchedules) method() method {
+	if x.omitOutcomes {
+		return methodSchedules
+	}
+	return methodScheduleOutcomes
+}
+
 func (x *ReadSchedules) request(c *wirefmt.Coder) { c.Bool(&x.Stale) }
 
 func (x *ReadSchedules) response(c *wirefmt.Coder) {
@@ -172,6 +183,10 @@ func (x *ReadSchedules) response(c *wirefmt.Coder) {
 		s.StoredSchedule.Fields(c)
 		TimeField(c, &s.Next)
 		c.Text(&s.Problem, maxWireText)
+		if !x.omitOutcomes {
+			TimeField(c, &s.LastJob)
+			c.Text(&s.SkipReason, maxWireText)
+		}
 	})
 }
 

@@ -11,9 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
-	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/collections/internal/schedule"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 )
@@ -29,7 +27,6 @@ type maintainer struct {
 	logger *slog.Logger
 	// rejectedAt is the replica.Schema.RejectedAt that needs no more logging.
 	rejectedAt int64
-	schedules  scheduleTicker
 }
 
 // parkedMaintainers holds the maintainers of a collection that have no goroutine. It is safe for concurrent use.
@@ -50,7 +47,7 @@ func (c *member) startMaintenance(logger *slog.Logger) {
 		_ = c.EnsureDeclared(c.Lifetime) // writes report the errors
 		_ = c.completeSchema(c.Lifetime)
 	}
-	(&maintainer{c, logger, c.Schema().RejectedAt, scheduleTicker{coll: c, logger: logger}}).run()
+	(&maintainer{c, logger, c.Schema().RejectedAt}).run()
 }
 
 // hasWork reports whether the maintainer must run.
@@ -100,12 +97,14 @@ func (p *parkedMaintainers) remove(c *member) {
 
 // run returns when the handle is closed or the maintainer is parked.
 func (x *maintainer) run() {
-	for x.step() {
+	schedules := &scheduleTicker{coll: x.coll, logger: x.logger}
+	defer schedules.stop()
+	for x.step(schedules) {
 	}
 }
 
 // step does the work that is due, and waits until there may be more. It returns false if run must return.
-func (x *maintainer) step() bool {
+func (x *maintainer) step(schedules *scheduleTicker) bool {
 	c := x.coll
 	untilChange, stop := c.instance.Keys.UntilEvent(c.Lifetime, replica.ScheduleEvent)
 	defer stop()
@@ -126,9 +125,6 @@ func (x *maintainer) step() bool {
 		}
 		next, hasSchedules = m.data.NextCleanup(), m.data.HasSchedules()
 	})
-	if !hasSchedules {
-		c.instance.metrics.blockedSchedules.Store(0)
-	}
 	if rejection != "" {
 		x.logger.Warn("a program with incompatible types cannot use the collection", "refused", rejection)
 	}
@@ -137,11 +133,13 @@ func (x *maintainer) step() bool {
 	}
 	wasLeader := c.group.IsLeader()
 	wait := engine.PollInterval // also limits the rate of warnings and of reads of a replaced state
+	if hasSchedules {
+		schedules.update()
+	} else {
+		schedules.stop()
+	}
 	if next != 0 {
 		wait = min(wait, x.cleanUp(next))
-	}
-	if hasSchedules {
-		wait = min(wait, x.schedules.enqueueDue(c.Lifetime))
 	}
 	awake := wait <= 0 || x.sleep(untilChange, wait, wasLeader) || untilChange.Err() != nil
 	if awake && next != 0 && !hasSchedules {
@@ -202,131 +200,4 @@ func describeRejection(s *replica.Schema) string {
 		return ""
 	}
 	return fmt.Sprintf("%s: %v", time.Unix(0, s.RejectedAt).UTC().Format(time.DateTime), s.CheckTypes(s.Rejected))
-}
-
-const (
-	// tickGrace is how long other members wait for the leader to enqueue a tick before they do it themselves.
-	tickGrace = 500 * time.Millisecond
-	// maxTicksPerTurn limits the ticks that one schedule enqueues before the next schedule has its turn.
-	maxTicksPerTurn = 100
-)
-
-// scheduleTicker enqueues the ticks of a queue's stored schedules for a maintainer.
-type scheduleTicker struct {
-	coll   *member
-	logger *slog.Logger
-	// known holds the schedules of the latest call of enqueueDue by name.
-	known map[string]*knownSchedule
-}
-
-// knownSchedule is what a scheduleTicker remembers about a schedule.
-type knownSchedule struct {
-	timing replica.Timing
-	ticks  schedule.Schedule // nil if this host cannot compute them
-	// next is the first tick that follows after, or zero. Both are in Unix nanoseconds.
-	after, next int64
-	// retryAt is the group's time before which a queue without room is not tried again. It is zero unless the latest attempt
-	// has found no room.
-	retryAt int64
-	// blocked is set from that attempt until the schedule advances.
-	blocked bool
-	// warnedOfKey is set once the member has logged that another schedule has the same unique key.
-	warnedOfKey bool
-}
-
-// enqueueDue enqueues the ticks that are due, and returns the time until it should be called again, at most engine.PollInterval.
-func (t *scheduleTicker) enqueueDue(ctx context.Context) time.Duration {
-	var schema replica.Schema
-	var stored []replica.StoredSchedule
-	t.coll.inspect(func(m *stateMachine) { schema, stored = *m.data.Schema(), slices.Collect(m.data.Queue().Schedules()) })
-	previous := t.known
-	wait := engine.PollInterval
-	grace := tickGrace
-	if t.coll.group.IsLeader() {
-		grace = 0
-	}
-	t.known = make(map[string]*knownSchedule, len(stored))
-	for _, s := range stored {
-		k := t.refresh(previous[s.Name], &s)
-		t.known[s.Name] = k
-		if s.Paused || k.next == 0 {
-			continue
-		}
-		until := time.Duration(max(k.next, k.retryAt)-t.coll.Now()) + grace
-		if until <= 0 {
-			until = t.enqueueTicks(ctx, &schema, s, k)
-		}
-		wait = min(wait, until)
-	}
-	t.reportProblems(stored)
-	return wait
-}
-
-// reportProblems counts the blocked schedules, and logs the schedules that share a unique key.
-func (t *scheduleTicker) reportProblems(stored []replica.StoredSchedule) {
-	blocked, owners := int64(0), make(map[string]string)
-	for _, s := range stored {
-		k := t.known[s.Name]
-		if k.blocked && !s.Paused {
-			blocked++
-		}
-		if !s.Unique || s.Paused {
-			continue
-		}
-		if other := owners[s.Key]; other != "" && !k.warnedOfKey {
-			k.warnedOfKey = true
-			t.logger.Warn("two schedules have the same unique key, so each skips its ticks while the other's job is unfinished", "schedule", s.Name, "other", other)
-		}
-		owners[s.Key] = s.Name
-	}
-	t.coll.instance.metrics.blockedSchedules.Store(blocked)
-}
-
-// refresh updates what is known about a schedule. k is nil if the schedule is new.
-func (t *scheduleTicker) refresh(k *knownSchedule, s *replica.StoredSchedule) *knownSchedule {
-	if k == nil || k.timing != s.Timing {
-		ticks, err := schedule.Of(s.Timing)
-		if err != nil {
-			t.logger.Warn("this node cannot compute the ticks of a schedule, and leaves them to other members", "schedule", s.Name, "err", err)
-		}
-		k = &knownSchedule{timing: s.Timing, ticks: ticks, after: -1}
-	}
-	if k.ticks != nil && k.after != s.After {
-		pending := schedule.PendingAfter(k.ticks, s)
-		if pending != s.After {
-			t.logger.Warn("another member has different time zone rules; update the time zone databases and restart the nodes", "schedule", s.Name, "time_zone", s.TimeZone)
-		}
-		k.after, k.next = s.After, schedule.NextTick(k.ticks, pending)
-		k.blocked = false
-	}
-	return k
-}
-
-// enqueueTicks enqueues the due ticks of a schedule in order, and returns how long to wait before the next attempt.
-func (t *scheduleTicker) enqueueTicks(ctx context.Context, schema *replica.Schema, s replica.StoredSchedule, k *knownSchedule) time.Duration {
-	after, now := time.Unix(0, schedule.PendingAfter(k.ticks, &s)).UTC(), t.coll.Now()
-	ticks, skipped, _ := schedule.DueTicks(k.ticks, after, time.Unix(0, now).UTC(), s.CatchUp) // schedule.Of limits the rate of the ticks
-	if len(ticks) == 0 {
-		return engine.PollInterval
-	}
-	for i, tick := range ticks[:min(len(ticks), maxTicksPerTurn)] {
-		res, err := t.enqueueTick(ctx, schema, &s, k.ticks, tick)
-		switch {
-		case fault.IsTransient(err) || ctx.Err() != nil:
-			return engine.OfflineRetryDelay
-		case err != nil:
-			if k.retryAt == 0 {
-				t.logger.Warn("cannot enqueue the job of a schedule; retrying", "schedule", s.Name, "err", err)
-			}
-			k.retryAt, k.blocked = now+int64(engine.PollInterval), true
-			return engine.PollInterval
-		case res.Problem != replica.None: // another member was faster, the schedule has changed, or the tick is not yet due
-			return schedule.TickRetryDelay
-		case i == 0 && skipped:
-			t.coll.instance.metrics.scheduleSkips.Add(1)
-			t.logger.Warn("skipped missed ticks of a schedule", "schedule", s.Name, "after", after, "before", tick)
-		}
-		s.Revision, k.retryAt = res.Token, 0
-	}
-	return 0
 }

@@ -27,10 +27,12 @@ type instanceMetrics struct {
 	// log is the same for a log.
 	log atomic.Pointer[status.LogSummary]
 
-	blockedSchedules atomic.Int64 // stored schedules whose due tick this node cannot enqueue
-	scheduleSkips    metric.Number
-	discardedJobs    metric.Number // see replica.Discarded
-	lockRejections   lockRejections
+	blockedSchedules  atomic.Int64 // stored schedules whose due tick this node cannot enqueue
+	skippingSchedules atomic.Int64 // see schedule.KeepsSkipping
+	scheduleSkips     metric.Number
+	uniqueSkips       metric.Number
+	discardedJobs     metric.Number // see replica.Discarded
+	lockRejections    lockRejections
 }
 
 // scrapeTimeout limits how long a scrape waits for the state machine of a queue, which may be busy.
@@ -66,6 +68,8 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	droppedResults := s.Desc("job_results_dropped_total", "Results that a queue has removed before their expiry because of its size limit.")
 	blocked := s.Desc("schedules_blocked", "Number of stored schedules whose due tick this node cannot enqueue.")
 	skips := s.Desc("schedule_skips_total", "Number of times this node has skipped the missed ticks of a stored schedule.")
+	skipping := s.Desc("schedules_skipping", "Number of unique schedules whose unfinished job has made them skip at least two ticks.")
+	uniqueSkips := s.Desc("schedule_unique_skips_total", "Ticks of unique schedules that this node has recorded without creating a job.")
 	discarded := s.Desc("attempted_jobs_discarded_total", "Attempted jobs that writes through this node have replaced or removed in a queue whose handlers use steps.")
 	held := s.Desc("lock_held", "Number of leases of the lock that this node holds: at most 1, or one per key of a keyed lock.")
 	waiting := s.Desc("lock_waiting", "Number of calls on this node that are waiting for the lock.")
@@ -111,6 +115,10 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 			out <- prometheus.MustNewConstMetric(droppedLetters, prometheus.CounterValue, float64(stats.Dropped), key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(droppedResults, prometheus.CounterValue, float64(stats.ResultsDropped), key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(blocked, prometheus.GaugeValue, float64(all[0].metrics.blockedSchedules.Load()), key.Name, key.ID)
+			if !all[0].observer.Load() { // the alert uses this series to tell which members enqueue ticks
+				out <- prometheus.MustNewConstMetric(skipping, prometheus.GaugeValue, float64(all[0].metrics.skippingSchedules.Load()), key.Name, key.ID)
+			}
+			show(uniqueSkips, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.metrics.uniqueSkips })
 			show(discarded, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.metrics.discardedJobs })
 			show(skips, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.metrics.scheduleSkips })
 			for state, n := range []int{replica.JobReady: stats.Ready, replica.JobDelayed: stats.Delayed, replica.JobTaken: stats.Taken, replica.JobFailed: stats.Failed} {

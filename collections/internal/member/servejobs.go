@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/claiming"
@@ -13,7 +12,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/collections/internal/schedule"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 )
@@ -234,24 +232,6 @@ func serveCompleted(ctx context.Context, m *member, x *exchange.ReadCompleted) e
 
 func servePolicy(ctx context.Context, m *member, x *exchange.ReadPolicy) error {
 	return m.readQueue(ctx, x.Stale, func(r *replica.Replica) { x.Policy = r.Queue().Policy() })
-}
-
-func serveSchedules(ctx context.Context, m *member, x *exchange.ReadSchedules) error {
-	var stored []replica.StoredSchedule
-	err := m.readQueue(ctx, x.Stale, func(r *replica.Replica) { x.Schema, stored = *r.Schema(), slices.Collect(r.Queue().Schedules()) })
-	x.Schedules = make([]exchange.ListedSchedule, len(stored))
-	for i, s := range stored {
-		listed := &x.Schedules[i]
-		listed.StoredSchedule = s
-		listed.Last = schedule.LastTick(&s)
-		switch ticks, err := schedule.Of(s.Timing); {
-		case err != nil:
-			listed.Problem = err.Error()
-		case !s.Paused:
-			listed.Next = schedule.NextTick(ticks, schedule.PendingAfter(ticks, &s))
-		}
-	}
-	return err
 }
 
 // queueReplica implements jobqueue.LocalQueue.

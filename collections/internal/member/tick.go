@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -13,48 +14,62 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/names"
 )
 
-// enqueueTick sends one tick with its job. The command has the types of the template, which need not be the handle's.
-func (t *scheduleTicker) enqueueTick(ctx context.Context, schema *replica.Schema, s *replica.StoredSchedule, ticks schedule.Schedule, tick time.Time) (*exchange.Reply, error) {
-	instant := schedule.EncodeTick(ticks, tick)
+// skipLogInterval limits the messages about the skipped ticks of one unique schedule.
+const skipLogInterval = 10 * time.Minute
+
+// enqueueTicks sends consecutive ticks with their jobs. The command has the types of the template, which need not be the handle's.
+func (r *tickRunner) enqueueTicks(ctx context.Context, schema *replica.Schema, s *replica.StoredSchedule, ticks []time.Time) (*exchange.Reply, error) {
+	instant := schedule.EncodeTick(r.ticks, ticks[len(ticks)-1])
 	if s.Unique {
-		return t.enqueueUnique(ctx, schema, s, instant)
+		return r.enqueueUnique(ctx, schema, s, instant, len(ticks))
 	}
-	key, err := keyAt(schema, s.Key, tick)
-	if err != nil {
-		return nil, err
+	keys := make([]string, len(ticks))
+	var checks []replica.Check
+	for i, tick := range ticks {
+		key, err := keyAt(schema, s.Key, tick)
+		if err != nil {
+			return nil, err
+		}
+		var exists, completed bool
+		r.coll.inspect(func(m *stateMachine) {
+			_, exists = m.data.Queue().Get(key)
+			_, completed = m.data.Queue().Completed(key, tick.UnixNano())
+		})
+		if !exists && !completed {
+			checks = append(checks, replica.Check{Key: replica.Text(key)}) // the local replica may be stale
+		} else if key, err = coding.AppendToKey(schema.Key, key, "@"+s.Name); err != nil { // another schedule has the same key and tick
+			return nil, err
+		}
+		keys[i] = key
 	}
-	var exists, completed bool
-	t.coll.inspect(func(m *stateMachine) {
-		_, exists = m.data.Queue().Get(key)
-		_, completed = m.data.Queue().Completed(key, instant)
-	})
-	if !exists && !completed {
-		cmd := s.TickCommand(schema, instant, key)
-		cmd.If = []replica.Check{{Key: replica.Text(key)}} // the local replica may be stale
-		return t.propose(ctx, cmd)
-	}
-	key, err = coding.AppendToKey(schema.Key, key, "@"+s.Name) // another schedule has the same key and tick
-	if err != nil {
-		return nil, err
-	}
-	return t.propose(ctx, s.TickCommand(schema, instant, key))
+	cmd := s.TickCommand(schema, instant, keys...)
+	cmd.If = checks
+	return r.propose(ctx, cmd)
 }
 
-// enqueueUnique sends a tick of a unique template. If the job replaces a dead letter, the command copies the dead letter to
-// another key.
-func (t *scheduleTicker) enqueueUnique(ctx context.Context, schema *replica.Schema, s *replica.StoredSchedule, instant int64) (*exchange.Reply, error) {
-	c := t.coll
+// enqueueUnique sends n ticks of a unique template, of which at most one creates a job. If the job replaces a dead letter, the
+// command copies the dead letter to another key.
+func (r *tickRunner) enqueueUnique(ctx context.Context, schema *replica.Schema, s *replica.StoredSchedule, instant int64, n int) (*exchange.Reply, error) {
+	c := r.coll
 	var previous replica.Row
 	var job replica.Job
-	err := c.readQueue(ctx, false, func(r *replica.Replica) {
-		previous, _ = r.Queue().Get(s.Key)
-		job = r.Queue().Job(s.Key).AsOf(c.Now())
-	})
+	var exists bool
+	read := func(data *replica.Replica) {
+		previous, exists = data.Queue().Get(s.Key)
+		job = data.Queue().Job(s.Key).AsOf(c.Now())
+	}
+	// A linearizable read costs a round trip. If there is no previous job, a check in the command detects a stale replica instead.
+	err := c.readQueue(ctx, true, read)
+	if err == nil && exists {
+		err = c.readQueue(ctx, false, read)
+	}
 	if err != nil {
 		return nil, err
 	}
 	cmd := s.TickCommand(schema, instant, s.Key)
 	switch {
+	case !exists:
+		cmd.If = []replica.Check{{Key: replica.Text(s.Key)}}
 	case job.State == replica.JobTaken: // the job could fail before the command is applied, and would then be replaced
 		cmd.Do = cmd.Do[:1]
 	case job.State == replica.JobFailed && c.Types.HasStringKeys() && previous.Value.Type == s.Type:
@@ -66,16 +81,37 @@ func (t *scheduleTicker) enqueueUnique(ctx context.Context, schema *replica.Sche
 			replica.Op{Act: replica.Push, Key: replica.Text(key), To: replica.TopPriority, Value: replica.Text(previous.Value.Data)},
 			replica.Op{Act: replica.SetPriority, Key: replica.Text(key), To: replica.Text(previous.Priority)})
 	}
-	res, err := t.propose(ctx, cmd)
-	if err == nil && res.Problem == replica.None && job.State == replica.JobFailed {
-		t.logger.Warn("the previous job of a unique schedule has failed", "schedule", s.Name, "attempts", job.Attempts, "worker", job.Worker,
+	res, err := r.propose(ctx, cmd)
+	if err != nil || res.Problem != replica.None {
+		return res, err
+	}
+	if job.State == replica.JobFailed {
+		r.logger.Warn("the previous job of a unique schedule has failed", "schedule", s.Name, "attempts", job.Attempts, "worker", job.Worker,
 			"err", names.ParseFailure(job.LastError).Message)
 	}
-	return res, err
+	if res.Count > 0 {
+		n--
+	} else {
+		r.logSkip(ctx, exists, job)
+	}
+	c.instance.metrics.uniqueSkips.Add(n)
+	return res, nil
 }
 
-func (t *scheduleTicker) propose(ctx context.Context, cmd replica.Command) (*exchange.Reply, error) {
-	res, err := t.coll.propose(ctx, &proposal{kind: memberWrite, command: cmd})
+// logSkip logs that a tick of a unique template has created no job, at most once per skipLogInterval.
+func (r *tickRunner) logSkip(ctx context.Context, unfinished bool, job replica.Job) {
+	level, reason := slog.LevelInfo, completedReason // the template asks for these skips
+	if unfinished {
+		level, reason = slog.LevelWarn, unfinishedReason(job)
+	}
+	if time.Since(r.skipLoggedAt) >= skipLogInterval && r.logger.Enabled(ctx, level) {
+		r.skipLoggedAt = time.Now()
+		r.logger.Log(ctx, level, "skipped a tick of a unique schedule", "schedule", r.name, "reason", reason)
+	}
+}
+
+func (r *tickRunner) propose(ctx context.Context, cmd replica.Command) (*exchange.Reply, error) {
+	res, err := r.coll.propose(ctx, &proposal{kind: memberWrite, command: cmd})
 	if err == nil && res.Value.Problem == replica.QueueFull {
 		err = fault.ErrNoRoom
 	}

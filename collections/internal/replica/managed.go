@@ -183,11 +183,13 @@ func (q *Queue) precheck(r *Replica, c *Command) Problem {
 
 // isDuplicate reports whether an Enqueue is unique and its key is live or was completed within its window.
 func (q *Queue) isDuplicate(r *Replica, op *operation) bool {
-	if !op.unique() {
-		return false
-	}
-	completed, ok := q.managed.completed.get(op.key)
-	return q.isLive(op.key) || (ok && r.applied.Time-completed.value < op.uniqueFor())
+	return op.unique() && (q.isLive(op.key) || q.completedWithin(op.key, op.uniqueFor(), r.applied.Time))
+}
+
+// completedWithin reports whether a unique job was completed less than window nanoseconds before now.
+func (q *Queue) completedWithin(key string, window, now int64) bool {
+	completed, ok := q.managed.completed.get(key)
+	return ok && now-completed.value < window
 }
 
 // applyManagedOp executes an operation that needs Command.Managed.
@@ -197,6 +199,7 @@ func (q *Queue) applyManagedOp(r *Replica, op *operation, typ uint16, res *Resul
 	case Enqueue:
 		if !q.isDuplicate(r, op) {
 			q.push(r, op, Value{op.value, typ}, res)
+			q.observeJob(r)
 		}
 	case Fail, Detach:
 		q.applyClaimOp(r, op, res)

@@ -86,6 +86,7 @@ type Replica struct {
 	result  Result
 	v3      bool           // Command.V3 of the current command
 	trace   string         // set by a SetTrace of the current command
+	ticking string         // the schedule that the current command has advanced
 	removed []removedValue // values that the current command removed; see preserveFields
 	probe   *fieldProbe    // nil except during TxnFieldLoss
 
@@ -248,6 +249,7 @@ func (r *Replica) execute(c *Command) Result {
 	r.result = Result{}
 	r.v3 = c.V3
 	r.trace = ""
+	r.ticking = ""
 	r.removed = nil
 	for i := range c.If {
 		if !r.evalCheck(&c.If[i], typ, &r.result) {

@@ -65,6 +65,8 @@ type StoredSchedule struct {
 	// After is the time after which ticks are still to be enqueued, and Last is the latest enqueued tick or zero. Both are in
 	// Unix nanoseconds.
 	After, Last int64
+
+	observed observedTicks // not encoded
 }
 
 // Fields implements [wirefmt.Message].
@@ -93,12 +95,17 @@ func PauseScheduleOp(name string, paused bool) Op {
 	return Op{Act: PauseSchedule, Key: Text(name), At: flag(paused)}
 }
 
-// TickCommand returns the command that enqueues the job for a tick under an encoded key. The command fails with [CheckFailed]
-// if the schedule has changed since it was read, or if the tick is not due. Otherwise the result's Token is the new Revision.
-func (s *StoredSchedule) TickCommand(schema *Schema, tick int64, key string) Command {
-	push := Op{Key: Text(key), To: Text(s.Priority), Value: Text(s.Value), TTL: int64(s.Delay)}
+// TickCommand returns the command that advances the schedule to a tick, and enqueues a job under each encoded key. The command
+// fails with [CheckFailed] if the schedule has changed since it was read, or if the tick is not due. Otherwise the result's Token
+// is the new Revision.
+func (s *StoredSchedule) TickCommand(schema *Schema, tick int64, keys ...string) Command {
+	ops := []Op{{Act: TickSchedule, Key: Text(s.Name), At: s.Revision, With: uint64(tick)}}
+	for _, key := range keys {
+		push := Op{Key: Text(key), To: Text(s.Priority), Value: Text(s.Value), TTL: int64(s.Delay)}
+		ops = append(ops, EnqueueOp(push, s.Unique, s.UniqueFor))
+	}
 	typ := RowType{schema.Key, schema.Priority, schema.Type(s.Type)}
-	return NewCommand(typ.Digest(), Op{Act: TickSchedule, Key: Text(s.Name), At: s.Revision, With: uint64(tick)}, EnqueueOp(push, s.Unique, s.UniqueFor))
+	return NewCommand(typ.Digest(), ops...)
 }
 
 // Schedules returns the stored schedules in the order of their names.
@@ -113,6 +120,15 @@ func (q *Queue) Schedules() iter.Seq[StoredSchedule] {
 			}
 		}
 	}
+}
+
+// Schedule returns the stored schedule with a name.
+func (q *Queue) Schedule(name string) (StoredSchedule, bool) {
+	if q.managed == nil {
+		return StoredSchedule{}, false
+	}
+	e, ok := q.managed.schedules.get(name)
+	return e.value, ok
 }
 
 // HasSchedules reports whether the collection is a queue with stored schedules.
@@ -141,6 +157,7 @@ func (m *managedState) applyScheduleOp(r *Replica, op *operation, typ uint16, re
 		if !exists || d.Timing != s.Timing {
 			s.After = now
 		}
+		s.observed.complete = s.observed.complete || !exists
 		s.Name = op.key
 		s.ScheduleDefinition = d
 		s.Type = typ
@@ -159,6 +176,7 @@ func (m *managedState) applyScheduleOp(r *Replica, op *operation, typ uint16, re
 		s.After = op.instant()
 		s.Last = op.instant()
 		res.Token = r.sequence()
+		r.Queue().observeTick(r, &s)
 	}
 	s.Revision, r.changed = r.sequence(), r.applied.Version
 	m.schedules.set(op.key, s, 0)

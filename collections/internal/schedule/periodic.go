@@ -17,7 +17,8 @@ import (
 
 const (
 	maxScheduleName = 256
-	maxCatchUp      = 100_000
+	// MaxCatchUp is the largest CatchUp.
+	MaxCatchUp = 100_000
 	// maxTickBurst is the number of ticks by which a schedule may exceed one tick per minInterval.
 	maxTickBurst = 1000
 	// TickRetryDelay is the delay before a rejected tick is sent again. The leader rejects a tick that is not yet due by
@@ -37,8 +38,8 @@ func (p Periodic) Resolve() (Periodic, error) {
 		err = errors.New("Periodic.Schedule is nil")
 	case isInterval && time.Duration(interval) < minInterval:
 		err = fmt.Errorf("the interval %v is shorter than %v", time.Duration(interval), minInterval)
-	case p.CatchUp < 0 || p.CatchUp > maxCatchUp:
-		err = fmt.Errorf("Periodic.CatchUp %d is not between 1 and %d", p.CatchUp, maxCatchUp)
+	case p.CatchUp < 0 || p.CatchUp > MaxCatchUp:
+		err = fmt.Errorf("Periodic.CatchUp %d is not between 1 and %d", p.CatchUp, MaxCatchUp)
 	}
 	return p, fault.NotApplied(err)
 }
@@ -90,8 +91,8 @@ func (s Spec) Resolve() (Spec, error) {
 		return s, errors.New("a schedule needs either a cron expression or an interval")
 	case s.Cron == "" && s.TimeZone != "":
 		return s, errors.New("a schedule with an interval has no time zone")
-	case s.CatchUp < 0 || s.CatchUp > maxCatchUp:
-		return s, fmt.Errorf("the catch-up limit %d is not between 1 and %d", s.CatchUp, maxCatchUp)
+	case s.CatchUp < 0 || s.CatchUp > MaxCatchUp:
+		return s, fmt.Errorf("the catch-up limit %d is not between 1 and %d", s.CatchUp, MaxCatchUp)
 	case s.Cron != "" && (s.TimeZone == "" || strings.EqualFold(s.TimeZone, "UTC")):
 		s.TimeZone = "UTC"
 	}

@@ -76,6 +76,9 @@ const VersionDeferredAcks = 16
 // so that the peer can close it.
 const VersionIdleCircuits = 16
 
+// VersionTickOutcomes is the first version whose queues list when each schedule last created a job, and why it skips ticks.
+const VersionTickOutcomes = 17
+
 // VersionFragments is the first version whose links accept split frames; see [link.WriterConfig.Split].
 const VersionFragments = 12
 
