@@ -203,6 +203,8 @@ type scheduler struct {
 	blocked bool
 	// registered is set once the queue has known the schedule.
 	registered bool
+	// start is the group's time at the first read of the latest tick.
+	start time.Time
 }
 
 // RunPeriodic implements Queue.
@@ -242,11 +244,28 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 		s.claimer.Logger.Warn("the queue has forgotten a periodic schedule, for example because it has more than 4,096; ticks that were due are skipped", "schedule", s.Name)
 	}
 	s.registered = lastTick.Found
+	now := time.Unix(0, c.Backend.Now()).UTC()
+	if s.start.IsZero() {
+		s.start = now
+	}
 	if !lastTick.Found {
+		if schedule.LooksLikeTick(now) { // MovedTick would take the time of the registration for a tick
+			return time.Millisecond, nil
+		}
 		_, _, err := c.Apply(ctx, c.Command(replica.Op{Act: replica.RegisterSchedule, Key: replica.Text(s.Name)}))
 		return 0, err
 	}
-	now := time.Unix(0, c.Backend.Now()).UTC()
+	if tick, moved := schedule.MovedTick(s.Schedule, last, s.start); moved {
+		// The tick is recorded without a job, because a later start would otherwise take it for a missed tick.
+		res, _, err := c.Apply(ctx, c.Command(replica.TickOp(s.Name, tick.UnixNano())))
+		if err == nil && res.Problem == replica.None {
+			s.claimer.Logger.Info("the schedule of a periodic job has changed; skipped its tick in the past", "schedule", s.Name, "tick", tick)
+		}
+		if fault.IsFull(err) {
+			return engine.PollInterval, nil
+		}
+		return schedule.TickRetryDelay, err
+	}
 	ticks, skipped, err := schedule.DueTicks(s.Schedule, last, now, s.CatchUp)
 	if err != nil {
 		return 0, err
