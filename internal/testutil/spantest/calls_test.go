@@ -169,7 +169,8 @@ func TestWaitsAndRejections(t *testing.T) {
 			t.Errorf("got the attributes %s, want %s", got, want)
 		}
 		before := spans.Len()
-		if time.Sleep(time.Minute); spans.Len() != before {
+		time.Sleep(time.Minute)
+		if spans.Len() != before {
 			t.Errorf("the renewals of the lock have %d spans", spans.Len()-before)
 		}
 	})
