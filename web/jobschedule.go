@@ -25,6 +25,9 @@ type schedule struct {
 	Last   time.Time `json:"last,omitzero"`
 	Next   time.Time `json:"next,omitzero"`
 	Error  string    `json:"error,omitempty"`
+
+	LastJob    time.Time `json:"last_job,omitzero"`
+	SkipReason string    `json:"skip_reason,omitempty"`
 }
 
 // schedules lists the stored schedules of a queue.
@@ -49,7 +52,7 @@ func listSchedules(ctx context.Context, c *call) (response, error) {
 	out := schedules{make([]schedule, len(infos))}
 	for i, s := range infos {
 		job := jobSpec{rawJSON(s.Job.Value), rawJSON(s.Job.Key), rawJSON(s.Job.Priority), duration(s.Job.Delay), s.Job.Unique, duration(s.Job.UniqueFor)}
-		out.Schedules[i] = schedule{s.Name, scheduleSpec{s.Cron, s.TimeZone, duration(s.Every), s.CatchUp, job}, s.Paused, s.Last, s.Next, s.Error}
+		out.Schedules[i] = schedule{s.Name, scheduleSpec{s.Cron, s.TimeZone, duration(s.Every), s.CatchUp, job}, s.Paused, s.Last, s.Next, s.Error, s.LastJob, s.SkipReason}
 	}
 	return response{value: out}, err
 }

@@ -11,7 +11,7 @@ import { count } from "./format.js";
  * @typedef {{managed: boolean, ready: number, delayed: number, taken: number, failed: number, oldest_ready_ms: number,
  *     completed: number, failed_attempts: number, dropped?: number, paused?: boolean, results?: number}} Stats
  * @typedef {{name: string, cron?: string, time_zone?: string, every?: string, job: {value: unknown}, paused?: boolean,
- *     last?: string, next?: string, error?: string}} Schedule
+ *     last?: string, next?: string, error?: string, last_job?: string, skip_reason?: string}} Schedule
  */
 
 const pageSize = 50;

@@ -201,7 +201,7 @@ function schedule(s, x, now) {
 		title: ["Delete the schedule ", h("code", null, x.name), "?"], text: "It enqueues no further jobs. The jobs that it has enqueued remain.", action: "Delete", destructive: true,
 	}) && s.changeSchedule(x.name, "delete");
 	return h("li", { key: x.name },
-		h("div", null, h("h3", null, x.error && mark("warn"), x.name, x.paused && h("span", { class: "badge" }, "paused")),
+		h("div", null, h("h3", null, (x.error || x.skip_reason) && mark("warn"), x.name, x.paused && h("span", { class: "badge" }, "paused")),
 			s.writable && h("p", { class: "acts" },
 				button(toggle, () => s.changeSchedule(x.name, x.paused ? "resume" : "pause"), { key: "toggle", "aria-label": `${toggle} the schedule ${x.name}` }),
 				button("Delete", remove, { "aria-label": `Delete the schedule ${x.name}` }))),
@@ -209,6 +209,8 @@ function schedule(s, x, now) {
 			["Ticks", x.cron ? [h("code", null, x.cron), ` in ${x.time_zone || "UTC"}`] : `every ${duration(x.every)}`],
 			["Next tick", x.next && [timestamp(x.next), `, in ${span(Date.parse(x.next) - now)}`]],
 			["Last tick", timestamp(x.last)],
+			["Last job", timestamp(x.last_job)],
+			["Skipped because", x.skip_reason],
 			["Payload", preview(x.job.value)],
 			["Error", x.error],
 		]));

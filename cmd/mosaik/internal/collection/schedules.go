@@ -51,14 +51,17 @@ func Schedules(ctx context.Context, c Config, asJSON bool) error {
 
 func scheduleTable(all []collections.ScheduleInfo) string {
 	t := table.Table{AlignLeft: true}
-	t.Row("NAME", "TICKS", "LAST", "NEXT", "VALUE")
+	t.Row("NAME", "TICKS", "LAST", "NEXT", "VALUE", "LAST JOB", "SKIPPED BECAUSE")
 	for _, s := range all {
-		ticks, last, next := "every "+s.Every.String(), "", s.Next.Format(time.RFC3339)
+		ticks, last, lastJob, next := "every "+s.Every.String(), "", "", s.Next.Format(time.RFC3339)
 		if s.Cron != "" {
 			ticks = s.Cron + " " + s.TimeZone
 		}
 		if !s.Last.IsZero() {
 			last = s.Last.Format(time.RFC3339)
+		}
+		if !s.LastJob.IsZero() {
+			lastJob = s.LastJob.Format(time.RFC3339)
 		}
 		switch {
 		case s.Error != "":
@@ -66,7 +69,7 @@ func scheduleTable(all []collections.ScheduleInfo) string {
 		case s.Paused:
 			next = "paused"
 		}
-		t.Row(s.Name, ticks, last, next, names.Line(string(s.Job.Value), maxErrorWidth))
+		t.Row(s.Name, ticks, last, next, names.Line(string(s.Job.Value), maxErrorWidth), lastJob, s.SkipReason)
 	}
 	return t.String()
 }
@@ -89,12 +92,16 @@ func writeScheduleLines(out io.Writer, all []collections.ScheduleInfo) (err erro
 		Last      time.Time       `json:"last,omitzero"`
 		Next      time.Time       `json:"next,omitzero"`
 		Error     string          `json:"error,omitempty"`
+
+		LastJob    time.Time `json:"last_job,omitzero"`
+		SkipReason string    `json:"skip_reason,omitempty"`
 	}
 	for _, s := range all {
 		err = errors.Join(err, writeJSON(out, line{
 			s.Name, s.Cron, s.TimeZone, milliseconds(s.Every), s.CatchUp,
 			json.RawMessage(s.Job.Priority), json.RawMessage(s.Job.Key), json.RawMessage(s.Job.Value),
 			milliseconds(s.Job.Delay), s.Job.Unique, milliseconds(s.Job.UniqueFor), s.Paused, s.Last, s.Next, s.Error,
+			s.LastJob, s.SkipReason,
 		}))
 	}
 	return err
