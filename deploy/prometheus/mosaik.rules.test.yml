@@ -344,3 +344,27 @@ tests:
           - {labels: '{alertname="MosaikMachineSlow"}', value: 1}
           - {labels: '{alertname="MosaikStreamDrops"}', value: 1}
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 44m, exp_samples: []}
+
+  - name: schedules stop because of a stuck job and of a time zone that no writer has; an overrun and one writer without the zone are harmless
+    interval: 1m
+    input_series:
+      # The leader fails while the job is stuck.
+      - {series: 'mosaik_collections_schedules_skipping{job="shop", instance="host1", network="shop", collection="queue stuck", collection_id="stuck"}', values: '0x9 1x5 stale'}
+      - {series: 'mosaik_collections_schedules_skipping{job="shop", instance="host2", network="shop", collection="queue stuck", collection_id="stuck"}', values: '0x9 1x30'}
+      # host2 is a reader.
+      - {series: 'mosaik_collections_schedules_blocked{job="shop", instance="host1", network="shop", collection="queue no-zone", collection_id="no-zone"}', values: '0x9 1x30'}
+      - {series: 'mosaik_collections_schedules_skipping{job="shop", instance="host1", network="shop", collection="queue no-zone", collection_id="no-zone"}', values: '0x40'}
+      - {series: 'mosaik_collections_schedules_blocked{job="shop", instance="host2", network="shop", collection="queue no-zone", collection_id="no-zone"}', values: '0x40'}
+      # host2 has the zone.
+      - {series: 'mosaik_collections_schedules_blocked{job="shop", instance="host1", network="shop", collection="queue one-zone", collection_id="one-zone"}', values: '1x40'}
+      - {series: 'mosaik_collections_schedules_skipping{job="shop", instance="host1", network="shop", collection="queue one-zone", collection_id="one-zone"}', values: '0x40'}
+      - {series: 'mosaik_collections_schedules_blocked{job="shop", instance="host2", network="shop", collection="queue one-zone", collection_id="one-zone"}', values: '0x40'}
+      - {series: 'mosaik_collections_schedules_skipping{job="shop", instance="host2", network="shop", collection="queue one-zone", collection_id="one-zone"}', values: '0x40'}
+      # A frequent job takes ten minutes once.
+      - {series: 'mosaik_collections_schedules_skipping{job="shop", instance="host1", network="shop", collection="queue overrun", collection_id="overrun"}', values: '0x9 1x9 0x20'}
+    promql_expr_test:
+      - expr: 'count by (alertname, collection_id) (count_over_time(ALERTS{alertstate="firing"}[1h]))'
+        eval_time: 26m
+        exp_samples:
+          - {labels: '{alertname="MosaikScheduleStopped", collection_id="stuck"}', value: 1}
+          - {labels: '{alertname="MosaikScheduleStopped", collection_id="no-zone"}', value: 1}

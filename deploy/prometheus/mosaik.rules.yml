@@ -499,6 +499,21 @@ groups:
             fail or hang.
             Manual: guide/jobs.md, Monitor a queue
 
+      # A schedule is blocked only if no member can enqueue its tick, so the rule takes the minimum. Readers enqueue no
+      # ticks, and lack the series schedules_skipping. The 15 minutes allow a frequent job to overrun several ticks.
+      - alert: MosaikScheduleStopped
+        expr: |
+          max by (network, collection, collection_id) (mosaik_collections_schedules_skipping) > 0
+          or min by (network, collection, collection_id) (mosaik_collections_schedules_blocked and mosaik_collections_schedules_skipping) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.collection }}: a schedule is blocked, or keeps skipping its ticks"
+          description: >-
+            `mosaik queue schedules {{ $labels.network }} NAME` shows the schedule and the cause. Remove a job that hangs or
+            keeps failing, make room in the queue, or install the time zone.
+            Manual: guide/jobs.md, If a schedule stops
+
       - alert: MosaikLogConsumerBehind
         expr: max by (network, collection, collection_id, kind, consumer) (mosaik_collections_log_retention_used_ratio) >= 0.75
         for: 1m

@@ -416,7 +416,8 @@ var advice = map[status.Code]Advice{
 			`"mosaik log failed NETWORK NAME GROUP --json". Fix the cause, and then retry or purge them.`,
 	},
 	status.CodeScheduleBlocked: {
-		Action: `In "mosaik queue schedules", their next tick is in the past. Start workers, remove jobs, or raise the queue's bound or quota.`,
+		Action: `In "mosaik queue schedules", their next tick is in the past. Start workers, remove jobs, or raise the queue's bound or quota.` +
+			` If it shows an unknown time zone, install that zone and restart the node.`,
 	},
 	status.CodeResultsDropped: {
 		Action: `Return smaller results, keep them for a shorter time, or raise the limit with "mosaik queue policy --max-result-bytes".`,
