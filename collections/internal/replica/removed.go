@@ -13,7 +13,7 @@ import (
 // WithoutRemoved returns a stored value without the fields that the type own has removed, if the value has a combined type. A value
 // of a program's own type keeps the fields that it was written with. v may be nil.
 func (v *Versions) WithoutRemoved(own, typ, data string) (_, _ string) {
-	if v == nil || typ == own || !v.isCombined(typ) {
+	if v == nil || typ == own || !v.isCombined(typ) || v.branches() {
 		return typ, data
 	}
 	if live := v.LiveType(own); live != "" && len(conversionOf(typ, live).unread()) > 0 {
@@ -44,6 +44,23 @@ func (v *Versions) LiveType(own string) string {
 		}
 		return TypeString(format, codec.Optional(live, all...))
 	})
+}
+
+// branches reports whether a program has a field again that the program before it had removed. The types then do not replace each
+// other in order, so a field that the latest one lacks may still be in use.
+func (v *Versions) branches() bool {
+	v.branchOnce.Do(func() {
+		_, all := descriptionsOf(v.schema.Types)
+		known, previous := all[0], all[0]
+		for i, next := range all {
+			if !v.isCombined(v.schema.Types[i]) {
+				v.hasBranch = v.hasBranch || len(unreadFields(next, previous)) > len(unreadFields(next, known))
+				known, _ = codec.Superset(known, next)
+				previous = next
+			}
+		}
+	})
+	return v.hasBranch
 }
 
 // isCombined reports whether a type was declared as a superset, either with the type that follows it or later; see companions.

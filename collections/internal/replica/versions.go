@@ -103,8 +103,10 @@ type Versions struct {
 	completion []Op
 	checked    map[uint64]bool // by digest; see NeedsCheck
 
-	// These fields cache the methods in removed.go by their argument.
-	liveTypes, combinedTypes sync.Map
+	// These fields cache the methods in removed.go.
+	liveTypes, combinedTypes sync.Map // by argument
+	branchOnce               sync.Once
+	hasBranch                bool
 }
 
 // Versions returns nil unless the schema has several types. It returns the same pointer until a type is added.

@@ -85,6 +85,19 @@ func TestReplacedField(t *testing.T) {
 	})
 }
 
+func TestFieldsOfProgramsSideBySide(t *testing.T) {
+	type withZone struct{ Name, Password, Zone string }
+	simulate(t, "", func(t *testing.T, l *lab) {
+		must(release[withPassword](l, 0).Put(l.ctx, "k", withPassword{"Ann", "secret"}))
+		must(release[withHash](l, 1).Put(l.ctx, "k", withHash{"Ann", "2bb8"}))
+		check(update(l, release[withZone](l, 0), func(v *withZone) { v.Zone = "north" }))
+		script := release[collections.JSON](l, 2)
+		if got, _ := script.Get("k"); !containsAll(string(got), "secret", "2bb8", "north") {
+			t.Errorf("a script reads %s", got)
+		}
+	})
+}
+
 func TestJSONClientWritesBack(t *testing.T) {
 	type client = collections.MapClient[string, collections.JSON]
 	rename := func(v collections.JSON) collections.JSON {
