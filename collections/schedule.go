@@ -61,8 +61,8 @@ func Cron(expression string, location *time.Location) (Schedule, error) {
 // by its time: if hosts have different time zone rules, a [Cron] tick can be enqueued once at each of their times. Ticks
 // are measured on the group's clock, and the first is the one after the name was first used.
 //
-// If the schedule has changed since the latest tick, and less than one of its periods has passed, RunPeriodic skips a tick that
-// is already in the past when it starts. Moving a nightly job from 03:00 to 03:10 at 03:20 thus does not run it again.
+// If the schedule has changed, RunPeriodic skips an overdue tick that follows the latest one by less than half a period, unless a
+// whole period has passed. Moving a nightly job from 03:00 to 03:10 at 03:20 thus does not run it again.
 //
 // build returns the job for a tick. Several processes may call it for the same tick, so it must have no side effects.
 // Include the tick in the key to run every tick, or use a fixed key with Unique to skip ticks while the previous job is

@@ -42,6 +42,9 @@ func (c *call) continueTrace() {
 	case node.Of(c.net).Tracer == nil:
 		c.http = c.http.WithContext(tracing.Forward(ctx, parent))
 	default: // Other nodes get this node's span as their parent, and with it the decision of the program's sampler.
+		if baggage.FromContext(ctx).Len() > 0 {
+			parent.Baggage = "" // a client must not replace the baggage of a middleware
+		}
 		c.http = c.http.WithContext(parent.Context(ctx))
 	}
 }

@@ -362,6 +362,10 @@ tests:
       - {series: 'mosaik_collections_schedules_skipping{job="shop", instance="host2", network="shop", collection="queue one-zone", collection_id="one-zone"}', values: '0x40'}
       # A frequent job takes ten minutes once.
       - {series: 'mosaik_collections_schedules_skipping{job="shop", instance="host1", network="shop", collection="queue overrun", collection_id="overrun"}', values: '0x9 1x9 0x20'}
+      # Each job takes ten minutes, and no scrape falls between two jobs.
+      - {series: 'mosaik_collections_schedules_skipping{job="shop", instance="host1", network="shop", collection="queue slow", collection_id="slow"}', values: '1x40'}
+      - {series: 'mosaik_collections_schedule_blocking_job_timestamp_seconds{job="shop", instance="host1", network="shop", collection="queue slow", collection_id="slow"}', values: '1x9 601x9 1201x9 1801x9'}
+      - {series: 'mosaik_collections_schedule_blocking_job_timestamp_seconds{job="shop", instance="host2", network="shop", collection="queue stuck", collection_id="stuck"}', values: '_x10 1x30'}
     promql_expr_test:
       - expr: 'count by (alertname, collection_id) (count_over_time(ALERTS{alertstate="firing"}[1h]))'
         eval_time: 26m

@@ -500,10 +500,12 @@ groups:
             Manual: guide/jobs.md, Monitor a queue
 
       # A schedule is blocked only if no member can enqueue its tick, so the rule takes the minimum. Readers enqueue no
-      # ticks, and lack the series schedules_skipping. The 15 minutes allow a frequent job to overrun several ticks.
+      # ticks, and lack the series schedules_skipping. The 15 minutes allow a frequent job to overrun several ticks,
+      # and start again when another job blocks the schedule.
       - alert: MosaikScheduleStopped
         expr: |
           max by (network, collection, collection_id) (mosaik_collections_schedules_skipping) > 0
+          unless on (network, collection, collection_id) changes(mosaik_collections_schedule_blocking_job_timestamp_seconds[5m]) > 0
           or min by (network, collection, collection_id) (mosaik_collections_schedules_blocked and mosaik_collections_schedules_skipping) > 0
         for: 15m
         labels: {severity: warning}

@@ -106,6 +106,9 @@ func checkOut(t *testing.T, r release) string {
 	if err == nil && r != oldMergeRelease && r != latestRelease {
 		err = os.Remove(filepath.Join(server, "recover.go"))
 	}
+	if err == nil && r != latestRelease {
+		err = os.Remove(filepath.Join(server, "schedule.go"))
+	}
 	if err == nil && r == oldRelease {
 		err = os.Remove(filepath.Join(server, "current.go"))
 	}

@@ -41,7 +41,7 @@ func TestRecompilation(t *testing.T) {
 		"groups":      {"groups/machinetest"},
 		"tickets/jwt": {".", "streams"},
 		// These tests need the private state of real handles and hosts.
-		"collections/internal/member": {"collections"},
+		"collections/internal/member": {"collections", "collections/internal/traced"},
 		"internal/net/transport/nat":  {"internal/net/transport/p2p"},
 	}
 	const format = "{{if .ForTest}}{{.ForTest}} {{.ImportPath}}{{end}}"

@@ -201,7 +201,7 @@ function schedule(s, x, now) {
 		title: ["Delete the schedule ", h("code", null, x.name), "?"], text: "It enqueues no further jobs. The jobs that it has enqueued remain.", action: "Delete", destructive: true,
 	}) && s.changeSchedule(x.name, "delete");
 	return h("li", { key: x.name },
-		h("div", null, h("h3", null, (x.error || x.skip_reason) && mark("warn"), x.name, x.paused && h("span", { class: "badge" }, "paused")),
+		h("div", null, h("h3", null, (x.error || x.skip_reason?.includes("unfinished")) && mark("warn"), x.name, x.paused && h("span", { class: "badge" }, "paused")),
 			s.writable && h("p", { class: "acts" },
 				button(toggle, () => s.changeSchedule(x.name, x.paused ? "resume" : "pause"), { key: "toggle", "aria-label": `${toggle} the schedule ${x.name}` }),
 				button("Delete", remove, { "aria-label": `Delete the schedule ${x.name}` }))),

@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/base/tracing"
 )
 
 // A client with many concurrent writes to a table or appends to a log sends them in batches, which a member proposes with one
@@ -56,6 +57,7 @@ func (cl *Client) isBatchable(ctx context.Context, x *exchange.Write) bool {
 	}
 	isAppend := cmd.Do[0].Act == replica.Append && cmd.NeededFormat() == 0 // a missing format would fail the whole batch
 	isRowWrite := cl.Kind.Rows == replica.KindTable && !cl.Kind.IsLock() && isOwnSlot(cmd.Identity) && cmd.NeededFormat() == 0
+	isRowWrite = isRowWrite && !tracing.Forwarded(ctx).Sampled() // a batch has no trace context, whereas an append stores its own
 	return (isAppend || isRowWrite) && v.Online() && v.Route.Local == nil && ctx.Err() == nil && !cl.Tracer.Traces(ctx)
 }
 

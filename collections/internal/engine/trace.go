@@ -118,3 +118,16 @@ func WithJobTrace(ctx context.Context, encoded string) context.Context {
 	}
 	return t.Context(ctx)
 }
+
+// ForwardJobTrace returns a context whose commands carry an encoded jobTrace, unless they already carry a trace context. It lets a
+// worker without tracing pass a job's trace on.
+func (c *Collection) ForwardJobTrace(ctx context.Context, encoded string) context.Context {
+	if encoded == "" || c.EncodeTrace(ctx) != "" {
+		return ctx
+	}
+	t := new(jobTrace)
+	if wirefmt.Decode([]byte(encoded), t) != nil {
+		return ctx
+	}
+	return tracing.Forward(ctx, &t.Parent)
+}

@@ -106,7 +106,7 @@ func (j *ClaimedJob) DoneAndEnqueue(ctx context.Context, next []Request) error {
 	if err != nil {
 		return err
 	}
-	return j.settle(ctx, ops...)
+	return j.settle(j.claimer.Collection.ForwardJobTrace(ctx, j.claim.Origin.Trace), ops...)
 }
 
 // Enqueue implements Queue.

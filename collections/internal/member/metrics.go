@@ -27,8 +27,8 @@ type instanceMetrics struct {
 	// log is the same for a log.
 	log atomic.Pointer[status.LogSummary]
 
-	blockedSchedules  atomic.Int64 // stored schedules whose due tick this node cannot enqueue
-	skippingSchedules atomic.Int64 // see schedule.KeepsSkipping
+	blockedSchedules  atomic.Int64                      // stored schedules whose due tick this node cannot enqueue
+	skippingSchedules atomic.Pointer[skippingSchedules] // nil unless this node enqueues ticks
 	scheduleSkips     metric.Number
 	uniqueSkips       metric.Number
 	discardedJobs     metric.Number // see replica.Discarded
@@ -69,6 +69,7 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	blocked := s.Desc("schedules_blocked", "Number of stored schedules whose due tick this node cannot enqueue.")
 	skips := s.Desc("schedule_skips_total", "Number of times this node has skipped the missed ticks of a stored schedule.")
 	skipping := s.Desc("schedules_skipping", "Number of unique schedules whose unfinished job has made them skip at least two ticks.")
+	skippingSince := s.Desc("schedule_blocking_job_timestamp_seconds", "When the oldest job that makes a schedule skip its ticks was enqueued.")
 	uniqueSkips := s.Desc("schedule_unique_skips_total", "Ticks of unique schedules that this node has recorded without creating a job.")
 	discarded := s.Desc("attempted_jobs_discarded_total", "Attempted jobs that writes through this node have replaced or removed in a queue whose handlers use steps.")
 	held := s.Desc("lock_held", "Number of leases of the lock that this node holds: at most 1, or one per key of a keyed lock.")
@@ -115,8 +116,11 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 			out <- prometheus.MustNewConstMetric(droppedLetters, prometheus.CounterValue, float64(stats.Dropped), key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(droppedResults, prometheus.CounterValue, float64(stats.ResultsDropped), key.Name, key.ID)
 			out <- prometheus.MustNewConstMetric(blocked, prometheus.GaugeValue, float64(all[0].metrics.blockedSchedules.Load()), key.Name, key.ID)
-			if !all[0].observer.Load() { // the alert uses this series to tell which members enqueue ticks
-				out <- prometheus.MustNewConstMetric(skipping, prometheus.GaugeValue, float64(all[0].metrics.skippingSchedules.Load()), key.Name, key.ID)
+			if x := all[0].metrics.skippingSchedules.Load(); x != nil { // the alert uses this series to tell which members enqueue ticks
+				out <- prometheus.MustNewConstMetric(skipping, prometheus.GaugeValue, float64(x.count), key.Name, key.ID)
+				if x.count > 0 {
+					out <- prometheus.MustNewConstMetric(skippingSince, prometheus.GaugeValue, time.Duration(x.since).Seconds(), key.Name, key.ID)
+				}
 			}
 			show(uniqueSkips, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.metrics.uniqueSkips })
 			show(discarded, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.metrics.discardedJobs })

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -35,6 +36,12 @@ type scheduleTicker struct {
 	running sync.WaitGroup
 }
 
+// skippingSchedules describes the schedules of a queue that keep skipping their ticks; see schedule.KeepsSkipping.
+type skippingSchedules struct {
+	count int
+	since int64 // when the oldest of their unfinished jobs was enqueued, in Unix nanoseconds
+}
+
 // update starts the schedules whose tick is near, and reports the problems of all. Call it every engine.PollInterval, after a
 // replica.ScheduleEvent, and when the member becomes the leader.
 func (t *scheduleTicker) update() {
@@ -53,7 +60,8 @@ func (t *scheduleTicker) update() {
 	})
 	previous := t.runners
 	t.runners = make(map[string]*tickRunner, len(stored))
-	var blocked, skipping int64
+	var blocked int64
+	skipping := new(skippingSchedules)
 	for i := range stored {
 		s := &stored[i]
 		r := previous[s.Name]
@@ -71,7 +79,8 @@ func (t *scheduleTicker) update() {
 			blocked++
 		}
 		if r.ticks != nil && schedule.KeepsSkipping(r.ticks, s, unfinished[i]) {
-			skipping++
+			skipping.count++
+			skipping.since = min(cmp.Or(skipping.since, unfinished[i]), unfinished[i])
 		}
 	}
 	for _, obsolete := range previous {
@@ -86,7 +95,7 @@ func (t *scheduleTicker) update() {
 func (t *scheduleTicker) stop() {
 	if len(t.runners) > 0 {
 		t.coll.instance.metrics.blockedSchedules.Store(0)
-		t.coll.instance.metrics.skippingSchedules.Store(0)
+		t.coll.instance.metrics.skippingSchedules.Store(nil)
 	}
 	for _, r := range t.runners {
 		r.cancel()

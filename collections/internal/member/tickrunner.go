@@ -156,6 +156,11 @@ func (r *tickRunner) enqueueDue(ctx context.Context, schema *replica.Schema, s *
 	if r.retryAt != 0 { // the queue may have room for only one job
 		n = 1
 	}
+	// A call that waited through an outage would add its ticks to those that CatchUp allows. The context has no deadline, because the
+	// group would hold such a call back under load.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer time.AfterFunc(outageAfter, cancel).Stop()
 	res, err := r.enqueueTicks(ctx, schema, s, ticks[:n])
 	switch {
 	case fault.IsTransient(err) || ctx.Err() != nil:

@@ -50,13 +50,12 @@ func MovedTick(s Schedule, last, start time.Time) (tick time.Time, moved bool) {
 	if !LooksLikeTick(last) || isTick(last) {
 		return tick, false
 	}
-	if c, ok := s.(*cronSchedule); ok && c.location != time.UTC && isTick(last.Add(-usualClockChange)) {
-		return tick, false // a host with other time zone rules has recorded that tick, so the next one is a new run
-	}
 	tick = s.Next(last)
 	period := s.Next(tick).Sub(tick)
-	// After a whole period without a tick, the job is overdue under either expression.
-	return tick, tick.After(last) && !tick.After(start) && start.Sub(last) < period
+	// A tick that is closer to the next run than to the recorded one is a new run, which an outage may have delayed. After a whole
+	// period without a tick, the job is overdue under either expression.
+	repeatsLast := tick.After(last) && tick.Sub(last) < period/2
+	return tick, repeatsLast && !tick.After(start) && start.Sub(last) < period
 }
 
 // LooksLikeTick reports whether a time could be the tick of a cron expression.

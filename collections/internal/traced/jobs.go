@@ -35,17 +35,17 @@ func (h *queue) Take(ctx context.Context, lease time.Duration) (_ jobqueue.Job, 
 	return wrapJob(h.c, j), err
 }
 
-// RunPool leaves the trace of ctx, which would otherwise grow by the spans of each claim for as long as the pool runs.
+// RunPool removes the span from ctx, whose trace would otherwise grow by the spans of each claim for as long as the pool runs.
 func (h *queue) RunPool(ctx context.Context, pool jobqueue.Pool, take jobqueue.TakeFunc) error {
 	return h.Queue.RunPool(tracing.WithoutSpan(ctx), pool, take)
 }
 
-// Work leaves the trace of ctx, like RunPool.
+// Work removes the span from ctx, like RunPool.
 func (h *queue) Work(ctx context.Context, lease time.Duration, take jobqueue.TakeFunc) error {
 	return h.Queue.Work(tracing.WithoutSpan(ctx), lease, take)
 }
 
-// RunPeriodic leaves the trace of ctx, which would otherwise be stored with the job of each tick.
+// RunPeriodic removes the span from ctx, because it would otherwise be stored with the job of each tick.
 func (h *queue) RunPeriodic(ctx context.Context, p schedule.Periodic, build func(time.Time) []jobqueue.Request) error {
 	return h.Queue.RunPeriodic(tracing.WithoutSpan(ctx), p, build)
 }

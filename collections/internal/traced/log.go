@@ -118,7 +118,7 @@ func (h *workers) Take(ctx context.Context, lease time.Duration) (_ jobqueue.Job
 	return wrapJob(h.c, j), item, err
 }
 
-// RunPool leaves the trace of ctx; see [queue.RunPool].
+// RunPool removes the span from ctx; see [queue.RunPool].
 func (h *workers) RunPool(ctx context.Context, pool jobqueue.Pool, take jobqueue.TakeFunc) error {
 	return h.Workers.RunPool(tracing.WithoutSpan(ctx), pool, take)
 }

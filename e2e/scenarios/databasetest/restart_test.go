@@ -46,11 +46,9 @@ func TestWeakReadDuringRestore(t *testing.T) {
 		h.stop()
 		h.locked(func() { h.disk.readDelay = 10 * time.Second })
 		h.start()
-		start := time.Now()
 		m = h.openTable()
-		m.Status()
-		if took := time.Since(start); took > time.Second {
-			t.Errorf("calls without a context have waited %v for the restore", took)
+		if m.Status().Len > 0 {
+			t.Error("calls without a context have waited for the restore")
 		}
 		must(0, m.Strong(t.Context()))
 		if _, ok := m.Get(1); !ok {

@@ -23,6 +23,7 @@ func TestChangedExpression(t *testing.T) {
 		"moved to the future":   {[]process{{"0 3", "2h59m", "3h5m"}, {"10 3", "3h5m", "3h11m"}}, "1 03:00, 1 03:10"},
 		"restart after a move":  {[]process{{"0 3", "2h59m", "3h20m"}, {"10 3", "3h20m", "3h21m"}, {"10 3", "27h5m", "27h11m"}}, "1 03:00, 2 03:10"},
 		"moved during outage":   {[]process{{"0 3", "2h59m", "3h1m"}, {"10 3", "27h20m", "27h21m"}}, "1 03:00, 2 03:10"},
+		"outage after a move":   {[]process{{"0 3", "2h59m", "3h1m"}, {"0 1", "25h30m", "25h31m"}}, "1 03:00, 2 01:00"},
 		"outage at first tick":  {[]process{{"0 3", "2h59m", "2h59m30s"}, {"0 3", "3h20m", "3h21m"}}, "1 03:00"},
 		"other time zone rules": {[]process{{"0 4", "3h59m", "4h1m"}, {"0 3", "27h20m", "27h21m"}}, "1 04:00, 2 03:00"},
 	} {

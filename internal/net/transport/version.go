@@ -19,7 +19,7 @@ import (
 type Versions struct{ Min, Max uint8 }
 
 // SupportedVersions is the range of this release.
-var SupportedVersions = Versions{Min: 1, Max: 17}
+var SupportedVersions = Versions{Min: 1, Max: 18}
 
 // VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
@@ -77,7 +77,7 @@ const VersionDeferredAcks = 16
 const VersionIdleCircuits = 16
 
 // VersionTickOutcomes is the first version whose queues list when each schedule last created a job, and why it skips ticks.
-const VersionTickOutcomes = 17
+const VersionTickOutcomes = 18
 
 // VersionFragments is the first version whose links accept split frames; see [link.WriterConfig.Split].
 const VersionFragments = 12

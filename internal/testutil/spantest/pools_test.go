@@ -96,3 +96,22 @@ func TestSpanOfInterruptedJob(t *testing.T) {
 		}
 	})
 }
+
+// A worker without tracing passes the trace of a job on to its follow-up jobs.
+func TestFollowUpOfUntracedWorker(t *testing.T) {
+	spans := spantest.New()
+	simulated(t, func(t *testing.T, net *testnet.Sim) {
+		queue := must(collections.NewPriorityQueue[int, string, int](net.Add(mosaik.WithTracing(spans)), "jobs"))
+		ctx, end := spans.Start(t.Context(), "request")
+		must(queue.Enqueue(ctx, jobSpec{Key: "first"}))
+		end()
+		node := net.Add()
+		net.DiscoverAll(t.Context())
+		worker := must(collections.NewPriorityQueue[int, string, int](node, "jobs"))
+		check(t, must(worker.Take(t.Context(), time.Minute)).DoneAndEnqueue(t.Context(), jobSpec{Key: "second"}))
+		got := trace.SpanContextFromContext(must(worker.Take(t.Context(), time.Minute)).TraceContext(t.Context()))
+		if want := trace.SpanContextFromContext(ctx).TraceID(); got.TraceID() != want {
+			t.Errorf("the follow-up job has the trace %v, want %v", got.TraceID(), want)
+		}
+	})
+}
