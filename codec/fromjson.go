@@ -52,7 +52,7 @@ func (fj *fromJSON) value(s *shape, v jsonvalue.Raw, depth int) (err error) {
 		}
 		return nil
 	case kU8, kU16, kU32, kU64, kUint, kI8, kI16, kI32, kI64, kInt:
-		n, ok := parseInteger(s.kind, string(v))
+		n, ok := parseInteger(s.kind, string(jsonvalue.ExpandInteger(v)))
 		if !ok {
 			return fj.mismatchError(s, v)
 		}
@@ -83,7 +83,7 @@ func (fj *fromJSON) value(s *shape, v jsonvalue.Raw, depth int) (err error) {
 		fj.out = appendTime(fj.out, t)
 		return nil
 	case kBigInt:
-		x, ok := parseBigInt(v)
+		x, ok := parseBigInt(jsonvalue.ExpandInteger(v))
 		if !ok {
 			return fj.mismatchError(s, v)
 		}

@@ -24,6 +24,7 @@ type FormatResolver[T any] interface {
 //   - A pointer to a pointer is wrapped in a list, as in null, [null] or [value], so that distinct values have distinct
 //     JSON.
 //   - A time before the year 0 or after the year 9999 has a sign or more digits, as in "12000-01-31T00:00:00Z".
+//   - An integer from 2^53 to 10^21 may have an exponent in the input, as in 1.7e18.
 //   - Non-finite floats are the strings "NaN", "+Inf" and "-Inf".
 //   - Protobuf messages and the output of binary methods are Base64. However, url.URL and the types of net/netip use
 //     their text form if they have one.

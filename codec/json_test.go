@@ -318,3 +318,32 @@ func TestJSONNumbersAtTheLimits(t *testing.T) {
 		}
 	}
 }
+
+// JavaScript and the canonical form of JSON values write a large whole number with an exponent.
+func TestJSONLargeIntegerWithExponent(t *testing.T) {
+	for _, test := range []struct{ description, text, want string }{
+		{"i64", "1.7e+18", "1700000000000000000"},
+		{"i64", "-10000000000000000e0", "-10000000000000000"},
+		{"u64", "1e19", "10000000000000000000"},
+		{"bigint", "1e20", "100000000000000000000"},
+		{"i64", "1e19", ""},
+		{"i64", "1e3", ""},
+		{"i64", "100000000000000005e-1", ""},
+		{"bigint", "1e300", ""},
+	} {
+		c, err := JSON("postcard/1", test.description)
+		if err != nil {
+			t.Fatal(err)
+		}
+		input := json.RawMessage(test.text)
+		var got json.RawMessage
+		if encoded, err := c.Append(nil, &input); err == nil {
+			if err := c.Decode(encoded, &got); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if string(got) != test.want {
+			t.Errorf("%s as %s is %q, want %q", test.text, test.description, got, test.want)
+		}
+	}
+}

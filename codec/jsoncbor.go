@@ -64,6 +64,10 @@ func (fj *fromJSON) appendCBORMap(v jsonvalue.Raw, depth int) error {
 // appendCBORNumber appends an integer if v fits 64 bits, and otherwise a float. An integer literal that is not the decimal
 // form of a float becomes a bignum, so that it keeps its digits.
 func (fj *fromJSON) appendCBORNumber(v jsonvalue.Raw) error {
+	// The JavaScript client adds this exponent to a large whole Number, which may be meant for an integer field.
+	if bytes.HasSuffix(v, []byte("e0")) {
+		v = jsonvalue.ExpandInteger(v)
+	}
 	text := string(v)
 	if i, err := strconv.ParseInt(text, 10, 64); err == nil {
 		fj.appendCBORScalar(i)

@@ -1,6 +1,7 @@
 package jsonvalue
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -72,6 +73,29 @@ func canonicalNumber(text string) (json.Number, error) {
 		out = "-" + out
 	}
 	return json.Number(out), nil
+}
+
+// maxPlainDigits is the number of digits up to which JavaScript writes a number without an exponent.
+const maxPlainDigits = 21
+
+// ExpandInteger returns the integer literal for a number with an exponent whose value is a whole number from 2^53 to
+// 10^21. The canonical form of such a float has an exponent. It returns any other value unchanged.
+func ExpandInteger(v Raw) Raw {
+	if !v.IsNumber() || !bytes.ContainsAny(v, "eE") {
+		return v
+	}
+	if f, err := strconv.ParseFloat(string(v), 64); err != nil || math.Abs(f) < maxSafeInteger {
+		return v
+	}
+	d := decimalOf(string(v))
+	if d.point < len(d.digits) || d.point > maxPlainDigits {
+		return v
+	}
+	literal := d.digits + strings.Repeat("0", d.point-len(d.digits))
+	if d.negative {
+		literal = "-" + literal
+	}
+	return Raw(literal)
 }
 
 // Errors of [Add].
