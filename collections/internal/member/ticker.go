@@ -93,7 +93,7 @@ func (t *scheduleTicker) update() {
 
 // stop forgets all schedules, and waits for their goroutines. The ticker can be updated again.
 func (t *scheduleTicker) stop() {
-	if len(t.runners) > 0 {
+	if t.runners != nil {
 		t.coll.instance.metrics.blockedSchedules.Store(0)
 		t.coll.instance.metrics.skippingSchedules.Store(nil)
 	}

@@ -143,6 +143,9 @@ func (r *tickRunner) run(ctx context.Context) {
 
 // enqueueDue sends the oldest due ticks in one command, and returns how long to wait before the next attempt.
 func (r *tickRunner) enqueueDue(ctx context.Context, schema *replica.Schema, s *replica.StoredSchedule) time.Duration {
+	if r.coll.group.When().Online(noWait) != nil { // a call that waited for the end of an outage would add its ticks to those that CatchUp allows
+		return engine.OfflineRetryDelay
+	}
 	after, now := time.Unix(0, schedule.PendingAfter(r.ticks, s)).UTC(), r.coll.Now()
 	limit, wasFull := s.CatchUp, r.blocked.Load()
 	if !wasFull && now-r.next < int64(outageAfter) {
@@ -156,14 +159,9 @@ func (r *tickRunner) enqueueDue(ctx context.Context, schema *replica.Schema, s *
 	if r.retryAt != 0 { // the queue may have room for only one job
 		n = 1
 	}
-	// A call that waited through an outage would add its ticks to those that CatchUp allows. The context has no deadline, because the
-	// group would hold such a call back under load.
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer time.AfterFunc(outageAfter, cancel).Stop()
 	res, err := r.enqueueTicks(ctx, schema, s, ticks[:n])
 	switch {
-	case fault.IsTransient(err) || ctx.Err() != nil:
+	case err != nil && (fault.IsTransient(err) || ctx.Err() != nil):
 		return engine.OfflineRetryDelay
 	case err != nil && n > 1:
 		r.retryAt = now

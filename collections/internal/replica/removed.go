@@ -11,7 +11,8 @@ import (
 // run. However, they cause no rejection of that type's writes, and do not show in the values that it has rewritten.
 
 // WithoutRemoved returns a stored value without the fields that the type own has removed, if the value has a combined type. A value
-// of a program's own type keeps the fields that it was written with. v may be nil.
+// of a program's own type keeps the fields that it was written with. Nothing is removed if a type has restored a removed field,
+// because such programs probably run side by side. v may be nil.
 func (v *Versions) WithoutRemoved(own, typ, data string) (_, _ string) {
 	if v == nil || typ == own || !v.isCombined(typ) || v.branches() {
 		return typ, data

@@ -52,9 +52,9 @@ func MovedTick(s Schedule, last, start time.Time) (tick time.Time, moved bool) {
 	}
 	tick = s.Next(last)
 	period := s.Next(tick).Sub(tick)
-	// A tick that is closer to the next run than to the recorded one is a new run, which an outage may have delayed. After a whole
-	// period without a tick, the job is overdue under either expression.
-	repeatsLast := tick.After(last) && tick.Sub(last) < period/2
+	// Only the tick that is nearest to the recorded one repeats it. Any other is a new run, which an outage may have delayed. After a
+	// whole period without a tick, the job is overdue under either expression.
+	repeatsLast := tick.After(last) && s.Next(last.Add(-tick.Sub(last)-time.Nanosecond)).Equal(tick)
 	return tick, repeatsLast && !tick.After(start) && start.Sub(last) < period
 }
 

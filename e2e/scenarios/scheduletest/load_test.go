@@ -122,3 +122,20 @@ func TestOutage(t *testing.T) {
 		}
 	})
 }
+
+// A member proposes no ticks during an outage, because such a call would commit at its end, in addition to CatchUp.
+func TestOutageOfFrequentTicks(t *testing.T) {
+	run(t, "2h59m", 3, func(c *cluster) {
+		check(c.queues[0].SetSchedule(c.Context(), jobs.Schedule{Name: "report", Every: time.Second}, "v"))
+		until("2h59m30s")
+		c.sim.Partition([]int{0}, []int{1}, []int{2})
+		until("3h0m38s")
+		c.sim.Heal()
+		until("3h1m0s")
+		for key := range c.keys(0) {
+			if key >= "report@2000-01-01T02:59:40Z" && key < "report@2000-01-01T03:00:37Z" {
+				c.Errorf("%s was enqueued", key)
+			}
+		}
+	})
+}
