@@ -27,6 +27,7 @@ from ._encoding import duration_string
 from ._errors import Error, is_full, is_missing, is_temporary, logger, may_be_outage, response_error
 from ._http import Exchange, Server
 from ._keys import WriteKey
+from ._limits import Limits, Permit, hedge_permit
 from ._link import MIN_RATE, SMALL_BODY
 from ._runtime import POLL_INTERVAL, Flag, Stopwatch
 
@@ -43,6 +44,7 @@ _FULL_WAIT = 3.0  # seconds that a write looks for a server with space; they inc
 _FULL_AVOIDANCE = 10.0  # seconds for which later writes do not start at a full server
 _SETTLE_TIME = 2.5  # seconds that a failed write waits for its other attempts, which may still succeed
 _DUPLICATE_WAIT = 1.0  # seconds that a duplicate waits for the other attempts, one of which may be the original
+_RESPONSE_MARGIN = 0.5  # seconds before the deadline at which a server stops waiting, so that its reason arrives
 _PINNED_WINDOW = 50.0  # seconds to retry after a lost response; a busy server keeps a key for only 60
 _REPLICATED_WINDOW = 300.0  # the same for a collection, which keeps a key for 600
 
@@ -83,6 +85,8 @@ class Request:
     linger: float = 0  # how long after its start the request ignores stop
     affinity: Affinity | None = None
     on_progress: Callable[[bytearray], None] | None = None  # gets what has arrived of a large, successful response
+    unlimited: bool = False  # bypasses the limits on calls in flight, as polls and requests about leases must
+    server_timeout: float = 0  # the parameter "timeout", which each attempt reduces to fit the deadline
 
     def targets(self) -> Sequence[str]:
         """Return the paths that the request addresses."""
@@ -145,10 +149,16 @@ class Attempts:
     """Sends attempts of a request until one gets a final response or the deadline passes."""
 
     def __init__(
-        self, cluster: Cluster, request: Request, deadline: float, expired: Callable[[], bool] | None = None
+        self,
+        cluster: Cluster,
+        request: Request,
+        deadline: float,
+        expired: Callable[[], bool] | None = None,
+        limits: Limits | None = None,
     ) -> None:
-        """expired is polled, and ends the request like its deadline."""
-        self._expired = expired
+        """expired is polled, and ends the request like its deadline. With limits, each hedge needs a permit."""
+        self._expired, self._limits = expired, limits
+        self._hedge_permits: list[Permit] = []  # for the hedges in flight, and then for one that is due
         self._cluster, self._request, self._deadline = cluster, request, deadline
         self._write = request.method != "GET"
         self._delivery = request.delivery if self._write else Delivery.REPEATABLE
@@ -216,6 +226,11 @@ class Attempts:
                 next_at = max(self._next_at, upload_until)
                 if self._final or next_at > min(self._retry_until, self._deadline):
                     next_at = math.inf
+                if request.server_timeout and max(now, next_at) >= self._server_deadline():
+                    next_at = math.inf
+                queued = not self._update_hedge_permits(due=now >= next_at)
+                if queued:  # A permit cannot interrupt the wait for the sockets.
+                    next_at = now + POLL_INTERVAL
                 if now >= next_at:
                     if self._may_have_lost_key():
                         self._final = True
@@ -245,6 +260,33 @@ class Attempts:
                 self._stop_probes.set()
             for attempt in self._in_flight:
                 attempt.exchange.close()
+            self._keep_hedge_permits(0)
+
+    def _update_hedge_permits(self, due: bool) -> bool:
+        """Match the permits to the hedges. Return false if an attempt is due, but must wait for a permit."""
+        permits, needed = self._hedge_permits, min(len(self._in_flight) + due, _MAX_IN_FLIGHT) - 1
+        self._keep_hedge_permits(max(needed, 0))
+        if not self._limits or not due or needed <= 0:
+            return True
+        if len(permits) < needed:
+            permits.append(hedge_permit())
+            self._limits.request(self._cluster.runtime, permits[-1])
+        if not permits[-1].granted:  # Otherwise hedges at a second silent server would keep all permits.
+            for attempt in self._in_flight[1:]:
+                self._abandon(attempt)
+            while len(permits) > 1:
+                self._limits.release(permits.pop(0))
+        return permits[-1].granted
+
+    def _keep_hedge_permits(self, count: int) -> None:
+        while self._limits and len(self._hedge_permits) > count:
+            self._limits.release(self._hedge_permits.pop())
+
+    def _server_deadline(self) -> float:
+        """Return when a server must stop waiting, so that its response arrives before the deadline."""
+        cluster, request = self._cluster, self._request
+        timeout = cluster.timeout if request.timeout is None else request.timeout
+        return self._deadline - min(_RESPONSE_MARGIN + cluster.link.allowance(), timeout / 4)
 
     def _check_interval(self) -> float:
         """Return the longest time between two checks of the stop conditions."""
@@ -272,6 +314,9 @@ class Attempts:
         self._count += 1
         self._next_at = time.monotonic() + self._allowed_silence(server)
         query = {**request.query, **self._optional}
+        if request.server_timeout:
+            remaining = max(self._server_deadline() - time.monotonic(), 0.001)
+            query["timeout"] = duration_string(min(request.server_timeout, remaining))
         target = request.path + ("?" + urllib.parse.urlencode(query, doseq=True) if query else "")
         headers, token = self._headers(), cluster.token.value
         try:
@@ -308,7 +353,7 @@ class Attempts:
         with contextlib.suppress(Exception):  # If the error persists, the next attempt reports it.
             while attempt in self._in_flight and time.monotonic() < attempt.upload_until:
                 probe = Request("GET", "about", hedge_after=silence, stop=stop, affinity=Affinity(index))
-                response = await Attempts(cluster, probe, attempt.upload_until).run()
+                response = await Attempts(cluster, probe, attempt.upload_until, limits=self._limits).run()
                 if not response.first:
                     break
                 self._extend_deadline(attempt)
@@ -423,7 +468,7 @@ class Attempts:
             return None
         self._cluster.reached.add(self._request.targets())
         self._cluster.token.accepted = True
-        self._prefer(exchange.server)
+        self._cluster.prefer(exchange.server)
         response = Response(value, exchange, self._may_be_applied(), attempt.first)
         if self._in_flight and self._may_be_duplicate() and value and value.get("duplicate"):
             self._duplicate, self._final = response, True
@@ -483,7 +528,7 @@ class Attempts:
             if self._may_find_space():
                 self._retry(error)
                 return
-        self._prefer(server)
+        self._cluster.prefer(server)
         if error._body["replicated"] or error.effect == "applied" or not self._write:
             raise error  # This is the outcome of all attempts.
         self._must_pin = bool(error._body.get("pin"))
@@ -535,7 +580,7 @@ class Attempts:
         if not self._pinned:  # The server runs an earlier release.
             self._cluster.legacy, self._cluster.probe_at = True, time.monotonic() + 60
             self._must_pin = not self._may_be_applied()
-            self._prefer(server)
+            self._cluster.prefer(server)
         elif self._rejections > 1 and not self._uncertain:  # A restart explains only one rejection.
             server.balanced = True
         if self._must_pin or self._rejections >= _MAX_REJECTIONS:
@@ -548,7 +593,10 @@ class Attempts:
             and (not server.balanced or self._rejections % 5 == 0 or not self._pin)
         ):
             self._pin = responder
-        self._error, self._next_at = error, time.monotonic()
+        self._next_at = time.monotonic()
+        # If no time is left for another attempt, the reason of the previous server explains the failure.
+        if not (self._request.server_timeout and self._error and self._error.status == 503):
+            self._error = error
 
     def _retry(self, error: Error) -> None:
         """Schedule another attempt after a temporary failure."""
@@ -579,9 +627,6 @@ class Attempts:
         if self._write and not self._uncertain:
             self._uncertain = self._key.uncertain = True
             self._retry_until = time.monotonic() + self._key_window
-
-    def _prefer(self, server: Server) -> None:
-        self._cluster.current, self._cluster.responded_at = self._cluster.servers.index(server), time.monotonic()
 
     def _failure(self) -> Exception:
         """Abandon all attempts, and return the exception for the request."""

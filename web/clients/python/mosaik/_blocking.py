@@ -206,7 +206,7 @@ class Network:
         """Return the status of the network: nodes, groups, streams, functions, problems and events."""
         return run_blocking(self._core.status())
 
-    def follow(self, *of: str, changes: bool = False) -> Iterator[Event]:
+    def follow(self, *of: str, changes: bool = False, availability: bool = False) -> Iterator[Event]:
         """Subscribe to paths such as "maps/visits", "maps/visits/home", "streams/prices" or "status" on one connection.
 
         Yields the current contents and then each change, or only the changes if changes=True. Names and keys in the
@@ -216,8 +216,11 @@ class Network:
         Unless changes=True, each collection yields "offline" if a lost connection is not replaced within 1.5 seconds,
         or longer on a slow link. It yields "online" after the missed changes. With a server of v0.11 or earlier,
         "online" can precede some of them.
+
+        With availability=True, the collections also yield these events if changes=True, and they yield "offline" if no
+        server is reachable within 1.5 seconds of the start.
         """
-        return iterate_blocking(self._core.follow(*of, changes=changes))
+        return iterate_blocking(self._core.follow(*of, changes=changes, availability=availability))
 
     def close(self) -> None:
         """Close idle connections. Later requests open new ones."""

@@ -27,9 +27,9 @@ class Collection(Generic[_C]):
         """Remove all elements. The result's value is the number removed."""
         return run_blocking(self._core.clear())
 
-    def follow(self, changes: bool = False) -> Iterator[Event]:
+    def follow(self, changes: bool = False, *, availability: bool = False) -> Iterator[Event]:
         """Yield the current contents and then each change. See Network.follow."""
-        return iterate_blocking(self._core.follow(changes))
+        return iterate_blocking(self._core.follow(changes, availability=availability))
 
 
 class Map(Collection[AsyncMap]):
@@ -121,13 +121,13 @@ class Map(Collection[AsyncMap]):
         """Yield (key, value) pairs in key order."""
         return iterate_blocking(self._core.items(prefix, strong))
 
-    def follow_key(self, key: Any, changes: bool = False) -> Iterator[Event]:
+    def follow_key(self, key: Any, changes: bool = False, *, availability: bool = False) -> Iterator[Event]:
         """Yield the value of a key and then its changes. See Network.follow."""
-        return iterate_blocking(self._core.follow_key(key, changes))
+        return iterate_blocking(self._core.follow_key(key, changes, availability=availability))
 
-    def follow_prefix(self, prefix: str, changes: bool = False) -> Iterator[Event]:
+    def follow_prefix(self, prefix: str, changes: bool = False, *, availability: bool = False) -> Iterator[Event]:
         """Yield the entries whose keys start with a prefix, and then their changes. See Network.follow."""
-        return iterate_blocking(self._core.follow_prefix(prefix, changes))
+        return iterate_blocking(self._core.follow_prefix(prefix, changes, availability=availability))
 
 
 class Set(Collection[AsyncSet]):

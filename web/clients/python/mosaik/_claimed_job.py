@@ -56,7 +56,8 @@ class AsyncJob:
         return self._steps.bind(target, query)
 
     async def id(self) -> str:
-        request = Request("POST", self._claim.path + "/stable-id", self._item_query(), delivery=Delivery.REPEATABLE)
+        path = self._claim.path + "/stable-id"
+        request = Request("POST", path, self._item_query(), delivery=Delivery.REPEATABLE, unlimited=True)
         return str((await self._claim.transport.ask(request))["stable_id"])
 
     def _item_query(self) -> dict[str, str]:
@@ -84,7 +85,9 @@ class AsyncJob:
         if result is not None and self.keeps_result:
             completion["result"] = result
         headers = trace_headers(self.trace if jobs else None)
-        request = Request("POST", self._claim.path + "/complete", body=encoded(completion), headers=headers)
+        request = Request(
+            "POST", self._claim.path + "/complete", body=encoded(completion), headers=headers, unlimited=True
+        )
         await self._claim.stop_renewing()
         try:
             await self._claim.transport.ask(request)
@@ -242,4 +245,4 @@ class JobClaimer:
 
     async def _withdraw(self, grant: Mapping[str, Any]) -> None:
         path = f"{self._path}/jobs/{grant['id']}/snooze"
-        await self._transport.ask(Request("POST", path, timeout=self._transport.withdraw_timeout()))
+        await self._transport.ask(Request("POST", path, timeout=self._transport.withdraw_timeout(), unlimited=True))

@@ -9,11 +9,13 @@ import time
 from collections.abc import Iterable, Mapping
 
 from ._credentials import Token, TokenFunction, Trust
-from ._http import Exchange, Server
+from ._http import MAX_IDLE_CONNECTIONS, Exchange, Server
+from ._limits import MAX_CALLS, Limits, shared_limits
 from ._link import Link
 from ._runtime import Runtime
 
 _DEFAULT_TIMEOUT = 30.0  # seconds
+FRESH_RESPONSE = 1.0  # seconds for which a response shows that its server is alive
 _MAX_REACHED = 1 << 16  # collections that a client remembers; for further ones, a 404 is always final
 _POLLS_PER_STRETCH = 8
 _MAX_STRETCH = 4  # a failover must take less than 3 s
@@ -72,6 +74,27 @@ class Cluster:
         self.polls: set[object] = set()  # the long polls in progress
         self.link = Link()
         self._resolved = False  # the first lookups of all hosts have started
+        self._urls = tuple(server.url for server in self.servers)
+        self.servers[0].limit_idle(MAX_CALLS)
+
+    def limits(self) -> Limits:
+        return shared_limits(self._urls)
+
+    def prefer(self, server: Server) -> None:
+        """Record a response, and make later requests start at its server."""
+        now = time.monotonic()
+        if server is not self.servers[self.current]:
+            # In a burst, a hedge can overtake a healthy server. Every move would open a new set of connections.
+            if now < self.responded_at + FRESH_RESPONSE and self.limits().has_queued_calls():
+                return
+            self.move_to(self.servers.index(server))
+        self.responded_at = now
+
+    def move_to(self, index: int) -> None:
+        """Change the current server, which keeps an idle connection for each call that may be in flight."""
+        self.current, self.responded_at = index, 0
+        for i, server in enumerate(self.servers):
+            server.limit_idle(MAX_CALLS if i == index else MAX_IDLE_CONNECTIONS)
 
     def server_with_space(self) -> int:
         """Return the index of the first server, from the current one on, that was not full recently."""

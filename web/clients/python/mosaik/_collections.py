@@ -14,6 +14,8 @@ from ._events import Event, closing, subscribe
 from ._leases import AsyncEntryLease
 from ._transport import Transport
 
+_CONSUMER_WAIT = 10.0  # seconds that one attempt of a send waits for a consumer that starts late
+
 
 @dataclasses.dataclass(frozen=True)
 class Outcome:
@@ -64,8 +66,8 @@ class AsyncCollection:
     async def clear(self) -> Outcome:
         return await self._write("POST", "/clear")
 
-    def follow(self, changes: bool = False) -> AsyncGenerator[Event, None]:
-        return subscribe(self._transport, [self._path], changes)
+    def follow(self, changes: bool = False, *, availability: bool = False) -> AsyncGenerator[Event, None]:
+        return subscribe(self._transport, [self._path], changes, availability)
 
 
 def _checked_lease(lease: float) -> float:
@@ -98,21 +100,22 @@ class AsyncMap(AsyncCollection):
 
         async def release(grant: Mapping[str, Any]) -> None:
             path = self._path + _lease_path(grant["id"], "release")
-            await transport.ask(Request("POST", path, timeout=transport.withdraw_timeout()))
+            await transport.ask(Request("POST", path, timeout=transport.withdraw_timeout(), unlimited=True))
 
         path = self._path + "/ephemeral"
         grant, _ = await transport.claim(path, query, time.monotonic(), release, body=encoded(value))
         return str(grant["id"])
 
     async def update_leased(self, token: str, value: Any) -> None:
-        await self._write("POST", _lease_path(token, "update"), encoded(value))
+        path = self._path + _lease_path(token, "update")
+        await self._transport.ask(Request("POST", path, body=encoded(value), unlimited=True))
 
     async def extend_lease(self, token: str, lease: float) -> None:
         path, query = self._path + _lease_path(token, "extend"), parameters(lease=_checked_lease(lease))
-        await self._transport.ask(Request("POST", path, query, delivery=Delivery.REPEATABLE))
+        await self._transport.ask(Request("POST", path, query, delivery=Delivery.REPEATABLE, unlimited=True))
 
     async def release_lease(self, token: str) -> None:
-        await self._write("POST", _lease_path(token, "release"))
+        await self._transport.ask(Request("POST", self._path + _lease_path(token, "release"), unlimited=True))
 
     async def add(self, key: Any, amount: Any = 1, ttl: float = 0) -> Any:
         return (await self._write("POST", "/add", encoded(amount), key=key_string(key), ttl=ttl)).value
@@ -194,13 +197,15 @@ class AsyncMap(AsyncCollection):
         async for entry in self._pages("entries", strong, prefix=prefix):
             yield entry["key"], entry["value"]
 
-    def follow_key(self, key: Any, changes: bool = False) -> AsyncGenerator[Event, None]:
-        return subscribe(self._transport, [self._path + "/" + quoted(key_string(key))], changes)
+    def follow_key(self, key: Any, changes: bool = False, *, availability: bool = False) -> AsyncGenerator[Event, None]:
+        return subscribe(self._transport, [self._path + "/" + quoted(key_string(key))], changes, availability)
 
-    def follow_prefix(self, prefix: str, changes: bool = False) -> AsyncGenerator[Event, None]:
+    def follow_prefix(
+        self, prefix: str, changes: bool = False, *, availability: bool = False
+    ) -> AsyncGenerator[Event, None]:
         if not isinstance(prefix, str):
             raise Error("invalid_argument", f"prefix must be a string, not {type(prefix).__name__}", field="prefix")
-        return subscribe(self._transport, [self._path + "/prefix/" + quoted(prefix)], changes)
+        return subscribe(self._transport, [self._path + "/prefix/" + quoted(prefix)], changes, availability)
 
 
 class AsyncSet(AsyncCollection):
@@ -267,8 +272,10 @@ class AsyncStream:
         self._transport, self.name, self._path = transport, name, "streams/" + quoted(name)
 
     async def send(self, item: Any) -> None:
-        query = parameters(timeout=10)  # The timeout lets a consumer start late.
-        await self._transport.ask(Request("POST", self._path, query, encoded(item), delivery=Delivery.PINNED))
+        request = Request(
+            "POST", self._path, body=encoded(item), delivery=Delivery.PINNED, server_timeout=_CONSUMER_WAIT
+        )
+        await self._transport.ask(request)
 
     def follow(self) -> AsyncGenerator[Event, None]:
         return subscribe(self._transport, [self._path], False)

@@ -42,6 +42,8 @@ class JobDownload:
         if len(ids) > 1:
             path, body = self._path + "/jobs/batch", encoded({"worker": "download", "extend": ids})
         query = parameters(lease=self._lease)
-        request = Request("POST", path, query, body, delivery=Delivery.REPEATABLE, timeout=self._lease / 2)
+        request = Request(
+            "POST", path, query, body, delivery=Delivery.REPEATABLE, timeout=self._lease / 2, unlimited=True
+        )
         with contextlib.suppress(Error):  # Claim.confirm reports a lost job.
             await self._transport.send(request)

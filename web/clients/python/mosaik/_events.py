@@ -61,6 +61,10 @@ def _parse(fields: Mapping[str, str]) -> dict[str, Any] | None:
     return {"of": "", "kind": "comment", "text": fields[""]} if "" in fields else None
 
 
+class _ConnectionLostError(ConnectionError):
+    """An event stream has failed. Any other OSError comes from the program, such as from a signal handler."""
+
+
 class _EventReader:
     """Parses the server-sent events of a response."""
 
@@ -74,7 +78,7 @@ class _EventReader:
         self.last_id = ""
 
     async def next(self, wait: bool = True) -> dict[str, str] | None:
-        """Return the fields of the next event, or None at the end. Raise OSError if the connection is lost.
+        """Return the fields of the next event, or None at the end. Raise _ConnectionLostError after a failure.
 
         Without wait, also return None if no complete event has arrived.
         """
@@ -91,7 +95,7 @@ class _EventReader:
     async def _line(self, wait: bool) -> str | None:
         exchange, searched = self._exchange, 0
         if exchange.owner != process_id():  # Reading would steal events from the parent.
-            raise ConnectionError("the connection belongs to the parent process")
+            raise _ConnectionLostError("the connection belongs to the parent process")
         while (end := exchange.body.find(b"\n", searched)) < 0:
             searched = len(exchange.body)
             if exchange.done:
@@ -100,7 +104,10 @@ class _EventReader:
                 await self._await_data()
             elif not await self._runtime.wait_sockets({exchange.fileno(): exchange.want}, 0):
                 return None
-            exchange.advance()
+            try:
+                exchange.advance()
+            except OSError as e:
+                raise _ConnectionLostError(str(e)) from e
         line = exchange.body[:end].decode().rstrip("\r")
         del exchange.body[: end + 1]
         return line
@@ -112,7 +119,7 @@ class _EventReader:
             if await self._runtime.wait_sockets(wanted, min(max(until - time.monotonic(), 0), interval)):
                 return
             if time.monotonic() >= until:
-                raise TimeoutError(f"no heartbeat for {self._max_silence:.2g} s")
+                raise _ConnectionLostError(f"no heartbeat for {self._max_silence:.2g} s")
         raise StoppedError
 
 
@@ -140,7 +147,7 @@ async def _latest_events(reader: _EventReader, first: dict[str, Any]) -> AsyncGe
                 read_at = time.monotonic()
             if unread:
                 yield unread.take()
-    except OSError:
+    except _ConnectionLostError:
         while unread:  # The next connection resumes after these events.
             yield unread.take()
         raise
@@ -227,7 +234,7 @@ async def resumable_events(
             reason = f"{server.url} closed the connection"
             if has_streams and (not previous or time.monotonic() > connected + 1):
                 ended = response.exchange
-        except OSError as e:
+        except _ConnectionLostError as e:
             reason = f"no response from {server.url}: {e}"
         finally:
             response.exchange.close()
@@ -238,7 +245,7 @@ async def resumable_events(
         if reader.last_id:
             headers["Last-Event-ID"] = reader.last_id
         if cluster.servers[cluster.current] is server:
-            cluster.current, cluster.responded_at = (cluster.current + 1) % len(cluster.servers), 0
+            cluster.move_to((cluster.current + 1) % len(cluster.servers))
         if time.monotonic() > connected + 1:
             backoff = Backoff(immediate=1)
         await transport.runtime.sleep(backoff.delay(reason))
@@ -247,10 +254,12 @@ async def resumable_events(
 class _Availability:
     """Adds the "offline" and "online" events of collections that no server can send, and hides short elections."""
 
-    def __init__(self, of: Sequence[str], changes: bool) -> None:
+    def __init__(self, of: Sequence[str], changes: bool, requested: bool) -> None:
+        """If the events are requested, they also cover a subscription to changes, and an outage at the start."""
         self.collections = [path for path in of if path != "status" and not path.startswith("streams/")]
-        self.report_at = math.inf  # when the failover in progress counts as an outage
-        self._reported = [] if changes else self.collections  # go offline when no server is reachable
+        # When the failover in progress, or the wait for the first connection, counts as an outage.
+        self.report_at = time.monotonic() + _MAX_FAILOVER if requested else math.inf
+        self._reported = self.collections if requested or not changes else []  # go offline when no server is reachable
         self._has_heartbeats = False  # items arrive regularly, so an event can be held back
         self._is_exact = False  # the server reports when the subscriber has caught up; earlier releases do not
         self._held: dict[str, tuple[float, str]] = {}  # by collection, when its "offline" is due, and the reason
@@ -314,13 +323,15 @@ class _Availability:
         return data["kind"] == "comment" or self._waited >= _CATCH_UP_TIME
 
 
-async def subscribe(transport: Transport, of: Sequence[str], changes: bool) -> AsyncGenerator[Event, None]:
+async def subscribe(
+    transport: Transport, of: Sequence[str], changes: bool, availability: bool = False
+) -> AsyncGenerator[Event, None]:
     """Yield the events of the paths. See Network.follow."""
-    availability, query = _Availability(of, changes), {**parameters(changes=changes), "of": of}
-    outages = availability if availability.collections else None
+    tracker, query = _Availability(of, changes, availability), {**parameters(changes=changes), "of": of}
+    outages = tracker if tracker.collections else None
     async with closing(resumable_events(transport, "follow", query, outages=outages)) as events:
         async for data in events:
-            for event in availability.events(data):
+            for event in tracker.events(data):
                 yield event
 
 
@@ -345,7 +356,7 @@ async def stream_call(transport: Transport, function: str, argument: Any) -> Asy
             if fields.get("event") == "error":
                 raise response_error(200, data["error"])
             yield data
-    except OSError as e:
+    except _ConnectionLostError as e:
         raise Error("unavailable", f"the connection to {response.exchange.server.url} was lost: {e}", "unknown") from e
     finally:
         response.exchange.close()

@@ -22,7 +22,7 @@ from ._runtime import process_id, select_sockets
 
 _MAX_HEADER_BYTES = 1 << 16
 _MAX_BODY_BYTES = 1 << 28  # of a response, or of the unread part of an event stream
-_MAX_IDLE_CONNECTIONS = 64  # per server
+MAX_IDLE_CONNECTIONS = 64  # per server, except for the current one
 _STATUS_LINE = re.compile(r"HTTP/1\.[01] [0-9]{3}")
 
 Steps = Generator[int, None, None]  # yields the selectors event that it waits for
@@ -50,6 +50,7 @@ class Server:
         self.full_until = 0.0  # until when writes avoid the server, because its disk or memory was full
         self.resolver = Resolver(self.host, self.port)
         self.address_index = 0  # which address of the host is tried first
+        self._max_idle = MAX_IDLE_CONNECTIONS
         self._idle: list[tuple[tuple[int, int], socket.socket]] = []
 
     def take_connection(self) -> socket.socket | None:
@@ -65,10 +66,17 @@ class Server:
         return None
 
     def keep_connection(self, connection: socket.socket) -> None:
-        if len(self._idle) < _MAX_IDLE_CONNECTIONS:
+        if len(self._idle) < self._max_idle:
             self._idle.append((process_id(), connection))
         else:
             connection.close()
+
+    def limit_idle(self, count: int) -> None:
+        """Keep at most count idle connections from now on."""
+        self._max_idle = count
+        with contextlib.suppress(IndexError):
+            while len(self._idle) > count:
+                self._idle.pop(0)[1].close()
 
     def close(self) -> None:
         with contextlib.suppress(IndexError):

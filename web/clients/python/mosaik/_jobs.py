@@ -122,7 +122,14 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
     async def _status(self, key: Any, wait: float) -> dict[str, Any]:
         query, timeout = parameters(key=key_string(key), wait=wait), wait + self._transport.timeout
         request = Request(
-            "GET", self._path + "/status", query, timeout=timeout, extensible=True, wait=wait, heartbeat=wait > 0
+            "GET",
+            self._path + "/status",
+            query,
+            timeout=timeout,
+            extensible=True,
+            wait=wait,
+            heartbeat=wait > 0,
+            unlimited=wait > 0,
         )
         return dict(await self._transport.ask(request))
 

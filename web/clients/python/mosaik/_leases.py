@@ -41,7 +41,8 @@ class Claim:
 
     async def ask(self, action: str, query: dict[str, Any] | None = None, body: bytes = b"", **optional: str) -> Any:
         """Send a request about the claim, such as "done"."""
-        return await self.transport.ask(Request("POST", f"{self.path}/{action}", query or {}, body, optional=optional))
+        request = Request("POST", f"{self.path}/{action}", query or {}, body, optional=optional, unlimited=True)
+        return await self.transport.ask(request)
 
     async def confirm(self) -> None:
         """Renew the lease if a renewal is due, as after a long wait. Raise an Error if the work must not start."""
@@ -60,7 +61,7 @@ class Claim:
 
     async def ask_through_outages(self, action: str, query: dict[str, Any]) -> None:
         """Send a repeatable request about the claim until a server responds."""
-        request = Request("POST", f"{self.path}/{action}", query, delivery=Delivery.REPEATABLE)
+        request = Request("POST", f"{self.path}/{action}", query, delivery=Delivery.REPEATABLE, unlimited=True)
         await self._through_outages(lambda: self.transport.send(request))
 
     async def regain(self) -> None:
@@ -114,6 +115,7 @@ class Claim:
             optional=parameters(wait=wait),
             wait=wait,
             stop=self.stopped,
+            unlimited=True,
         )
         await self.transport.send(request)
         self._count_from(age)
@@ -170,7 +172,7 @@ class AsyncLease:
     async def _release(self, grant: Mapping[str, Any]) -> None:
         """Release a lease without delaying an interruption for long."""
         path = f"{self._lock_path}/leases/{grant['id']}/release"
-        await self._transport.ask(Request("POST", path, timeout=self._transport.withdraw_timeout()))
+        await self._transport.ask(Request("POST", path, timeout=self._transport.withdraw_timeout(), unlimited=True))
 
     async def __aenter__(self) -> AsyncLease:
         return await self._acquire(math.inf if self._wait is None else time.monotonic() + self._wait, None)

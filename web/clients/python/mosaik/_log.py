@@ -295,7 +295,7 @@ class AsyncCursor(AsyncConsumer):
     async def _next_batch(self, size: int, stop: Flag, start: str = "") -> list[LogItem]:
         """Wait for the items at start or after the latest commit. Raise StoppedError when stop is set."""
         start = start or self._from
-        request = Request("GET", self._log._path + "/items", {"from": start, "limit": size}, stop=stop)
+        request = Request("GET", self._log._path + "/items", {"from": start, "limit": size}, stop=stop, unlimited=True)
         backoff = Backoff()
         while not stop.is_set():
             try:

@@ -156,8 +156,8 @@ class AsyncNetwork:
     async def status(self) -> dict[str, Any]:
         return dict(await self._transport.ask(Request("GET", "status")))
 
-    def follow(self, *of: str, changes: bool = False) -> AsyncGenerator[Event, None]:
-        return subscribe(self._transport, of, changes)
+    def follow(self, *of: str, changes: bool = False, availability: bool = False) -> AsyncGenerator[Event, None]:
+        return subscribe(self._transport, of, changes, availability)
 
     def close(self) -> None:
         self._transport.cluster.close()

@@ -10,15 +10,15 @@ from collections.abc import Awaitable
 from typing import Any, Callable
 
 from ._attempts import Affinity, Attempts, Backoff, Delivery, MustPinError, Request, Response
-from ._cluster import Cluster
+from ._cluster import FRESH_RESPONSE, Cluster
 from ._encoding import parameters
 from ._errors import Error, is_temporary
 from ._keys import WriteKey
+from ._limits import Limits, call_permits
 from ._runtime import Flag, Stopwatch
 
 MAX_WAIT = 25.0  # seconds that a single request waits; proxies close idle requests after 30 or 60
 _PROBE_INTERVAL = 60.0  # seconds after which a client checks whether an earlier release has been upgraded
-_FRESH_RESPONSE = 1.0  # seconds for which a response shows that its server is alive
 _WITHDRAW_TIMEOUT = 2.0  # seconds
 
 
@@ -28,7 +28,7 @@ class Transport:
     is_step = False
 
     def __init__(self, cluster: Cluster, expired: Callable[[], bool] | None = None) -> None:
-        """All requests time out when expired returns true."""
+        """A pool passes expired. Its requests time out when that returns true, and bypass the limits on calls."""
         self._expired = expired
         self.cluster, self.runtime, self.timeout = cluster, cluster.runtime, cluster.timeout
 
@@ -42,47 +42,56 @@ class Transport:
 
     async def send(self, request: Request) -> Response:
         """Send a request, and retry it after temporary failures."""
+        timeout = self.timeout if request.timeout is None else request.timeout
+        deadline = time.monotonic() + timeout
+        if request.unlimited or request.stream or self._expired:
+            return await self._send(request, deadline, None)
+        limits, permits = self.cluster.limits(), call_permits(request.path, request.delivery is Delivery.PINNED)
+        try:
+            await limits.acquire(self.runtime, permits, deadline, timeout)
+            return await self._send(request, deadline, limits)
+        finally:
+            for permit in permits:
+                limits.release(permit)
+
+    async def _send(self, request: Request, deadline: float, limits: Limits | None) -> Response:
         cluster, now = self.cluster, time.monotonic()
-        deadline = now + (self.timeout if request.timeout is None else request.timeout)
         probe_deadline = min(deadline, now + self.timeout)
-        await self._check_path(request, probe_deadline)
+        await self._check_path(request, probe_deadline, limits)
         repeatable = request.method == "GET" or request.delivery is Delivery.REPEATABLE
         if now >= cluster.probe_at and (request.heartbeat or not repeatable):
-            await self._probe(request, probe_deadline)
+            await self._probe(request, probe_deadline, limits)
         if repeatable:
-            return await Attempts(cluster, request, deadline, self._expired).run()
+            return await Attempts(cluster, request, deadline, self._expired, limits).run()
         if request.delivery is Delivery.REPLICATED:
             if not cluster.legacy:
                 with contextlib.suppress(MustPinError):
-                    return await Attempts(cluster, request, deadline, self._expired).run()
+                    return await Attempts(cluster, request, deadline, self._expired, limits).run()
             request = dataclasses.replace(request, delivery=Delivery.PINNED)
         # This request cannot fail over once it is sent, so it must start at a server that is alive.
         has_others = len(cluster.servers) > 1 or cluster.servers[0].balanced
         if (
             has_others or request.delivery is Delivery.ONCE
-        ) and time.monotonic() > cluster.responded_at + _FRESH_RESPONSE:
-            await self._probe(request, probe_deadline)
-        return await Attempts(cluster, request, deadline, self._expired).run()
+        ) and time.monotonic() > cluster.responded_at + FRESH_RESPONSE:
+            await self._probe(request, probe_deadline, limits)
+        return await Attempts(cluster, request, deadline, self._expired, limits).run()
 
-    async def _probe(self, request: Request, deadline: float) -> None:
+    async def _probe(self, request: Request, deadline: float, limits: Limits | None) -> None:
         """Find a server that responds, and learn its features."""
-        cluster = self.cluster
-        about = (
-            await Attempts(cluster, Request("GET", "about", stop=request.stop), deadline, self._expired).run()
-        ).value
+        cluster, probe = self.cluster, Request("GET", "about", stop=request.stop)
+        about = (await Attempts(cluster, probe, deadline, self._expired, limits).run()).value
         cluster.legacy = "replicated-idempotency" not in about.get("features", ())
         cluster.slots = "slots" in about.get("features", ())
         cluster.probe_at = math.inf if cluster.slots else time.monotonic() + _PROBE_INTERVAL
 
-    async def _check_path(self, request: Request, deadline: float) -> None:
+    async def _check_path(self, request: Request, deadline: float, limits: Limits | None) -> None:
         """Raise an Error if a proxy would change which collection or function the path addresses."""
         cluster, path = self.cluster, request.path
         if cluster.keeps_paths or not ("%2F" in path or {"", ".", ".."} & set(path.split("/"))):
             return
         try:  # This path does not exist. If a proxy decodes it, the server finds a route and rejects the request.
-            await Attempts(
-                cluster, Request("GET", "maps%2Fprobe", {"limit": "0"}, stop=request.stop), deadline, self._expired
-            ).run()
+            probe = Request("GET", "maps%2Fprobe", {"limit": "0"}, stop=request.stop)
+            await Attempts(cluster, probe, deadline, self._expired, limits).run()
         except Error as e:
             if e.status == 404:
                 cluster.keeps_paths = True
@@ -133,6 +142,7 @@ class Transport:
                 stop=stop,
                 affinity=affinity,
                 on_progress=on_progress,
+                unlimited=True,
             )
 
         try:

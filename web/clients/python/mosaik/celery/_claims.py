@@ -174,7 +174,9 @@ class Claims:
 
         def complete() -> bool:
             try:
-                self._store.ask(Request("POST", self._store.path("queue", lease.queue) + route, key=key))
+                self._store.ask(
+                    Request("POST", self._store.path("queue", lease.queue) + route, key=key, unlimited=True)
+                )
             except Error as e:
                 if e.code != "aborted":
                     raise
@@ -271,7 +273,9 @@ class Claims:
 
         async def withdraw(grant: Any) -> None:
             await transport.ask(
-                Request("POST", f"{path}/jobs/{grant['id']}/snooze", timeout=transport.withdraw_timeout())
+                Request(
+                    "POST", f"{path}/jobs/{grant['id']}/snooze", timeout=transport.withdraw_timeout(), unlimited=True
+                )
             )
 
         until, renew = time.monotonic() + wait, JobDownload(transport, path, self._lease).on_progress
@@ -361,7 +365,9 @@ class Claims:
     def _ask(self, queue: str, route: str, batch: dict[str, Any] | None = None) -> Any:
         path = f"{self._store.path('queue', queue)}/jobs/{route}"
         body = encoded({"worker": self._worker, **batch}) if batch else b""
-        request = Request("POST", path, self._query, body, worker_header(), Delivery.REPEATABLE, stop=self._closed)
+        request = Request(
+            "POST", path, self._query, body, worker_header(), Delivery.REPEATABLE, stop=self._closed, unlimited=True
+        )
         request.on_progress = JobDownload(
             self._store.transport, self._store.path("queue", queue), self._lease
         ).on_progress
@@ -369,7 +375,7 @@ class Claims:
 
     def _release(self, lease: Lease) -> None:
         path = f"{self._store.path('queue', lease.queue)}/jobs/{lease.grant['id']}/{lease.action}"
-        request = Request("POST", path, stop=self._closed)
+        request = Request("POST", path, stop=self._closed, unlimited=True)
         if lease.action == "fail":
             request.query, request.body = parameters(permanent=True), encoded("the job is not a Kombu message")
         try:

@@ -1,0 +1,160 @@
+"""Limits on the calls that a process has in flight.
+
+Without them, a burst of calls opens a connection for each call. The resulting backlog looks like a silent server, so
+every call is also hedged, and the load grows until the calls time out with an unknown effect.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+import threading
+import time
+
+from ._errors import Error
+from ._runtime import Flag, Runtime, process_id
+
+MAX_CALLS = 320  # ordinary calls in flight
+_MAX_COLLECTION_CALLS = 256  # less than MAX_CALLS, so that a collection without a quorum does not block the others
+_MAX_PINNED_CALLS = 1000  # They have their own limit, because they wait for a function or a consumer.
+_MAX_HEDGES = 64  # attempts in flight beside the first attempts of their requests
+_MAX_QUEUED = 1 << 17  # calls that wait for one limit
+_MIN_CALL_TIME = 3.0  # seconds; a call that starts closer to its deadline is likely to end with an unknown effect
+
+
+class Permit:
+    """A place within a limit, or in its queue."""
+
+    def __init__(self, name: str, size: int) -> None:
+        self.name, self.size = name, size  # of the limit
+        self.granted = False
+        self.wakeup: Flag | None = None  # is set when a queued permit is granted
+        self.loop: asyncio.AbstractEventLoop | None = None  # runs the call
+
+    def is_stalled(self) -> bool:
+        """Report whether the event loop of the call has stopped, so that the permit may never be released."""
+        return self.loop is not None and not self.loop.is_running()
+
+
+class _Limit:
+    def __init__(self) -> None:
+        self.holders: collections.OrderedDict[Permit, None] = collections.OrderedDict()
+        self.queue: collections.OrderedDict[Permit, None] = collections.OrderedDict()
+
+    def admit(self, size: int) -> list[Permit]:
+        """Grant queued permits in FIFO order while there is room, and return them."""
+        admitted = []
+        with contextlib.suppress(KeyError, StopIteration):  # A reentrant call has emptied a dictionary.
+            while self.queue:
+                if len(self.holders) < size:
+                    permit, _ = self.queue.popitem(last=False)
+                    self.holders[permit], permit.granted = None, True
+                    admitted.append(permit)
+                elif next(iter(self.holders)).is_stalled():
+                    self.holders.popitem(last=False)
+                else:
+                    break
+        return admitted
+
+
+class Limits:
+    """The limits of all clients of a process that have the same servers. Threads and event loops can share them."""
+
+    def __init__(self) -> None:
+        self._owner = process_id()
+        self._lock = threading.RLock()  # A signal handler or a finalizer may start or end a call while it is held.
+        self._limits: dict[str, _Limit] = {}  # by name; only those in use
+        self._waiting: set[Permit] = set()  # of the calls that are queued
+
+    def has_queued_calls(self) -> bool:
+        return bool(self._waiting)
+
+    async def acquire(self, runtime: Runtime, permits: list[Permit], deadline: float, timeout: float) -> None:
+        """Wait for the permits of a call, in their order. The caller must release all of them, even after an error."""
+        until = deadline - min(_MIN_CALL_TIME, timeout / 2)
+        for permit in permits:
+            self.request(runtime, permit)
+            if not permit.wakeup:
+                continue
+            if not runtime.suspends and _running_loop():
+                return  # This call blocks an event loop, whose tasks may hold all permits.
+            try:
+                self._waiting.add(permit)
+                await runtime.wait_flag(permit.wakeup, until - time.monotonic())
+            finally:
+                self._waiting.discard(permit)
+            if not permit.granted or time.monotonic() > until:
+                raise _overload_error(permit, "it timed out in the client's queue")
+
+    def request(self, runtime: Runtime, permit: Permit) -> None:
+        """Grant a permit or add it to its queue, without waiting."""
+        if self._owner != process_id():  # A fork may have copied the lock in the locked state.
+            permit.granted = True
+            return
+        permit.loop = _running_loop() if runtime.suspends else None
+        with self._lock:
+            limit = self._limits.get(permit.name) or self._limits.setdefault(permit.name, _Limit())
+            if len(limit.holders) < permit.size and not limit.queue:
+                limit.holders[permit], permit.granted = None, True
+                return
+            if len(limit.queue) >= _MAX_QUEUED:
+                raise _overload_error(permit, "the client's queue is full")
+            permit.wakeup, limit.queue[permit] = Flag(), None
+            admitted = limit.admit(permit.size)
+        _wake(admitted)
+
+    def release(self, permit: Permit) -> None:
+        """Pass a permit on to the next call, or remove it from its queue. A repetition is harmless."""
+        if self._owner != process_id():
+            return
+        with self._lock:
+            limit = self._limits.get(permit.name)
+            if limit is None:
+                return
+            limit.holders.pop(permit, None)
+            limit.queue.pop(permit, None)
+            admitted = limit.admit(permit.size) if limit.queue else []
+            if not limit.holders:
+                self._limits.pop(permit.name, None)
+        _wake(admitted)
+
+
+def call_permits(path: str, pinned: bool) -> list[Permit]:
+    """Return the permits that a call needs."""
+    if pinned:
+        return [Permit("function calls and stream sends", _MAX_PINNED_CALLS)]
+    collection = "/".join(path.split("/", 2)[:2])
+    return [Permit("calls to " + collection, _MAX_COLLECTION_CALLS), Permit("calls", MAX_CALLS)]
+
+
+def hedge_permit() -> Permit:
+    return Permit("hedges", _MAX_HEDGES)
+
+
+_shared_limits: dict[tuple[tuple[int, int], tuple[str, ...]], Limits] = {}  # by process and URLs
+
+
+def shared_limits(urls: tuple[str, ...]) -> Limits:
+    """Return the limits for a list of servers. A forked child gets new ones, without the calls of its parent."""
+    key = (process_id(), urls)
+    return _shared_limits.get(key) or _shared_limits.setdefault(key, Limits())
+
+
+def _running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
+
+
+def _wake(permits: list[Permit]) -> None:
+    for permit in permits:
+        if permit.wakeup:
+            with contextlib.suppress(RuntimeError):  # The event loop of the call is closed.
+                permit.wakeup.set()
+
+
+def _overload_error(permit: Permit, reason: str) -> Error:
+    message = f"the call was not sent: {reason}, because this process has {permit.size} {permit.name} in flight"
+    return Error("unavailable", message)
