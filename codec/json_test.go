@@ -347,3 +347,20 @@ func TestJSONLargeIntegerWithExponent(t *testing.T) {
 		}
 	}
 }
+
+func TestJSONLargeIntegerInCBOR(t *testing.T) {
+	typed, err := CBOR[int64]()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := JSON(typed.Name(), Description(typed))
+	if err != nil {
+		t.Fatal(err)
+	}
+	input := json.RawMessage("10000000000000000e0")
+	encoded, err := c.Append(nil, &input)
+	var got int64
+	if err := errors.Join(err, typed.Decode(encoded, &got)); err != nil || got != 1e16 {
+		t.Errorf("got %d, %v", got, err)
+	}
+}

@@ -58,6 +58,9 @@ func publish(ctx context.Context, c *call) (response, error) {
 			if unknown := c.checkStreamExists(p, name); unknown != nil {
 				s.Reason = redact(c.http, toProblem(unknown)).Message
 			}
+			if len(s.Channels) == 0 {
+				s.Reason = "the stream has no consumer: " + s.Reason
+			}
 			err = fmt.Errorf("%w: %s", streams.ErrOffline, s.Reason)
 		}
 		return response{}, err

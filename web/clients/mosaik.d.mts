@@ -1,7 +1,18 @@
+export type CallOptions = {
+    /**
+     * abandons the call, which then throws the signal's reason. An abandoned write may still
+     * be applied, at most once.
+     */
+    signal?: AbortSignal | undefined;
+};
+/**
+ * Later releases can add kinds.
+ */
+export type EventKind = "put" | "deleted" | "expired" | "evicted" | "cleared" | "inserted" | "replaced" | "removed" | "item" | "reset" | "ready" | "gap" | "offline" | "online" | "status" | (string & {});
 /**
  * An event of a subscription.
  */
-export type Event = {
+export type Event<T = any> = {
     /**
      * the subscribed path, such as maps/visits
      */
@@ -11,10 +22,10 @@ export type Event = {
      * "removed"; and for streams "item". A "reset" is followed by all current elements and then by "ready". A "gap"
      * reports lost items and the reason. "offline" and "online" report the availability of the collection or stream.
      */
-    kind: string;
+    kind: EventKind;
     key?: any;
-    new?: any;
-    old?: any;
+    new?: T | undefined;
+    old?: T | undefined;
     /**
      * position in a list
      */
@@ -39,7 +50,12 @@ export type FollowOptions = {
      */
     changes?: boolean | undefined;
     /**
-     * stops the subscription
+     * collections yield "offline" and "online" also with changes, and if no server is
+     * reachable at the start
+     */
+    availability?: boolean | undefined;
+    /**
+     * stops the subscription, as the method return of the generator does
      */
     signal?: AbortSignal | undefined;
 };
@@ -146,14 +162,14 @@ export type JobSpec<T = any> = JobOptions & {
 /**
  * The items for one call of a handler. The write of a step covers all of them.
  */
-export type Batch = LogItem[] & {
+export type Batch<T = any> = LogItem<T>[] & {
     step: Step;
 };
 /**
  * signal is aborted when the
  *   stage is stopped, and when another reader may hold the cursor.
  */
-export type BatchHandler = (items: Batch, context: {
+export type BatchHandler<T = any> = (items: Batch<T>, context: {
     signal: AbortSignal;
 }) => unknown;
 export type StageOptions = {
@@ -183,6 +199,10 @@ export type SourceOptions = {
      */
     strictSteps?: boolean | undefined;
 };
+/**
+ * A served function can use others.
+ */
+export type ErrorCode = "canceled" | "unknown" | "invalid_argument" | "deadline_exceeded" | "not_found" | "already_exists" | "permission_denied" | "resource_exhausted" | "failed_precondition" | "aborted" | "out_of_range" | "unimplemented" | "internal" | "unavailable" | "data_loss" | "unauthenticated" | (string & {});
 export type HTTPRequest = {
     method: string;
     headers: Record<string, string>;
@@ -232,6 +252,10 @@ export type APIRequest = {
      * must not be undefined if the property exists
      */
     body?: any;
+    /**
+     * the body, if it is already encoded
+     */
+    json?: string | undefined;
     headers?: Record<string, string> | undefined;
     /**
      * "replicated" by default; ignored for GET
@@ -257,6 +281,18 @@ export type APIRequest = {
      * how long the server may take to respond
      */
     wait?: number | undefined;
+    /**
+     * the parameter timeout. It shrinks near the deadline, so that the server's error arrives.
+     */
+    serverTimeout?: number | undefined;
+    /**
+     * a poll or a request about a lease, which must not wait behind other calls
+     */
+    urgent?: boolean | undefined;
+    /**
+     * limits the hedges of many requests
+     */
+    hedges?: Semaphore | undefined;
     /**
      * ask for heartbeats while the server waits; a pinned request always does
      */
@@ -308,6 +344,7 @@ export type Attempt = {
      * the optional parameters that it has
      */
     optional: string[];
+    body: string | undefined;
     token: string;
     first: boolean;
     /**
@@ -377,18 +414,22 @@ export type ReadOptions = {
      * the read may return stale data. Each page of a listing is a separate read.
      */
     strong?: boolean | undefined;
+    /**
+     * abandons the read, which then throws the signal's reason
+     */
+    signal?: AbortSignal | undefined;
 };
 /**
  * An ephemeral entry. update replaces its value
  *  and keeps the lease. If the lease has ended, the error has the code "aborted".
  */
 export type HeldEntry = HeldLock & {
-    update: (value: any) => Promise<void>;
+    update: (value: any, options?: CallOptions) => Promise<void>;
 };
 /**
  * An object, a Map, or an array of [key, value].
  */
-export type Entries = Record<string, any> | Iterable<[any, any]>;
+export type Entries<T = any> = Record<string, T> | Iterable<[any, T]>;
 /**
  * How a queue retries failed jobs and keeps dead letters. The queue stores it, so it applies
  *   to all workers. 0 selects the default, and so does a missing field, except in configureCollection.
@@ -453,10 +494,11 @@ export type CollectionConfig = {
      */
     keepFor?: number | undefined;
 };
+export type CollectionKind = "map" | "set" | "list" | "cell" | "once" | "queue" | "log" | "lock" | "keyedlock" | (string & {});
 /**
  * A collection
- *  that the nodes serve. source is "runtime", or "flag" if it is given on the nodes' command line. state is "ready" or
- *  "creating".
+ * that the nodes serve. source is "runtime", or "flag" if it is given on the nodes' command line. state is "ready" or
+ * "creating".
  */
 export type CollectionInfo = CollectionConfig & {
     kind: string;
@@ -566,7 +608,7 @@ export type JobPoolOptions = PoolOptions & {
 /**
  * A managed queue passes trace on to the worker.
  */
-export type PushOptions = {
+export type PushOptions = CallOptions & {
     priority?: any;
     delay?: number;
     trace?: Trace;
@@ -584,9 +626,9 @@ export type Span = {
     last: number;
     duplicate?: boolean;
 };
-export type LogItem = {
+export type LogItem<T = any> = {
     offset: number;
-    value: any;
+    value: T;
     /**
      * of the append, in RFC 3339 format
      */
@@ -606,8 +648,8 @@ export type LogItem = {
 };
 /**
  * The log accepts each sequence number of a source once, in any order, so a producer
- *  can repeat an append after a crash. A repetition of the highest number returns the original offsets, and a
- *  repetition of a lower number returns 0 for both.
+ *   can repeat an append after a crash. A repetition of the highest number returns the original offsets, and a
+ *   repetition of a lower number returns 0 for both.
  */
 export type AppendOptions = {
     source?: string | undefined;
@@ -618,6 +660,10 @@ export type AppendOptions = {
      */
     previous?: number | bigint | undefined;
     trace?: Trace | undefined;
+    /**
+     * see CallOptions
+     */
+    signal?: AbortSignal | undefined;
 };
 export type LogReadOptions = {
     /**
@@ -630,19 +676,17 @@ export type LogReadOptions = {
      */
     signal?: AbortSignal | undefined;
 };
-export type HeldCursor = {
+export type HeldCursor<T = any> = {
     /**
      * yields the items after the
      * latest commit. It yields nothing while the lease cannot be renewed, and throws if the cursor is lost.
      */
-    tail: (options?: {
-        skipTrimmed?: boolean;
-    }) => AsyncGenerator<LogItem, void, void>;
+    tail: (options?: LogReadOptions) => AsyncGenerator<LogItem<T>, void, void>;
     /**
      * records that this item and all earlier ones are finished. It waits
      * during outages.
      */
-    commit: (item: LogItem) => Promise<void>;
+    commit: (item: LogItem, options?: CallOptions) => Promise<void>;
     /**
      * aborted when another reader may hold the cursor. A signal cannot be reset, so if the
      * program has read this property, tail throws after an outage that outlasts the lease.
@@ -660,7 +704,7 @@ export type ConnectOptions = {
      */
     tokenFile?: string | undefined;
     /**
-     * limits each request, including its retries; the default is 30 s, and is extended while
+     * limits each request, including its retries and its wait behind other calls; the default is 30 s, and is extended while
      * a large request or response is being transferred
      */
     timeout?: number | undefined;
@@ -698,13 +742,15 @@ export type Server = {
 export class AlreadyFinishedError extends MosaikError {
 }
 /** A single replicated value. */
-export class Cell extends Collection {
+export class Cell extends Collection<any> {
+    /** @param {Transport} transport @param {string} kind @param {string} name */
+    constructor(transport: Transport, kind: string, name: string);
     /** Return the value, or undefined. @param {ReadOptions} [options] */
-    get({ strong, ...unknown }?: ReadOptions): Promise<any>;
-    /** Set the value. @param {any} value */
-    put(value: any): Promise<Outcome>;
-    /** Add to a number, and return the sum. @param {number | bigint} [amount] */
-    add(amount?: number | bigint): Promise<any>;
+    get({ strong, signal, ...unknown }?: ReadOptions): Promise<any>;
+    /** Set the value. @param {any} value @param {CallOptions} [options] */
+    put(value: any, options?: CallOptions): Promise<Outcome>;
+    /** Add to a number, and return the sum. @param {number | bigint} [amount] @param {CallOptions} [options] */
+    add(amount?: number | bigint, options?: CallOptions): Promise<any>;
 }
 /**
  * @typedef {object} SourceOptions The options of a queue or a log.
@@ -722,17 +768,21 @@ export class Cell extends Collection {
  * @param {ConnectOptions} [options]
  */
 export function connect(address?: string | string[], options?: ConnectOptions): Network;
-/** A position that the log stores for one reader at a time. */
-export class Cursor extends Consumer {
+/**
+ * A position that the log stores for one reader at a time.
+ * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
+ * @template {[any]} [Bound=[any]] must be omitted; see Queue
+ */
+export class Cursor<T extends Bound[0] = any, Bound extends [any] = [any]> extends Consumer {
     /** @param {Transport} transport @param {string} parent @param {string} name @param {Log} log @param {LockOptions} [defaults] */
     constructor(transport: Transport, parent: string, name: string, log: Log, defaults?: LockOptions);
     /**
      * Wait for the cursor, call run while holding it, and return run's result, as Network.lock does. The next reader repeats
      * the items that were not committed.
-     * @template T
-     * @param {(cursor: HeldCursor) => Promise<T> | T} run @param {LockOptions} [options]
+     * @template R
+     * @param {(cursor: HeldCursor<T>) => Promise<R> | R} run @param {LockOptions} [options]
      */
-    hold<T>(run: (cursor: HeldCursor) => Promise<T> | T, options?: LockOptions): Promise<T>;
+    hold<R>(run: (cursor: HeldCursor<T>) => Promise<R> | R, options?: LockOptions): Promise<R>;
     /**
      * Wait for the cursor, call handler with batches of items, and commit each batch, until the signal is aborted.
      *
@@ -745,9 +795,9 @@ export class Cursor extends Consumer {
      * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
      * items, and a MosaikError for an item without a value; seek beyond them to continue.
      *
-     * @param {BatchHandler} handler @param {StageOptions} [options]
+     * @param {BatchHandler<T>} handler @param {StageOptions} [options]
      */
-    run(handler: BatchHandler, { batchSize, lease, signal, ...unknown }?: StageOptions): Promise<void>;
+    run(handler: BatchHandler<T>, { batchSize, lease, signal, ...unknown }?: StageOptions): Promise<void>;
     #private;
 }
 /** The job whose result was requested is a dead letter. lastError and traceback describe its last attempt. */
@@ -758,38 +808,46 @@ export class JobFailedError extends MosaikError {
     traceback: string;
 }
 /** A replicated list. Positions start at 0. */
-export class List extends Collection {
-    /** Add an element at the end. @param {any} value */
-    append(value: any): Promise<Outcome>;
+export class List extends Collection<any> {
+    /** @param {Transport} transport @param {string} kind @param {string} name */
+    constructor(transport: Transport, kind: string, name: string);
+    /** Add an element at the end. @param {any} value @param {CallOptions} [options] */
+    append(value: any, options?: CallOptions): Promise<Outcome>;
     /** Return the element at a position, or undefined. @param {number} position @param {ReadOptions} [options] */
-    get(position: number, { strong, ...unknown }?: ReadOptions): Promise<any>;
-    /** Replace the element at a position. @param {number} position @param {any} value */
-    put(position: number, value: any): Promise<Outcome>;
-    /** Insert an element before a position. @param {number} position @param {any} value */
-    insert(position: number, value: any): Promise<Outcome>;
-    /** Remove the element at a position. @param {number} position */
-    delete(position: number): Promise<Outcome>;
-    /** Remove the first or last element. ok is false if the list was empty. @param {{last?: boolean}} [options] */
-    pop({ last, ...unknown }?: {
+    get(position: number, { strong, signal, ...unknown }?: ReadOptions): Promise<any>;
+    /** Replace the element at a position. @param {number} position @param {any} value @param {CallOptions} [options] */
+    put(position: number, value: any, options?: CallOptions): Promise<Outcome>;
+    /** Insert an element before a position. @param {number} position @param {any} value @param {CallOptions} [options] */
+    insert(position: number, value: any, options?: CallOptions): Promise<Outcome>;
+    /** Remove the element at a position. @param {number} position @param {CallOptions} [options] */
+    delete(position: number, options?: CallOptions): Promise<Outcome>;
+    /**
+     * Remove the first or last element. ok is false if the list was empty.
+     * @param {CallOptions & {last?: boolean}} [options]
+     */
+    pop({ last, signal, ...unknown }?: CallOptions & {
         last?: boolean;
     }): Promise<Outcome>;
     /** Yield the elements in order. @param {ReadOptions} [options] */
-    items({ strong, ...unknown }?: ReadOptions): AsyncGenerator<any, void, void>;
+    items({ strong, signal, ...unknown }?: ReadOptions): AsyncGenerator<any, void, void>;
 }
 /**
  * @typedef {number | string | Date} Position "oldest", "next", an offset, a time, or the resume field of an item.
  *
  * @typedef {{first: number, last: number, duplicate?: boolean}} Span The offsets of an append. Offsets start at 1.
  *   duplicate reports that an earlier append with the same sequence number or for the same item was applied instead.
- *
+ */
+/**
+ * @template [T=any]
  * @typedef {object} LogItem
  * @property {number} offset
- * @property {any} value
+ * @property {T} value
  * @property {string} time of the append, in RFC 3339 format
  * @property {string} resume the position just after this item; unlike an offset, it detects a changed history
  * @property {Trace} [trace] the trace context of the append
  * @property {string} [error] why the server cannot render the value as JSON; value is then undefined
- *
+ */
+/**
  * @typedef {object} AppendOptions The log accepts each sequence number of a source once, in any order, so a producer
  *   can repeat an append after a crash. A repetition of the highest number returns the original offsets, and a
  *   repetition of a lower number returns 0 for both.
@@ -798,95 +856,109 @@ export class List extends Collection {
  * @property {number | bigint} [previous] the number of the source's previous append. If the log does not have it, as
  *   after a restore, the append fails with the code "aborted".
  * @property {Trace} [trace]
+ * @property {AbortSignal} [signal] see CallOptions
  *
  * @typedef {object} LogReadOptions
  * @property {boolean} [skipTrimmed] If the retention policy has removed unread items, log a warning and continue with the
  *   oldest item. By default, the reader throws a TrimmedError.
  * @property {AbortSignal} [signal] stops the reader
- *
+ */
+/**
+ * @template [T=any]
  * @typedef {object} HeldCursor
- * @property {(options?: {skipTrimmed?: boolean}) => AsyncGenerator<LogItem, void, void>} tail yields the items after the
+ * @property {(options?: LogReadOptions) => AsyncGenerator<LogItem<T>, void, void>} tail yields the items after the
  *   latest commit. It yields nothing while the lease cannot be renewed, and throws if the cursor is lost.
- * @property {(item: LogItem) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
+ * @property {(item: LogItem, options?: CallOptions) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
  *   during outages.
  * @property {AbortSignal} signal aborted when another reader may hold the cursor. A signal cannot be reset, so if the
  *   program has read this property, tail throws after an outage that outlasts the lease.
  */
-/** A durable, append-only log. */
-export class Log {
+/**
+ * A durable, append-only log.
+ * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
+ * @template {[any]} [Bound=[any]] must be omitted; see Queue
+ */
+export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
     /** @param {Transport} transport @param {string} name */
     constructor(transport: Transport, name: string);
     name: string;
     /**
      * Implement steps, Job.exactlyOnce and withBatch.
-     * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {Log}
+     * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {Log<T>}
      */
-    _forItem(query: ItemQuery, reserve?: Reserve, steps?: StepUses): Log;
-    /** Append an item. @param {any} value @param {AppendOptions} [options] */
-    append(value: any, options?: AppendOptions): Promise<Span>;
+    _forItem(query: ItemQuery, reserve?: Reserve, steps?: StepUses): Log<T>;
+    /** Append an item. @param {T} value @param {AppendOptions} [options] */
+    append(value: T, options?: AppendOptions): Promise<Span>;
     /**
      * Append items atomically, up to about 1 MiB. A full log that keeps unread items throws a LogFullError.
-     * @param {any[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
+     * @param {T[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
      */
-    appendBatch(values: any[], options?: AppendOptions): Promise<Span>;
+    appendBatch(values: T[], options?: AppendOptions): Promise<Span>;
     /**
      * Append items like appendBatch if the first one gets the offset next, and return undefined otherwise. Such a call does
      * not use up its sequence number.
-     * @param {number | bigint} next @param {any[]} values @param {AppendOptions} [options] @returns {Promise<Span | undefined>}
+     * @param {number | bigint} next @param {T[]} values @param {AppendOptions} [options] @returns {Promise<Span | undefined>}
      */
-    appendIf(next: number | bigint, values: any[], options?: AppendOptions): Promise<Span | undefined>;
+    appendIf(next: number | bigint, values: T[], options?: AppendOptions): Promise<Span | undefined>;
     /**
      * Return the highest sequence number that the log has accepted from a source, or undefined.
-     * @param {string} source @returns {Promise<number | bigint | undefined>}
+     * @param {string} source @param {CallOptions} [options] @returns {Promise<number | bigint | undefined>}
      */
-    sequence(source: string): Promise<number | bigint | undefined>;
+    sequence(source: string, options?: CallOptions): Promise<number | bigint | undefined>;
     /**
      * Yield the items from start up to, but not including, end.
-     * @param {LogReadOptions & {start?: Position, end?: Position}} [options] @returns {AsyncGenerator<LogItem, void, void>}
+     * @param {LogReadOptions & {start?: Position, end?: Position}} [options] @returns {AsyncGenerator<LogItem<T>, void, void>}
      */
     read({ start, end, skipTrimmed, signal, ...unknown }?: LogReadOptions & {
         start?: Position;
         end?: Position;
-    }): AsyncGenerator<LogItem, void, void>;
+    }): AsyncGenerator<LogItem<T>, void, void>;
     /**
      * Yield the items from start on, and wait for new ones. After a lost connection, resume at any server.
-     * @param {LogReadOptions & {start?: Position}} [options] @returns {AsyncGenerator<LogItem, void, void>}
+     * @param {LogReadOptions & {start?: Position}} [options] @returns {AsyncGenerator<LogItem<T>, void, void>}
      */
-    tail({ start, skipTrimmed, signal, ...unknown }?: LogReadOptions & {
+    tail(options?: LogReadOptions & {
         start?: Position;
-    }): AsyncGenerator<LogItem, void, void>;
+    }): AsyncGenerator<LogItem<T>, void, void>;
     /**
      * Wait for the items at a position, and return up to limit of them. Throw when the signal is aborted.
      * @param {string} from @param {number} limit @param {AbortSignal} signal @returns {Promise<LogItem[]>}
      */
     _nextBatch(from: string, limit: number, signal: AbortSignal): Promise<LogItem[]>;
-    /** Return the log's offsets, size and retention, and the progress of its cursors and worker groups. */
-    info(): Promise<any>;
+    /**
+     * Return the log's offsets (oldest and next), size and retention, and the progress of its cursors and worker groups.
+     * @param {CallOptions} [options]
+     */
+    info(options?: CallOptions): Promise<any>;
     /**
      * Change the given settings. 0 removes a limit.
      *
      * With keepUnread, the limits remove only the items that all cursors and worker groups have processed, and an append to a
      * full log throws a LogFullError. With initial, only the settings that were never set are changed.
      *
-     * @param {{keepBytes?: number, keepFor?: number, keepUnread?: boolean, initial?: boolean}} retention
+     * @param {CallOptions & {keepBytes?: number, keepFor?: number, keepUnread?: boolean, initial?: boolean}} retention
+     * @param {CallOptions} [options]
      */
-    setRetention({ keepBytes, keepFor, keepUnread, initial, ...unknown }: {
+    setRetention({ keepBytes, keepFor, keepUnread, initial, signal, ...unknown }: CallOptions & {
         keepBytes?: number;
         keepFor?: number;
         keepUnread?: boolean;
         initial?: boolean;
-    }): Promise<void>;
-    /** Permanently remove the items before a position, including unread items. @param {Position} before */
-    trim(before: Position): Promise<void>;
+    }, options?: CallOptions): Promise<void>;
+    /**
+     * Permanently remove the items before a position, including unread items.
+     * @param {Position} before @param {CallOptions} [options]
+     */
+    trim(before: Position, options?: CallOptions): Promise<void>;
     /**
      * Return a cursor: a position that the log stores for one reader at a time. lease is the default for its methods run and
      * hold, and wait is the default for hold.
-     * @param {string} name @param {{lease?: number, wait?: number}} [options]
+     * @param {string} name @param {{lease?: number, wait?: number}} [options] @returns {Cursor<T>}
      */
     cursor(name: string, { lease, wait, ...unknown }?: {
         lease?: number;
         wait?: number;
-    }): Cursor;
+    }): Cursor<T>;
     /**
      * Return a worker group, whose members share the items. The first runPool, seek or setPolicy creates it.
      *
@@ -895,12 +967,13 @@ export class Log {
      * later items of a key wait until its dead letter is retried or purged.
      *
      * @param {string} name @param {{orderBy?: string, start?: Position, stopAtDeadLetter?: boolean}} [options]
+     * @returns {Workers<T>}
      */
     workers(name: string, { orderBy, start, stopAtDeadLetter, ...unknown }?: {
         orderBy?: string;
         start?: Position;
         stopAtDeadLetter?: boolean;
-    }): Workers;
+    }): Workers<T>;
     #private;
 }
 /** A log that keeps unread items has no room for an append. The message names the slowest consumer. */
@@ -909,6 +982,11 @@ export class LogFullError extends MosaikError {
     constructor({ status, _body, effect }: MosaikError);
 }
 /**
+ * @typedef {"canceled" | "unknown" | "invalid_argument" | "deadline_exceeded" | "not_found" | "already_exists"
+ *   | "permission_denied" | "resource_exhausted" | "failed_precondition" | "aborted" | "out_of_range" | "unimplemented"
+ *   | "internal" | "unavailable" | "data_loss" | "unauthenticated" | (string & {})} ErrorCode A served function can use others.
+ */
+/**
  * A request failed. code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable".
  * effect reports whether the request changed anything: "none", "applied" (a function ran and returned the error) or
  * "unknown". field names the invalid part of the request, if known. status is the HTTP status, or 0.
@@ -916,8 +994,8 @@ export class LogFullError extends MosaikError {
 export class MosaikError extends Error {
     /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
     constructor(status: number, body: any, cause?: unknown);
-    /** @type {string} */
-    code: string;
+    /** @type {ErrorCode} */
+    code: ErrorCode;
     /** @type {"none" | "applied" | "unknown"} */
     effect: "none" | "applied" | "unknown";
     /** @type {string} */
@@ -926,12 +1004,25 @@ export class MosaikError extends Error {
     /** @type {Record<string, any>} */
     _body: Record<string, any>;
 }
-/** A replicated map. A key is a string, or the JSON form of the map's Go key type. */
-export class MosaikMap extends Collection {
-    /** Return the value of a key, or undefined. @param {any} key @param {ReadOptions} [options] */
-    get(key: any, { strong, ...unknown }?: ReadOptions): Promise<any>;
-    /** Set the value of a key, with an optional TTL. @param {any} key @param {any} value @param {{ttl?: number}} [options] */
-    put(key: any, value: any, { ttl, ...unknown }?: {
+/**
+ * A replicated map. A key is a string, or the JSON form of the map's Go key type.
+ * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
+ * @template {[any]} [Bound=[any]] must be omitted; see Queue
+ * @extends {Collection<T>}
+ */
+export class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> extends Collection<T> {
+    /** @param {Transport} transport @param {string} kind @param {string} name */
+    constructor(transport: Transport, kind: string, name: string);
+    /**
+     * Return the value of a key, or undefined.
+     * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
+     */
+    get(key: any, { strong, signal, ...unknown }?: ReadOptions): Promise<T | undefined>;
+    /**
+     * Set the value of a key. It expires after ttl, unless that is 0.
+     * @param {any} key @param {T} value @param {CallOptions & {ttl?: number}} [options]
+     */
+    put(key: any, value: T, { ttl, signal, ...unknown }?: CallOptions & {
         ttl?: number;
     }): Promise<Outcome>;
     /**
@@ -941,10 +1032,10 @@ export class MosaikMap extends Collection {
      * Change the value with held.update. Any other write to the entry ends the lease, and the next renewal aborts
      * held.signal.
      *
-     * @template T
-     * @param {any} key @param {any} value @param {(held: HeldEntry) => Promise<T> | T} run @param {LockOptions} [options]
+     * @template R
+     * @param {any} key @param {T} value @param {(held: HeldEntry) => Promise<R> | R} run @param {LockOptions} [options]
      */
-    putEphemeral<T>(key: any, value: any, run: (held: HeldEntry) => Promise<T> | T, { wait, lease, signal, ...unknown }?: LockOptions): Promise<T>;
+    putEphemeral<R>(key: any, value: T, run: (held: HeldEntry) => Promise<R> | R, { wait, lease, signal, ...unknown }?: LockOptions): Promise<R>;
     /**
      * Create an entry with a lease that the program renews, and return the token that identifies the lease.
      *
@@ -953,14 +1044,14 @@ export class MosaikMap extends Collection {
      * fencing token. After an error with the effect "unknown", an entry without an owner can block the key until it is
      * removed.
      *
-     * @param {any} key @param {any} value @param {number} lease @returns {Promise<string>}
+     * @param {any} key @param {T} value @param {number} lease @param {CallOptions} [options] @returns {Promise<string>}
      */
-    putLeased(key: any, value: any, lease: number): Promise<string>;
+    putLeased(key: any, value: T, lease: number, options?: CallOptions): Promise<string>;
     /**
      * Replace the value of an entry from putLeased without extending its lease. See extendLease for errors.
-     * @param {string} token @param {any} value
+     * @param {string} token @param {T} value @param {CallOptions} [options]
      */
-    updateLeased(token: string, value: any): Promise<void>;
+    updateLeased(token: string, value: T, options?: CallOptions): Promise<void>;
     /**
      * Restart the lease of an entry from putLeased. This causes no event, and works when disks are full.
      *
@@ -968,73 +1059,85 @@ export class MosaikMap extends Collection {
      * as the owner, and call releaseLease to free the key sooner. That call can also throw "aborted", which the program
      * can ignore.
      *
-     * @param {string} token @param {number} lease
+     * @param {string} token @param {number} lease @param {CallOptions} [options]
      */
-    extendLease(token: string, lease: number): Promise<void>;
-    /** Remove an entry from putLeased. If the lease has already ended, the error has the code "aborted". @param {string} token */
-    releaseLease(token: string): Promise<void>;
+    extendLease(token: string, lease: number, options?: CallOptions): Promise<void>;
     /**
-     * Add to a number, and return the sum.
-     * @param {any} key @param {number | bigint} [amount] @param {{ttl?: number}} [options]
+     * Remove an entry from putLeased. If the lease has already ended, the error has the code "aborted".
+     * @param {string} token @param {CallOptions} [options]
      */
-    add(key: any, amount?: number | bigint, { ttl, ...unknown }?: {
+    releaseLease(token: string, options?: CallOptions): Promise<void>;
+    /**
+     * Add to a number, and return the sum. ttl applies only to a new entry.
+     * @param {any} key @param {number | bigint} [amount] @param {CallOptions & {ttl?: number}} [options]
+     */
+    add(key: any, amount?: number | bigint, { ttl, signal, ...unknown }?: CallOptions & {
         ttl?: number;
     }): Promise<any>;
     /**
      * Atomically replace a value with change(value), and return the new value. change receives undefined if the key has
-     * no value. It is called again if another write interferes.
-     * @param {any} key @param {(value: any) => any} change
+     * no value. It is called again if another write interferes. The entry keeps its TTL; use txn to set one.
+     * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {CallOptions} [options]
+     * @returns {Promise<T>}
      */
-    update(key: any, change: (value: any) => any): Promise<any>;
+    update(key: any, change: (value: T | undefined) => T | Promise<T>, options?: CallOptions): Promise<T>;
     /**
      * Write and delete several keys atomically, if the keys in expect have those values and none in absent exists. If a
      * condition fails, nothing is written, the result's ok is false, and its value is the key of that condition. ttl
      * applies to the entries in put. add has numbers to add to the values of keys.
-     * @param {{expect?: Entries, absent?: any[], add?: Entries, put?: Entries, delete?: any[], ttl?: number}} write
-     * @returns {Promise<Outcome>}
+     * @param {CallOptions & {expect?: Entries<T>, absent?: any[], add?: Entries, put?: Entries<T>, delete?: any[], ttl?: number}} write
+     * @param {CallOptions} [options] @returns {Promise<Outcome>}
      */
-    txn({ expect, absent, add, put, delete: deleted, ttl, ...unknown }: {
-        expect?: Entries;
+    txn({ expect, absent, add, put, delete: deleted, ttl, signal, ...unknown }: CallOptions & {
+        expect?: Entries<T>;
         absent?: any[];
         add?: Entries;
-        put?: Entries;
+        put?: Entries<T>;
         delete?: any[];
         ttl?: number;
-    }): Promise<Outcome>;
-    /** Remove a key. The result's ok reports whether it existed. @param {any} key */
-    delete(key: any): Promise<Outcome>;
+    }, options?: CallOptions): Promise<Outcome>;
+    /** Remove a key. The result's ok reports whether it existed. @param {any} key @param {CallOptions} [options] */
+    delete(key: any, options?: CallOptions): Promise<Outcome>;
     /**
      * Atomically remove the keys that start with a non-empty prefix. The result's value is their number.
-     * @param {string} prefix
+     * @param {string} prefix @param {CallOptions} [options]
      */
-    deletePrefix(prefix: string): Promise<Outcome>;
+    deletePrefix(prefix: string, options?: CallOptions): Promise<Outcome>;
     /**
      * Yield [key, value] in key order.
-     * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, any], void, void>}
+     * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, T], void, void>}
      */
-    items({ prefix, strong, ...unknown }?: ReadOptions & {
+    items({ prefix, strong, signal, ...unknown }?: ReadOptions & {
         prefix?: string;
-    }): AsyncGenerator<[any, any], void, void>;
-    /** Yield the value of a key and then its changes. See Network.follow. @param {any} key @param {FollowOptions} [options] */
-    followKey(key: any, options?: FollowOptions): AsyncGenerator<Event, void, void>;
+    }): AsyncGenerator<[any, T], void, void>;
+    /**
+     * Yield the value of a key and then its changes. See Network.follow.
+     * @param {any} key @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
+     */
+    followKey(key: any, options?: FollowOptions): AsyncGenerator<Event<T>, void, void>;
     /**
      * Yield the entries whose keys start with a prefix, and then their changes. See Network.follow.
-     * @param {string} prefix @param {FollowOptions} [options]
+     * @param {string} prefix @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
      */
-    followPrefix(prefix: string, options?: FollowOptions): AsyncGenerator<Event, void, void>;
+    followPrefix(prefix: string, options?: FollowOptions): AsyncGenerator<Event<T>, void, void>;
 }
 /** A replicated set. */
-export class MosaikSet extends Collection {
+export class MosaikSet extends Collection<any> {
+    /** @param {Transport} transport @param {string} kind @param {string} name */
+    constructor(transport: Transport, kind: string, name: string);
     /** Report whether the set contains an element. @param {any} element @param {ReadOptions} [options] */
-    has(element: any, { strong, ...unknown }?: ReadOptions): Promise<boolean>;
-    /** Add an element with an optional TTL, and return whether it is new. @param {any} element @param {{ttl?: number}} [options] */
-    add(element: any, { ttl, ...unknown }?: {
+    has(element: any, { strong, signal, ...unknown }?: ReadOptions): Promise<boolean>;
+    /**
+     * Add an element with an optional TTL, and return whether it is new.
+     * @param {any} element @param {CallOptions & {ttl?: number}} [options]
+     */
+    add(element: any, { ttl, signal, ...unknown }?: CallOptions & {
         ttl?: number;
     }): Promise<boolean>;
-    /** Remove an element and return whether it existed. @param {any} element */
-    remove(element: any): Promise<boolean>;
+    /** Remove an element and return whether it existed. @param {any} element @param {CallOptions} [options] */
+    remove(element: any, options?: CallOptions): Promise<boolean>;
     /** Yield the elements in order. @param {ReadOptions & {prefix?: string}} [options] */
-    items({ prefix, strong, ...unknown }?: ReadOptions & {
+    items({ prefix, strong, signal, ...unknown }?: ReadOptions & {
         prefix?: string;
     }): AsyncGenerator<any, void, void>;
 }
@@ -1044,7 +1147,20 @@ export class Network {
     constructor(address?: string | string[], options?: ConnectOptions);
     /** @private */
     private _transport;
-    /** Return a map. Like the other handles, it sends no request and does not create the collection. @param {string} name */
+    /**
+     * Return a map whose values have the type T. Like the other handles, it sends no request and does not create the collection.
+     * @template [T=any]
+     * @overload
+     * @param {string} name
+     * @returns {MosaikMap<T>}
+     */
+    map<T = any>(name: string): MosaikMap<T>;
+    /**
+     * Return a map. See queue for the reason of this overload.
+     * @overload
+     * @param {string} name
+     * @returns {MosaikMap}
+     */
     map(name: string): MosaikMap;
     /** Return a set. @param {string} name */
     set(name: string): MosaikSet;
@@ -1071,8 +1187,23 @@ export class Network {
      * @returns {Queue}
      */
     queue(name: string, options?: SourceOptions | undefined): Queue;
-    /** Return a durable log. @param {string} name @param {SourceOptions} [options] */
-    log(name: string, options?: SourceOptions): Log;
+    /**
+     * Return a durable log whose items have the type T.
+     * @template [T=any]
+     * @overload
+     * @param {string} name
+     * @param {SourceOptions} [options]
+     * @returns {Log<T>}
+     */
+    log<T = any>(name: string, options?: SourceOptions | undefined): Log<T>;
+    /**
+     * Return a durable log. See queue for the reason of this overload.
+     * @overload
+     * @param {string} name
+     * @param {SourceOptions} [options]
+     * @returns {Log}
+     */
+    log(name: string, options?: SourceOptions | undefined): Log;
     /** Return a stream. @param {string} name */
     stream(name: string): Stream;
     /**
@@ -1097,29 +1228,33 @@ export class Network {
      * Create a collection of JSON values on all nodes, and wait until it is usable. If it exists with the same settings,
      * this does nothing. If it has other settings, the error has the code "already_exists".
      *
-     * @param {string} kind "map", "set", "list", "cell", "once", "queue", "log", "lock" or "keyedlock"
-     * @param {string} name @param {CollectionConfig} [config]
+     * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
+     * @param {CallOptions} [options]
      */
-    createCollection(kind: string, name: string, config?: CollectionConfig): Promise<CollectionInfo>;
+    createCollection(kind: CollectionKind, name: string, config?: CollectionConfig, options?: CallOptions): Promise<CollectionInfo>;
     /**
      * Change the given settings of a collection. 0 removes a limit.
-     * @param {string} kind @param {string} name @param {CollectionConfig} config
+     * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} config
+     * @param {CallOptions} [options]
      */
-    configureCollection(kind: string, name: string, config: CollectionConfig): Promise<CollectionInfo>;
-    /** Return the collections that the nodes serve and the token may read. @returns {Promise<CollectionInfo[]>} */
-    listCollections(): Promise<CollectionInfo[]>;
+    configureCollection(kind: CollectionKind, name: string, config: CollectionConfig, options?: CallOptions): Promise<CollectionInfo>;
+    /**
+     * Return the collections that the nodes serve and the token may read.
+     * @param {CallOptions} [options] @returns {Promise<CollectionInfo[]>}
+     */
+    listCollections(options?: CallOptions): Promise<CollectionInfo[]>;
     /**
      * Delete a collection and its contents from all nodes, and return whether it existed.
-     * @param {string} kind @param {string} name @returns {Promise<boolean>}
+     * @param {CollectionKind} kind @param {string} name @param {CallOptions} [options] @returns {Promise<boolean>}
      */
-    deleteCollection(kind: string, name: string): Promise<boolean>;
+    deleteCollection(kind: CollectionKind, name: string, options?: CallOptions): Promise<boolean>;
     /**
      * Call a function on a node that serves it, and return its result. The function runs at most once. If the server fails
      * during the call, the error has the effect "unknown".
      *
-     * @param {string} name @param {any} [argument] @param {{timeout?: number}} [options]
+     * @param {string} name @param {any} [argument] @param {CallOptions & {timeout?: number}} [options]
      */
-    call(name: string, argument?: any, { timeout, ...unknown }?: {
+    call(name: string, argument?: any, { timeout, signal, ...unknown }?: CallOptions & {
         timeout?: number;
     }): Promise<any>;
     /**
@@ -1138,22 +1273,25 @@ export class Network {
      * @param {string} name @param {ServedFunction} run @param {PoolOptions} [options]
      */
     serve(name: string, run: ServedFunction, options?: PoolOptions): Promise<void>;
-    /** Return the status of the network: nodes, groups, streams, functions, problems and events. */
-    status(): Promise<any>;
+    /**
+     * Return the status of the network: nodes, groups, streams, functions, problems and events.
+     * @param {CallOptions} [options]
+     */
+    status(options?: CallOptions): Promise<any>;
     /**
      * Subscribe to paths such as "maps/visits", "maps/visits/home", "streams/prices" or "status" on one connection.
      *
      * Yields the current contents and then each change. Names and keys in the paths must be encoded with
-     * encodeURIComponent. After a lost connection, the generator resumes where it stopped, at any server. Only the signal
-     * or a permanent error stops it.
+     * encodeURIComponent. After a lost connection, the generator resumes where it stopped, at any server. Only the signal,
+     * the generator's method return or a permanent error stops it.
      *
-     * Without the option changes, each collection yields "offline" if a lost connection is not replaced within 1.5 s, or
+     * Without the option changes, or with availability, each collection yields "offline" if a lost connection is not replaced within 1.5 s, or
      * longer on a slow link. It yields "online" after the missed changes. With a server of v0.11 or earlier, "online"
      * can precede some of them.
      *
      * @param {string | string[]} of @param {FollowOptions} [options]
      */
-    follow(of: string | string[], options?: FollowOptions): AsyncGenerator<Event, void, void>;
+    follow(of: string | string[], options?: FollowOptions): AsyncGenerator<Event<any>, void, void>;
     #private;
 }
 /** Throw this from a job's handler to make the job a dead letter without further attempts. */
@@ -1198,14 +1336,14 @@ export class PermanentError extends Error {
  *   lease (30 s by default) is how long a job stays hidden from other workers after this process has crashed. timeout
  *   limits each attempt. processes replaces workers, and a child is replaced after maxJobsPerChild jobs.
  *
- * @typedef {{priority?: any, delay?: number, trace?: Trace}} PushOptions A managed queue passes trace on to the worker.
+ * @typedef {CallOptions & {priority?: any, delay?: number, trace?: Trace}} PushOptions A managed queue passes trace on to the worker.
  */
 /**
  * A replicated job queue. The job with the highest priority is claimed first.
  * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
  * @template {[any]} [Bound=[any]] must be omitted; it gives InstanceType<typeof Queue> values of type any instead of unknown
  */
-export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extends Collection {
+export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extends Collection<any> {
     /** @param {Transport} transport @param {string} kind @param {string} name */
     constructor(transport: Transport, kind: string, name: string);
     /**
@@ -1227,31 +1365,34 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
      * Return the value of a job, or undefined.
      * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
      */
-    get(key: any, { strong, ...unknown }?: ReadOptions): Promise<T | undefined>;
-    /** Remove a job. The result's ok reports whether it existed. @param {any} key */
-    delete(key: any): Promise<Outcome>;
-    /** Make a failed (dead-letter) or delayed job ready. @param {any} key */
-    retry(key: any): Promise<Outcome>;
-    /** Make all dead letters ready, and return their number. @returns {Promise<number>} */
-    retryFailed(): Promise<number>;
-    /** Remove all dead letters, and return their number. @returns {Promise<number>} */
-    purgeFailed(): Promise<number>;
+    get(key: any, { strong, signal, ...unknown }?: ReadOptions): Promise<T | undefined>;
+    /** Remove a job. The result's ok reports whether it existed. @param {any} key @param {CallOptions} [options] */
+    delete(key: any, options?: CallOptions): Promise<Outcome>;
+    /** Make a failed (dead-letter) or delayed job ready. @param {any} key @param {CallOptions} [options] */
+    retry(key: any, options?: CallOptions): Promise<Outcome>;
+    /** Make all dead letters ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+    retryFailed(options?: CallOptions): Promise<number>;
+    /** Remove all dead letters, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+    purgeFailed(options?: CallOptions): Promise<number>;
     /**
      * Yield jobs in dequeue order, with key, value, priority, state and attempts. A managed queue adds enqueued,
      * last_error, traceback and failed_at where they apply.
      * @param {ReadOptions & {state?: "ready" | "delayed" | "taken" | "failed"}} [options]
      */
-    items({ state, strong, ...unknown }?: ReadOptions & {
+    items({ state, strong, signal, ...unknown }?: ReadOptions & {
         state?: "ready" | "delayed" | "taken" | "failed";
     }): AsyncGenerator<any, void, void>;
-    /** Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists. */
-    stats(): Promise<any>;
+    /**
+     * Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists.
+     * @param {CallOptions} [options]
+     */
+    stats(options?: CallOptions): Promise<any>;
     /**
      * Return the state of a job, with attempts and any last_error, traceback, until, finished_at and result. The state
      * is "ready", "delayed", "taken", "failed", "completed" or "unknown".
-     * @param {any} key
+     * @param {any} key @param {CallOptions} [options]
      */
-    status(key: any): Promise<any>;
+    status(key: any, options?: CallOptions): Promise<any>;
     /**
      * Wait until a job is completed, and return what its handler has returned. The policy needs a resultTTL.
      *
@@ -1270,51 +1411,66 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
      * catchUp ticks are enqueued. A job's key is key or name, "@" and the tick, unless the job is unique. Repeating the call
      * is harmless. docs/reference/jobs.md has the details.
      * @param {string} name @param {T} value
-     * @param {JobOptions & {cron?: string, timeZone?: string, every?: number, catchUp?: number}} options
+     * @param {JobOptions & CallOptions & {cron?: string, timeZone?: string, every?: number, catchUp?: number}} options
      */
-    setSchedule(name: string, value: T, { cron, timeZone, every, catchUp, ...options }: JobOptions & {
+    setSchedule(name: string, value: T, { cron, timeZone, every, catchUp, signal, ...options }: JobOptions & CallOptions & {
         cron?: string;
         timeZone?: string;
         every?: number;
         catchUp?: number;
     }): Promise<void>;
-    /** Return the stored schedules with their ticks, `last_job` and `skip_reason`; see docs/reference/jobs.md. @returns {Promise<any[]>} */
-    schedules(): Promise<any[]>;
-    /** Pause a schedule, and return whether it exists. The ticks during the pause are skipped. @param {string} name */
-    pauseSchedule(name: string): Promise<boolean>;
-    /** Resume a schedule, and return whether it exists. @param {string} name */
-    resumeSchedule(name: string): Promise<boolean>;
-    /** Remove a schedule, and return whether it existed. @param {string} name */
-    deleteSchedule(name: string): Promise<boolean>;
-    /** Stop all workers from claiming jobs. The queue still accepts jobs, and running jobs continue. */
-    pause(): Promise<void>;
-    /** Resume a paused queue. */
-    resume(): Promise<void>;
+    /**
+     * Return the stored schedules with their ticks, `last_job` and `skip_reason`; see docs/reference/jobs.md.
+     * @param {CallOptions} [options] @returns {Promise<any[]>}
+     */
+    schedules(options?: CallOptions): Promise<any[]>;
+    /**
+     * Pause a schedule, and return whether it exists. The ticks during the pause are skipped.
+     * @param {string} name @param {CallOptions} [options]
+     */
+    pauseSchedule(name: string, options?: CallOptions): Promise<boolean>;
+    /** Resume a schedule, and return whether it exists. @param {string} name @param {CallOptions} [options] */
+    resumeSchedule(name: string, options?: CallOptions): Promise<boolean>;
+    /** Remove a schedule, and return whether it existed. @param {string} name @param {CallOptions} [options] */
+    deleteSchedule(name: string, options?: CallOptions): Promise<boolean>;
+    /**
+     * Stop all workers from claiming jobs. The queue still accepts jobs, and running jobs continue.
+     * @param {CallOptions} [options]
+     */
+    pause(options?: CallOptions): Promise<void>;
+    /** Resume a paused queue. @param {CallOptions} [options] */
+    resume(options?: CallOptions): Promise<void>;
     /**
      * Remove all jobs. forgetCompleted also removes the results, and the keys that uniqueFor would skip.
-     * @param {{forgetCompleted?: boolean}} [options]
+     * @param {CallOptions & {forgetCompleted?: boolean}} [options]
      */
-    clear({ forgetCompleted, ...unknown }?: {
+    clear({ forgetCompleted, signal, ...unknown }?: CallOptions & {
         forgetCompleted?: boolean;
     }): Promise<Outcome>;
     /**
      * Remove all jobs in a state, and return their number.
-     * @param {"ready" | "delayed" | "failed" | "completed"} state @returns {Promise<number>}
+     * @param {"ready" | "delayed" | "failed" | "completed"} state @param {CallOptions} [options] @returns {Promise<number>}
      */
-    purge(state: "ready" | "delayed" | "failed" | "completed"): Promise<number>;
-    /** Make all delayed jobs ready, and return their number. @returns {Promise<number>} */
-    retryDelayed(): Promise<number>;
+    purge(state: "ready" | "delayed" | "failed" | "completed", options?: CallOptions): Promise<number>;
+    /** Make all delayed jobs ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+    retryDelayed(options?: CallOptions): Promise<number>;
     /**
      * Make the failed and delayed jobs with these keys ready, and return their number.
-     * @param {any[]} keys @returns {Promise<number>}
+     * @param {any[]} keys @param {CallOptions} [options] @returns {Promise<number>}
      */
-    retryMany(keys: any[]): Promise<number>;
-    /** Remove the jobs with these keys, and return their number. @param {any[]} keys @returns {Promise<number>} */
-    deleteMany(keys: any[]): Promise<number>;
-    /** Return the queue's retry policy. */
-    policy(): Promise<JobPolicy>;
-    /** Replace the queue's retry policy, which makes the queue managed. @param {JobPolicy} policy */
-    setPolicy(policy: JobPolicy): Promise<void>;
+    retryMany(keys: any[], options?: CallOptions): Promise<number>;
+    /**
+     * Remove the jobs with these keys, and return their number.
+     * @param {any[]} keys @param {CallOptions} [options] @returns {Promise<number>}
+     */
+    deleteMany(keys: any[], options?: CallOptions): Promise<number>;
+    /** Return the queue's retry policy. @param {CallOptions} [options] */
+    policy(options?: CallOptions): Promise<JobPolicy>;
+    /**
+     * Replace the queue's retry policy, which makes the queue managed.
+     * @param {JobPolicy} policy @param {CallOptions} [options]
+     */
+    setPolicy(policy: JobPolicy, options?: CallOptions): Promise<void>;
     /**
      * Call handler for each job, for up to workers jobs at a time (1 by default), and renew the leases of running jobs.
      *
@@ -1360,18 +1516,19 @@ export class Stream {
     constructor(transport: Transport, name: string);
     name: string;
     /**
-     * Publish an item. This waits until the stream has a consumer. It does not fail over once the item is sent.
-     * @param {any} item @returns {Promise<void>}
+     * Publish an item. This waits until the stream has a consumer, and fails with the code "unavailable" and the effect
+     * "none" if it has none within the timeout. It does not fail over once the item is sent.
+     * @param {any} item @param {CallOptions} [options] @returns {Promise<void>}
      */
-    send(item: any): Promise<void>;
+    send(item: any, options?: CallOptions): Promise<void>;
     /** Yield items and gaps as events. See Network.follow. @param {FollowOptions} [options] */
-    follow(options?: FollowOptions): AsyncGenerator<Event, void, void>;
+    follow(options?: FollowOptions): AsyncGenerator<Event<any>, void, void>;
     /**
      * Yield the items that are published from now on. A warning is logged when items are lost or the stream has no
      * producer.
      * @param {FollowOptions} [options]
      */
-    items(options?: FollowOptions): AsyncGenerator<any, void, unknown>;
+    items(options?: FollowOptions): AsyncGenerator<any, void, void>;
     #private;
 }
 /** A log has removed items before they were read. lost is their number, and oldest is the first remaining offset. */
@@ -1382,11 +1539,15 @@ export class TrimmedError extends MosaikError {
     oldest: number;
 }
 /**
- * @typedef {LogItem[] & {step: Step}} Batch The items for one call of a handler. The write of a step covers all of them.
- *
- * @typedef {(items: Batch, context: {signal: AbortSignal}) => unknown} BatchHandler signal is aborted when the
+ * @template [T=any]
+ * @typedef {LogItem<T>[] & {step: Step}} Batch The items for one call of a handler. The write of a step covers all of them.
+ */
+/**
+ * @template [T=any]
+ * @typedef {(items: Batch<T>, context: {signal: AbortSignal}) => unknown} BatchHandler signal is aborted when the
  *   stage is stopped, and when another reader may hold the cursor.
- *
+ */
+/**
  * @typedef {object} StageOptions
  * @property {number} [batchSize] the maximum number of items in a batch, 1,000 by default
  * @property {number} [lease] 30 s by default. If this program crashes, a standby takes over after that time.
@@ -1410,24 +1571,49 @@ export class TrimmedError extends MosaikError {
 export function withBatch<T extends {
     _forItem(query: ItemQuery, reserve?: Reserve): T;
 }>(target: T, source: string, items: LogItem[]): T;
-/** A worker group, which processes the items of a log as jobs. The key of a job is the offset of its item. */
-export class Workers extends Consumer {
+/**
+ * A worker group, which processes the items of a log as jobs. The key of a job is the offset of its item.
+ * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
+ * @template {[any]} [Bound=[any]] must be omitted; see Queue
+ */
+export class Workers<T extends Bound[0] = any, Bound extends [any] = [any]> extends Consumer {
     /** @param {Transport} transport @param {string} parent @param {string} name @param {Record<string, any>} query */
     constructor(transport: Transport, parent: string, name: string, query: Record<string, any>);
-    /** Process the items. See Queue.runPool. @param {JobHandler} handler @param {JobPoolOptions} [options] */
-    runPool(handler: JobHandler, options?: JobPoolOptions): Promise<void>;
-    /** Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback. @returns {AsyncGenerator<any, void, void>} */
-    failed(): AsyncGenerator<any, void, void>;
-    /** Make a dead letter ready, and return whether it existed. @param {number} offset */
-    retry(offset: number): Promise<boolean>;
-    /** Make all dead letters ready, and return their number. @returns {Promise<number>} */
-    retryFailed(): Promise<number>;
-    /** Remove all dead letters, and return their number. @returns {Promise<number>} */
-    purgeFailed(): Promise<number>;
-    /** Return the retry policy. */
-    policy(): Promise<JobPolicy>;
-    /** Replace the retry policy, which applies to all workers of the group. @param {JobPolicy} policy */
-    setPolicy(policy: JobPolicy): Promise<void>;
+    /** Process the items. See Queue.runPool. @param {JobHandler<T>} handler @param {JobPoolOptions} [options] */
+    runPool(handler: JobHandler<T>, options?: JobPoolOptions): Promise<void>;
+    /**
+     * Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback.
+     * @param {CallOptions} [options] @returns {AsyncGenerator<any, void, void>}
+     */
+    failed(options?: CallOptions): AsyncGenerator<any, void, void>;
+    /** Make a dead letter ready, and return whether it existed. @param {number} offset @param {CallOptions} [options] */
+    retry(offset: number, options?: CallOptions): Promise<boolean>;
+    /** Make all dead letters ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+    retryFailed(options?: CallOptions): Promise<number>;
+    /** Remove all dead letters, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+    purgeFailed(options?: CallOptions): Promise<number>;
+    /** Return the retry policy. @param {CallOptions} [options] */
+    policy(options?: CallOptions): Promise<JobPolicy>;
+    /**
+     * Replace the retry policy, which applies to all workers of the group.
+     * @param {JobPolicy} policy @param {CallOptions} [options]
+     */
+    setPolicy(policy: JobPolicy, options?: CallOptions): Promise<void>;
+    #private;
+}
+/** A semaphore that serves its waiters in order. */
+declare class Semaphore {
+    /** @param {number} size */
+    constructor(size: number);
+    isIdle(): boolean;
+    waiting(): number;
+    tryAcquire(): boolean;
+    /**
+     * Wait after tryAcquire has failed, and return a function that cancels the wait.
+     * @param {() => void} granted is called when the caller holds a unit
+     */
+    enqueue(granted: () => void): () => undefined;
+    release(): undefined;
     #private;
 }
 /** The idempotency key of one write. Several consecutive requests can share it. */
@@ -1472,14 +1658,20 @@ declare class Shutdown {
  * @typedef {object} ReadOptions
  * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,
  *   the read may return stale data. Each page of a listing is a separate read.
+ * @property {AbortSignal} [signal] abandons the read, which then throws the signal's reason
  *
- * @typedef {HeldLock & {update: (value: any) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
+ * @typedef {HeldLock & {update: (value: any, options?: CallOptions) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
  *   and keeps the lease. If the lease has ended, the error has the code "aborted".
- *
- * @typedef {Record<string, any> | Iterable<[any, any]>} Entries An object, a Map, or an array of [key, value].
  */
-/** The base class of all collections. */
-declare class Collection {
+/**
+ * @template [T=any]
+ * @typedef {Record<string, T> | Iterable<[any, T]>} Entries An object, a Map, or an array of [key, value].
+ */
+/**
+ * The base class of all collections.
+ * @template [T=any] the type of the values in events
+ */
+declare class Collection<T = any> {
     /** @param {Transport} transport @param {string} kind @param {string} name */
     constructor(transport: Transport, kind: string, name: string);
     name: string;
@@ -1493,33 +1685,18 @@ declare class Collection {
      */
     _forItem(query: ItemQuery, reserve?: Reserve, steps?: StepUses): this;
     /** @protected @param {ReadOptions & Record<string, any>} [query] @param {string} [path] */
-    protected _read({ strong, ...query }?: ReadOptions & Record<string, any>, path?: string): Promise<any>;
+    protected _read({ strong, signal, ...query }?: ReadOptions & Record<string, any>, path?: string): Promise<any>;
     /** @protected @param {string} method @param {string} path @param {Partial<APIRequest>} [request] @returns {Promise<Outcome>} */
     protected _write(method: string, path: string, request?: Partial<APIRequest>): Promise<Outcome>;
     /** @protected @param {string} part @param {ReadOptions & Record<string, any>} query @returns {AsyncGenerator<any, void, void>} */
-    protected _pages(part: string, { strong, ...query }: ReadOptions & Record<string, any>): AsyncGenerator<any, void, void>;
-    /** Remove all elements. The result's value is the number removed. */
-    clear(): Promise<Outcome>;
-    /** Yield the current contents and then each change. See Network.follow. @param {FollowOptions} [options] */
-    follow(options?: FollowOptions): AsyncGenerator<Event, void, void>;
-}
-/** The methods that cursors and worker groups share. */
-declare class Consumer {
-    /** @param {Transport} transport @param {string} parent @param {string} name */
-    constructor(transport: Transport, parent: string, name: string);
-    name: string;
-    /** @protected */
-    protected _transport: Transport;
-    /** @protected */
-    protected _path: string;
-    /** @protected @param {string} method @param {string} path @param {Partial<APIRequest>} [request] */
-    protected _ask(method: string, path: string, request?: Partial<APIRequest>): Promise<any>;
-    /** Return the progress, including the offset of the oldest unfinished item and the lag. */
-    info(): Promise<any>;
-    /** Continue at a position. Current readers and workers lose their leases. @param {Position} to */
-    seek(to: Position): Promise<void>;
-    /** Delete the stored progress, and return whether there was any. @returns {Promise<boolean>} */
-    delete(): Promise<boolean>;
+    protected _pages(part: string, { strong, signal, ...query }: ReadOptions & Record<string, any>): AsyncGenerator<any, void, void>;
+    /** Remove all elements. The result's value is the number removed. @param {CallOptions} [options] */
+    clear(options?: CallOptions): Promise<Outcome>;
+    /**
+     * Yield the current contents and then each change. See Network.follow.
+     * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
+     */
+    follow(options?: FollowOptions): AsyncGenerator<Event<T>, void, void>;
 }
 /** Sends the requests of one client. */
 declare class Transport {
@@ -1554,12 +1731,39 @@ declare class Transport {
     }>;
     #private;
 }
+/** The methods that cursors and worker groups share. */
+declare class Consumer {
+    /** @param {Transport} transport @param {string} parent @param {string} name */
+    constructor(transport: Transport, parent: string, name: string);
+    name: string;
+    /** @protected */
+    protected _transport: Transport;
+    /** @protected */
+    protected _path: string;
+    /** @protected @param {string} method @param {string} path @param {Partial<APIRequest>} [request] */
+    protected _ask(method: string, path: string, request?: Partial<APIRequest>): Promise<any>;
+    /**
+     * Return the progress, including the offset of the oldest unfinished item and the lag.
+     * @param {CallOptions} [options]
+     */
+    info(options?: CallOptions): Promise<any>;
+    /**
+     * Continue at a position. Current readers and workers lose their leases.
+     * @param {Position} to @param {CallOptions} [options]
+     */
+    seek(to: Position, options?: CallOptions): Promise<void>;
+    /**
+     * Delete the stored progress, and return whether there was any.
+     * @param {CallOptions} [options] @returns {Promise<boolean>}
+     */
+    delete(options?: CallOptions): Promise<boolean>;
+}
 /**
  * @typedef {object} ConnectOptions
  * @property {string | (() => string | Promise<string>)} [token] a function is called again after a server has rejected
  *   its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN
  * @property {string} [tokenFile] for Node.js: a file with the token, which is read again after a server has rejected it
- * @property {number} [timeout] limits each request, including its retries; the default is 30 s, and is extended while
+ * @property {number} [timeout] limits each request, including its retries and its wait behind other calls; the default is 30 s, and is extended while
  *   a large request or response is being transferred
  * @property {string} [caFile] for Node.js: a PEM file with the certificate authorities to trust instead of the default
  *   ones; it is read again after a verification error, and defaults to $MOSAIK_WEB_CA_FILE
@@ -1583,6 +1787,7 @@ declare class Cluster {
     defaultTimeout: boolean;
     /** @type {Server[]} */
     servers: Server[];
+    limits: Limits;
     current: number;
     respondedAt: number;
     legacy: boolean;
@@ -1590,6 +1795,10 @@ declare class Cluster {
     probeAt: number;
     keepsPaths: boolean;
     reached: ReachedCollections;
+    /** Make later requests start at a server that has responded. @param {Server} server */
+    prefer(server: Server): void;
+    /** Report whether the current server has just shown that it is alive. */
+    hasFreshResponse(): boolean;
     /** Return the index of the first server, from the current one on, that was not full recently. */
     serverWithSpace(): number;
     /** Return the factor for the wait and the heartbeat interval of a long poll, which keeps many polls cheap. */
@@ -1658,6 +1867,24 @@ declare class Token {
     renewEarly(): void;
     /** Start to read the token if it is unknown or was rejected. Only a failure of the first read is thrown. */
     refresh(): Promise<void> | undefined;
+    #private;
+}
+/** The limits for one list of servers. */
+declare class Limits {
+    hedges: Semaphore;
+    /** Report whether calls are waiting. */
+    hasBacklog(): boolean;
+    /**
+     * Call send when the limits allow it. Throw without calling it if that takes too long, or when the signal is aborted.
+     * @template T
+     * @param {{path: string, delivery?: string, signal?: AbortSignal}} request @param {number} deadline
+     * @param {() => Promise<T>} send
+     */
+    run<T>({ path, delivery, signal }: {
+        path: string;
+        delivery?: string;
+        signal?: AbortSignal;
+    }, deadline: number, send: () => Promise<T>): Promise<T>;
     #private;
 }
 /** The collections that a client has found. If such a collection disappears without a deletion, its nodes are down. */

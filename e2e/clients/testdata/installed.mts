@@ -1,5 +1,5 @@
 // A TypeScript program that uses the installed package. .ci/clients compiles and runs it. It sends no request.
-import { connect, MosaikError, type Job, type Queue } from "mosaik-client";
+import { connect, MosaikError, type Job, type Log, type MosaikMap, type Queue } from "mosaik-client";
 
 const net = connect(["http://127.0.0.1:1", "http://127.0.0.1:2"], { timeout: 1000 });
 const queue: Queue = net.queue("mails");
@@ -33,4 +33,30 @@ export async function typedQueue(
   await untyped.runPool((job) => job.value.anything);
   await net.queue("other").runPool((job) => job.value.anything);
   return mails;
+}
+
+export async function typedMapAndLog(
+  untyped: ReturnType<typeof net.map>,
+  instance: InstanceType<typeof MosaikMap>,
+  untypedLog: ReturnType<typeof net.log>,
+  kind: string,
+): Promise<[MosaikMap, Log]> {
+  const [drafts, sent] = [net.map<Mail>("drafts"), net.log<Mail>("sent")];
+  await drafts.update("ann", (old = { to: "" }) => ({ to: old.to + "ann" }), { signal: AbortSignal.timeout(1000) });
+  // @ts-expect-error The entry may be missing.
+  (await drafts.get("ann")).to;
+  // @ts-expect-error The value is not a Mail.
+  await drafts.put("ann", { to: 1 });
+  // @ts-expect-error A Mail has no such field.
+  for await (const event of drafts.follow({ availability: true })) event.new?.from;
+  // @ts-expect-error The value is not a Mail.
+  await sent.append("ann");
+  // @ts-expect-error A Mail has no such field.
+  await sent.cursor("copy").run((batch) => batch.step(sent, "copy").append(batch[0].value.from));
+  await sent.workers("send").runPool((job) => job.step(drafts, "draft").put(job.key, job.value));
+  for (const map of [untyped, instance, net.map("other")]) (await map.get("k")).anything;
+  for await (const item of untypedLog.tail()) item.value.anything;
+  await net.createCollection(kind, "any string is a kind");
+  new MosaikError(0, {}).code = kind;
+  return [drafts, sent];
 }

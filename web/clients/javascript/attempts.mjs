@@ -7,14 +7,17 @@
 // A large request is also silent while it crosses a slow link, and the buffers of sockets and proxies hide its progress.
 // So small probes are hedged in its place, and it is sent again only if a later attempt of a probe overtakes the first.
 
-import { decoded, durationText, encoded, queryText } from "./encoding.mjs";
+import { decoded, durationText, encoded, queryText, withoutExponents } from "./encoding.mjs";
 import { isFull, isMissing, isTemporary, mayBeOutage, MosaikError } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
+import { HedgeAllowance } from "./limits.mjs";
 import { minRate, smallBody } from "./link.mjs";
-import { isUntrusted, neverSent } from "./platform.mjs";
+import { isForFramework, isUntrusted, neverSent } from "./platform.mjs";
 import { resolverOf } from "./resolver.mjs";
-import { Backoff, onAbort, sleep, stopwatch, watchdog } from "./timing.mjs";
+import { onAbort } from "./signals.mjs";
+import { Backoff, sleep, stopwatch, watchdog } from "./timing.mjs";
 /** @import { Cluster, Server } from "./cluster.mjs" */
+/** @import { Semaphore } from "./limits.mjs" */
 /** @import { HTTPClient, HTTPResponse } from "./platform.mjs" */
 /** @import { Shutdown } from "./timing.mjs" */
 
@@ -31,6 +34,7 @@ const fullWait = 3000; // how long a write looks for a server with space; it inc
 const fullAvoidance = 10_000; // how long later writes do not start at a full server
 const settleTime = 2500; // how long a failed write waits for its other attempts, which may still succeed
 const duplicateWait = 1000; // how long a duplicate waits for the other attempts, one of which may be the original
+const responseMargin = 500; // between the end of a server's wait and the deadline
 const pinnedWindow = 50_000; // how long to retry after a lost response; a busy server keeps a key for only 60 s
 const replicatedWindow = 300_000; // the same for a collection, which keeps a key for 10 minutes
 
@@ -45,6 +49,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {string} path relative to the API's root
  * @property {Record<string, any>} [query] see queryText
  * @property {any} [body] must not be undefined if the property exists
+ * @property {string} [json] the body, if it is already encoded
  * @property {Record<string, string>} [headers]
  * @property {Delivery} [delivery] "replicated" by default; ignored for GET
  * @property {number} [timeout] for all attempts
@@ -52,6 +57,9 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {number} [hedgeAfter] the minimum hedge delay
  * @property {Record<string, any>} [optional] parameters that earlier releases reject
  * @property {number} [wait] how long the server may take to respond
+ * @property {number} [serverTimeout] the parameter timeout. It shrinks near the deadline, so that the server's error arrives.
+ * @property {boolean} [urgent] a poll or a request about a lease, which must not wait behind other calls
+ * @property {Semaphore} [hedges] limits the hedges of many requests
  * @property {boolean} [heartbeat] ask for heartbeats while the server waits; a pinned request always does
  * @property {boolean} [stream] return as soon as a successful response has its headers
  * @property {WriteKey} [key] the replicated idempotency key, which the caller releases; a new one by default
@@ -68,6 +76,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {number} started
  * @property {string} pin the Mosaik-Server header
  * @property {string[]} optional the optional parameters that it has
+ * @property {string | undefined} body
  * @property {string} token
  * @property {boolean} first
  * @property {number} uploadUntil until when a slow upload can explain its silence
@@ -87,6 +96,8 @@ export class Attempts {
   #deadline;
   #initialDeadline;
   #retryUntil = Infinity; // no attempt starts later
+  #margin = 0; // before the deadline, in which no attempt starts
+  #hedgeAllowance;
   #write;
   #delivery;
   #pinned;
@@ -117,8 +128,8 @@ export class Attempts {
   #reauthenticated = false;
   /** @type {HTTPClient | undefined} */
   #client;
-  /** @type {{error: unknown} | undefined} the token could not be read */
-  #tokenFailure;
+  /** @type {{error: unknown} | undefined} ends the request unchanged, as when the token could not be read */
+  #exception;
   #wake = () => {};
   /** @type {Attempt[]} */
   #inFlight = [];
@@ -140,7 +151,7 @@ export class Attempts {
     this.#delivery = this.#write ? (request.delivery ?? "replicated") : "repeatable";
     this.#pinned = this.#delivery === "pinned";
     this.#key = request.key && this.#delivery === "replicated" ? request.key : new WriteKey();
-    this.#body = "body" in request ? encoded(request.body) : undefined;
+    this.#body = request.json ?? ("body" in request ? encoded(request.body) : undefined);
     this.#size = this.#body?.length ?? 0;
     queryText(request.query ?? {}); // An invalid parameter must not count as a failed attempt.
     /** @type {Record<string, any>} */
@@ -153,6 +164,9 @@ export class Attempts {
     this.#index = request.affinity?.server ?? (movable ? cluster.serverWithSpace() : cluster.current);
     this.#pin = cluster.servers[this.#index].id;
     this.#backoff = new Backoff(cluster.servers.length);
+    this.#hedgeAllowance = request.hedges && new HedgeAllowance(request.hedges, () => this.#wake());
+    if (request.serverTimeout)
+      this.#margin = Math.min(responseMargin + cluster.link.allowance(), (deadline - this.#started) / 4);
   }
 
   /** @returns {Promise<APIResponse>} */
@@ -169,15 +183,17 @@ export class Attempts {
       for (;;) {
         if (this.#outcome instanceof MosaikError) throw this.#outcome;
         if (this.#outcome) return this.#outcome;
-        if (this.#tokenFailure) throw this.#tokenFailure.error;
+        if (this.#exception) throw this.#exception.error;
         const now = performance.now();
         if (shutdown) this.#deadline = Math.min(this.#deadline, shutdown.deadline(this.#started + wait));
         const stopAt = signal?.aborted ? this.#started + linger : Infinity;
         if (now >= stopAt || (signal?.aborted && this.#inFlight.length === 0)) throw signal?.reason;
         const uploadUntil = this.#inFlight.at(-1)?.uploadUntil ?? 0;
-        const earliest = Math.max(this.#nextAt, uploadUntil);
-        const due = this.#final || earliest > Math.min(this.#retryUntil, this.#deadline) ? Infinity : earliest;
-        const nextAt = now >= due && this.#awaitsToken() ? this.#deadline : due;
+        const earliest = Math.max(this.#nextAt, uploadUntil, this.#busyUntil());
+        const tooLate = earliest > Math.min(this.#retryUntil, this.#deadline - this.#margin);
+        const due = this.#final || tooLate ? Infinity : earliest;
+        if (now < due) this.#hedgeAllowance?.keep(this.#inFlight.length - 1);
+        const nextAt = now >= due && (this.#awaitsToken() || this.#awaitsHedge()) ? this.#deadline : due;
         if (now >= nextAt && nextAt === due) {
           if (this.#mayHaveLostKey()) this.#final = true;
           else this.#start(this.#client);
@@ -200,15 +216,35 @@ export class Attempts {
       if (affinity && signal?.aborted && this.#inFlight.length > 0)
         affinity.server = this.#cluster.servers.indexOf(this.#inFlight[0].server);
       for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
+      this.#hedgeAllowance?.keep(0);
       if (this.#key !== key) this.#key.release();
     }
+  }
+
+  /** Return until when a burst explains the silence of the attempts in flight, because other calls get responses. */
+  #busyUntil() {
+    const { limits, link, respondedAt } = this.#cluster;
+    if (!this.#hedgeAllowance || this.#inFlight.length === 0 || !limits.hasBacklog()) return 0;
+    return Math.min(respondedAt + link.hedgeDelay(), this.#activeAt + maxHedgeInterval);
   }
 
   /** Report whether the token is being read, and wake the request afterwards. */
   #awaitsToken() {
     const reading = this.#cluster.token.refresh();
-    reading?.catch((error) => (this.#tokenFailure = { error })).then(() => this.#wake());
+    reading?.catch((error) => (this.#exception = { error })).then(() => this.#wake());
     return reading !== undefined;
+  }
+
+  /**
+   * Report whether the next attempt must wait for the limit of hedges. The request then gives up its own, so that requests
+   * that cannot succeed do not keep the others from failing over.
+   */
+  #awaitsHedge() {
+    const allowance = this.#hedgeAllowance;
+    if (!allowance || allowance.allows(Math.min(this.#inFlight.length, maxInFlight - 1))) return false;
+    for (const hedge of this.#inFlight.slice(1)) this.#abandon(hedge);
+    allowance.wait();
+    return !allowance.allows(1);
   }
 
   /** @param {HTTPClient} client */
@@ -236,6 +272,7 @@ export class Attempts {
       started,
       pin,
       optional: Object.keys(this.#optional),
+      body: this.#body,
       token: this.#cluster.token.value,
       first: this.#count === 1,
       uploadUntil: large ? started + link.allowance() + this.#size / minRate : 0,
@@ -253,7 +290,14 @@ export class Attempts {
   /** Probe the server of an upload until that ends or the server fails. @param {Attempt} attempt @param {AbortSignal} signal */
   async #probeUpload(attempt, signal) {
     const { servers, link } = this.#cluster;
-    const probe = { method: "GET", path: "about", signal, affinity: { server: servers.indexOf(attempt.server) } };
+    const { hedges } = this.#request;
+    const probe = {
+      method: "GET",
+      path: "about",
+      signal,
+      hedges,
+      affinity: { server: servers.indexOf(attempt.server) },
+    };
     let hedgeAfter = this.#uploadTime() - link.hedgeDelay();
     // The first probe needs a new connection while the upload overflows the link's queue.
     if (link.isDistant()) hedgeAfter = Math.max(hedgeAfter, maxSilence + link.allowance());
@@ -341,19 +385,23 @@ export class Attempts {
    * @param {HTTPClient} client @param {Attempt} attempt @param {Record<string, string>} headers
    */
   async #exchange(client, attempt, headers) {
-    const { method, path, query, stream, wait } = this.#request;
+    const { method, path, query, stream, wait, serverTimeout } = this.#request;
     const { server, controller } = attempt;
+    const left = Math.max(this.#deadline - this.#margin - attempt.started, 1);
+    const timeout = serverTimeout ? { timeout: Math.min(serverTimeout, left) } : {};
     let http, result;
     try {
-      const url = server.url + path + queryText({ ...query, ...this.#optional });
+      const url = server.url + path + queryText({ ...query, ...this.#optional, ...timeout });
       http = await resolverOf(server.url).send(client, url, {
         method,
         headers,
-        body: this.#body,
+        body: attempt.body,
         signal: controller.signal,
       });
       result = stream && http.status === 200 ? { status: 200 } : parseResponse(http, await this.#read(attempt, http));
     } catch (e) {
+      // After another attempt of a write, the error must report its effect.
+      if (isForFramework(e) && (attempt.first || !this.#write)) return void (this.#exception = { error: e });
       if (isUntrusted(e)) this.#client = await this.#cluster.reloadCA();
       if (!this.#inFlight.includes(attempt)) return;
       this.#abandon(attempt, !neverSent(e));
@@ -374,7 +422,7 @@ export class Attempts {
     this.#cluster.reached.add(this.#request);
     this.#cluster.token.accepted = true;
     this.#cluster.prefetch.whenIdle();
-    this.#prefer(server);
+    this.#cluster.prefer(server);
     const response = { value: result.body, http, attempt, repeated: this.#mayBeApplied() };
     if (this.#inFlight.length > 0 && this.#mayBeDuplicate() && result.body?.duplicate) {
       [this.#duplicate, this.#final] = [response, true];
@@ -432,13 +480,17 @@ export class Attempts {
    * @param {Attempt} attempt @param {string} responder @param {MosaikError} error
    * @param {boolean} [recorded] the error is the recorded outcome of the idempotency key
    */
-  #failed({ server, pin, optional, token }, responder, error, recorded) {
+  #failed({ server, pin, optional, body, token }, responder, error, recorded) {
     if (this.#key.inSlot && error.field === "Mosaik-Idempotency") return this.#slotRejected(server, error, recorded);
     if (pin && error.status === 409 && error.effect === "unknown" && responder && responder !== pin) {
       return this.#misdirected(server, responder, error);
     }
-    if (error.status === 400 && optional.includes(error.field)) {
-      delete this.#optional[error.field];
+    const rejected = error.status === 400 && error.effect === "none" && !recorded;
+    const plainBody = rejected && body ? withoutExponents(body) : body;
+    if ((error.status === 400 && optional.includes(error.field)) || plainBody !== body) {
+      // An earlier release may accept the request in its earlier form.
+      if (optional.includes(error.field)) delete this.#optional[error.field];
+      else this.#body = plainBody;
       this.#index = this.#cluster.servers.indexOf(server);
       this.#nextAt = performance.now();
       return;
@@ -462,7 +514,7 @@ export class Attempts {
       this.#recordFull(server);
       if (this.#mayFindSpace()) return this.#retry(error);
     }
-    this.#prefer(server);
+    this.#cluster.prefer(server);
     if (recorded || error.effect === "applied" || !this.#write) {
       this.#outcome = error;
       return;
@@ -525,14 +577,15 @@ export class Attempts {
     if (!this.#pinned) {
       Object.assign(this.#cluster, { legacy: true, probeAt: performance.now() + 60_000 }); // an earlier release
       this.#mustPin = !this.#mayBeApplied();
-      this.#prefer(server);
+      this.#cluster.prefer(server);
     } else if (this.#rejections > 1 && !this.#uncertain) {
       server.balanced = true; // A restart explains only one rejection.
     }
     if (this.#mustPin || this.#rejections >= maxRejections) return this.#finish(error);
     // Behind a load balancer, switching on every rejection could chase the rotation forever.
     if (this.#canRepin() && (!server.balanced || !this.#pin || this.#rejections % 5 === 0)) this.#pin = responder;
-    this.#error = error;
+    // If no time is left for another attempt, the reason of the previous server explains the failure.
+    if (!this.#request.serverTimeout || this.#error?.status !== 503) this.#error = error;
     this.#nextAt = performance.now();
   }
 
@@ -571,12 +624,6 @@ export class Attempts {
     if (!this.#write || this.#uncertain) return;
     this.#uncertain = this.#key.uncertain = true;
     this.#retryUntil = performance.now() + this.#keyWindow();
-  }
-
-  /** @param {Server} server */
-  #prefer(server) {
-    this.#cluster.current = this.#cluster.servers.indexOf(server);
-    this.#cluster.respondedAt = performance.now();
   }
 
   /** Abandon all attempts, and return the exception for the request. */

@@ -2,6 +2,7 @@
 
 import { Token } from "./credentials.mjs";
 import { invalid, warnUnknownOptions } from "./errors.mjs";
+import { limitsOf } from "./limits.mjs";
 import { Link } from "./link.mjs";
 import { defaultClient, environment, importBuiltin, privateCAClient } from "./platform.mjs";
 import { Prefetch } from "./resolver.mjs";
@@ -9,6 +10,7 @@ import { Prefetch } from "./resolver.mjs";
 /** @import { HTTPClient } from "./platform.mjs" */
 
 const maxReached = 1 << 16; // collections that a client remembers; for further ones, a 404 is always final
+const freshResponse = 1000; // how long a response shows that its server is alive
 const pollsPerStretch = 8;
 const maxStretch = 4; // a failover must take less than 3 s
 const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlocks|logs)\/[^/]+/;
@@ -18,7 +20,7 @@ const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlock
  * @property {string | (() => string | Promise<string>)} [token] a function is called again after a server has rejected
  *   its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN
  * @property {string} [tokenFile] for Node.js: a file with the token, which is read again after a server has rejected it
- * @property {number} [timeout] limits each request, including its retries; the default is 30 s, and is extended while
+ * @property {number} [timeout] limits each request, including its retries and its wait behind other calls; the default is 30 s, and is extended while
  *   a large request or response is being transferred
  * @property {string} [caFile] for Node.js: a PEM file with the certificate authorities to trust instead of the default
  *   ones; it is read again after a verification error, and defaults to $MOSAIK_WEB_CA_FILE
@@ -62,6 +64,7 @@ export class Cluster {
       balanced: false,
       fullUntil: 0,
     }));
+    this.limits = limitsOf(this.servers.map((server) => server.url));
     this.current = 0; // index of the server that responded last; requests start there
     this.respondedAt = -Infinity; // time of that response
     this.legacy = false; // a server runs a release without replicated idempotency keys
@@ -69,6 +72,19 @@ export class Cluster {
     this.probeAt = 0; // when to ask a server for its features again
     this.keepsPaths = false; // a probe has shown that no proxy decodes paths
     this.reached = new ReachedCollections();
+  }
+
+  /** Make later requests start at a server that has responded. @param {Server} server */
+  prefer(server) {
+    const index = this.servers.indexOf(server);
+    // During a burst, a hedge can win by chance, and each move opens as many connections again.
+    if (index !== this.current && this.limits.hasBacklog() && this.hasFreshResponse()) return;
+    [this.current, this.respondedAt] = [index, performance.now()];
+  }
+
+  /** Report whether the current server has just shown that it is alive. */
+  hasFreshResponse() {
+    return performance.now() <= this.respondedAt + freshResponse;
   }
 
   /** Return the index of the first server, from the current one on, that was not full recently. */

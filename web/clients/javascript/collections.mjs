@@ -1,14 +1,16 @@
 // Maps, sets, lists, cells and streams.
 
-import { durationText, identifier, keyText, positionPath, quoted } from "./encoding.mjs";
+import { durationText, exactInteger, identifier, keyText, positionPath, quoted } from "./encoding.mjs";
 import { invalid, isConflict, isMissing, MosaikError, warnUnknownOptions } from "./errors.mjs";
 import { subscribe } from "./events.mjs";
 import { withLease } from "./leases.mjs";
+import { interruptible, signalOf } from "./signals.mjs";
 import { ItemTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
-/** @import { FollowOptions } from "./events.mjs" */
+/** @import { Event, FollowOptions } from "./events.mjs" */
 /** @import { HeldLock, LockOptions } from "./leases.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
+/** @import { CallOptions } from "./signals.mjs" */
 /** @import { ItemQuery, Reserve, Transport } from "./transport.mjs" */
 
 /**
@@ -21,14 +23,21 @@ import { ItemTransport } from "./transport.mjs";
  * @typedef {object} ReadOptions
  * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,
  *   the read may return stale data. Each page of a listing is a separate read.
+ * @property {AbortSignal} [signal] abandons the read, which then throws the signal's reason
  *
- * @typedef {HeldLock & {update: (value: any) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
+ * @typedef {HeldLock & {update: (value: any, options?: CallOptions) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
  *   and keeps the lease. If the lease has ended, the error has the code "aborted".
- *
- * @typedef {Record<string, any> | Iterable<[any, any]>} Entries An object, a Map, or an array of [key, value].
  */
 
-/** The base class of all collections. */
+/**
+ * @template [T=any]
+ * @typedef {Record<string, T> | Iterable<[any, T]>} Entries An object, a Map, or an array of [key, value].
+ */
+
+/**
+ * The base class of all collections.
+ * @template [T=any] the type of the values in events
+ */
 export class Collection {
   /** @param {Transport} transport @param {string} kind @param {string} name */
   constructor(transport, kind, name) {
@@ -49,12 +58,13 @@ export class Collection {
   }
 
   /** @protected @param {ReadOptions & Record<string, any>} [query] @param {string} [path] */
-  async _read({ strong = true, ...query } = {}, path = "") {
+  async _read({ strong = true, signal, ...query } = {}, path = "") {
     try {
       return await this._transport.ask({
         method: "GET",
         path: this._path + path,
         query: { ...query, strong: `${strong}` },
+        signal,
       });
     } catch (e) {
       if (isMissing(e)) return undefined;
@@ -68,41 +78,56 @@ export class Collection {
   }
 
   /** @protected @param {string} part @param {ReadOptions & Record<string, any>} query @returns {AsyncGenerator<any, void, void>} */
-  async *_pages(part, { strong = true, ...query }) {
+  async *_pages(part, { strong = true, signal, ...query }) {
     do {
       const page = await this._transport.ask({
         method: "GET",
         path: this._path,
         query: { ...query, strong: `${strong}` },
+        signal,
       });
       yield* page[part];
       query.after = page.next;
     } while (query.after !== undefined);
   }
 
-  /** Remove all elements. The result's value is the number removed. */
-  clear() {
-    return this._write("POST", "/clear");
+  /** Remove all elements. The result's value is the number removed. @param {CallOptions} [options] */
+  clear(options) {
+    return this._write("POST", "/clear", { signal: signalOf("clear", options) });
   }
 
-  /** Yield the current contents and then each change. See Network.follow. @param {FollowOptions} [options] */
+  /**
+   * Yield the current contents and then each change. See Network.follow.
+   * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
+   */
   follow(options) {
     return subscribe(this._transport, [this._path], options);
   }
 }
 
-/** A replicated map. A key is a string, or the JSON form of the map's Go key type. */
+/**
+ * A replicated map. A key is a string, or the JSON form of the map's Go key type.
+ * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
+ * @template {[any]} [Bound=[any]] must be omitted; see Queue
+ * @extends {Collection<T>}
+ */
 export class MosaikMap extends Collection {
-  /** Return the value of a key, or undefined. @param {any} key @param {ReadOptions} [options] */
-  get(key, { strong, ...unknown } = {}) {
+  /**
+   * Return the value of a key, or undefined.
+   * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
+   */
+  get(key, { strong, signal, ...unknown } = {}) {
     warnUnknownOptions("get", unknown);
-    return this._read({ key, strong });
+    return this._read({ key, strong, signal });
   }
 
-  /** Set the value of a key, with an optional TTL. @param {any} key @param {any} value @param {{ttl?: number}} [options] */
-  put(key, value, { ttl = 0, ...unknown } = {}) {
+  /**
+   * Set the value of a key. It expires after ttl, unless that is 0.
+   * @param {any} key @param {T} value @param {CallOptions & {ttl?: number}} [options]
+   */
+  put(key, value, { ttl = 0, signal, ...unknown } = {}) {
     warnUnknownOptions("put", unknown);
-    return this._write("PUT", "", { query: { key, ttl }, body: value });
+    return this._write("PUT", "", { query: { key, ttl }, body: value, signal });
   }
 
   /**
@@ -112,8 +137,8 @@ export class MosaikMap extends Collection {
    * Change the value with held.update. Any other write to the entry ends the lease, and the next renewal aborts
    * held.signal.
    *
-   * @template T
-   * @param {any} key @param {any} value @param {(held: HeldEntry) => Promise<T> | T} run @param {LockOptions} [options]
+   * @template R
+   * @param {any} key @param {T} value @param {(held: HeldEntry) => Promise<R> | R} run @param {LockOptions} [options]
    */
   async putEphemeral(key, value, run, { wait = 0, lease, signal, ...unknown } = {}) {
     warnUnknownOptions("putEphemeral", unknown);
@@ -128,8 +153,8 @@ export class MosaikMap extends Collection {
         run({
           token,
           signal: claim.signal,
-          update: async (body) => {
-            await claim.ask("update", { body });
+          update: async (body, options) => {
+            await claim.ask("update", { body, signal: signalOf("update", options) });
           },
         }),
       { body: value },
@@ -144,20 +169,24 @@ export class MosaikMap extends Collection {
    * fencing token. After an error with the effect "unknown", an entry without an owner can block the key until it is
    * removed.
    *
-   * @param {any} key @param {any} value @param {number} lease @returns {Promise<string>}
+   * @param {any} key @param {T} value @param {number} lease @param {CallOptions} [options] @returns {Promise<string>}
    */
-  async putLeased(key, value, lease) {
+  async putLeased(key, value, lease, options) {
+    const signal = signalOf("putLeased", options);
     const release = (/** @type {{id: string}} */ { id }) => this.releaseLease(id);
     const [path, query] = [this._path + "/ephemeral", { key, lease: checkedLease(lease) }];
-    return (await this._transport.claim(path, query, performance.now(), release, undefined, { body: value })).grant.id;
+    return (await this._transport.claim(path, query, performance.now(), release, signal, { body: value })).grant.id;
   }
 
   /**
    * Replace the value of an entry from putLeased without extending its lease. See extendLease for errors.
-   * @param {string} token @param {any} value
+   * @param {string} token @param {T} value @param {CallOptions} [options]
    */
-  async updateLeased(token, value) {
-    await this._write("POST", `/leases/${quoted(token)}/update`, { body: value });
+  async updateLeased(token, value, options) {
+    await this._write("POST", `/leases/${quoted(token)}/update`, {
+      body: value,
+      signal: signalOf("updateLeased", options),
+    });
   }
 
   /**
@@ -167,38 +196,51 @@ export class MosaikMap extends Collection {
    * as the owner, and call releaseLease to free the key sooner. That call can also throw "aborted", which the program
    * can ignore.
    *
-   * @param {string} token @param {number} lease
+   * @param {string} token @param {number} lease @param {CallOptions} [options]
    */
-  async extendLease(token, lease) {
+  async extendLease(token, lease, options) {
     const query = { lease: checkedLease(lease) };
-    await this._write("POST", `/leases/${quoted(token)}/extend`, { query, delivery: "repeatable" });
-  }
-
-  /** Remove an entry from putLeased. If the lease has already ended, the error has the code "aborted". @param {string} token */
-  async releaseLease(token) {
-    await this._write("POST", `/leases/${quoted(token)}/release`);
+    await this._write("POST", `/leases/${quoted(token)}/extend`, {
+      query,
+      delivery: "repeatable",
+      urgent: true,
+      signal: signalOf("extendLease", options),
+    });
   }
 
   /**
-   * Add to a number, and return the sum.
-   * @param {any} key @param {number | bigint} [amount] @param {{ttl?: number}} [options]
+   * Remove an entry from putLeased. If the lease has already ended, the error has the code "aborted".
+   * @param {string} token @param {CallOptions} [options]
    */
-  async add(key, amount = 1, { ttl = 0, ...unknown } = {}) {
+  async releaseLease(token, options) {
+    await this._write("POST", `/leases/${quoted(token)}/release`, {
+      urgent: true,
+      signal: signalOf("releaseLease", options),
+    });
+  }
+
+  /**
+   * Add to a number, and return the sum. ttl applies only to a new entry.
+   * @param {any} key @param {number | bigint} [amount] @param {CallOptions & {ttl?: number}} [options]
+   */
+  async add(key, amount = 1, { ttl = 0, signal, ...unknown } = {}) {
     warnUnknownOptions("add", unknown);
-    return (await this._write("POST", "/add", { query: { key, ttl }, body: amount })).value;
+    return (await this._write("POST", "/add", { query: { key, ttl }, body: exactInteger(amount), signal })).value;
   }
 
   /**
    * Atomically replace a value with change(value), and return the new value. change receives undefined if the key has
-   * no value. It is called again if another write interferes.
-   * @param {any} key @param {(value: any) => any} change
+   * no value. It is called again if another write interferes. The entry keeps its TTL; use txn to set one.
+   * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {CallOptions} [options]
+   * @returns {Promise<T>}
    */
-  async update(key, change) {
+  async update(key, change, options) {
+    const signal = signalOf("update", options);
     const query = { key };
     const { isStep } = this._transport;
     /** Return undefined if the condition fails. @param {any} body @param {Record<string, string>} headers */
     const swap = (body, headers) =>
-      this._write("PUT", "", { query: { key, update: isStep }, body, headers }).catch((e) => {
+      this._write("PUT", "", { query: { key, update: isStep }, body, headers, signal }).catch((e) => {
         if (!isConflict(e)) throw e;
       });
     for (;;) {
@@ -210,6 +252,7 @@ export class MosaikMap extends Collection {
           method: "GET",
           path: this._path,
           query: { ...query, strong: true },
+          signal,
         });
         old = current.value;
         headers = { "If-Match": current.http.header("etag").replace(/^W\//, "") }; // A compressing proxy makes it weak.
@@ -238,56 +281,59 @@ export class MosaikMap extends Collection {
    * Write and delete several keys atomically, if the keys in expect have those values and none in absent exists. If a
    * condition fails, nothing is written, the result's ok is false, and its value is the key of that condition. ttl
    * applies to the entries in put. add has numbers to add to the values of keys.
-   * @param {{expect?: Entries, absent?: any[], add?: Entries, put?: Entries, delete?: any[], ttl?: number}} write
-   * @returns {Promise<Outcome>}
+   * @param {CallOptions & {expect?: Entries<T>, absent?: any[], add?: Entries, put?: Entries<T>, delete?: any[], ttl?: number}} write
+   * @param {CallOptions} [options] @returns {Promise<Outcome>}
    */
-  async txn({ expect = [], absent = [], add, put = [], delete: deleted = [], ttl = 0, ...unknown }) {
+  async txn({ expect = [], absent = [], add, put = [], delete: deleted = [], ttl = 0, signal, ...unknown }, options) {
     for (const name in unknown)
-      throw invalid(name, `txn has no option ${name}; use expect, absent, add, put, delete and ttl`);
+      throw invalid(name, `txn has no option ${name}; use expect, absent, add, put, delete, ttl and signal`);
     const body = {
       if: [...txnEntries("expect", expect), ...absent.map((key) => ({ key: identifier("key", key), absent: true }))],
-      ...(add && { add: txnEntries("add", add) }), // Earlier releases reject the field.
+      ...(add && { add: txnEntries("add", add).map(({ key, value }) => ({ key, value: exactInteger(value) })) }), // Earlier releases reject the field.
       put: txnEntries("put", put).map((entry) => ((ttl ?? 0) === 0 ? entry : { ...entry, ttl: durationText(ttl) })),
       delete: deleted.map((key) => identifier("key", key)),
     };
     try {
-      return await this._write("POST", "/txn", { body });
+      return await this._write("POST", "/txn", { body, signal: signal ?? signalOf("txn", options) });
     } catch (e) {
       if (!isConflict(e)) throw e;
       return { value: e._body.key, ok: false, version: 0 };
     }
   }
 
-  /** Remove a key. The result's ok reports whether it existed. @param {any} key */
-  delete(key) {
-    return this._write("DELETE", "", { query: { key } });
+  /** Remove a key. The result's ok reports whether it existed. @param {any} key @param {CallOptions} [options] */
+  delete(key, options) {
+    return this._write("DELETE", "", { query: { key }, signal: signalOf("delete", options) });
   }
 
   /**
    * Atomically remove the keys that start with a non-empty prefix. The result's value is their number.
-   * @param {string} prefix
+   * @param {string} prefix @param {CallOptions} [options]
    */
-  deletePrefix(prefix) {
-    return this._write("POST", "/delete-prefix", { query: { prefix } });
+  deletePrefix(prefix, options) {
+    return this._write("POST", "/delete-prefix", { query: { prefix }, signal: signalOf("deletePrefix", options) });
   }
 
   /**
    * Yield [key, value] in key order.
-   * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, any], void, void>}
+   * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, T], void, void>}
    */
-  async *items({ prefix, strong, ...unknown } = {}) {
+  async *items({ prefix, strong, signal, ...unknown } = {}) {
     warnUnknownOptions("items", unknown);
-    for await (const { key, value } of this._pages("entries", { prefix, strong })) yield [key, value];
+    for await (const { key, value } of this._pages("entries", { prefix, strong, signal })) yield [key, value];
   }
 
-  /** Yield the value of a key and then its changes. See Network.follow. @param {any} key @param {FollowOptions} [options] */
+  /**
+   * Yield the value of a key and then its changes. See Network.follow.
+   * @param {any} key @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
+   */
   followKey(key, options) {
     return subscribe(this._transport, [this._path + "/" + quoted(keyText(key))], options);
   }
 
   /**
    * Yield the entries whose keys start with a prefix, and then their changes. See Network.follow.
-   * @param {string} prefix @param {FollowOptions} [options]
+   * @param {string} prefix @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
    */
   followPrefix(prefix, options) {
     if (typeof prefix !== "string") throw invalid("prefix", `prefix must be a string, not ${typeof prefix}`);
@@ -308,91 +354,97 @@ function txnEntries(field, entries) {
 /** A replicated set. */
 export class MosaikSet extends Collection {
   /** Report whether the set contains an element. @param {any} element @param {ReadOptions} [options] */
-  async has(element, { strong, ...unknown } = {}) {
+  async has(element, { strong, signal, ...unknown } = {}) {
     warnUnknownOptions("has", unknown);
-    return (await this._read({ key: element, strong })) === true;
+    return (await this._read({ key: element, strong, signal })) === true;
   }
 
-  /** Add an element with an optional TTL, and return whether it is new. @param {any} element @param {{ttl?: number}} [options] */
-  async add(element, { ttl = 0, ...unknown } = {}) {
+  /**
+   * Add an element with an optional TTL, and return whether it is new.
+   * @param {any} element @param {CallOptions & {ttl?: number}} [options]
+   */
+  async add(element, { ttl = 0, signal, ...unknown } = {}) {
     warnUnknownOptions("add", unknown);
-    return (await this._write("PUT", "", { query: { key: element, ttl } })).ok;
+    return (await this._write("PUT", "", { query: { key: element, ttl }, signal })).ok;
   }
 
-  /** Remove an element and return whether it existed. @param {any} element */
-  async remove(element) {
-    return (await this._write("DELETE", "", { query: { key: element } })).ok;
+  /** Remove an element and return whether it existed. @param {any} element @param {CallOptions} [options] */
+  async remove(element, options) {
+    return (await this._write("DELETE", "", { query: { key: element }, signal: signalOf("remove", options) })).ok;
   }
 
   /** Yield the elements in order. @param {ReadOptions & {prefix?: string}} [options] */
-  items({ prefix, strong, ...unknown } = {}) {
+  items({ prefix, strong, signal, ...unknown } = {}) {
     warnUnknownOptions("items", unknown);
-    return this._pages("elements", { prefix, strong });
+    return this._pages("elements", { prefix, strong, signal });
   }
 }
 
 /** A replicated list. Positions start at 0. */
 export class List extends Collection {
-  /** Add an element at the end. @param {any} value */
-  append(value) {
-    return this._write("POST", "", { body: value });
+  /** Add an element at the end. @param {any} value @param {CallOptions} [options] */
+  append(value, options) {
+    return this._write("POST", "", { body: value, signal: signalOf("append", options) });
   }
 
   /** Return the element at a position, or undefined. @param {number} position @param {ReadOptions} [options] */
-  async get(position, { strong, ...unknown } = {}) {
+  async get(position, { strong, signal, ...unknown } = {}) {
     warnUnknownOptions("get", unknown);
-    return this._read({ strong }, positionPath(position));
+    return this._read({ strong, signal }, positionPath(position));
   }
 
-  /** Replace the element at a position. @param {number} position @param {any} value */
-  async put(position, value) {
-    return this._write("PUT", positionPath(position), { body: value });
+  /** Replace the element at a position. @param {number} position @param {any} value @param {CallOptions} [options] */
+  async put(position, value, options) {
+    return this._write("PUT", positionPath(position), { body: value, signal: signalOf("put", options) });
   }
 
-  /** Insert an element before a position. @param {number} position @param {any} value */
-  async insert(position, value) {
-    return this._write("POST", positionPath(position), { body: value });
+  /** Insert an element before a position. @param {number} position @param {any} value @param {CallOptions} [options] */
+  async insert(position, value, options) {
+    return this._write("POST", positionPath(position), { body: value, signal: signalOf("insert", options) });
   }
 
-  /** Remove the element at a position. @param {number} position */
-  async delete(position) {
-    return this._write("DELETE", positionPath(position));
+  /** Remove the element at a position. @param {number} position @param {CallOptions} [options] */
+  async delete(position, options) {
+    return this._write("DELETE", positionPath(position), { signal: signalOf("delete", options) });
   }
 
-  /** Remove the first or last element. ok is false if the list was empty. @param {{last?: boolean}} [options] */
-  pop({ last = false, ...unknown } = {}) {
+  /**
+   * Remove the first or last element. ok is false if the list was empty.
+   * @param {CallOptions & {last?: boolean}} [options]
+   */
+  pop({ last = false, signal, ...unknown } = {}) {
     warnUnknownOptions("pop", unknown);
-    return this._write("POST", "/pop", { query: { last } });
+    return this._write("POST", "/pop", { query: { last }, signal });
   }
 
   /** Yield the elements in order. @param {ReadOptions} [options] */
-  items({ strong, ...unknown } = {}) {
+  items({ strong, signal, ...unknown } = {}) {
     warnUnknownOptions("items", unknown);
-    return this._pages("elements", { strong });
+    return this._pages("elements", { strong, signal });
   }
 }
 
 /** A single replicated value. */
 export class Cell extends Collection {
   /** Return the value, or undefined. @param {ReadOptions} [options] */
-  get({ strong, ...unknown } = {}) {
+  get({ strong, signal, ...unknown } = {}) {
     warnUnknownOptions("get", unknown);
-    return this._read({ strong });
+    return this._read({ strong, signal });
   }
 
-  /** Set the value. @param {any} value */
-  put(value) {
-    return this._write("PUT", "", { body: value });
+  /** Set the value. @param {any} value @param {CallOptions} [options] */
+  put(value, options) {
+    return this._write("PUT", "", { body: value, signal: signalOf("put", options) });
   }
 
-  /** Add to a number, and return the sum. @param {number | bigint} [amount] */
-  async add(amount = 1) {
-    return (await this._write("POST", "/add", { body: amount })).value;
+  /** Add to a number, and return the sum. @param {number | bigint} [amount] @param {CallOptions} [options] */
+  async add(amount = 1, options) {
+    return (await this._write("POST", "/add", { body: exactInteger(amount), signal: signalOf("add", options) })).value;
   }
 
-  /** Remove the value. */
-  clear() {
-    return this._write("DELETE", "");
+  /** Remove the value. @param {CallOptions} [options] */
+  clear(options) {
+    return this._write("DELETE", "", { signal: signalOf("clear", options) });
   }
 }
 
@@ -409,12 +461,20 @@ export class Stream {
   }
 
   /**
-   * Publish an item. This waits until the stream has a consumer. It does not fail over once the item is sent.
-   * @param {any} item @returns {Promise<void>}
+   * Publish an item. This waits until the stream has a consumer, and fails with the code "unavailable" and the effect
+   * "none" if it has none within the timeout. It does not fail over once the item is sent.
+   * @param {any} item @param {CallOptions} [options] @returns {Promise<void>}
    */
-  async send(item) {
-    const query = { timeout: 10_000 }; // A consumer may start late.
-    await this.#transport.ask({ method: "POST", path: this.#path, query, body: item, delivery: "pinned" });
+  async send(item, options) {
+    const serverTimeout = 10_000; // A consumer may start late.
+    await this.#transport.ask({
+      method: "POST",
+      path: this.#path,
+      serverTimeout,
+      body: item,
+      delivery: "pinned",
+      signal: signalOf("send", options),
+    });
   }
 
   /** Yield items and gaps as events. See Network.follow. @param {FollowOptions} [options] */
@@ -427,7 +487,12 @@ export class Stream {
    * producer.
    * @param {FollowOptions} [options]
    */
-  async *items(options) {
+  items(options) {
+    return interruptible(options?.signal, (signal) => this.#items({ ...options, signal }));
+  }
+
+  /** @param {FollowOptions} options */
+  async *#items(options) {
     for await (const { kind, value, lost, why } of this.follow(options)) {
       if (kind === "item") yield value;
       else if (kind === "gap") console.warn(`${lost ?? "some"} items of the stream ${this.name} are missing: ${why}`);

@@ -5,20 +5,38 @@ import { invalid } from "./errors.mjs";
 // BigInts pass through JSON.stringify and JSON.parse as strings with this prefix. It never leaves the process.
 const bigIntPrefix = Array.from({ length: 3 }, () => Math.random().toString(36).slice(2)).join("") + ":";
 
-/** Return a value as JSON. Throw if JSON.stringify would drop or replace a part of it. @param {any} value @returns {string} */
-export function encoded(value) {
+// Matches a string or a number. It takes linear time only in valid JSON, where every string is terminated.
+const scalarPattern = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+
+/** Report whether JSON.stringify writes a value in the form that decoded reads as a BigInt. @param {unknown} v */
+const isLargeWhole = (v) => typeof v === "number" && Math.abs(v) > Number.MAX_SAFE_INTEGER && Math.abs(v) < 1e21;
+
+/**
+ * Return a value as JSON. Throw if JSON.stringify would drop or replace a part of it.
+ * @param {any} value
+ * @param {boolean} [exponents] a large Number ends in "e0", so that it is not read as a BigInt. Keys must keep their digits.
+ * @returns {string}
+ */
+export function encoded(value, exponents = true) {
   let found = false;
   const text = JSON.stringify([value], function (name, v) {
     wellFormed("", name);
     if (typeof v === "string") return wellFormed("", v);
     const problem = unrepresentable(this, name, v);
     if (problem) throw invalid("", `JSON cannot represent ${problem}`);
-    if (typeof v !== "bigint") return v;
+    const exponent = exponents && isLargeWhole(v) ? "e0" : "";
+    if (typeof v !== "bigint" && !exponent) return v;
     found = true;
-    return bigIntPrefix + v;
+    return bigIntPrefix + v + exponent;
   }).slice(1, -1);
-  return found ? text.replace(new RegExp(`"${bigIntPrefix}(-?\\d+)"`, "g"), "$1") : text;
+  return found ? text.replace(new RegExp(`"${bigIntPrefix}(-?\\d+(?:e0)?)"`, "g"), "$1") : text;
 }
+
+/** Remove the exponents that encoded has added. Earlier releases reject them for integer types. @param {string} text */
+export const withoutExponents = (text) => text.replace(scalarPattern, (part) => part.replace(/^(-?\d+)e0$/, "$1"));
+
+/** Return a key, a priority or an amount in the form in which a whole number is an exact integer. @param {any} value */
+export const exactInteger = (value) => (isLargeWhole(value) ? BigInt(String(value)) : value);
 
 /**
  * Describe a member of an object or an array that has no JSON form, or return "".
@@ -48,9 +66,9 @@ function wellFormed(field, text) {
 
 /** Parse JSON. An integer outside the safe range becomes a BigInt. @param {string} text @returns {any} */
 export function decoded(text) {
-  const value = JSON.parse(text); // The pattern below takes linear time only if every string is terminated.
+  const value = JSON.parse(text); // It also validates the text for scalarPattern.
   if (!/\d{16}/.test(text)) return value;
-  const safe = text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, (part) =>
+  const safe = text.replace(scalarPattern, (part) =>
     /^-?\d{16,}$/.test(part) && !Number.isSafeInteger(Number(part)) ? `"${bigIntPrefix}${part}"` : part,
   );
   return JSON.parse(safe, (_, v) =>
@@ -76,7 +94,7 @@ export function identifier(field, id) {
 }
 
 /** Return a string unchanged, and any other value as JSON. @param {any} value @returns {string} */
-export const plainText = (value) => (typeof value === "string" ? value : encoded(value));
+export const plainText = (value) => (typeof value === "string" ? value : encoded(value, false));
 
 /** Return a key or an element in the form used in a URL. @param {any} key */
 export const keyText = (key) => wellFormed("key", plainText(identifier("key", key)));

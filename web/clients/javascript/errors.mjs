@@ -3,6 +3,12 @@
 const maxErrorLength = 2000; // characters of an error message that are sent; a queue keeps 1,024 bytes
 
 /**
+ * @typedef {"canceled" | "unknown" | "invalid_argument" | "deadline_exceeded" | "not_found" | "already_exists"
+ *   | "permission_denied" | "resource_exhausted" | "failed_precondition" | "aborted" | "out_of_range" | "unimplemented"
+ *   | "internal" | "unavailable" | "data_loss" | "unauthenticated" | (string & {})} ErrorCode A served function can use others.
+ */
+
+/**
  * A request failed. code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable".
  * effect reports whether the request changed anything: "none", "applied" (a function ran and returned the error) or
  * "unknown". field names the invalid part of the request, if known. status is the HTTP status, or 0.
@@ -12,7 +18,7 @@ export class MosaikError extends Error {
   constructor(status, body, cause) {
     super(body?.message || `the server responded with HTTP status ${status}`, { cause });
     this.name = "MosaikError";
-    /** @type {string} */
+    /** @type {ErrorCode} */
     this.code = body?.code ?? ([502, 503, 504].includes(status) ? "unavailable" : "unknown");
     /** @type {"none" | "applied" | "unknown"} */
     this.effect = body?.effect ?? (status < 500 ? "none" : "unknown");

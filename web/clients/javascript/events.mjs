@@ -4,7 +4,8 @@ import { maxResponseLength, maxSilence, noResponse } from "./attempts.mjs";
 import { decoded, quoted } from "./encoding.mjs";
 import { isTemporary, MosaikError, warnUnknownOptions } from "./errors.mjs";
 import { latestEvents } from "./latest.mjs";
-import { Backoff, onAbort, sleep, watchdog } from "./timing.mjs";
+import { interruptible, onAbort } from "./signals.mjs";
+import { Backoff, sleep, watchdog } from "./timing.mjs";
 /** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
@@ -17,23 +18,33 @@ const catchUpTime = 1000; // of waiting for events, after which a connection to 
 const acceptEvents = { Accept: "text/event-stream" };
 
 /**
+ * @typedef {"put" | "deleted" | "expired" | "evicted" | "cleared" | "inserted" | "replaced" | "removed" | "item" | "reset"
+ *   | "ready" | "gap" | "offline" | "online" | "status" | (string & {})} EventKind Later releases can add kinds.
+ */
+
+/**
+ * @template [T=any]
  * @typedef {object} Event An event of a subscription.
  * @property {string} of the subscribed path, such as maps/visits
- * @property {string} kind "put", "deleted", "expired", "evicted" or "cleared"; for lists "inserted", "replaced" or
+ * @property {EventKind} kind "put", "deleted", "expired", "evicted" or "cleared"; for lists "inserted", "replaced" or
  *   "removed"; and for streams "item". A "reset" is followed by all current elements and then by "ready". A "gap"
  *   reports lost items and the reason. "offline" and "online" report the availability of the collection or stream.
  * @property {any} [key]
- * @property {any} [new]
- * @property {any} [old]
+ * @property {T} [new]
+ * @property {T} [old]
  * @property {number} [at] position in a list
  * @property {any} [value] an item of a stream, or the status
  * @property {string} [from] the node that sent the item
  * @property {number} [lost] number of items in a gap; undefined if unknown
  * @property {string} [why]
- *
+ */
+
+/**
  * @typedef {object} FollowOptions
  * @property {boolean} [changes] skips the current contents
- * @property {AbortSignal} [signal] stops the subscription
+ * @property {boolean} [availability] collections yield "offline" and "online" also with changes, and if no server is
+ *   reachable at the start
+ * @property {AbortSignal} [signal] stops the subscription, as the method return of the generator does
  */
 
 /**
@@ -182,10 +193,11 @@ class Availability {
   #waited = 0; // for the events of the current catch-up; excludes the time spent in the caller
   #waitingSince = 0;
 
-  /** @param {string[]} of @param {boolean} changes */
-  constructor(of, changes) {
+  /** @param {string[]} of @param {boolean} changes @param {boolean} always the option availability */
+  constructor(of, changes, always) {
     this.collections = of.filter((path) => path !== "status" && !path.startsWith("streams/"));
-    this.#reported = changes ? [] : this.collections;
+    this.#reported = changes && !always ? [] : this.collections;
+    if (always) this.lost(maxFailover);
   }
 
   /**
@@ -259,9 +271,14 @@ class Availability {
  * @param {Transport} transport @param {string[]} of @param {FollowOptions} [options]
  * @returns {AsyncGenerator<Event, void, void>}
  */
-export async function* subscribe(transport, of, { changes = false, signal, ...unknown } = {}) {
+export function subscribe(transport, of, options = {}) {
+  return interruptible(options.signal, (signal) => subscribedEvents(transport, of, { ...options, signal }));
+}
+
+/** @param {Transport} transport @param {string[]} of @param {FollowOptions} options */
+async function* subscribedEvents(transport, of, { changes = false, availability: always = false, signal, ...unknown }) {
   warnUnknownOptions("follow", unknown);
-  const availability = new Availability(of, changes);
+  const availability = new Availability(of, changes, always);
   const outages = availability.collections.length > 0 ? availability : undefined;
   for await (const item of resumableEvents(transport, "follow", { of, changes }, signal, outages)) {
     for (const event of availability.events(item)) yield event;

@@ -9,9 +9,9 @@
  *       console.log(event.kind, event.key, event.new);
  *     }
  *
- * Values are encoded as JSON; integers outside the safe range are BigInts. Durations are in milliseconds. Reads are
- * linearizable by default. A request that fails temporarily is retried at the next server until its timeout, and takes
- * effect at most once.
+ * Values are encoded as JSON; a Number stays a Number, and other integers outside the safe range are BigInts.
+ * Durations are in milliseconds. Reads are linearizable by default. A request that fails temporarily is retried at the
+ * next server until its timeout, and takes effect at most once.
  *
  * The manual is docs/clients/javascript.md.
  */

@@ -20,7 +20,8 @@ import { checkCallable, checkCount, PollLimit, runWorkers } from "./pool.mjs";
 import { ProcessRunner } from "./processes.mjs";
 import { completeJob, completionBody, failJob, keptResult, succeedJob } from "./settle.mjs";
 import { withSteps } from "./steps.mjs";
-import { onAbort, watchdog } from "./timing.mjs";
+import { onAbort } from "./signals.mjs";
+import { watchdog } from "./timing.mjs";
 import { PoolTransport } from "./transport.mjs";
 /** @import { Job, JobHandler, JobPoolOptions } from "./jobs.mjs" */
 /** @import { Task } from "./pool.mjs" */

@@ -2,17 +2,19 @@
 
 import { Collection } from "./collections.mjs";
 import { parsePolicy, policyBody } from "./config.mjs";
-import { durationText, plainText, quoted } from "./encoding.mjs";
+import { durationText, exactInteger, plainText, quoted } from "./encoding.mjs";
 import { isTemporary, JobFailedError, MosaikError, warnUnknownOptions } from "./errors.mjs";
 import { runJobs } from "./jobpool.mjs";
 import { jobBody, traceHeaders } from "./jobspec.mjs";
 import { delayParameter } from "./settle.mjs";
+import { signalOf } from "./signals.mjs";
 import { sleep } from "./timing.mjs";
 import { maxWait } from "./transport.mjs";
 /** @import { ReadOptions } from "./collections.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { JobOptions, JobSpec } from "./jobspec.mjs" */
 /** @import { PoolOptions } from "./pool.mjs" */
+/** @import { CallOptions } from "./signals.mjs" */
 /** @import { Step } from "./steps.mjs" */
 
 /**
@@ -57,7 +59,7 @@ import { maxWait } from "./transport.mjs";
  *   lease (30 s by default) is how long a job stays hidden from other workers after this process has crashed. timeout
  *   limits each attempt. processes replaces workers, and a child is replaced after maxJobsPerChild jobs.
  *
- * @typedef {{priority?: any, delay?: number, trace?: Trace}} PushOptions A managed queue passes trace on to the worker.
+ * @typedef {CallOptions & {priority?: any, delay?: number, trace?: Trace}} PushOptions A managed queue passes trace on to the worker.
  */
 
 /**
@@ -91,29 +93,29 @@ export class Queue extends Collection {
    * Return the value of a job, or undefined.
    * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
    */
-  get(key, { strong, ...unknown } = {}) {
+  get(key, { strong, signal, ...unknown } = {}) {
     warnUnknownOptions("get", unknown);
-    return this._read({ key, strong });
+    return this._read({ key, strong, signal });
   }
 
-  /** Remove a job. The result's ok reports whether it existed. @param {any} key */
-  delete(key) {
-    return this._write("DELETE", "", { query: { key } });
+  /** Remove a job. The result's ok reports whether it existed. @param {any} key @param {CallOptions} [options] */
+  delete(key, options) {
+    return this._write("DELETE", "", { query: { key }, signal: signalOf("delete", options) });
   }
 
-  /** Make a failed (dead-letter) or delayed job ready. @param {any} key */
-  retry(key) {
-    return this._write("POST", "/retry", { query: { key } });
+  /** Make a failed (dead-letter) or delayed job ready. @param {any} key @param {CallOptions} [options] */
+  retry(key, options) {
+    return this._write("POST", "/retry", { query: { key }, signal: signalOf("retry", options) });
   }
 
-  /** Make all dead letters ready, and return their number. @returns {Promise<number>} */
-  async retryFailed() {
-    return (await this._write("POST", "/jobs/failed/retry")).value;
+  /** Make all dead letters ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  async retryFailed(options) {
+    return (await this._write("POST", "/jobs/failed/retry", { signal: signalOf("retryFailed", options) })).value;
   }
 
-  /** Remove all dead letters, and return their number. @returns {Promise<number>} */
-  async purgeFailed() {
-    return (await this._write("POST", "/jobs/failed/purge")).value;
+  /** Remove all dead letters, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  async purgeFailed(options) {
+    return (await this._write("POST", "/jobs/failed/purge", { signal: signalOf("purgeFailed", options) })).value;
   }
 
   /**
@@ -121,23 +123,31 @@ export class Queue extends Collection {
    * last_error, traceback and failed_at where they apply.
    * @param {ReadOptions & {state?: "ready" | "delayed" | "taken" | "failed"}} [options]
    */
-  items({ state, strong, ...unknown } = {}) {
+  items({ state, strong, signal, ...unknown } = {}) {
     warnUnknownOptions("items", unknown);
-    return this._pages("entries", { state, strong });
+    return this._pages("entries", { state, strong, signal });
   }
 
-  /** Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists. */
-  stats() {
-    return this._transport.ask({ method: "GET", path: this._path + "/jobs/stats" });
+  /**
+   * Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists.
+   * @param {CallOptions} [options]
+   */
+  stats(options) {
+    return this._transport.ask({ method: "GET", path: this._path + "/jobs/stats", signal: signalOf("stats", options) });
   }
 
   /**
    * Return the state of a job, with attempts and any last_error, traceback, until, finished_at and result. The state
    * is "ready", "delayed", "taken", "failed", "completed" or "unknown".
-   * @param {any} key
+   * @param {any} key @param {CallOptions} [options]
    */
-  status(key) {
-    return this._transport.ask({ method: "GET", path: this._path + "/status", query: { key } });
+  status(key, options) {
+    return this._transport.ask({
+      method: "GET",
+      path: this._path + "/status",
+      query: { key },
+      signal: signalOf("status", options),
+    });
   }
 
   /**
@@ -153,7 +163,7 @@ export class Queue extends Collection {
       const wait = Math.min(Math.max(until - performance.now(), 0), maxWait);
       const limits = { wait, timeout: wait + this._transport.timeout, extensible: true, heartbeat: wait > 0, signal };
       const status = await this._transport
-        .ask({ method: "GET", path: this._path + "/status", query: { key, wait }, ...limits })
+        .ask({ method: "GET", path: this._path + "/status", query: { key, wait }, urgent: true, ...limits })
         .catch((e) => {
           if (!isTemporary(e) || performance.now() >= until) throw e;
           return sleep(100, signal);
@@ -180,89 +190,119 @@ export class Queue extends Collection {
    * catchUp ticks are enqueued. A job's key is key or name, "@" and the tick, unless the job is unique. Repeating the call
    * is harmless. docs/reference/jobs.md has the details.
    * @param {string} name @param {T} value
-   * @param {JobOptions & {cron?: string, timeZone?: string, every?: number, catchUp?: number}} options
+   * @param {JobOptions & CallOptions & {cron?: string, timeZone?: string, every?: number, catchUp?: number}} options
    */
-  async setSchedule(name, value, { cron, timeZone, every = 0, catchUp, ...options }) {
+  async setSchedule(name, value, { cron, timeZone, every = 0, catchUp, signal, ...options }) {
     const { key, priority, delay, unique, uniqueFor, ...unknown } = options;
     warnUnknownOptions("setSchedule", unknown);
     const job = jobBody({ value, key, priority, delay, unique, uniqueFor });
     const body = { cron, time_zone: timeZone, every: durationText(every), catch_up: catchUp, job };
-    await this._write("PUT", schedulePath(name), { body });
+    await this._write("PUT", schedulePath(name), { body, signal });
   }
 
-  /** Return the stored schedules with their ticks, `last_job` and `skip_reason`; see docs/reference/jobs.md. @returns {Promise<any[]>} */
-  async schedules() {
-    return (await this._read({}, "/jobs/schedules")).schedules;
+  /**
+   * Return the stored schedules with their ticks, `last_job` and `skip_reason`; see docs/reference/jobs.md.
+   * @param {CallOptions} [options] @returns {Promise<any[]>}
+   */
+  async schedules(options) {
+    return (await this._read({ signal: signalOf("schedules", options) }, "/jobs/schedules")).schedules;
   }
 
-  /** Pause a schedule, and return whether it exists. The ticks during the pause are skipped. @param {string} name */
-  async pauseSchedule(name) {
-    return (await this._write("POST", schedulePath(name) + "/pause")).ok;
+  /**
+   * Pause a schedule, and return whether it exists. The ticks during the pause are skipped.
+   * @param {string} name @param {CallOptions} [options]
+   */
+  async pauseSchedule(name, options) {
+    return (await this._write("POST", schedulePath(name) + "/pause", { signal: signalOf("pauseSchedule", options) }))
+      .ok;
   }
 
-  /** Resume a schedule, and return whether it exists. @param {string} name */
-  async resumeSchedule(name) {
-    return (await this._write("POST", schedulePath(name) + "/resume")).ok;
+  /** Resume a schedule, and return whether it exists. @param {string} name @param {CallOptions} [options] */
+  async resumeSchedule(name, options) {
+    return (await this._write("POST", schedulePath(name) + "/resume", { signal: signalOf("resumeSchedule", options) }))
+      .ok;
   }
 
-  /** Remove a schedule, and return whether it existed. @param {string} name */
-  async deleteSchedule(name) {
-    return (await this._write("DELETE", schedulePath(name))).ok;
+  /** Remove a schedule, and return whether it existed. @param {string} name @param {CallOptions} [options] */
+  async deleteSchedule(name, options) {
+    return (await this._write("DELETE", schedulePath(name), { signal: signalOf("deleteSchedule", options) })).ok;
   }
 
-  /** Stop all workers from claiming jobs. The queue still accepts jobs, and running jobs continue. */
-  async pause() {
-    await this._write("POST", "/jobs/pause");
+  /**
+   * Stop all workers from claiming jobs. The queue still accepts jobs, and running jobs continue.
+   * @param {CallOptions} [options]
+   */
+  async pause(options) {
+    await this._write("POST", "/jobs/pause", { signal: signalOf("pause", options) });
   }
 
-  /** Resume a paused queue. */
-  async resume() {
-    await this._write("POST", "/jobs/resume");
+  /** Resume a paused queue. @param {CallOptions} [options] */
+  async resume(options) {
+    await this._write("POST", "/jobs/resume", { signal: signalOf("resume", options) });
   }
 
   /**
    * Remove all jobs. forgetCompleted also removes the results, and the keys that uniqueFor would skip.
-   * @param {{forgetCompleted?: boolean}} [options]
+   * @param {CallOptions & {forgetCompleted?: boolean}} [options]
    */
-  clear({ forgetCompleted = false, ...unknown } = {}) {
+  clear({ forgetCompleted = false, signal, ...unknown } = {}) {
     warnUnknownOptions("clear", unknown);
-    return this._write("POST", "/clear", { query: { forget_completed: forgetCompleted } });
+    return this._write("POST", "/clear", { query: { forget_completed: forgetCompleted }, signal });
   }
 
   /**
    * Remove all jobs in a state, and return their number.
-   * @param {"ready" | "delayed" | "failed" | "completed"} state @returns {Promise<number>}
+   * @param {"ready" | "delayed" | "failed" | "completed"} state @param {CallOptions} [options] @returns {Promise<number>}
    */
-  async purge(state) {
-    return (await this._write("POST", `/jobs/${quoted(state)}/purge`)).value;
+  async purge(state, options) {
+    return (await this._write("POST", `/jobs/${quoted(state)}/purge`, { signal: signalOf("purge", options) })).value;
   }
 
-  /** Make all delayed jobs ready, and return their number. @returns {Promise<number>} */
-  async retryDelayed() {
-    return (await this._write("POST", "/jobs/delayed/retry")).value;
+  /** Make all delayed jobs ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  async retryDelayed(options) {
+    return (await this._write("POST", "/jobs/delayed/retry", { signal: signalOf("retryDelayed", options) })).value;
   }
 
   /**
    * Make the failed and delayed jobs with these keys ready, and return their number.
-   * @param {any[]} keys @returns {Promise<number>}
+   * @param {any[]} keys @param {CallOptions} [options] @returns {Promise<number>}
    */
-  async retryMany(keys) {
-    return (await this._write("POST", "/jobs/bulk/retry", { body: { keys } })).value;
+  async retryMany(keys, options) {
+    return (
+      await this._write("POST", "/jobs/bulk/retry", { body: keysBody(keys), signal: signalOf("retryMany", options) })
+    ).value;
   }
 
-  /** Remove the jobs with these keys, and return their number. @param {any[]} keys @returns {Promise<number>} */
-  async deleteMany(keys) {
-    return (await this._write("POST", "/jobs/bulk/delete", { body: { keys } })).value;
+  /**
+   * Remove the jobs with these keys, and return their number.
+   * @param {any[]} keys @param {CallOptions} [options] @returns {Promise<number>}
+   */
+  async deleteMany(keys, options) {
+    return (
+      await this._write("POST", "/jobs/bulk/delete", { body: keysBody(keys), signal: signalOf("deleteMany", options) })
+    ).value;
   }
 
-  /** Return the queue's retry policy. */
-  async policy() {
-    return parsePolicy(await this._transport.ask({ method: "GET", path: this._path + "/jobs/policy" }));
+  /** Return the queue's retry policy. @param {CallOptions} [options] */
+  async policy(options) {
+    return parsePolicy(
+      await this._transport.ask({
+        method: "GET",
+        path: this._path + "/jobs/policy",
+        signal: signalOf("policy", options),
+      }),
+    );
   }
 
-  /** Replace the queue's retry policy, which makes the queue managed. @param {JobPolicy} policy */
-  async setPolicy(policy) {
-    await this._write("PUT", "/jobs/policy", { body: policyBody(policy, false) });
+  /**
+   * Replace the queue's retry policy, which makes the queue managed.
+   * @param {JobPolicy} policy @param {CallOptions} [options]
+   */
+  async setPolicy(policy, options) {
+    await this._write("PUT", "/jobs/policy", {
+      body: policyBody(policy, false),
+      signal: signalOf("setPolicy", options),
+    });
   }
 
   /**
@@ -298,14 +338,18 @@ export class Queue extends Collection {
 }
 
 /** @param {any} body @param {PushOptions} options @param {Record<string, any>} query */
-function pushRequest(body, { priority = 0, delay = 0, trace, ...unknown }, query) {
+function pushRequest(body, { priority = 0, delay = 0, trace, signal, ...unknown }, query) {
   warnUnknownOptions("unique" in query ? "pushUnique" : "push", unknown);
   return {
     query: { ...query, priority: plainText(priority), delay: delayParameter(delay) },
     body,
     headers: traceHeaders(trace),
+    signal,
   };
 }
+
+/** @param {any[]} keys */
+const keysBody = (keys) => ({ keys: Array.isArray(keys) ? keys.map(exactInteger) : keys });
 
 /** @param {string} name */
 const schedulePath = (name) => "/jobs/schedules/" + quoted(name);

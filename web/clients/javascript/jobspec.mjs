@@ -1,6 +1,6 @@
 // The description of a job to enqueue.
 
-import { durationText } from "./encoding.mjs";
+import { durationText, exactInteger } from "./encoding.mjs";
 import { warnUnknownOptions } from "./errors.mjs";
 
 /** @import { Trace } from "./jobs.mjs" */
@@ -22,7 +22,14 @@ import { warnUnknownOptions } from "./errors.mjs";
 /** Return a job in the API's form. @param {JobSpec} job */
 export function jobBody({ value, key, priority, delay = 0, unique, uniqueFor = 0, ...unknown }) {
   warnUnknownOptions("doneAndEnqueue", unknown);
-  return { value, key, priority, unique, delay: durationText(Math.max(delay, 0)), unique_for: durationText(uniqueFor) };
+  return {
+    value,
+    key: exactInteger(key),
+    priority: exactInteger(priority),
+    unique,
+    delay: durationText(Math.max(delay, 0)),
+    unique_for: durationText(uniqueFor),
+  };
 }
 
 /** @param {Trace} [trace] @returns {Record<string, string>} */

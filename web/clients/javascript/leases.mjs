@@ -1,7 +1,8 @@
 // The renewal of leases, and locks.
 
 import { hasCode, isTemporary, MosaikError, warnUnknownOptions } from "./errors.mjs";
-import { Backoff, onAbort, sleep, stopwatch } from "./timing.mjs";
+import { onAbort, unlessAborted } from "./signals.mjs";
+import { Backoff, sleep, stopwatch } from "./timing.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
@@ -73,7 +74,7 @@ export class Claim {
 
   /** Send a request about the claim, such as "done". @param {string} action @param {Partial<APIRequest>} [request] */
   ask(action, request) {
-    return this.#transport.ask({ ...request, method: "POST", path: `${this.#path}/${action}` });
+    return this.#transport.ask({ ...request, method: "POST", path: `${this.#path}/${action}`, urgent: true });
   }
 
   /** Renew the lease if a renewal is due, as after a long wait. Throw if the work must not start. */
@@ -88,9 +89,13 @@ export class Claim {
       throw lostError(`renewing the lease of ${this.duration} ms took too long: use a longer lease`);
   }
 
-  /** Send a repeatable request about the claim until a server responds. @param {string} action @param {Record<string, any>} query */
-  askThroughOutages(action, query) {
-    return this.#throughOutages(() => this.ask(action, { query, delivery: "repeatable" }));
+  /**
+   * Send a repeatable request about the claim until a server responds.
+   * @param {string} action @param {Record<string, any>} query @param {AbortSignal} [signal]
+   */
+  askThroughOutages(action, query, signal) {
+    const ask = () => this.ask(action, { query, delivery: "repeatable", signal });
+    return unlessAborted(this.#throughOutages(ask), signal);
   }
 
   /**
@@ -208,7 +213,12 @@ export async function withLease(transport, name, path, query, options, run, entr
 async function acquire(transport, path, query, until, signal, entry) {
   const action = entry ? "/ephemeral" : "/acquire";
   const release = (/** @type {{id: string}} */ { id }) =>
-    transport.ask({ method: "POST", path: `${path}/leases/${id}/release`, timeout: transport.withdrawTimeout() });
+    transport.ask({
+      method: "POST",
+      path: `${path}/leases/${id}/release`,
+      timeout: transport.withdrawTimeout(),
+      urgent: true,
+    });
   for (;;) {
     const { grant, age } = await transport.claim(path + action, query, until, release, signal, entry);
     const claim = new Claim(transport, path + "/leases", grant, age);

@@ -8,6 +8,7 @@ import { runJobs } from "./jobpool.mjs";
 import { traceHeaders } from "./jobspec.mjs";
 import { withLease } from "./leases.mjs";
 import { checkCallable } from "./pool.mjs";
+import { interruptible, onAbort, signalOf, unlessAborted } from "./signals.mjs";
 import { isStageOutage, runBatches } from "./stage.mjs";
 import { Backoff, sleep } from "./timing.mjs";
 import { ItemTransport } from "./transport.mjs";
@@ -17,6 +18,7 @@ import { ItemTransport } from "./transport.mjs";
 /** @import { Claim, LockOptions } from "./leases.mjs" */
 /** @import { BatchHandler, StageOptions } from "./stage.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
+/** @import { CallOptions } from "./signals.mjs" */
 /** @import { ItemQuery, Reserve, Transport } from "./transport.mjs" */
 
 /**
@@ -24,15 +26,20 @@ import { ItemTransport } from "./transport.mjs";
  *
  * @typedef {{first: number, last: number, duplicate?: boolean}} Span The offsets of an append. Offsets start at 1.
  *   duplicate reports that an earlier append with the same sequence number or for the same item was applied instead.
- *
+ */
+
+/**
+ * @template [T=any]
  * @typedef {object} LogItem
  * @property {number} offset
- * @property {any} value
+ * @property {T} value
  * @property {string} time of the append, in RFC 3339 format
  * @property {string} resume the position just after this item; unlike an offset, it detects a changed history
  * @property {Trace} [trace] the trace context of the append
  * @property {string} [error] why the server cannot render the value as JSON; value is then undefined
- *
+ */
+
+/**
  * @typedef {object} AppendOptions The log accepts each sequence number of a source once, in any order, so a producer
  *   can repeat an append after a crash. A repetition of the highest number returns the original offsets, and a
  *   repetition of a lower number returns 0 for both.
@@ -41,22 +48,30 @@ import { ItemTransport } from "./transport.mjs";
  * @property {number | bigint} [previous] the number of the source's previous append. If the log does not have it, as
  *   after a restore, the append fails with the code "aborted".
  * @property {Trace} [trace]
+ * @property {AbortSignal} [signal] see CallOptions
  *
  * @typedef {object} LogReadOptions
  * @property {boolean} [skipTrimmed] If the retention policy has removed unread items, log a warning and continue with the
  *   oldest item. By default, the reader throws a TrimmedError.
  * @property {AbortSignal} [signal] stops the reader
- *
+ */
+
+/**
+ * @template [T=any]
  * @typedef {object} HeldCursor
- * @property {(options?: {skipTrimmed?: boolean}) => AsyncGenerator<LogItem, void, void>} tail yields the items after the
+ * @property {(options?: LogReadOptions) => AsyncGenerator<LogItem<T>, void, void>} tail yields the items after the
  *   latest commit. It yields nothing while the lease cannot be renewed, and throws if the cursor is lost.
- * @property {(item: LogItem) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
+ * @property {(item: LogItem, options?: CallOptions) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
  *   during outages.
  * @property {AbortSignal} signal aborted when another reader may hold the cursor. A signal cannot be reset, so if the
  *   program has read this property, tail throws after an outage that outlasts the lease.
  */
 
-/** A durable, append-only log. */
+/**
+ * A durable, append-only log.
+ * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
+ * @template {[any]} [Bound=[any]] must be omitted; see Queue
+ */
 export class Log {
   #transport;
   #path;
@@ -70,20 +85,20 @@ export class Log {
 
   /**
    * Implement steps, Job.exactlyOnce and withBatch.
-   * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {Log}
+   * @param {ItemQuery} query @param {Reserve} [reserve] @param {StepUses} [steps] @returns {Log<T>}
    */
   _forItem(query, reserve, steps) {
     return new Log(new ItemTransport(this.#transport.cluster, query, reserve, steps), this.name);
   }
 
-  /** Append an item. @param {any} value @param {AppendOptions} [options] */
+  /** Append an item. @param {T} value @param {AppendOptions} [options] */
   append(value, options) {
     return this.appendBatch([value], options);
   }
 
   /**
    * Append items atomically, up to about 1 MiB. A full log that keeps unread items throws a LogFullError.
-   * @param {any[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
+   * @param {T[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
    */
   appendBatch(values, options) {
     return this.#append(values, {}, options);
@@ -92,7 +107,7 @@ export class Log {
   /**
    * Append items like appendBatch if the first one gets the offset next, and return undefined otherwise. Such a call does
    * not use up its sequence number.
-   * @param {number | bigint} next @param {any[]} values @param {AppendOptions} [options] @returns {Promise<Span | undefined>}
+   * @param {number | bigint} next @param {T[]} values @param {AppendOptions} [options] @returns {Promise<Span | undefined>}
    */
   async appendIf(next, values, options) {
     try {
@@ -104,7 +119,7 @@ export class Log {
   }
 
   /** @param {any[]} values @param {Record<string, string>} condition @param {AppendOptions} [options] @returns {Promise<Span>} */
-  async #append(values, condition, { source, sequence, previous, trace, ...unknown } = {}) {
+  async #append(values, condition, { source, sequence, previous, trace, signal, ...unknown } = {}) {
     warnUnknownOptions("append", unknown);
     if (!Array.isArray(values)) throw invalid("values", "values must be an array of items");
     return this.#transport
@@ -120,6 +135,7 @@ export class Log {
         body: values,
         headers: traceHeaders(trace),
         delivery: source ? "repeatable" : "replicated",
+        signal,
       })
       .catch((e) => {
         throw e instanceof MosaikError && e._body.log_full ? new LogFullError(e) : e;
@@ -128,20 +144,21 @@ export class Log {
 
   /**
    * Return the highest sequence number that the log has accepted from a source, or undefined.
-   * @param {string} source @returns {Promise<number | bigint | undefined>}
+   * @param {string} source @param {CallOptions} [options] @returns {Promise<number | bigint | undefined>}
    */
-  async sequence(source) {
+  async sequence(source, options) {
     const { sequence } = await this.#transport.ask({
       method: "GET",
       path: this.#path + "/sequence",
       query: { source },
+      signal: signalOf("sequence", options),
     });
     return sequence ?? undefined;
   }
 
   /**
    * Yield the items from start up to, but not including, end.
-   * @param {LogReadOptions & {start?: Position, end?: Position}} [options] @returns {AsyncGenerator<LogItem, void, void>}
+   * @param {LogReadOptions & {start?: Position, end?: Position}} [options] @returns {AsyncGenerator<LogItem<T>, void, void>}
    */
   async *read({ start = "oldest", end = "next", skipTrimmed = false, signal, ...unknown } = {}) {
     warnUnknownOptions("read", unknown);
@@ -163,9 +180,14 @@ export class Log {
 
   /**
    * Yield the items from start on, and wait for new ones. After a lost connection, resume at any server.
-   * @param {LogReadOptions & {start?: Position}} [options] @returns {AsyncGenerator<LogItem, void, void>}
+   * @param {LogReadOptions & {start?: Position}} [options] @returns {AsyncGenerator<LogItem<T>, void, void>}
    */
-  async *tail({ start = "oldest", skipTrimmed = false, signal, ...unknown } = {}) {
+  tail(options) {
+    return interruptible(options?.signal, (signal) => this.#tail({ ...options, signal }));
+  }
+
+  /** @param {LogReadOptions & {start?: Position}} options @returns {AsyncGenerator<LogItem<T>, void, void>} */
+  async *#tail({ start = "oldest", skipTrimmed = false, signal, ...unknown }) {
     warnUnknownOptions("tail", unknown);
     const events = resumableEvents(this.#transport, this.#path + "/tail", { from: positionText(start) }, signal);
     for await (const { kind, ...event } of events) {
@@ -187,7 +209,8 @@ export class Log {
       let items;
       try {
         const query = { from, limit: String(limit) };
-        ({ items } = await this.#transport.ask({ method: "GET", path: this.#path + "/items", query, signal }));
+        const path = this.#path + "/items";
+        ({ items } = await this.#transport.ask({ method: "GET", path, query, signal, urgent: true }));
       } catch (e) {
         if (e instanceof MosaikError && e.status === 410) this.#trimmed(e._body, false);
         if (!isStageOutage(e)) throw e;
@@ -208,9 +231,12 @@ export class Log {
     console.warn(message);
   }
 
-  /** Return the log's offsets, size and retention, and the progress of its cursors and worker groups. */
-  info() {
-    return this.#transport.ask({ method: "GET", path: this.#path });
+  /**
+   * Return the log's offsets (oldest and next), size and retention, and the progress of its cursors and worker groups.
+   * @param {CallOptions} [options]
+   */
+  info(options) {
+    return this.#transport.ask({ method: "GET", path: this.#path, signal: signalOf("info", options) });
   }
 
   /**
@@ -219,27 +245,37 @@ export class Log {
    * With keepUnread, the limits remove only the items that all cursors and worker groups have processed, and an append to a
    * full log throws a LogFullError. With initial, only the settings that were never set are changed.
    *
-   * @param {{keepBytes?: number, keepFor?: number, keepUnread?: boolean, initial?: boolean}} retention
+   * @param {CallOptions & {keepBytes?: number, keepFor?: number, keepUnread?: boolean, initial?: boolean}} retention
+   * @param {CallOptions} [options]
    */
-  async setRetention({ keepBytes, keepFor, keepUnread, initial, ...unknown }) {
+  async setRetention({ keepBytes, keepFor, keepUnread, initial, signal, ...unknown }, options) {
     for (const name of Object.keys(unknown)) throw invalid(name, `the retention has no setting ${name}`);
     await this.#transport.ask({
       method: "PATCH",
       path: this.#path + "/retention",
       query: { initial: initial ? "true" : undefined },
       body: { keep_bytes: keepBytes, keep_for_ms: keepFor && wholeMilliseconds(keepFor), keep_unread: keepUnread },
+      signal: signal ?? signalOf("setRetention", options),
     });
   }
 
-  /** Permanently remove the items before a position, including unread items. @param {Position} before */
-  async trim(before) {
-    await this.#transport.ask({ method: "POST", path: this.#path + "/trim", query: { before: positionText(before) } });
+  /**
+   * Permanently remove the items before a position, including unread items.
+   * @param {Position} before @param {CallOptions} [options]
+   */
+  async trim(before, options) {
+    await this.#transport.ask({
+      method: "POST",
+      path: this.#path + "/trim",
+      query: { before: positionText(before) },
+      signal: signalOf("trim", options),
+    });
   }
 
   /**
    * Return a cursor: a position that the log stores for one reader at a time. lease is the default for its methods run and
    * hold, and wait is the default for hold.
-   * @param {string} name @param {{lease?: number, wait?: number}} [options]
+   * @param {string} name @param {{lease?: number, wait?: number}} [options] @returns {Cursor<T>}
    */
   cursor(name, { lease, wait, ...unknown } = {}) {
     warnUnknownOptions("cursor", unknown);
@@ -254,6 +290,7 @@ export class Log {
    * later items of a key wait until its dead letter is retried or purged.
    *
    * @param {string} name @param {{orderBy?: string, start?: Position, stopAtDeadLetter?: boolean}} [options]
+   * @returns {Workers<T>}
    */
   workers(name, { orderBy, start = "", stopAtDeadLetter, ...unknown } = {}) {
     warnUnknownOptions("workers", unknown);
@@ -281,23 +318,36 @@ class Consumer {
     return this._transport.ask({ ...request, method, path: this._path + path });
   }
 
-  /** Return the progress, including the offset of the oldest unfinished item and the lag. */
-  info() {
-    return this._ask("GET", "");
+  /**
+   * Return the progress, including the offset of the oldest unfinished item and the lag.
+   * @param {CallOptions} [options]
+   */
+  info(options) {
+    return this._ask("GET", "", { signal: signalOf("info", options) });
   }
 
-  /** Continue at a position. Current readers and workers lose their leases. @param {Position} to */
-  async seek(to) {
-    await this._ask("POST", "/seek", { query: { to: positionText(to) } });
+  /**
+   * Continue at a position. Current readers and workers lose their leases.
+   * @param {Position} to @param {CallOptions} [options]
+   */
+  async seek(to, options) {
+    await this._ask("POST", "/seek", { query: { to: positionText(to) }, signal: signalOf("seek", options) });
   }
 
-  /** Delete the stored progress, and return whether there was any. @returns {Promise<boolean>} */
-  async delete() {
-    return (await this._ask("DELETE", "")).ok;
+  /**
+   * Delete the stored progress, and return whether there was any.
+   * @param {CallOptions} [options] @returns {Promise<boolean>}
+   */
+  async delete(options) {
+    return (await this._ask("DELETE", "", { signal: signalOf("delete", options) })).ok;
   }
 }
 
-/** A position that the log stores for one reader at a time. */
+/**
+ * A position that the log stores for one reader at a time.
+ * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
+ * @template {[any]} [Bound=[any]] must be omitted; see Queue
+ */
 export class Cursor extends Consumer {
   #log;
   #defaults;
@@ -312,8 +362,8 @@ export class Cursor extends Consumer {
   /**
    * Wait for the cursor, call run while holding it, and return run's result, as Network.lock does. The next reader repeats
    * the items that were not committed.
-   * @template T
-   * @param {(cursor: HeldCursor) => Promise<T> | T} run @param {LockOptions} [options]
+   * @template R
+   * @param {(cursor: HeldCursor<T>) => Promise<R> | R} run @param {LockOptions} [options]
    */
   hold(run, options) {
     const { lease = this.#defaults.lease, wait = this.#defaults.wait, signal, ...unknown } = options ?? {};
@@ -340,7 +390,7 @@ export class Cursor extends Consumer {
    * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
    * items, and a MosaikError for an item without a value; seek beyond them to continue.
    *
-   * @param {BatchHandler} handler @param {StageOptions} [options]
+   * @param {BatchHandler<T>} handler @param {StageOptions} [options]
    */
   async run(handler, { batchSize = 1000, lease = this.#defaults.lease, signal, ...unknown } = {}) {
     warnUnknownOptions("run", unknown);
@@ -392,30 +442,49 @@ function heldCursor(log, name, claim, committed) {
     }
   }
 
+  /** @param {boolean | undefined} skipTrimmed @param {AbortSignal} stop */
+  async function* heldItems(skipTrimmed, stop) {
+    for (let start = committed; !stop.aborted;) {
+      let forget = () => {};
+      try {
+        await unlessAborted(confirm(), stop); // It can replace claim.signal.
+        const items = log.tail({ start, skipTrimmed, signal: claim.signal });
+        forget = onAbort(stop, () => void items.return());
+        for await (const item of items) {
+          await unlessAborted(confirm(), stop);
+          start = item.resume;
+          yield item;
+        }
+      } catch (e) {
+        if (!stop.aborted) throw e; // A signal ends the loop, as in Log.tail.
+      } finally {
+        forget();
+      }
+    }
+  }
+
   return {
     get signal() {
       return (exposed ??= claim.signal);
     },
-    async *tail({ skipTrimmed, ...unknown } = {}) {
+    tail({ skipTrimmed, signal, ...unknown } = {}) {
       warnUnknownOptions("tail", unknown);
-      for (let start = committed; ;) {
-        await confirm();
-        for await (const item of log.tail({ start, skipTrimmed, signal: claim.signal })) {
-          await confirm();
-          start = item.resume;
-          yield item;
-        }
-      }
+      return interruptible(signal, (stop) => heldItems(skipTrimmed, stop));
     },
-    async commit({ offset, resume }) {
-      await claim.askThroughOutages("commit", { offset: String(offset) });
+    async commit({ offset, resume }, options) {
+      const signal = signalOf("commit", options);
+      await claim.askThroughOutages("commit", { offset: String(offset) }, signal);
       committed = resume;
-      await confirm().catch(() => {}); // The commit was applied. tail and hold report a loss.
+      await unlessAborted(confirm(), signal).catch(() => {}); // The commit was applied. tail and hold report a loss.
     },
   };
 }
 
-/** A worker group, which processes the items of a log as jobs. The key of a job is the offset of its item. */
+/**
+ * A worker group, which processes the items of a log as jobs. The key of a job is the offset of its item.
+ * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
+ * @template {[any]} [Bound=[any]] must be omitted; see Queue
+ */
 export class Workers extends Consumer {
   #query;
 
@@ -425,51 +494,67 @@ export class Workers extends Consumer {
     this.#query = query;
   }
 
-  /** Continue at a position. Current workers lose their leases. @override @param {Position} to */
-  async seek(to) {
-    await this._ask("POST", "/seek", { query: { ...this.#query, start: undefined, to: positionText(to) } });
+  /**
+   * Continue at a position. Current workers lose their leases.
+   * @override @param {Position} to @param {CallOptions} [options]
+   */
+  async seek(to, options) {
+    await this._ask("POST", "/seek", {
+      query: { ...this.#query, start: undefined, to: positionText(to) },
+      signal: signalOf("seek", options),
+    });
   }
 
-  /** Process the items. See Queue.runPool. @param {JobHandler} handler @param {JobPoolOptions} [options] */
+  /** Process the items. See Queue.runPool. @param {JobHandler<T>} handler @param {JobPoolOptions} [options] */
   runPool(handler, options = {}) {
     return runJobs(this._transport, this._path, this.#query, handler, options);
   }
 
-  /** Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback. @returns {AsyncGenerator<any, void, void>} */
-  async *failed() {
+  /**
+   * Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback.
+   * @param {CallOptions} [options] @returns {AsyncGenerator<any, void, void>}
+   */
+  async *failed(options) {
     let after;
     do {
       /** @type {{items: any[], next?: string}} */
-      const page = await this._ask("GET", "/jobs/failed", { query: { after } });
+      const page = await this._ask("GET", "/jobs/failed", { query: { after }, signal: signalOf("failed", options) });
       yield* page.items;
       after = page.next;
     } while (after !== undefined);
   }
 
-  /** Make a dead letter ready, and return whether it existed. @param {number} offset */
-  async retry(offset) {
+  /** Make a dead letter ready, and return whether it existed. @param {number} offset @param {CallOptions} [options] */
+  async retry(offset, options) {
     const query = { offset: offsetText("offset", offset) };
-    return (await this._ask("POST", "/jobs/failed/retry", { query })).value > 0;
+    return (await this._ask("POST", "/jobs/failed/retry", { query, signal: signalOf("retry", options) })).value > 0;
   }
 
-  /** Make all dead letters ready, and return their number. @returns {Promise<number>} */
-  async retryFailed() {
-    return (await this._ask("POST", "/jobs/failed/retry")).value;
+  /** Make all dead letters ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  async retryFailed(options) {
+    return (await this._ask("POST", "/jobs/failed/retry", { signal: signalOf("retryFailed", options) })).value;
   }
 
-  /** Remove all dead letters, and return their number. @returns {Promise<number>} */
-  async purgeFailed() {
-    return (await this._ask("POST", "/jobs/failed/purge")).value;
+  /** Remove all dead letters, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  async purgeFailed(options) {
+    return (await this._ask("POST", "/jobs/failed/purge", { signal: signalOf("purgeFailed", options) })).value;
   }
 
-  /** Return the retry policy. */
-  async policy() {
-    return parsePolicy(await this._ask("GET", "/jobs/policy"));
+  /** Return the retry policy. @param {CallOptions} [options] */
+  async policy(options) {
+    return parsePolicy(await this._ask("GET", "/jobs/policy", { signal: signalOf("policy", options) }));
   }
 
-  /** Replace the retry policy, which applies to all workers of the group. @param {JobPolicy} policy */
-  async setPolicy(policy) {
-    await this._ask("PUT", "/jobs/policy", { query: this.#query, body: policyBody(policy, false) });
+  /**
+   * Replace the retry policy, which applies to all workers of the group.
+   * @param {JobPolicy} policy @param {CallOptions} [options]
+   */
+  async setPolicy(policy, options) {
+    await this._ask("PUT", "/jobs/policy", {
+      query: this.#query,
+      body: policyBody(policy, false),
+      signal: signalOf("setPolicy", options),
+    });
   }
 }
 

@@ -10,12 +10,14 @@ import { serveFunction } from "./functions.mjs";
 import { Queue } from "./jobs.mjs";
 import { withLease } from "./leases.mjs";
 import { Log } from "./log.mjs";
+import { interruptible, signalOf } from "./signals.mjs";
 import { Transport } from "./transport.mjs";
 /** @import { ConnectOptions } from "./cluster.mjs" */
-/** @import { CollectionConfig, CollectionInfo } from "./config.mjs" */
+/** @import { CollectionConfig, CollectionInfo, CollectionKind } from "./config.mjs" */
 /** @import { FollowOptions } from "./events.mjs" */
 /** @import { ServedFunction } from "./functions.mjs" */
 /** @import { HeldLock, LockOptions } from "./leases.mjs" */
+/** @import { CallOptions } from "./signals.mjs" */
 /** @import { PoolOptions } from "./pool.mjs" */
 
 /**
@@ -46,7 +48,20 @@ export class Network {
     this._transport = new Transport(new Cluster(address, options));
   }
 
-  /** Return a map. Like the other handles, it sends no request and does not create the collection. @param {string} name */
+  /**
+   * Return a map whose values have the type T. Like the other handles, it sends no request and does not create the collection.
+   * @template [T=any]
+   * @overload
+   * @param {string} name
+   * @returns {MosaikMap<T>}
+   */
+  /**
+   * Return a map. See queue for the reason of this overload.
+   * @overload
+   * @param {string} name
+   * @returns {MosaikMap}
+   */
+  /** @param {string} name */
   map(name) {
     return new MosaikMap(this._transport, "maps", name);
   }
@@ -91,7 +106,22 @@ export class Network {
     return new Queue(this.#sourceTransport("queue", options), "queues", name);
   }
 
-  /** Return a durable log. @param {string} name @param {SourceOptions} [options] */
+  /**
+   * Return a durable log whose items have the type T.
+   * @template [T=any]
+   * @overload
+   * @param {string} name
+   * @param {SourceOptions} [options]
+   * @returns {Log<T>}
+   */
+  /**
+   * Return a durable log. See queue for the reason of this overload.
+   * @overload
+   * @param {string} name
+   * @param {SourceOptions} [options]
+   * @returns {Log}
+   */
+  /** @param {string} name @param {SourceOptions} [options] */
   log(name, options) {
     return new Log(this.#sourceTransport("log", options), name);
   }
@@ -141,36 +171,57 @@ export class Network {
    * Create a collection of JSON values on all nodes, and wait until it is usable. If it exists with the same settings,
    * this does nothing. If it has other settings, the error has the code "already_exists".
    *
-   * @param {string} kind "map", "set", "list", "cell", "once", "queue", "log", "lock" or "keyedlock"
-   * @param {string} name @param {CollectionConfig} [config]
+   * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
+   * @param {CallOptions} [options]
    */
-  async createCollection(kind, name, config = {}) {
+  async createCollection(kind, name, config = {}, options) {
     const request = { method: "PUT", path: collectionPath(kind, name), body: configBody(config), wait: 2000 };
-    return parseCollection(await this._transport.ask({ ...request, delivery: "repeatable", heartbeat: true }));
+    return parseCollection(
+      await this._transport.ask({
+        ...request,
+        delivery: "repeatable",
+        heartbeat: true,
+        signal: signalOf("createCollection", options),
+      }),
+    );
   }
 
   /**
    * Change the given settings of a collection. 0 removes a limit.
-   * @param {string} kind @param {string} name @param {CollectionConfig} config
+   * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} config
+   * @param {CallOptions} [options]
    */
-  async configureCollection(kind, name, config) {
+  async configureCollection(kind, name, config, options) {
     const request = { method: "PATCH", path: collectionPath(kind, name), body: configBody(config), wait: 2000 };
-    return parseCollection(await this._transport.ask({ ...request, delivery: "pinned" }));
+    return parseCollection(
+      await this._transport.ask({ ...request, delivery: "pinned", signal: signalOf("configureCollection", options) }),
+    );
   }
 
-  /** Return the collections that the nodes serve and the token may read. @returns {Promise<CollectionInfo[]>} */
-  async listCollections() {
-    return (await this._transport.ask({ method: "GET", path: "collections" })).collections.map(parseCollection);
+  /**
+   * Return the collections that the nodes serve and the token may read.
+   * @param {CallOptions} [options] @returns {Promise<CollectionInfo[]>}
+   */
+  async listCollections(options) {
+    return (
+      await this._transport.ask({ method: "GET", path: "collections", signal: signalOf("listCollections", options) })
+    ).collections.map(parseCollection);
   }
 
   /**
    * Delete a collection and its contents from all nodes, and return whether it existed.
-   * @param {string} kind @param {string} name @returns {Promise<boolean>}
+   * @param {CollectionKind} kind @param {string} name @param {CallOptions} [options] @returns {Promise<boolean>}
    */
-  async deleteCollection(kind, name) {
+  async deleteCollection(kind, name, options) {
     // The request is pinned, because a delayed attempt at another server could delete a later collection.
     return (
-      await this._transport.ask({ method: "DELETE", path: collectionPath(kind, name), delivery: "pinned", wait: 2000 })
+      await this._transport.ask({
+        method: "DELETE",
+        path: collectionPath(kind, name),
+        delivery: "pinned",
+        wait: 2000,
+        signal: signalOf("deleteCollection", options),
+      })
     ).ok;
   }
 
@@ -178,9 +229,9 @@ export class Network {
    * Call a function on a node that serves it, and return its result. The function runs at most once. If the server fails
    * during the call, the error has the effect "unknown".
    *
-   * @param {string} name @param {any} [argument] @param {{timeout?: number}} [options]
+   * @param {string} name @param {any} [argument] @param {CallOptions & {timeout?: number}} [options]
    */
-  call(name, argument = null, { timeout, ...unknown } = {}) {
+  call(name, argument = null, { timeout, signal, ...unknown } = {}) {
     const limit = timeout ?? this._transport.timeout;
     warnUnknownOptions("call", unknown);
     return this._transport.ask({
@@ -193,6 +244,7 @@ export class Network {
       extensible: timeout === undefined,
       wait: limit,
       heartbeat: true,
+      signal,
     });
   }
 
@@ -202,7 +254,7 @@ export class Network {
    */
   callStream(name, argument = null, { signal, ...unknown } = {}) {
     warnUnknownOptions("callStream", unknown);
-    return streamCall(this._transport, name, argument, signal);
+    return interruptible(signal, (stop) => streamCall(this._transport, name, argument, stop));
   }
 
   /**
@@ -217,19 +269,22 @@ export class Network {
     return serveFunction(this._transport, name, run, { workers: 4, ...options });
   }
 
-  /** Return the status of the network: nodes, groups, streams, functions, problems and events. */
-  status() {
-    return this._transport.ask({ method: "GET", path: "status" });
+  /**
+   * Return the status of the network: nodes, groups, streams, functions, problems and events.
+   * @param {CallOptions} [options]
+   */
+  status(options) {
+    return this._transport.ask({ method: "GET", path: "status", signal: signalOf("status", options) });
   }
 
   /**
    * Subscribe to paths such as "maps/visits", "maps/visits/home", "streams/prices" or "status" on one connection.
    *
    * Yields the current contents and then each change. Names and keys in the paths must be encoded with
-   * encodeURIComponent. After a lost connection, the generator resumes where it stopped, at any server. Only the signal
-   * or a permanent error stops it.
+   * encodeURIComponent. After a lost connection, the generator resumes where it stopped, at any server. Only the signal,
+   * the generator's method return or a permanent error stops it.
    *
-   * Without the option changes, each collection yields "offline" if a lost connection is not replaced within 1.5 s, or
+   * Without the option changes, or with availability, each collection yields "offline" if a lost connection is not replaced within 1.5 s, or
    * longer on a slow link. It yields "online" after the missed changes. With a server of v0.11 or earlier, "online"
    * can precede some of them.
    *

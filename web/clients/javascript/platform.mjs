@@ -234,3 +234,10 @@ export const neverSent = (e) =>
   ["ECONNREFUSED", "UND_ERR_CONNECT_TIMEOUT"].includes((e?.cause ?? e)?.code) ||
   ["connect", "getaddrinfo"].includes((e?.cause ?? e)?.syscall) ||
   isUntrusted(e);
+
+/**
+ * Report whether a replaced fetch has thrown to inform its framework, which must get the same object back. Next.js and React
+ * detect a dynamic page in this way. Any other error may come from the network, because a replacement can use any class.
+ * @param {any} e
+ */
+export const isForFramework = (e) => Boolean(e?.digest || e?.$$typeof) || String(e?.code).startsWith("NEXT_");

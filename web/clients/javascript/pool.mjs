@@ -2,7 +2,8 @@
 
 import { invalid, MosaikError, withoutStack } from "./errors.mjs";
 import { handlerProblem } from "./handlers.mjs";
-import { onAbort, watchdog } from "./timing.mjs";
+import { onAbort } from "./signals.mjs";
+import { watchdog } from "./timing.mjs";
 /** @import { Shutdown } from "./timing.mjs" */
 
 const maxPolls = 4; // idle workers that wait at the server; the others wait for their turn in this process

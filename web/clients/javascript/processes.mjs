@@ -9,7 +9,8 @@
 import { childProgram, killDescendants } from "./child.mjs";
 import { invalid, MosaikError, PermanentError, Snooze } from "./errors.mjs";
 import { importBuiltin } from "./platform.mjs";
-import { onAbort, sleep } from "./timing.mjs";
+import { onAbort } from "./signals.mjs";
+import { sleep } from "./timing.mjs";
 /** @import { Shutdown } from "./timing.mjs" */
 
 const startTimeout = 60_000; // for a child to import the handler

@@ -40,7 +40,7 @@ class Resolver {
     try {
       const [dns, util] = await Promise.all([importBuiltin("dns"), importBuiltin("util")]);
       /** @type {{address: string}[]} */
-      const found = await util.promisify(dns.default.lookup)(this.#host, { all: true });
+      const found = await util.promisify((dns.default ?? dns).lookup)(this.#host, { all: true });
       [this.#addresses, this.#failed] = [found.map(({ address }) => address), false];
     } catch (e) {
       // The name no longer exists, so its addresses may now belong to a server of another network.

@@ -3,18 +3,25 @@
 import { hasCode, invalid, isTemporary, MosaikError, needsSplit } from "./errors.mjs";
 import { checkReturned, checkStep } from "./handlers.mjs";
 import { withSteps } from "./steps.mjs";
-import { Backoff, onAbort, sleep } from "./timing.mjs";
+import { onAbort } from "./signals.mjs";
+import { Backoff, sleep } from "./timing.mjs";
 /** @import { Claim } from "./leases.mjs" */
 /** @import { LogItem } from "./log.mjs" */
 /** @import { Step, StepUses } from "./steps.mjs" */
 /** @import { ItemQuery, Reserve } from "./transport.mjs" */
 
 /**
- * @typedef {LogItem[] & {step: Step}} Batch The items for one call of a handler. The write of a step covers all of them.
- *
- * @typedef {(items: Batch, context: {signal: AbortSignal}) => unknown} BatchHandler signal is aborted when the
+ * @template [T=any]
+ * @typedef {LogItem<T>[] & {step: Step}} Batch The items for one call of a handler. The write of a step covers all of them.
+ */
+
+/**
+ * @template [T=any]
+ * @typedef {(items: Batch<T>, context: {signal: AbortSignal}) => unknown} BatchHandler signal is aborted when the
  *   stage is stopped, and when another reader may hold the cursor.
- *
+ */
+
+/**
  * @typedef {object} StageOptions
  * @property {number} [batchSize] the maximum number of items in a batch, 1,000 by default
  * @property {number} [lease] 30 s by default. If this program crashes, a standby takes over after that time.

@@ -1,5 +1,7 @@
 // Clocks, timers and backoff.
 
+import { onAbort } from "./signals.mjs";
+
 /**
  * Wait for some time, or until the signal is aborted. A wait of more than 24 days ends early.
  * @param {number} time @param {AbortSignal} [signal] @returns {Promise<void>}
@@ -9,11 +11,11 @@ export function sleep(time, signal) {
     if (signal?.aborted) return done();
     const end = () => {
       clearTimeout(timer);
-      signal?.removeEventListener("abort", end);
+      forget();
       done();
     };
     const timer = setTimeout(end, Math.min(Math.max(time, 0), 2 ** 31 - 1));
-    signal?.addEventListener("abort", end);
+    const forget = onAbort(signal, end);
   });
 }
 
@@ -37,16 +39,6 @@ export function stopwatch() {
   const wall = Date.now();
   const monotonic = performance.now();
   return () => Math.max(Date.now() - wall, performance.now() - monotonic);
-}
-
-/**
- * Call listener when the signal is aborted, or now if it already is. Return a function that removes the listener.
- * @param {AbortSignal | undefined} signal @param {() => void} listener
- */
-export function onAbort(signal, listener) {
-  if (signal?.aborted) listener();
-  else signal?.addEventListener("abort", listener);
-  return () => signal?.removeEventListener("abort", listener);
 }
 
 const minShutdownTime = 2000; // for each operation, so that jobs can still be released after the grace period

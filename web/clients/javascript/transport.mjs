@@ -1,6 +1,7 @@
 // Sends requests with the protocol that the servers support, and polls for jobs and locks.
 
 import { Attempts, MustPinError } from "./attempts.mjs";
+import { encoded } from "./encoding.mjs";
 import { hasCode, invalid, isTemporary, MosaikError } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
 import { useStep } from "./steps.mjs";
@@ -14,7 +15,6 @@ import { Backoff, Shutdown, sleep, stopwatch } from "./timing.mjs";
 
 export const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
 const probeInterval = 60_000; // after which a client checks whether an earlier release has been upgraded
-const freshResponse = 1000; // how long a response shows that its server is alive
 const minWithdrawTimeout = 2000;
 
 /** Sends the requests of one client. */
@@ -41,9 +41,17 @@ export class Transport {
 
   /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
   async send(request) {
+    const deadline = performance.now() + (request.timeout ?? this.timeout);
+    if (request.urgent || request.stream) return this.#send(request, deadline);
+    const { limits } = this.cluster;
+    const json = "body" in request ? encoded(request.body) : undefined; // The value may change while the call waits.
+    return limits.run(request, deadline, () => this.#send({ ...request, json, hedges: limits.hedges }, deadline));
+  }
+
+  /** @param {APIRequest} request @param {number} deadline @returns {Promise<APIResponse>} */
+  async #send(request, deadline) {
     const { cluster } = this;
     const now = performance.now();
-    const deadline = now + (request.timeout ?? this.timeout);
     const probeDeadline = Math.min(deadline, now + this.timeout);
     await this.#checkPath(request, probeDeadline);
     const repeatable = request.method === "GET" || request.delivery === "repeatable";
@@ -58,15 +66,16 @@ export class Transport {
       request = { ...request, delivery: "pinned" };
     }
     // This request cannot fail over once it is sent, so it must start at a server that is alive.
-    const stale = performance.now() > cluster.respondedAt + freshResponse;
+    const stale = !cluster.hasFreshResponse();
     if (stale && (cluster.hasAlternatives() || request.delivery === "once")) await this.#probe(request, probeDeadline);
     return new Attempts(cluster, request, deadline).run();
   }
 
   /** Find a server that responds, and learn its features. @param {APIRequest} request @param {number} deadline */
-  async #probe({ signal, shutdown }, deadline) {
+  async #probe({ signal, shutdown, hedges }, deadline) {
     const { cluster } = this;
-    const { value } = await new Attempts(cluster, { method: "GET", path: "about", signal, shutdown }, deadline).run();
+    const probe = { method: "GET", path: "about", signal, shutdown, hedges };
+    const { value } = await new Attempts(cluster, probe, deadline).run();
     cluster.legacy = !value.features?.includes("replicated-idempotency");
     cluster.slots = Boolean(value.features?.includes("slots"));
     cluster.probeAt = cluster.slots ? Infinity : performance.now() + probeInterval;
@@ -76,7 +85,7 @@ export class Transport {
    * Throw if fetch or a proxy would change which collection or function the path addresses.
    * @param {APIRequest} request @param {number} deadline
    */
-  async #checkPath({ path, signal }, deadline) {
+  async #checkPath({ path, signal, hedges }, deadline) {
     const { cluster } = this;
     const segments = path.split("/");
     if (segments.includes(".") || segments.includes(".."))
@@ -86,7 +95,7 @@ export class Transport {
       // This path does not exist. If a proxy decodes it, the server finds a route and rejects the request.
       await new Attempts(
         cluster,
-        { method: "GET", path: "maps%2Fprobe", query: { limit: "0" }, signal },
+        { method: "GET", path: "maps%2Fprobe", query: { limit: "0" }, signal, hedges },
         deadline,
       ).run();
     } catch (e) {
@@ -126,6 +135,7 @@ export class Transport {
       headers: this.claimHeaders,
       wait: wait || 1,
       heartbeat: true,
+      urgent: true,
       key,
       affinity,
     });
@@ -163,13 +173,13 @@ export class Transport {
   }
 }
 
-/** Sends the requests of one pool, which end with its grace period. */
+/** Sends the requests of one pool, which end with its grace period. The number of workers limits them. */
 export class PoolTransport extends Transport {
   shutdown = new Shutdown();
 
   /** @override @param {APIRequest} request */
   send(request) {
-    return super.send({ ...request, shutdown: this.shutdown });
+    return super.send({ ...request, shutdown: this.shutdown, urgent: true });
   }
 }
 
