@@ -15,10 +15,14 @@ import (
 func TestNodeInWebServer(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for calls to time out")
 	t.Parallel()
+	burst := "2000"
+	if tier.Current() == tier.Long {
+		burst = "20000"
+	}
 	// The cases run in sequence, because a burst would delay the cases that have short timeouts.
 	for _, name := range []string{
-		"burst", "silent_servers", "queue", "distant", "failover", "framework_error", "iterator_return", "visitors_leave",
-		"update_ttl", "send_alone", "signals", "availability",
+		"burst", "silent_servers", "queue", "distant", "failover", "slow_failover", "abandoned_write", "framework_error",
+		"iterator_return", "visitors_leave", "update_ttl", "send_alone", "signals", "availability",
 	} {
 		t.Run(name, func(t *testing.T) {
 			gateway := testnet.Loopback(t, 1).Node(0)
@@ -27,7 +31,7 @@ func TestNodeInWebServer(t *testing.T) {
 			must[*collections.Log[any]](t)(collections.NewLog[any](gateway, "orders"))
 			h := web.Handler(gateway)
 			urls := []string{serve(t, h), serve(t, h), serve(t, h)}
-			script := proctest.Start(t, node.command(t, strings.Join(urls, ","), "webserver", name))
+			script := proctest.Start(t, node.command(t, strings.Join(urls, ","), "webserver", name, burst))
 			script.Expect("^done$")
 			script.Finish()
 		})

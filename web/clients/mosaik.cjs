@@ -864,198 +864,6 @@ class WriteKey {
 }
 
 
-// ---- javascript/limits.mjs
-
-// Limits the requests in flight, and thus the sockets.
-//
-// Without a limit, a burst of calls delays its own responses, so the client takes the servers for silent and sends even
-// more. The clients of the same servers share the limits, because a program may connect for each request.
-
-
-const maxCallsPerCollection = 256; // leaves room for other collections while one is busy or has no quorum
-const maxCalls = 320;
-const maxPinnedCalls = 1000; // as in a server; they can wait long for another program, so they have their own limit
-const maxHedges = 64;
-const maxQueued = 1 << 17; // calls that wait for one limit
-const minCallTime = 3000; // includes a failover; a call that started with less time could end with an unknown effect
-const maxSharedLimits = 4096;
-
-/** A semaphore that serves its waiters in order. */
-class Semaphore {
-  #used = 0;
-  #size;
-  /** @type {Set<() => void>} */
-  #waiting = new Set();
-  #oldest = this.#waiting.values(); // A new iterator would have to skip the deleted waiters.
-
-  /** @param {number} size */
-  constructor(size) {
-    this.#size = size;
-  }
-
-  isIdle() {
-    return this.#used === 0;
-  }
-
-  waiting() {
-    return this.#waiting.size;
-  }
-
-  tryAcquire() {
-    if (this.#used === this.#size) return false;
-    this.#used++;
-    return true;
-  }
-
-  /**
-   * Wait after tryAcquire has failed, and return a function that cancels the wait.
-   * @param {() => void} granted is called when the caller holds a unit
-   */
-  enqueue(granted) {
-    this.#waiting.add(granted);
-    return () => void this.#waiting.delete(granted);
-  }
-
-  release() {
-    if (this.#waiting.size === 0) return void this.#used--;
-    const granted = /** @type {() => void} */ (this.#oldest.next().value);
-    this.#waiting.delete(granted);
-    granted();
-  }
-}
-
-/** The limits for one list of servers. */
-class Limits {
-  hedges = new Semaphore(maxHedges);
-  #calls = new Semaphore(maxCalls);
-  #pinned = new Semaphore(maxPinnedCalls);
-  /** @type {Map<string, Semaphore>} by the path of each collection that has calls */
-  #collections = new Map();
-  #queued = 0;
-
-  /** Report whether calls are waiting. */
-  hasBacklog() {
-    return this.#queued > 0;
-  }
-
-  /**
-   * Call send when the limits allow it. Throw without calling it if that takes too long, or when the signal is aborted.
-   * @template T
-   * @param {{path: string, delivery?: string, signal?: AbortSignal}} request @param {number} deadline
-   * @param {() => Promise<T>} send
-   */
-  async run({ path, delivery, signal }, deadline, send) {
-    const until = deadline - Math.min(minCallTime, (deadline - performance.now()) / 2);
-    const collection = path.split("/", 2).join("/");
-    /** @type {Semaphore[]} */
-    const held = [];
-    try {
-      for (const limit of delivery === "pinned" ? [this.#pinned] : [this.#limitOf(collection), this.#calls]) {
-        if (!limit.tryAcquire()) await this.#wait(limit, until, signal);
-        held.push(limit);
-      }
-      return await send();
-    } finally {
-      for (const limit of held) limit.release();
-      if (this.#collections.get(collection)?.isIdle()) this.#collections.delete(collection);
-    }
-  }
-
-  /** @param {string} collection */
-  #limitOf(collection) {
-    let limit = this.#collections.get(collection);
-    if (!limit) this.#collections.set(collection, (limit = new Semaphore(maxCallsPerCollection)));
-    return limit;
-  }
-
-  /** @param {Semaphore} limit @param {number} until @param {AbortSignal} [signal] */
-  async #wait(limit, until, signal) {
-    signal?.throwIfAborted();
-    if (limit.waiting() >= maxQueued) throw notSent();
-    let [stopTimer, forget] = [() => {}, () => {}];
-    this.#queued++;
-    const granted = await new Promise((resolve) => {
-      const cancel = limit.enqueue(() => resolve(true));
-      const giveUp = () => {
-        cancel();
-        resolve(false);
-      };
-      [stopTimer, forget] = [watchdog(until - performance.now(), giveUp), onAbort(signal, giveUp)];
-    });
-    this.#queued--;
-    stopTimer();
-    forget();
-    if (granted && performance.now() < until) return;
-    if (granted) limit.release(); // The event loop was too busy to run the timer.
-    signal?.throwIfAborted();
-    throw notSent();
-  }
-}
-
-function notSent() {
-  const message = "not sent: the call has waited behind too many others; the servers are down or cannot keep up";
-  return new MosaikError(0, { code: "unavailable", message, effect: "none" });
-}
-
-/** @type {Map<string, Limits>} */
-const sharedLimits = new Map();
-
-/** Return the limits for the URLs of a client's servers, in any order. @param {string[]} urls */
-function limitsOf(urls) {
-  const key = [...urls].sort().join(" ");
-  let limits = sharedLimits.get(key);
-  if (!limits) {
-    if (sharedLimits.size >= maxSharedLimits) sharedLimits.clear();
-    sharedLimits.set(key, (limits = new Limits()));
-  }
-  return limits;
-}
-
-/** The hedges that one request may have in flight, which are its attempts other than the oldest. */
-class HedgeAllowance {
-  #hedges;
-  #onGranted;
-  #held = 0;
-  /** @type {(() => void) | undefined} */
-  #cancelWait;
-
-  /** @param {Semaphore} hedges @param {() => void} onGranted is called at the end of a wait */
-  constructor(hedges, onGranted) {
-    this.#hedges = hedges;
-    this.#onGranted = onGranted;
-  }
-
-  /** Report whether the request may have count hedges, which is at most one more than it has. @param {number} count */
-  allows(count) {
-    if (this.#held < count && this.#hedges.tryAcquire()) this.#held++;
-    if (this.#held < count) return false;
-    this.keep(count);
-    return true;
-  }
-
-  /** Release all hedges, and wait for one behind the other requests. */
-  wait() {
-    if (this.#cancelWait) return;
-    this.#cancelWait = this.#hedges.enqueue(() => {
-      this.#cancelWait = undefined;
-      this.#held++;
-      this.#onGranted();
-    });
-    for (let held = this.#held; held > 0; held--) {
-      this.#held--;
-      this.#hedges.release();
-    }
-  }
-
-  /** Stop waiting, and release the hedges beyond count. @param {number} count */
-  keep(count) {
-    this.#cancelWait?.();
-    this.#cancelWait = undefined;
-    for (; this.#held > Math.max(count, 0); this.#held--) this.#hedges.release();
-  }
-}
-
-
 // ---- javascript/link.mjs
 
 // What a client has measured about the link to its servers.
@@ -1268,6 +1076,7 @@ const maxResponseLength = 1 << 28; // characters of a response or an event
 const fastHedges = 8; // attempts that start at the hedge delay; later ones start at doubling intervals
 const maxHedgeInterval = 2000;
 const maxInFlight = 10; // attempts of one request
+const freeAttempts = 2; // in flight without a permit, so that every request can fail over at once
 const maxRejections = 20; // by other servers, after which a write concludes that the server it is pinned to is gone
 const maxSlotRejections = 8; // after which a write concludes that no server accepts its slot
 const minFullRejections = 4; // before a write concludes that all servers behind a single URL are full
@@ -1300,7 +1109,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {number} [wait] how long the server may take to respond
  * @property {number} [serverTimeout] the parameter timeout. It shrinks near the deadline, so that the server's error arrives.
  * @property {boolean} [urgent] a poll or a request about a lease, which must not wait behind other calls
- * @property {Semaphore} [hedges] limits the hedges of many requests
+ * @property {Semaphore} [hedges] has the permits for attempts beyond freeAttempts
  * @property {boolean} [heartbeat] ask for heartbeats while the server waits; a pinned request always does
  * @property {boolean} [stream] return as soon as a successful response has its headers
  * @property {WriteKey} [key] the replicated idempotency key, which the caller releases; a new one by default
@@ -1338,7 +1147,8 @@ class Attempts {
   #initialDeadline;
   #retryUntil = Infinity; // no attempt starts later
   #margin = 0; // before the deadline, in which no attempt starts
-  #hedgeAllowance;
+  #permits = 0; // of request.hedges
+  #patience = maxHedgeInterval; // the age at which a hedge is replaced if no permit is free
   #write;
   #delivery;
   #pinned;
@@ -1405,7 +1215,6 @@ class Attempts {
     this.#index = request.affinity?.server ?? (movable ? cluster.serverWithSpace() : cluster.current);
     this.#pin = cluster.servers[this.#index].id;
     this.#backoff = new Backoff(cluster.servers.length);
-    this.#hedgeAllowance = request.hedges && new HedgeAllowance(request.hedges, () => this.#wake());
     if (request.serverTimeout)
       this.#margin = Math.min(responseMargin + cluster.link.allowance(), (deadline - this.#started) / 4);
   }
@@ -1428,16 +1237,16 @@ class Attempts {
         const now = performance.now();
         if (shutdown) this.#deadline = Math.min(this.#deadline, shutdown.deadline(this.#started + wait));
         const stopAt = signal?.aborted ? this.#started + linger : Infinity;
-        if (now >= stopAt || (signal?.aborted && this.#inFlight.length === 0)) throw signal?.reason;
+        if (now >= stopAt || (signal?.aborted && this.#inFlight.length === 0)) throw this.#abortError(signal?.reason);
         const uploadUntil = this.#inFlight.at(-1)?.uploadUntil ?? 0;
-        const earliest = Math.max(this.#nextAt, uploadUntil, this.#busyUntil());
+        const earliest = Math.max(this.#nextAt, uploadUntil);
         const tooLate = earliest > Math.min(this.#retryUntil, this.#deadline - this.#margin);
         const due = this.#final || tooLate ? Infinity : earliest;
-        if (now < due) this.#hedgeAllowance?.keep(this.#inFlight.length - 1);
-        const nextAt = now >= due && (this.#awaitsToken() || this.#awaitsHedge()) ? this.#deadline : due;
+        this.#keepPermits(this.#inFlight.length - freeAttempts);
+        const nextAt = now >= due && this.#awaitsToken() ? this.#deadline : due;
         if (now >= nextAt && nextAt === due) {
           if (this.#mayHaveLostKey()) this.#final = true;
-          else this.#start(this.#client);
+          else if (this.#makeRoom(now)) this.#start(this.#client);
           continue;
         }
         const until = Math.min(this.#deadline, Math.max(this.#silenceLimit(), uploadUntil));
@@ -1457,16 +1266,9 @@ class Attempts {
       if (affinity && signal?.aborted && this.#inFlight.length > 0)
         affinity.server = this.#cluster.servers.indexOf(this.#inFlight[0].server);
       for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
-      this.#hedgeAllowance?.keep(0);
+      this.#keepPermits(0);
       if (this.#key !== key) this.#key.release();
     }
-  }
-
-  /** Return until when a burst explains the silence of the attempts in flight, because other calls get responses. */
-  #busyUntil() {
-    const { limits, link, respondedAt } = this.#cluster;
-    if (!this.#hedgeAllowance || this.#inFlight.length === 0 || !limits.hasBacklog()) return 0;
-    return Math.min(respondedAt + link.hedgeDelay(), this.#activeAt + maxHedgeInterval);
   }
 
   /** Report whether the token is being read, and wake the request afterwards. */
@@ -1477,15 +1279,40 @@ class Attempts {
   }
 
   /**
-   * Report whether the next attempt must wait for the limit of hedges. The request then gives up its own, so that requests
-   * that cannot succeed do not keep the others from failing over.
+   * Get a permit for another attempt, or replace the oldest hedge. Postpone the attempt and return false if that hedge may
+   * only be slow.
+   * @param {number} now
    */
-  #awaitsHedge() {
-    const allowance = this.#hedgeAllowance;
-    if (!allowance || allowance.allows(Math.min(this.#inFlight.length, maxInFlight - 1))) return false;
-    for (const hedge of this.#inFlight.slice(1)) this.#abandon(hedge);
-    allowance.wait();
-    return !allowance.allows(1);
+  #makeRoom(now) {
+    const { hedges } = this.#request;
+    if (!hedges || this.#inFlight.length < freeAttempts || this.#inFlight.length >= maxInFlight) return true;
+    if (hedges.tryAcquire()) {
+      this.#permits++;
+      return true;
+    }
+    const [, oldest] = this.#inFlight;
+    if (now < oldest.started + this.#patience) {
+      this.#nextAt = now + this.#cluster.link.hedgeDelay();
+      return false;
+    }
+    this.#patience *= 2;
+    this.#abandon(oldest);
+    return true;
+  }
+
+  /** Release the permits beyond a count. @param {number} count */
+  #keepPermits(count) {
+    for (; this.#permits > Math.max(count, 0); this.#permits--) this.#request.hedges?.release();
+  }
+
+  /**
+   * Return the exception for an aborted signal. The client's own signals have reasons that say nothing about this write.
+   * @param {unknown} reason
+   */
+  #abortError(reason) {
+    const misleading = reason instanceof MosaikError && reason.effect !== "unknown";
+    if (!misleading || !this.#write || !this.#mayBeApplied()) return reason;
+    return new MosaikError(0, { code: reason.code, message: reason.message, effect: "unknown" }, reason);
   }
 
   /** @param {HTTPClient} client */
@@ -3150,6 +2977,7 @@ class MosaikMap extends Collection {
   async updateLeased(token, value, options) {
     await this._write("POST", `/leases/${quoted(token)}/update`, {
       body: value,
+      urgent: true,
       signal: signalOf("updateLeased", options),
     });
   }
@@ -5915,6 +5743,149 @@ function checkedToken(text, field, origin) {
 }
 
 
+// ---- javascript/limits.mjs
+
+// Limits the requests in flight, and thus the sockets.
+//
+// Without a limit, a burst of calls delays its own responses, so the client takes the servers for silent and sends even
+// more. The clients of the same servers share the limits, because a program may connect for each request.
+
+
+const maxCallsPerCollection = 200; // leaves room for other collections while one is busy or has no quorum
+const maxCalls = 256;
+const maxPinnedCalls = 1000; // as in a server; they can wait long for another program, so they have their own limit
+const maxHedges = 64; // beyond the first of each request
+const maxQueued = 1 << 17; // calls that wait for one limit
+const minCallTime = 3000; // includes a failover; a call that started with less time could end with an unknown effect
+const maxSharedLimits = 4096;
+
+/** A semaphore that serves its waiters in order. */
+class Semaphore {
+  #used = 0;
+  #size;
+  /** @type {Set<() => void>} */
+  #waiting = new Set();
+  #oldest = this.#waiting.values(); // A new iterator would have to skip the deleted waiters.
+
+  /** @param {number} size */
+  constructor(size) {
+    this.#size = size;
+  }
+
+  isIdle() {
+    return this.#used === 0;
+  }
+
+  waiting() {
+    return this.#waiting.size;
+  }
+
+  tryAcquire() {
+    if (this.#used === this.#size) return false;
+    this.#used++;
+    return true;
+  }
+
+  /**
+   * Wait after tryAcquire has failed, and return a function that cancels the wait.
+   * @param {() => void} granted is called when the caller holds a unit
+   */
+  enqueue(granted) {
+    this.#waiting.add(granted);
+    return () => void this.#waiting.delete(granted);
+  }
+
+  release() {
+    if (this.#waiting.size === 0) return void this.#used--;
+    const granted = /** @type {() => void} */ (this.#oldest.next().value);
+    this.#waiting.delete(granted);
+    granted();
+  }
+}
+
+/** The limits for one list of servers. */
+class Limits {
+  hedges = new Semaphore(maxHedges);
+  #calls = new Semaphore(maxCalls);
+  /** @type {Map<string, Semaphore>} by the path of each collection that has calls, and by the kind of pinned calls */
+  #targets = new Map();
+  #queued = 0;
+
+  /** Report whether calls are waiting. */
+  hasBacklog() {
+    return this.#queued > 0;
+  }
+
+  /**
+   * Call send when the limits allow it. Throw without calling it if that takes too long, or when the signal is aborted.
+   * @template T
+   * @param {{path: string, delivery?: string, signal?: AbortSignal}} request @param {number} deadline
+   * @param {() => Promise<T>} send
+   */
+  async run({ path, delivery, signal }, deadline, send) {
+    const until = deadline - Math.min(minCallTime, (deadline - performance.now()) / 2);
+    const pinned = delivery === "pinned";
+    const target = path.split("/", pinned ? 1 : 2).join("/");
+    const own = this.#targets.get(target) ?? new Semaphore(pinned ? maxPinnedCalls : maxCallsPerCollection);
+    this.#targets.set(target, own);
+    /** @type {Semaphore[]} */
+    const held = [];
+    try {
+      for (const limit of pinned ? [own] : [own, this.#calls]) {
+        if (!limit.tryAcquire()) await this.#wait(limit, until, signal);
+        held.push(limit);
+      }
+      return await send();
+    } finally {
+      for (const limit of held) limit.release();
+      if (own.isIdle() && this.#targets.get(target) === own) this.#targets.delete(target);
+    }
+  }
+
+  /** @param {Semaphore} limit @param {number} until @param {AbortSignal} [signal] */
+  async #wait(limit, until, signal) {
+    signal?.throwIfAborted();
+    if (limit.waiting() >= maxQueued) throw notSent();
+    let [stopTimer, forget] = [() => {}, () => {}];
+    this.#queued++;
+    const granted = await new Promise((resolve) => {
+      const cancel = limit.enqueue(() => resolve(true));
+      const giveUp = () => {
+        cancel();
+        resolve(false);
+      };
+      [stopTimer, forget] = [watchdog(until - performance.now(), giveUp), onAbort(signal, giveUp)];
+    });
+    this.#queued--;
+    stopTimer();
+    forget();
+    if (granted && performance.now() < until) return;
+    if (granted) limit.release(); // The event loop was too busy to run the timer.
+    signal?.throwIfAborted();
+    throw notSent();
+  }
+}
+
+function notSent() {
+  const message = "not sent: the call has waited behind too many others; the servers are down or cannot keep up";
+  return new MosaikError(0, { code: "unavailable", message, effect: "none" });
+}
+
+/** @type {Map<string, Limits>} */
+const sharedLimits = new Map();
+
+/** Return the limits for the URLs of a client's servers, in any order. @param {string[]} urls */
+function limitsOf(urls) {
+  const key = [...urls].sort().join(" ");
+  let limits = sharedLimits.get(key);
+  if (!limits) {
+    if (sharedLimits.size >= maxSharedLimits) sharedLimits.clear();
+    sharedLimits.set(key, (limits = new Limits()));
+  }
+  return limits;
+}
+
+
 // ---- javascript/cluster.mjs
 
 // The servers of a client, and what the client has learned about them.
@@ -5922,6 +5893,7 @@ function checkedToken(text, field, origin) {
 
 const maxReached = 1 << 16; // collections that a client remembers; for further ones, a 404 is always final
 const freshResponse = 1000; // how long a response shows that its server is alive
+const moveAfter = 32; // consecutive responses of other servers, after which a burst leaves its server
 const pollsPerStretch = 8;
 const maxStretch = 4; // a failover must take less than 3 s
 const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlocks|logs)\/[^/]+/;
@@ -5949,6 +5921,7 @@ class Cluster {
   /** @type {Set<object>} the long polls in progress */
   polls = new Set();
   #caFile;
+  #otherResponses = 0; // since the latest response of the current server
   prefetch = new Prefetch();
   /** @type {Promise<HTTPClient> | undefined} */
   #client;
@@ -5989,7 +5962,9 @@ class Cluster {
   prefer(server) {
     const index = this.servers.indexOf(server);
     // During a burst, a hedge can win by chance, and each move opens as many connections again.
-    if (index !== this.current && this.limits.hasBacklog() && this.hasFreshResponse()) return;
+    const inDoubt = index !== this.current && this.limits.hasBacklog();
+    if (inDoubt && ++this.#otherResponses < moveAfter) return;
+    this.#otherResponses = 0;
     [this.current, this.respondedAt] = [index, performance.now()];
   }
 

@@ -290,7 +290,7 @@ export type APIRequest = {
      */
     urgent?: boolean | undefined;
     /**
-     * limits the hedges of many requests
+     * has the permits for attempts beyond freeAttempts
      */
     hedges?: Semaphore | undefined;
     /**

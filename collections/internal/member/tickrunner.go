@@ -143,7 +143,8 @@ func (r *tickRunner) run(ctx context.Context) {
 
 // enqueueDue sends the oldest due ticks in one command, and returns how long to wait before the next attempt.
 func (r *tickRunner) enqueueDue(ctx context.Context, schema *replica.Schema, s *replica.StoredSchedule) time.Duration {
-	if r.coll.group.When().Online(noWait) != nil { // a call that waited for the end of an outage would add its ticks to those that CatchUp allows
+	// A call that waited for the end of an outage would add its ticks to those that CatchUp allows.
+	if r.coll.group.When().Online(noWait) != nil {
 		return engine.OfflineRetryDelay
 	}
 	after, now := time.Unix(0, schedule.PendingAfter(r.ticks, s)).UTC(), r.coll.Now()

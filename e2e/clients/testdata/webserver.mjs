@@ -97,12 +97,12 @@ const scenarios = {
     const counts = traffic();
     const { signal } = new AbortController();
     const value = { n: 1 };
-    const puts = times(2000, (i) =>
+    const puts = times(Number(process.argv[3]), (i) =>
       connect(undefined, { timeout: 120_000 }).map("values").put(`k${i}`, value, { signal }),
     );
     value.n = 2;
     await Promise.all(puts);
-    equal(await net.map("values").get("k1999"), { n: 1 });
+    equal(await net.map("values").get(`k${puts.length - 1}`), { n: 1 });
     assert(counts.peak <= 500 && counts.requests < 2.5 * puts.length, JSON.stringify(counts)); // Each client also probes.
     equal(getEventListeners(signal, "abort").length, 0);
   },
@@ -129,10 +129,10 @@ const scenarios = {
           .catch((e) => equal(e, stop.signal.reason)),
       );
     const stuck = flood("stuck1");
-    await waitUntil(() => sent.size === 256);
+    await waitUntil(() => sent.size === 200);
     equal(await client.map("texts").get("k"), "v");
     stuck.push(...flood("stuck2"));
-    await waitUntil(() => sent.size === 320);
+    await waitUntil(() => sent.size === 256);
 
     const impatient = connect(server.address, { timeout: 1000 }).map("texts");
     await assert.rejects(impatient.put("late", "v"), { code: "unavailable", effect: "none", message: /^not sent/ });
@@ -144,7 +144,7 @@ const scenarios = {
     await client.queue("jobs").runPool(() => worked.abort(), { signal: worked.signal });
     equal((await net.queue("jobs").stats()).taken, 0);
 
-    equal(sent.size, 320);
+    equal(sent.size, 256);
     stop.abort();
     await Promise.all(stuck);
     equal(await client.map("texts").get("late"), undefined);
@@ -155,8 +155,8 @@ const scenarios = {
     const keys = new Set();
     let release;
     const complete = new Promise((resolve) => (release = resolve));
-    const server = await proxy((request) => (keys.add(request.url).size === 256 ? release() : complete));
-    await Promise.all(times(256, (i) => connect(server.address).map("texts").get(i)));
+    const server = await proxy((request) => (keys.add(request.url).size === 200 ? release() : complete));
+    await Promise.all(times(200, (i) => connect(server.address).map("texts").get(i)));
   },
 
   // Requests that hedge in vain do not keep a burst from leaving a silent server.
@@ -172,6 +172,35 @@ const scenarios = {
     frozen = true;
     const signal = AbortSignal.timeout(20_000); // before the stuck calls end
     await Promise.all(times(500, () => client.map("texts").get("k", { signal })));
+  },
+
+  // A burst fails over to servers that are slower than the hedge delay, and leaves one that serves only stale reads.
+  async slow_failover() {
+    let partitioned = false;
+    const first = await proxy((request) => (partitioned && !request.url.includes("strong=false") ? forever : true));
+    const second = await proxy(() => sleep(2500));
+    const map = connect([first.address, second.address], { timeout: 60_000 }).map("texts");
+    await map.put("k", "v");
+    partitioned = true;
+    setInterval(() => map.get("k", { strong: false }), 100);
+    await Promise.all(times(400, (i) => map.put(i, "v")));
+  },
+
+  // The reason of a pool's signal must not claim that an abandoned write has had no effect.
+  async abandoned_write() {
+    const silent = connect((await proxy((request) => (request.method === "GET" ? true : forever))).address);
+    await net.queue("jobs").push("job");
+    const stop = new AbortController();
+    let error;
+    const handler = async ({ signal }) => {
+      error = await silent
+        .map("values")
+        .add("k", 1, { signal })
+        .catch((e) => e);
+      stop.abort();
+    };
+    await net.queue("jobs").runPool(handler, { timeout: 2000, signal: stop.signal });
+    equal([error.code, error.effect], ["deadline_exceeded", "unknown"]);
   },
 
   // Next.js throws from fetch to learn that a page is dynamic.

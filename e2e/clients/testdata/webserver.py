@@ -58,7 +58,7 @@ async def burst() -> None:
 
 
 async def silent_servers() -> None:
-    """A burst passes two silent servers, although its calls share few hedges."""
+    """A burst passes two silent servers, although its calls share their further hedges."""
     with silent_server() as first, silent_server() as second:
         texts = mosaik.connect_async([first, second, url], timeout=120).map("texts")
         await asyncio.gather(*(texts.put(f"silent{i}", "x") for i in range(600)))
@@ -71,17 +71,17 @@ async def queue() -> None:
     with silent_server() as silent, mock.patch("mosaik._MIN_HEDGE_DELAY", 600):
         patient, net = mosaik.connect_async(silent, timeout=600), mosaik.connect_async(silent, timeout=1)
         calls = [asyncio.ensure_future(patient.map("a").get(i)) for i in range(300)]
-        await until_connected(256)
+        await until_connected(200)
         error = await failure(net.map("a").put("k", "v"))
-        equal((error.code, error.effect, len(connects)), ("unavailable", "none", 256))
-        assert "256 calls to maps/a" in str(error), error
+        equal((error.code, error.effect, len(connects)), ("unavailable", "none", 200))
+        assert "200 calls to maps/a" in str(error), error
 
         calls += [asyncio.ensure_future(patient.map("b").get(i)) for i in range(100)]
-        await until_connected(320)
-        assert "320 calls" in str(await failure(net.map("c").get("k")))
-        with mock.patch("mosaik._MAX_QUEUED", 44):
+        await until_connected(256)
+        assert "256 calls" in str(await failure(net.map("c").get("k")))
+        with mock.patch("mosaik._MAX_QUEUED", 100):
             assert "queue is full" in str(await failure(patient.map("a").get("k")))
-        equal(len(connects), 320)
+        equal(len(connects), 256)
 
         for call in (net.map("a").extend_lease("token", 10), net.queue("q").take(0), net.stream("s").send(1)):
             assert "no response" in str(await failure(call))
@@ -96,8 +96,8 @@ async def queue() -> None:
             task.cancel()
         await asyncio.wait(calls)
         before = len(connects)
-        calls = [asyncio.ensure_future(patient.map("a").get(i)) for i in range(256)]
-        await until_connected(before + 256)  # The canceled calls have released all permits.
+        calls = [asyncio.ensure_future(patient.map("a").get(i)) for i in range(200)]
+        await until_connected(before + 200)  # The canceled calls have released all permits.
 
 
 def threads() -> None:

@@ -10,7 +10,6 @@
 import { decoded, durationText, encoded, queryText, withoutExponents } from "./encoding.mjs";
 import { isFull, isMissing, isTemporary, mayBeOutage, MosaikError } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
-import { HedgeAllowance } from "./limits.mjs";
 import { minRate, smallBody } from "./link.mjs";
 import { isForFramework, isUntrusted, neverSent } from "./platform.mjs";
 import { resolverOf } from "./resolver.mjs";
@@ -27,6 +26,7 @@ export const maxResponseLength = 1 << 28; // characters of a response or an even
 const fastHedges = 8; // attempts that start at the hedge delay; later ones start at doubling intervals
 const maxHedgeInterval = 2000;
 const maxInFlight = 10; // attempts of one request
+const freeAttempts = 2; // in flight without a permit, so that every request can fail over at once
 const maxRejections = 20; // by other servers, after which a write concludes that the server it is pinned to is gone
 const maxSlotRejections = 8; // after which a write concludes that no server accepts its slot
 const minFullRejections = 4; // before a write concludes that all servers behind a single URL are full
@@ -59,7 +59,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {number} [wait] how long the server may take to respond
  * @property {number} [serverTimeout] the parameter timeout. It shrinks near the deadline, so that the server's error arrives.
  * @property {boolean} [urgent] a poll or a request about a lease, which must not wait behind other calls
- * @property {Semaphore} [hedges] limits the hedges of many requests
+ * @property {Semaphore} [hedges] has the permits for attempts beyond freeAttempts
  * @property {boolean} [heartbeat] ask for heartbeats while the server waits; a pinned request always does
  * @property {boolean} [stream] return as soon as a successful response has its headers
  * @property {WriteKey} [key] the replicated idempotency key, which the caller releases; a new one by default
@@ -97,7 +97,8 @@ export class Attempts {
   #initialDeadline;
   #retryUntil = Infinity; // no attempt starts later
   #margin = 0; // before the deadline, in which no attempt starts
-  #hedgeAllowance;
+  #permits = 0; // of request.hedges
+  #patience = maxHedgeInterval; // the age at which a hedge is replaced if no permit is free
   #write;
   #delivery;
   #pinned;
@@ -164,7 +165,6 @@ export class Attempts {
     this.#index = request.affinity?.server ?? (movable ? cluster.serverWithSpace() : cluster.current);
     this.#pin = cluster.servers[this.#index].id;
     this.#backoff = new Backoff(cluster.servers.length);
-    this.#hedgeAllowance = request.hedges && new HedgeAllowance(request.hedges, () => this.#wake());
     if (request.serverTimeout)
       this.#margin = Math.min(responseMargin + cluster.link.allowance(), (deadline - this.#started) / 4);
   }
@@ -187,16 +187,16 @@ export class Attempts {
         const now = performance.now();
         if (shutdown) this.#deadline = Math.min(this.#deadline, shutdown.deadline(this.#started + wait));
         const stopAt = signal?.aborted ? this.#started + linger : Infinity;
-        if (now >= stopAt || (signal?.aborted && this.#inFlight.length === 0)) throw signal?.reason;
+        if (now >= stopAt || (signal?.aborted && this.#inFlight.length === 0)) throw this.#abortError(signal?.reason);
         const uploadUntil = this.#inFlight.at(-1)?.uploadUntil ?? 0;
-        const earliest = Math.max(this.#nextAt, uploadUntil, this.#busyUntil());
+        const earliest = Math.max(this.#nextAt, uploadUntil);
         const tooLate = earliest > Math.min(this.#retryUntil, this.#deadline - this.#margin);
         const due = this.#final || tooLate ? Infinity : earliest;
-        if (now < due) this.#hedgeAllowance?.keep(this.#inFlight.length - 1);
-        const nextAt = now >= due && (this.#awaitsToken() || this.#awaitsHedge()) ? this.#deadline : due;
+        this.#keepPermits(this.#inFlight.length - freeAttempts);
+        const nextAt = now >= due && this.#awaitsToken() ? this.#deadline : due;
         if (now >= nextAt && nextAt === due) {
           if (this.#mayHaveLostKey()) this.#final = true;
-          else this.#start(this.#client);
+          else if (this.#makeRoom(now)) this.#start(this.#client);
           continue;
         }
         const until = Math.min(this.#deadline, Math.max(this.#silenceLimit(), uploadUntil));
@@ -216,16 +216,9 @@ export class Attempts {
       if (affinity && signal?.aborted && this.#inFlight.length > 0)
         affinity.server = this.#cluster.servers.indexOf(this.#inFlight[0].server);
       for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
-      this.#hedgeAllowance?.keep(0);
+      this.#keepPermits(0);
       if (this.#key !== key) this.#key.release();
     }
-  }
-
-  /** Return until when a burst explains the silence of the attempts in flight, because other calls get responses. */
-  #busyUntil() {
-    const { limits, link, respondedAt } = this.#cluster;
-    if (!this.#hedgeAllowance || this.#inFlight.length === 0 || !limits.hasBacklog()) return 0;
-    return Math.min(respondedAt + link.hedgeDelay(), this.#activeAt + maxHedgeInterval);
   }
 
   /** Report whether the token is being read, and wake the request afterwards. */
@@ -236,15 +229,40 @@ export class Attempts {
   }
 
   /**
-   * Report whether the next attempt must wait for the limit of hedges. The request then gives up its own, so that requests
-   * that cannot succeed do not keep the others from failing over.
+   * Get a permit for another attempt, or replace the oldest hedge. Postpone the attempt and return false if that hedge may
+   * only be slow.
+   * @param {number} now
    */
-  #awaitsHedge() {
-    const allowance = this.#hedgeAllowance;
-    if (!allowance || allowance.allows(Math.min(this.#inFlight.length, maxInFlight - 1))) return false;
-    for (const hedge of this.#inFlight.slice(1)) this.#abandon(hedge);
-    allowance.wait();
-    return !allowance.allows(1);
+  #makeRoom(now) {
+    const { hedges } = this.#request;
+    if (!hedges || this.#inFlight.length < freeAttempts || this.#inFlight.length >= maxInFlight) return true;
+    if (hedges.tryAcquire()) {
+      this.#permits++;
+      return true;
+    }
+    const [, oldest] = this.#inFlight;
+    if (now < oldest.started + this.#patience) {
+      this.#nextAt = now + this.#cluster.link.hedgeDelay();
+      return false;
+    }
+    this.#patience *= 2;
+    this.#abandon(oldest);
+    return true;
+  }
+
+  /** Release the permits beyond a count. @param {number} count */
+  #keepPermits(count) {
+    for (; this.#permits > Math.max(count, 0); this.#permits--) this.#request.hedges?.release();
+  }
+
+  /**
+   * Return the exception for an aborted signal. The client's own signals have reasons that say nothing about this write.
+   * @param {unknown} reason
+   */
+  #abortError(reason) {
+    const misleading = reason instanceof MosaikError && reason.effect !== "unknown";
+    if (!misleading || !this.#write || !this.#mayBeApplied()) return reason;
+    return new MosaikError(0, { code: reason.code, message: reason.message, effect: "unknown" }, reason);
   }
 
   /** @param {HTTPClient} client */

@@ -11,6 +11,7 @@ import { Prefetch } from "./resolver.mjs";
 
 const maxReached = 1 << 16; // collections that a client remembers; for further ones, a 404 is always final
 const freshResponse = 1000; // how long a response shows that its server is alive
+const moveAfter = 32; // consecutive responses of other servers, after which a burst leaves its server
 const pollsPerStretch = 8;
 const maxStretch = 4; // a failover must take less than 3 s
 const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlocks|logs)\/[^/]+/;
@@ -38,6 +39,7 @@ export class Cluster {
   /** @type {Set<object>} the long polls in progress */
   polls = new Set();
   #caFile;
+  #otherResponses = 0; // since the latest response of the current server
   prefetch = new Prefetch();
   /** @type {Promise<HTTPClient> | undefined} */
   #client;
@@ -78,7 +80,9 @@ export class Cluster {
   prefer(server) {
     const index = this.servers.indexOf(server);
     // During a burst, a hedge can win by chance, and each move opens as many connections again.
-    if (index !== this.current && this.limits.hasBacklog() && this.hasFreshResponse()) return;
+    const inDoubt = index !== this.current && this.limits.hasBacklog();
+    if (inDoubt && ++this.#otherResponses < moveAfter) return;
+    this.#otherResponses = 0;
     [this.current, this.respondedAt] = [index, performance.now()];
   }
 

@@ -185,6 +185,7 @@ export class MosaikMap extends Collection {
   async updateLeased(token, value, options) {
     await this._write("POST", `/leases/${quoted(token)}/update`, {
       body: value,
+      urgent: true,
       signal: signalOf("updateLeased", options),
     });
   }

@@ -7,10 +7,10 @@ import { MosaikError } from "./errors.mjs";
 import { onAbort } from "./signals.mjs";
 import { watchdog } from "./timing.mjs";
 
-const maxCallsPerCollection = 256; // leaves room for other collections while one is busy or has no quorum
-const maxCalls = 320;
+const maxCallsPerCollection = 200; // leaves room for other collections while one is busy or has no quorum
+const maxCalls = 256;
 const maxPinnedCalls = 1000; // as in a server; they can wait long for another program, so they have their own limit
-const maxHedges = 64;
+const maxHedges = 64; // beyond the first of each request
 const maxQueued = 1 << 17; // calls that wait for one limit
 const minCallTime = 3000; // includes a failover; a call that started with less time could end with an unknown effect
 const maxSharedLimits = 4096;
@@ -63,9 +63,8 @@ export class Semaphore {
 export class Limits {
   hedges = new Semaphore(maxHedges);
   #calls = new Semaphore(maxCalls);
-  #pinned = new Semaphore(maxPinnedCalls);
-  /** @type {Map<string, Semaphore>} by the path of each collection that has calls */
-  #collections = new Map();
+  /** @type {Map<string, Semaphore>} by the path of each collection that has calls, and by the kind of pinned calls */
+  #targets = new Map();
   #queued = 0;
 
   /** Report whether calls are waiting. */
@@ -81,26 +80,22 @@ export class Limits {
    */
   async run({ path, delivery, signal }, deadline, send) {
     const until = deadline - Math.min(minCallTime, (deadline - performance.now()) / 2);
-    const collection = path.split("/", 2).join("/");
+    const pinned = delivery === "pinned";
+    const target = path.split("/", pinned ? 1 : 2).join("/");
+    const own = this.#targets.get(target) ?? new Semaphore(pinned ? maxPinnedCalls : maxCallsPerCollection);
+    this.#targets.set(target, own);
     /** @type {Semaphore[]} */
     const held = [];
     try {
-      for (const limit of delivery === "pinned" ? [this.#pinned] : [this.#limitOf(collection), this.#calls]) {
+      for (const limit of pinned ? [own] : [own, this.#calls]) {
         if (!limit.tryAcquire()) await this.#wait(limit, until, signal);
         held.push(limit);
       }
       return await send();
     } finally {
       for (const limit of held) limit.release();
-      if (this.#collections.get(collection)?.isIdle()) this.#collections.delete(collection);
+      if (own.isIdle() && this.#targets.get(target) === own) this.#targets.delete(target);
     }
-  }
-
-  /** @param {string} collection */
-  #limitOf(collection) {
-    let limit = this.#collections.get(collection);
-    if (!limit) this.#collections.set(collection, (limit = new Semaphore(maxCallsPerCollection)));
-    return limit;
   }
 
   /** @param {Semaphore} limit @param {number} until @param {AbortSignal} [signal] */
@@ -144,48 +139,4 @@ export function limitsOf(urls) {
     sharedLimits.set(key, (limits = new Limits()));
   }
   return limits;
-}
-
-/** The hedges that one request may have in flight, which are its attempts other than the oldest. */
-export class HedgeAllowance {
-  #hedges;
-  #onGranted;
-  #held = 0;
-  /** @type {(() => void) | undefined} */
-  #cancelWait;
-
-  /** @param {Semaphore} hedges @param {() => void} onGranted is called at the end of a wait */
-  constructor(hedges, onGranted) {
-    this.#hedges = hedges;
-    this.#onGranted = onGranted;
-  }
-
-  /** Report whether the request may have count hedges, which is at most one more than it has. @param {number} count */
-  allows(count) {
-    if (this.#held < count && this.#hedges.tryAcquire()) this.#held++;
-    if (this.#held < count) return false;
-    this.keep(count);
-    return true;
-  }
-
-  /** Release all hedges, and wait for one behind the other requests. */
-  wait() {
-    if (this.#cancelWait) return;
-    this.#cancelWait = this.#hedges.enqueue(() => {
-      this.#cancelWait = undefined;
-      this.#held++;
-      this.#onGranted();
-    });
-    for (let held = this.#held; held > 0; held--) {
-      this.#held--;
-      this.#hedges.release();
-    }
-  }
-
-  /** Stop waiting, and release the hedges beyond count. @param {number} count */
-  keep(count) {
-    this.#cancelWait?.();
-    this.#cancelWait = undefined;
-    for (; this.#held > Math.max(count, 0); this.#held--) this.#hedges.release();
-  }
 }

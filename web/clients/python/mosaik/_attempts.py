@@ -44,6 +44,7 @@ _FULL_WAIT = 3.0  # seconds that a write looks for a server with space; they inc
 _FULL_AVOIDANCE = 10.0  # seconds for which later writes do not start at a full server
 _SETTLE_TIME = 2.5  # seconds that a failed write waits for its other attempts, which may still succeed
 _DUPLICATE_WAIT = 1.0  # seconds that a duplicate waits for the other attempts, one of which may be the original
+_FREE_ATTEMPTS = 2  # in flight without a permit, so that every request can fail over at once
 _RESPONSE_MARGIN = 0.5  # seconds before the deadline at which a server stops waiting, so that its reason arrives
 _PINNED_WINDOW = 50.0  # seconds to retry after a lost response; a busy server keeps a key for only 60
 _REPLICATED_WINDOW = 300.0  # the same for a collection, which keeps a key for 600
@@ -156,9 +157,10 @@ class Attempts:
         expired: Callable[[], bool] | None = None,
         limits: Limits | None = None,
     ) -> None:
-        """expired is polled, and ends the request like its deadline. With limits, each hedge needs a permit."""
+        """expired is polled, and ends the request like its deadline. With limits, further hedges need permits."""
         self._expired, self._limits = expired, limits
-        self._hedge_permits: list[Permit] = []  # for the hedges in flight, and then for one that is due
+        self._hedge_permits: list[Permit] = []
+        self._patience = _MAX_HEDGE_INTERVAL  # the age at which a hedge is replaced if no permit is free
         self._cluster, self._request, self._deadline = cluster, request, deadline
         self._write = request.method != "GET"
         self._delivery = request.delivery if self._write else Delivery.REPEATABLE
@@ -228,13 +230,11 @@ class Attempts:
                     next_at = math.inf
                 if request.server_timeout and max(now, next_at) >= self._server_deadline():
                     next_at = math.inf
-                queued = not self._update_hedge_permits(due=now >= next_at)
-                if queued:  # A permit cannot interrupt the wait for the sockets.
-                    next_at = now + POLL_INTERVAL
+                self._keep_hedge_permits(len(self._in_flight) - _FREE_ATTEMPTS)
                 if now >= next_at:
                     if self._may_have_lost_key():
                         self._final = True
-                    else:
+                    elif self._make_room(now):
                         await self._cluster.token.refresh(runtime.suspends, self._rejected_token)
                         self._rejected_token = ""
                         self._start()
@@ -262,24 +262,28 @@ class Attempts:
                 attempt.exchange.close()
             self._keep_hedge_permits(0)
 
-    def _update_hedge_permits(self, due: bool) -> bool:
-        """Match the permits to the hedges. Return false if an attempt is due, but must wait for a permit."""
-        permits, needed = self._hedge_permits, min(len(self._in_flight) + due, _MAX_IN_FLIGHT) - 1
-        self._keep_hedge_permits(max(needed, 0))
-        if not self._limits or not due or needed <= 0:
+    def _make_room(self, now: float) -> bool:
+        """Get a permit for another attempt, or replace the oldest hedge.
+
+        Postpone the attempt and return false if that hedge may only be slow.
+        """
+        if not self._limits or not _FREE_ATTEMPTS <= len(self._in_flight) < _MAX_IN_FLIGHT:
             return True
-        if len(permits) < needed:
-            permits.append(hedge_permit())
-            self._limits.request(self._cluster.runtime, permits[-1])
-        if not permits[-1].granted:  # Otherwise hedges at a second silent server would keep all permits.
-            for attempt in self._in_flight[1:]:
-                self._abandon(attempt)
-            while len(permits) > 1:
-                self._limits.release(permits.pop(0))
-        return permits[-1].granted
+        self._hedge_permits.append(hedge_permit())
+        self._limits.request(self._cluster.runtime, self._hedge_permits[-1])
+        if self._hedge_permits[-1].granted:
+            return True
+        self._limits.release(self._hedge_permits.pop())
+        oldest = self._in_flight[1]
+        if now < oldest.started + self._patience:
+            self._next_at = now + self._cluster.link.hedge_delay()
+            return False
+        self._patience *= 2
+        self._abandon(oldest)
+        return True
 
     def _keep_hedge_permits(self, count: int) -> None:
-        while self._limits and len(self._hedge_permits) > count:
+        while self._limits and len(self._hedge_permits) > max(count, 0):
             self._limits.release(self._hedge_permits.pop())
 
     def _server_deadline(self) -> float:

@@ -16,6 +16,7 @@ from ._runtime import Runtime
 
 _DEFAULT_TIMEOUT = 30.0  # seconds
 FRESH_RESPONSE = 1.0  # seconds for which a response shows that its server is alive
+_MOVE_AFTER = 32  # consecutive responses of other servers, after which a burst leaves its server
 _MAX_REACHED = 1 << 16  # collections that a client remembers; for further ones, a 404 is always final
 _POLLS_PER_STRETCH = 8
 _MAX_STRETCH = 4  # a failover must take less than 3 s
@@ -73,8 +74,9 @@ class Cluster:
         self.reached = ReachedCollections()
         self.polls: set[object] = set()  # the long polls in progress
         self.link = Link()
+        self._other_responses = 0  # since the latest response of the current server
         self._resolved = False  # the first lookups of all hosts have started
-        self._urls = tuple(server.url for server in self.servers)
+        self._urls = tuple(sorted(server.url for server in self.servers))
         self.servers[0].limit_idle(MAX_CALLS)
 
     def limits(self) -> Limits:
@@ -82,13 +84,13 @@ class Cluster:
 
     def prefer(self, server: Server) -> None:
         """Record a response, and make later requests start at its server."""
-        now = time.monotonic()
         if server is not self.servers[self.current]:
             # In a burst, a hedge can overtake a healthy server. Every move would open a new set of connections.
-            if now < self.responded_at + FRESH_RESPONSE and self.limits().has_queued_calls():
+            self._other_responses += 1
+            if self._other_responses < _MOVE_AFTER and self.limits().has_queued_calls():
                 return
             self.move_to(self.servers.index(server))
-        self.responded_at = now
+        self.responded_at, self._other_responses = time.monotonic(), 0
 
     def move_to(self, index: int) -> None:
         """Change the current server, which keeps an idle connection for each call that may be in flight."""

@@ -15,10 +15,10 @@ import time
 from ._errors import Error
 from ._runtime import Flag, Runtime, process_id
 
-MAX_CALLS = 320  # ordinary calls in flight
-_MAX_COLLECTION_CALLS = 256  # less than MAX_CALLS, so that a collection without a quorum does not block the others
+MAX_CALLS = 256  # ordinary calls in flight
+_MAX_COLLECTION_CALLS = 200  # less than MAX_CALLS, so that a collection without a quorum does not block the others
 _MAX_PINNED_CALLS = 1000  # They have their own limit, because they wait for a function or a consumer.
-_MAX_HEDGES = 64  # attempts in flight beside the first attempts of their requests
+_MAX_HEDGES = 64  # beyond the first of each request
 _MAX_QUEUED = 1 << 17  # calls that wait for one limit
 _MIN_CALL_TIME = 3.0  # seconds; a call that starts closer to its deadline is likely to end with an unknown effect
 
@@ -123,7 +123,7 @@ class Limits:
 def call_permits(path: str, pinned: bool) -> list[Permit]:
     """Return the permits that a call needs."""
     if pinned:
-        return [Permit("function calls and stream sends", _MAX_PINNED_CALLS)]
+        return [Permit("requests for " + path.partition("/")[0], _MAX_PINNED_CALLS)]
     collection = "/".join(path.split("/", 2)[:2])
     return [Permit("calls to " + collection, _MAX_COLLECTION_CALLS), Permit("calls", MAX_CALLS)]
 
