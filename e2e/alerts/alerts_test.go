@@ -24,6 +24,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/jobs"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
@@ -55,7 +56,7 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, start := newTestEnv(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*testEnv) []fault{hostFaults, httpFaults, zoneFaults, stateMachineFaults, memberFaults, credentialFaults, diskFaults, memoryFaults, damageFaults, conflictFaults, mergeFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, relayFaults, restartFaults} {
+	for _, prepare := range []func(*testEnv) []fault{hostFaults, httpFaults, zoneFaults, stateMachineFaults, memberFaults, credentialFaults, diskFaults, memoryFaults, damageFaults, conflictFaults, mergeFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, scheduleFaults, consumerFaults, quotaFaults, logFaults, addressFaults, relayFaults, restartFaults} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
@@ -439,6 +440,25 @@ func backlogFaults(w *testEnv) []fault {
 	next := 0
 	w.repeat(200*time.Millisecond, func(ctx context.Context) { next++; q.Push(ctx, 1, next, "a report") })
 	return []fault{{[]string{"MosaikQueueNotDraining queue reports"}, stop}}
+}
+
+// scheduleFaults stores a unique schedule whose first job hangs.
+func scheduleFaults(w *testEnv) []fault {
+	q, err := collections.NewPriorityQueue[int, string, string](w.service("schedules", 1).Node(0), "nightly")
+	if err != nil {
+		w.Fatal(err)
+	}
+	w.load.Go(func() {
+		q.RunPool(w.ctx, collections.Pool{}, func(context.Context, *collections.Job[int, string, string]) error {
+			<-w.ctx.Done()
+			return nil
+		})
+	})
+	return []fault{{[]string{"MosaikScheduleStopped queue nightly"}, func() {
+		if err := q.SetSchedule(w.ctx, jobs.Schedule{Name: "report", Every: time.Second}, "a report", jobs.Unique("report")); err != nil {
+			w.Fatal(err)
+		}
+	}}}
 }
 
 // consumerFaults lets the cursors of two logs fall behind, and makes an item of a third log a dead letter.
