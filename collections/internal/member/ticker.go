@@ -62,6 +62,7 @@ func (t *scheduleTicker) update() {
 	t.runners = make(map[string]*tickRunner, len(stored))
 	var blocked int64
 	skipping := new(skippingSchedules)
+	byKey := make(map[string][]*tickRunner)
 	for i := range stored {
 		s := &stored[i]
 		r := previous[s.Name]
@@ -73,6 +74,11 @@ func (t *scheduleTicker) update() {
 		t.runners[s.Name] = r
 		if s.Paused {
 			continue
+		}
+		if !s.Unique && r.ticks != nil {
+			earlier := byKey[s.Key]
+			r.earlier.Store(&earlier)
+			byKey[s.Key] = append(earlier, r)
 		}
 		r.resume(s, now, grace)
 		if r.isBlocked(s, now) {

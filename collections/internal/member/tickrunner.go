@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +20,10 @@ const (
 	// command to the size that one template may have.
 	maxTicksPerCommand = 500
 	maxTickBytes       = 256 << 10
+	// maxKeyWait limits how long after its tick a schedule waits for others with the same key, and keyWaitInterval is the time
+	// between its checks.
+	maxKeyWait      = outageAfter / 4
+	keyWaitInterval = 10 * time.Millisecond
 )
 
 // tickRunner enqueues the ticks of one stored schedule, until its timing changes.
@@ -36,6 +41,8 @@ type tickRunner struct {
 	// currentGrace is the latest result of scheduleTicker.grace, and wake signals that it has become zero.
 	currentGrace atomic.Int64
 	wake         chan struct{}
+	// earlier holds the active schedules with the same key whose names sort first.
+	earlier atomic.Pointer[[]*tickRunner]
 	// blocked is set from an attempt that has found no room until the schedule advances.
 	blocked atomic.Bool
 
@@ -156,6 +163,9 @@ func (r *tickRunner) enqueueDue(ctx context.Context, schema *replica.Schema, s *
 	if len(ticks) == 0 {
 		return engine.PollInterval
 	}
+	if now-r.next < int64(maxKeyWait) && r.followsAnother(ticks[0]) {
+		return keyWaitInterval
+	}
 	n := min(len(ticks), maxTicksPerCommand, max(maxTickBytes/(2*len(s.Key)+len(s.Priority)+len(s.Value)+1), 1))
 	if r.retryAt != 0 { // the queue may have room for only one job
 		n = 1
@@ -182,4 +192,26 @@ func (r *tickRunner) enqueueDue(ctx context.Context, schema *replica.Schema, s *
 	}
 	r.retryAt = 0
 	return 0
+}
+
+// followsAnother reports whether an earlier schedule with the same key has yet to enqueue a tick. Such schedules take turns, because
+// only the first job gets the key without the name of its schedule.
+func (r *tickRunner) followsAnother(tick time.Time) (pending bool) {
+	earlier := r.earlier.Load()
+	if earlier == nil {
+		return false
+	}
+	for _, other := range slices.Backward(*earlier) {
+		if !other.ticks.Next(tick.Add(-time.Nanosecond)).Equal(tick) {
+			continue
+		}
+		r.coll.inspect(func(m *stateMachine) {
+			s, found := m.data.Queue().Schedule(other.name)
+			pending = found && schedule.PendingAfter(other.ticks, &s) < tick.UnixNano()
+		})
+		if pending {
+			return true
+		}
+	}
+	return false
 }

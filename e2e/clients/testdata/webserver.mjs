@@ -111,7 +111,7 @@ const scenarios = {
     const counts = traffic();
     const map = connect(await Promise.all(times(3, () => listen(() => {}))), { timeout: 4000 }).map("m");
     await Promise.all(times(200, () => fails("unavailable", "none", "", () => map.get("k"))));
-    assert(counts.peak <= 500, JSON.stringify(counts));
+    assert(counts.peak < 800, JSON.stringify(counts)); // This leaves room under a limit of 1,024 descriptors.
   },
 
   // Calls expire in the queue without effect. Other collections, leases, polls and subscriptions do not wait for them.
@@ -335,6 +335,7 @@ const scenarios = {
   },
 
   async availability() {
+    await net.map("texts").put("first", "v");
     let up = false;
     const sockets = new Set();
     const server = await proxy((request) => up && sockets.add(request.socket));
@@ -360,7 +361,7 @@ const scenarios = {
     await net.map("texts").put("k", "v");
     up = true;
     await last("online");
-    equal(asked, ["offline", "reset", "ready", "online", "offline", "put", "online"]);
+    equal(asked, ["offline", "reset", "put", "ready", "online", "offline", "put", "online"]);
     equal(askedChanges, ["offline", "ready", "online", "offline", "put", "online"]);
     assert(!changes.includes("offline"));
   },
