@@ -24,7 +24,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
-	"github.com/mosaik-go/mosaik/jobs"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
@@ -454,8 +453,9 @@ func scheduleFaults(w *testEnv) []fault {
 			return nil
 		})
 	})
+	job := collections.JobSpec[int, string, string]{Key: "report", Value: "a report", Unique: true}
 	return []fault{{[]string{"MosaikScheduleStopped queue nightly"}, func() {
-		if err := q.SetSchedule(w.ctx, jobs.Schedule{Name: "report", Every: time.Second}, "a report", jobs.Unique("report")); err != nil {
+		if err := q.SetSchedule(w.ctx, collections.ScheduleSpec{Name: "report", Every: time.Second}, job); err != nil {
 			w.Fatal(err)
 		}
 	}}}

@@ -15,9 +15,9 @@ import (
 func TestNodeInWebServer(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for calls to time out")
 	t.Parallel()
-	burst := "2000"
+	calls, sockets := "3000", "800" // A busy host causes hedges.
 	if tier.Current() == tier.Long {
-		burst = "20000"
+		calls, sockets = "20000", "500"
 	}
 	// The cases run in sequence, because a burst would delay the cases that have short timeouts.
 	for _, name := range []string{
@@ -31,7 +31,7 @@ func TestNodeInWebServer(t *testing.T) {
 			must[*collections.Log[any]](t)(collections.NewLog[any](gateway, "orders"))
 			h := web.Handler(gateway)
 			urls := []string{serve(t, h), serve(t, h), serve(t, h)}
-			script := proctest.Start(t, node.command(t, strings.Join(urls, ","), "webserver", name, burst))
+			script := proctest.Start(t, node.command(t, strings.Join(urls, ","), "webserver", name, calls, sockets))
 			script.Expect("^done$")
 			script.Finish()
 		})

@@ -589,6 +589,12 @@ async function privateCAClient(ca) {
   };
 }
 
+/** Wait until Node.js can reuse the connection of a response. A request that starts sooner opens another one. */
+function connectionReusable() {
+  const { setImmediate } = /** @type {any} */ (globalThis);
+  return setImmediate && new Promise((resolve) => setImmediate(resolve));
+}
+
 /** Report whether a server's certificate was rejected. @param {any} e */
 const isUntrusted = (e) => /CERT|^UNABLE_TO_VERIFY/.test(String((e?.cause ?? e)?.code));
 
@@ -1268,6 +1274,7 @@ class Attempts {
       for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
       this.#keepPermits(0);
       if (this.#key !== key) this.#key.release();
+      if (this.#request.hedges && this.#cluster.limits.hasBacklog()) await connectionReusable();
     }
   }
 

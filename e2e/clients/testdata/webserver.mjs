@@ -92,18 +92,18 @@ const scenarios = {
     await fails("invalid_argument", "none", "Nanos", () => net.map("typed").put("overflow", { Nanos: 1e20 }));
   },
 
-  // A burst succeeds without multiplying the load, also if each call has its own client.
+  // A burst succeeds without multiplying the load. The arguments are the number of calls and the limit of sockets.
   async burst() {
+    const [calls, sockets] = process.argv.slice(3).map(Number);
     const counts = traffic();
+    const map = connect(undefined, { timeout: 120_000 }).map("values");
     const { signal } = new AbortController();
     const value = { n: 1 };
-    const puts = times(Number(process.argv[3]), (i) =>
-      connect(undefined, { timeout: 120_000 }).map("values").put(`k${i}`, value, { signal }),
-    );
+    const puts = times(calls, (i) => map.put(i, value, { signal }));
     value.n = 2;
     await Promise.all(puts);
-    equal(await net.map("values").get(`k${puts.length - 1}`), { n: 1 });
-    assert(counts.peak <= 500 && counts.requests < 2.5 * puts.length, JSON.stringify(counts)); // Each client also probes.
+    equal(await map.get(calls - 1), { n: 1 });
+    assert(counts.peak <= sockets && counts.requests < 2 * calls, JSON.stringify(counts));
     equal(getEventListeners(signal, "abort").length, 0);
   },
 

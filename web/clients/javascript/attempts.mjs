@@ -11,7 +11,7 @@ import { decoded, durationText, encoded, queryText, withoutExponents } from "./e
 import { isFull, isMissing, isTemporary, mayBeOutage, MosaikError } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
 import { minRate, smallBody } from "./link.mjs";
-import { isForFramework, isUntrusted, neverSent } from "./platform.mjs";
+import { connectionReusable, isForFramework, isUntrusted, neverSent } from "./platform.mjs";
 import { resolverOf } from "./resolver.mjs";
 import { onAbort } from "./signals.mjs";
 import { Backoff, sleep, stopwatch, watchdog } from "./timing.mjs";
@@ -218,6 +218,7 @@ export class Attempts {
       for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
       this.#keepPermits(0);
       if (this.#key !== key) this.#key.release();
+      if (this.#request.hedges && this.#cluster.limits.hasBacklog()) await connectionReusable();
     }
   }
 

@@ -226,6 +226,12 @@ export async function privateCAClient(ca) {
   };
 }
 
+/** Wait until Node.js can reuse the connection of a response. A request that starts sooner opens another one. */
+export function connectionReusable() {
+  const { setImmediate } = /** @type {any} */ (globalThis);
+  return setImmediate && new Promise((resolve) => setImmediate(resolve));
+}
+
 /** Report whether a server's certificate was rejected. @param {any} e */
 export const isUntrusted = (e) => /CERT|^UNABLE_TO_VERIFY/.test(String((e?.cause ?? e)?.code));
 
