@@ -45,6 +45,9 @@ type conn struct {
 	helloSentAt     atomic.Int64 // when this side's hello was sent
 	firstPingAt     atomic.Int64 // when the peer's first ping arrived, which shows that the peer uses the connection
 
+	numberedStreams atomic.Uint64 // see nextStreamNumber
+	bypassable      sync.Map      // from the number of an open stream to its *bypassStream
+
 	// These fields are written before ready is closed, and are constant afterward.
 	incarnation transport.Incarnation // the peer's incarnation
 	versions    transport.Versions    // the protocol versions that the peer supports
