@@ -21,6 +21,9 @@ type job struct {
 	queued
 	Attempt int   `json:"attempt"`
 	Lease   int64 `json:"lease_ms"` // milliseconds; the lease started between request and response
+	// Waited is a time in milliseconds that has passed between the arrival of the request and the start of the lease. It is
+	// zero unless the request is a take with a wait and a replicated idempotency key.
+	Waited int64 `json:"waited_ms,omitempty"`
 	// Trace is the trace context of the push. It is zero unless the queue is managed.
 	Trace traceContext `json:"trace,omitzero"`
 	// KeepsResult reports whether the queue keeps the result with which the job is completed.
@@ -113,7 +116,9 @@ func (c *call) workerName() string {
 
 func takeJob(ctx context.Context, c *call) (response, error) {
 	q := handleOf[*jsonQueue](c)
-	j, ok, err := q.TakeLease(c.withWorker(ctx), c.params.lease(), c.params.wait())
+	arrived := time.Now()
+	leaseStart := arrived
+	j, ok, err := q.TakeLease(clientopt.WithLeaseStart(c.withWorker(ctx), &leaseStart), c.params.lease(), c.params.wait())
 	if err != nil || !ok {
 		return response{}, grantError(err)
 	}
@@ -123,6 +128,10 @@ func takeJob(ctx context.Context, c *call) (response, error) {
 	out := jobOf(j, c.params.lease())
 	if c.dedup == dedupRequired {
 		out.Ready = clientopt.Jobs[leasedJob](q).ReadyJobs()
+		// The idempotencyCache never has this response, so it cannot reach a later request. The margin of 1% covers a clock
+		// that runs faster than the client's.
+		waited := min(leaseStart.Sub(arrived), c.params.wait())
+		out.Waited = (waited - waited/100).Milliseconds()
 	}
 	return response{value: out}, nil
 }

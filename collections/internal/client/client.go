@@ -1,7 +1,7 @@
 // Package client implements the backend of a handle without a replica. A [Client] sends each command and each read to a member as an
 // exchange, repeats it at another member after a failure, and deduplicates the repeated writes.
 //
-// Its tests are in package collections and in e2e/scenarios/overloadtest.
+// Most of its tests are in package collections and in e2e/scenarios/overloadtest.
 package client
 
 import (
@@ -253,6 +253,9 @@ func ServiceOf(n *node.Node) (*Service, error) {
 		return s, nil
 	})
 }
+
+// Dialer returns the dialer of the node, which the service closes.
+func (s *Service) Dialer() *remote.Dialer { return s.dialer }
 
 // subscribe makes notify wake a client's router, until the returned function is called.
 func (s *Service) subscribe(cl *Client) (unsubscribe func()) {

@@ -53,6 +53,7 @@ const (
 	methodPages         method = 19
 
 	methodScheduleOutcomes method = 20
+	methodAwaitPush        method = 21
 
 	MethodLogLocate       method = 32
 	methodLogRead         method = 33
@@ -90,6 +91,7 @@ var Methods = map[method]func() Exchange{
 	methodPages:         func() Exchange { return &ReadPages{new(ReadPage)} },
 
 	methodScheduleOutcomes: func() Exchange { return new(ReadSchedules) },
+	methodAwaitPush:        func() Exchange { return new(AwaitPush) },
 
 	MethodLogLocate:       func() Exchange { return new(LogLocate) },
 	methodLogRead:         func() Exchange { return &LogRead{new(logread.Batch)} },

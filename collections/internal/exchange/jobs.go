@@ -25,6 +25,8 @@ type AwaitJobs struct {
 	// Proposed is set once a push has included claim. Claimed then has its result, or is nil if that is unknown.
 	Proposed bool
 	Claimed  *Write
+	// ProposedAt precedes the proposal of that push.
+	ProposedAt time.Time
 }
 
 func (*AwaitJobs) method() method { return methodAwaitJobs }
@@ -43,6 +45,22 @@ func (x *AwaitJobs) request(c *wirefmt.Coder) {
 }
 
 func (x *AwaitJobs) response(c *wirefmt.Coder) { wirefmt.Int(c, &x.Ready, claiming.MaxBatch) }
+
+// AwaitPush is the request of a member at which a client waits for a job. It asks another member for a push, which the sender
+// then proposes. It requires transport.VersionHandoff.
+type AwaitPush struct {
+	// Push is nil if no client has pushed a job for a while.
+	Push *replica.Command
+}
+
+func (*AwaitPush) method() method         { return methodAwaitPush }
+func (*AwaitPush) request(*wirefmt.Coder) {}
+
+func (x *AwaitPush) response(c *wirefmt.Coder) {
+	if optionalField(c, &x.Push) {
+		commandField(c, x.Push)
+	}
+}
 
 // ReadClaim reads the state of a claim.
 type ReadClaim struct {

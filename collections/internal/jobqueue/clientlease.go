@@ -52,8 +52,10 @@ func (c *clientClaims) TakeLease(ctx context.Context, lease, wait time.Duration,
 		if err := c.client.Perform(ctx, poll, mode); err != nil || poll.Ready == 0 {
 			return false, err
 		}
-		x := poll.Claimed
+		// The lease starts after sentAt. If another attempt has claimed the job earlier, the extension below restarts it.
+		x, sentAt := poll.Claimed, poll.ProposedAt
 		if x == nil {
+			sentAt = time.Now()
 			x, err = c.claimFor(ctx, lease, identity)
 		}
 		if poll.Proposed && errors.Is(err, groups.ErrNotApplied) {
@@ -83,6 +85,7 @@ func (c *clientClaims) TakeLease(ctx context.Context, lease, wait time.Duration,
 			return false, fault.NotApplied(context.Cause(ctx))
 		}
 		if c.deliver(r, accept) {
+			clientopt.SetLeaseStart(ctx, sentAt)
 			return true, nil
 		}
 		if identity != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -11,11 +12,14 @@ import (
 )
 
 // earlyClaim is the claim of a client that waits for a job. A push on the same proxy proposes it together with its own command,
-// so that the job is claimed without a second commit. The claim has a key or a slot, so its client can repeat it.
+// so that the job is claimed without a second commit. A push on another member gets here through a handoff. The claim has a key
+// or a slot, so its client can repeat it.
 type earlyClaim struct {
 	command replica.Command
 	// interrupt ends the client's wait for an offer.
 	interrupt context.CancelFunc
+	// begunAt is when a push has included the claim.
+	begunAt time.Time
 	// done is closed when the push has returned. result is nil if the push has failed.
 	done   chan struct{}
 	result *exchange.Reply
@@ -34,6 +38,13 @@ func (s *earlyClaims) register(claim *earlyClaim) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.next = claim
+}
+
+// isRegistered reports whether the next push would include a claim.
+func (s *earlyClaims) isRegistered() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.next != nil
 }
 
 // withdraw reverses register, and reports whether a push has included the claim instead.
@@ -69,7 +80,7 @@ func (s *earlyClaims) begin() *earlyClaim {
 	if claim != nil {
 		s.next = nil
 		s.inFlight = append(s.inFlight, claim)
-		claim.done = make(chan struct{})
+		claim.begunAt, claim.done = time.Now(), make(chan struct{})
 		claim.interrupt()
 	}
 	return claim

@@ -38,6 +38,8 @@ type member struct {
 	// offers distributes the ready jobs of a queue among the clients of a proxy.
 	offers      *claiming.Offers
 	earlyClaims earlyClaims
+	// handoffs is nil except in a proxy.
+	handoffs *handoffs
 	// lengthConfirmed is set once a strong read has confirmed the length of a list; see preserveOverfull.
 	lengthConfirmed atomic.Bool
 	// declaresTypes is set once a writer that has types is fully open.
@@ -325,7 +327,7 @@ func (c *member) RetentionCommand(ctx context.Context, r engine.RetentionOptions
 type proxy struct{ member }
 
 func newProxy(owner *member, digest uint64) *proxy {
-	p := &proxy{member{replicaView: owner.replicaView, service: owner.service, offers: claiming.NewOffers()}}
+	p := &proxy{member{replicaView: owner.replicaView, service: owner.service, offers: claiming.NewOffers(), handoffs: newHandoffs()}}
 	p.Collection = &engine.Collection{
 		Backend: p, Name: owner.Name, Kind: owner.Kind, Types: new(coding.Types), Local: &owner.instance.Local, Tracer: owner.Tracer,
 		Lifetime: owner.Lifetime, Tasks: owner.Tasks,

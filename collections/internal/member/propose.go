@@ -26,6 +26,8 @@ const (
 	control
 	// controlBatch is a batch of control commands, such as declarations, claims and completions.
 	controlBatch
+	// receivedPush is a push that another member has admitted and handed off.
+	receivedPush
 )
 
 // proposal is one call of the group. It has either a command or a batch, because a slice for one command would be allocated.
@@ -103,6 +105,8 @@ func (c *member) sendProposal(ctx context.Context, p *proposal) (res proposalRes
 			c.reportDiscarded(reply)
 			c.removeBlockers(ctx, &p.batch[i], reply)
 		}
+	case receivedPush:
+		res.Result, err = c.executeWithClaim(ctx, p.command, c.earlyClaims.begin())
 	default:
 		res.Result, err = c.group.Execute(ctx, p.command)
 	}
@@ -118,7 +122,7 @@ func (c *member) sendProposal(ctx context.Context, p *proposal) (res proposalRes
 // release the reserved bytes.
 func (c *member) admit(ctx context.Context, p *proposal) (reserved int64, err error) {
 	switch p.kind {
-	case control, controlBatch: // checkSupported could raise the format, or wait for other members
+	case control, controlBatch, receivedPush: // checkSupported could raise the format, or wait for other members
 		return 0, nil
 	case clientBatch:
 		for i := range p.batch {
@@ -221,7 +225,8 @@ func (c *member) reportDiscarded(reply *exchange.Reply) {
 	}
 }
 
-// sendCommand executes a command in the group, with the heartbeats that it needs. A push includes an early claim if there is one.
+// sendCommand executes a command in the group, with the heartbeats that it needs. A push includes an early claim if there is one,
+// and may otherwise be handed off to a member that has one.
 func (c *member) sendCommand(ctx context.Context, cmd replica.Command) (groups.Result[*exchange.Reply], error) {
 	if before, after := c.heartbeatsAround(ctx, cmd); len(before) > 0 {
 		batch, err := c.executeBetween(ctx, before, after, cmd)
@@ -233,7 +238,15 @@ func (c *member) sendCommand(ctx context.Context, cmd replica.Command) (groups.R
 	var claim *earlyClaim
 	if c.Kind.Prioritized && mayIncludeClaim(&cmd) {
 		claim = c.earlyClaims.begin()
+		if claim == nil && c.handOff(&cmd) {
+			return c.finishHandoff(ctx, &cmd)
+		}
 	}
+	return c.executeWithClaim(ctx, cmd, claim)
+}
+
+// executeWithClaim executes a command and a result of earlyClaims.begin in one call.
+func (c *member) executeWithClaim(ctx context.Context, cmd replica.Command, claim *earlyClaim) (groups.Result[*exchange.Reply], error) {
 	if claim == nil {
 		return c.group.Execute(ctx, cmd)
 	}

@@ -19,6 +19,8 @@ func serveExchange(ctx context.Context, m *member, x exchange.Exchange, flush fu
 	switch x := x.(type) {
 	case *exchange.AwaitJobs:
 		return serveJobs(ctx, m, x)
+	case *exchange.AwaitPush:
+		return serveAwaitPush(ctx, m, x)
 	case *exchange.ReadClaim:
 		return serveClaim(ctx, m, x)
 	case *exchange.ReadPage:

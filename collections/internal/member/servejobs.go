@@ -46,6 +46,7 @@ func (c *member) awaitOffer(ctx context.Context, want int, early *earlyClaim) (i
 		ready, next, readErr = c.claimable(ctx, groups.Weak)
 		if ready == 0 && early != nil {
 			c.earlyClaims.register(early)
+			c.requestPushes()
 			early = nil
 		}
 		return ready, next, committed, readErr
@@ -105,7 +106,7 @@ func awaitJob(ctx context.Context, x *exchange.AwaitJobs, m *member) (err error)
 	if !included {
 		return err
 	}
-	x.Proposed = true
+	x.Proposed, x.ProposedAt = true, early.begunAt
 	m.offers.Settle(x.Ready)
 	x.Ready = 1 // without a result, the client repeats the claim to learn its outcome
 	select {

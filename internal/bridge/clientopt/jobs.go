@@ -69,3 +69,17 @@ func Worker(ctx context.Context, fallback string) string {
 	}
 	return fallback
 }
+
+type leaseStartKey struct{}
+
+// WithLeaseStart returns a context whose successful call of a queue's TakeLease sets *start to a time before the start of the lease.
+func WithLeaseStart(ctx context.Context, start *time.Time) context.Context {
+	return context.WithValue(ctx, leaseStartKey{}, start)
+}
+
+// SetLeaseStart sets the variable from [WithLeaseStart], if ctx has one.
+func SetLeaseStart(ctx context.Context, t time.Time) {
+	if start, ok := ctx.Value(leaseStartKey{}).(*time.Time); ok {
+		*start = t
+	}
+}

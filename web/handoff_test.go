@@ -1,0 +1,291 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+// jobPath is an idleQueue with a server on each voter. Its methods take positions in idleQueue.nodes, and use slots as the
+// provided clients do.
+type jobPath struct {
+	*idleQueue
+	sequence int
+}
+
+// The positions of a jobPath.
+const (
+	atLeader = iota
+	atFollower
+	atOtherFollower
+)
+
+// withJobPath runs a test on a queue that has completed one job, and therefore has its final format.
+func withJobPath(t *testing.T, test func(*testing.T, *jobPath)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := &jobPath{idleQueue: newIdleQueue(t, 3)}
+		for at, node := range p.nodes {
+			p.handlers[at] = quietHandler(p.Node(node))
+			p.push(at)
+			p.done(at, <-p.take(t.Context(), at))
+		}
+		time.Sleep(time.Second)
+		test(t, p)
+	})
+}
+
+// slot returns the headers of a write with a new slot.
+func (p *jobPath) slot() []string {
+	p.sequence++
+	return []string{idempotencyKeyHeader, fmt.Sprintf("%s%d.1.a", slotKeyPrefix, p.sequence), idempotencyHeader, inSlot, serverHeader, anyServer}
+}
+
+func (p *jobPath) push(at int) reply {
+	p.t.Helper()
+	return p.want(at, 200, "", fmt.Sprint("PUT queues/c?key=job", p.sequence), `"job"`, p.slot()...)
+}
+
+// take starts a poll.
+func (p *jobPath) take(ctx context.Context, at int) <-chan reply {
+	response, request := make(chan reply, 1), localRequest("POST", "/api/queues/c/take?wait=25s", "", p.slot()...)
+	go func() {
+		w, start := httptest.NewRecorder(), time.Now()
+		p.handlers[at].ServeHTTP(w, request.WithContext(ctx))
+		response <- reply{w.Code, w.Header(), w.Body.String(), time.Since(start)}
+	}()
+	return response
+}
+
+// wait starts a poll, and lets it wait for a second.
+func (p *jobPath) wait(ctx context.Context, at int) <-chan reply {
+	defer time.Sleep(time.Second)
+	return p.take(ctx, at)
+}
+
+// done completes the job in the response to a poll, which must be its first attempt.
+func (p *jobPath) done(at int, taken reply) {
+	p.t.Helper()
+	if j := p.jobIn(taken); j.Attempt != 1 {
+		p.t.Errorf("the job is in attempt %d", j.Attempt)
+	}
+	p.want(at, 200, `"ok":true`, "POST queues/c/jobs/"+taken.id()+"/done", "", p.slot()...)
+}
+
+func (p *jobPath) jobIn(taken reply) (j struct {
+	Attempt int
+	Waited  int64 `json:"waited_ms"`
+}) {
+	p.t.Helper()
+	if err := json.Unmarshal([]byte(taken.body), &j); err != nil || taken.status != 200 {
+		p.t.Fatalf("the poll has no job: %d %s", taken.status, taken.body)
+	}
+	return j
+}
+
+// commits returns the number of entries that f adds to the log.
+func (p *jobPath) commits(f func()) int {
+	const entries = "mosaik_groups_log_entries"
+	before := p.sum(entries)
+	f()
+	time.Sleep(time.Second)
+	return int(p.sum(entries)-before) / len(p.nodes)
+}
+
+func (p *jobPath) wantEmpty(at int) {
+	p.t.Helper()
+	p.want(at, 200, `"ready":0,"delayed":0,"taken":0,"failed":0`, "GET queues/c/jobs/stats?strong", "")
+}
+
+func TestJobTakesTwoCommits(t *testing.T) {
+	t.Parallel()
+	for producer := range 3 {
+		for worker := range 3 {
+			t.Run(fmt.Sprintf("producer at %d, worker at %d", producer, worker), func(t *testing.T) {
+				withJobPath(t, func(t *testing.T, p *jobPath) {
+					for _, quiet := range []time.Duration{0, 0, 20 * time.Second} {
+						taken := p.wait(t.Context(), worker)
+						time.Sleep(quiet)
+						if n := p.commits(func() { p.push(producer); p.done(worker, <-taken) }); n != 2 {
+							t.Errorf("after %v without jobs, a job takes %d commits", quiet, n)
+						}
+					}
+					p.wantEmpty(producer)
+				})
+			})
+		}
+	}
+}
+
+func TestJobOfGoClientTakesTwoCommits(t *testing.T) {
+	withJobPath(t, func(t *testing.T, p *jobPath) {
+		node := p.Add()
+		p.DiscoverAll(t.Context())
+		producer := valueOf[*collections.PriorityQueueClient[int, string, string]](t)(collections.NewPriorityQueueClient[int, string, string](node, "c"))
+		defer producer.Close()
+		push := func() {
+			if o, err := producer.Push(t.Context(), 0, "go", "job"); err != nil || o.Duplicate || o.OK || o.Version == 0 {
+				t.Fatalf("Push returned %+v, %v", o, err)
+			}
+		}
+		push()
+		p.done(atLeader, <-p.take(t.Context(), atLeader))
+		for worker := range p.nodes { // The client uses one of the members.
+			taken := p.wait(t.Context(), worker)
+			if n := p.commits(func() { push(); p.done(worker, <-taken) }); n != 2 {
+				t.Errorf("with the worker at %d, a job takes %d commits", worker, n)
+			}
+		}
+	})
+}
+
+// The member of a worker that has left claims nothing, and the job is ready without a delay.
+func TestHandoffAfterWorkerHasLeft(t *testing.T) {
+	withJobPath(t, func(t *testing.T, p *jobPath) {
+		ctx, leave := context.WithCancel(t.Context())
+		taken := p.wait(ctx, atFollower)
+		leave()
+		<-taken
+		if r := p.push(atOtherFollower); r.took > 20*time.Millisecond {
+			t.Errorf("the push took %v", r.took)
+		}
+		p.want(atOtherFollower, 200, `"ready":1,"delayed":0,"taken":0`, "GET queues/c/jobs/stats?strong", "")
+	})
+}
+
+// A member that fails while its worker waits delays one push briefly, and does not add the job again when it returns.
+func TestHandoffToFailedMember(t *testing.T) {
+	t.Parallel()
+	for name, fail := range map[string]func(*testnet.Sim, int){
+		"frozen": (*testnet.Sim).Pause, "powered off": (*testnet.Sim).PowerOff, "killed": (*testnet.Sim).Kill, "closed": (*testnet.Sim).Close,
+		"isolated": func(s *testnet.Sim, node int) { s.Isolate(node) },
+	} {
+		for _, worker := range []int{atFollower, atLeader} {
+			t.Run(fmt.Sprintf("%s at %d", name, worker), func(t *testing.T) {
+				withJobPath(t, func(t *testing.T, p *jobPath) {
+					ctx, leave := context.WithCancel(t.Context())
+					taken := p.wait(ctx, worker)
+					fail(p.Sim, p.nodes[worker])
+					leave()
+					for _, limit := range []time.Duration{120 * time.Millisecond, 20 * time.Millisecond} {
+						if r := p.push(atOtherFollower); r.took > limit && worker != atLeader {
+							t.Errorf("the push took %v", r.took)
+						}
+						p.done(atOtherFollower, <-p.take(t.Context(), atOtherFollower))
+					}
+					if name == "frozen" {
+						p.Resume(p.nodes[worker])
+					}
+					p.Heal()
+					<-taken
+					time.Sleep(10 * time.Second)
+					p.wantEmpty(atOtherFollower)
+				})
+			})
+		}
+	}
+}
+
+// Both members propose the push while the leader is replaced, and the worker gets the job once.
+func TestHandoffDuringLeaderChange(t *testing.T) {
+	withJobPath(t, func(t *testing.T, p *jobPath) {
+		taken := p.wait(t.Context(), atFollower)
+		p.PowerOff(p.nodes[atLeader])
+		p.want(atOtherFollower, 200, `"ok":false`, "PUT queues/c?key=a", `"job"`, p.slot()...) // It has not replaced itself.
+		p.done(atFollower, <-taken)
+		time.Sleep(10 * time.Second)
+		p.wantEmpty(atOtherFollower)
+	})
+}
+
+// A distant worker does not slow down the producer.
+func TestNoHandoffToDistantMember(t *testing.T) {
+	withJobPath(t, func(t *testing.T, p *jobPath) {
+		for _, at := range []int{atLeader, atOtherFollower} {
+			p.SetLink(p.nodes[at], p.nodes[atFollower], testnet.Link{Delay: 40 * time.Millisecond})
+		}
+		time.Sleep(5 * time.Minute)
+		taken := p.wait(t.Context(), atFollower)
+		if r := p.push(atLeader); r.took > 20*time.Millisecond {
+			t.Errorf("the push took %v", r.took)
+		}
+		p.done(atFollower, <-taken)
+	})
+}
+
+// waited_ms covers nearly all of the wait, and nothing after the start of the lease.
+func TestTakeReportsItsWait(t *testing.T) {
+	t.Parallel()
+	for name, push := range map[string]func(*jobPath){
+		"early claim": func(p *jobPath) { p.push(atFollower) },
+		"handoff":     func(p *jobPath) { p.push(atLeader) },
+		"offer":       func(p *jobPath) { p.want(atLeader, 200, "", "PUT queues/c?key=a", `"job"`) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withJobPath(t, func(t *testing.T, p *jobPath) {
+				beforePoll := p.sequence
+				taken := p.take(t.Context(), atFollower)
+				time.Sleep(20 * time.Second)
+				push(p)
+				if j := p.jobIn(<-taken); j.Waited < 19_500 || j.Waited > 20_000 {
+					t.Errorf("waited_ms is %d", j.Waited)
+				}
+				time.Sleep(5 * time.Second)
+				p.sequence = beforePoll // The next poll has the same slot.
+				repeated := <-p.take(t.Context(), atLeader)
+				if j := p.jobIn(repeated); j.Waited > repeated.took.Milliseconds() || j.Attempt != 1 {
+					t.Errorf("the repetition has %+v after %v", j, repeated.took)
+				}
+				time.Sleep(29 * time.Second) // The repetition has restarted the lease.
+				if r := p.do(atLeader, "POST queues/c/take", ""); r.status != 204 {
+					t.Errorf("the lease has expired early: %d %s", r.status, r.body)
+				}
+			})
+		})
+	}
+}
+
+// Producers and workers at all members run each job exactly once, although pushes race with polls that time out.
+func TestConcurrentHandoffs(t *testing.T) {
+	withJobPath(t, func(t *testing.T, p *jobPath) {
+		const jobsPerProducer = 40
+		var (
+			wg   sync.WaitGroup
+			runs atomic.Int32
+		)
+		for at := range p.nodes {
+			// Each goroutine has its own range of slots.
+			producer, worker := &jobPath{p.idleQueue, (2*at + 1) * 1e6}, &jobPath{p.idleQueue, (2*at + 2) * 1e6}
+			wg.Go(func() {
+				for i := range jobsPerProducer {
+					time.Sleep(time.Duration(i*(at+7)%50) * time.Millisecond)
+					if r := producer.push(at); r.took >= 100*time.Millisecond {
+						t.Errorf("a push took %v", r.took)
+					}
+				}
+			})
+			wg.Go(func() {
+				for end := time.Now().Add(5 * time.Second); time.Now().Before(end); {
+					if r := worker.do(at, "POST queues/c/take?wait=30ms", "", worker.slot()...); r.status == 200 {
+						runs.Add(1)
+						worker.done(at, r)
+					}
+				}
+			})
+		}
+		wg.Wait()
+		if n := int(runs.Load()); n != len(p.nodes)*jobsPerProducer {
+			t.Errorf("%d jobs have run", n)
+		}
+		p.wantEmpty(atLeader)
+	})
+}
