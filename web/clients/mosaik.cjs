@@ -2736,7 +2736,12 @@ class Transport {
     for (let found = this.cluster.reached.has(poll(0)); ;) {
       try {
         const wait = Math.min(Math.max(until - performance.now(), 0), found ? maxWait * this.cluster.pollStretch() : 0);
+        const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
         const grant = await this.ask({ ...poll(wait), timeout: wait + this.timeout, extensible: true, signal });
+        if (grant?.waited_ms) {
+          const waited = Math.min(grant.waited_ms, pollAge());
+          age = () => pollAge() - waited;
+        }
         if (grant || performance.now() >= until) {
           key.release();
           return { grant, age };

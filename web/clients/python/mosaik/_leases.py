@@ -23,6 +23,7 @@ class Claim:
     """A job, a lock or a function call that this process holds under a lease, which it renews.
 
     The lease is counted from the request that obtained or renewed it, because the response can be delayed indefinitely.
+    The time for which a server reports that the request has waited for a job does not count.
     """
 
     def __init__(

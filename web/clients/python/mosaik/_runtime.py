@@ -39,6 +39,12 @@ class Stopwatch:
     def elapsed(self) -> float:
         return max(time.monotonic() - self.monotonic, time.time() - self.wall)
 
+    def postpone(self, seconds: float) -> None:
+        """Move the start forward, but not into the future."""
+        seconds = min(seconds, self.elapsed())
+        self.monotonic += seconds
+        self.wall += seconds
+
 
 class Flag(threading.Event):
     """An event that is also set at its deadline, and whenever one of its parents is set.

@@ -149,7 +149,11 @@ class Transport:
             while True:
                 try:
                     wait = min(max(until - time.monotonic(), 0), MAX_WAIT * self.cluster.poll_stretch() if found else 0)
+                    poll_age = Stopwatch()  # No attempt of this poll is sent earlier.
                     grant = await self.ask(poll(wait, self.timeout, stop))
+                    if grant and (waited := grant.get("waited_ms")):
+                        poll_age.postpone(waited / 1000)
+                        return grant, poll_age
                     if grant is not None or time.monotonic() >= until:
                         return grant, age
                     found = True
