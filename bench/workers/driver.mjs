@@ -5,7 +5,7 @@ import { fork } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout } from "node:timers/promises";
 
-const { SYSTEM, RUN, JOBS, SAMPLES, REDIS_PORT } = process.env;
+const { SYSTEM, RUN, JOBS, SAMPLES, QUIET, REDIS_PORT, LEADER_URL, MOSAIK_WEB_URL, OTHER_FOLLOWER_URL } = process.env;
 const [jobs, payload, concurrency] = [Number(JOBS), "x".repeat(200), 100];
 
 async function mosaik() {
@@ -42,14 +42,35 @@ async function bullmq() {
   };
 }
 
-/** Return the result of measure, which runs while a worker serves the queue. */
-async function withWorker(queue, measure) {
-  const worker = fork(process.argv[1], [queue]);
+/** Return the result of measure, which runs while a worker serves the queue through the node at url. */
+async function withWorker(queue, url, measure) {
+  const worker = fork(process.argv[1], [queue], { env: { ...process.env, MOSAIK_WEB_URL: url } });
   try {
     return await measure(worker);
   } finally {
     worker.kill();
+    await once(worker, "exit"); // Otherwise it could take jobs of the next measurement.
   }
+}
+
+/** Wait until the first node leads all collections. */
+async function awaitLeader() {
+  while (/^mosaik_groups_leads\{.*\} 0$/m.test(await (await fetch(LEADER_URL + "/metrics")).text()))
+    await setTimeout(100);
+}
+
+/** Return the median time from a push to its result, in milliseconds. */
+async function medianLatency(samples, pause) {
+  for (let i = 0; i < 10; i++) await system.call();
+  await awaitLeader();
+  const latencies = [];
+  for (let i = 0; i < Number(samples); i++) {
+    await setTimeout(pause);
+    const start = performance.now();
+    assert.equal(await system.call(), payload.length);
+    latencies.push(performance.now() - start);
+  }
+  return latencies.sort((a, b) => a - b)[latencies.length >> 1];
 }
 
 const system = await { mosaik, bullmq }[SYSTEM]();
@@ -64,16 +85,13 @@ if (process.argv[2]) {
   });
 } else {
   await system.fill();
-  const [rate] = await withWorker("plain", (worker) => once(worker, "message"));
-  const latencies = [];
-  await withWorker("kept", async () => {
-    for (let i = -10; i < Number(SAMPLES); i++) {
-      await setTimeout(5);
-      const start = performance.now();
-      assert.equal(await system.call(), payload.length);
-      if (i >= 0) latencies.push(performance.now() - start);
-    }
-  });
-  console.log(rate, latencies.sort((a, b) => a - b)[latencies.length >> 1]);
+  await awaitLeader();
+  const [rate] = await withWorker("plain", MOSAIK_WEB_URL, (worker) => once(worker, "message"));
+  const [together, quiet] = await withWorker("kept", MOSAIK_WEB_URL, async () => [
+    await medianLatency(SAMPLES, 5),
+    await medianLatency(QUIET, 11_000),
+  ]);
+  const apart = await withWorker("kept", OTHER_FOLLOWER_URL, () => medianLatency(SAMPLES, 5));
+  console.log(rate, together, apart, quiet);
   process.exit();
 }

@@ -2,10 +2,12 @@
 
 import contextlib
 import os
+import re
 import statistics
 import subprocess
 import sys
 import time
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -84,13 +86,37 @@ else:
 
 
 @contextlib.contextmanager
-def running(queue: str) -> Any:
+def running(queue: str, url: str = os.environ["MOSAIK_WEB_URL"]) -> Any:
     env = {**os.environ, "C_FORCE_ROOT": "1", "PYTHONWARNINGS": "ignore:You're running the worker with superuser"}
+    env["MOSAIK_WEB_URL"] = url
     with subprocess.Popen([sys.executable, *worker(queue)], stdout=sys.stderr, env=env) as p:
         try:
             yield p
         finally:
             p.terminate()
+
+
+def await_leader() -> None:
+    """Wait until the first node leads all collections."""
+    while True:
+        with urllib.request.urlopen(os.environ["LEADER_URL"] + "/metrics") as response:
+            if not re.search(rb"^mosaik_groups_leads{.*} 0$", response.read(), re.MULTILINE):
+                return
+        time.sleep(0.1)
+
+
+def median_latency(samples: int, pause: float) -> float:
+    """Return the median time from a push to its result, in milliseconds."""
+    for _ in range(10):
+        call()
+    await_leader()
+    latencies = []
+    for _ in range(samples):
+        time.sleep(pause)
+        start = time.perf_counter()
+        assert call() == len(PAYLOAD)
+        latencies.append(time.perf_counter() - start)
+    return 1000 * statistics.median(latencies)
 
 
 def main() -> None:
@@ -100,6 +126,7 @@ def main() -> None:
     push()
     with ThreadPoolExecutor(8) as producers:
         list(producers.map(lambda _: push(), range(JOBS - 1)))
+    await_leader()
     with running("plain") as process:
         while os.path.getsize(RUN) < JOBS * RECORD_SIZE:
             assert process.poll() is None, "the worker has exited"
@@ -107,14 +134,12 @@ def main() -> None:
     with open(RUN) as file:
         times = sorted(map(int, file))
     assert len(times) == JOBS, f"{len(times)} handlers have run for {JOBS} jobs"
-    times, latencies = times[JOBS // 10 :], []
+    times = times[JOBS // 10 :]
     with running("kept"):
-        for _ in range(10 + SAMPLES):
-            time.sleep(0.005)
-            start = time.perf_counter()
-            assert call() == len(PAYLOAD)
-            latencies.append(time.perf_counter() - start)
-    print((len(times) - 1) * 1e9 / (times[-1] - times[0]), 1000 * statistics.median(latencies[10:]))
+        together, quiet = median_latency(SAMPLES, 0.005), median_latency(int(os.environ["QUIET"]), 11)
+    with running("kept", os.environ["OTHER_FOLLOWER_URL"]):
+        apart = median_latency(SAMPLES, 0.005)
+    print((len(times) - 1) * 1e9 / (times[-1] - times[0]), together, apart, quiet)
 
 
 if __name__ == "__main__":

@@ -4,17 +4,21 @@
 //	apt-get install redis-server
 //	pip install 'celery[redis]' 'dramatiq[redis]'
 //	npm install --prefix DIR bullmq ioredis
-//	cd bench && go run ./workers -modules DIR/node_modules [-python python3] [-rounds 1] [-jobs 3000] [-samples 100] [-only Celery]
+//	cd bench && go run ./workers -modules DIR/node_modules [-python python3] [-rounds 1] [-jobs 3000] [-samples 100] [-quiet 3] [-only Celery]
 //
 // mosaik runs as three "mosaik node" processes, which sync each write on a quorum. The other systems use one Redis server
 // with "appendfsync always". All data is in a temporary directory; TMPDIR selects the disk, which must not be a tmpfs. The
 // systems alternate within each round. The command runs only on Linux.
 //
+// The first node leads all collections. The producer uses only the second node, and a worker only the second or the third.
+//
 // Each job has a payload of 200 bytes and a handler that returns at once. A driver starts the worker as a separate
 // process, and measures:
 //   - Jobs per second from a prefilled queue, between the starts of the handlers at a tenth of the jobs and of the last job.
 //     No system keeps results here, and all acknowledge a job after its handler has returned.
-//   - The time from the start of a push until the producer has the result, for one job at a time.
+//   - The time from the start of a push until the producer has the result, for one job at a time. The worker uses the
+//     producer's node, then the other follower, and then the producer's node with 11 s before each job. That is more than a
+//     third of mosaik's default lease. Redis has only one server, so its first two measurements are the same.
 //
 // Systems that are compared have the same concurrency. Celery and Dramatiq keep their default prefetching. Dramatiq polls
 // for jobs and results, with its default backoff.
@@ -46,6 +50,7 @@ var (
 	rounds  = flag.Int("rounds", 1, "number of rounds")
 	jobs    = flag.Int("jobs", 3000, "number of jobs in each throughput measurement; Node.js runs five times as many")
 	samples = flag.Int("samples", 100, "number of jobs in each latency measurement")
+	quiet   = flag.Int("quiet", 3, "number of jobs in the latency measurement on a quiet queue; each takes 11 s")
 	only    = flag.String("only", "", "measure only the systems whose name contains this `text`")
 	python  = flag.String("python", "python3", "Python interpreter that has Celery and Dramatiq")
 	modules = flag.String("modules", "node_modules", "`directory` that has BullMQ")
@@ -68,11 +73,14 @@ var allSystems = []system{
 	{"BullMQ", "100 handlers", "driver.mjs", "bullmq", ""},
 }
 
+// situations names the latency measurements, in the order in which a driver prints them.
+var situations = [...]string{"one follower", "two followers", "quiet queue"}
+
 func main() { harness.Main(run) }
 
 func run(ctx context.Context) error {
-	if *rounds < 1 || *jobs < 10 || *samples < 1 {
-		return errors.New("-rounds and -samples must be at least 1, and -jobs at least 10")
+	if *rounds < 1 || *jobs < 10 || *samples < 1 || *quiet < 1 {
+		return errors.New("-rounds, -samples and -quiet must be at least 1, and -jobs at least 10")
 	}
 	systems := slices.DeleteFunc(slices.Clone(allSystems), func(s system) bool { return !strings.Contains(s.name, *only) })
 	if len(systems) == 0 {
@@ -87,31 +95,41 @@ func run(ctx context.Context) error {
 	if err := install(ctx, dir); err != nil {
 		return err
 	}
-	env, err := startServers(ctx, dir, c.Add)
+	env, err := startServers(ctx, dir, slices.ContainsFunc(systems, func(s system) bool { return s.baseline == "" }), c.Add)
 	if err != nil {
 		return err
 	}
 
 	fmt.Printf("%s; load average %s at the start.\n", report.Host(), report.Load())
-	rates, latencies := make([][]float64, len(systems)), make([][]float64, len(systems))
+	rates, latencies := make([][]float64, len(systems)), make([][len(situations)][]float64, len(systems))
 	for round, i := range harness.Turns(*rounds, len(systems)) {
 		rate, latency, err := measure(ctx, systems[i], dir, env)
 		if err != nil {
 			return fmt.Errorf("%s: %w", systems[i].name, err)
 		}
 		log.Printf("round %d, %s, %s: %.0f/s, %.2f ms", round, systems[i].name, systems[i].worker, rate, latency)
-		rates[i], latencies[i] = append(rates[i], rate), append(latencies[i], latency)
+		rates[i] = append(rates[i], rate)
+		for k := range situations {
+			latencies[i][k] = append(latencies[i][k], latency[k])
+		}
 	}
 	fmt.Printf("\nMedians of %d rounds. In parentheses is mosaik's advantage over the next system on Redis, as a factor; below 1, mosaik is behind.\n\n", *rounds)
-	fmt.Print("| system | worker | jobs/s | push to result, p50 |\n|---|---|---|---|\n")
+	fmt.Printf("| system | worker | jobs/s | push to result, p50: %s |\n|---|---|---|%s\n", strings.Join(situations[:], " | "), strings.Repeat("---|", len(situations)))
 	for i, s := range systems {
-		rate, latency := report.Median(rates[i]), report.Median(latencies[i])
-		rateText, latencyText := report.Thousands(rate), fmt.Sprintf("%.2f ms", latency)
-		if j := slices.IndexFunc(systems, func(other system) bool { return other.id == s.baseline }); j >= 0 {
-			rateText += fmt.Sprintf(" (%.2f)", rate/report.Median(rates[j]))
-			latencyText += fmt.Sprintf(" (%.2f)", report.Median(latencies[j])/latency)
+		baseline := slices.IndexFunc(systems, func(other system) bool { return other.id == s.baseline })
+		rate := report.Median(rates[i])
+		fmt.Printf("| %s | %s | %s", s.name, s.worker, report.Thousands(rate))
+		if baseline >= 0 {
+			fmt.Printf(" (%.2f)", rate/report.Median(rates[baseline]))
 		}
-		fmt.Printf("| %s | %s | %s | %s |\n", s.name, s.worker, rateText, latencyText)
+		for k := range situations {
+			latency := report.Median(latencies[i][k])
+			fmt.Printf(" | %.2f ms", latency)
+			if baseline >= 0 {
+				fmt.Printf(" (%.2f)", report.Median(latencies[baseline][k])/latency)
+			}
+		}
+		fmt.Println(" |")
 	}
 	return nil
 }
@@ -130,8 +148,8 @@ func install(ctx context.Context, dir string) error {
 	return errors.Join(errs...)
 }
 
-// startServers starts the nodes and Redis, and returns the environment with which a driver finds them.
-func startServers(ctx context.Context, dir string, onStop func(func())) ([]string, error) {
+// startServers starts the nodes and optionally Redis, and returns the environment with which a driver finds them.
+func startServers(ctx context.Context, dir string, withRedis bool, onStop func(func())) ([]string, error) {
 	var ports [4]int
 	for i := range ports {
 		var err error
@@ -142,11 +160,15 @@ func startServers(ctx context.Context, dir string, onStop func(func())) ([]strin
 	env := append(os.Environ(), "MOSAIK_WEB_TOKEN=the-token-of-this-benchmark", "MOSAIK_REGISTRY="+filepath.Join(dir, "registry"), "MOSAIK_REACH=host", "PYTHONDONTWRITEBYTECODE=1")
 	var urls []string
 	for i, port := range ports {
+		if i == 0 && !withRedis {
+			continue
+		}
 		address := fmt.Sprint("127.0.0.1:", port)
 		cmd := exec.Command("redis-server", "--bind", "127.0.0.1", "--port", fmt.Sprint(port), "--dir", dir, "--save", "",
 			"--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0")
 		if i > 0 {
-			cmd = exec.Command(*command, "node", "bench", "--members", "3", "--data", filepath.Join(dir, fmt.Sprint(i)), "--http", address)
+			cmd = exec.Command(*command, "node", "bench", "--members", "3", "--data", filepath.Join(dir, fmt.Sprint(i)), "--http", address,
+				"--tag", fmt.Sprint("node", i), "--prefer-leader", "node1")
 			cmd.Env, urls = env, append(urls, "http://"+address)
 		}
 		err := server.Start(ctx, cmd, nil, onStop, func(context.Context) error {
@@ -162,7 +184,9 @@ func startServers(ctx context.Context, dir string, onStop func(func())) ([]strin
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	return append(env, "MOSAIK_WEB_URL="+strings.Join(urls, ","), fmt.Sprint("REDIS_PORT=", ports[0])), server.Poll(ctx, func() error {
+	// A client with several URLs would move to any node that wins a hedged request.
+	env = append(slices.Clip(env), "LEADER_URL="+urls[0], "MOSAIK_WEB_URL="+urls[1], "OTHER_FOLLOWER_URL="+urls[2], fmt.Sprint("REDIS_PORT=", ports[0]))
+	return env, server.Poll(ctx, func() error {
 		response, err := (&http.Client{Timeout: 5 * time.Second}).Get(urls[0] + "/ready")
 		if err != nil {
 			return err
@@ -175,9 +199,9 @@ func startServers(ctx context.Context, dir string, onStop func(func())) ([]strin
 	})
 }
 
-// measure runs a driver, which prints the jobs per second and the median latency in milliseconds.
-func measure(ctx context.Context, s system, dir string, env []string) (rate, latency float64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+// measure runs a driver, which prints the jobs per second and the median latency of each situation in milliseconds.
+func measure(ctx context.Context, s system, dir string, env []string) (rate float64, latency [len(situations)]float64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute+time.Duration(*quiet)*15*time.Second)
 	defer cancel()
 	interpreter, count := *python, *jobs
 	if s.driver == "driver.mjs" {
@@ -185,12 +209,13 @@ func measure(ctx context.Context, s system, dir string, env []string) (rate, lat
 	}
 	cmd := exec.CommandContext(ctx, interpreter, s.driver)
 	cmd.Dir, cmd.Stderr = dir, os.Stderr
-	cmd.Env = append(slices.Clip(env), "SYSTEM="+s.id, fmt.Sprint("JOBS=", count), fmt.Sprint("SAMPLES=", *samples), fmt.Sprint("RUN=", time.Now().UnixNano()))
+	cmd.Env = append(slices.Clip(env), "SYSTEM="+s.id, fmt.Sprint("JOBS=", count), fmt.Sprint("SAMPLES=", *samples), fmt.Sprint("QUIET=", *quiet),
+		fmt.Sprint("RUN=", time.Now().UnixNano()))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // includes the worker
 	output, err := cmd.Output()
 	if err == nil {
-		_, err = fmt.Sscan(string(output), &rate, &latency)
+		_, err = fmt.Sscan(string(output), &rate, &latency[0], &latency[1], &latency[2])
 	}
 	return rate, latency, err
 }
