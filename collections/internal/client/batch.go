@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
@@ -22,8 +23,13 @@ const (
 	maxUnbatched = 2
 	// maxBatchesInFlight limits the batches that a client sends concurrently. Writes collect in the next batch meanwhile.
 	maxBatchesInFlight = 3
-	// maxSenders is the higher limit for full batches. They gain nothing by waiting, and would form a queue that ignores deadlines.
-	maxSenders = maxBatchesInFlight + maxClientCalls/maxBatchCommands
+	// maxSenders is the higher limit for batches that are due. They would form a queue that ignores deadlines. The limit grows
+	// for a distant client, but the bytes in flight stay within maxSendingBytes.
+	maxSenders      = maxBatchesInFlight + maxClientCalls/maxBatchCommands
+	maxSendingBytes = maxSenders * maxBatchCommands * maxBatchedSize
+	// batchesPerRTT limits how long a batch of a distant client collects writes. Without the limit, the last batch of a burst
+	// would wait for the responses to the others, which doubles the latency of its writes.
+	batchesPerRTT = 4
 	// maxBatchCommands and maxBatchedSize limit the commands of a batch and the size of each, in bytes, so that a batch fits
 	// into one call of the group.
 	maxBatchCommands = 128
@@ -39,14 +45,20 @@ type writeBatcher struct {
 	// pending holds the batches that have not been sent, oldest first.
 	pending []*writeBatch
 	senders int
+	// sendingBytes is the total size of the batches in flight.
+	sendingBytes int
 }
 
 // writeBatch is an exchange that several writes share.
 type writeBatch struct {
 	exchange exchange.Write
-	sent     bool
-	done     chan struct{} // closed when err and the results are set
-	err      error
+	size     int // of the commands when they were added, in bytes
+	// due is set once the batch is full or its timer has fired. Only a distant client sets a timer.
+	due   bool
+	timer *time.Timer
+	sent  bool
+	done  chan struct{} // closed when err and the results are set
+	err   error
 }
 
 // isBatchable reports whether a write with an identity may be sent in a batch.
@@ -116,39 +128,91 @@ func (cl *Client) addToBatch(cmd replica.Command) (*writeBatch, int) {
 	if n := len(w.pending); n == 0 || len(w.pending[n-1].exchange.Commands) == maxBatchCommands {
 		b := &writeBatch{done: make(chan struct{})}
 		b.exchange.Commands = make([]replica.Command, 0, maxBatchCommands/4)
+		if rtt := cl.memberRTT(); rtt > nearRTT {
+			b.timer = time.AfterFunc(rtt/batchesPerRTT, func() { cl.flushBatch(b) })
+		}
 		w.pending = append(w.pending, b)
 	}
 	b := w.pending[len(w.pending)-1]
 	i := len(b.exchange.Commands)
 	b.exchange.Commands = append(b.exchange.Commands, cmd)
-	start := (i == 0 && w.senders < maxBatchesInFlight) || (i == maxBatchCommands-1 && w.senders < maxSenders)
-	if start {
+	b.size += commandSize(&cmd)
+	start := false
+	switch {
+	case i == 0 && w.senders < maxBatchesInFlight:
 		w.senders++
+		start = true
+	case i == maxBatchCommands-1:
+		start = w.markDue(b, cl.memberRTT())
 	}
 	w.mu.Unlock()
-	if start && !cl.Background(cl.sendBatches) {
-		cl.sendBatches() // the client is being closed, so the calls fail at once
+	if start {
+		cl.startSender()
 	}
 	return b, i
 }
 
-// sendBatches sends batches until none is pending, or the next one should collect more writes.
+// flushBatch sends a batch that is not full, as soon as the limits allow it.
+func (cl *Client) flushBatch(b *writeBatch) {
+	w := &cl.batcher
+	w.mu.Lock()
+	start := !b.sent && w.markDue(b, cl.memberRTT())
+	w.mu.Unlock()
+	if start {
+		cl.startSender()
+	}
+}
+
+// markDue marks a pending batch as due, and reports whether it has counted a new sender, which the caller must start. The caller
+// must hold w.mu.
+func (w *writeBatcher) markDue(b *writeBatch, rtt time.Duration) (start bool) {
+	b.due = true
+	if start = w.senders < scaleLimit(maxSenders, rtt); start {
+		w.senders++
+	}
+	return start
+}
+
+// startSender runs sendBatches for a sender that has been counted.
+func (cl *Client) startSender() {
+	if !cl.Background(cl.sendBatches) {
+		cl.sendBatches() // the client is being closed, so the calls fail at once
+	}
+}
+
+// takeBatch removes the next batch from pending. It returns nil and stops counting the sender if no batch may be sent now. Another
+// sender then remains for any pending batches.
+func (w *writeBatcher) takeBatch() *writeBatch {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.pending) == 0 || (w.senders > maxBatchesInFlight && !w.pending[0].due) || w.sendingBytes+w.pending[0].size > maxSendingBytes {
+		w.senders--
+		return nil
+	}
+	b := w.pending[0]
+	w.pending[0], w.pending, b.sent = nil, w.pending[1:], true
+	w.sendingBytes += b.size
+	if b.timer != nil {
+		b.timer.Stop()
+	}
+	return b
+}
+
+// sendBatches sends batches until none is pending, or the next one must wait.
 func (cl *Client) sendBatches() {
 	for w := &cl.batcher; ; {
 		runtime.Gosched() // lets the callers of the previous batch add their next writes
-		w.mu.Lock()
-		if len(w.pending) == 0 || (w.senders > maxBatchesInFlight && len(w.pending[0].exchange.Commands) < maxBatchCommands) {
-			w.senders--
-			w.mu.Unlock()
+		b := w.takeBatch()
+		if b == nil {
 			return
 		}
-		b := w.pending[0]
-		w.pending[0], w.pending, b.sent = nil, w.pending[1:], true
-		w.mu.Unlock()
 		b.err = cl.Send(cl.Lifetime, &b.exchange, exchange.CallWrite)
 		if retry, ok := b.err.(*rejectedRetry); ok && !errors.Is(retry, fault.ErrBatchRejected) && !errors.Is(retry.rejection, fault.ErrWritesLost) { // each caller resolves its own command
 			b.err = cl.CallError(fault.ErrBatchRejected, true)
 		}
+		w.mu.Lock()
+		w.sendingBytes -= b.size
+		w.mu.Unlock()
 		close(b.done)
 	}
 }

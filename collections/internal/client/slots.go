@@ -203,7 +203,7 @@ func (cl *Client) fenceAbandoned(ctx context.Context) error {
 func (p *slotPool) addRound() (rounds []*fenceRound, added *fenceRound, complete bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if n := min(len(p.abandoned), maxClientCalls); n > 0 && len(p.rounds) < maxFenceRounds {
+	if n := min(len(p.abandoned), maxScale*maxClientCalls); n > 0 && len(p.rounds) < maxFenceRounds {
 		added = &fenceRound{slots: slices.Clone(p.abandoned[:n]), done: make(chan struct{})}
 		p.abandoned, p.rounds = p.abandoned[n:], append(p.rounds, added)
 	}

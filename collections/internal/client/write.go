@@ -57,7 +57,7 @@ func (cl *Client) Submit(ctx context.Context, x *exchange.Write) error {
 			return err
 		}
 	}
-	pass, ok := cl.writes.Enter(ctx, cl.Lifetime.Done(), x.Commands[0].IsUpkeep(cl.Kind.IsLock()))
+	pass, ok := cl.writes.EnterShare(ctx, cl.Lifetime.Done(), x.Commands[0].IsUpkeep(cl.Kind.IsLock()), writeShare(x.Commands, cl.memberRTT()))
 	if !ok {
 		return cl.awaitOnline(ctx)
 	}

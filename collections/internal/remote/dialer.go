@@ -77,6 +77,8 @@ type clientLink struct {
 	reading, writing atomic.Bool
 	// heartbeats counts the member's heartbeats.
 	heartbeats atomic.Uint64
+	// lowestRTT is the result of Session.LowestRTT, in nanoseconds.
+	lowestRTT atomic.Int64
 
 	// spareCalls holds calls whose replies were all received.
 	spareCalls sync.Pool
@@ -286,11 +288,14 @@ func (l *clientLink) scheduleCheckLocked() {
 	l.checking = true
 }
 
-// check detects a silent member and stalled sessions.
+// check detects a silent member and stalled sessions, and updates lowestRTT.
 func (l *clientLink) check() {
-	rtt, _ := l.dialer.node.Host.RTT(l.peer)
+	rtt, measured := l.rtt()
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if lowest := l.lowestRTT.Load(); measured && (lowest == 0 || int64(rtt) < lowest) {
+		l.lowestRTT.Store(int64(rtt))
+	}
 	l.checking = false
 	if l.ctx.Err() != nil {
 		return

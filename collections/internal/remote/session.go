@@ -143,6 +143,10 @@ func (d *Dialer) Open(ctx context.Context, peer id.PeerID, config Config) (*Sess
 // Peer returns the member's id.
 func (s *Session) Peer() id.PeerID { return s.link.peer }
 
+// LowestRTT returns the lowest round-trip time to the member that the link has seen, or zero until checkInterval after its first call.
+// Unlike the latest round-trip time, it does not rise when the network or a host is overloaded.
+func (s *Session) LowestRTT() time.Duration { return time.Duration(s.link.lowestRTT.Load()) }
+
 // Health returns the current health.
 func (s *Session) Health() Health {
 	h := *s.health.Load()

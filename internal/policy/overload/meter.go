@@ -16,6 +16,7 @@ type Pass struct {
 	Call
 	started time.Duration
 	before  results // at the start
+	share   Share   // set by a Gate
 }
 
 // meter estimates the backlog of a server from the results of the calls in flight. The zero value has none in flight.
@@ -37,7 +38,7 @@ func (m *meter) backlog() Backlog { return Backlog{m.inFlight, m.inFlight, m.cos
 // start counts a call as in flight.
 func (m *meter) start(now time.Duration, c Call) Pass {
 	m.inFlight++
-	return Pass{c, now, m.served}
+	return Pass{Call: c, started: now, before: m.served}
 }
 
 // serve records the result of a call that is no longer in flight. queued is the number of calls that have not started.
