@@ -592,7 +592,7 @@ async function privateCAClient(ca) {
 /** Wait until Node.js can reuse the connection of a response. A request that starts sooner opens another one. */
 function connectionReusable() {
   const { setImmediate } = /** @type {any} */ (globalThis);
-  return setImmediate && new Promise((resolve) => setImmediate(resolve));
+  return setImmediate && new Promise((resolve) => setImmediate(resolve)).catch(() => {}); // The edge runtime of Next.js throws.
 }
 
 /** Report whether a server's certificate was rejected. @param {any} e */
@@ -1154,7 +1154,7 @@ class Attempts {
   #retryUntil = Infinity; // no attempt starts later
   #margin = 0; // before the deadline, in which no attempt starts
   #permits = 0; // of request.hedges
-  #patience = maxHedgeInterval; // the age at which a hedge is replaced if no permit is free
+  #replaceAfter = maxHedgeInterval; // the age at which a hedge is replaced if no permit is free
   #write;
   #delivery;
   #pinned;
@@ -1298,11 +1298,11 @@ class Attempts {
       return true;
     }
     const [, oldest] = this.#inFlight;
-    if (now < oldest.started + this.#patience) {
+    if (now < oldest.started + this.#replaceAfter) {
       this.#nextAt = now + this.#cluster.link.hedgeDelay();
       return false;
     }
-    this.#patience *= 2;
+    this.#replaceAfter *= 2;
     this.#abandon(oldest);
     return true;
   }
@@ -2634,9 +2634,9 @@ class Transport {
   /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
   async send(request) {
     const deadline = performance.now() + (request.timeout ?? this.timeout);
-    if (request.urgent || request.stream) return this.#send(request, deadline);
-    const { limits } = this.cluster;
     const json = "body" in request ? encoded(request.body) : undefined; // The value may change while the call waits.
+    if (request.urgent || request.stream) return this.#send({ ...request, json }, deadline);
+    const { limits } = this.cluster;
     return limits.run(request, deadline, () => this.#send({ ...request, json, hedges: limits.hedges }, deadline));
   }
 

@@ -167,7 +167,8 @@ func (cl *Client) flushBatch(b *writeBatch) {
 // must hold w.mu.
 func (w *writeBatcher) markDue(b *writeBatch, rtt time.Duration) (start bool) {
 	b.due = true
-	if start = w.senders < scaleLimit(maxSenders, rtt); start {
+	start = w.senders < scaleLimit(maxSenders, rtt)
+	if start {
 		w.senders++
 	}
 	return start

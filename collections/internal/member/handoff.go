@@ -38,7 +38,10 @@ const (
 	// maxHandoffBytes excludes the pushes whose additional transfer could take longer than a commit.
 	maxHandoffBytes = 64 << 10
 	// handoffIdleTime limits an AwaitPush, and the time for which a session stays open without early claims.
-	handoffIdleTime = time.Minute
+	handoffIdleTime = replica.MinRecordTTL / 3
+	// maxHandoffAge limits the time from an AwaitPush to the end of its proposal. The other member may have proposed the push too,
+	// and the record of that must still exist.
+	maxHandoffAge = handoffIdleTime + 5*time.Second
 	// handoffBackoff is how long a member requests no pushes from a peer after a failure.
 	handoffBackoff = 10 * time.Second
 )
@@ -96,7 +99,7 @@ func (c *member) handOff(push *replica.Command) bool {
 func (c *member) finishHandoff(ctx context.Context, push *replica.Command) (groups.Result[*exchange.Reply], error) {
 	reply := c.awaitRecorded(ctx, push.Identity)
 	if reply == nil {
-		res, err := c.group.Execute(ctx, *push)
+		res, err := c.executeWithClaim(ctx, *push, nil)
 		if err != nil && !errors.Is(err, groups.ErrOutcomeUnknown) {
 			err = fmt.Errorf("%w: another member may have proposed the push: %v", groups.ErrOutcomeUnknown, err)
 		}
@@ -127,6 +130,9 @@ func (c *member) awaitRecorded(ctx context.Context, o *replica.Identity) *exchan
 
 // requestPushes asks the nearby voters for their next push. The caller has registered an early claim.
 func (c *member) requestPushes() {
+	if d := c.Delay(); d.RoundTrip+3*d.Sync >= handoffTimeout { // The other member would stop waiting, and commit the push again.
+		return
+	}
 	n, h, members := c.instance.Node, c.handoffs, c.group.Members()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -134,7 +140,7 @@ func (c *member) requestPushes() {
 		if !m.Voter || !m.Reachable || m.Peer == n.ID() {
 			continue
 		}
-		if rtt, _ := n.Host.RTT(m.Peer); rtt > maxHandoffRTT {
+		if rtt, ok := n.Host.RTT(m.Peer); !ok || rtt > maxHandoffRTT {
 			continue
 		}
 		registered := h.receivers[m.Peer]
@@ -159,7 +165,7 @@ func (c *member) runReceiver(peer id.PeerID, registered <-chan struct{}) {
 
 var (
 	errNoHandoffs  = errors.New("the member does not hand off pushes")
-	errSlowHandoff = errors.New("the push was committed after its member had stopped waiting")
+	errSlowHandoff = errors.New("the member of the push has stopped waiting")
 )
 
 // receivePushes keeps one AwaitPush in flight at a peer while early claims are registered. It never cancels the request, because
@@ -201,7 +207,7 @@ func (c *member) receivePushes(peer id.PeerID, registered <-chan struct{}) error
 
 // receivePush performs one AwaitPush. It proposes the push even if the client of the early claim has left meanwhile.
 func (c *member) receivePush(session *remote.Session) error {
-	x := new(exchange.AwaitPush)
+	x, requested := new(exchange.AwaitPush), time.Now()
 	response := exchange.ResponseMessage{X: x}
 	body, err := session.Call(c.Lifetime, nil, remote.Waiting, &exchange.RequestMessage{X: x, Digest: c.Types.Digest()}, nil)
 	if err == nil {
@@ -218,7 +224,13 @@ func (c *member) receivePush(session *remote.Session) error {
 		return errNoHandoffs
 	}
 	start := time.Now()
-	res, err := c.propose(c.Lifetime, &proposal{kind: receivedPush, command: *x.Push})
+	age := max(start.Sub(requested), start.Round(0).Sub(requested)) // The monotonic clock stops while the host is suspended.
+	if age >= maxHandoffAge {
+		return errSlowHandoff
+	}
+	ctx, cancel := context.WithTimeout(c.Lifetime, maxHandoffAge-age)
+	defer cancel()
+	res, err := c.propose(ctx, &proposal{kind: receivedPush, command: *x.Push})
 	if err != nil {
 		return err
 	}

@@ -79,6 +79,8 @@ func (t *scheduleTicker) update() {
 			earlier := byKey[s.Key]
 			r.earlier.Store(&earlier)
 			byKey[s.Key] = append(earlier, r)
+		} else {
+			r.earlier.Store(nil)
 		}
 		r.resume(s, now, grace)
 		if r.isBlocked(s, now) {

@@ -98,7 +98,7 @@ export class Attempts {
   #retryUntil = Infinity; // no attempt starts later
   #margin = 0; // before the deadline, in which no attempt starts
   #permits = 0; // of request.hedges
-  #patience = maxHedgeInterval; // the age at which a hedge is replaced if no permit is free
+  #replaceAfter = maxHedgeInterval; // the age at which a hedge is replaced if no permit is free
   #write;
   #delivery;
   #pinned;
@@ -242,11 +242,11 @@ export class Attempts {
       return true;
     }
     const [, oldest] = this.#inFlight;
-    if (now < oldest.started + this.#patience) {
+    if (now < oldest.started + this.#replaceAfter) {
       this.#nextAt = now + this.#cluster.link.hedgeDelay();
       return false;
     }
-    this.#patience *= 2;
+    this.#replaceAfter *= 2;
     this.#abandon(oldest);
     return true;
   }

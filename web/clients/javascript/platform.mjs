@@ -229,7 +229,7 @@ export async function privateCAClient(ca) {
 /** Wait until Node.js can reuse the connection of a response. A request that starts sooner opens another one. */
 export function connectionReusable() {
   const { setImmediate } = /** @type {any} */ (globalThis);
-  return setImmediate && new Promise((resolve) => setImmediate(resolve));
+  return setImmediate && new Promise((resolve) => setImmediate(resolve)).catch(() => {}); // The edge runtime of Next.js throws.
 }
 
 /** Report whether a server's certificate was rejected. @param {any} e */

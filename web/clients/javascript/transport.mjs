@@ -42,9 +42,9 @@ export class Transport {
   /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
   async send(request) {
     const deadline = performance.now() + (request.timeout ?? this.timeout);
-    if (request.urgent || request.stream) return this.#send(request, deadline);
-    const { limits } = this.cluster;
     const json = "body" in request ? encoded(request.body) : undefined; // The value may change while the call waits.
+    if (request.urgent || request.stream) return this.#send({ ...request, json }, deadline);
+    const { limits } = this.cluster;
     return limits.run(request, deadline, () => this.#send({ ...request, json, hedges: limits.hedges }, deadline));
   }
 

@@ -27,8 +27,8 @@ const (
 	busyWrites = 32
 	busyTime   = 500 * time.Millisecond
 
-	maxBypassRTT = 5 * time.Millisecond // above it, the handoffs are less than 1% of a round trip
-	maxUnacked   = 1 << 20              // bytes; a larger transfer needs the flow control and the fairness of yamux
+	maxBypassRTT = time.Millisecond // above it, the handoffs hardly matter; a ping at 1 Mbit/s takes longer
+	maxUnacked   = 1 << 20          // bytes; a larger transfer needs the flow control and the fairness of yamux
 
 	// bypassCloseTimeout limits how long Close waits for the end of a bypass, before it aborts the stream.
 	bypassCloseTimeout = time.Second

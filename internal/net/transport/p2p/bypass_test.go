@@ -140,7 +140,7 @@ func (p *bypassPair) roundTrip(size int) time.Duration {
 func (p *bypassPair) hurry() {
 	for _, s := range []transport.Stream{p.near, p.far} {
 		if b, ok := s.(*bypassStream); ok {
-			b.conn.rtt.Store(int64(time.Millisecond))
+			b.conn.lowestRTT.Store(1)
 			b.mu.Lock()
 			b.retryAt = 0
 			b.mu.Unlock()

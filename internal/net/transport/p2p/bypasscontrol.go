@@ -146,7 +146,7 @@ func (c *bypassControl) tick() bool {
 	if c.ticks%idleTicks == 0 {
 		idle, c.writesAtIdle = writes-c.writesAtIdle < minWrites, writes
 	}
-	return !stalled && !idle && c.conn.roundTrip() <= 2*maxBypassRTT
+	return !stalled && !idle
 }
 
 // stop closes the socket, and sends the bytes that the peer lacks through yamux.

@@ -89,7 +89,7 @@ func (b *bypassStream) finish(began int64) {
 
 // openIfBusyLocked starts to open a bypass if the latest busyWrites have been quick and the peer is near.
 func (b *bypassStream) openIfBusyLocked() {
-	now, rtt := monoNow(), b.conn.roundTrip()
+	now, rtt := monoNow(), time.Duration(b.conn.lowestRTT.Load())
 	busy := now-b.busySince < int64(busyTime)
 	b.busySince = now
 	if !busy || now < b.retryAt || rtt == 0 || rtt > maxBypassRTT {

@@ -39,6 +39,7 @@ type conn struct {
 	lastCarriedAt   atomic.Int64 // when data last arrived on a carrier or a reservation; zero if none has
 	pingPostponed   atomic.Bool  // carrier data currently replaces this side's pings
 	rtt             atomic.Int64 // the latest round-trip time in nanoseconds; zero before the first pong
+	lowestRTT       atomic.Int64 // like rtt, but the lowest, which excludes queues and pauses
 	streamBytes     atomic.Int64 // bytes that the streams have read and written, excluding the control stream
 	lastUsedAt      atomic.Int64 // when a stream was last opened or closed
 	sentIncarnation atomic.Int64 // the incarnation in this side's hello

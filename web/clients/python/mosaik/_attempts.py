@@ -160,7 +160,7 @@ class Attempts:
         """expired is polled, and ends the request like its deadline. With limits, further hedges need permits."""
         self._expired, self._limits = expired, limits
         self._hedge_permits: list[Permit] = []
-        self._patience = _MAX_HEDGE_INTERVAL  # the age at which a hedge is replaced if no permit is free
+        self._replace_after = _MAX_HEDGE_INTERVAL  # the age at which a hedge is replaced if no permit is free
         self._cluster, self._request, self._deadline = cluster, request, deadline
         self._write = request.method != "GET"
         self._delivery = request.delivery if self._write else Delivery.REPEATABLE
@@ -275,10 +275,10 @@ class Attempts:
             return True
         self._limits.release(self._hedge_permits.pop())
         oldest = self._in_flight[1]
-        if now < oldest.started + self._patience:
+        if now < oldest.started + self._replace_after:
             self._next_at = now + self._cluster.link.hedge_delay()
             return False
-        self._patience *= 2
+        self._replace_after *= 2
         self._abandon(oldest)
         return True
 
