@@ -621,13 +621,16 @@ const isForFramework = (e) => Boolean(e?.digest || e?.$$typeof) || String(e?.cod
  * @typedef {object} CallOptions
  * @property {AbortSignal} [signal] abandons the call, which then throws the signal's reason. An abandoned write may still
  *   be applied, at most once.
+ *
+ * @typedef {CallOptions | {}} ExtraOptions Any other value is ignored, because a method can be a callback, as of Array.map.
  */
 
-/** Return the signal of a method that has no other options. @param {string} method @param {CallOptions} [options] */
+/** Return the signal of a method that has no other options. @param {string} method @param {ExtraOptions} [options] */
 function signalOf(method, options) {
-  const { signal, ...unknown } = options ?? {};
+  if (typeof options !== "object" || !options) return undefined;
+  const { signal, ...unknown } = /** @type {CallOptions} */ (options);
   warnUnknownOptions(method, unknown);
-  return signal;
+  return typeof signal?.addEventListener === "function" ? signal : undefined;
 }
 
 /**
@@ -2829,7 +2832,7 @@ class ItemTransport extends Transport {
  *   the read may return stale data. Each page of a listing is a separate read.
  * @property {AbortSignal} [signal] abandons the read, which then throws the signal's reason
  *
- * @typedef {HeldLock & {update: (value: any, options?: CallOptions) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
+ * @typedef {HeldLock & {update: (value: any, options?: ExtraOptions) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
  *   and keeps the lease. If the lease has ended, the error has the code "aborted".
  */
 
@@ -2895,7 +2898,7 @@ class Collection {
     } while (query.after !== undefined);
   }
 
-  /** Remove all elements. The result's value is the number removed. @param {CallOptions} [options] */
+  /** Remove all elements. The result's value is the number removed. @param {ExtraOptions} [options] */
   clear(options) {
     return this._write("POST", "/clear", { signal: signalOf("clear", options) });
   }
@@ -2973,7 +2976,7 @@ class MosaikMap extends Collection {
    * fencing token. After an error with the effect "unknown", an entry without an owner can block the key until it is
    * removed.
    *
-   * @param {any} key @param {T} value @param {number} lease @param {CallOptions} [options] @returns {Promise<string>}
+   * @param {any} key @param {T} value @param {number} lease @param {ExtraOptions} [options] @returns {Promise<string>}
    */
   async putLeased(key, value, lease, options) {
     const signal = signalOf("putLeased", options);
@@ -2984,7 +2987,7 @@ class MosaikMap extends Collection {
 
   /**
    * Replace the value of an entry from putLeased without extending its lease. See extendLease for errors.
-   * @param {string} token @param {T} value @param {CallOptions} [options]
+   * @param {string} token @param {T} value @param {ExtraOptions} [options]
    */
   async updateLeased(token, value, options) {
     await this._write("POST", `/leases/${quoted(token)}/update`, {
@@ -3001,7 +3004,7 @@ class MosaikMap extends Collection {
    * as the owner, and call releaseLease to free the key sooner. That call can also throw "aborted", which the program
    * can ignore.
    *
-   * @param {string} token @param {number} lease @param {CallOptions} [options]
+   * @param {string} token @param {number} lease @param {ExtraOptions} [options]
    */
   async extendLease(token, lease, options) {
     const query = { lease: checkedLease(lease) };
@@ -3015,7 +3018,7 @@ class MosaikMap extends Collection {
 
   /**
    * Remove an entry from putLeased. If the lease has already ended, the error has the code "aborted".
-   * @param {string} token @param {CallOptions} [options]
+   * @param {string} token @param {ExtraOptions} [options]
    */
   async releaseLease(token, options) {
     await this._write("POST", `/leases/${quoted(token)}/release`, {
@@ -3036,7 +3039,7 @@ class MosaikMap extends Collection {
   /**
    * Atomically replace a value with change(value), and return the new value. change receives undefined if the key has
    * no value. It is called again if another write interferes. The entry keeps its TTL; use txn to set one.
-   * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {CallOptions} [options]
+   * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {ExtraOptions} [options]
    * @returns {Promise<T>}
    */
   async update(key, change, options) {
@@ -3087,7 +3090,7 @@ class MosaikMap extends Collection {
    * condition fails, nothing is written, the result's ok is false, and its value is the key of that condition. ttl
    * applies to the entries in put. add has numbers to add to the values of keys.
    * @param {CallOptions & {expect?: Entries<T>, absent?: any[], add?: Entries, put?: Entries<T>, delete?: any[], ttl?: number}} write
-   * @param {CallOptions} [options] @returns {Promise<Outcome>}
+   * @param {ExtraOptions} [options] @returns {Promise<Outcome>}
    */
   async txn({ expect = [], absent = [], add, put = [], delete: deleted = [], ttl = 0, signal, ...unknown }, options) {
     for (const name in unknown)
@@ -3106,14 +3109,14 @@ class MosaikMap extends Collection {
     }
   }
 
-  /** Remove a key. The result's ok reports whether it existed. @param {any} key @param {CallOptions} [options] */
+  /** Remove a key. The result's ok reports whether it existed. @param {any} key @param {ExtraOptions} [options] */
   delete(key, options) {
     return this._write("DELETE", "", { query: { key }, signal: signalOf("delete", options) });
   }
 
   /**
    * Atomically remove the keys that start with a non-empty prefix. The result's value is their number.
-   * @param {string} prefix @param {CallOptions} [options]
+   * @param {string} prefix @param {ExtraOptions} [options]
    */
   deletePrefix(prefix, options) {
     return this._write("POST", "/delete-prefix", { query: { prefix }, signal: signalOf("deletePrefix", options) });
@@ -3173,7 +3176,7 @@ class MosaikSet extends Collection {
     return (await this._write("PUT", "", { query: { key: element, ttl }, signal })).ok;
   }
 
-  /** Remove an element and return whether it existed. @param {any} element @param {CallOptions} [options] */
+  /** Remove an element and return whether it existed. @param {any} element @param {ExtraOptions} [options] */
   async remove(element, options) {
     return (await this._write("DELETE", "", { query: { key: element }, signal: signalOf("remove", options) })).ok;
   }
@@ -3187,7 +3190,7 @@ class MosaikSet extends Collection {
 
 /** A replicated list. Positions start at 0. */
 class List extends Collection {
-  /** Add an element at the end. @param {any} value @param {CallOptions} [options] */
+  /** Add an element at the end. @param {any} value @param {ExtraOptions} [options] */
   append(value, options) {
     return this._write("POST", "", { body: value, signal: signalOf("append", options) });
   }
@@ -3198,17 +3201,17 @@ class List extends Collection {
     return this._read({ strong, signal }, positionPath(position));
   }
 
-  /** Replace the element at a position. @param {number} position @param {any} value @param {CallOptions} [options] */
+  /** Replace the element at a position. @param {number} position @param {any} value @param {ExtraOptions} [options] */
   async put(position, value, options) {
     return this._write("PUT", positionPath(position), { body: value, signal: signalOf("put", options) });
   }
 
-  /** Insert an element before a position. @param {number} position @param {any} value @param {CallOptions} [options] */
+  /** Insert an element before a position. @param {number} position @param {any} value @param {ExtraOptions} [options] */
   async insert(position, value, options) {
     return this._write("POST", positionPath(position), { body: value, signal: signalOf("insert", options) });
   }
 
-  /** Remove the element at a position. @param {number} position @param {CallOptions} [options] */
+  /** Remove the element at a position. @param {number} position @param {ExtraOptions} [options] */
   async delete(position, options) {
     return this._write("DELETE", positionPath(position), { signal: signalOf("delete", options) });
   }
@@ -3237,17 +3240,17 @@ class Cell extends Collection {
     return this._read({ strong, signal });
   }
 
-  /** Set the value. @param {any} value @param {CallOptions} [options] */
+  /** Set the value. @param {any} value @param {ExtraOptions} [options] */
   put(value, options) {
     return this._write("PUT", "", { body: value, signal: signalOf("put", options) });
   }
 
-  /** Add to a number, and return the sum. @param {number | bigint} [amount] @param {CallOptions} [options] */
+  /** Add to a number, and return the sum. @param {number | bigint} [amount] @param {ExtraOptions} [options] */
   async add(amount = 1, options) {
     return (await this._write("POST", "/add", { body: exactInteger(amount), signal: signalOf("add", options) })).value;
   }
 
-  /** Remove the value. @param {CallOptions} [options] */
+  /** Remove the value. @param {ExtraOptions} [options] */
   clear(options) {
     return this._write("DELETE", "", { signal: signalOf("clear", options) });
   }
@@ -3268,7 +3271,7 @@ class Stream {
   /**
    * Publish an item. This waits until the stream has a consumer, and fails with the code "unavailable" and the effect
    * "none" if it has none within the timeout. It does not fail over once the item is sent.
-   * @param {any} item @param {CallOptions} [options] @returns {Promise<void>}
+   * @param {any} item @param {ExtraOptions} [options] @returns {Promise<void>}
    */
   async send(item, options) {
     const serverTimeout = 10_000; // A consumer may start late.
@@ -3290,7 +3293,7 @@ class Stream {
   /**
    * Yield the items that are published from now on. A warning is logged when items are lost or the stream has no
    * producer.
-   * @param {FollowOptions} [options]
+   * @param {FollowOptions} [options] @returns {AsyncGenerator<any, void, unknown>}
    */
   items(options) {
     return interruptible(options?.signal, (signal) => this.#items({ ...options, signal }));
@@ -4644,22 +4647,22 @@ class Queue extends Collection {
     return this._read({ key, strong, signal });
   }
 
-  /** Remove a job. The result's ok reports whether it existed. @param {any} key @param {CallOptions} [options] */
+  /** Remove a job. The result's ok reports whether it existed. @param {any} key @param {ExtraOptions} [options] */
   delete(key, options) {
     return this._write("DELETE", "", { query: { key }, signal: signalOf("delete", options) });
   }
 
-  /** Make a failed (dead-letter) or delayed job ready. @param {any} key @param {CallOptions} [options] */
+  /** Make a failed (dead-letter) or delayed job ready. @param {any} key @param {ExtraOptions} [options] */
   retry(key, options) {
     return this._write("POST", "/retry", { query: { key }, signal: signalOf("retry", options) });
   }
 
-  /** Make all dead letters ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  /** Make all dead letters ready, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
   async retryFailed(options) {
     return (await this._write("POST", "/jobs/failed/retry", { signal: signalOf("retryFailed", options) })).value;
   }
 
-  /** Remove all dead letters, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  /** Remove all dead letters, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
   async purgeFailed(options) {
     return (await this._write("POST", "/jobs/failed/purge", { signal: signalOf("purgeFailed", options) })).value;
   }
@@ -4676,7 +4679,7 @@ class Queue extends Collection {
 
   /**
    * Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists.
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   stats(options) {
     return this._transport.ask({ method: "GET", path: this._path + "/jobs/stats", signal: signalOf("stats", options) });
@@ -4685,7 +4688,7 @@ class Queue extends Collection {
   /**
    * Return the state of a job, with attempts and any last_error, traceback, until, finished_at and result. The state
    * is "ready", "delayed", "taken", "failed", "completed" or "unknown".
-   * @param {any} key @param {CallOptions} [options]
+   * @param {any} key @param {ExtraOptions} [options]
    */
   status(key, options) {
     return this._transport.ask({
@@ -4748,7 +4751,7 @@ class Queue extends Collection {
 
   /**
    * Return the stored schedules with their ticks, `last_job` and `skip_reason`; see docs/reference/jobs.md.
-   * @param {CallOptions} [options] @returns {Promise<any[]>}
+   * @param {ExtraOptions} [options] @returns {Promise<any[]>}
    */
   async schedules(options) {
     return (await this._read({ signal: signalOf("schedules", options) }, "/jobs/schedules")).schedules;
@@ -4756,33 +4759,33 @@ class Queue extends Collection {
 
   /**
    * Pause a schedule, and return whether it exists. The ticks during the pause are skipped.
-   * @param {string} name @param {CallOptions} [options]
+   * @param {string} name @param {ExtraOptions} [options]
    */
   async pauseSchedule(name, options) {
     return (await this._write("POST", schedulePath(name) + "/pause", { signal: signalOf("pauseSchedule", options) }))
       .ok;
   }
 
-  /** Resume a schedule, and return whether it exists. @param {string} name @param {CallOptions} [options] */
+  /** Resume a schedule, and return whether it exists. @param {string} name @param {ExtraOptions} [options] */
   async resumeSchedule(name, options) {
     return (await this._write("POST", schedulePath(name) + "/resume", { signal: signalOf("resumeSchedule", options) }))
       .ok;
   }
 
-  /** Remove a schedule, and return whether it existed. @param {string} name @param {CallOptions} [options] */
+  /** Remove a schedule, and return whether it existed. @param {string} name @param {ExtraOptions} [options] */
   async deleteSchedule(name, options) {
     return (await this._write("DELETE", schedulePath(name), { signal: signalOf("deleteSchedule", options) })).ok;
   }
 
   /**
    * Stop all workers from claiming jobs. The queue still accepts jobs, and running jobs continue.
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   async pause(options) {
     await this._write("POST", "/jobs/pause", { signal: signalOf("pause", options) });
   }
 
-  /** Resume a paused queue. @param {CallOptions} [options] */
+  /** Resume a paused queue. @param {ExtraOptions} [options] */
   async resume(options) {
     await this._write("POST", "/jobs/resume", { signal: signalOf("resume", options) });
   }
@@ -4798,20 +4801,20 @@ class Queue extends Collection {
 
   /**
    * Remove all jobs in a state, and return their number.
-   * @param {"ready" | "delayed" | "failed" | "completed"} state @param {CallOptions} [options] @returns {Promise<number>}
+   * @param {"ready" | "delayed" | "failed" | "completed"} state @param {ExtraOptions} [options] @returns {Promise<number>}
    */
   async purge(state, options) {
     return (await this._write("POST", `/jobs/${quoted(state)}/purge`, { signal: signalOf("purge", options) })).value;
   }
 
-  /** Make all delayed jobs ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  /** Make all delayed jobs ready, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
   async retryDelayed(options) {
     return (await this._write("POST", "/jobs/delayed/retry", { signal: signalOf("retryDelayed", options) })).value;
   }
 
   /**
    * Make the failed and delayed jobs with these keys ready, and return their number.
-   * @param {any[]} keys @param {CallOptions} [options] @returns {Promise<number>}
+   * @param {any[]} keys @param {ExtraOptions} [options] @returns {Promise<number>}
    */
   async retryMany(keys, options) {
     return (
@@ -4821,7 +4824,7 @@ class Queue extends Collection {
 
   /**
    * Remove the jobs with these keys, and return their number.
-   * @param {any[]} keys @param {CallOptions} [options] @returns {Promise<number>}
+   * @param {any[]} keys @param {ExtraOptions} [options] @returns {Promise<number>}
    */
   async deleteMany(keys, options) {
     return (
@@ -4829,7 +4832,7 @@ class Queue extends Collection {
     ).value;
   }
 
-  /** Return the queue's retry policy. @param {CallOptions} [options] */
+  /** Return the queue's retry policy. @param {ExtraOptions} [options] */
   async policy(options) {
     return parsePolicy(
       await this._transport.ask({
@@ -4842,7 +4845,7 @@ class Queue extends Collection {
 
   /**
    * Replace the queue's retry policy, which makes the queue managed.
-   * @param {JobPolicy} policy @param {CallOptions} [options]
+   * @param {JobPolicy} policy @param {ExtraOptions} [options]
    */
   async setPolicy(policy, options) {
     await this._write("PUT", "/jobs/policy", {
@@ -5162,7 +5165,7 @@ async function runBatches(claim, { from, pinned = [] }, nextBatch, handler, stop
  * @typedef {object} HeldCursor
  * @property {(options?: LogReadOptions) => AsyncGenerator<LogItem<T>, void, void>} tail yields the items after the
  *   latest commit. It yields nothing while the lease cannot be renewed, and throws if the cursor is lost.
- * @property {(item: LogItem, options?: CallOptions) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
+ * @property {(item: LogItem, options?: ExtraOptions) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
  *   during outages.
  * @property {AbortSignal} signal aborted when another reader may hold the cursor. A signal cannot be reset, so if the
  *   program has read this property, tail throws after an outage that outlasts the lease.
@@ -5245,7 +5248,7 @@ class Log {
 
   /**
    * Return the highest sequence number that the log has accepted from a source, or undefined.
-   * @param {string} source @param {CallOptions} [options] @returns {Promise<number | bigint | undefined>}
+   * @param {string} source @param {ExtraOptions} [options] @returns {Promise<number | bigint | undefined>}
    */
   async sequence(source, options) {
     const { sequence } = await this.#transport.ask({
@@ -5334,7 +5337,7 @@ class Log {
 
   /**
    * Return the log's offsets (oldest and next), size and retention, and the progress of its cursors and worker groups.
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   info(options) {
     return this.#transport.ask({ method: "GET", path: this.#path, signal: signalOf("info", options) });
@@ -5347,7 +5350,7 @@ class Log {
    * full log throws a LogFullError. With initial, only the settings that were never set are changed.
    *
    * @param {CallOptions & {keepBytes?: number, keepFor?: number, keepUnread?: boolean, initial?: boolean}} retention
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   async setRetention({ keepBytes, keepFor, keepUnread, initial, signal, ...unknown }, options) {
     for (const name of Object.keys(unknown)) throw invalid(name, `the retention has no setting ${name}`);
@@ -5362,7 +5365,7 @@ class Log {
 
   /**
    * Permanently remove the items before a position, including unread items.
-   * @param {Position} before @param {CallOptions} [options]
+   * @param {Position} before @param {ExtraOptions} [options]
    */
   async trim(before, options) {
     await this.#transport.ask({
@@ -5421,7 +5424,7 @@ class Consumer {
 
   /**
    * Return the progress, including the offset of the oldest unfinished item and the lag.
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   info(options) {
     return this._ask("GET", "", { signal: signalOf("info", options) });
@@ -5429,7 +5432,7 @@ class Consumer {
 
   /**
    * Continue at a position. Current readers and workers lose their leases.
-   * @param {Position} to @param {CallOptions} [options]
+   * @param {Position} to @param {ExtraOptions} [options]
    */
   async seek(to, options) {
     await this._ask("POST", "/seek", { query: { to: positionText(to) }, signal: signalOf("seek", options) });
@@ -5437,7 +5440,7 @@ class Consumer {
 
   /**
    * Delete the stored progress, and return whether there was any.
-   * @param {CallOptions} [options] @returns {Promise<boolean>}
+   * @param {ExtraOptions} [options] @returns {Promise<boolean>}
    */
   async delete(options) {
     return (await this._ask("DELETE", "", { signal: signalOf("delete", options) })).ok;
@@ -5597,7 +5600,7 @@ class Workers extends Consumer {
 
   /**
    * Continue at a position. Current workers lose their leases.
-   * @override @param {Position} to @param {CallOptions} [options]
+   * @override @param {Position} to @param {ExtraOptions} [options]
    */
   async seek(to, options) {
     await this._ask("POST", "/seek", {
@@ -5613,7 +5616,7 @@ class Workers extends Consumer {
 
   /**
    * Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback.
-   * @param {CallOptions} [options] @returns {AsyncGenerator<any, void, void>}
+   * @param {ExtraOptions} [options] @returns {AsyncGenerator<any, void, void>}
    */
   async *failed(options) {
     let after;
@@ -5625,30 +5628,30 @@ class Workers extends Consumer {
     } while (after !== undefined);
   }
 
-  /** Make a dead letter ready, and return whether it existed. @param {number} offset @param {CallOptions} [options] */
+  /** Make a dead letter ready, and return whether it existed. @param {number} offset @param {ExtraOptions} [options] */
   async retry(offset, options) {
     const query = { offset: offsetText("offset", offset) };
     return (await this._ask("POST", "/jobs/failed/retry", { query, signal: signalOf("retry", options) })).value > 0;
   }
 
-  /** Make all dead letters ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  /** Make all dead letters ready, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
   async retryFailed(options) {
     return (await this._ask("POST", "/jobs/failed/retry", { signal: signalOf("retryFailed", options) })).value;
   }
 
-  /** Remove all dead letters, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  /** Remove all dead letters, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
   async purgeFailed(options) {
     return (await this._ask("POST", "/jobs/failed/purge", { signal: signalOf("purgeFailed", options) })).value;
   }
 
-  /** Return the retry policy. @param {CallOptions} [options] */
+  /** Return the retry policy. @param {ExtraOptions} [options] */
   async policy(options) {
     return parsePolicy(await this._ask("GET", "/jobs/policy", { signal: signalOf("policy", options) }));
   }
 
   /**
    * Replace the retry policy, which applies to all workers of the group.
-   * @param {JobPolicy} policy @param {CallOptions} [options]
+   * @param {JobPolicy} policy @param {ExtraOptions} [options]
    */
   async setPolicy(policy, options) {
     await this._ask("PUT", "/jobs/policy", {
@@ -6338,7 +6341,7 @@ class Network {
    * this does nothing. If it has other settings, the error has the code "already_exists".
    *
    * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   async createCollection(kind, name, config = {}, options) {
     const request = { method: "PUT", path: collectionPath(kind, name), body: configBody(config), wait: 2000 };
@@ -6355,7 +6358,7 @@ class Network {
   /**
    * Change the given settings of a collection. 0 removes a limit.
    * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} config
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   async configureCollection(kind, name, config, options) {
     const request = { method: "PATCH", path: collectionPath(kind, name), body: configBody(config), wait: 2000 };
@@ -6366,7 +6369,7 @@ class Network {
 
   /**
    * Return the collections that the nodes serve and the token may read.
-   * @param {CallOptions} [options] @returns {Promise<CollectionInfo[]>}
+   * @param {ExtraOptions} [options] @returns {Promise<CollectionInfo[]>}
    */
   async listCollections(options) {
     return (
@@ -6376,7 +6379,7 @@ class Network {
 
   /**
    * Delete a collection and its contents from all nodes, and return whether it existed.
-   * @param {CollectionKind} kind @param {string} name @param {CallOptions} [options] @returns {Promise<boolean>}
+   * @param {CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
    */
   async deleteCollection(kind, name, options) {
     // The request is pinned, because a delayed attempt at another server could delete a later collection.
@@ -6437,7 +6440,7 @@ class Network {
 
   /**
    * Return the status of the network: nodes, groups, streams, functions, problems and events.
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   status(options) {
     return this._transport.ask({ method: "GET", path: "status", signal: signalOf("status", options) });

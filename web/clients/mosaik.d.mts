@@ -6,6 +6,10 @@ export type CallOptions = {
     signal?: AbortSignal | undefined;
 };
 /**
+ * Any other value is ignored, because a method can be a callback, as of Array.map.
+ */
+export type ExtraOptions = CallOptions | {};
+/**
  * Later releases can add kinds.
  */
 export type EventKind = "put" | "deleted" | "expired" | "evicted" | "cleared" | "inserted" | "replaced" | "removed" | "item" | "reset" | "ready" | "gap" | "offline" | "online" | "status" | (string & {});
@@ -424,7 +428,7 @@ export type ReadOptions = {
  *  and keeps the lease. If the lease has ended, the error has the code "aborted".
  */
 export type HeldEntry = HeldLock & {
-    update: (value: any, options?: CallOptions) => Promise<void>;
+    update: (value: any, options?: ExtraOptions) => Promise<void>;
 };
 /**
  * An object, a Map, or an array of [key, value].
@@ -686,7 +690,7 @@ export type HeldCursor<T = any> = {
      * records that this item and all earlier ones are finished. It waits
      * during outages.
      */
-    commit: (item: LogItem, options?: CallOptions) => Promise<void>;
+    commit: (item: LogItem, options?: ExtraOptions) => Promise<void>;
     /**
      * aborted when another reader may hold the cursor. A signal cannot be reset, so if the
      * program has read this property, tail throws after an outage that outlasts the lease.
@@ -747,10 +751,10 @@ export class Cell extends Collection<any> {
     constructor(transport: Transport, kind: string, name: string);
     /** Return the value, or undefined. @param {ReadOptions} [options] */
     get({ strong, signal, ...unknown }?: ReadOptions): Promise<any>;
-    /** Set the value. @param {any} value @param {CallOptions} [options] */
-    put(value: any, options?: CallOptions): Promise<Outcome>;
-    /** Add to a number, and return the sum. @param {number | bigint} [amount] @param {CallOptions} [options] */
-    add(amount?: number | bigint, options?: CallOptions): Promise<any>;
+    /** Set the value. @param {any} value @param {ExtraOptions} [options] */
+    put(value: any, options?: ExtraOptions): Promise<Outcome>;
+    /** Add to a number, and return the sum. @param {number | bigint} [amount] @param {ExtraOptions} [options] */
+    add(amount?: number | bigint, options?: ExtraOptions): Promise<any>;
 }
 /**
  * @typedef {object} SourceOptions The options of a queue or a log.
@@ -811,16 +815,16 @@ export class JobFailedError extends MosaikError {
 export class List extends Collection<any> {
     /** @param {Transport} transport @param {string} kind @param {string} name */
     constructor(transport: Transport, kind: string, name: string);
-    /** Add an element at the end. @param {any} value @param {CallOptions} [options] */
-    append(value: any, options?: CallOptions): Promise<Outcome>;
+    /** Add an element at the end. @param {any} value @param {ExtraOptions} [options] */
+    append(value: any, options?: ExtraOptions): Promise<Outcome>;
     /** Return the element at a position, or undefined. @param {number} position @param {ReadOptions} [options] */
     get(position: number, { strong, signal, ...unknown }?: ReadOptions): Promise<any>;
-    /** Replace the element at a position. @param {number} position @param {any} value @param {CallOptions} [options] */
-    put(position: number, value: any, options?: CallOptions): Promise<Outcome>;
-    /** Insert an element before a position. @param {number} position @param {any} value @param {CallOptions} [options] */
-    insert(position: number, value: any, options?: CallOptions): Promise<Outcome>;
-    /** Remove the element at a position. @param {number} position @param {CallOptions} [options] */
-    delete(position: number, options?: CallOptions): Promise<Outcome>;
+    /** Replace the element at a position. @param {number} position @param {any} value @param {ExtraOptions} [options] */
+    put(position: number, value: any, options?: ExtraOptions): Promise<Outcome>;
+    /** Insert an element before a position. @param {number} position @param {any} value @param {ExtraOptions} [options] */
+    insert(position: number, value: any, options?: ExtraOptions): Promise<Outcome>;
+    /** Remove the element at a position. @param {number} position @param {ExtraOptions} [options] */
+    delete(position: number, options?: ExtraOptions): Promise<Outcome>;
     /**
      * Remove the first or last element. ok is false if the list was empty.
      * @param {CallOptions & {last?: boolean}} [options]
@@ -868,7 +872,7 @@ export class List extends Collection<any> {
  * @typedef {object} HeldCursor
  * @property {(options?: LogReadOptions) => AsyncGenerator<LogItem<T>, void, void>} tail yields the items after the
  *   latest commit. It yields nothing while the lease cannot be renewed, and throws if the cursor is lost.
- * @property {(item: LogItem, options?: CallOptions) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
+ * @property {(item: LogItem, options?: ExtraOptions) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
  *   during outages.
  * @property {AbortSignal} signal aborted when another reader may hold the cursor. A signal cannot be reset, so if the
  *   program has read this property, tail throws after an outage that outlasts the lease.
@@ -902,9 +906,9 @@ export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
     appendIf(next: number | bigint, values: T[], options?: AppendOptions): Promise<Span | undefined>;
     /**
      * Return the highest sequence number that the log has accepted from a source, or undefined.
-     * @param {string} source @param {CallOptions} [options] @returns {Promise<number | bigint | undefined>}
+     * @param {string} source @param {ExtraOptions} [options] @returns {Promise<number | bigint | undefined>}
      */
-    sequence(source: string, options?: CallOptions): Promise<number | bigint | undefined>;
+    sequence(source: string, options?: ExtraOptions): Promise<number | bigint | undefined>;
     /**
      * Yield the items from start up to, but not including, end.
      * @param {LogReadOptions & {start?: Position, end?: Position}} [options] @returns {AsyncGenerator<LogItem<T>, void, void>}
@@ -927,9 +931,9 @@ export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
     _nextBatch(from: string, limit: number, signal: AbortSignal): Promise<LogItem[]>;
     /**
      * Return the log's offsets (oldest and next), size and retention, and the progress of its cursors and worker groups.
-     * @param {CallOptions} [options]
+     * @param {ExtraOptions} [options]
      */
-    info(options?: CallOptions): Promise<any>;
+    info(options?: ExtraOptions): Promise<any>;
     /**
      * Change the given settings. 0 removes a limit.
      *
@@ -937,19 +941,19 @@ export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
      * full log throws a LogFullError. With initial, only the settings that were never set are changed.
      *
      * @param {CallOptions & {keepBytes?: number, keepFor?: number, keepUnread?: boolean, initial?: boolean}} retention
-     * @param {CallOptions} [options]
+     * @param {ExtraOptions} [options]
      */
     setRetention({ keepBytes, keepFor, keepUnread, initial, signal, ...unknown }: CallOptions & {
         keepBytes?: number;
         keepFor?: number;
         keepUnread?: boolean;
         initial?: boolean;
-    }, options?: CallOptions): Promise<void>;
+    }, options?: ExtraOptions): Promise<void>;
     /**
      * Permanently remove the items before a position, including unread items.
-     * @param {Position} before @param {CallOptions} [options]
+     * @param {Position} before @param {ExtraOptions} [options]
      */
-    trim(before: Position, options?: CallOptions): Promise<void>;
+    trim(before: Position, options?: ExtraOptions): Promise<void>;
     /**
      * Return a cursor: a position that the log stores for one reader at a time. lease is the default for its methods run and
      * hold, and wait is the default for hold.
@@ -1044,14 +1048,14 @@ export class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> ex
      * fencing token. After an error with the effect "unknown", an entry without an owner can block the key until it is
      * removed.
      *
-     * @param {any} key @param {T} value @param {number} lease @param {CallOptions} [options] @returns {Promise<string>}
+     * @param {any} key @param {T} value @param {number} lease @param {ExtraOptions} [options] @returns {Promise<string>}
      */
-    putLeased(key: any, value: T, lease: number, options?: CallOptions): Promise<string>;
+    putLeased(key: any, value: T, lease: number, options?: ExtraOptions): Promise<string>;
     /**
      * Replace the value of an entry from putLeased without extending its lease. See extendLease for errors.
-     * @param {string} token @param {T} value @param {CallOptions} [options]
+     * @param {string} token @param {T} value @param {ExtraOptions} [options]
      */
-    updateLeased(token: string, value: T, options?: CallOptions): Promise<void>;
+    updateLeased(token: string, value: T, options?: ExtraOptions): Promise<void>;
     /**
      * Restart the lease of an entry from putLeased. This causes no event, and works when disks are full.
      *
@@ -1059,14 +1063,14 @@ export class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> ex
      * as the owner, and call releaseLease to free the key sooner. That call can also throw "aborted", which the program
      * can ignore.
      *
-     * @param {string} token @param {number} lease @param {CallOptions} [options]
+     * @param {string} token @param {number} lease @param {ExtraOptions} [options]
      */
-    extendLease(token: string, lease: number, options?: CallOptions): Promise<void>;
+    extendLease(token: string, lease: number, options?: ExtraOptions): Promise<void>;
     /**
      * Remove an entry from putLeased. If the lease has already ended, the error has the code "aborted".
-     * @param {string} token @param {CallOptions} [options]
+     * @param {string} token @param {ExtraOptions} [options]
      */
-    releaseLease(token: string, options?: CallOptions): Promise<void>;
+    releaseLease(token: string, options?: ExtraOptions): Promise<void>;
     /**
      * Add to a number, and return the sum. ttl applies only to a new entry.
      * @param {any} key @param {number | bigint} [amount] @param {CallOptions & {ttl?: number}} [options]
@@ -1077,16 +1081,16 @@ export class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> ex
     /**
      * Atomically replace a value with change(value), and return the new value. change receives undefined if the key has
      * no value. It is called again if another write interferes. The entry keeps its TTL; use txn to set one.
-     * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {CallOptions} [options]
+     * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {ExtraOptions} [options]
      * @returns {Promise<T>}
      */
-    update(key: any, change: (value: T | undefined) => T | Promise<T>, options?: CallOptions): Promise<T>;
+    update(key: any, change: (value: T | undefined) => T | Promise<T>, options?: ExtraOptions): Promise<T>;
     /**
      * Write and delete several keys atomically, if the keys in expect have those values and none in absent exists. If a
      * condition fails, nothing is written, the result's ok is false, and its value is the key of that condition. ttl
      * applies to the entries in put. add has numbers to add to the values of keys.
      * @param {CallOptions & {expect?: Entries<T>, absent?: any[], add?: Entries, put?: Entries<T>, delete?: any[], ttl?: number}} write
-     * @param {CallOptions} [options] @returns {Promise<Outcome>}
+     * @param {ExtraOptions} [options] @returns {Promise<Outcome>}
      */
     txn({ expect, absent, add, put, delete: deleted, ttl, signal, ...unknown }: CallOptions & {
         expect?: Entries<T>;
@@ -1095,14 +1099,14 @@ export class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> ex
         put?: Entries<T>;
         delete?: any[];
         ttl?: number;
-    }, options?: CallOptions): Promise<Outcome>;
-    /** Remove a key. The result's ok reports whether it existed. @param {any} key @param {CallOptions} [options] */
-    delete(key: any, options?: CallOptions): Promise<Outcome>;
+    }, options?: ExtraOptions): Promise<Outcome>;
+    /** Remove a key. The result's ok reports whether it existed. @param {any} key @param {ExtraOptions} [options] */
+    delete(key: any, options?: ExtraOptions): Promise<Outcome>;
     /**
      * Atomically remove the keys that start with a non-empty prefix. The result's value is their number.
-     * @param {string} prefix @param {CallOptions} [options]
+     * @param {string} prefix @param {ExtraOptions} [options]
      */
-    deletePrefix(prefix: string, options?: CallOptions): Promise<Outcome>;
+    deletePrefix(prefix: string, options?: ExtraOptions): Promise<Outcome>;
     /**
      * Yield [key, value] in key order.
      * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, T], void, void>}
@@ -1134,8 +1138,8 @@ export class MosaikSet extends Collection<any> {
     add(element: any, { ttl, signal, ...unknown }?: CallOptions & {
         ttl?: number;
     }): Promise<boolean>;
-    /** Remove an element and return whether it existed. @param {any} element @param {CallOptions} [options] */
-    remove(element: any, options?: CallOptions): Promise<boolean>;
+    /** Remove an element and return whether it existed. @param {any} element @param {ExtraOptions} [options] */
+    remove(element: any, options?: ExtraOptions): Promise<boolean>;
     /** Yield the elements in order. @param {ReadOptions & {prefix?: string}} [options] */
     items({ prefix, strong, signal, ...unknown }?: ReadOptions & {
         prefix?: string;
@@ -1229,25 +1233,25 @@ export class Network {
      * this does nothing. If it has other settings, the error has the code "already_exists".
      *
      * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
-     * @param {CallOptions} [options]
+     * @param {ExtraOptions} [options]
      */
-    createCollection(kind: CollectionKind, name: string, config?: CollectionConfig, options?: CallOptions): Promise<CollectionInfo>;
+    createCollection(kind: CollectionKind, name: string, config?: CollectionConfig, options?: ExtraOptions): Promise<CollectionInfo>;
     /**
      * Change the given settings of a collection. 0 removes a limit.
      * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} config
-     * @param {CallOptions} [options]
+     * @param {ExtraOptions} [options]
      */
-    configureCollection(kind: CollectionKind, name: string, config: CollectionConfig, options?: CallOptions): Promise<CollectionInfo>;
+    configureCollection(kind: CollectionKind, name: string, config: CollectionConfig, options?: ExtraOptions): Promise<CollectionInfo>;
     /**
      * Return the collections that the nodes serve and the token may read.
-     * @param {CallOptions} [options] @returns {Promise<CollectionInfo[]>}
+     * @param {ExtraOptions} [options] @returns {Promise<CollectionInfo[]>}
      */
-    listCollections(options?: CallOptions): Promise<CollectionInfo[]>;
+    listCollections(options?: ExtraOptions): Promise<CollectionInfo[]>;
     /**
      * Delete a collection and its contents from all nodes, and return whether it existed.
-     * @param {CollectionKind} kind @param {string} name @param {CallOptions} [options] @returns {Promise<boolean>}
+     * @param {CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
      */
-    deleteCollection(kind: CollectionKind, name: string, options?: CallOptions): Promise<boolean>;
+    deleteCollection(kind: CollectionKind, name: string, options?: ExtraOptions): Promise<boolean>;
     /**
      * Call a function on a node that serves it, and return its result. The function runs at most once. If the server fails
      * during the call, the error has the effect "unknown".
@@ -1275,9 +1279,9 @@ export class Network {
     serve(name: string, run: ServedFunction, options?: PoolOptions): Promise<void>;
     /**
      * Return the status of the network: nodes, groups, streams, functions, problems and events.
-     * @param {CallOptions} [options]
+     * @param {ExtraOptions} [options]
      */
-    status(options?: CallOptions): Promise<any>;
+    status(options?: ExtraOptions): Promise<any>;
     /**
      * Subscribe to paths such as "maps/visits", "maps/visits/home", "streams/prices" or "status" on one connection.
      *
@@ -1366,14 +1370,14 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
      * @param {any} key @param {ReadOptions} [options] @returns {Promise<T | undefined>}
      */
     get(key: any, { strong, signal, ...unknown }?: ReadOptions): Promise<T | undefined>;
-    /** Remove a job. The result's ok reports whether it existed. @param {any} key @param {CallOptions} [options] */
-    delete(key: any, options?: CallOptions): Promise<Outcome>;
-    /** Make a failed (dead-letter) or delayed job ready. @param {any} key @param {CallOptions} [options] */
-    retry(key: any, options?: CallOptions): Promise<Outcome>;
-    /** Make all dead letters ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
-    retryFailed(options?: CallOptions): Promise<number>;
-    /** Remove all dead letters, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
-    purgeFailed(options?: CallOptions): Promise<number>;
+    /** Remove a job. The result's ok reports whether it existed. @param {any} key @param {ExtraOptions} [options] */
+    delete(key: any, options?: ExtraOptions): Promise<Outcome>;
+    /** Make a failed (dead-letter) or delayed job ready. @param {any} key @param {ExtraOptions} [options] */
+    retry(key: any, options?: ExtraOptions): Promise<Outcome>;
+    /** Make all dead letters ready, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
+    retryFailed(options?: ExtraOptions): Promise<number>;
+    /** Remove all dead letters, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
+    purgeFailed(options?: ExtraOptions): Promise<number>;
     /**
      * Yield jobs in dequeue order, with key, value, priority, state and attempts. A managed queue adds enqueued,
      * last_error, traceback and failed_at where they apply.
@@ -1384,15 +1388,15 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
     }): AsyncGenerator<any, void, void>;
     /**
      * Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists.
-     * @param {CallOptions} [options]
+     * @param {ExtraOptions} [options]
      */
-    stats(options?: CallOptions): Promise<any>;
+    stats(options?: ExtraOptions): Promise<any>;
     /**
      * Return the state of a job, with attempts and any last_error, traceback, until, finished_at and result. The state
      * is "ready", "delayed", "taken", "failed", "completed" or "unknown".
-     * @param {any} key @param {CallOptions} [options]
+     * @param {any} key @param {ExtraOptions} [options]
      */
-    status(key: any, options?: CallOptions): Promise<any>;
+    status(key: any, options?: ExtraOptions): Promise<any>;
     /**
      * Wait until a job is completed, and return what its handler has returned. The policy needs a resultTTL.
      *
@@ -1421,25 +1425,25 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
     }): Promise<void>;
     /**
      * Return the stored schedules with their ticks, `last_job` and `skip_reason`; see docs/reference/jobs.md.
-     * @param {CallOptions} [options] @returns {Promise<any[]>}
+     * @param {ExtraOptions} [options] @returns {Promise<any[]>}
      */
-    schedules(options?: CallOptions): Promise<any[]>;
+    schedules(options?: ExtraOptions): Promise<any[]>;
     /**
      * Pause a schedule, and return whether it exists. The ticks during the pause are skipped.
-     * @param {string} name @param {CallOptions} [options]
+     * @param {string} name @param {ExtraOptions} [options]
      */
-    pauseSchedule(name: string, options?: CallOptions): Promise<boolean>;
-    /** Resume a schedule, and return whether it exists. @param {string} name @param {CallOptions} [options] */
-    resumeSchedule(name: string, options?: CallOptions): Promise<boolean>;
-    /** Remove a schedule, and return whether it existed. @param {string} name @param {CallOptions} [options] */
-    deleteSchedule(name: string, options?: CallOptions): Promise<boolean>;
+    pauseSchedule(name: string, options?: ExtraOptions): Promise<boolean>;
+    /** Resume a schedule, and return whether it exists. @param {string} name @param {ExtraOptions} [options] */
+    resumeSchedule(name: string, options?: ExtraOptions): Promise<boolean>;
+    /** Remove a schedule, and return whether it existed. @param {string} name @param {ExtraOptions} [options] */
+    deleteSchedule(name: string, options?: ExtraOptions): Promise<boolean>;
     /**
      * Stop all workers from claiming jobs. The queue still accepts jobs, and running jobs continue.
-     * @param {CallOptions} [options]
+     * @param {ExtraOptions} [options]
      */
-    pause(options?: CallOptions): Promise<void>;
-    /** Resume a paused queue. @param {CallOptions} [options] */
-    resume(options?: CallOptions): Promise<void>;
+    pause(options?: ExtraOptions): Promise<void>;
+    /** Resume a paused queue. @param {ExtraOptions} [options] */
+    resume(options?: ExtraOptions): Promise<void>;
     /**
      * Remove all jobs. forgetCompleted also removes the results, and the keys that uniqueFor would skip.
      * @param {CallOptions & {forgetCompleted?: boolean}} [options]
@@ -1449,28 +1453,28 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
     }): Promise<Outcome>;
     /**
      * Remove all jobs in a state, and return their number.
-     * @param {"ready" | "delayed" | "failed" | "completed"} state @param {CallOptions} [options] @returns {Promise<number>}
+     * @param {"ready" | "delayed" | "failed" | "completed"} state @param {ExtraOptions} [options] @returns {Promise<number>}
      */
-    purge(state: "ready" | "delayed" | "failed" | "completed", options?: CallOptions): Promise<number>;
-    /** Make all delayed jobs ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
-    retryDelayed(options?: CallOptions): Promise<number>;
+    purge(state: "ready" | "delayed" | "failed" | "completed", options?: ExtraOptions): Promise<number>;
+    /** Make all delayed jobs ready, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
+    retryDelayed(options?: ExtraOptions): Promise<number>;
     /**
      * Make the failed and delayed jobs with these keys ready, and return their number.
-     * @param {any[]} keys @param {CallOptions} [options] @returns {Promise<number>}
+     * @param {any[]} keys @param {ExtraOptions} [options] @returns {Promise<number>}
      */
-    retryMany(keys: any[], options?: CallOptions): Promise<number>;
+    retryMany(keys: any[], options?: ExtraOptions): Promise<number>;
     /**
      * Remove the jobs with these keys, and return their number.
-     * @param {any[]} keys @param {CallOptions} [options] @returns {Promise<number>}
+     * @param {any[]} keys @param {ExtraOptions} [options] @returns {Promise<number>}
      */
-    deleteMany(keys: any[], options?: CallOptions): Promise<number>;
-    /** Return the queue's retry policy. @param {CallOptions} [options] */
-    policy(options?: CallOptions): Promise<JobPolicy>;
+    deleteMany(keys: any[], options?: ExtraOptions): Promise<number>;
+    /** Return the queue's retry policy. @param {ExtraOptions} [options] */
+    policy(options?: ExtraOptions): Promise<JobPolicy>;
     /**
      * Replace the queue's retry policy, which makes the queue managed.
-     * @param {JobPolicy} policy @param {CallOptions} [options]
+     * @param {JobPolicy} policy @param {ExtraOptions} [options]
      */
-    setPolicy(policy: JobPolicy, options?: CallOptions): Promise<void>;
+    setPolicy(policy: JobPolicy, options?: ExtraOptions): Promise<void>;
     /**
      * Call handler for each job, for up to workers jobs at a time (1 by default), and renew the leases of running jobs.
      *
@@ -1518,17 +1522,17 @@ export class Stream {
     /**
      * Publish an item. This waits until the stream has a consumer, and fails with the code "unavailable" and the effect
      * "none" if it has none within the timeout. It does not fail over once the item is sent.
-     * @param {any} item @param {CallOptions} [options] @returns {Promise<void>}
+     * @param {any} item @param {ExtraOptions} [options] @returns {Promise<void>}
      */
-    send(item: any, options?: CallOptions): Promise<void>;
+    send(item: any, options?: ExtraOptions): Promise<void>;
     /** Yield items and gaps as events. See Network.follow. @param {FollowOptions} [options] */
     follow(options?: FollowOptions): AsyncGenerator<Event<any>, void, void>;
     /**
      * Yield the items that are published from now on. A warning is logged when items are lost or the stream has no
      * producer.
-     * @param {FollowOptions} [options]
+     * @param {FollowOptions} [options] @returns {AsyncGenerator<any, void, unknown>}
      */
-    items(options?: FollowOptions): AsyncGenerator<any, void, void>;
+    items(options?: FollowOptions): AsyncGenerator<any, void, unknown>;
     #private;
 }
 /** A log has removed items before they were read. lost is their number, and oldest is the first remaining offset. */
@@ -1583,22 +1587,22 @@ export class Workers<T extends Bound[0] = any, Bound extends [any] = [any]> exte
     runPool(handler: JobHandler<T>, options?: JobPoolOptions): Promise<void>;
     /**
      * Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback.
-     * @param {CallOptions} [options] @returns {AsyncGenerator<any, void, void>}
+     * @param {ExtraOptions} [options] @returns {AsyncGenerator<any, void, void>}
      */
-    failed(options?: CallOptions): AsyncGenerator<any, void, void>;
-    /** Make a dead letter ready, and return whether it existed. @param {number} offset @param {CallOptions} [options] */
-    retry(offset: number, options?: CallOptions): Promise<boolean>;
-    /** Make all dead letters ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
-    retryFailed(options?: CallOptions): Promise<number>;
-    /** Remove all dead letters, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
-    purgeFailed(options?: CallOptions): Promise<number>;
-    /** Return the retry policy. @param {CallOptions} [options] */
-    policy(options?: CallOptions): Promise<JobPolicy>;
+    failed(options?: ExtraOptions): AsyncGenerator<any, void, void>;
+    /** Make a dead letter ready, and return whether it existed. @param {number} offset @param {ExtraOptions} [options] */
+    retry(offset: number, options?: ExtraOptions): Promise<boolean>;
+    /** Make all dead letters ready, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
+    retryFailed(options?: ExtraOptions): Promise<number>;
+    /** Remove all dead letters, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
+    purgeFailed(options?: ExtraOptions): Promise<number>;
+    /** Return the retry policy. @param {ExtraOptions} [options] */
+    policy(options?: ExtraOptions): Promise<JobPolicy>;
     /**
      * Replace the retry policy, which applies to all workers of the group.
-     * @param {JobPolicy} policy @param {CallOptions} [options]
+     * @param {JobPolicy} policy @param {ExtraOptions} [options]
      */
-    setPolicy(policy: JobPolicy, options?: CallOptions): Promise<void>;
+    setPolicy(policy: JobPolicy, options?: ExtraOptions): Promise<void>;
     #private;
 }
 /** A semaphore that serves its waiters in order. */
@@ -1660,7 +1664,7 @@ declare class Shutdown {
  *   the read may return stale data. Each page of a listing is a separate read.
  * @property {AbortSignal} [signal] abandons the read, which then throws the signal's reason
  *
- * @typedef {HeldLock & {update: (value: any, options?: CallOptions) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
+ * @typedef {HeldLock & {update: (value: any, options?: ExtraOptions) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
  *   and keeps the lease. If the lease has ended, the error has the code "aborted".
  */
 /**
@@ -1690,8 +1694,8 @@ declare class Collection<T = any> {
     protected _write(method: string, path: string, request?: Partial<APIRequest>): Promise<Outcome>;
     /** @protected @param {string} part @param {ReadOptions & Record<string, any>} query @returns {AsyncGenerator<any, void, void>} */
     protected _pages(part: string, { strong, signal, ...query }: ReadOptions & Record<string, any>): AsyncGenerator<any, void, void>;
-    /** Remove all elements. The result's value is the number removed. @param {CallOptions} [options] */
-    clear(options?: CallOptions): Promise<Outcome>;
+    /** Remove all elements. The result's value is the number removed. @param {ExtraOptions} [options] */
+    clear(options?: ExtraOptions): Promise<Outcome>;
     /**
      * Yield the current contents and then each change. See Network.follow.
      * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
@@ -1744,19 +1748,19 @@ declare class Consumer {
     protected _ask(method: string, path: string, request?: Partial<APIRequest>): Promise<any>;
     /**
      * Return the progress, including the offset of the oldest unfinished item and the lag.
-     * @param {CallOptions} [options]
+     * @param {ExtraOptions} [options]
      */
-    info(options?: CallOptions): Promise<any>;
+    info(options?: ExtraOptions): Promise<any>;
     /**
      * Continue at a position. Current readers and workers lose their leases.
-     * @param {Position} to @param {CallOptions} [options]
+     * @param {Position} to @param {ExtraOptions} [options]
      */
-    seek(to: Position, options?: CallOptions): Promise<void>;
+    seek(to: Position, options?: ExtraOptions): Promise<void>;
     /**
      * Delete the stored progress, and return whether there was any.
-     * @param {CallOptions} [options] @returns {Promise<boolean>}
+     * @param {ExtraOptions} [options] @returns {Promise<boolean>}
      */
-    delete(options?: CallOptions): Promise<boolean>;
+    delete(options?: ExtraOptions): Promise<boolean>;
 }
 /**
  * @typedef {object} ConnectOptions

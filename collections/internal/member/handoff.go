@@ -133,7 +133,8 @@ func (c *member) requestPushes() {
 	if d := c.Delay(); d.RoundTrip+3*d.Sync >= handoffTimeout { // The other member would stop waiting, and commit the push again.
 		return
 	}
-	n, h, members := c.instance.Node, c.handoffs, c.group.Members()
+	n, h := c.instance.Node, c.handoffs
+	members := c.group.Members()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, m := range members {

@@ -10,7 +10,7 @@ import { ItemTransport } from "./transport.mjs";
 /** @import { Event, FollowOptions } from "./events.mjs" */
 /** @import { HeldLock, LockOptions } from "./leases.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
-/** @import { CallOptions } from "./signals.mjs" */
+/** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
 /** @import { ItemQuery, Reserve, Transport } from "./transport.mjs" */
 
 /**
@@ -25,7 +25,7 @@ import { ItemTransport } from "./transport.mjs";
  *   the read may return stale data. Each page of a listing is a separate read.
  * @property {AbortSignal} [signal] abandons the read, which then throws the signal's reason
  *
- * @typedef {HeldLock & {update: (value: any, options?: CallOptions) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
+ * @typedef {HeldLock & {update: (value: any, options?: ExtraOptions) => Promise<void>}} HeldEntry An ephemeral entry. update replaces its value
  *   and keeps the lease. If the lease has ended, the error has the code "aborted".
  */
 
@@ -91,7 +91,7 @@ export class Collection {
     } while (query.after !== undefined);
   }
 
-  /** Remove all elements. The result's value is the number removed. @param {CallOptions} [options] */
+  /** Remove all elements. The result's value is the number removed. @param {ExtraOptions} [options] */
   clear(options) {
     return this._write("POST", "/clear", { signal: signalOf("clear", options) });
   }
@@ -169,7 +169,7 @@ export class MosaikMap extends Collection {
    * fencing token. After an error with the effect "unknown", an entry without an owner can block the key until it is
    * removed.
    *
-   * @param {any} key @param {T} value @param {number} lease @param {CallOptions} [options] @returns {Promise<string>}
+   * @param {any} key @param {T} value @param {number} lease @param {ExtraOptions} [options] @returns {Promise<string>}
    */
   async putLeased(key, value, lease, options) {
     const signal = signalOf("putLeased", options);
@@ -180,7 +180,7 @@ export class MosaikMap extends Collection {
 
   /**
    * Replace the value of an entry from putLeased without extending its lease. See extendLease for errors.
-   * @param {string} token @param {T} value @param {CallOptions} [options]
+   * @param {string} token @param {T} value @param {ExtraOptions} [options]
    */
   async updateLeased(token, value, options) {
     await this._write("POST", `/leases/${quoted(token)}/update`, {
@@ -197,7 +197,7 @@ export class MosaikMap extends Collection {
    * as the owner, and call releaseLease to free the key sooner. That call can also throw "aborted", which the program
    * can ignore.
    *
-   * @param {string} token @param {number} lease @param {CallOptions} [options]
+   * @param {string} token @param {number} lease @param {ExtraOptions} [options]
    */
   async extendLease(token, lease, options) {
     const query = { lease: checkedLease(lease) };
@@ -211,7 +211,7 @@ export class MosaikMap extends Collection {
 
   /**
    * Remove an entry from putLeased. If the lease has already ended, the error has the code "aborted".
-   * @param {string} token @param {CallOptions} [options]
+   * @param {string} token @param {ExtraOptions} [options]
    */
   async releaseLease(token, options) {
     await this._write("POST", `/leases/${quoted(token)}/release`, {
@@ -232,7 +232,7 @@ export class MosaikMap extends Collection {
   /**
    * Atomically replace a value with change(value), and return the new value. change receives undefined if the key has
    * no value. It is called again if another write interferes. The entry keeps its TTL; use txn to set one.
-   * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {CallOptions} [options]
+   * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {ExtraOptions} [options]
    * @returns {Promise<T>}
    */
   async update(key, change, options) {
@@ -283,7 +283,7 @@ export class MosaikMap extends Collection {
    * condition fails, nothing is written, the result's ok is false, and its value is the key of that condition. ttl
    * applies to the entries in put. add has numbers to add to the values of keys.
    * @param {CallOptions & {expect?: Entries<T>, absent?: any[], add?: Entries, put?: Entries<T>, delete?: any[], ttl?: number}} write
-   * @param {CallOptions} [options] @returns {Promise<Outcome>}
+   * @param {ExtraOptions} [options] @returns {Promise<Outcome>}
    */
   async txn({ expect = [], absent = [], add, put = [], delete: deleted = [], ttl = 0, signal, ...unknown }, options) {
     for (const name in unknown)
@@ -302,14 +302,14 @@ export class MosaikMap extends Collection {
     }
   }
 
-  /** Remove a key. The result's ok reports whether it existed. @param {any} key @param {CallOptions} [options] */
+  /** Remove a key. The result's ok reports whether it existed. @param {any} key @param {ExtraOptions} [options] */
   delete(key, options) {
     return this._write("DELETE", "", { query: { key }, signal: signalOf("delete", options) });
   }
 
   /**
    * Atomically remove the keys that start with a non-empty prefix. The result's value is their number.
-   * @param {string} prefix @param {CallOptions} [options]
+   * @param {string} prefix @param {ExtraOptions} [options]
    */
   deletePrefix(prefix, options) {
     return this._write("POST", "/delete-prefix", { query: { prefix }, signal: signalOf("deletePrefix", options) });
@@ -369,7 +369,7 @@ export class MosaikSet extends Collection {
     return (await this._write("PUT", "", { query: { key: element, ttl }, signal })).ok;
   }
 
-  /** Remove an element and return whether it existed. @param {any} element @param {CallOptions} [options] */
+  /** Remove an element and return whether it existed. @param {any} element @param {ExtraOptions} [options] */
   async remove(element, options) {
     return (await this._write("DELETE", "", { query: { key: element }, signal: signalOf("remove", options) })).ok;
   }
@@ -383,7 +383,7 @@ export class MosaikSet extends Collection {
 
 /** A replicated list. Positions start at 0. */
 export class List extends Collection {
-  /** Add an element at the end. @param {any} value @param {CallOptions} [options] */
+  /** Add an element at the end. @param {any} value @param {ExtraOptions} [options] */
   append(value, options) {
     return this._write("POST", "", { body: value, signal: signalOf("append", options) });
   }
@@ -394,17 +394,17 @@ export class List extends Collection {
     return this._read({ strong, signal }, positionPath(position));
   }
 
-  /** Replace the element at a position. @param {number} position @param {any} value @param {CallOptions} [options] */
+  /** Replace the element at a position. @param {number} position @param {any} value @param {ExtraOptions} [options] */
   async put(position, value, options) {
     return this._write("PUT", positionPath(position), { body: value, signal: signalOf("put", options) });
   }
 
-  /** Insert an element before a position. @param {number} position @param {any} value @param {CallOptions} [options] */
+  /** Insert an element before a position. @param {number} position @param {any} value @param {ExtraOptions} [options] */
   async insert(position, value, options) {
     return this._write("POST", positionPath(position), { body: value, signal: signalOf("insert", options) });
   }
 
-  /** Remove the element at a position. @param {number} position @param {CallOptions} [options] */
+  /** Remove the element at a position. @param {number} position @param {ExtraOptions} [options] */
   async delete(position, options) {
     return this._write("DELETE", positionPath(position), { signal: signalOf("delete", options) });
   }
@@ -433,17 +433,17 @@ export class Cell extends Collection {
     return this._read({ strong, signal });
   }
 
-  /** Set the value. @param {any} value @param {CallOptions} [options] */
+  /** Set the value. @param {any} value @param {ExtraOptions} [options] */
   put(value, options) {
     return this._write("PUT", "", { body: value, signal: signalOf("put", options) });
   }
 
-  /** Add to a number, and return the sum. @param {number | bigint} [amount] @param {CallOptions} [options] */
+  /** Add to a number, and return the sum. @param {number | bigint} [amount] @param {ExtraOptions} [options] */
   async add(amount = 1, options) {
     return (await this._write("POST", "/add", { body: exactInteger(amount), signal: signalOf("add", options) })).value;
   }
 
-  /** Remove the value. @param {CallOptions} [options] */
+  /** Remove the value. @param {ExtraOptions} [options] */
   clear(options) {
     return this._write("DELETE", "", { signal: signalOf("clear", options) });
   }
@@ -464,7 +464,7 @@ export class Stream {
   /**
    * Publish an item. This waits until the stream has a consumer, and fails with the code "unavailable" and the effect
    * "none" if it has none within the timeout. It does not fail over once the item is sent.
-   * @param {any} item @param {CallOptions} [options] @returns {Promise<void>}
+   * @param {any} item @param {ExtraOptions} [options] @returns {Promise<void>}
    */
   async send(item, options) {
     const serverTimeout = 10_000; // A consumer may start late.
@@ -486,7 +486,7 @@ export class Stream {
   /**
    * Yield the items that are published from now on. A warning is logged when items are lost or the stream has no
    * producer.
-   * @param {FollowOptions} [options]
+   * @param {FollowOptions} [options] @returns {AsyncGenerator<any, void, unknown>}
    */
   items(options) {
     return interruptible(options?.signal, (signal) => this.#items({ ...options, signal }));

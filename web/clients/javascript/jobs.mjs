@@ -14,7 +14,7 @@ import { maxWait } from "./transport.mjs";
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { JobOptions, JobSpec } from "./jobspec.mjs" */
 /** @import { PoolOptions } from "./pool.mjs" */
-/** @import { CallOptions } from "./signals.mjs" */
+/** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
 /** @import { Step } from "./steps.mjs" */
 
 /**
@@ -98,22 +98,22 @@ export class Queue extends Collection {
     return this._read({ key, strong, signal });
   }
 
-  /** Remove a job. The result's ok reports whether it existed. @param {any} key @param {CallOptions} [options] */
+  /** Remove a job. The result's ok reports whether it existed. @param {any} key @param {ExtraOptions} [options] */
   delete(key, options) {
     return this._write("DELETE", "", { query: { key }, signal: signalOf("delete", options) });
   }
 
-  /** Make a failed (dead-letter) or delayed job ready. @param {any} key @param {CallOptions} [options] */
+  /** Make a failed (dead-letter) or delayed job ready. @param {any} key @param {ExtraOptions} [options] */
   retry(key, options) {
     return this._write("POST", "/retry", { query: { key }, signal: signalOf("retry", options) });
   }
 
-  /** Make all dead letters ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  /** Make all dead letters ready, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
   async retryFailed(options) {
     return (await this._write("POST", "/jobs/failed/retry", { signal: signalOf("retryFailed", options) })).value;
   }
 
-  /** Remove all dead letters, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  /** Remove all dead letters, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
   async purgeFailed(options) {
     return (await this._write("POST", "/jobs/failed/purge", { signal: signalOf("purgeFailed", options) })).value;
   }
@@ -130,7 +130,7 @@ export class Queue extends Collection {
 
   /**
    * Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists.
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   stats(options) {
     return this._transport.ask({ method: "GET", path: this._path + "/jobs/stats", signal: signalOf("stats", options) });
@@ -139,7 +139,7 @@ export class Queue extends Collection {
   /**
    * Return the state of a job, with attempts and any last_error, traceback, until, finished_at and result. The state
    * is "ready", "delayed", "taken", "failed", "completed" or "unknown".
-   * @param {any} key @param {CallOptions} [options]
+   * @param {any} key @param {ExtraOptions} [options]
    */
   status(key, options) {
     return this._transport.ask({
@@ -202,7 +202,7 @@ export class Queue extends Collection {
 
   /**
    * Return the stored schedules with their ticks, `last_job` and `skip_reason`; see docs/reference/jobs.md.
-   * @param {CallOptions} [options] @returns {Promise<any[]>}
+   * @param {ExtraOptions} [options] @returns {Promise<any[]>}
    */
   async schedules(options) {
     return (await this._read({ signal: signalOf("schedules", options) }, "/jobs/schedules")).schedules;
@@ -210,33 +210,33 @@ export class Queue extends Collection {
 
   /**
    * Pause a schedule, and return whether it exists. The ticks during the pause are skipped.
-   * @param {string} name @param {CallOptions} [options]
+   * @param {string} name @param {ExtraOptions} [options]
    */
   async pauseSchedule(name, options) {
     return (await this._write("POST", schedulePath(name) + "/pause", { signal: signalOf("pauseSchedule", options) }))
       .ok;
   }
 
-  /** Resume a schedule, and return whether it exists. @param {string} name @param {CallOptions} [options] */
+  /** Resume a schedule, and return whether it exists. @param {string} name @param {ExtraOptions} [options] */
   async resumeSchedule(name, options) {
     return (await this._write("POST", schedulePath(name) + "/resume", { signal: signalOf("resumeSchedule", options) }))
       .ok;
   }
 
-  /** Remove a schedule, and return whether it existed. @param {string} name @param {CallOptions} [options] */
+  /** Remove a schedule, and return whether it existed. @param {string} name @param {ExtraOptions} [options] */
   async deleteSchedule(name, options) {
     return (await this._write("DELETE", schedulePath(name), { signal: signalOf("deleteSchedule", options) })).ok;
   }
 
   /**
    * Stop all workers from claiming jobs. The queue still accepts jobs, and running jobs continue.
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   async pause(options) {
     await this._write("POST", "/jobs/pause", { signal: signalOf("pause", options) });
   }
 
-  /** Resume a paused queue. @param {CallOptions} [options] */
+  /** Resume a paused queue. @param {ExtraOptions} [options] */
   async resume(options) {
     await this._write("POST", "/jobs/resume", { signal: signalOf("resume", options) });
   }
@@ -252,20 +252,20 @@ export class Queue extends Collection {
 
   /**
    * Remove all jobs in a state, and return their number.
-   * @param {"ready" | "delayed" | "failed" | "completed"} state @param {CallOptions} [options] @returns {Promise<number>}
+   * @param {"ready" | "delayed" | "failed" | "completed"} state @param {ExtraOptions} [options] @returns {Promise<number>}
    */
   async purge(state, options) {
     return (await this._write("POST", `/jobs/${quoted(state)}/purge`, { signal: signalOf("purge", options) })).value;
   }
 
-  /** Make all delayed jobs ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  /** Make all delayed jobs ready, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
   async retryDelayed(options) {
     return (await this._write("POST", "/jobs/delayed/retry", { signal: signalOf("retryDelayed", options) })).value;
   }
 
   /**
    * Make the failed and delayed jobs with these keys ready, and return their number.
-   * @param {any[]} keys @param {CallOptions} [options] @returns {Promise<number>}
+   * @param {any[]} keys @param {ExtraOptions} [options] @returns {Promise<number>}
    */
   async retryMany(keys, options) {
     return (
@@ -275,7 +275,7 @@ export class Queue extends Collection {
 
   /**
    * Remove the jobs with these keys, and return their number.
-   * @param {any[]} keys @param {CallOptions} [options] @returns {Promise<number>}
+   * @param {any[]} keys @param {ExtraOptions} [options] @returns {Promise<number>}
    */
   async deleteMany(keys, options) {
     return (
@@ -283,7 +283,7 @@ export class Queue extends Collection {
     ).value;
   }
 
-  /** Return the queue's retry policy. @param {CallOptions} [options] */
+  /** Return the queue's retry policy. @param {ExtraOptions} [options] */
   async policy(options) {
     return parsePolicy(
       await this._transport.ask({
@@ -296,7 +296,7 @@ export class Queue extends Collection {
 
   /**
    * Replace the queue's retry policy, which makes the queue managed.
-   * @param {JobPolicy} policy @param {CallOptions} [options]
+   * @param {JobPolicy} policy @param {ExtraOptions} [options]
    */
   async setPolicy(policy, options) {
     await this._write("PUT", "/jobs/policy", {

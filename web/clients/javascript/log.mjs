@@ -18,7 +18,7 @@ import { ItemTransport } from "./transport.mjs";
 /** @import { Claim, LockOptions } from "./leases.mjs" */
 /** @import { BatchHandler, StageOptions } from "./stage.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
-/** @import { CallOptions } from "./signals.mjs" */
+/** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
 /** @import { ItemQuery, Reserve, Transport } from "./transport.mjs" */
 
 /**
@@ -61,7 +61,7 @@ import { ItemTransport } from "./transport.mjs";
  * @typedef {object} HeldCursor
  * @property {(options?: LogReadOptions) => AsyncGenerator<LogItem<T>, void, void>} tail yields the items after the
  *   latest commit. It yields nothing while the lease cannot be renewed, and throws if the cursor is lost.
- * @property {(item: LogItem, options?: CallOptions) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
+ * @property {(item: LogItem, options?: ExtraOptions) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
  *   during outages.
  * @property {AbortSignal} signal aborted when another reader may hold the cursor. A signal cannot be reset, so if the
  *   program has read this property, tail throws after an outage that outlasts the lease.
@@ -144,7 +144,7 @@ export class Log {
 
   /**
    * Return the highest sequence number that the log has accepted from a source, or undefined.
-   * @param {string} source @param {CallOptions} [options] @returns {Promise<number | bigint | undefined>}
+   * @param {string} source @param {ExtraOptions} [options] @returns {Promise<number | bigint | undefined>}
    */
   async sequence(source, options) {
     const { sequence } = await this.#transport.ask({
@@ -233,7 +233,7 @@ export class Log {
 
   /**
    * Return the log's offsets (oldest and next), size and retention, and the progress of its cursors and worker groups.
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   info(options) {
     return this.#transport.ask({ method: "GET", path: this.#path, signal: signalOf("info", options) });
@@ -246,7 +246,7 @@ export class Log {
    * full log throws a LogFullError. With initial, only the settings that were never set are changed.
    *
    * @param {CallOptions & {keepBytes?: number, keepFor?: number, keepUnread?: boolean, initial?: boolean}} retention
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   async setRetention({ keepBytes, keepFor, keepUnread, initial, signal, ...unknown }, options) {
     for (const name of Object.keys(unknown)) throw invalid(name, `the retention has no setting ${name}`);
@@ -261,7 +261,7 @@ export class Log {
 
   /**
    * Permanently remove the items before a position, including unread items.
-   * @param {Position} before @param {CallOptions} [options]
+   * @param {Position} before @param {ExtraOptions} [options]
    */
   async trim(before, options) {
     await this.#transport.ask({
@@ -320,7 +320,7 @@ class Consumer {
 
   /**
    * Return the progress, including the offset of the oldest unfinished item and the lag.
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   info(options) {
     return this._ask("GET", "", { signal: signalOf("info", options) });
@@ -328,7 +328,7 @@ class Consumer {
 
   /**
    * Continue at a position. Current readers and workers lose their leases.
-   * @param {Position} to @param {CallOptions} [options]
+   * @param {Position} to @param {ExtraOptions} [options]
    */
   async seek(to, options) {
     await this._ask("POST", "/seek", { query: { to: positionText(to) }, signal: signalOf("seek", options) });
@@ -336,7 +336,7 @@ class Consumer {
 
   /**
    * Delete the stored progress, and return whether there was any.
-   * @param {CallOptions} [options] @returns {Promise<boolean>}
+   * @param {ExtraOptions} [options] @returns {Promise<boolean>}
    */
   async delete(options) {
     return (await this._ask("DELETE", "", { signal: signalOf("delete", options) })).ok;
@@ -496,7 +496,7 @@ export class Workers extends Consumer {
 
   /**
    * Continue at a position. Current workers lose their leases.
-   * @override @param {Position} to @param {CallOptions} [options]
+   * @override @param {Position} to @param {ExtraOptions} [options]
    */
   async seek(to, options) {
     await this._ask("POST", "/seek", {
@@ -512,7 +512,7 @@ export class Workers extends Consumer {
 
   /**
    * Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback.
-   * @param {CallOptions} [options] @returns {AsyncGenerator<any, void, void>}
+   * @param {ExtraOptions} [options] @returns {AsyncGenerator<any, void, void>}
    */
   async *failed(options) {
     let after;
@@ -524,30 +524,30 @@ export class Workers extends Consumer {
     } while (after !== undefined);
   }
 
-  /** Make a dead letter ready, and return whether it existed. @param {number} offset @param {CallOptions} [options] */
+  /** Make a dead letter ready, and return whether it existed. @param {number} offset @param {ExtraOptions} [options] */
   async retry(offset, options) {
     const query = { offset: offsetText("offset", offset) };
     return (await this._ask("POST", "/jobs/failed/retry", { query, signal: signalOf("retry", options) })).value > 0;
   }
 
-  /** Make all dead letters ready, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  /** Make all dead letters ready, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
   async retryFailed(options) {
     return (await this._ask("POST", "/jobs/failed/retry", { signal: signalOf("retryFailed", options) })).value;
   }
 
-  /** Remove all dead letters, and return their number. @param {CallOptions} [options] @returns {Promise<number>} */
+  /** Remove all dead letters, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
   async purgeFailed(options) {
     return (await this._ask("POST", "/jobs/failed/purge", { signal: signalOf("purgeFailed", options) })).value;
   }
 
-  /** Return the retry policy. @param {CallOptions} [options] */
+  /** Return the retry policy. @param {ExtraOptions} [options] */
   async policy(options) {
     return parsePolicy(await this._ask("GET", "/jobs/policy", { signal: signalOf("policy", options) }));
   }
 
   /**
    * Replace the retry policy, which applies to all workers of the group.
-   * @param {JobPolicy} policy @param {CallOptions} [options]
+   * @param {JobPolicy} policy @param {ExtraOptions} [options]
    */
   async setPolicy(policy, options) {
     await this._ask("PUT", "/jobs/policy", {

@@ -17,7 +17,7 @@ import { Transport } from "./transport.mjs";
 /** @import { FollowOptions } from "./events.mjs" */
 /** @import { ServedFunction } from "./functions.mjs" */
 /** @import { HeldLock, LockOptions } from "./leases.mjs" */
-/** @import { CallOptions } from "./signals.mjs" */
+/** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
 /** @import { PoolOptions } from "./pool.mjs" */
 
 /**
@@ -172,7 +172,7 @@ export class Network {
    * this does nothing. If it has other settings, the error has the code "already_exists".
    *
    * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   async createCollection(kind, name, config = {}, options) {
     const request = { method: "PUT", path: collectionPath(kind, name), body: configBody(config), wait: 2000 };
@@ -189,7 +189,7 @@ export class Network {
   /**
    * Change the given settings of a collection. 0 removes a limit.
    * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} config
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   async configureCollection(kind, name, config, options) {
     const request = { method: "PATCH", path: collectionPath(kind, name), body: configBody(config), wait: 2000 };
@@ -200,7 +200,7 @@ export class Network {
 
   /**
    * Return the collections that the nodes serve and the token may read.
-   * @param {CallOptions} [options] @returns {Promise<CollectionInfo[]>}
+   * @param {ExtraOptions} [options] @returns {Promise<CollectionInfo[]>}
    */
   async listCollections(options) {
     return (
@@ -210,7 +210,7 @@ export class Network {
 
   /**
    * Delete a collection and its contents from all nodes, and return whether it existed.
-   * @param {CollectionKind} kind @param {string} name @param {CallOptions} [options] @returns {Promise<boolean>}
+   * @param {CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
    */
   async deleteCollection(kind, name, options) {
     // The request is pinned, because a delayed attempt at another server could delete a later collection.
@@ -271,7 +271,7 @@ export class Network {
 
   /**
    * Return the status of the network: nodes, groups, streams, functions, problems and events.
-   * @param {CallOptions} [options]
+   * @param {ExtraOptions} [options]
    */
   status(options) {
     return this._transport.ask({ method: "GET", path: "status", signal: signalOf("status", options) });

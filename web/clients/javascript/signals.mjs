@@ -6,13 +6,16 @@ import { warnUnknownOptions } from "./errors.mjs";
  * @typedef {object} CallOptions
  * @property {AbortSignal} [signal] abandons the call, which then throws the signal's reason. An abandoned write may still
  *   be applied, at most once.
+ *
+ * @typedef {CallOptions | {}} ExtraOptions Any other value is ignored, because a method can be a callback, as of Array.map.
  */
 
-/** Return the signal of a method that has no other options. @param {string} method @param {CallOptions} [options] */
+/** Return the signal of a method that has no other options. @param {string} method @param {ExtraOptions} [options] */
 export function signalOf(method, options) {
-  const { signal, ...unknown } = options ?? {};
+  if (typeof options !== "object" || !options) return undefined;
+  const { signal, ...unknown } = /** @type {CallOptions} */ (options);
   warnUnknownOptions(method, unknown);
-  return signal;
+  return typeof signal?.addEventListener === "function" ? signal : undefined;
 }
 
 /**
