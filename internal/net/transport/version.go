@@ -79,9 +79,6 @@ const VersionIdleCircuits = 16
 // VersionTickOutcomes is the first version whose queues list when each schedule last created a job, and why it skips ticks.
 const VersionTickOutcomes = 18
 
-// VersionBypass is the first version whose nodes number the streams of groups/1 on TCP, and accept a second connection for them.
-const VersionBypass = 18
-
 // VersionHandoff is the first version whose queues hand a push to the member at which a worker waits.
 const VersionHandoff = 18
 
@@ -123,7 +120,6 @@ var Protocols = map[string]uint8{
 	"groups-hold/1":      9,
 	"verify/1":           10,
 	"time/1":             8,
-	"bypass/1":           18,
 	"recover/1":          16,
 }
 

@@ -39,15 +39,11 @@ type conn struct {
 	lastCarriedAt   atomic.Int64 // when data last arrived on a carrier or a reservation; zero if none has
 	pingPostponed   atomic.Bool  // carrier data currently replaces this side's pings
 	rtt             atomic.Int64 // the latest round-trip time in nanoseconds; zero before the first pong
-	lowestRTT       atomic.Int64 // like rtt, but the lowest, which excludes queues and pauses
 	streamBytes     atomic.Int64 // bytes that the streams have read and written, excluding the control stream
 	lastUsedAt      atomic.Int64 // when a stream was last opened or closed
 	sentIncarnation atomic.Int64 // the incarnation in this side's hello
 	helloSentAt     atomic.Int64 // when this side's hello was sent
 	firstPingAt     atomic.Int64 // when the peer's first ping arrived, which shows that the peer uses the connection
-
-	numberedStreams atomic.Uint64 // see nextStreamNumber
-	bypassable      sync.Map      // from the number of an open stream to its *bypassStream
 
 	// These fields are written before ready is closed, and are constant afterward.
 	incarnation transport.Incarnation // the peer's incarnation

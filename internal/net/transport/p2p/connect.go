@@ -251,7 +251,7 @@ func (h *host) Open(ctx context.Context, p id.PeerID, protocol string) (transpor
 		}
 		s, err := c.openRenewed(ctx, protocol)
 		if err == nil {
-			return s.forUser(), nil
+			return s, nil
 		}
 		switch {
 		case ctx.Err() != nil:

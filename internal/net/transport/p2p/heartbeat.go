@@ -171,9 +171,6 @@ func (ctl *control) handlePong(ping uint64) {
 	h.metrics.rtt.Observe(rtt.Seconds())
 	rtt = nextRoundTrip(ctl.conn.roundTrip(), rtt)
 	ctl.conn.rtt.Store(int64(rtt))
-	if lowest := &ctl.conn.lowestRTT; lowest.Load() == 0 || int64(rtt) < lowest.Load() {
-		lowest.Store(max(int64(rtt), 1))
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if st := h.peers[ctl.conn.peer]; st != nil {

@@ -48,7 +48,6 @@ type host struct {
 	nat              *nat.Manager        // nil unless the reach is Internet
 	dialBacks        *nat.DialBackServer // nil if the host does not use relays
 	metrics          *metrics
-	bypasses         bypasses
 
 	addrsChanged chan struct{}
 	refresh      chan struct{}   // has capacity one; see refreshAddrs
@@ -106,7 +105,7 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 		addrsChanged:     make(chan struct{}, 1),
 		refresh:          make(chan struct{}, 1),
 		done:             make(chan struct{}),
-		handlers:         map[string]func(transport.Stream){renewProtocol: serveRenewal, bypassProtocol: serveBypass},
+		handlers:         map[string]func(transport.Stream){renewProtocol: serveRenewal},
 		conns:            make(map[peer.ID][]*conn),
 		peers:            make(map[id.PeerID]*peerState),
 		bans:             make(map[id.PeerID]time.Time),

@@ -65,26 +65,21 @@ func (tt *tlsTransport) SecureInbound(ctx context.Context, insecure net.Conn, p 
 		return nil, err
 	}
 	defer t.release()
-	return tt.secure(ctx, t, p, tls.Server, string(yamux.ID), bypassALPN)
+	return tt.secure(ctx, t, p, tls.Server)
 }
 
 func (tt *tlsTransport) SecureOutbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
-	if ctx.Value(dialsBypass{}) != nil {
-		return tt.secure(ctx, insecure, p, tls.Client, bypassALPN)
-	}
-	return tt.secure(ctx, insecure, p, tls.Client, string(yamux.ID))
+	return tt.secure(ctx, insecure, p, tls.Client)
 }
 
-// secure performs the TLS handshake, which also negotiates one of the protocols. It closes the connection on failure.
-func (tt *tlsTransport) secure(
-	ctx context.Context, insecure net.Conn, p peer.ID, side func(net.Conn, *tls.Config) *tls.Conn, protocols ...string,
-) (sec.SecureConn, error) {
+// secure performs the TLS handshake, which also negotiates the multiplexer. It closes the connection on failure.
+func (tt *tlsTransport) secure(ctx context.Context, insecure net.Conn, p peer.ID, side func(net.Conn, *tls.Config) *tls.Conn) (sec.SecureConn, error) {
 	check := peerCheckOf(ctx)
 	if check != nil {
 		p = "" // accepts any peer
 	}
 	config, keys := tt.identity.ConfigForPeer(p)
-	config.NextProtos = append(protocols, config.NextProtos...)
+	config.NextProtos = append([]string{string(yamux.ID)}, config.NextProtos...)
 	c := &tlsConn{self: tt.self}
 	config.VerifyConnection = func(tls.ConnectionState) (err error) {
 		select {

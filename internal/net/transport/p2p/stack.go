@@ -43,7 +43,6 @@ type stack struct {
 	limits   network.ResourceManager
 	upgrader tpt.Upgrader // secures and multiplexes TCP and relayed connections
 	identity *libp2ptls.Identity
-	security bypassSplitter
 	closers  []func() error // called in order by close
 }
 
@@ -140,8 +139,8 @@ func (s *stack) addTCP(cfg transport.Config, key crypto.PrivKey, limits network.
 	if err != nil {
 		return err
 	}
-	s.identity, s.security = security.identity, bypassSplitter{coalescingTransport{security}, gater}
-	upgrader, err := tptu.New([]sec.SecureTransport{s.security}, muxers, nil, limits, gater, tptu.WithAcceptTimeout(acceptTimeout))
+	s.identity = security.identity
+	upgrader, err := tptu.New([]sec.SecureTransport{coalescingTransport{security}}, muxers, nil, limits, gater, tptu.WithAcceptTimeout(acceptTimeout))
 	if err != nil {
 		return err
 	}

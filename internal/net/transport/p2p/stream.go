@@ -32,7 +32,6 @@ type stream struct {
 	conn     *conn
 	raw      network.Stream
 	protocol string
-	number   uint64 // identifies a stream that can have a bypass; zero for any other
 
 	headerMu      sync.Mutex  // held while the header is sent
 	headerPending atomic.Bool // this side opened the stream and has not sent the header
@@ -52,9 +51,6 @@ func (c *conn) open(ctx context.Context, protocol string) (*stream, error) {
 		return nil, err
 	}
 	s := &stream{conn: c, raw: raw, protocol: protocol}
-	if c.mayBypass(protocol) {
-		s.number = c.nextStreamNumber()
-	}
 	s.headerPending.Store(true)
 	if err := raw.SetProtocol(scopeProtocol); err != nil {
 		s.Abort(link.CodeOverloaded)
@@ -135,8 +131,7 @@ func (s *stream) sendHeader(b []byte) (n int, sent bool, err error) {
 	if !s.headerPending.Load() {
 		return 0, false, nil
 	}
-	name := s.headerName()
-	h := append([]byte{byte(len(name))}, name...)
+	h := append([]byte{byte(len(s.protocol))}, s.protocol...)
 	n, err = s.writeInTurns(append(h, b...))
 	s.headerPending.Store(false)
 	s.conn.removeUnannounced(s)
@@ -217,7 +212,7 @@ func (h *host) handleStream(raw network.Stream) {
 		return
 	}
 	c.addStream(s.protocol)
-	handler(s.forUser())
+	handler(s)
 }
 
 // acceptStream reads the header of an inbound stream and waits for the hello. It returns the stream, or a reason to
@@ -248,7 +243,5 @@ func (c *conn) acceptStream(raw network.Stream) (*stream, *link.CloseError) {
 	if err := raw.SetProtocol(scopeProtocol); err != nil {
 		return nil, &link.CloseError{Code: link.CodeOverloaded}
 	}
-	s := &stream{conn: c, raw: raw}
-	s.protocol, s.number = parseHeaderName(protocol)
-	return s, nil
+	return &stream{conn: c, raw: raw, protocol: protocol}, nil
 }
