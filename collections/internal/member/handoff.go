@@ -39,8 +39,8 @@ const (
 	maxHandoffBytes = 64 << 10
 	// handoffIdleTime limits an AwaitPush, and the time for which a session stays open without early claims.
 	handoffIdleTime = replica.MinRecordTTL / 3
-	// maxHandoffAge limits the time from an AwaitPush to the end of its proposal. The other member may have proposed the push too,
-	// and the record of that must still exist.
+	// maxHandoffAge limits the time from an AwaitPush to its proposal. The other member may have proposed the push too, and
+	// the record of that protects against a second job only for replica.MinRecordTTL.
 	maxHandoffAge = handoffIdleTime + 5*time.Second
 	// handoffBackoff is how long a member requests no pushes from a peer after a failure.
 	handoffBackoff = 10 * time.Second
