@@ -95,6 +95,7 @@ const scenarios = {
   // A burst succeeds without multiplying the load. The arguments are the number of calls and the limit of sockets.
   async burst() {
     const [calls, sockets] = process.argv.slice(3).map(Number);
+    await net.map("values").put("first", 1); // The new group must be online, because an outage causes hedges.
     const counts = traffic();
     const map = connect(undefined, { timeout: 120_000 }).map("values");
     const { signal } = new AbortController();
