@@ -61,7 +61,7 @@ func newHandoffs() *handoffs {
 }
 
 // mayHandOff reports whether two members may propose a command. A slot records every result, and its caller does not learn
-// whether the result is that of a repetition.
+// whether the command was deduplicated.
 func mayHandOff(cmd *replica.Command) bool {
 	o := cmd.Identity
 	return o != nil && o.Mode == replica.BySlot && !o.Tentative && mayIncludeClaim(cmd) && cmd.Do[0].Size() <= maxHandoffBytes
