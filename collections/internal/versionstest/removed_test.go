@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/mosaik-go/mosaik/collections"
@@ -182,14 +183,14 @@ func TestJSONClientWritesBack(t *testing.T) {
 type phase byte
 
 var (
-	maxPhase        phase
+	maxPhase        atomic.Int32 // the replicas decode while the test changes it
 	errUnknownPhase = errors.New("unknown phase")
 )
 
 func (p phase) MarshalBinary() ([]byte, error) { return []byte{byte(p)}, nil }
 
 func (p *phase) UnmarshalBinary(b []byte) error {
-	if len(b) != 1 || phase(b[0]) > maxPhase {
+	if len(b) != 1 || int32(b[0]) > maxPhase.Load() {
 		return errUnknownPhase
 	}
 	*p = phase(b[0])
@@ -202,11 +203,11 @@ func TestUndecodableEntryIsNotAbsent(t *testing.T) {
 		Cents int
 	}
 	simulate(t, "", func(t *testing.T, l *lab) {
-		maxPhase = 3
+		maxPhase.Store(3)
 		m, list := release[account](l, 0), must(collections.NewVec[account](l.Node(0), "v"))
 		must(m.Put(l.ctx, "k", account{3, 500}))
 		must(list.PushBack(l.ctx, account{3, 500}))
-		maxPhase = 2
+		maxPhase.Store(2)
 		l.expectRejected(update(l, m, func(a *account) { a.Cents++ }), errUnknownPhase.Error(), collections.ErrTypeMismatch.Error())
 		l.expectRejected(second(m.Tx(l.ctx, func(tx *collections.Tx[string, account]) error {
 			a, _ := tx.Get("k")
@@ -217,10 +218,10 @@ func TestUndecodableEntryIsNotAbsent(t *testing.T) {
 			a, _ := tx.Get(0)
 			return second(tx.Set(ctx, 0, account{Cents: a.Cents + 1}))
 		})), errUnknownPhase.Error(), collections.ErrTypeMismatch.Error())
-		maxPhase = 3
+		maxPhase.Store(3)
 		expect(l, m, account{3, 500})
 
-		maxPhase = 2
+		maxPhase.Store(2)
 		must(m.Tx(l.ctx, func(tx *collections.Tx[string, account]) error { // this write does not depend on the entry
 			tx.Put("k", account{2, 500})
 			return nil
