@@ -45,6 +45,11 @@ func (*options) Delay(group any) grouphealth.Delay {
 	return group.(interface{ delay() grouphealth.Delay }).delay()
 }
 
+// IsFull implements grouphealth.IsFull.
+func (*options) IsFull(group any) bool { return group.(interface{ isFull() bool }).isFull() }
+
+func (g *handle) isFull() bool { return g.host.Full() }
+
 // Denials implements groupaccess.Denials.
 func (*options) Denials(group any) map[PeerID]string {
 	return group.(interface{ denials() map[PeerID]string }).denials()

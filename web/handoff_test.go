@@ -200,6 +200,39 @@ func TestHandoffToFailedMember(t *testing.T) {
 	}
 }
 
+// A member that was frozen for longer than the record of a slot lasts does not add the job again.
+func TestHandoffOutlivesRecord(t *testing.T) {
+	withJobPath(t, func(t *testing.T, p *jobPath) {
+		ctx, leave := context.WithCancel(t.Context())
+		taken := p.wait(ctx, atFollower)
+		p.Pause(p.nodes[atFollower])
+		leave()
+		p.push(atLeader)
+		p.done(atLeader, <-p.take(t.Context(), atLeader))
+		time.Sleep(30 * time.Minute)
+		p.Resume(p.nodes[atFollower])
+		<-taken
+		time.Sleep(time.Minute)
+		p.wantEmpty(atLeader)
+	})
+}
+
+// While a worker waits at another member, full disks reject a push at once and without effect.
+func TestNoHandoffWithFullDisks(t *testing.T) {
+	withJobPath(t, func(t *testing.T, p *jobPath) {
+		taken := p.wait(t.Context(), atFollower)
+		p.disksFull.Store(true)
+		time.Sleep(5 * time.Second)
+		if r := p.want(atLeader, 507, `"effect":"none"`, "PUT queues/c?key=a", `"job"`, p.slot()...); r.took > 20*time.Millisecond {
+			t.Errorf("the push took %v", r.took)
+		}
+		p.disksFull.Store(false)
+		time.Sleep(5 * time.Second)
+		p.push(atLeader)
+		p.done(atFollower, <-taken)
+	})
+}
+
 // Both members propose the push while the leader is replaced, and the worker gets the job once.
 func TestHandoffDuringLeaderChange(t *testing.T) {
 	withJobPath(t, func(t *testing.T, p *jobPath) {

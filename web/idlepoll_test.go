@@ -3,6 +3,7 @@ package web
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,22 +21,28 @@ import (
 // idleQueue is a simulated network whose nodes are the voters of an empty queue named "c".
 type idleQueue struct {
 	*cluster
-	registry *prometheus.Registry
-	replicas []*collections.PriorityQueue[int, string, string]
+	registry  *prometheus.Registry
+	disksFull atomic.Bool
+	replicas  []*collections.PriorityQueue[int, string, string]
 	// nodes holds the indexes of the nodes, starting with the leader.
 	nodes []int
 }
 
 // durableStore makes a closed replica remain a member.
-type durableStore struct{ logstore.Store }
+type durableStore struct {
+	logstore.Store
+	full *atomic.Bool
+}
 
 func (durableStore) Durable() bool { return true }
+
+func (s durableStore) Space() logstore.Space { return logstore.Space{Full: s.full.Load()} }
 
 func newIdleQueue(t *testing.T, voters int) *idleQueue {
 	q := &idleQueue{cluster: &cluster{Sim: testnet.Simulated(t, 0), t: t}, registry: prometheus.NewRegistry()}
 	for i := range voters {
 		labeled := prometheus.WrapRegistererWith(prometheus.Labels{"index": string(rune('0' + i))}, q.registry)
-		q.Add(mosaik.WithMetrics(labeled), mosaik.WithStorage(durableStore{logstore.Memory()}))
+		q.Add(mosaik.WithMetrics(labeled), mosaik.WithStorage(durableStore{logstore.Memory(), &q.disksFull}))
 	}
 	q.DiscoverAll(t.Context())
 	for i, node := range q.Nodes() {

@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
+	"github.com/mosaik-go/mosaik/internal/bridge/grouphealth"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
@@ -85,6 +86,9 @@ func serveAwaitPush(ctx context.Context, m *member, x *exchange.AwaitPush) error
 // handOff passes a push to a member that has requested one, and reports whether it did.
 func (c *member) handOff(push *replica.Command) bool {
 	if c.handoffs == nil || !mayHandOff(push) {
+		return false
+	}
+	if grouphealth.IsFull[groups.Option](c.group) { // After a handoff, the rejection of the push would have an unknown outcome.
 		return false
 	}
 	select {

@@ -27,6 +27,12 @@ func DelayOf[O ~func(P) error, P interface{ Delay(group any) Delay }](group any)
 	return options.Delay(group)
 }
 
+// IsFull reports whether the member of a *groups.Group lacks the disk space or the memory for commands that add data.
+func IsFull[O ~func(P) error, P interface{ IsFull(group any) bool }](group any) bool {
+	var options P
+	return options.IsFull(group)
+}
+
 // QuorumSilence returns the time since the member of a *groups.Group was last in contact with the leader and a quorum, in both
 // directions. known is false if there was no such contact, or if the member is offline or does not vote. Each call renews the
 // contact in the background, at a cost that all groups of the node share.
