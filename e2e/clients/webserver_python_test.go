@@ -18,7 +18,7 @@ func TestPythonInWebServer(t *testing.T) {
 	// The cases run in sequence, because a burst would delay the cases that have short timeouts.
 	for _, name := range []string{
 		"burst", "silent_servers", "queue", "threads", "abandoned_calls",
-		"send_alone", "availability", "foreign_exception",
+		"send_alone", "availability", "foreign_exception", "queued_functions", "probe_with_backlog",
 	} {
 		t.Run(name, func(t *testing.T) {
 			gateway := testnet.Loopback(t, 1).Node(0)

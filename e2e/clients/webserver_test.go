@@ -23,6 +23,7 @@ func TestNodeInWebServer(t *testing.T) {
 	for _, name := range []string{
 		"burst", "silent_servers", "queue", "distant", "failover", "slow_failover", "abandoned_write", "framework_error",
 		"iterator_return", "visitors_leave", "update_ttl", "send_alone", "signals", "availability",
+		"full_queue", "queued_functions", "probe_with_backlog",
 	} {
 		t.Run(name, func(t *testing.T) {
 			gateway := testnet.Loopback(t, 1).Node(0)

@@ -35,13 +35,15 @@ const maxErrorLength = 2000; // characters of an error message that are sent; a 
  * A request failed. code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable".
  * effect reports whether the request changed anything: "none", "applied" (a function ran and returned the error) or
  * "unknown". field names the invalid part of the request, if known. status is the HTTP status, or 0.
+ * @template {string} [Code=string] instanceof infers any, which stands for ErrorCode, so that editors suggest the codes.
+ *   The default is not ErrorCode, because a Record of its values would need every code.
  */
 class MosaikError extends Error {
   /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
   constructor(status, body, cause) {
     super(body?.message || `the server responded with HTTP status ${status}`, { cause });
     this.name = "MosaikError";
-    /** @type {ErrorCode} */
+    /** @type {unknown extends Code ? ErrorCode : Code} */
     this.code = body?.code ?? ([502, 503, 504].includes(status) ? "unavailable" : "unknown");
     /** @type {"none" | "applied" | "unknown"} */
     this.effect = body?.effect ?? (status < 500 ? "none" : "unknown");
@@ -622,7 +624,7 @@ const isForFramework = (e) => Boolean(e?.digest || e?.$$typeof) || String(e?.cod
  * @property {AbortSignal} [signal] abandons the call, which then throws the signal's reason. An abandoned write may still
  *   be applied, at most once.
  *
- * @typedef {CallOptions | {}} ExtraOptions Any other value is ignored, because a method can be a callback, as of Array.map.
+ * @typedef {CallOptions | {} | null | void} ExtraOptions Any other value is ignored, because a method can be a callback, as of Array.map.
  */
 
 /** Return the signal of a method that has no other options. @param {string} method @param {ExtraOptions} [options] */
@@ -1117,6 +1119,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {Record<string, any>} [optional] parameters that earlier releases reject
  * @property {number} [wait] how long the server may take to respond
  * @property {number} [serverTimeout] the parameter timeout. It shrinks near the deadline, so that the server's error arrives.
+ * @property {number} [callTimeout] the parameter timeout of a function call, from which the time in the queue is deducted
  * @property {boolean} [urgent] a poll or a request about a lease, which must not wait behind other calls
  * @property {Semaphore} [hedges] has the permits for attempts beyond freeAttempts
  * @property {boolean} [heartbeat] ask for heartbeats while the server waits; a pinned request always does
@@ -1866,9 +1869,10 @@ const acceptEvents = { Accept: "text/event-stream" };
 
 /**
  * @template [T=any]
+ * @template {string} [Kind=string] The default is not EventKind, because a Record of its values would need every kind.
  * @typedef {object} Event An event of a subscription.
  * @property {string} of the subscribed path, such as maps/visits
- * @property {EventKind} kind "put", "deleted", "expired", "evicted" or "cleared"; for lists "inserted", "replaced" or
+ * @property {Kind} kind "put", "deleted", "expired", "evicted" or "cleared"; for lists "inserted", "replaced" or
  *   "removed"; and for streams "item". A "reset" is followed by all current elements and then by "ready". A "gap"
  *   reports lost items and the reason. "offline" and "online" report the availability of the collection or stream.
  * @property {any} [key]
@@ -2111,7 +2115,7 @@ class Availability {
 /**
  * Yield the events of the paths. See Network.follow.
  * @param {Transport} transport @param {string[]} of @param {FollowOptions} [options]
- * @returns {AsyncGenerator<Event, void, void>}
+ * @returns {AsyncGenerator<Event<any, EventKind>, void, void>}
  */
 function subscribe(transport, of, options = {}) {
   return interruptible(options.signal, (signal) => subscribedEvents(transport, of, { ...options, signal }));
@@ -2636,11 +2640,17 @@ class Transport {
 
   /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
   async send(request) {
-    const deadline = performance.now() + (request.timeout ?? this.timeout);
+    const start = performance.now();
+    const deadline = start + (request.timeout ?? this.timeout);
     const json = "body" in request ? encoded(request.body) : undefined; // The value may change while the call waits.
     if (request.urgent || request.stream) return this.#send({ ...request, json }, deadline);
     const { limits } = this.cluster;
-    return limits.run(request, deadline, () => this.#send({ ...request, json, hedges: limits.hedges }, deadline));
+    const { callTimeout = 0 } = request;
+    return limits.run(request, callTimeout > 0 ? start + callTimeout : deadline, () => {
+      const queued = Math.floor(performance.now() - start);
+      const query = callTimeout > queued ? { ...request.query, timeout: callTimeout - queued } : request.query;
+      return this.#send({ ...request, query, json, hedges: limits.hedges }, deadline);
+    });
   }
 
   /** @param {APIRequest} request @param {number} deadline @returns {Promise<APIResponse>} */
@@ -2662,18 +2672,23 @@ class Transport {
     }
     // This request cannot fail over once it is sent, so it must start at a server that is alive.
     const stale = !cluster.hasFreshResponse();
-    if (stale && (cluster.hasAlternatives() || request.delivery === "once")) await this.#probe(request, probeDeadline);
+    if (stale && (cluster.hasAlternatives() || request.delivery === "once"))
+      request = { ...request, affinity: { server: await this.#probe(request, probeDeadline) } };
     return new Attempts(cluster, request, deadline).run();
   }
 
-  /** Find a server that responds, and learn its features. @param {APIRequest} request @param {number} deadline */
+  /**
+   * Find a server that responds, learn its features, and return its index. During a burst, it may not become the current one.
+   * @param {APIRequest} request @param {number} deadline
+   */
   async #probe({ signal, shutdown, hedges }, deadline) {
     const { cluster } = this;
     const probe = { method: "GET", path: "about", signal, shutdown, hedges };
-    const { value } = await new Attempts(cluster, probe, deadline).run();
+    const { value, attempt } = await new Attempts(cluster, probe, deadline).run();
     cluster.legacy = !value.features?.includes("replicated-idempotency");
     cluster.slots = Boolean(value.features?.includes("slots"));
     cluster.probeAt = cluster.slots ? Infinity : performance.now() + probeInterval;
+    return cluster.servers.indexOf(attempt.server);
   }
 
   /**
@@ -2905,7 +2920,7 @@ class Collection {
 
   /**
    * Yield the current contents and then each change. See Network.follow.
-   * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
+   * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
    */
   follow(options) {
     return subscribe(this._transport, [this._path], options);
@@ -3039,7 +3054,7 @@ class MosaikMap extends Collection {
   /**
    * Atomically replace a value with change(value), and return the new value. change receives undefined if the key has
    * no value. It is called again if another write interferes. The entry keeps its TTL; use txn to set one.
-   * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {ExtraOptions} [options]
+   * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {CallOptions} [options]
    * @returns {Promise<T>}
    */
   async update(key, change, options) {
@@ -3133,7 +3148,7 @@ class MosaikMap extends Collection {
 
   /**
    * Yield the value of a key and then its changes. See Network.follow.
-   * @param {any} key @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
+   * @param {any} key @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
    */
   followKey(key, options) {
     return subscribe(this._transport, [this._path + "/" + quoted(keyText(key))], options);
@@ -3141,7 +3156,7 @@ class MosaikMap extends Collection {
 
   /**
    * Yield the entries whose keys start with a prefix, and then their changes. See Network.follow.
-   * @param {string} prefix @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
+   * @param {string} prefix @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
    */
   followPrefix(prefix, options) {
     if (typeof prefix !== "string") throw invalid("prefix", `prefix must be a string, not ${typeof prefix}`);
@@ -5768,9 +5783,9 @@ function checkedToken(text, field, origin) {
 
 const maxCallsPerCollection = 200; // leaves room for other collections while one is busy or has no quorum
 const maxCalls = 256;
-const maxPinnedCalls = 1000; // as in a server; they can wait long for another program, so they have their own limit
+const maxPinnedCalls = 1000; // for each function or stream; a shared limit would block the calls that a handler makes
 const maxHedges = 64; // beyond the first of each request
-const maxQueued = 1 << 17; // calls that wait for one limit
+const maxQueued = 1 << 17; // calls that wait for any limit
 const minCallTime = 3000; // includes a failover; a call that started with less time could end with an unknown effect
 const maxSharedLimits = 4096;
 
@@ -5789,10 +5804,6 @@ class Semaphore {
 
   isIdle() {
     return this.#used === 0;
-  }
-
-  waiting() {
-    return this.#waiting.size;
   }
 
   tryAcquire() {
@@ -5822,7 +5833,7 @@ class Semaphore {
 class Limits {
   hedges = new Semaphore(maxHedges);
   #calls = new Semaphore(maxCalls);
-  /** @type {Map<string, Semaphore>} by the path of each collection that has calls, and by the kind of pinned calls */
+  /** @type {Map<string, Semaphore>} by the path of each collection, function or stream that has calls */
   #targets = new Map();
   #queued = 0;
 
@@ -5840,7 +5851,7 @@ class Limits {
   async run({ path, delivery, signal }, deadline, send) {
     const until = deadline - Math.min(minCallTime, (deadline - performance.now()) / 2);
     const pinned = delivery === "pinned";
-    const target = path.split("/", pinned ? 1 : 2).join("/");
+    const target = path.split("/", 2).join("/");
     const own = this.#targets.get(target) ?? new Semaphore(pinned ? maxPinnedCalls : maxCallsPerCollection);
     this.#targets.set(target, own);
     /** @type {Semaphore[]} */
@@ -5860,7 +5871,7 @@ class Limits {
   /** @param {Semaphore} limit @param {number} until @param {AbortSignal} [signal] */
   async #wait(limit, until, signal) {
     signal?.throwIfAborted();
-    if (limit.waiting() >= maxQueued) throw notSent();
+    if (this.#queued >= maxQueued) throw notSent();
     let [stopTimer, forget] = [() => {}, () => {}];
     this.#queued++;
     const granted = await new Promise((resolve) => {
@@ -6412,6 +6423,7 @@ class Network {
       timeout: limit + 5000,
       extensible: timeout === undefined,
       wait: limit,
+      callTimeout: limit,
       heartbeat: true,
       signal,
     });

@@ -8,7 +8,7 @@ export type CallOptions = {
 /**
  * Any other value is ignored, because a method can be a callback, as of Array.map.
  */
-export type ExtraOptions = CallOptions | {};
+export type ExtraOptions = CallOptions | {} | null | void;
 /**
  * Later releases can add kinds.
  */
@@ -16,7 +16,7 @@ export type EventKind = "put" | "deleted" | "expired" | "evicted" | "cleared" | 
 /**
  * An event of a subscription.
  */
-export type Event<T = any> = {
+export type Event<T = any, Kind extends string = string> = {
     /**
      * the subscribed path, such as maps/visits
      */
@@ -26,7 +26,7 @@ export type Event<T = any> = {
      * "removed"; and for streams "item". A "reset" is followed by all current elements and then by "ready". A "gap"
      * reports lost items and the reason. "offline" and "online" report the availability of the collection or stream.
      */
-    kind: EventKind;
+    kind: Kind;
     key?: any;
     new?: T | undefined;
     old?: T | undefined;
@@ -91,7 +91,7 @@ export type StepUses = {
     /**
      * of the first reuse
      */
-    error?: MosaikError | undefined;
+    error?: MosaikError<string> | undefined;
 };
 /**
  * The latest write with a step.
@@ -289,6 +289,10 @@ export type APIRequest = {
      * the parameter timeout. It shrinks near the deadline, so that the server's error arrives.
      */
     serverTimeout?: number | undefined;
+    /**
+     * the parameter timeout of a function call, from which the time in the queue is deducted
+     */
+    callTimeout?: number | undefined;
     /**
      * a poll or a request about a lease, which must not wait behind other calls
      */
@@ -743,7 +747,9 @@ export type Server = {
  * The job, item or batch of a step was finished before and its outcomes are gone, as after a seek. Catch this to skip the
  * finished work. Otherwise a job becomes a dead letter, and Cursor.run ends.
  */
-export class AlreadyFinishedError extends MosaikError {
+export class AlreadyFinishedError extends MosaikError<string> {
+    /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
+    constructor(status: number, body: any, cause?: unknown);
 }
 /** A single replicated value. */
 export class Cell extends Collection<any> {
@@ -752,9 +758,9 @@ export class Cell extends Collection<any> {
     /** Return the value, or undefined. @param {ReadOptions} [options] */
     get({ strong, signal, ...unknown }?: ReadOptions): Promise<any>;
     /** Set the value. @param {any} value @param {ExtraOptions} [options] */
-    put(value: any, options?: ExtraOptions): Promise<Outcome>;
+    put(value: any, options?: ExtraOptions | undefined): Promise<Outcome>;
     /** Add to a number, and return the sum. @param {number | bigint} [amount] @param {ExtraOptions} [options] */
-    add(amount?: number | bigint, options?: ExtraOptions): Promise<any>;
+    add(amount?: number | bigint, options?: ExtraOptions | undefined): Promise<any>;
 }
 /**
  * @typedef {object} SourceOptions The options of a queue or a log.
@@ -805,7 +811,7 @@ export class Cursor<T extends Bound[0] = any, Bound extends [any] = [any]> exten
     #private;
 }
 /** The job whose result was requested is a dead letter. lastError and traceback describe its last attempt. */
-export class JobFailedError extends MosaikError {
+export class JobFailedError extends MosaikError<string> {
     /** @param {string} key @param {string} lastError @param {string} [traceback] */
     constructor(key: string, lastError: string, traceback?: string);
     lastError: string;
@@ -816,15 +822,15 @@ export class List extends Collection<any> {
     /** @param {Transport} transport @param {string} kind @param {string} name */
     constructor(transport: Transport, kind: string, name: string);
     /** Add an element at the end. @param {any} value @param {ExtraOptions} [options] */
-    append(value: any, options?: ExtraOptions): Promise<Outcome>;
+    append(value: any, options?: ExtraOptions | undefined): Promise<Outcome>;
     /** Return the element at a position, or undefined. @param {number} position @param {ReadOptions} [options] */
     get(position: number, { strong, signal, ...unknown }?: ReadOptions): Promise<any>;
     /** Replace the element at a position. @param {number} position @param {any} value @param {ExtraOptions} [options] */
-    put(position: number, value: any, options?: ExtraOptions): Promise<Outcome>;
+    put(position: number, value: any, options?: ExtraOptions | undefined): Promise<Outcome>;
     /** Insert an element before a position. @param {number} position @param {any} value @param {ExtraOptions} [options] */
-    insert(position: number, value: any, options?: ExtraOptions): Promise<Outcome>;
+    insert(position: number, value: any, options?: ExtraOptions | undefined): Promise<Outcome>;
     /** Remove the element at a position. @param {number} position @param {ExtraOptions} [options] */
-    delete(position: number, options?: ExtraOptions): Promise<Outcome>;
+    delete(position: number, options?: ExtraOptions | undefined): Promise<Outcome>;
     /**
      * Remove the first or last element. ok is false if the list was empty.
      * @param {CallOptions & {last?: boolean}} [options]
@@ -908,7 +914,7 @@ export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
      * Return the highest sequence number that the log has accepted from a source, or undefined.
      * @param {string} source @param {ExtraOptions} [options] @returns {Promise<number | bigint | undefined>}
      */
-    sequence(source: string, options?: ExtraOptions): Promise<number | bigint | undefined>;
+    sequence(source: string, options?: ExtraOptions | undefined): Promise<number | bigint | undefined>;
     /**
      * Yield the items from start up to, but not including, end.
      * @param {LogReadOptions & {start?: Position, end?: Position}} [options] @returns {AsyncGenerator<LogItem<T>, void, void>}
@@ -933,7 +939,7 @@ export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
      * Return the log's offsets (oldest and next), size and retention, and the progress of its cursors and worker groups.
      * @param {ExtraOptions} [options]
      */
-    info(options?: ExtraOptions): Promise<any>;
+    info(options?: ExtraOptions | undefined): Promise<any>;
     /**
      * Change the given settings. 0 removes a limit.
      *
@@ -948,12 +954,12 @@ export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
         keepFor?: number;
         keepUnread?: boolean;
         initial?: boolean;
-    }, options?: ExtraOptions): Promise<void>;
+    }, options?: ExtraOptions | undefined): Promise<void>;
     /**
      * Permanently remove the items before a position, including unread items.
      * @param {Position} before @param {ExtraOptions} [options]
      */
-    trim(before: Position, options?: ExtraOptions): Promise<void>;
+    trim(before: Position, options?: ExtraOptions | undefined): Promise<void>;
     /**
      * Return a cursor: a position that the log stores for one reader at a time. lease is the default for its methods run and
      * hold, and wait is the default for hold.
@@ -981,7 +987,7 @@ export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
     #private;
 }
 /** A log that keeps unread items has no room for an append. The message names the slowest consumer. */
-export class LogFullError extends MosaikError {
+export class LogFullError extends MosaikError<string> {
     /** @param {MosaikError} error */
     constructor({ status, _body, effect }: MosaikError);
 }
@@ -994,12 +1000,14 @@ export class LogFullError extends MosaikError {
  * A request failed. code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable".
  * effect reports whether the request changed anything: "none", "applied" (a function ran and returned the error) or
  * "unknown". field names the invalid part of the request, if known. status is the HTTP status, or 0.
+ * @template {string} [Code=string] instanceof infers any, which stands for ErrorCode, so that editors suggest the codes.
+ *   The default is not ErrorCode, because a Record of its values would need every code.
  */
-export class MosaikError extends Error {
+export class MosaikError<Code extends string = string> extends Error {
     /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
     constructor(status: number, body: any, cause?: unknown);
-    /** @type {ErrorCode} */
-    code: ErrorCode;
+    /** @type {unknown extends Code ? ErrorCode : Code} */
+    code: unknown extends Code ? ErrorCode : Code;
     /** @type {"none" | "applied" | "unknown"} */
     effect: "none" | "applied" | "unknown";
     /** @type {string} */
@@ -1050,12 +1058,12 @@ export class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> ex
      *
      * @param {any} key @param {T} value @param {number} lease @param {ExtraOptions} [options] @returns {Promise<string>}
      */
-    putLeased(key: any, value: T, lease: number, options?: ExtraOptions): Promise<string>;
+    putLeased(key: any, value: T, lease: number, options?: ExtraOptions | undefined): Promise<string>;
     /**
      * Replace the value of an entry from putLeased without extending its lease. See extendLease for errors.
      * @param {string} token @param {T} value @param {ExtraOptions} [options]
      */
-    updateLeased(token: string, value: T, options?: ExtraOptions): Promise<void>;
+    updateLeased(token: string, value: T, options?: ExtraOptions | undefined): Promise<void>;
     /**
      * Restart the lease of an entry from putLeased. This causes no event, and works when disks are full.
      *
@@ -1065,12 +1073,12 @@ export class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> ex
      *
      * @param {string} token @param {number} lease @param {ExtraOptions} [options]
      */
-    extendLease(token: string, lease: number, options?: ExtraOptions): Promise<void>;
+    extendLease(token: string, lease: number, options?: ExtraOptions | undefined): Promise<void>;
     /**
      * Remove an entry from putLeased. If the lease has already ended, the error has the code "aborted".
      * @param {string} token @param {ExtraOptions} [options]
      */
-    releaseLease(token: string, options?: ExtraOptions): Promise<void>;
+    releaseLease(token: string, options?: ExtraOptions | undefined): Promise<void>;
     /**
      * Add to a number, and return the sum. ttl applies only to a new entry.
      * @param {any} key @param {number | bigint} [amount] @param {CallOptions & {ttl?: number}} [options]
@@ -1081,10 +1089,10 @@ export class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> ex
     /**
      * Atomically replace a value with change(value), and return the new value. change receives undefined if the key has
      * no value. It is called again if another write interferes. The entry keeps its TTL; use txn to set one.
-     * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {ExtraOptions} [options]
+     * @param {any} key @param {(value: T | undefined) => T | Promise<T>} change @param {CallOptions} [options]
      * @returns {Promise<T>}
      */
-    update(key: any, change: (value: T | undefined) => T | Promise<T>, options?: ExtraOptions): Promise<T>;
+    update(key: any, change: (value: T | undefined) => T | Promise<T>, options?: CallOptions): Promise<T>;
     /**
      * Write and delete several keys atomically, if the keys in expect have those values and none in absent exists. If a
      * condition fails, nothing is written, the result's ok is false, and its value is the key of that condition. ttl
@@ -1099,14 +1107,14 @@ export class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> ex
         put?: Entries<T>;
         delete?: any[];
         ttl?: number;
-    }, options?: ExtraOptions): Promise<Outcome>;
+    }, options?: ExtraOptions | undefined): Promise<Outcome>;
     /** Remove a key. The result's ok reports whether it existed. @param {any} key @param {ExtraOptions} [options] */
-    delete(key: any, options?: ExtraOptions): Promise<Outcome>;
+    delete(key: any, options?: ExtraOptions | undefined): Promise<Outcome>;
     /**
      * Atomically remove the keys that start with a non-empty prefix. The result's value is their number.
      * @param {string} prefix @param {ExtraOptions} [options]
      */
-    deletePrefix(prefix: string, options?: ExtraOptions): Promise<Outcome>;
+    deletePrefix(prefix: string, options?: ExtraOptions | undefined): Promise<Outcome>;
     /**
      * Yield [key, value] in key order.
      * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, T], void, void>}
@@ -1116,14 +1124,14 @@ export class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> ex
     }): AsyncGenerator<[any, T], void, void>;
     /**
      * Yield the value of a key and then its changes. See Network.follow.
-     * @param {any} key @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
+     * @param {any} key @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
      */
-    followKey(key: any, options?: FollowOptions): AsyncGenerator<Event<T>, void, void>;
+    followKey(key: any, options?: FollowOptions): AsyncGenerator<Event<T, EventKind>, void, void>;
     /**
      * Yield the entries whose keys start with a prefix, and then their changes. See Network.follow.
-     * @param {string} prefix @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
+     * @param {string} prefix @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
      */
-    followPrefix(prefix: string, options?: FollowOptions): AsyncGenerator<Event<T>, void, void>;
+    followPrefix(prefix: string, options?: FollowOptions): AsyncGenerator<Event<T, EventKind>, void, void>;
 }
 /** A replicated set. */
 export class MosaikSet extends Collection<any> {
@@ -1139,7 +1147,7 @@ export class MosaikSet extends Collection<any> {
         ttl?: number;
     }): Promise<boolean>;
     /** Remove an element and return whether it existed. @param {any} element @param {ExtraOptions} [options] */
-    remove(element: any, options?: ExtraOptions): Promise<boolean>;
+    remove(element: any, options?: ExtraOptions | undefined): Promise<boolean>;
     /** Yield the elements in order. @param {ReadOptions & {prefix?: string}} [options] */
     items({ prefix, strong, signal, ...unknown }?: ReadOptions & {
         prefix?: string;
@@ -1235,23 +1243,23 @@ export class Network {
      * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
      * @param {ExtraOptions} [options]
      */
-    createCollection(kind: CollectionKind, name: string, config?: CollectionConfig, options?: ExtraOptions): Promise<CollectionInfo>;
+    createCollection(kind: CollectionKind, name: string, config?: CollectionConfig, options?: ExtraOptions | undefined): Promise<CollectionInfo>;
     /**
      * Change the given settings of a collection. 0 removes a limit.
      * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} config
      * @param {ExtraOptions} [options]
      */
-    configureCollection(kind: CollectionKind, name: string, config: CollectionConfig, options?: ExtraOptions): Promise<CollectionInfo>;
+    configureCollection(kind: CollectionKind, name: string, config: CollectionConfig, options?: ExtraOptions | undefined): Promise<CollectionInfo>;
     /**
      * Return the collections that the nodes serve and the token may read.
      * @param {ExtraOptions} [options] @returns {Promise<CollectionInfo[]>}
      */
-    listCollections(options?: ExtraOptions): Promise<CollectionInfo[]>;
+    listCollections(options?: ExtraOptions | undefined): Promise<CollectionInfo[]>;
     /**
      * Delete a collection and its contents from all nodes, and return whether it existed.
      * @param {CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
      */
-    deleteCollection(kind: CollectionKind, name: string, options?: ExtraOptions): Promise<boolean>;
+    deleteCollection(kind: CollectionKind, name: string, options?: ExtraOptions | undefined): Promise<boolean>;
     /**
      * Call a function on a node that serves it, and return its result. The function runs at most once. If the server fails
      * during the call, the error has the effect "unknown".
@@ -1281,7 +1289,7 @@ export class Network {
      * Return the status of the network: nodes, groups, streams, functions, problems and events.
      * @param {ExtraOptions} [options]
      */
-    status(options?: ExtraOptions): Promise<any>;
+    status(options?: ExtraOptions | undefined): Promise<any>;
     /**
      * Subscribe to paths such as "maps/visits", "maps/visits/home", "streams/prices" or "status" on one connection.
      *
@@ -1295,7 +1303,7 @@ export class Network {
      *
      * @param {string | string[]} of @param {FollowOptions} [options]
      */
-    follow(of: string | string[], options?: FollowOptions): AsyncGenerator<Event<any>, void, void>;
+    follow(of: string | string[], options?: FollowOptions): AsyncGenerator<Event<any, EventKind>, void, void>;
     #private;
 }
 /** Throw this from a job's handler to make the job a dead letter without further attempts. */
@@ -1371,13 +1379,13 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
      */
     get(key: any, { strong, signal, ...unknown }?: ReadOptions): Promise<T | undefined>;
     /** Remove a job. The result's ok reports whether it existed. @param {any} key @param {ExtraOptions} [options] */
-    delete(key: any, options?: ExtraOptions): Promise<Outcome>;
+    delete(key: any, options?: ExtraOptions | undefined): Promise<Outcome>;
     /** Make a failed (dead-letter) or delayed job ready. @param {any} key @param {ExtraOptions} [options] */
-    retry(key: any, options?: ExtraOptions): Promise<Outcome>;
+    retry(key: any, options?: ExtraOptions | undefined): Promise<Outcome>;
     /** Make all dead letters ready, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
-    retryFailed(options?: ExtraOptions): Promise<number>;
+    retryFailed(options?: ExtraOptions | undefined): Promise<number>;
     /** Remove all dead letters, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
-    purgeFailed(options?: ExtraOptions): Promise<number>;
+    purgeFailed(options?: ExtraOptions | undefined): Promise<number>;
     /**
      * Yield jobs in dequeue order, with key, value, priority, state and attempts. A managed queue adds enqueued,
      * last_error, traceback and failed_at where they apply.
@@ -1390,13 +1398,13 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
      * Return the number of jobs in each state, and the other statistics that docs/reference/http-jobs.md lists.
      * @param {ExtraOptions} [options]
      */
-    stats(options?: ExtraOptions): Promise<any>;
+    stats(options?: ExtraOptions | undefined): Promise<any>;
     /**
      * Return the state of a job, with attempts and any last_error, traceback, until, finished_at and result. The state
      * is "ready", "delayed", "taken", "failed", "completed" or "unknown".
      * @param {any} key @param {ExtraOptions} [options]
      */
-    status(key: any, options?: ExtraOptions): Promise<any>;
+    status(key: any, options?: ExtraOptions | undefined): Promise<any>;
     /**
      * Wait until a job is completed, and return what its handler has returned. The policy needs a resultTTL.
      *
@@ -1427,23 +1435,23 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
      * Return the stored schedules with their ticks, `last_job` and `skip_reason`; see docs/reference/jobs.md.
      * @param {ExtraOptions} [options] @returns {Promise<any[]>}
      */
-    schedules(options?: ExtraOptions): Promise<any[]>;
+    schedules(options?: ExtraOptions | undefined): Promise<any[]>;
     /**
      * Pause a schedule, and return whether it exists. The ticks during the pause are skipped.
      * @param {string} name @param {ExtraOptions} [options]
      */
-    pauseSchedule(name: string, options?: ExtraOptions): Promise<boolean>;
+    pauseSchedule(name: string, options?: ExtraOptions | undefined): Promise<boolean>;
     /** Resume a schedule, and return whether it exists. @param {string} name @param {ExtraOptions} [options] */
-    resumeSchedule(name: string, options?: ExtraOptions): Promise<boolean>;
+    resumeSchedule(name: string, options?: ExtraOptions | undefined): Promise<boolean>;
     /** Remove a schedule, and return whether it existed. @param {string} name @param {ExtraOptions} [options] */
-    deleteSchedule(name: string, options?: ExtraOptions): Promise<boolean>;
+    deleteSchedule(name: string, options?: ExtraOptions | undefined): Promise<boolean>;
     /**
      * Stop all workers from claiming jobs. The queue still accepts jobs, and running jobs continue.
      * @param {ExtraOptions} [options]
      */
-    pause(options?: ExtraOptions): Promise<void>;
+    pause(options?: ExtraOptions | undefined): Promise<void>;
     /** Resume a paused queue. @param {ExtraOptions} [options] */
-    resume(options?: ExtraOptions): Promise<void>;
+    resume(options?: ExtraOptions | undefined): Promise<void>;
     /**
      * Remove all jobs. forgetCompleted also removes the results, and the keys that uniqueFor would skip.
      * @param {CallOptions & {forgetCompleted?: boolean}} [options]
@@ -1455,26 +1463,26 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
      * Remove all jobs in a state, and return their number.
      * @param {"ready" | "delayed" | "failed" | "completed"} state @param {ExtraOptions} [options] @returns {Promise<number>}
      */
-    purge(state: "ready" | "delayed" | "failed" | "completed", options?: ExtraOptions): Promise<number>;
+    purge(state: "ready" | "delayed" | "failed" | "completed", options?: ExtraOptions | undefined): Promise<number>;
     /** Make all delayed jobs ready, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
-    retryDelayed(options?: ExtraOptions): Promise<number>;
+    retryDelayed(options?: ExtraOptions | undefined): Promise<number>;
     /**
      * Make the failed and delayed jobs with these keys ready, and return their number.
      * @param {any[]} keys @param {ExtraOptions} [options] @returns {Promise<number>}
      */
-    retryMany(keys: any[], options?: ExtraOptions): Promise<number>;
+    retryMany(keys: any[], options?: ExtraOptions | undefined): Promise<number>;
     /**
      * Remove the jobs with these keys, and return their number.
      * @param {any[]} keys @param {ExtraOptions} [options] @returns {Promise<number>}
      */
-    deleteMany(keys: any[], options?: ExtraOptions): Promise<number>;
+    deleteMany(keys: any[], options?: ExtraOptions | undefined): Promise<number>;
     /** Return the queue's retry policy. @param {ExtraOptions} [options] */
-    policy(options?: ExtraOptions): Promise<JobPolicy>;
+    policy(options?: ExtraOptions | undefined): Promise<JobPolicy>;
     /**
      * Replace the queue's retry policy, which makes the queue managed.
      * @param {JobPolicy} policy @param {ExtraOptions} [options]
      */
-    setPolicy(policy: JobPolicy, options?: ExtraOptions): Promise<void>;
+    setPolicy(policy: JobPolicy, options?: ExtraOptions | undefined): Promise<void>;
     /**
      * Call handler for each job, for up to workers jobs at a time (1 by default), and renew the leases of running jobs.
      *
@@ -1512,7 +1520,9 @@ export class Snooze extends Error {
  * The attempt fails, even if the handler catches this. With strictSteps, an equal second write fails too, and a retry with
  * another method or other keys makes its job a dead letter.
  */
-export class StepReusedError extends MosaikError {
+export class StepReusedError extends MosaikError<string> {
+    /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
+    constructor(status: number, body: any, cause?: unknown);
 }
 /** A stream of items. */
 export class Stream {
@@ -1524,9 +1534,9 @@ export class Stream {
      * "none" if it has none within the timeout. It does not fail over once the item is sent.
      * @param {any} item @param {ExtraOptions} [options] @returns {Promise<void>}
      */
-    send(item: any, options?: ExtraOptions): Promise<void>;
+    send(item: any, options?: ExtraOptions | undefined): Promise<void>;
     /** Yield items and gaps as events. See Network.follow. @param {FollowOptions} [options] */
-    follow(options?: FollowOptions): AsyncGenerator<Event<any>, void, void>;
+    follow(options?: FollowOptions): AsyncGenerator<Event<any, EventKind>, void, void>;
     /**
      * Yield the items that are published from now on. A warning is logged when items are lost or the stream has no
      * producer.
@@ -1536,7 +1546,7 @@ export class Stream {
     #private;
 }
 /** A log has removed items before they were read. lost is their number, and oldest is the first remaining offset. */
-export class TrimmedError extends MosaikError {
+export class TrimmedError extends MosaikError<string> {
     /** @param {string} message @param {number} lost @param {number} oldest */
     constructor(message: string, lost: number, oldest: number);
     lost: number;
@@ -1589,20 +1599,20 @@ export class Workers<T extends Bound[0] = any, Bound extends [any] = [any]> exte
      * Yield the dead letters, with offset, value, attempts, last_error, failed_at and any traceback.
      * @param {ExtraOptions} [options] @returns {AsyncGenerator<any, void, void>}
      */
-    failed(options?: ExtraOptions): AsyncGenerator<any, void, void>;
+    failed(options?: ExtraOptions | undefined): AsyncGenerator<any, void, void>;
     /** Make a dead letter ready, and return whether it existed. @param {number} offset @param {ExtraOptions} [options] */
-    retry(offset: number, options?: ExtraOptions): Promise<boolean>;
+    retry(offset: number, options?: ExtraOptions | undefined): Promise<boolean>;
     /** Make all dead letters ready, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
-    retryFailed(options?: ExtraOptions): Promise<number>;
+    retryFailed(options?: ExtraOptions | undefined): Promise<number>;
     /** Remove all dead letters, and return their number. @param {ExtraOptions} [options] @returns {Promise<number>} */
-    purgeFailed(options?: ExtraOptions): Promise<number>;
+    purgeFailed(options?: ExtraOptions | undefined): Promise<number>;
     /** Return the retry policy. @param {ExtraOptions} [options] */
-    policy(options?: ExtraOptions): Promise<JobPolicy>;
+    policy(options?: ExtraOptions | undefined): Promise<JobPolicy>;
     /**
      * Replace the retry policy, which applies to all workers of the group.
      * @param {JobPolicy} policy @param {ExtraOptions} [options]
      */
-    setPolicy(policy: JobPolicy, options?: ExtraOptions): Promise<void>;
+    setPolicy(policy: JobPolicy, options?: ExtraOptions | undefined): Promise<void>;
     #private;
 }
 /** A semaphore that serves its waiters in order. */
@@ -1610,7 +1620,6 @@ declare class Semaphore {
     /** @param {number} size */
     constructor(size: number);
     isIdle(): boolean;
-    waiting(): number;
     tryAcquire(): boolean;
     /**
      * Wait after tryAcquire has failed, and return a function that cancels the wait.
@@ -1695,12 +1704,12 @@ declare class Collection<T = any> {
     /** @protected @param {string} part @param {ReadOptions & Record<string, any>} query @returns {AsyncGenerator<any, void, void>} */
     protected _pages(part: string, { strong, signal, ...query }: ReadOptions & Record<string, any>): AsyncGenerator<any, void, void>;
     /** Remove all elements. The result's value is the number removed. @param {ExtraOptions} [options] */
-    clear(options?: ExtraOptions): Promise<Outcome>;
+    clear(options?: ExtraOptions | undefined): Promise<Outcome>;
     /**
      * Yield the current contents and then each change. See Network.follow.
-     * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
+     * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
      */
-    follow(options?: FollowOptions): AsyncGenerator<Event<T>, void, void>;
+    follow(options?: FollowOptions): AsyncGenerator<Event<T, EventKind>, void, void>;
 }
 /** Sends the requests of one client. */
 declare class Transport {
@@ -1750,17 +1759,17 @@ declare class Consumer {
      * Return the progress, including the offset of the oldest unfinished item and the lag.
      * @param {ExtraOptions} [options]
      */
-    info(options?: ExtraOptions): Promise<any>;
+    info(options?: ExtraOptions | undefined): Promise<any>;
     /**
      * Continue at a position. Current readers and workers lose their leases.
      * @param {Position} to @param {ExtraOptions} [options]
      */
-    seek(to: Position, options?: ExtraOptions): Promise<void>;
+    seek(to: Position, options?: ExtraOptions | undefined): Promise<void>;
     /**
      * Delete the stored progress, and return whether there was any.
      * @param {ExtraOptions} [options] @returns {Promise<boolean>}
      */
-    delete(options?: ExtraOptions): Promise<boolean>;
+    delete(options?: ExtraOptions | undefined): Promise<boolean>;
 }
 /**
  * @typedef {object} ConnectOptions

@@ -1,5 +1,5 @@
 // A TypeScript program that uses the installed package. .ci/clients compiles and runs it. It sends no request.
-import { connect, MosaikError, type Job, type Log, type MosaikMap, type Queue } from "mosaik-client";
+import { connect, MosaikError, type Event, type Job, type Log, type MosaikMap, type Queue } from "mosaik-client";
 
 const net = connect(["http://127.0.0.1:1", "http://127.0.0.1:2"], { timeout: 1000 });
 const queue: Queue = net.queue("mails");
@@ -43,6 +43,8 @@ export async function typedMapAndLog(
 ): Promise<[MosaikMap, Log]> {
   const [drafts, sent] = [net.map<Mail>("drafts"), net.log<Mail>("sent")];
   await drafts.update("ann", (old = { to: "" }) => ({ to: old.to + "ann" }), { signal: AbortSignal.timeout(1000) });
+  // @ts-expect-error update has no such option.
+  await drafts.update("ann", () => ({ to: "" }), { ttl: 5 });
   // @ts-expect-error The entry may be missing.
   (await drafts.get("ann")).to;
   // @ts-expect-error The value is not a Mail.
@@ -59,4 +61,25 @@ export async function typedMapAndLog(
   await net.createCollection(kind, "any string is a kind");
   new MosaikError(0, {}).code = kind;
   return [drafts, sent];
+}
+
+// Tables need not list every code or kind.
+export const messages: Record<MosaikError["code"], string> = { not_found: "There is no such draft." };
+export const labels: Record<Event["kind"], string> = { put: "saved" };
+
+// An editor suggests the literals of a union. Extract finds no literal in the type string.
+export async function suggestions(error: unknown, known: MosaikError | RangeError): Promise<(MosaikError | Event)[]> {
+  if (!(known instanceof MosaikError)) known satisfies RangeError;
+  for await (const event of net.map("drafts").follow()) {
+    "deleted" satisfies Extract<typeof event.kind, "deleted">;
+    if (!(error instanceof MosaikError)) return [event];
+    "not_found" satisfies Extract<typeof error.code, "not_found">;
+    return [error];
+  }
+  return [];
+}
+
+// A method without arguments can be any callback.
+export function callbacks(): [(error: Error | null) => unknown, (event: unknown) => unknown, Promise<unknown>] {
+  return [queue.pause.bind(queue), queue.resume.bind(queue), queue.pause().then(queue.stats.bind(queue))];
 }

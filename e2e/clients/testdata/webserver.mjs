@@ -4,6 +4,7 @@ import channels from "node:diagnostics_channel";
 import { getEventListeners, once } from "node:events";
 import http from "node:http";
 import { Readable } from "node:stream";
+import { json } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "./mosaik.mjs";
@@ -149,6 +150,56 @@ const scenarios = {
     stop.abort();
     await Promise.all(stuck);
     equal(await client.map("texts").get("late"), undefined);
+  },
+
+  // The queue accepts 131,072 calls of all collections, and rejects the next one at once.
+  async full_queue() {
+    const client = connect(await listen(() => {}), { timeout: 600_000 });
+    let failed = 0;
+    for (let i = 0; i < 256 + 131_072; i++)
+      client
+        .map("m" + (i % 2))
+        .get("k")
+        .catch(() => failed++);
+    await assert.rejects(client.map("m0").get("k"), { code: "unavailable", effect: "none", message: /^not sent/ });
+    equal(failed, 0);
+  },
+
+  // A function at its limit delays no other function, and its queued calls lose the time that they wait.
+  async queued_functions() {
+    let release;
+    const released = new Promise((resolve) => (release = resolve));
+    const timeouts = new Map(); // by argument
+    const address = await listen(async (request, response) => {
+      const { pathname, searchParams } = new URL(request.url, url);
+      if (pathname.endsWith("/outer")) {
+        timeouts.set(await json(request), parseInt(searchParams.get("timeout")));
+        await released;
+      }
+      response.setHeader("Mosaik-Server", "a").end("{}");
+    });
+    const client = connect(address, { timeout: 120_000 });
+    const calls = times(1001, (i) => client.call("outer", i));
+    await waitUntil(() => timeouts.size === 1000);
+    await client.call("inner");
+    await assert.rejects(client.call("outer", "late", { timeout: 1000 }), { effect: "none", message: /^not sent/ });
+    release();
+    await Promise.all(calls);
+    assert(timeouts.size === 1001 && timeouts.get(1000) < 119_600, `the timeout is ${timeouts.get(1000)} ms`);
+  },
+
+  // A call that cannot fail over avoids a silent server, although another client has queued calls.
+  async probe_with_backlog() {
+    let frozen = false;
+    const isStuck = (request) => request.url.includes("/stuck");
+    const first = await proxy((request) => (frozen || isStuck(request) ? forever : true));
+    const second = await proxy((request) => (isStuck(request) ? forever : true));
+    const [client, other] = times(2, () => connect([first.address, second.address], { timeout: 120_000 }));
+    equal(await client.call("double", 1), 2);
+    for (const get of times(201, () => other.map("stuck").get("k"))) get.catch(() => {});
+    await sleep(1500); // The latest response is no longer fresh.
+    frozen = true;
+    equal(await client.call("double", 2), 4);
   },
 
   // Below the limit, all calls are in flight at once. The proxy responds only when it has all of them.

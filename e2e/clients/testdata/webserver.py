@@ -11,7 +11,7 @@ import socket
 import sys
 import threading
 import time
-from collections.abc import Awaitable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
@@ -100,6 +100,55 @@ async def queue() -> None:
         await until_connected(before + 200)  # The canceled calls have released all permits.
 
 
+async def function_server(before: Callable[[str], Awaitable[object]]) -> str:
+    """Start a server that awaits before with the target of each request and then returns {}. Return its URL."""
+
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.suppress(asyncio.CancelledError, EOFError, OSError), contextlib.closing(writer):
+            await before((await reader.readuntil(b"\r\n\r\n")).decode().split()[1])
+            writer.write(b"HTTP/1.1 200 OK\r\nMosaik-Server: a\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}")
+            await reader.read()
+
+    server = await asyncio.start_server(respond, "127.0.0.1", 0)
+    return f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+
+
+async def queued_functions() -> None:
+    """A function at its limit delays no other function, and its queued calls lose the time that they wait."""
+    arrived, released, timeouts = asyncio.Event(), asyncio.Event(), []
+
+    async def hold_outer(target: str) -> None:
+        if "/outer" in target:
+            timeouts.append(int(target.partition("timeout=")[2].partition("ms")[0]))
+            arrived.set()
+            await released.wait()
+
+    net = mosaik.connect_async(await function_server(hold_outer), timeout=20)
+    with mock.patch("mosaik._MAX_PINNED_CALLS", 1):
+        calls = asyncio.gather(net.call("outer"), net.call("outer"))
+        await arrived.wait()
+        await net.call("inner")
+        assert "not sent" in str(await failure(net.call("outer", timeout=1)))
+        released.set()
+        await calls
+    assert len(timeouts) == 2 and timeouts[0] == 20_000 and timeouts[1] < 19_600, timeouts
+
+
+async def probe_with_backlog() -> None:
+    """A call that cannot fail over avoids a silent server, although another client has queued calls."""
+    frozen = False
+    first = await function_server(lambda target: asyncio.sleep(600 if frozen or "/stuck" in target else 0))
+    second = await function_server(lambda target: asyncio.sleep(600 if "/stuck" in target else 0))
+    net, other = (mosaik.connect_async([first, second], timeout=120) for _ in range(2))
+    await net.call("f")
+    with mock.patch("mosaik._MAX_COLLECTION_CALLS", 1):
+        stuck = [asyncio.ensure_future(other.map("stuck").get("k")) for _ in range(2)]
+        await asyncio.sleep(1.5)  # The latest response is no longer fresh.
+        frozen = True
+        equal(await net.call("f"), {})
+        assert not any(task.done() for task in stuck)
+
+
 def threads() -> None:
     """Threads and event loops wake each other, and a forked child has its own limits."""
     with mock.patch("mosaik._MAX_COLLECTION_CALLS", 2, create=True):
@@ -142,7 +191,8 @@ def abandoned_calls() -> None:
 
 def send_alone() -> None:
     """A send without a consumer ends with the server's reason."""
-    error = fails("unavailable", "none", "", lambda: mosaik.connect(timeout=3).stream("alone").send(1))
+    with mock.patch("mosaik._RESPONSE_MARGIN", 1.5):  # A busy host can delay the response by more than the default.
+        error = fails("unavailable", "none", "", lambda: mosaik.connect(timeout=6).stream("alone").send(1))
     assert error.status and "alone" in str(error), error
 
 

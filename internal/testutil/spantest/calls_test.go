@@ -207,6 +207,7 @@ func TestCallWithoutTracerAllocatesNothing(t *testing.T) {
 		version, when := must(m.Put(t.Context(), "tea", 1)).Version, m.When()
 		ctx, end := spantest.New().Start(t.Context(), "request")
 		defer end()
+		synctest.Wait() // AllocsPerRun also counts the allocations of the node's goroutines.
 		if n := testing.AllocsPerRun(100, func() { check(t, when.Reaches(ctx, version)) }); n > 0 {
 			t.Errorf("a call has %v allocations", n)
 		}

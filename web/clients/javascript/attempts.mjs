@@ -58,6 +58,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {Record<string, any>} [optional] parameters that earlier releases reject
  * @property {number} [wait] how long the server may take to respond
  * @property {number} [serverTimeout] the parameter timeout. It shrinks near the deadline, so that the server's error arrives.
+ * @property {number} [callTimeout] the parameter timeout of a function call, from which the time in the queue is deducted
  * @property {boolean} [urgent] a poll or a request about a lease, which must not wait behind other calls
  * @property {Semaphore} [hedges] has the permits for attempts beyond freeAttempts
  * @property {boolean} [heartbeat] ask for heartbeats while the server waits; a pinned request always does

@@ -12,13 +12,15 @@ const maxErrorLength = 2000; // characters of an error message that are sent; a 
  * A request failed. code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable".
  * effect reports whether the request changed anything: "none", "applied" (a function ran and returned the error) or
  * "unknown". field names the invalid part of the request, if known. status is the HTTP status, or 0.
+ * @template {string} [Code=string] instanceof infers any, which stands for ErrorCode, so that editors suggest the codes.
+ *   The default is not ErrorCode, because a Record of its values would need every code.
  */
 export class MosaikError extends Error {
   /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
   constructor(status, body, cause) {
     super(body?.message || `the server responded with HTTP status ${status}`, { cause });
     this.name = "MosaikError";
-    /** @type {ErrorCode} */
+    /** @type {unknown extends Code ? ErrorCode : Code} */
     this.code = body?.code ?? ([502, 503, 504].includes(status) ? "unavailable" : "unknown");
     /** @type {"none" | "applied" | "unknown"} */
     this.effect = body?.effect ?? (status < 500 ? "none" : "unknown");

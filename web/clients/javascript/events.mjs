@@ -24,9 +24,10 @@ const acceptEvents = { Accept: "text/event-stream" };
 
 /**
  * @template [T=any]
+ * @template {string} [Kind=string] The default is not EventKind, because a Record of its values would need every kind.
  * @typedef {object} Event An event of a subscription.
  * @property {string} of the subscribed path, such as maps/visits
- * @property {EventKind} kind "put", "deleted", "expired", "evicted" or "cleared"; for lists "inserted", "replaced" or
+ * @property {Kind} kind "put", "deleted", "expired", "evicted" or "cleared"; for lists "inserted", "replaced" or
  *   "removed"; and for streams "item". A "reset" is followed by all current elements and then by "ready". A "gap"
  *   reports lost items and the reason. "offline" and "online" report the availability of the collection or stream.
  * @property {any} [key]
@@ -269,7 +270,7 @@ class Availability {
 /**
  * Yield the events of the paths. See Network.follow.
  * @param {Transport} transport @param {string[]} of @param {FollowOptions} [options]
- * @returns {AsyncGenerator<Event, void, void>}
+ * @returns {AsyncGenerator<Event<any, EventKind>, void, void>}
  */
 export function subscribe(transport, of, options = {}) {
   return interruptible(options.signal, (signal) => subscribedEvents(transport, of, { ...options, signal }));

@@ -9,9 +9,9 @@ import { watchdog } from "./timing.mjs";
 
 const maxCallsPerCollection = 200; // leaves room for other collections while one is busy or has no quorum
 const maxCalls = 256;
-const maxPinnedCalls = 1000; // as in a server; they can wait long for another program, so they have their own limit
+const maxPinnedCalls = 1000; // for each function or stream; a shared limit would block the calls that a handler makes
 const maxHedges = 64; // beyond the first of each request
-const maxQueued = 1 << 17; // calls that wait for one limit
+const maxQueued = 1 << 17; // calls that wait for any limit
 const minCallTime = 3000; // includes a failover; a call that started with less time could end with an unknown effect
 const maxSharedLimits = 4096;
 
@@ -30,10 +30,6 @@ export class Semaphore {
 
   isIdle() {
     return this.#used === 0;
-  }
-
-  waiting() {
-    return this.#waiting.size;
   }
 
   tryAcquire() {
@@ -63,7 +59,7 @@ export class Semaphore {
 export class Limits {
   hedges = new Semaphore(maxHedges);
   #calls = new Semaphore(maxCalls);
-  /** @type {Map<string, Semaphore>} by the path of each collection that has calls, and by the kind of pinned calls */
+  /** @type {Map<string, Semaphore>} by the path of each collection, function or stream that has calls */
   #targets = new Map();
   #queued = 0;
 
@@ -81,7 +77,7 @@ export class Limits {
   async run({ path, delivery, signal }, deadline, send) {
     const until = deadline - Math.min(minCallTime, (deadline - performance.now()) / 2);
     const pinned = delivery === "pinned";
-    const target = path.split("/", pinned ? 1 : 2).join("/");
+    const target = path.split("/", 2).join("/");
     const own = this.#targets.get(target) ?? new Semaphore(pinned ? maxPinnedCalls : maxCallsPerCollection);
     this.#targets.set(target, own);
     /** @type {Semaphore[]} */
@@ -101,7 +97,7 @@ export class Limits {
   /** @param {Semaphore} limit @param {number} until @param {AbortSignal} [signal] */
   async #wait(limit, until, signal) {
     signal?.throwIfAborted();
-    if (limit.waiting() >= maxQueued) throw notSent();
+    if (this.#queued >= maxQueued) throw notSent();
     let [stopTimer, forget] = [() => {}, () => {}];
     this.#queued++;
     const granted = await new Promise((resolve) => {

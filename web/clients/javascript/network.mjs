@@ -243,6 +243,7 @@ export class Network {
       timeout: limit + 5000,
       extensible: timeout === undefined,
       wait: limit,
+      callTimeout: limit,
       heartbeat: true,
       signal,
     });

@@ -41,11 +41,17 @@ export class Transport {
 
   /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
   async send(request) {
-    const deadline = performance.now() + (request.timeout ?? this.timeout);
+    const start = performance.now();
+    const deadline = start + (request.timeout ?? this.timeout);
     const json = "body" in request ? encoded(request.body) : undefined; // The value may change while the call waits.
     if (request.urgent || request.stream) return this.#send({ ...request, json }, deadline);
     const { limits } = this.cluster;
-    return limits.run(request, deadline, () => this.#send({ ...request, json, hedges: limits.hedges }, deadline));
+    const { callTimeout = 0 } = request;
+    return limits.run(request, callTimeout > 0 ? start + callTimeout : deadline, () => {
+      const queued = Math.floor(performance.now() - start);
+      const query = callTimeout > queued ? { ...request.query, timeout: callTimeout - queued } : request.query;
+      return this.#send({ ...request, query, json, hedges: limits.hedges }, deadline);
+    });
   }
 
   /** @param {APIRequest} request @param {number} deadline @returns {Promise<APIResponse>} */
@@ -67,18 +73,23 @@ export class Transport {
     }
     // This request cannot fail over once it is sent, so it must start at a server that is alive.
     const stale = !cluster.hasFreshResponse();
-    if (stale && (cluster.hasAlternatives() || request.delivery === "once")) await this.#probe(request, probeDeadline);
+    if (stale && (cluster.hasAlternatives() || request.delivery === "once"))
+      request = { ...request, affinity: { server: await this.#probe(request, probeDeadline) } };
     return new Attempts(cluster, request, deadline).run();
   }
 
-  /** Find a server that responds, and learn its features. @param {APIRequest} request @param {number} deadline */
+  /**
+   * Find a server that responds, learn its features, and return its index. During a burst, it may not become the current one.
+   * @param {APIRequest} request @param {number} deadline
+   */
   async #probe({ signal, shutdown, hedges }, deadline) {
     const { cluster } = this;
     const probe = { method: "GET", path: "about", signal, shutdown, hedges };
-    const { value } = await new Attempts(cluster, probe, deadline).run();
+    const { value, attempt } = await new Attempts(cluster, probe, deadline).run();
     cluster.legacy = !value.features?.includes("replicated-idempotency");
     cluster.slots = Boolean(value.features?.includes("slots"));
     cluster.probeAt = cluster.slots ? Infinity : performance.now() + probeInterval;
+    return cluster.servers.indexOf(attempt.server);
   }
 
   /**

@@ -88,6 +88,7 @@ class Request:
     on_progress: Callable[[bytearray], None] | None = None  # gets what has arrived of a large, successful response
     unlimited: bool = False  # bypasses the limits on calls in flight, as polls and requests about leases must
     server_timeout: float = 0  # the parameter "timeout", which each attempt reduces to fit the deadline
+    call_timeout: float = 0  # the parameter "timeout" of a function call, from which the time in the queue is deducted
 
     def targets(self) -> Sequence[str]:
         """Return the paths that the request addresses."""

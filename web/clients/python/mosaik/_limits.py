@@ -17,9 +17,9 @@ from ._runtime import Flag, Runtime, process_id
 
 MAX_CALLS = 256  # ordinary calls in flight
 _MAX_COLLECTION_CALLS = 200  # less than MAX_CALLS, so that a collection without a quorum does not block the others
-_MAX_PINNED_CALLS = 1000  # They have their own limit, because they wait for a function or a consumer.
+_MAX_PINNED_CALLS = 1000  # for each function or stream; a shared limit would block the calls that a handler makes
 _MAX_HEDGES = 64  # beyond the first of each request
-_MAX_QUEUED = 1 << 17  # calls that wait for one limit
+_MAX_QUEUED = 1 << 17  # calls that wait for any limit
 _MIN_CALL_TIME = 3.0  # seconds; a call that starts closer to its deadline is likely to end with an unknown effect
 
 
@@ -70,9 +70,9 @@ class Limits:
     def has_queued_calls(self) -> bool:
         return bool(self._waiting)
 
-    async def acquire(self, runtime: Runtime, permits: list[Permit], deadline: float, timeout: float) -> None:
+    async def acquire(self, runtime: Runtime, permits: list[Permit], timeout: float) -> None:
         """Wait for the permits of a call, in their order. The caller must release all of them, even after an error."""
-        until = deadline - min(_MIN_CALL_TIME, timeout / 2)
+        until = time.monotonic() + timeout - min(_MIN_CALL_TIME, timeout / 2)
         for permit in permits:
             self.request(runtime, permit)
             if not permit.wakeup:
@@ -98,7 +98,7 @@ class Limits:
             if len(limit.holders) < permit.size and not limit.queue:
                 limit.holders[permit], permit.granted = None, True
                 return
-            if len(limit.queue) >= _MAX_QUEUED:
+            if len(self._waiting) >= _MAX_QUEUED:
                 raise _overload_error(permit, "the client's queue is full")
             permit.wakeup, limit.queue[permit] = Flag(), None
             admitted = limit.admit(permit.size)
@@ -122,10 +122,10 @@ class Limits:
 
 def call_permits(path: str, pinned: bool) -> list[Permit]:
     """Return the permits that a call needs."""
+    name = "calls to " + "/".join(path.split("/", 2)[:2])
     if pinned:
-        return [Permit("requests for " + path.partition("/")[0], _MAX_PINNED_CALLS)]
-    collection = "/".join(path.split("/", 2)[:2])
-    return [Permit("calls to " + collection, _MAX_COLLECTION_CALLS), Permit("calls", MAX_CALLS)]
+        return [Permit(name, _MAX_PINNED_CALLS)]
+    return [Permit(name, _MAX_COLLECTION_CALLS), Permit("calls", MAX_CALLS)]
 
 
 def hedge_permit() -> Permit:

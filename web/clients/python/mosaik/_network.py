@@ -131,6 +131,7 @@ class AsyncNetwork:
             timeout=limit + 5,
             extensible=timeout is None,
             wait=limit,
+            call_timeout=limit,
             heartbeat=True,
         )
         return await self._transport.ask(request)

@@ -43,12 +43,16 @@ class Transport:
     async def send(self, request: Request) -> Response:
         """Send a request, and retry it after temporary failures."""
         timeout = self.timeout if request.timeout is None else request.timeout
-        deadline = time.monotonic() + timeout
+        start = time.monotonic()
+        deadline = start + timeout
         if request.unlimited or request.stream or self._expired:
             return await self._send(request, deadline, None)
         limits, permits = self.cluster.limits(), call_permits(request.path, request.delivery is Delivery.PINNED)
         try:
-            await limits.acquire(self.runtime, permits, deadline, timeout)
+            await limits.acquire(self.runtime, permits, request.call_timeout if request.call_timeout > 0 else timeout)
+            remaining = request.call_timeout - (time.monotonic() - start)
+            if remaining > 0 and any(permit.wakeup for permit in permits):
+                request = dataclasses.replace(request, query={**request.query, **parameters(timeout=remaining)})
             return await self._send(request, deadline, limits)
         finally:
             for permit in permits:
@@ -73,16 +77,19 @@ class Transport:
         if (
             has_others or request.delivery is Delivery.ONCE
         ) and time.monotonic() > cluster.responded_at + FRESH_RESPONSE:
-            await self._probe(request, probe_deadline, limits)
+            alive = await self._probe(request, probe_deadline, limits)
+            request = dataclasses.replace(request, affinity=Affinity(alive))
         return await Attempts(cluster, request, deadline, self._expired, limits).run()
 
-    async def _probe(self, request: Request, deadline: float, limits: Limits | None) -> None:
-        """Find a server that responds, and learn its features."""
+    async def _probe(self, request: Request, deadline: float, limits: Limits | None) -> int:
+        """Find a server that responds, learn its features, and return its index, which a burst may not make current."""
         cluster, probe = self.cluster, Request("GET", "about", stop=request.stop)
-        about = (await Attempts(cluster, probe, deadline, self._expired, limits).run()).value
+        response = await Attempts(cluster, probe, deadline, self._expired, limits).run()
+        about = response.value
         cluster.legacy = "replicated-idempotency" not in about.get("features", ())
         cluster.slots = "slots" in about.get("features", ())
         cluster.probe_at = math.inf if cluster.slots else time.monotonic() + _PROBE_INTERVAL
+        return cluster.servers.index(response.exchange.server)
 
     async def _check_path(self, request: Request, deadline: float, limits: Limits | None) -> None:
         """Raise an Error if a proxy would change which collection or function the path addresses."""
