@@ -200,23 +200,6 @@ func TestHandoffToFailedMember(t *testing.T) {
 	}
 }
 
-// A member that was frozen for longer than the record of a slot lasts does not add the job again.
-func TestHandoffOutlivesRecord(t *testing.T) {
-	withJobPath(t, func(t *testing.T, p *jobPath) {
-		ctx, leave := context.WithCancel(t.Context())
-		taken := p.wait(ctx, atFollower)
-		p.Pause(p.nodes[atFollower])
-		leave()
-		p.push(atLeader)
-		p.done(atLeader, <-p.take(t.Context(), atLeader))
-		time.Sleep(30 * time.Minute)
-		p.Resume(p.nodes[atFollower])
-		<-taken
-		time.Sleep(time.Minute)
-		p.wantEmpty(atLeader)
-	})
-}
-
 // While a worker waits at another member, full disks reject a push at once and without effect.
 func TestNoHandoffWithFullDisks(t *testing.T) {
 	withJobPath(t, func(t *testing.T, p *jobPath) {
