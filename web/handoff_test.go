@@ -35,11 +35,14 @@ const (
 )
 
 // withJobPath runs a test on a queue that has completed one job, and therefore has its final format.
-func withJobPath(t *testing.T, test func(*testing.T, *jobPath)) {
+func withJobPath(t *testing.T, test func(*testing.T, *jobPath)) { withVoters(t, 3, test) }
+
+// withVoters is withJobPath for a larger queue. Only the first three positions have servers.
+func withVoters(t *testing.T, voters int, test func(*testing.T, *jobPath)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := &jobPath{idleQueue: newIdleQueue(t, 3)}
-		for at, node := range p.nodes {
+		p := &jobPath{idleQueue: newIdleQueue(t, voters)}
+		for at, node := range p.nodes[:3] {
 			p.handlers[at] = quietHandler(p.Node(node))
 			p.push(at)
 			p.done(at, <-p.take(t.Context(), at))
@@ -213,6 +216,23 @@ func TestNoHandoffWithFullDisks(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		p.push(atLeader)
 		p.done(atFollower, <-taken)
+	})
+}
+
+// While a worker waits at another member, a push without a quorum fails without effect.
+func TestNoHandoffWithoutQuorum(t *testing.T) {
+	withVoters(t, 5, func(t *testing.T, p *jobPath) {
+		ctx, leave := context.WithCancel(t.Context())
+		taken := p.wait(ctx, atFollower)
+		for _, at := range []int{atLeader, 3, 4} {
+			p.PowerOff(p.nodes[at])
+		}
+		if err := p.replicas[p.nodes[atOtherFollower]].When().Offline(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		p.want(atOtherFollower, 503, `"effect":"none"`, "PUT queues/c?key=a", `"job"`, p.slot()...)
+		leave()
+		<-taken
 	})
 }
 

@@ -88,7 +88,8 @@ func (c *member) handOff(push *replica.Command) bool {
 	if c.handoffs == nil || !mayHandOff(push) {
 		return false
 	}
-	if grouphealth.IsFull[groups.Option](c.group) { // After a handoff, the rejection of the push would have an unknown outcome.
+	willFail := grouphealth.IsFull[groups.Option](c.group) || c.group.When().Online(noWait) != nil
+	if willFail { // After a handoff, the failure would have an unknown outcome.
 		return false
 	}
 	select {
