@@ -35,15 +35,13 @@ const maxErrorLength = 2000; // characters of an error message that are sent; a 
  * A request failed. code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable".
  * effect reports whether the request changed anything: "none", "applied" (a function ran and returned the error) or
  * "unknown". field names the invalid part of the request, if known. status is the HTTP status, or 0.
- * @template {string} [Code=string] instanceof infers any, which stands for ErrorCode, so that editors suggest the codes.
- *   The default is not ErrorCode, because a Record of its values would need every code.
  */
 class MosaikError extends Error {
   /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
   constructor(status, body, cause) {
     super(body?.message || `the server responded with HTTP status ${status}`, { cause });
     this.name = "MosaikError";
-    /** @type {unknown extends Code ? ErrorCode : Code} */
+    /** @type {string} */
     this.code = body?.code ?? ([502, 503, 504].includes(status) ? "unavailable" : "unknown");
     /** @type {"none" | "applied" | "unknown"} */
     this.effect = body?.effect ?? (status < 500 ? "none" : "unknown");
@@ -204,7 +202,7 @@ const isPermanent = (e) =>
 /** Report whether a handler's exception comes from a step that waits for an unreachable member. @param {any} e */
 const isFormatPending = (e) => [e, e?.cause].some((x) => x?._body?.format_pending === true);
 
-/** @param {unknown} e @param {...string} codes */
+/** Report whether a thrown value is a MosaikError with one of the codes. @param {unknown} e @param {...ErrorCode} codes */
 const hasCode = (e, ...codes) => e instanceof MosaikError && codes.includes(e.code);
 
 /** Describe a thrown value in a form that the server accepts. @param {unknown} error */
@@ -1869,12 +1867,12 @@ const acceptEvents = { Accept: "text/event-stream" };
 
 /**
  * @template [T=any]
- * @template {string} [Kind=string] The default is not EventKind, because a Record of its values would need every kind.
  * @typedef {object} Event An event of a subscription.
  * @property {string} of the subscribed path, such as maps/visits
- * @property {Kind} kind "put", "deleted", "expired", "evicted" or "cleared"; for lists "inserted", "replaced" or
- *   "removed"; and for streams "item". A "reset" is followed by all current elements and then by "ready". A "gap"
- *   reports lost items and the reason. "offline" and "online" report the availability of the collection or stream.
+ * @property {unknown extends T ? string : EventKind} kind "put", "deleted", "expired", "evicted" or "cleared"; for lists
+ *   "inserted", "replaced" or "removed"; and for streams "item". A "reset" is followed by all current elements and then by
+ *   "ready". A "gap" reports lost items and the reason. "offline" and "online" report the availability of the collection or
+ *   stream. Without T, its type is string, because existing programs narrow it and use it as the key of a Record.
  * @property {any} [key]
  * @property {T} [new]
  * @property {T} [old]
@@ -2115,7 +2113,7 @@ class Availability {
 /**
  * Yield the events of the paths. See Network.follow.
  * @param {Transport} transport @param {string[]} of @param {FollowOptions} [options]
- * @returns {AsyncGenerator<Event<any, EventKind>, void, void>}
+ * @returns {AsyncGenerator<Event, void, void>}
  */
 function subscribe(transport, of, options = {}) {
   return interruptible(options.signal, (signal) => subscribedEvents(transport, of, { ...options, signal }));
@@ -2920,7 +2918,7 @@ class Collection {
 
   /**
    * Yield the current contents and then each change. See Network.follow.
-   * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
+   * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
    */
   follow(options) {
     return subscribe(this._transport, [this._path], options);
@@ -3148,7 +3146,7 @@ class MosaikMap extends Collection {
 
   /**
    * Yield the value of a key and then its changes. See Network.follow.
-   * @param {any} key @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
+   * @param {any} key @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
    */
   followKey(key, options) {
     return subscribe(this._transport, [this._path + "/" + quoted(keyText(key))], options);
@@ -3156,7 +3154,7 @@ class MosaikMap extends Collection {
 
   /**
    * Yield the entries whose keys start with a prefix, and then their changes. See Network.follow.
-   * @param {string} prefix @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
+   * @param {string} prefix @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
    */
   followPrefix(prefix, options) {
     if (typeof prefix !== "string") throw invalid("prefix", `prefix must be a string, not ${typeof prefix}`);
@@ -4634,6 +4632,7 @@ function settledOrAborted(settled, signal) {
 class Queue extends Collection {
   /**
    * Add a job and return its key, which is random by default. A job with the same key is replaced.
+   * A full bounded queue evicts a job without an error, possibly this one. pushUnique fails instead.
    * @param {T} value @param {PushOptions & {key?: any}} [options] @returns {Promise<any>}
    */
   async push(value, { key, ...options } = {}) {
@@ -6487,6 +6486,7 @@ module.exports = {
   Cell,
   connect,
   Cursor,
+  hasCode,
   JobFailedError,
   List,
   Log,

@@ -16,17 +16,18 @@ export type EventKind = "put" | "deleted" | "expired" | "evicted" | "cleared" | 
 /**
  * An event of a subscription.
  */
-export type Event<T = any, Kind extends string = string> = {
+export type Event<T = any> = {
     /**
      * the subscribed path, such as maps/visits
      */
     of: string;
     /**
-     * "put", "deleted", "expired", "evicted" or "cleared"; for lists "inserted", "replaced" or
-     * "removed"; and for streams "item". A "reset" is followed by all current elements and then by "ready". A "gap"
-     * reports lost items and the reason. "offline" and "online" report the availability of the collection or stream.
+     * "put", "deleted", "expired", "evicted" or "cleared"; for lists
+     * "inserted", "replaced" or "removed"; and for streams "item". A "reset" is followed by all current elements and then by
+     * "ready". A "gap" reports lost items and the reason. "offline" and "online" report the availability of the collection or
+     * stream. Without T, its type is string, because existing programs narrow it and use it as the key of a Record.
      */
-    kind: Kind;
+    kind: unknown extends T ? string : EventKind;
     key?: any;
     new?: T | undefined;
     old?: T | undefined;
@@ -91,7 +92,7 @@ export type StepUses = {
     /**
      * of the first reuse
      */
-    error?: MosaikError<string> | undefined;
+    error?: MosaikError | undefined;
 };
 /**
  * The latest write with a step.
@@ -747,9 +748,7 @@ export type Server = {
  * The job, item or batch of a step was finished before and its outcomes are gone, as after a seek. Catch this to skip the
  * finished work. Otherwise a job becomes a dead letter, and Cursor.run ends.
  */
-export class AlreadyFinishedError extends MosaikError<string> {
-    /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
-    constructor(status: number, body: any, cause?: unknown);
+export class AlreadyFinishedError extends MosaikError {
 }
 /** A single replicated value. */
 export class Cell extends Collection<any> {
@@ -810,8 +809,10 @@ export class Cursor<T extends Bound[0] = any, Bound extends [any] = [any]> exten
     run(handler: BatchHandler<T>, { batchSize, lease, signal, ...unknown }?: StageOptions): Promise<void>;
     #private;
 }
+/** Report whether a thrown value is a MosaikError with one of the codes. @param {unknown} e @param {...ErrorCode} codes */
+export function hasCode(e: unknown, ...codes: ErrorCode[]): boolean;
 /** The job whose result was requested is a dead letter. lastError and traceback describe its last attempt. */
-export class JobFailedError extends MosaikError<string> {
+export class JobFailedError extends MosaikError {
     /** @param {string} key @param {string} lastError @param {string} [traceback] */
     constructor(key: string, lastError: string, traceback?: string);
     lastError: string;
@@ -987,7 +988,7 @@ export class Log<T extends Bound[0] = any, Bound extends [any] = [any]> {
     #private;
 }
 /** A log that keeps unread items has no room for an append. The message names the slowest consumer. */
-export class LogFullError extends MosaikError<string> {
+export class LogFullError extends MosaikError {
     /** @param {MosaikError} error */
     constructor({ status, _body, effect }: MosaikError);
 }
@@ -1000,14 +1001,12 @@ export class LogFullError extends MosaikError<string> {
  * A request failed. code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable".
  * effect reports whether the request changed anything: "none", "applied" (a function ran and returned the error) or
  * "unknown". field names the invalid part of the request, if known. status is the HTTP status, or 0.
- * @template {string} [Code=string] instanceof infers any, which stands for ErrorCode, so that editors suggest the codes.
- *   The default is not ErrorCode, because a Record of its values would need every code.
  */
-export class MosaikError<Code extends string = string> extends Error {
+export class MosaikError extends Error {
     /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
     constructor(status: number, body: any, cause?: unknown);
-    /** @type {unknown extends Code ? ErrorCode : Code} */
-    code: unknown extends Code ? ErrorCode : Code;
+    /** @type {string} */
+    code: string;
     /** @type {"none" | "applied" | "unknown"} */
     effect: "none" | "applied" | "unknown";
     /** @type {string} */
@@ -1124,14 +1123,14 @@ export class MosaikMap<T extends Bound[0] = any, Bound extends [any] = [any]> ex
     }): AsyncGenerator<[any, T], void, void>;
     /**
      * Yield the value of a key and then its changes. See Network.follow.
-     * @param {any} key @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
+     * @param {any} key @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
      */
-    followKey(key: any, options?: FollowOptions): AsyncGenerator<Event<T, EventKind>, void, void>;
+    followKey(key: any, options?: FollowOptions): AsyncGenerator<Event<T>, void, void>;
     /**
      * Yield the entries whose keys start with a prefix, and then their changes. See Network.follow.
-     * @param {string} prefix @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
+     * @param {string} prefix @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
      */
-    followPrefix(prefix: string, options?: FollowOptions): AsyncGenerator<Event<T, EventKind>, void, void>;
+    followPrefix(prefix: string, options?: FollowOptions): AsyncGenerator<Event<T>, void, void>;
 }
 /** A replicated set. */
 export class MosaikSet extends Collection<any> {
@@ -1303,7 +1302,7 @@ export class Network {
      *
      * @param {string | string[]} of @param {FollowOptions} [options]
      */
-    follow(of: string | string[], options?: FollowOptions): AsyncGenerator<Event<any, EventKind>, void, void>;
+    follow(of: string | string[], options?: FollowOptions): AsyncGenerator<Event<any>, void, void>;
     #private;
 }
 /** Throw this from a job's handler to make the job a dead letter without further attempts. */
@@ -1360,6 +1359,7 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
     constructor(transport: Transport, kind: string, name: string);
     /**
      * Add a job and return its key, which is random by default. A job with the same key is replaced.
+     * A full bounded queue evicts a job without an error, possibly this one. pushUnique fails instead.
      * @param {T} value @param {PushOptions & {key?: any}} [options] @returns {Promise<any>}
      */
     push(value: T, { key, ...options }?: PushOptions & {
@@ -1520,9 +1520,7 @@ export class Snooze extends Error {
  * The attempt fails, even if the handler catches this. With strictSteps, an equal second write fails too, and a retry with
  * another method or other keys makes its job a dead letter.
  */
-export class StepReusedError extends MosaikError<string> {
-    /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
-    constructor(status: number, body: any, cause?: unknown);
+export class StepReusedError extends MosaikError {
 }
 /** A stream of items. */
 export class Stream {
@@ -1536,7 +1534,7 @@ export class Stream {
      */
     send(item: any, options?: ExtraOptions | undefined): Promise<void>;
     /** Yield items and gaps as events. See Network.follow. @param {FollowOptions} [options] */
-    follow(options?: FollowOptions): AsyncGenerator<Event<any, EventKind>, void, void>;
+    follow(options?: FollowOptions): AsyncGenerator<Event<any>, void, void>;
     /**
      * Yield the items that are published from now on. A warning is logged when items are lost or the stream has no
      * producer.
@@ -1546,7 +1544,7 @@ export class Stream {
     #private;
 }
 /** A log has removed items before they were read. lost is their number, and oldest is the first remaining offset. */
-export class TrimmedError extends MosaikError<string> {
+export class TrimmedError extends MosaikError {
     /** @param {string} message @param {number} lost @param {number} oldest */
     constructor(message: string, lost: number, oldest: number);
     lost: number;
@@ -1707,9 +1705,9 @@ declare class Collection<T = any> {
     clear(options?: ExtraOptions | undefined): Promise<Outcome>;
     /**
      * Yield the current contents and then each change. See Network.follow.
-     * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
+     * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
      */
-    follow(options?: FollowOptions): AsyncGenerator<Event<T, EventKind>, void, void>;
+    follow(options?: FollowOptions): AsyncGenerator<Event<T>, void, void>;
 }
 /** Sends the requests of one client. */
 declare class Transport {

@@ -1,5 +1,14 @@
 // A TypeScript program that uses the installed package. .ci/clients compiles and runs it. It sends no request.
-import { connect, MosaikError, type Event, type Job, type Log, type MosaikMap, type Queue } from "mosaik-client";
+import {
+  connect,
+  hasCode,
+  MosaikError,
+  type Event,
+  type Job,
+  type Log,
+  type MosaikMap,
+  type Queue,
+} from "mosaik-client";
 
 const net = connect(["http://127.0.0.1:1", "http://127.0.0.1:2"], { timeout: 1000 });
 const queue: Queue = net.queue("mails");
@@ -67,17 +76,18 @@ export async function typedMapAndLog(
 export const messages: Record<MosaikError["code"], string> = { not_found: "There is no such draft." };
 export const labels: Record<Event["kind"], string> = { put: "saved" };
 
-// An editor suggests the literals of a union. Extract finds no literal in the type string.
-export async function suggestions(error: unknown, known: MosaikError | RangeError): Promise<(MosaikError | Event)[]> {
-  if (!(known instanceof MosaikError)) known satisfies RangeError;
-  for await (const event of net.map("drafts").follow()) {
-    "deleted" satisfies Extract<typeof event.kind, "deleted">;
-    if (!(error instanceof MosaikError)) return [event];
-    "not_found" satisfies Extract<typeof error.code, "not_found">;
-    return [error];
-  }
-  return [];
+// A comparison narrows a code or a kind.
+export async function narrowing(error: unknown): Promise<"aborted" | "put" | undefined> {
+  if (error instanceof MosaikError && error.code === "aborted") return error.code;
+  for await (const event of net.map("drafts").follow()) if (event.kind === "put") return event.kind;
 }
+export const errorClass: typeof MosaikError = class extends MosaikError {};
+
+// An editor suggests the literals of a union. Extract finds no literal in the type string.
+"deleted" satisfies Extract<Event<Mail>["kind"], "deleted">;
+"not_found" satisfies Extract<Parameters<typeof hasCode>[1], "not_found">;
+if (!hasCode(new MosaikError(503, {}), "aborted", "unavailable") || hasCode({ code: "aborted" }, "aborted"))
+  throw new Error("hasCode is wrong");
 
 // A method without arguments can be any callback.
 export function callbacks(): [(error: Error | null) => unknown, (event: unknown) => unknown, Promise<unknown>] {

@@ -7,7 +7,7 @@ import { withLease } from "./leases.mjs";
 import { interruptible, signalOf } from "./signals.mjs";
 import { ItemTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
-/** @import { Event, EventKind, FollowOptions } from "./events.mjs" */
+/** @import { Event, FollowOptions } from "./events.mjs" */
 /** @import { HeldLock, LockOptions } from "./leases.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
 /** @import { CallOptions, ExtraOptions } from "./signals.mjs" */
@@ -98,7 +98,7 @@ export class Collection {
 
   /**
    * Yield the current contents and then each change. See Network.follow.
-   * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
+   * @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
    */
   follow(options) {
     return subscribe(this._transport, [this._path], options);
@@ -326,7 +326,7 @@ export class MosaikMap extends Collection {
 
   /**
    * Yield the value of a key and then its changes. See Network.follow.
-   * @param {any} key @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
+   * @param {any} key @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
    */
   followKey(key, options) {
     return subscribe(this._transport, [this._path + "/" + quoted(keyText(key))], options);
@@ -334,7 +334,7 @@ export class MosaikMap extends Collection {
 
   /**
    * Yield the entries whose keys start with a prefix, and then their changes. See Network.follow.
-   * @param {string} prefix @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T, EventKind>, void, void>}
+   * @param {string} prefix @param {FollowOptions} [options] @returns {AsyncGenerator<Event<T>, void, void>}
    */
   followPrefix(prefix, options) {
     if (typeof prefix !== "string") throw invalid("prefix", `prefix must be a string, not ${typeof prefix}`);

@@ -12,15 +12,13 @@ const maxErrorLength = 2000; // characters of an error message that are sent; a 
  * A request failed. code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable".
  * effect reports whether the request changed anything: "none", "applied" (a function ran and returned the error) or
  * "unknown". field names the invalid part of the request, if known. status is the HTTP status, or 0.
- * @template {string} [Code=string] instanceof infers any, which stands for ErrorCode, so that editors suggest the codes.
- *   The default is not ErrorCode, because a Record of its values would need every code.
  */
 export class MosaikError extends Error {
   /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
   constructor(status, body, cause) {
     super(body?.message || `the server responded with HTTP status ${status}`, { cause });
     this.name = "MosaikError";
-    /** @type {unknown extends Code ? ErrorCode : Code} */
+    /** @type {string} */
     this.code = body?.code ?? ([502, 503, 504].includes(status) ? "unavailable" : "unknown");
     /** @type {"none" | "applied" | "unknown"} */
     this.effect = body?.effect ?? (status < 500 ? "none" : "unknown");
@@ -181,7 +179,7 @@ export const isPermanent = (e) =>
 /** Report whether a handler's exception comes from a step that waits for an unreachable member. @param {any} e */
 export const isFormatPending = (e) => [e, e?.cause].some((x) => x?._body?.format_pending === true);
 
-/** @param {unknown} e @param {...string} codes */
+/** Report whether a thrown value is a MosaikError with one of the codes. @param {unknown} e @param {...ErrorCode} codes */
 export const hasCode = (e, ...codes) => e instanceof MosaikError && codes.includes(e.code);
 
 /** Describe a thrown value in a form that the server accepts. @param {unknown} error */

@@ -24,12 +24,12 @@ const acceptEvents = { Accept: "text/event-stream" };
 
 /**
  * @template [T=any]
- * @template {string} [Kind=string] The default is not EventKind, because a Record of its values would need every kind.
  * @typedef {object} Event An event of a subscription.
  * @property {string} of the subscribed path, such as maps/visits
- * @property {Kind} kind "put", "deleted", "expired", "evicted" or "cleared"; for lists "inserted", "replaced" or
- *   "removed"; and for streams "item". A "reset" is followed by all current elements and then by "ready". A "gap"
- *   reports lost items and the reason. "offline" and "online" report the availability of the collection or stream.
+ * @property {unknown extends T ? string : EventKind} kind "put", "deleted", "expired", "evicted" or "cleared"; for lists
+ *   "inserted", "replaced" or "removed"; and for streams "item". A "reset" is followed by all current elements and then by
+ *   "ready". A "gap" reports lost items and the reason. "offline" and "online" report the availability of the collection or
+ *   stream. Without T, its type is string, because existing programs narrow it and use it as the key of a Record.
  * @property {any} [key]
  * @property {T} [new]
  * @property {T} [old]
@@ -270,7 +270,7 @@ class Availability {
 /**
  * Yield the events of the paths. See Network.follow.
  * @param {Transport} transport @param {string[]} of @param {FollowOptions} [options]
- * @returns {AsyncGenerator<Event<any, EventKind>, void, void>}
+ * @returns {AsyncGenerator<Event, void, void>}
  */
 export function subscribe(transport, of, options = {}) {
   return interruptible(options.signal, (signal) => subscribedEvents(transport, of, { ...options, signal }));

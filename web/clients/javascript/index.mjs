@@ -19,6 +19,7 @@
 import { Cell, List, MosaikMap, MosaikSet, Stream } from "./collections.mjs";
 import {
   AlreadyFinishedError,
+  hasCode,
   JobFailedError,
   LogFullError,
   MosaikError,
@@ -37,6 +38,7 @@ export {
   Cell,
   connect,
   Cursor,
+  hasCode,
   JobFailedError,
   List,
   Log,
