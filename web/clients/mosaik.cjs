@@ -4632,7 +4632,7 @@ function settledOrAborted(settled, signal) {
 class Queue extends Collection {
   /**
    * Add a job and return its key, which is random by default. A job with the same key is replaced.
-   * A full bounded queue evicts a job without an error, possibly this one. pushUnique fails instead.
+   * A full bounded queue evicts a waiting job without an error, possibly this one. pushUnique fails instead.
    * @param {T} value @param {PushOptions & {key?: any}} [options] @returns {Promise<any>}
    */
   async push(value, { key, ...options } = {}) {

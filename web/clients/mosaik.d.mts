@@ -1359,7 +1359,7 @@ export class Queue<T extends Bound[0] = any, Bound extends [any] = [any]> extend
     constructor(transport: Transport, kind: string, name: string);
     /**
      * Add a job and return its key, which is random by default. A job with the same key is replaced.
-     * A full bounded queue evicts a job without an error, possibly this one. pushUnique fails instead.
+     * A full bounded queue evicts a waiting job without an error, possibly this one. pushUnique fails instead.
      * @param {T} value @param {PushOptions & {key?: any}} [options] @returns {Promise<any>}
      */
     push(value: T, { key, ...options }?: PushOptions & {

@@ -215,7 +215,7 @@ class Queue(Collection[AsyncQueue], JobSource):
     ) -> Any:
         """Add a job and return its key, which is random by default. A job with the same key is replaced.
 
-        A full bounded queue evicts a job without an error, possibly this one. push_unique fails instead.
+        A full bounded queue evicts a waiting job without an error, possibly this one. push_unique fails instead.
         trace has the W3C headers traceparent, tracestate and baggage. A managed queue passes them on as Job.trace.
         """
         return run_blocking(self._core.push(value, key, priority, delay, trace))
