@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/collections/internal/schedule"
+	"github.com/mosaik-go/mosaik/internal/base/backoff"
 )
 
 const (
@@ -140,10 +141,8 @@ func (r *tickRunner) run(ctx context.Context) {
 		if wait <= 0 {
 			wait = r.enqueueDue(ctx, &schema, &s)
 		}
-		select {
-		case <-time.After(wait):
-		case <-r.wake:
-		case <-ctx.Done():
+		if wait > 0 { // In a synctest bubble, concurrent waits for expired timers crash the race detector of Go 1.26.
+			backoff.SleepOrWake(ctx, wait, r.wake)
 		}
 	}
 }
