@@ -4,7 +4,6 @@ import channels from "node:diagnostics_channel";
 import { getEventListeners, once } from "node:events";
 import http from "node:http";
 import { Readable } from "node:stream";
-import { json } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "./mosaik.mjs";
@@ -170,15 +169,16 @@ const scenarios = {
     let release;
     const released = new Promise((resolve) => (release = resolve));
     const timeouts = new Map(); // by argument
-    const address = await listen(async (request, response) => {
-      const { pathname, searchParams } = new URL(request.url, url);
+    // The calls and their hedges would need 3,000 connections, which can take a minute on a busy host.
+    globalThis.fetch = async (target, { body }) => {
+      const { pathname, searchParams } = new URL(target);
       if (pathname.endsWith("/outer")) {
-        timeouts.set(await json(request), parseInt(searchParams.get("timeout")));
+        timeouts.set(JSON.parse(body), parseInt(searchParams.get("timeout")));
         await released;
       }
-      response.setHeader("Mosaik-Server", "a").end("{}");
-    });
-    const client = connect(address, { timeout: 120_000 });
+      return Response.json({}, { headers: { "Mosaik-Server": "a" } });
+    };
+    const client = connect(url, { timeout: 120_000 });
     const calls = times(1001, (i) => client.call("outer", i));
     await waitUntil(() => timeouts.size === 1000);
     await client.call("inner");
