@@ -3354,7 +3354,8 @@ function checkedLease(lease) {
  * @property {number} [keepBytes] how much a log keeps; 0 means no limit
  * @property {number} [keepFor] how long a log keeps an item; 0 means no limit
  *
- * @typedef {"map" | "set" | "list" | "cell" | "once" | "queue" | "log" | "lock" | "keyedlock" | (string & {})} CollectionKind
+ * @typedef {"map" | "set" | "list" | "cell" | "once" | "queue" | "log" | "lock" | "keyedlock"} CollectionKind
+ *   The kinds that editors suggest. Methods join it with a type parameter, because a union with string loses the literals.
  *
  * @typedef {CollectionConfig & {kind: string, name: string, source: string, state: string}} CollectionInfo A collection
  *   that the nodes serve. source is "runtime", or "flag" if it is given on the nodes' command line. state is "ready" or
@@ -6229,18 +6230,11 @@ class Network {
 
   /**
    * Return a map whose values have the type T. Like the other handles, it sends no request and does not create the collection.
-   * @template [T=any]
-   * @overload
+   * @template {Bound[0]} [T=any]
+   * @template {[any]} [Bound=[any]] must be omitted; see Queue
    * @param {string} name
    * @returns {MosaikMap<T>}
    */
-  /**
-   * Return a map. See queue for the reason of this overload.
-   * @overload
-   * @param {string} name
-   * @returns {MosaikMap}
-   */
-  /** @param {string} name */
   map(name) {
     return new MosaikMap(this._transport, "maps", name);
   }
@@ -6287,20 +6281,12 @@ class Network {
 
   /**
    * Return a durable log whose items have the type T.
-   * @template [T=any]
-   * @overload
+   * @template {Bound[0]} [T=any]
+   * @template {[any]} [Bound=[any]] must be omitted; see Queue
    * @param {string} name
    * @param {SourceOptions} [options]
    * @returns {Log<T>}
    */
-  /**
-   * Return a durable log. See queue for the reason of this overload.
-   * @overload
-   * @param {string} name
-   * @param {SourceOptions} [options]
-   * @returns {Log}
-   */
-  /** @param {string} name @param {SourceOptions} [options] */
   log(name, options) {
     return new Log(this.#sourceTransport("log", options), name);
   }
@@ -6350,7 +6336,8 @@ class Network {
    * Create a collection of JSON values on all nodes, and wait until it is usable. If it exists with the same settings,
    * this does nothing. If it has other settings, the error has the code "already_exists".
    *
-   * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
+   * @template {string} K
+   * @param {K | CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
    * @param {ExtraOptions} [options]
    */
   async createCollection(kind, name, config = {}, options) {
@@ -6367,7 +6354,8 @@ class Network {
 
   /**
    * Change the given settings of a collection. 0 removes a limit.
-   * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} config
+   * @template {string} K
+   * @param {K | CollectionKind} kind @param {string} name @param {CollectionConfig} config
    * @param {ExtraOptions} [options]
    */
   async configureCollection(kind, name, config, options) {
@@ -6389,7 +6377,8 @@ class Network {
 
   /**
    * Delete a collection and its contents from all nodes, and return whether it existed.
-   * @param {CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
+   * @template {string} K
+   * @param {K | CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
    */
   async deleteCollection(kind, name, options) {
     // The request is pinned, because a delayed attempt at another server could delete a later collection.

@@ -503,11 +503,14 @@ export type CollectionConfig = {
      */
     keepFor?: number | undefined;
 };
-export type CollectionKind = "map" | "set" | "list" | "cell" | "once" | "queue" | "log" | "lock" | "keyedlock" | (string & {});
+/**
+ * The kinds that editors suggest. Methods join it with a type parameter, because a union with string loses the literals.
+ */
+export type CollectionKind = "map" | "set" | "list" | "cell" | "once" | "queue" | "log" | "lock" | "keyedlock";
 /**
  * A collection
- * that the nodes serve. source is "runtime", or "flag" if it is given on the nodes' command line. state is "ready" or
- * "creating".
+ *  that the nodes serve. source is "runtime", or "flag" if it is given on the nodes' command line. state is "ready" or
+ *  "creating".
  */
 export type CollectionInfo = CollectionConfig & {
     kind: string;
@@ -1160,19 +1163,12 @@ export class Network {
     private _transport;
     /**
      * Return a map whose values have the type T. Like the other handles, it sends no request and does not create the collection.
-     * @template [T=any]
-     * @overload
+     * @template {Bound[0]} [T=any]
+     * @template {[any]} [Bound=[any]] must be omitted; see Queue
      * @param {string} name
      * @returns {MosaikMap<T>}
      */
-    map<T = any>(name: string): MosaikMap<T>;
-    /**
-     * Return a map. See queue for the reason of this overload.
-     * @overload
-     * @param {string} name
-     * @returns {MosaikMap}
-     */
-    map(name: string): MosaikMap;
+    map<T extends Bound[0] = any, Bound extends [any] = [any]>(name: string): MosaikMap<T>;
     /** Return a set. @param {string} name */
     set(name: string): MosaikSet;
     /** Return a list, which is called a vec in Go. @param {string} name */
@@ -1200,21 +1196,13 @@ export class Network {
     queue(name: string, options?: SourceOptions | undefined): Queue;
     /**
      * Return a durable log whose items have the type T.
-     * @template [T=any]
-     * @overload
+     * @template {Bound[0]} [T=any]
+     * @template {[any]} [Bound=[any]] must be omitted; see Queue
      * @param {string} name
      * @param {SourceOptions} [options]
      * @returns {Log<T>}
      */
-    log<T = any>(name: string, options?: SourceOptions | undefined): Log<T>;
-    /**
-     * Return a durable log. See queue for the reason of this overload.
-     * @overload
-     * @param {string} name
-     * @param {SourceOptions} [options]
-     * @returns {Log}
-     */
-    log(name: string, options?: SourceOptions | undefined): Log;
+    log<T extends Bound[0] = any, Bound extends [any] = [any]>(name: string, options?: SourceOptions): Log<T>;
     /** Return a stream. @param {string} name */
     stream(name: string): Stream;
     /**
@@ -1239,16 +1227,18 @@ export class Network {
      * Create a collection of JSON values on all nodes, and wait until it is usable. If it exists with the same settings,
      * this does nothing. If it has other settings, the error has the code "already_exists".
      *
-     * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
+     * @template {string} K
+     * @param {K | CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
      * @param {ExtraOptions} [options]
      */
-    createCollection(kind: CollectionKind, name: string, config?: CollectionConfig, options?: ExtraOptions | undefined): Promise<CollectionInfo>;
+    createCollection<K extends string>(kind: K | CollectionKind, name: string, config?: CollectionConfig, options?: ExtraOptions | undefined): Promise<CollectionInfo>;
     /**
      * Change the given settings of a collection. 0 removes a limit.
-     * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} config
+     * @template {string} K
+     * @param {K | CollectionKind} kind @param {string} name @param {CollectionConfig} config
      * @param {ExtraOptions} [options]
      */
-    configureCollection(kind: CollectionKind, name: string, config: CollectionConfig, options?: ExtraOptions | undefined): Promise<CollectionInfo>;
+    configureCollection<K extends string>(kind: K | CollectionKind, name: string, config: CollectionConfig, options?: ExtraOptions | undefined): Promise<CollectionInfo>;
     /**
      * Return the collections that the nodes serve and the token may read.
      * @param {ExtraOptions} [options] @returns {Promise<CollectionInfo[]>}
@@ -1256,9 +1246,10 @@ export class Network {
     listCollections(options?: ExtraOptions | undefined): Promise<CollectionInfo[]>;
     /**
      * Delete a collection and its contents from all nodes, and return whether it existed.
-     * @param {CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
+     * @template {string} K
+     * @param {K | CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
      */
-    deleteCollection(kind: CollectionKind, name: string, options?: ExtraOptions | undefined): Promise<boolean>;
+    deleteCollection<K extends string>(kind: K | CollectionKind, name: string, options?: ExtraOptions | undefined): Promise<boolean>;
     /**
      * Call a function on a node that serves it, and return its result. The function runs at most once. If the server fails
      * during the call, the error has the effect "unknown".

@@ -7,6 +7,7 @@ import {
   type Job,
   type Log,
   type MosaikMap,
+  type Network,
   type Queue,
 } from "mosaik-client";
 
@@ -75,6 +76,13 @@ export async function typedMapAndLog(
 // Tables need not list every code or kind.
 export const messages: Record<MosaikError["code"], string> = { not_found: "There is no such draft." };
 export const labels: Record<Event["kind"], string> = { put: "saved" };
+export const icons: Record<Parameters<Network["createCollection"]>[0], string> = { map: "M" };
+
+// A mock need not declare the types of its parameters.
+export const mock: Pick<Network, "map" | "log"> = {
+  map: (name) => net.map(name.toUpperCase()),
+  log: (name, options) => net.log(name.toUpperCase(), options),
+};
 
 // A comparison narrows a code or a kind.
 export async function narrowing(error: unknown): Promise<"aborted" | "put" | undefined> {

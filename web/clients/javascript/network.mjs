@@ -50,18 +50,11 @@ export class Network {
 
   /**
    * Return a map whose values have the type T. Like the other handles, it sends no request and does not create the collection.
-   * @template [T=any]
-   * @overload
+   * @template {Bound[0]} [T=any]
+   * @template {[any]} [Bound=[any]] must be omitted; see Queue
    * @param {string} name
    * @returns {MosaikMap<T>}
    */
-  /**
-   * Return a map. See queue for the reason of this overload.
-   * @overload
-   * @param {string} name
-   * @returns {MosaikMap}
-   */
-  /** @param {string} name */
   map(name) {
     return new MosaikMap(this._transport, "maps", name);
   }
@@ -108,20 +101,12 @@ export class Network {
 
   /**
    * Return a durable log whose items have the type T.
-   * @template [T=any]
-   * @overload
+   * @template {Bound[0]} [T=any]
+   * @template {[any]} [Bound=[any]] must be omitted; see Queue
    * @param {string} name
    * @param {SourceOptions} [options]
    * @returns {Log<T>}
    */
-  /**
-   * Return a durable log. See queue for the reason of this overload.
-   * @overload
-   * @param {string} name
-   * @param {SourceOptions} [options]
-   * @returns {Log}
-   */
-  /** @param {string} name @param {SourceOptions} [options] */
   log(name, options) {
     return new Log(this.#sourceTransport("log", options), name);
   }
@@ -171,7 +156,8 @@ export class Network {
    * Create a collection of JSON values on all nodes, and wait until it is usable. If it exists with the same settings,
    * this does nothing. If it has other settings, the error has the code "already_exists".
    *
-   * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
+   * @template {string} K
+   * @param {K | CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
    * @param {ExtraOptions} [options]
    */
   async createCollection(kind, name, config = {}, options) {
@@ -188,7 +174,8 @@ export class Network {
 
   /**
    * Change the given settings of a collection. 0 removes a limit.
-   * @param {CollectionKind} kind @param {string} name @param {CollectionConfig} config
+   * @template {string} K
+   * @param {K | CollectionKind} kind @param {string} name @param {CollectionConfig} config
    * @param {ExtraOptions} [options]
    */
   async configureCollection(kind, name, config, options) {
@@ -210,7 +197,8 @@ export class Network {
 
   /**
    * Delete a collection and its contents from all nodes, and return whether it existed.
-   * @param {CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
+   * @template {string} K
+   * @param {K | CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
    */
   async deleteCollection(kind, name, options) {
     // The request is pinned, because a delayed attempt at another server could delete a later collection.
