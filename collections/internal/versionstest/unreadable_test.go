@@ -38,7 +38,7 @@ func (d failingDecoder) MarshalBinary() ([]byte, error)   { return []byte{byte(d
 func (d panickingDecoder) MarshalBinary() ([]byte, error) { return []byte{byte(d)}, nil }
 func (d absentDecoder) MarshalBinary() ([]byte, error)    { return []byte{byte(d)}, nil }
 func (*failingDecoder) UnmarshalBinary([]byte) error      { return errors.ErrUnsupported }
-func (*panickingDecoder) UnmarshalBinary([]byte) error    { panic("not implemented") }
+func (*panickingDecoder) UnmarshalBinary([]byte) error    { panic("this program only writes") }
 
 func writeOnly[V any](t *testing.T, value V, want collections.JSON) {
 	simulate(t, fmt.Sprintf("%T", value), func(t *testing.T, l *lab) {
