@@ -327,8 +327,8 @@ func (l *lab) outage(hosts []*host, lastWork func()) {
 	l.cutOff(hosts)
 	lastWork()
 	l.fail(hosts[1:]...)
-	// Isolated hosts may take a loss of quorum for an election, and then win the merge, unless it lasts for more than four
-	// election timeouts (decision 49).
+	// Isolated hosts can mistake an outage of less than about four election timeouts for an election, and then win the merge
+	// (decision 49).
 	time.Sleep(10 * time.Second)
 	l.recoverOn(hosts[0])
 }
