@@ -3355,7 +3355,7 @@ function checkedLease(lease) {
  * @property {number} [keepFor] how long a log keeps an item; 0 means no limit
  *
  * @typedef {"map" | "set" | "list" | "cell" | "once" | "queue" | "log" | "lock" | "keyedlock"} CollectionKind
- *   The kinds that editors suggest. Methods join it with a type parameter, because a union with string loses the literals.
+ *   The known kinds of collections. Methods also accept any other string.
  *
  * @typedef {CollectionConfig & {kind: string, name: string, source: string, state: string}} CollectionInfo A collection
  *   that the nodes serve. source is "runtime", or "flag" if it is given on the nodes' command line. state is "ready" or
@@ -6229,13 +6229,13 @@ class Network {
   }
 
   /**
-   * Return a map whose values have the type T. Like the other handles, it sends no request and does not create the collection.
-   * @template {Bound[0]} [T=any]
-   * @template {[any]} [Bound=[any]] must be omitted; see Queue
+   * Return a map. Like the other handles, it sends no request and does not create the collection.
+   * Assign it to a variable of type `MosaikMap<T>` to give its values a type.
    * @param {string} name
-   * @returns {MosaikMap<T>}
+   * @returns {MosaikMap}
    */
   map(name) {
+    // A type parameter here or on log would break callers' mocks, subclasses, or calls of the form net[kind](name).
     return new MosaikMap(this._transport, "maps", name);
   }
 
@@ -6280,12 +6280,10 @@ class Network {
   }
 
   /**
-   * Return a durable log whose items have the type T.
-   * @template {Bound[0]} [T=any]
-   * @template {[any]} [Bound=[any]] must be omitted; see Queue
+   * Return a durable log. Assign it to a variable of type `Log<T>` to give its items a type.
    * @param {string} name
    * @param {SourceOptions} [options]
-   * @returns {Log<T>}
+   * @returns {Log}
    */
   log(name, options) {
     return new Log(this.#sourceTransport("log", options), name);
@@ -6336,8 +6334,8 @@ class Network {
    * Create a collection of JSON values on all nodes, and wait until it is usable. If it exists with the same settings,
    * this does nothing. If it has other settings, the error has the code "already_exists".
    *
-   * @template {string} K
-   * @param {K | CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
+   * @template {string} K keeps the editor's suggestions without requiring a Record over kind to list every kind
+   * @param {K | CollectionKind | (string & {})} kind @param {string} name @param {CollectionConfig} [config]
    * @param {ExtraOptions} [options]
    */
   async createCollection(kind, name, config = {}, options) {
@@ -6355,7 +6353,7 @@ class Network {
   /**
    * Change the given settings of a collection. 0 removes a limit.
    * @template {string} K
-   * @param {K | CollectionKind} kind @param {string} name @param {CollectionConfig} config
+   * @param {K | CollectionKind | (string & {})} kind @param {string} name @param {CollectionConfig} config
    * @param {ExtraOptions} [options]
    */
   async configureCollection(kind, name, config, options) {
@@ -6378,7 +6376,7 @@ class Network {
   /**
    * Delete a collection and its contents from all nodes, and return whether it existed.
    * @template {string} K
-   * @param {K | CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
+   * @param {K | CollectionKind | (string & {})} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
    */
   async deleteCollection(kind, name, options) {
     // The request is pinned, because a delayed attempt at another server could delete a later collection.

@@ -504,7 +504,7 @@ export type CollectionConfig = {
     keepFor?: number | undefined;
 };
 /**
- * The kinds that editors suggest. Methods join it with a type parameter, because a union with string loses the literals.
+ * The known kinds of collections. Methods also accept any other string.
  */
 export type CollectionKind = "map" | "set" | "list" | "cell" | "once" | "queue" | "log" | "lock" | "keyedlock";
 /**
@@ -1162,13 +1162,12 @@ export class Network {
     /** @private */
     private _transport;
     /**
-     * Return a map whose values have the type T. Like the other handles, it sends no request and does not create the collection.
-     * @template {Bound[0]} [T=any]
-     * @template {[any]} [Bound=[any]] must be omitted; see Queue
+     * Return a map. Like the other handles, it sends no request and does not create the collection.
+     * Assign it to a variable of type `MosaikMap<T>` to give its values a type.
      * @param {string} name
-     * @returns {MosaikMap<T>}
+     * @returns {MosaikMap}
      */
-    map<T extends Bound[0] = any, Bound extends [any] = [any]>(name: string): MosaikMap<T>;
+    map(name: string): MosaikMap;
     /** Return a set. @param {string} name */
     set(name: string): MosaikSet;
     /** Return a list, which is called a vec in Go. @param {string} name */
@@ -1195,14 +1194,12 @@ export class Network {
      */
     queue(name: string, options?: SourceOptions | undefined): Queue;
     /**
-     * Return a durable log whose items have the type T.
-     * @template {Bound[0]} [T=any]
-     * @template {[any]} [Bound=[any]] must be omitted; see Queue
+     * Return a durable log. Assign it to a variable of type `Log<T>` to give its items a type.
      * @param {string} name
      * @param {SourceOptions} [options]
-     * @returns {Log<T>}
+     * @returns {Log}
      */
-    log<T extends Bound[0] = any, Bound extends [any] = [any]>(name: string, options?: SourceOptions): Log<T>;
+    log(name: string, options?: SourceOptions): Log;
     /** Return a stream. @param {string} name */
     stream(name: string): Stream;
     /**
@@ -1227,18 +1224,18 @@ export class Network {
      * Create a collection of JSON values on all nodes, and wait until it is usable. If it exists with the same settings,
      * this does nothing. If it has other settings, the error has the code "already_exists".
      *
-     * @template {string} K
-     * @param {K | CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
+     * @template {string} K keeps the editor's suggestions without requiring a Record over kind to list every kind
+     * @param {K | CollectionKind | (string & {})} kind @param {string} name @param {CollectionConfig} [config]
      * @param {ExtraOptions} [options]
      */
-    createCollection<K extends string>(kind: K | CollectionKind, name: string, config?: CollectionConfig, options?: ExtraOptions | undefined): Promise<CollectionInfo>;
+    createCollection<K extends string>(kind: K | CollectionKind | (string & {}), name: string, config?: CollectionConfig, options?: ExtraOptions | undefined): Promise<CollectionInfo>;
     /**
      * Change the given settings of a collection. 0 removes a limit.
      * @template {string} K
-     * @param {K | CollectionKind} kind @param {string} name @param {CollectionConfig} config
+     * @param {K | CollectionKind | (string & {})} kind @param {string} name @param {CollectionConfig} config
      * @param {ExtraOptions} [options]
      */
-    configureCollection<K extends string>(kind: K | CollectionKind, name: string, config: CollectionConfig, options?: ExtraOptions | undefined): Promise<CollectionInfo>;
+    configureCollection<K extends string>(kind: K | CollectionKind | (string & {}), name: string, config: CollectionConfig, options?: ExtraOptions | undefined): Promise<CollectionInfo>;
     /**
      * Return the collections that the nodes serve and the token may read.
      * @param {ExtraOptions} [options] @returns {Promise<CollectionInfo[]>}
@@ -1247,9 +1244,9 @@ export class Network {
     /**
      * Delete a collection and its contents from all nodes, and return whether it existed.
      * @template {string} K
-     * @param {K | CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
+     * @param {K | CollectionKind | (string & {})} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
      */
-    deleteCollection<K extends string>(kind: K | CollectionKind, name: string, options?: ExtraOptions | undefined): Promise<boolean>;
+    deleteCollection<K extends string>(kind: K | CollectionKind | (string & {}), name: string, options?: ExtraOptions | undefined): Promise<boolean>;
     /**
      * Call a function on a node that serves it, and return its result. The function runs at most once. If the server fails
      * during the call, the error has the effect "unknown".

@@ -51,7 +51,8 @@ export async function typedMapAndLog(
   untypedLog: ReturnType<typeof net.log>,
   kind: string,
 ): Promise<[MosaikMap, Log]> {
-  const [drafts, sent] = [net.map<Mail>("drafts"), net.log<Mail>("sent")];
+  const drafts: MosaikMap<Mail> = net.map("drafts");
+  const sent: Log<Mail> = net.log("sent");
   await drafts.update("ann", (old = { to: "" }) => ({ to: old.to + "ann" }), { signal: AbortSignal.timeout(1000) });
   // @ts-expect-error update has no such option.
   await drafts.update("ann", () => ({ to: "" }), { ttl: 5 });
@@ -83,6 +84,10 @@ export const mock: Pick<Network, "map" | "log"> = {
   map: (name) => net.map(name.toUpperCase()),
   log: (name, options) => net.log(name.toUpperCase(), options),
 };
+
+// A handle fits the caller's own interface, and its method can be selected by name.
+export const store: { get(key: string): Promise<Mail> } = net.map("drafts");
+export const open = (kind: "map" | "log" | "queue") => net[kind]("mails").name;
 
 // A comparison narrows a code or a kind.
 export async function narrowing(error: unknown): Promise<"aborted" | "put" | undefined> {

@@ -169,7 +169,7 @@ const scenarios = {
     let release;
     const released = new Promise((resolve) => (release = resolve));
     const timeouts = new Map(); // by argument
-    // The calls and their hedges would need 3,000 connections, which can take a minute on a busy host.
+    // With a real server, the calls and their probes would need 3,000 connections, which is too slow on a busy host.
     globalThis.fetch = async (target, { body }) => {
       const { pathname, searchParams } = new URL(target);
       if (pathname.endsWith("/outer")) {

@@ -24,7 +24,7 @@ import { invalid } from "./errors.mjs";
  * @property {number} [keepFor] how long a log keeps an item; 0 means no limit
  *
  * @typedef {"map" | "set" | "list" | "cell" | "once" | "queue" | "log" | "lock" | "keyedlock"} CollectionKind
- *   The kinds that editors suggest. Methods join it with a type parameter, because a union with string loses the literals.
+ *   The known kinds of collections. Methods also accept any other string.
  *
  * @typedef {CollectionConfig & {kind: string, name: string, source: string, state: string}} CollectionInfo A collection
  *   that the nodes serve. source is "runtime", or "flag" if it is given on the nodes' command line. state is "ready" or

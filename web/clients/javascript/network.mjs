@@ -49,13 +49,13 @@ export class Network {
   }
 
   /**
-   * Return a map whose values have the type T. Like the other handles, it sends no request and does not create the collection.
-   * @template {Bound[0]} [T=any]
-   * @template {[any]} [Bound=[any]] must be omitted; see Queue
+   * Return a map. Like the other handles, it sends no request and does not create the collection.
+   * Assign it to a variable of type `MosaikMap<T>` to give its values a type.
    * @param {string} name
-   * @returns {MosaikMap<T>}
+   * @returns {MosaikMap}
    */
   map(name) {
+    // A type parameter here or on log would break callers' mocks, subclasses, or calls of the form net[kind](name).
     return new MosaikMap(this._transport, "maps", name);
   }
 
@@ -100,12 +100,10 @@ export class Network {
   }
 
   /**
-   * Return a durable log whose items have the type T.
-   * @template {Bound[0]} [T=any]
-   * @template {[any]} [Bound=[any]] must be omitted; see Queue
+   * Return a durable log. Assign it to a variable of type `Log<T>` to give its items a type.
    * @param {string} name
    * @param {SourceOptions} [options]
-   * @returns {Log<T>}
+   * @returns {Log}
    */
   log(name, options) {
     return new Log(this.#sourceTransport("log", options), name);
@@ -156,8 +154,8 @@ export class Network {
    * Create a collection of JSON values on all nodes, and wait until it is usable. If it exists with the same settings,
    * this does nothing. If it has other settings, the error has the code "already_exists".
    *
-   * @template {string} K
-   * @param {K | CollectionKind} kind @param {string} name @param {CollectionConfig} [config]
+   * @template {string} K keeps the editor's suggestions without requiring a Record over kind to list every kind
+   * @param {K | CollectionKind | (string & {})} kind @param {string} name @param {CollectionConfig} [config]
    * @param {ExtraOptions} [options]
    */
   async createCollection(kind, name, config = {}, options) {
@@ -175,7 +173,7 @@ export class Network {
   /**
    * Change the given settings of a collection. 0 removes a limit.
    * @template {string} K
-   * @param {K | CollectionKind} kind @param {string} name @param {CollectionConfig} config
+   * @param {K | CollectionKind | (string & {})} kind @param {string} name @param {CollectionConfig} config
    * @param {ExtraOptions} [options]
    */
   async configureCollection(kind, name, config, options) {
@@ -198,7 +196,7 @@ export class Network {
   /**
    * Delete a collection and its contents from all nodes, and return whether it existed.
    * @template {string} K
-   * @param {K | CollectionKind} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
+   * @param {K | CollectionKind | (string & {})} kind @param {string} name @param {ExtraOptions} [options] @returns {Promise<boolean>}
    */
   async deleteCollection(kind, name, options) {
     // The request is pinned, because a delayed attempt at another server could delete a later collection.
