@@ -9,7 +9,7 @@
 //	sum, err := group.Query(ctx, struct{}{}, groups.Strong) // linearizable
 //
 // Implement [Machine] to define the state, and [Snapshotter] to enable log compaction and backups. A state machine that keeps
-// its state in a database also implements [StateFlusher] and [StateCloser]. Test the implementation with
+// its state in a database also has the methods of [StateFlusher] and [StateCloser]. Test the implementation with
 // [github.com/mosaik-go/mosaik/groups/machinetest.Check].
 //
 // # Guarantees

@@ -1,13 +1,14 @@
 package groups
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 )
 
-// applyAndFlush applies items to a [StateFlusher] as one run, and returns the duration of FlushState. The caller must hold mu.
+// applyAndFlush applies items as one run, and returns the duration of FlushState. The caller must hold mu.
 func (a *adapter[C, Q, R]) applyAndFlush(items []core.Item, term uint64) time.Duration {
 	flushed := false
 	defer func() {
@@ -36,16 +37,19 @@ func (a *adapter[C, Q, R]) replay(item core.Item, term uint64) {
 	a.applyItems([]core.Item{item}, term)
 }
 
-// flush implements restorable. It does not call FlushState for a run whose commands were all skipped.
+// flush implements restorable. It does not call FlushState for a run whose commands were all skipped. It panics if
+// FlushState returns an error, so that both kinds of failure take the same path.
 func (a *adapter[C, Q, R]) flush() {
 	if a.unflushed > 0 {
-		a.flusher.FlushState()
+		if err := a.flushState(); err != nil {
+			panic(fmt.Errorf("FlushState returned an error: %w", err))
+		}
 	}
 	a.unflushed = 0
 }
 
 func (a *adapter[C, Q, R]) countUnflushed(commands int) {
-	if a.flusher != nil {
+	if a.flushState != nil {
 		a.unflushed += commands
 	}
 }

@@ -4,11 +4,12 @@ import (
 	"log/slog"
 	"sync"
 
+	"github.com/mosaik-go/mosaik/groups/internal/optional"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
-// lifetimes calls CloseState on the instances of one Join, each when it is no longer in use. It is nil unless the state machine is a
-// [StateCloser]. Its methods are safe for concurrent use, also on nil.
+// lifetimes calls CloseState on the instances of one Join, each when it is no longer in use. It is nil unless the state machine has
+// that method. Its methods are safe for concurrent use, also on nil.
 type lifetimes struct {
 	log      *slog.Logger
 	unclosed sync.WaitGroup // instances whose CloseState has not returned
@@ -21,13 +22,13 @@ type lifetimes struct {
 // All methods accept nil, which stands for an instance that needs no closing.
 type lifetime struct {
 	all     *lifetimes
-	machine StateCloser
+	machine any
 	users   int // queries and views
 }
 
 // newLifetimes returns the lifetimes for instances like machine.
 func newLifetimes(machine any, log *slog.Logger) *lifetimes {
-	if _, ok := machine.(StateCloser); !ok {
+	if optional.Close(machine) == nil {
 		return nil
 	}
 	return &lifetimes{log: log, owned: make(map[*lifetime]struct{})}
@@ -35,11 +36,10 @@ func newLifetimes(machine any, log *slog.Logger) *lifetimes {
 
 // start returns the lifetime of a new instance. It must not be called during or after close.
 func (ls *lifetimes) start(machine any) *lifetime {
-	closer, ok := machine.(StateCloser)
-	if ls == nil || !ok {
+	if ls == nil || optional.Close(machine) == nil {
 		return nil
 	}
-	l := &lifetime{all: ls, machine: closer}
+	l := &lifetime{all: ls, machine: machine}
 	ls.unclosed.Add(1)
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -119,14 +119,17 @@ func (l *lifetime) closeIfUnusedLocked() {
 	}()
 }
 
-// closeState calls CloseState if machine is a [StateCloser], and logs a panic.
+// closeState calls CloseState if machine has that method, and logs an error or a panic.
 func closeState(machine any, log *slog.Logger) {
-	closer, ok := machine.(StateCloser)
-	if !ok {
+	closeMachine := optional.Close(machine)
+	if closeMachine == nil {
 		return
 	}
-	if p := panics.Isolate(closer.CloseState); p != nil {
+	var err error
+	if p := panics.Isolate(func() { err = closeMachine() }); p != nil {
 		p.Log(log, "CloseState of the state machine panicked")
+	} else if err != nil {
+		log.Error("CloseState of the state machine failed", "err", err)
 	}
 }
 

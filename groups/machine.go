@@ -41,6 +41,10 @@ type BatchApplier[C, R any] interface {
 
 // StateFlusher is an optional interface of a [Machine] that commits several commands together, such as in one transaction of
 // an embedded database. See docs/guide/database.md.
+//
+// The method may also be declared as FlushState() error. Such a state machine does not implement this interface, but the group
+// treats it as a StateFlusher. The group does not call a method with any other signature, or one with a pointer receiver if
+// newMachine returns a value. [Join] logs a warning in these cases.
 type StateFlusher interface {
 	// FlushState ends a run of calls of Apply or ApplyBatch. The group calls it before any result, query or snapshot can see
 	// the commands of the run, and never concurrently with Apply or Query. It is not called after Restore.
@@ -48,17 +52,20 @@ type StateFlusher interface {
 	// A run has the commands that are waiting, up to 512 or one larger call of [Group.ExecuteMany] or [Group.FeedMany]. No
 	// command waits for a run to fill. Runs differ between members, so the state must not depend on where they end.
 	//
-	// FlushState must panic if it fails. After a panic anywhere in a run, the group fails on this node without a further call
-	// of FlushState, and the calls of the run fail with [ErrOutcomeUnknown].
+	// If FlushState fails, it must return an error or panic. The error counts as a panic; see [PanicError]. After a panic
+	// anywhere in a run, the group fails on this node without a further call of FlushState, and the calls of the run fail with
+	// [ErrOutcomeUnknown].
 	FlushState()
 }
 
 // StateCloser is an optional interface of a [Machine] that holds resources, such as files and locks. A group can have
 // several instances at a time, for example while it restores a snapshot. See docs/guide/database.md.
+//
+// The method may also be declared as CloseState() error. The rules for other declarations are the same as for [StateFlusher].
 type StateCloser interface {
 	// CloseState is called once for each instance that newMachine has returned, after its last method and query have
 	// returned and its last [View] was released. That includes instances that have never applied a command, and those whose
-	// Restore or Apply has failed. It can run concurrently with the methods of other instances. A panic is logged.
+	// Restore or Apply has failed. It can run concurrently with the methods of other instances. An error or a panic is logged.
 	//
 	// [Join] closes the instances that it does not use before it returns. Closing the last handle of a group waits for the other
 	// calls, or fails with [ErrMachineBusy].

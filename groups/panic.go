@@ -11,7 +11,8 @@ import (
 // PanicError describes a panic in the state machine, usually in Apply. The panic does not propagate to the program.
 // Instead the group fails on this node: all pending calls fail, and their errors and Status().Failed wrap the
 // PanicError. Use [errors.As] to get it. Because all members apply the same command, they usually all fail in the same
-// way. A call of [runtime.Goexit], as in t.Fatal, counts as a panic whose Value is an error.
+// way. A call of [runtime.Goexit], as in t.Fatal, counts as a panic whose Value is an error. An error that FlushState
+// returns also counts as a panic, and Value wraps that error.
 //
 // The commands before Index were applied, except for those that a [StateFlusher] had not flushed yet. The node logs Index and
 // Stack, but not the command.
@@ -75,7 +76,7 @@ func (a *adapter[C, Q, R]) LocatePanic(failure error, items []core.Item) core.In
 			p.Stack = fmt.Appendf(p.Stack, "\ncannot decode the command for this report: %v\n", again)
 		}
 	}
-	if a.flusher != nil {
+	if a.flushState != nil {
 		return items[0].First // no command of the run was flushed
 	}
 	return a.applying.first

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -33,19 +32,19 @@ func newLedger(dir string) *ledger {
 	return &ledger{path: filepath.Join(dir, fmt.Sprintf("instance-%016x.db", rand.Uint64()))}
 }
 
-// CloseState deletes the database of an instance that the group no longer uses.
-func (l *ledger) CloseState() {
+// CloseState deletes the database of an instance that the group no longer uses. The group logs an error.
+func (l *ledger) CloseState() error {
 	if l.tx != nil {
 		l.tx.Rollback() // after a panic or a failed Restore; Close would wait for the transaction
 	}
+	var closeErr error
 	if l.db != nil {
-		if err := l.db.Close(); err != nil {
-			log.Print(err)
-		}
+		closeErr = l.db.Close()
 	}
-	if err := os.Remove(l.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Print(err)
+	if err := os.Remove(l.path); !errors.Is(err, fs.ErrNotExist) {
+		return errors.Join(closeErr, err)
 	}
+	return closeErr
 }
 
 // removeLeftovers deletes the databases that a crash has left in dir. No other process may use dir.

@@ -44,11 +44,11 @@ type ledger struct {
 	tx   *bolt.Tx // the write transaction in progress, or nil
 }
 
-// The group detects these interfaces at run time, so a misspelled method would go unnoticed.
+// The group detects these methods at run time, so a misspelled method would go unnoticed.
 var _ interface {
 	groups.Snapshotter
-	groups.StateFlusher
-	groups.StateCloser
+	FlushState() error
+	CloseState() error
 } = (*ledger)(nil)
 
 func (*ledger) Signature() id.ID { return id.Of("ledger v1") }
@@ -68,8 +68,8 @@ func (l *ledger) Apply(ctx groups.ApplyContext, t transfer) result {
 	return result{Balance: balance(rows, t.From)}
 }
 
-// FlushState commits all commands of the run at once.
-func (l *ledger) FlushState() { must(l.commit()) }
+// FlushState commits all commands of the run at once. An error fails the group on this member.
+func (l *ledger) FlushState() error { return l.commit() }
 
 // must fails the group on this member, whose database would otherwise differ from the others.
 func must(err error) {

@@ -44,7 +44,7 @@ func TestBadTransfersAreRejected(t *testing.T) {
 			t.Errorf("%.80v: got %v, want %v", bad, got, want)
 		}
 	}
-	l.FlushState()
+	must(l.FlushState())
 	if got := l.Query("ann"); got != (result{Balance: 5}) {
 		t.Errorf("ann has %v", got)
 	}
@@ -60,7 +60,7 @@ func TestLargeSnapshot(t *testing.T) {
 			ctx.Index++
 			source.Apply(ctx, transfer{From: bank, To: "ann", Cents: 1})
 		}
-		source.FlushState()
+		must(source.FlushState())
 	}
 	const count = restoreRows + 500
 	pay(count)
@@ -91,7 +91,7 @@ func TestLargeSnapshot(t *testing.T) {
 		t.Error("Restore accepts a truncated row")
 	}
 	for _, l := range []*ledger{source, restored, failed} {
-		l.CloseState()
+		must(l.CloseState())
 	}
 	wantFiles(t, dir)
 }

@@ -54,7 +54,8 @@ func WithInterval(d time.Duration) Option {
 //   - a Query or Snapshot that modifies the state, and a result that later calls modify;
 //   - an ApplyBatch that differs from Apply;
 //   - a state or result that depends on how many commands one call of FlushState covers;
-//   - a panic, and an error from Snapshot or Restore.
+//   - a FlushState or CloseState that a group cannot call, for example because of its signature;
+//   - a panic, and an error from Snapshot, Restore, FlushState or CloseState.
 //
 // The error names the first command that shows the mistake, counting from 1, both values and the likely cause. Its text
 // may change between releases. Check also fails if there are no commands, if a command cannot be encoded, or if
@@ -73,6 +74,8 @@ func WithInterval(d time.Duration) Option {
 //
 // For a [groups.StateCloser], Check calls CloseState once for each instance, after it has released the instance's views.
 // At most three instances are open at a time. All are closed when Check returns, even if it fails.
+//
+// Both methods may return an error or have no result.
 //
 // # The wall clock
 //

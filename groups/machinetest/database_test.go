@@ -2,6 +2,7 @@ package machinetest_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"runtime"
@@ -18,6 +19,7 @@ import (
 type databases struct {
 	t       *testing.T
 	batches bool
+	wrap    func(*database) machine          // may be nil
 	hook    func(d *database, method string) // called at the start of each method; may be nil
 
 	open, maxOpen int
@@ -51,6 +53,9 @@ func (ds *databases) check(count int) error {
 		d.enter("newMachine")
 		ds.open++
 		ds.maxOpen = max(ds.maxOpen, ds.open)
+		if ds.wrap != nil {
+			return ds.wrap(d)
+		}
 		if ds.batches {
 			return batchDatabase{d}
 		}
@@ -138,6 +143,91 @@ func TestRunsVary(t *testing.T) {
 				t.Errorf("batches %v: no run had the commands %d to %d", batches, run[0], run[1])
 			}
 		}
+	}
+}
+
+// errorDatabase has the methods with an error result.
+type errorDatabase struct {
+	*database
+	flushErr, closeErr error
+}
+
+func (d errorDatabase) FlushState() error { d.database.FlushState(); return d.flushErr }
+func (d errorDatabase) CloseState() error { d.database.CloseState(); return d.closeErr }
+
+func TestErrorResults(t *testing.T) {
+	check := func(flushErr, closeErr error) error {
+		ds := &databases{t: t, wrap: func(d *database) machine { return errorDatabase{d, flushErr, closeErr} }}
+		err := ds.check(3)
+		if err == nil && !ds.runs[[2]int{1, 3}] {
+			t.Error("no run had all commands")
+		}
+		return err
+	}
+	if err := check(nil, nil); err != nil {
+		t.Error(err)
+	}
+	full := errors.New("disk full")
+	wantError(t, check(full, nil), "command 1", "FlushState failed: disk full")
+	wantError(t, check(nil, full), "CloseState failed: disk full")
+}
+
+// stateless has no optional methods.
+type stateless struct{}
+
+func (stateless) Signature() id.ID                   { return id.Of("stateless") }
+func (stateless) Apply(groups.ApplyContext, int) any { return nil }
+func (stateless) Query(string) any                   { return nil }
+
+type (
+	flushWithArgument struct{ stateless }
+	closeWithBool     struct{ stateless }
+	pointerMethods    struct{ stateless }
+	otherFlusher      struct{}
+	embedsValue       struct{ pointerMethods }
+	embedsPointer     struct{ *pointerMethods }
+	embedsTwo         struct {
+		pointerMethods
+		otherFlusher
+	}
+	embedsAmbiguous struct{ *embedsTwo }
+	embedsItself    struct {
+		stateless
+		*embedsItself
+	}
+)
+
+func (flushWithArgument) FlushState(bool) error { return nil }
+func (closeWithBool) CloseState() bool          { return true }
+func (*pointerMethods) FlushState() error       { return nil }
+func (*pointerMethods) CloseState()             {}
+func (otherFlusher) FlushState()                {}
+
+func TestMethodsThatAreNeverCalled(t *testing.T) {
+	const validFlush, validClose = "needs FlushState() error or FlushState()", "needs CloseState() error or CloseState()"
+	for _, tc := range []struct {
+		machine machine
+		want    []string // nil if the state machine is correct
+	}{
+		{flushWithArgument{}, []string{"another signature", validFlush}},
+		{&closeWithBool{}, []string{"another signature", validClose}},
+		{pointerMethods{}, []string{"pointer receiver", validFlush, validClose}},
+		{embedsValue{}, []string{"pointer receiver", validFlush, validClose}},
+		{&embedsTwo{}, []string{"embedded machinetest_test.pointerMethods", validFlush}},
+		{embedsAmbiguous{&embedsTwo{}}, []string{"embedded machinetest_test.pointerMethods", validFlush}},
+		{&pointerMethods{}, nil},
+		{&embedsValue{}, nil},
+		{embedsPointer{&pointerMethods{}}, nil},
+		{embedsItself{embedsItself: &embedsItself{}}, nil},
+	} {
+		t.Run(fmt.Sprintf("%T", tc.machine), func(t *testing.T) {
+			err := machinetest.Check(func() machine { return tc.machine }, []int{1}, nil)
+			if tc.want != nil {
+				wantError(t, err, tc.want...)
+			} else if err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/groups/internal/optional"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
@@ -20,10 +21,10 @@ type instance struct {
 	plan
 
 	machine  any
-	parts    *groups.Parts      // nil unless the state machine is a PartKeeper
-	closer   groups.StateCloser // nil unless the state machine is a StateCloser that is still open
-	index    int                // index of the latest command
-	views    []groups.View      // not released yet
+	parts    *groups.Parts // nil unless the state machine is a PartKeeper
+	closer   func() error  // CloseState; nil if the state machine has none or is closed
+	index    int           // index of the latest command
+	views    []groups.View // not released yet
 	retained []retained
 
 	call string // the latest method that was called
@@ -76,10 +77,11 @@ func (in *instance) create(from *snapshot) {
 	if v := reflect.ValueOf(in.machine); !v.IsValid() || (v.Kind() == reflect.Pointer && v.IsNil()) {
 		must(errors.New("the state machine is nil"))
 	}
-	if closer, ok := in.machine.(groups.StateCloser); ok {
+	if closer := optional.Close(in.machine); closer != nil {
 		in.closer, in.open[in] = closer, true
 	}
 	must(checkSnapshotMethods(in.machine))
+	must(optional.Check(in.machine))
 	if keeper, ok := in.machine.(groups.PartKeeper); ok {
 		if _, ok := keeper.(groups.Snapshotter); !ok {
 			must(fmt.Errorf("PartKeeper: %w", groups.ErrNotSnapshotter))
@@ -211,7 +213,7 @@ func (in *instance) release() {
 	}
 }
 
-// close releases the views of an open StateCloser, and closes it. If a Release panics, the next call continues.
+// close releases the views of an open state machine with CloseState, and closes it. If a Release panics, the next call continues.
 func (in *instance) close() {
 	closer := in.closer
 	if closer == nil {
@@ -220,7 +222,7 @@ func (in *instance) close() {
 	in.release()
 	delete(in.open, in)
 	in.call, in.closer = "CloseState", nil
-	closer.CloseState()
+	must(closer())
 }
 
 func (in *instance) partContents() map[uint64][]byte {

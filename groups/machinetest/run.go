@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/groups/internal/optional"
 	"github.com/mosaik-go/mosaik/id"
 )
 
@@ -88,9 +89,9 @@ func (in *instance) advance(last int) {
 			results = append(results, in.applyNext(last)...)
 		}
 	}
-	if flusher, ok := in.machine.(groups.StateFlusher); ok {
+	if flush := optional.Flush(in.machine); flush != nil {
 		in.call = "FlushState"
-		flusher.FlushState()
+		must(flush())
 	}
 	for i, result := range results {
 		in.index = first + i

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/groups/internal/optional"
 )
 
 const (
@@ -36,7 +37,7 @@ type checker struct {
 	stride             int       // distance between the indices at which a sampled run compares the state
 	reference          trace
 	snapshots, batches bool               // whether the state machine is a Snapshotter, and a BatchApplier
-	flushes            bool               // whether it is a StateFlusher
+	flushes            bool               // whether it has FlushState
 	open               map[*instance]bool // the instances that still need a call of CloseState
 }
 
@@ -106,7 +107,7 @@ func (c *checker) recordReference() *failure {
 	if f := idle.try(func() {
 		idle.create(nil)
 		_, c.snapshots = idle.machine.(groups.Snapshotter)
-		_, c.flushes = idle.machine.(groups.StateFlusher)
+		c.flushes = optional.Flush(idle.machine) != nil
 		c.batches = c.canBatch(idle.machine)
 		idle.state() // if a query writes, the first results may be different
 		initial = idle.state()

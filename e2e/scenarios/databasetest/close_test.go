@@ -266,27 +266,30 @@ func TestCloseWaitsForCloseState(t *testing.T) {
 	})
 }
 
-// panicLog is a log destination that counts the records about a panic with errIO.
-type panicLog struct{ atomic.Int64 }
+// failureLog is a log destination that counts the records about errIO.
+type failureLog struct{ atomic.Int64 }
 
-func (l *panicLog) Write(p []byte) (int, error) {
+func (l *failureLog) Write(p []byte) (int, error) {
 	if strings.Contains(string(p), errIO.Error()) {
 		l.Add(1)
 	}
 	return len(p), nil
 }
 
-func TestPanicInCloseStateIsLogged(t *testing.T) {
-	var log panicLog
-	s := setup{opts: []groups.Option{shortLog}, nodes: []mosaik.Option{mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil)))}}
-	simulate(t, "fetch", s, func(t *testing.T, l *lab) {
-		h := l.fallBehind()
-		h.set(behavior{fails: "CloseState"})
-		l.Heal()
-		l.replaced(h, 101)
-		if log.Load() == 0 {
-			t.Error("the panic was not logged")
-		}
-		must(0, h.Close())
-	})
+func TestFailureOfCloseStateIsLogged(t *testing.T) {
+	for name, returnsErrors := range map[string]bool{"panic": false, "error": true} {
+		var log failureLog
+		s := setup{opts: []groups.Option{shortLog}, nodes: []mosaik.Option{mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil)))}}
+		s.returnsErrors = returnsErrors
+		simulate(t, name, s, func(t *testing.T, l *lab) {
+			h := l.fallBehind()
+			h.set(behavior{fails: "CloseState"})
+			l.Heal()
+			l.replaced(h, 101)
+			if log.Load() == 0 {
+				t.Error("the failure was not logged")
+			}
+			must(0, h.Close())
+		})
+	}
 }

@@ -119,16 +119,23 @@ func (d *database) Apply(ctx groups.ApplyContext, c command) (r result) {
 	return r
 }
 
-func (d *database) FlushState() {
-	d.panicOn(d.call("FlushState", func(b behavior) time.Duration {
+func (d *database) FlushState() { d.panicOn(d.flush()) }
+
+func (d *database) flush() error {
+	err := d.call("FlushState", func(b behavior) time.Duration {
 		d.h.forbid(d.unflushed == 0, "FlushState without commands")
 		d.h.forbid(d.panicked, "FlushState after a panic")
 		return b.flush
-	}))
+	})
 	d.h.locked(func() {
+		if err != nil {
+			d.panicked = true // an error has the same contract
+			return
+		}
 		c := &d.h.counters
 		c.flushes, c.largestRun, d.unflushed = c.flushes+1, max(c.largestRun, d.unflushed), 0
 	})
+	return err
 }
 
 func (d *database) Query(cost time.Duration) (r result) {
@@ -140,14 +147,16 @@ func (d *database) Query(cost time.Duration) (r result) {
 	return r
 }
 
-func (d *database) CloseState() {
+func (d *database) CloseState() { d.panicOn(d.close()) }
+
+func (d *database) close() error {
 	defer d.h.locked(func() { d.h.counters.closed++ })
-	d.panicOn(d.call("CloseState", func(b behavior) time.Duration {
+	return d.call("CloseState", func(b behavior) time.Duration {
 		d.h.forbid(d.calls > 1, "CloseState during another call")
 		d.h.forbid(d.views > 0, "CloseState with an open view")
 		d.closed = true
 		return b.close
-	}))
+	})
 }
 
 func (d *database) Snapshot() (groups.View, error) {
@@ -198,6 +207,14 @@ func (v *view) WriteTo(w io.Writer) (int64, error) {
 func (v *view) Release() {
 	v.d.call("Release", func(behavior) time.Duration { v.d.views--; return 0 })
 }
+
+// errorDatabase is a database whose FlushState and CloseState return errors. They shadow the embedded methods.
+type errorDatabase struct{ *database }
+
+func (h *host) newErrorDatabase() errorDatabase { return errorDatabase{h.newDatabase()} }
+
+func (d errorDatabase) FlushState() error { return d.flush() }
+func (d errorDatabase) CloseState() error { return d.close() }
 
 // batchDatabase is a database with ApplyBatch.
 type batchDatabase struct{ *database }

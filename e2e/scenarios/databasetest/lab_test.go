@@ -36,6 +36,7 @@ type setup struct {
 	padding           int // bytes of a snapshot after the rows
 	batches, inMemory bool
 	limitMemory       bool
+	returnsErrors     bool // FlushState and CloseState have an error result
 }
 
 // lab is a simulated network whose hosts are members of one group.
@@ -91,11 +92,13 @@ func eachStore(t *testing.T, name string, s setup, test func(*testing.T, *lab)) 
 	simulate(t, name+"/in memory", s, test)
 }
 
-// eachApply runs a test with Apply and with ApplyBatch.
+// eachApply runs a test with Apply, with ApplyBatch, and with methods that return errors.
 func eachApply(t *testing.T, name string, s setup, test func(*testing.T, *lab)) {
 	simulate(t, name+"/Apply", s, test)
 	s.batches = true
 	simulate(t, name+"/ApplyBatch", s, test)
+	s.batches, s.returnsErrors = false, true
+	simulate(t, name+"/error results", s, test)
 }
 
 // add starts a host with an empty disk.
@@ -166,6 +169,9 @@ func (h *host) options(more ...groups.Option) []groups.Option {
 }
 
 func (h *host) join(key groups.Key, more ...groups.Option) (*group, error) {
+	if h.lab.returnsErrors {
+		return groups.Join(h.lab.Node(h.i), key, h.newErrorDatabase, h.options(more...)...)
+	}
 	if h.lab.batches {
 		return groups.Join(h.lab.Node(h.i), key, h.newBatchDatabase, h.options(more...)...)
 	}
