@@ -21,7 +21,8 @@ import (
 // itself, not an error that wraps it:
 //
 //   - [ErrNotBegun] declines the call. The caller retries it with another handler, or after a backoff.
-//   - [ErrOutcomeUnknown] reports that the call may have run.
+//   - [ErrOutcomeUnknown] reports that the call may have run. If the call's deadline has passed, the caller's error also
+//     matches [context.DeadlineExceeded].
 func ServeJSON(net *mosaik.Network, name string, fn func(ctx context.Context, request string) (string, error), opts ...Option) (*Handler, error) {
 	o, err := applyOptions(opts)
 	if err != nil {
@@ -45,7 +46,7 @@ func ServeJSON(net *mosaik.Network, name string, fn func(ctx context.Context, re
 			case ErrNotBegun:
 				return nil, &wire.Failure{Outcome: wire.Busy, Code: uint64(link.CodeOverloaded)}
 			case ErrOutcomeUnknown:
-				return nil, &wire.Failure{Code: uint64(Unavailable), Detail: wire.DetailUnknown, Text: "the process that received the call has not responded"}
+				return nil, unknownOutcome(ctx)
 			case nil:
 				body, err = types.encodeResponse(response)
 			}
@@ -55,6 +56,16 @@ func ServeJSON(net *mosaik.Network, name string, fn func(ctx context.Context, re
 			return body, nil
 		},
 	})
+}
+
+// unknownOutcome returns the failure of a call that another process has received and not completed.
+func unknownOutcome(ctx context.Context) *wire.Failure {
+	code := Unavailable
+	// The failure can arrive before the caller's own timer fires, so the caller cannot infer the timeout from its context.
+	if ctx.Err() == context.DeadlineExceeded {
+		code = DeadlineExceeded
+	}
+	return &wire.Failure{Code: uint64(code), Detail: wire.DetailUnknown, Text: "the process that received the call has not responded"}
 }
 
 // callerTypes converts between JSON and the types of one caller.

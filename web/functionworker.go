@@ -31,7 +31,7 @@ const (
 type takenCall struct {
 	ID       string          `json:"id"`
 	Argument json.RawMessage `json:"argument"`
-	// TimeoutMS is the time until the caller's deadline. It is absent if the caller has none.
+	// TimeoutMS is the time until the caller's deadline, rounded up. It is absent if the caller has none.
 	TimeoutMS int64 `json:"timeout_ms,omitempty"`
 	LeaseMS   int64 `json:"lease_ms"`
 }
@@ -101,7 +101,9 @@ func takeCall(ctx context.Context, c *call) (response, error) {
 	}
 	out := takenCall{ID: taken.ID, Argument: json.RawMessage(taken.Argument), LeaseMS: lease.Milliseconds()}
 	if !taken.Deadline.IsZero() {
-		out.TimeoutMS = max(time.Until(taken.Deadline).Milliseconds(), 1)
+		// Round up. Otherwise the worker could cancel the function before the deadline, and the caller would get the error
+		// that the cancellation causes instead of a timeout.
+		out.TimeoutMS = max((time.Until(taken.Deadline) + time.Millisecond - 1).Milliseconds(), 1)
 	}
 	return response{value: out}, nil
 }

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -195,8 +197,12 @@ func TestSilentWorker(t *testing.T) {
 	withWorkerLab(t, func(t *testing.T, l *workerLab) {
 		wait := l.call(t.Context())
 		c, start := l.take(0), time.Now()
-		if _, err := wait(); !errors.Is(err, functions.ErrOutcomeUnknown) || time.Since(start) > 11*time.Second {
+		_, err := wait()
+		if !errors.Is(err, functions.ErrOutcomeUnknown) || time.Since(start) > 11*time.Second {
 			t.Errorf("got %v after %v, want ErrOutcomeUnknown after the lease", err, time.Since(start))
+		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the expired lease is reported as a timeout of the call: %v", err)
 		}
 		l.end(1, 404, c, `{"value":null}`)
 
@@ -208,6 +214,47 @@ func TestSilentWorker(t *testing.T) {
 		time.Sleep(time.Second)
 		l.post(1, 404, "resize/calls/"+c.ID+"/extend", "")
 		l.post(1, 404, "resize/calls/nonsense/extend", "")
+	})
+}
+
+// The timers of the caller and the handler fire at about the same time, and the result must not depend on their order.
+func TestCallTimesOutInWorker(t *testing.T) {
+	withWorkerLab(t, func(t *testing.T, l *workerLab) {
+		// A call carries its timeout in microseconds, so the handler's deadline is the earlier one.
+		const timeout = 2*time.Second + 500*time.Microsecond + 999*time.Nanosecond
+		for i := range 20 {
+			var worker sync.WaitGroup
+			worker.Go(func() {
+				// A JavaScript function that is aborted at its timeout throws an error without a code.
+				c := l.take(0)
+				time.Sleep(time.Duration(c.TimeoutMS) * time.Millisecond)
+				l.end(0, 404, c, `{"error":{"code":"unknown","message":"The operation was aborted"}}`)
+			})
+			time.Sleep(time.Second) // for the other server to discover the function
+			body := l.post(i%2, 504, "resize?timeout="+url.QueryEscape(timeout.String()), "")
+			if !strings.Contains(body, `"code":"deadline_exceeded"`) || !strings.Contains(body, `"effect":"unknown"`) {
+				t.Errorf("got %s, want deadline_exceeded with an unknown effect", body)
+			}
+			worker.Wait()
+		}
+	})
+}
+
+// lateTimer is a context that has a deadline, and is not done when the deadline passes.
+type lateTimer struct {
+	context.Context
+	deadline time.Time
+}
+
+func (c lateTimer) Deadline() (time.Time, bool) { return c.deadline, true }
+
+func TestHandlerNoticesTimeoutBeforeCaller(t *testing.T) {
+	withWorkerLab(t, func(t *testing.T, l *workerLab) {
+		wait := l.call(lateTimer{t.Context(), time.Now().Add(5 * time.Second)})
+		l.take(0)
+		if _, err := wait(); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, functions.ErrOutcomeUnknown) {
+			t.Errorf("got %v, want DeadlineExceeded and ErrOutcomeUnknown", err)
+		}
 	})
 }
 

@@ -109,7 +109,7 @@ func (c *Caller) finishAttempt(cand *candidate, r *result, err error) error {
 		case r.failure == nil:
 			return nil
 		case r.failure.Detail == wire.DetailUnknown:
-			return fmt.Errorf("%w: %s", ErrUnknown, names.Line(r.failure.Text, wire.MaxText))
+			return unknownError(r.failure)
 		default:
 			return &Failure{*r.failure}
 		}
@@ -130,6 +130,15 @@ func (c *Caller) finishAttempt(cand *candidate, r *result, err error) error {
 	cand.full = true
 	cand.postpone(now, rand.Float64())
 	return errBusy
+}
+
+// unknownError returns the error for a failure with wire.DetailUnknown.
+func unknownError(f *wire.Failure) error {
+	err := fmt.Errorf("%w: %s", ErrUnknown, names.Line(f.Text, wire.MaxText))
+	if f.Code == codeDeadlineExceeded {
+		return fmt.Errorf("%w: %w", err, context.DeadlineExceeded)
+	}
+	return err
 }
 
 // handOff passes a handler that was full and has just responded to the waiting calls. They thus proceed at the
