@@ -59,6 +59,14 @@ unpack_server() {
 	fi
 }
 
+# download_modules fills the module cache for the end-to-end tests that cannot reach a module proxy. Some of them build the
+# command in a network namespace. Others run go mod tidy offline, which also needs the modules that the tests of dependencies
+# import, and go mod download omits those.
+download_modules() {
+	go mod download
+	go mod tidy -diff
+}
+
 unoptimized=(-gcflags='all=-N -l -dwarf=false')
 
 # cross_build OS/ARCH builds the command for another system.
