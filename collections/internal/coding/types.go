@@ -40,6 +40,9 @@ type Types struct {
 	// stubErrors returns the error messages of the binary methods that decode nothing. It is set if hasMethods is.
 	stubErrors func() []string
 	Skipped    Skipped
+	// WarnOnce logs a warning, unless the node has logged that message about the same subject in this collection. It must be set before
+	// a handle with Go types adopts a schema.
+	WarnOnce func(subject, message string, args ...any)
 	// versions belongs to the latest schema that a JSON handle has seen, and foreign caches the result of foreignFields.
 	versions atomic.Pointer[replica.Versions]
 	foreign  atomic.Pointer[foreignFields]
@@ -226,14 +229,6 @@ func (t *Types) DecodeValue(typ, data string, v any) error {
 	if typ == "" {
 		return nil
 	}
-	if versions := t.versions.Load(); versions != nil {
-		typ, data = versions.WithoutRemoved(t.Current.Load().Row.Value, typ, data)
-	}
-	return t.decodeStored(typ, data, v)
-}
-
-// decodeStored is DecodeValue for a value that exists, with all fields of typ.
-func (t *Types) decodeStored(typ, data string, v any) error {
 	decode, err := t.Decoder(typ)
 	if err != nil {
 		return err
@@ -372,7 +367,7 @@ func (t *Types) AdoptSchema(s *replica.Schema) {
 	if !t.JSON || !s.Declared() {
 		return
 	}
-	defer t.adoptVersions(s.Versions()) // DecodeValue needs the codecs first
+	defer t.adoptVersions(s.Versions()) // it needs the codecs first
 	latest := replica.RowType{Key: s.Key, Priority: s.Priority, Value: s.Types[len(s.Types)-1]}
 	if c := t.Current.Load(); c != nil && c.Row == latest {
 		return

@@ -99,17 +99,17 @@ func (t *Types) EncodeOver(v, seen any) (string, error) {
 }
 
 // Seen returns the stored value to compare with v, which has foreign fields, or nil if there is none. It has the fields that the handle's
-// type has removed only if v names one of them, because reads can omit them.
+// type has removed only if v names one of them, because a write may omit them, and so do the reads of v0.13.
 func (t *Types) Seen(v any, typ, data string) any {
 	f := t.foreignFields()
 	if f == nil || typ == "" {
 		return nil
 	}
-	seen, decode := t.Pin().Value.NewValue(), t.DecodeValue
-	if _, err := t.encodeWith(f.live, v); err != nil {
-		decode = t.decodeStored
+	if _, err := t.encodeWith(f.live, v); err == nil {
+		typ, data = f.versions.WithoutRemoved(f.own.Row.Value, typ, data)
 	}
-	if decode(typ, data, seen) != nil {
+	seen := f.own.Value.NewValue()
+	if t.DecodeValue(typ, data, seen) != nil {
 		return nil
 	}
 	return seen

@@ -67,11 +67,7 @@ func (c *Collection) WriteExport(ctx context.Context, w io.Writer, s *replica.Sc
 		if x.Expires != 0 && x.Expires <= now {
 			continue
 		}
-		typ, data := s.Type(x.New.Type), x.New.Data
-		if own := c.Types.Row(); own != nil { // the export of a JSON handle has the fields of all programs
-			typ, data = s.Versions().WithoutRemoved(own.Value, typ, data)
-		}
-		e, err := conv.element(c.Kind, &x, typ, data)
+		e, err := conv.element(c.Kind, &x)
 		if err == nil {
 			if c.Kind.Prioritized {
 				e.setJob(jobOf(x.Key).AsOf(now))
@@ -262,8 +258,7 @@ func (jc *jsonConverter) codec(typ string) (codec.Codec[json.RawMessage], error)
 	return c, nil
 }
 
-// element converts a row, whose value is data with the type typ.
-func (jc *jsonConverter) element(k Kind, x *replica.Change, typ, data string) (e exportElement, err error) {
+func (jc *jsonConverter) element(k Kind, x *replica.Change) (e exportElement, err error) {
 	if k.Keyed {
 		if e.Key, err = jc.decodeKey(jc.schema.Key, x.Key); err != nil {
 			return e, err
@@ -275,9 +270,9 @@ func (jc *jsonConverter) element(k Kind, x *replica.Change, typ, data string) (e
 		}
 	}
 	if k.Valued {
-		c, err := jc.codec(typ)
+		c, err := jc.codec(jc.schema.Type(x.New.Type))
 		if err == nil {
-			err = c.Decode([]byte(data), &e.Value)
+			err = c.Decode([]byte(x.New.Data), &e.Value)
 		}
 		if err != nil {
 			return e, err

@@ -7,16 +7,11 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// A type has removed the fields that it lacks and an earlier type has. Replicas preserve them, because an earlier program may still
-// run. However, they cause no rejection of that type's writes, and do not show in the values that it has rewritten.
+// A type has removed the fields that it lacks and an earlier type has. Replicas preserve them and reads show them, because an earlier
+// program may still run, or run again after a rollback. However, they cause no rejection of that type's writes.
 
-// WithoutRemoved returns a stored value without the fields that the type own has removed, if the value has a combined type. A value
-// of a program's own type keeps the fields that it was written with. Nothing is removed if a type has restored a removed field,
-// because such programs probably run side by side. v may be nil.
+// WithoutRemoved returns a stored value without the fields that the type own has removed.
 func (v *Versions) WithoutRemoved(own, typ, data string) (_, _ string) {
-	if v == nil || typ == own || !v.isCombined(typ) || v.branches() {
-		return typ, data
-	}
 	if live := v.LiveType(own); live != "" && len(conversionOf(typ, live).unread()) > 0 {
 		if converted, ok := convertExactly(typ, data, live); ok {
 			return live, converted
@@ -45,23 +40,6 @@ func (v *Versions) LiveType(own string) string {
 		}
 		return TypeString(format, codec.Optional(live, all...))
 	})
-}
-
-// branches reports whether a program has a field again that the program before it had removed. The types then do not replace each
-// other in order, so a field that the latest one lacks may still be in use.
-func (v *Versions) branches() bool {
-	v.branchOnce.Do(func() {
-		_, all := descriptionsOf(v.schema.Types)
-		known, previous := all[0], all[0]
-		for i, next := range all {
-			if !v.isCombined(v.schema.Types[i]) {
-				v.hasBranch = v.hasBranch || len(unreadFields(next, previous)) > len(unreadFields(next, known))
-				known, _ = codec.Superset(known, next)
-				previous = next
-			}
-		}
-	})
-	return v.hasBranch
 }
 
 // isCombined reports whether a type was declared as a superset, either with the type that follows it or later; see companions.

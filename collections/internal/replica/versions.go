@@ -105,8 +105,6 @@ type Versions struct {
 
 	// These fields cache the methods in removed.go.
 	liveTypes, combinedTypes sync.Map // by argument
-	branchOnce               sync.Once
-	hasBranch                bool
 }
 
 // Versions returns nil unless the schema has several types. It returns the same pointer until a type is added.

@@ -64,10 +64,12 @@ func TestReplacedField(t *testing.T) {
 		m := release[withHash](l, 1)
 		must(m.Put(l.ctx, "k", withHash{"Ann", "2bb8"}))
 		script := release[collections.JSON](l, 2)
-		expect(l, script, `{"Name":"Ann","Hash":"2bb8"}`)
+		expect(l, script, `{"Hash":"2bb8","Password":"secret","Name":"Ann"}`)
 		expect(l, old, withPassword{"Ann", "secret"})
-		if strings.Contains(exportOf(l, m), "secret") || !containsAll(exportOf(l, old)+exportOf(l, script), "secret", "2bb8") {
-			t.Errorf("the programs export %s and %s, and a script exports %s", exportOf(l, old), exportOf(l, m), exportOf(l, script))
+		for _, text := range []string{exportOf(l, old), exportOf(l, m), exportOf(l, script)} {
+			if !containsAll(text, "secret", "2bb8") {
+				t.Errorf("an export lacks the field of one program: %s", text)
+			}
 		}
 		must(m.Import(l.ctx, strings.NewReader(exportOf(l, m))))
 
@@ -82,7 +84,22 @@ func TestReplacedField(t *testing.T) {
 		if text := exportOf(l, script); strings.Contains(text, "secret") || !containsAll(text, "2bb8", "Bob") {
 			t.Errorf("after the erasure, a script exports %s", text)
 		}
-		expect(l, script, `{"Name":"Ann","Hash":"2bb8"}`)
+		expect(l, script, `{"Hash":"2bb8","Password":"","Name":"Ann"}`)
+	})
+}
+
+func TestFieldAfterRollback(t *testing.T) {
+	simulate(t, "", func(t *testing.T, l *lab) {
+		old := release[withPassword](l, 0)
+		must(old.Put(l.ctx, "k", withPassword{"Ann", "first"}))
+		next := release[withHash](l, 1)
+		must(next.Put(l.ctx, "k", withHash{"Ann", "2bb8"}))
+		check(next.Close())
+		must(old.Put(l.ctx, "k", withPassword{"Ann", "second"}))
+		c := must(collections.NewMapClient[string, collections.JSON](l.Node(2), "m"))
+		if got, _, err := c.Get(l.ctx, "k"); err != nil || !containsAll(string(got), "second") {
+			t.Errorf("a script reads %s, %v", got, err)
+		}
 	})
 }
 
@@ -134,7 +151,7 @@ func TestJSONClientWritesBack(t *testing.T) {
 			l.expectRejected(write(l, c, `{"Name":"Ann","Password":"changed"}`), "Password")
 			check(write(l, c, rename(read(l, c))))
 			check(write(l, c, `{"Name":"Anne","Password":"secret","Hash":"2bb8"}`))
-			l.expectRejected(write(l, c, `{"Name":"Anne","Password":"","Hash":"2bb8"}`), "Password") // reads omit it now
+			l.expectRejected(write(l, c, `{"Name":"Anne","Password":"","Hash":"2bb8"}`), "Password")
 			expect(l, old, withPassword{"Anne", "secret"})
 			expect(l, next, withHash{"Anne", "2bb8"})
 		})
@@ -149,6 +166,18 @@ func TestJSONClientWritesBack(t *testing.T) {
 			expect(l, next, withHash{"Anne", "2bb8"})
 		})
 	}
+	simulate(t, "with a later field and without a removed one", func(t *testing.T, l *lab) { // as a server of v0.13 returns it
+		type withZone struct{ Name, Hash, Zone string }
+		old := release[withPassword](l, 0)
+		must(old.Put(l.ctx, "k", withPassword{"Ann", "secret"}))
+		release[withHash](l, 1)
+		c := must(collections.NewMapClient[string, collections.JSON](l.Node(2), "m"))
+		must(c.Put(l.ctx, "k", `{"Name":"Ann","Hash":"2bb8"}`))
+		must(release[withZone](l, 1).Put(l.ctx, "k", withZone{"Ann", "2bb8", "north"}))
+		read(l, c)
+		must(c.Put(l.ctx, "k", `{"Name":"Anne","Hash":"2bb8","Zone":"north"}`))
+		expect(l, old, withPassword{"Anne", "secret"})
+	})
 	simulate(t, "after another program's change", func(t *testing.T, l *lab) {
 		old := release[withPassword](l, 0)
 		must(old.Put(l.ctx, "k", withPassword{"Ann", "secret"}))
