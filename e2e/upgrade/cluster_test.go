@@ -28,13 +28,14 @@ const (
 	oldRelease      release = "v0.3"  // the last release without managed queues
 	format6Release  release = "v0.7"  // the last release without steps and state comparison
 	oldMergeRelease release = "v0.11" // the last release in which returning hosts undo a recovery
-	latestRelease   release = "v0.12"
+	replayRelease   release = "v0.12" // the last release whose merges replay all writes of the loser
+	latestRelease   release = "v0.13"
 	currentRelease  release = "current"
 )
 
 var commits = map[release]string{
 	oldRelease: "4331a76", "v0.4": "2e26e6d9", "v0.5": "d8b02154", format6Release: "dd843905", "v0.8": "186397b8", "v0.9": "b62b59ad",
-	"v0.10": "9a7c3669", oldMergeRelease: "a44518d5", latestRelease: "32c07b35",
+	"v0.10": "9a7c3669", oldMergeRelease: "a44518d5", replayRelease: "32c07b35", latestRelease: "f8f7b378",
 }
 
 // binDir holds the source code of the earlier releases, and the programs, which are named after their releases.
@@ -103,10 +104,11 @@ func checkOut(t *testing.T, r release) string {
 		runIn(build.Root(), "git", "archive", "-o", archive, commits[r]),
 		runIn(source, "tar", "-xf", archive),
 	)
-	if err == nil && r != oldMergeRelease && r != latestRelease {
+	isRecent := r == replayRelease || r == latestRelease
+	if err == nil && r != oldMergeRelease && !isRecent {
 		err = os.Remove(filepath.Join(server, "recover.go"))
 	}
-	if err == nil && r != latestRelease {
+	if err == nil && !isRecent {
 		err = os.Remove(filepath.Join(server, "schedule.go"))
 	}
 	if err == nil && r == oldRelease {

@@ -15,6 +15,7 @@ import (
 func TestOldHostsReturn(t *testing.T) {
 	for _, tc := range []struct{ survivor, oldHosts release }{
 		{currentRelease, currentRelease}, {latestRelease, currentRelease}, {currentRelease, latestRelease},
+		{replayRelease, currentRelease}, {currentRelease, replayRelease},
 		{oldMergeRelease, currentRelease}, {currentRelease, oldMergeRelease},
 	} {
 		t.Run(fmt.Sprintf("survivor %s, old hosts %s", tc.survivor, tc.oldHosts), func(t *testing.T) {
@@ -59,9 +60,10 @@ func TestOldHostsReturn(t *testing.T) {
 func TestOldHostsReturnWithRemovals(t *testing.T) {
 	for _, tc := range []struct{ survivor, oldHosts release }{
 		{currentRelease, currentRelease}, {latestRelease, currentRelease}, {currentRelease, latestRelease},
+		{replayRelease, currentRelease}, {currentRelease, replayRelease},
 	} {
 		t.Run(fmt.Sprintf("survivor %s, old hosts %s", tc.survivor, tc.oldHosts), func(t *testing.T) {
-			needPrograms(t, latestRelease)
+			needPrograms(t, replayRelease, latestRelease)
 			c := newCluster(t, tc.oldHosts)
 			survivor, oldHosts := c.servers[0], c.servers[1:]
 			run := func(n *node, commands ...string) {
@@ -88,7 +90,7 @@ func TestOldHostsReturnWithRemovals(t *testing.T) {
 			}
 			run(oldHosts[0], "put merged=yes")
 			want := map[string]string{"new": "new", "shared": "new", "merged": "yes"}
-			if tc.survivor == latestRelease { // the winning leader decides, and that release applies all replayed writes
+			if tc.survivor == replayRelease { // the winning leader decides, and that release applies all replayed writes
 				want = map[string]string{"shared": "old", "merged": "yes"}
 			}
 			expectValues := func() {
@@ -116,12 +118,12 @@ func TestOldHostsReturnWithRemovals(t *testing.T) {
 				n.stop()
 			}
 			for _, n := range c.servers {
-				n.start(latestRelease)
+				n.start(replayRelease)
 			}
 			c.awaitHealthy()
 			expectValues()
 			if left := savedCopies(); len(left) != saved {
-				t.Errorf("%s has kept %q of %d copies", latestRelease, left, saved)
+				t.Errorf("%s has kept %q of %d copies", replayRelease, left, saved)
 			}
 		})
 	}

@@ -20,6 +20,7 @@ func TestRollingUpgrade(t *testing.T) {
 	t.Run("v0.9", func(t *testing.T) { testRollingUpgrade(t, "v0.9", true) })
 	t.Run("v0.10", func(t *testing.T) { testRollingUpgrade(t, "v0.10", true) })
 	t.Run(string(oldMergeRelease), func(t *testing.T) { testRollingUpgrade(t, oldMergeRelease, true) })
+	t.Run(string(replayRelease), func(t *testing.T) { testRollingUpgrade(t, replayRelease, true) })
 	t.Run(string(latestRelease), func(t *testing.T) { testRollingUpgrade(t, latestRelease, true) })
 }
 
