@@ -132,6 +132,9 @@ type Node struct {
 	// OpeningStored is set on a storage node until it has opened the run-time collections in its store, which needs a quorum.
 	OpeningStored atomic.Bool
 
+	// Warned has a key for each warning that the node logs only once. Each package uses its own key type.
+	Warned sync.Map
+
 	metrics       *metrics
 	statusLimiter *statusLimiter // limits incoming status requests
 	backupMu      sync.Mutex     // held while a backup is being served

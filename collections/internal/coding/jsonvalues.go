@@ -185,6 +185,9 @@ func (t *Types) CurrentDigest(digest uint64) uint64 {
 	return digest
 }
 
+const guessWarning = "a write had to guess which elements of a JSON array keep the members that its Go type lacks; " +
+	"declare all members, or use the value type any, which reads each element as a map[string]any"
+
 // Preserve returns the value to write instead of encoded, if the write is conditional on the stored value. For JSON
 // values, it keeps the members that the handle's type lacks. For other types, the replicas do that. Its error is a
 // fault.FieldLoss.
@@ -201,9 +204,12 @@ func (t *Types) Preserve(typ, stored string, encoded replica.Text) (replica.Text
 	if err != nil || isCanonicalFormOf(stored, seen) {
 		return encoded, nil
 	}
-	merged, err := jsonvalue.Merge(stored, string(seen), string(encoded))
+	merged, guessed, err := jsonvalue.Merge(stored, string(seen), string(encoded))
 	if err != nil {
 		return "", fault.FieldLoss(err)
+	}
+	if guessed != "" {
+		t.WarnOnce("", guessWarning, "member", fmt.Sprintf("%.40s", guessed))
 	}
 	return replica.Text(merged), nil
 }

@@ -85,7 +85,7 @@ func New(net *mosaik.Network, k Kind, o *Config, pair, priorityPair coding.Pair,
 		Name: o.Name, Kind: k, Capacity: o.Capacity, StrictSteps: o.StrictSteps, Types: t, PriorityTypes: priorities, Local: own,
 		Tracer: own.Node.Tracer, Tasks: new(service.TaskGroup),
 	}
-	t.Skipped.Logger = own.newLogger
+	t.Skipped.Logger, t.WarnOnce = own.newLogger, own.warnOnce
 	c.Turns.Handle = NewHandleNumber()
 	return c, nil
 }

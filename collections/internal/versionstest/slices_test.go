@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/mosaik-go/mosaik/collections"
@@ -188,6 +189,121 @@ func keepsOrFails[Old, New any](l *lab, old *collections.Map[string, Old], f fun
 		want = before
 	}
 	expect(l, all, want)
+}
+
+// parseParts parses a list such as "bread 1, tea 1".
+func parseParts(list string) (parts []knownPart) {
+	for text := range strings.SplitSeq(list, ",") {
+		var p knownPart
+		must(fmt.Sscan(text, &p.Name, &p.N))
+		parts = append(parts, p)
+	}
+	return parts
+}
+
+// TestSliceMatching fixes the results of the matching, also where a guess is wrong.
+func TestSliceMatching(t *testing.T) {
+	const rejected, exact, guess = "rejected", false, true
+	// The stored elements have the tags A, B, C and so on. A result lists the tags of the written elements, with "-" for none.
+	for _, c := range []struct {
+		name, stored, written string
+		binary, json          string
+		warns                 bool // for JSON values
+	}{
+		{"append", "tea 1, tea 1", "tea 1, tea 1, tea 1", "AB-", "AB-", exact},
+		{"insert and move", "bread 1, tea 1", "cup 1, tea 1, bread 1", "-BA", "-BA", exact},
+		{"remove and move", "bread 1, tea 1, cup 1", "cup 1, bread 1", "CA", "CA", exact},
+		{"modify in place", "bread 1, tea 1", "bread 2, tea 3", "AB", "AB", exact},
+
+		{"modify the last and append", "bread 1, tea 1", "bread 1, tea 2, cup 1", rejected, "AB-", guess},
+		{"modify the first and append", "bread 1, tea 1", "bread 2, tea 1, cup 1", "AB-", "AB-", guess},
+		{"replace in place", "bread 1, tea 1", "bread 1, caviar 3", "AB", "AB", guess},
+		{"modify one with a shared name", "tea 1, tea 2", "tea 1, tea 3", "AB", "AB", guess},
+		{"remove one of two equal", "tea 1, tea 1", "tea 1", "A", "A", guess},
+		{"slide a window", "a 1, b 2, c 3", "b 2, c 3, d 4", "BC-", "BC-", guess},
+
+		{"finish the only one and append", "running 1", "done 1, running 2", rejected, "A-", guess},
+		{"finish the last and append", "done 1, running 2", "done 1, done 2, running 3", rejected, "AB-", guess},
+		{"finish the last and append in a new state", "running 1", "done 1, queued 2", "--", "A-", guess},
+		{"modify the last to equal another and append", "tea 2, tea 1", "tea 2, tea 2, cup 1", rejected, "AB-", guess},
+		{"remove the last and append two", "bread 1, tea 1", "bread 1, cup 1, oil 2", "A--", "A--", guess},
+		{"remove two and append", "done 1, open 2, done 3", "open 2, open 4", "BC", "B-", guess},
+		{"remove one and modify another", "bread 1, tea 1, cup 1", "tea 1, cup 2", "BC", "BC", guess},
+
+		{"modify and insert before", "bread 1, tea 1", "bread 1, cup 1, tea 2", rejected, rejected, false},
+		{"modify and exchange", "bread 1, tea 1", "tea 2, bread 2", rejected, rejected, false},
+		{"sort equal elements", "tea 1, tea 1, bread 1", "bread 1, tea 1, tea 1", rejected, rejected, false},
+	} {
+		inBothEncodings(t, c.name, func(l *lab, old *collections.Map[string, []knownPart], all *collections.Map[string, []taggedPart]) {
+			var stored []taggedPart
+			for i, p := range parseParts(c.stored) {
+				stored = append(stored, taggedPart{p.Name, p.N, 'A' + i})
+			}
+			must(all.Put(l.ctx, "k", stored))
+			err := update(l, old, func(v *[]knownPart) { *v = parseParts(c.written) })
+
+			tags, warns := c.binary, false
+			if strings.HasSuffix(l.t.Name(), "/JSON") {
+				tags, warns = c.json, c.warns
+			}
+			want := stored
+			if tags == rejected {
+				l.expectRejected(err, "only one slice element")
+			} else {
+				want = nil
+				for i, p := range parseParts(c.written) {
+					want = append(want, taggedPart{Name: p.Name, N: p.N})
+					if tags[i] != '-' {
+						want[i].Tag = int(tags[i])
+					}
+				}
+			}
+			expect(l, all, want)
+			if n := l.warnings("had to guess", "member=Tag"); (n == 1) != warns {
+				l.t.Errorf("got %d warnings, want a warning: %v", n, warns)
+			}
+		})
+	}
+}
+
+func TestGuessWarning(t *testing.T) {
+	type order struct{ Lines []knownPart }
+	replaced := order{parseParts("caviar 3")}
+	simulate(t, "", func(t *testing.T, l *lab) {
+		script := release[any](l, 0)
+		set := func(text string) { must(script.Put(l.ctx, "k", json.RawMessage(text))) }
+		expectWarnings := func(want int) {
+			t.Helper()
+			if n := l.warnings("had to guess", "declare all members", "value type any", "collection=m", "member=discount"); n != want || l.warnings("had to guess") != want {
+				t.Errorf("got %d warnings, want %d:\n%s", n, want, &l.log)
+			}
+		}
+		set(`{"Lines":[{"Name":"tea","N":1}],"note":"outside of the array"}`)
+		orders := release[order](l, 1)
+		check(update(l, orders, func(o *order) { *o = replaced }))
+		expectWarnings(0)
+
+		const withDiscount = `{"Lines":[{"Name":"tea","N":1,"discount":20}]}`
+		set(withDiscount)
+		check(update(l, release[any](l, 1), func(v *any) { // as the warning advises
+			(*v).(map[string]any)["Lines"].([]any)[0] = map[string]any{"Name": "caviar", "N": 3}
+		}))
+		expect(l, script, treeOf(`{"Lines":[{"N":3,"Name":"caviar"}]}`))
+		expectWarnings(0)
+
+		for range 2 {
+			set(withDiscount)
+			check(update(l, orders, func(o *order) { *o = replaced }))
+			expectWarnings(1)
+		}
+		for range 2 { // another node warns too, but not for each of its clients
+			set(withDiscount)
+			client := must(collections.NewMapClient[string, order](l.Node(2), "m"))
+			must(client.Update(l.ctx, "k", func(order, bool) (order, bool) { return replaced, true }))
+			check(client.Close())
+			expectWarnings(2)
+		}
+	})
 }
 
 func TestJSONArrayElements(t *testing.T) {

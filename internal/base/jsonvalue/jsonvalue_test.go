@@ -141,7 +141,7 @@ func TestMerge(t *testing.T) {
 		"nothing to lose": {`[{"n":1}]`, `[{"N":1}]`, `[{"N":5},{"N":6}]`, `[{"N":5},{"N":6}]`},
 		"null":            {`{"A":null}`, `{"A":{"N":0}}`, `{"A":{"N":1}}`, `{"A":{"N":1}}`},
 	} {
-		if got, err := Merge(c[0], c[1], c[2]); got != c[3] || (err != nil) != (c[3] == "") {
+		if got, _, err := Merge(c[0], c[1], c[2]); got != c[3] || (err != nil) != (c[3] == "") {
 			t.Errorf("%s: got %s, %v, want %s", name, got, err, c[3])
 		}
 	}

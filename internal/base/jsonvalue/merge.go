@@ -15,9 +15,10 @@ import (
 // a round trip through the program's type, with its members in the order of that type, and next is what the program writes.
 // The result keeps the members that seen lacks, and the stored form of everything that the program has not changed.
 //
-// Merge fails if an element of an array could lose such members or get those of another element. It returns next if an
-// argument is not an acceptable value.
-func Merge(stored, seen, next string) (string, error) {
+// The elements of arrays are matched by content. Merge fails if it finds several origins for an element that give different results.
+// If it has to guess for an element with members that seen lacks, guessed is the name of one of them. Merge returns next if an argument
+// is not an acceptable value.
+func Merge(stored, seen, next string) (merged, guessed string, err error) {
 	canonical, err := Canonical(nil, []byte(seen))
 	var values [3]any
 	for i, text := range []string{stored, string(canonical), next} {
@@ -26,13 +27,19 @@ func Merge(stored, seen, next string) (string, error) {
 		}
 	}
 	if err != nil {
-		return next, nil
+		return next, "", nil
 	}
-	merged, err := merge(part{values[0], values[1], Raw(seen)}, values[2])
+	var m merger
+	value, err := m.merge(part{values[0], values[1], Raw(seen)}, values[2])
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
-	return string(appendValue(nil, merged)), nil
+	return string(appendValue(nil, value)), m.guessed, nil
+}
+
+// merger holds the state of one call of Merge.
+type merger struct {
+	guessed string // an unknown member of the first element whose match was a guess
 }
 
 // part is a part of the stored value.
@@ -41,7 +48,7 @@ type part struct {
 	ordered      Raw // seen, in the order of the program's type
 }
 
-func merge(old part, next any) (any, error) {
+func (m *merger) merge(old part, next any) (any, error) {
 	if equal(old.seen, next) {
 		return old.stored, nil
 	}
@@ -49,18 +56,18 @@ func merge(old part, next any) (any, error) {
 	case map[string]any:
 		stored, isObject := old.stored.(map[string]any)
 		if seen, ok := old.seen.(map[string]any); ok && isObject {
-			return mergeObjects(maps.Clone(stored), seen, next, old.ordered)
+			return m.mergeObjects(maps.Clone(stored), seen, next, old.ordered)
 		}
 	case []any:
 		if elems := old.elements(); len(elems) > 0 {
-			return mergeArrays(elems, next)
+			return m.mergeArrays(elems, next)
 		}
 	}
 	return next, nil
 }
 
 // mergeObjects modifies stored.
-func mergeObjects(stored, seen, next map[string]any, ordered Raw) (_ map[string]any, err error) {
+func (m *merger) mergeObjects(stored, seen, next map[string]any, ordered Raw) (_ map[string]any, err error) {
 	for name, raw := range ordered.Members() {
 		now, kept := next[name]
 		at, exists := FindMember(stored, name, func(other string) bool { _, ok := seen[other]; return ok })
@@ -68,7 +75,7 @@ func mergeObjects(stored, seen, next map[string]any, ordered Raw) (_ map[string]
 		case !kept:
 			delete(stored, at)
 		case exists:
-			if stored[at], err = merge(part{stored[at], seen[name], raw}, now); err != nil {
+			if stored[at], err = m.merge(part{stored[at], seen[name], raw}, now); err != nil {
 				return nil, err
 			}
 		case !equal(seen[name], now):
@@ -95,7 +102,7 @@ func (p part) elements() (elems []part) {
 }
 
 // mergeArrays merges each element with the stored element that it replaces.
-func mergeArrays(old []part, next []any) (merged []any, err error) {
+func (m *merger) mergeArrays(old []part, next []any) (merged []any, err error) {
 	var before, after []slicematch.Element
 	first := ""
 	for _, p := range old {
@@ -110,22 +117,96 @@ func mergeArrays(old []part, next []any) (merged []any, err error) {
 		after = append(after, elementOf(v, first))
 	}
 	from, doubts := slicematch.Match(before, after)
+	// Replicas do not merge JSON values, so the writer is free to correct two results of slicematch.Pair.
+	switch {
+	case len(next) > len(old) && modifiesOneAndAppends(old, next, doubts):
+		from, doubts = slices.Repeat([]int{slicematch.New}, len(next)), nil
+		for k := range old {
+			from[k] = k
+		}
+	case len(next) < len(old):
+		// Pair takes a new element for a modification of the removed one that had the same neighbors.
+		for i, k := range from {
+			if k != slicematch.New && areUnrelated(old[k].seen, next[i]) {
+				from[i] = slicematch.New
+			}
+		}
+	}
+	for _, k := range slicematch.Guesses(before, after, from) {
+		if m.guessed == "" {
+			m.guessed = unknownMember(old[k].stored, old[k].seen)
+		}
+	}
 	old = append([]part{{}}, old...) // slicematch.New has no stored element
 	merged = make([]any, len(next))
 	for i, k := range from {
-		if merged[i], err = merge(old[k+1], next[i]); err != nil {
+		if merged[i], err = m.merge(old[k+1], next[i]); err != nil {
 			return nil, err
 		}
 	}
 	for _, d := range doubts {
 		origin, likely := old[d.Origin+1], old[from[d.Index]+1]
 		if name := cmp.Or(unknownMember(origin.stored, origin.seen), unknownMember(likely.stored, likely.seen)); name != "" {
-			if other, err := merge(origin, next[d.Index]); err != nil || !equal(other, merged[d.Index]) {
-				return nil, fmt.Errorf("an element of an array has the member %s; %s", name, slicematch.Advice)
+			if other, err := new(merger).merge(origin, next[d.Index]); err != nil || !equal(other, merged[d.Index]) {
+				return nil, fmt.Errorf("an element of an array has the member %.40q; %s", name, slicematch.Advice)
 			}
 		}
 	}
 	return merged, nil
+}
+
+// modifiesOneAndAppends reports whether next, which is longer than old, has the stored elements in their places, and one of them is
+// modified but still recognizable. doubts is the result of slicematch.Match.
+func modifiesOneAndAppends(old []part, next []any, doubts []slicematch.Doubt) bool {
+	var changed []int
+	for k, p := range old {
+		if !equal(p.seen, next[k]) {
+			changed = append(changed, k)
+		}
+	}
+	if len(changed) != 1 {
+		return false
+	}
+	k := changed[0]
+	// If another element has a kept value too, the program may have replaced the element, or inserted one before it. A shared value
+	// therefore suffices only if Match has found no better origin than the place.
+	suspected := slices.Contains(doubts, slicematch.Doubt{Index: k, Origin: k})
+	for _, name := range equalMembers(old[k].seen, next[k]) {
+		if suspected || isUniqueMember(next, k, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// isUniqueMember reports whether only elems[k] has its value of a member.
+func isUniqueMember(elems []any, k int, name string) bool {
+	own, _ := elems[k].(map[string]any)
+	for i, v := range elems {
+		if other, _ := v.(map[string]any); i != k && equal(other[name], own[name]) {
+			return false
+		}
+	}
+	return true
+}
+
+// areUnrelated reports whether two objects differ in all members. An object with a single member does so after any modification, so
+// it is never unrelated.
+func areUnrelated(a, b any) bool {
+	object, _ := a.(map[string]any)
+	return len(object) > 1 && len(equalMembers(a, b)) == 0
+}
+
+// equalMembers returns the names of the members that have equal values in two objects.
+func equalMembers(a, b any) (names []string) {
+	x, _ := a.(map[string]any)
+	y, _ := b.(map[string]any)
+	for name, v := range x {
+		if other, ok := y[name]; ok && equal(v, other) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // elementOf describes an element of an array. first is the name of the first field of its type.
@@ -148,7 +229,7 @@ func elementOf(v any, first string) slicematch.Element {
 	return e
 }
 
-// unknownMember returns the quoted name of a member of stored that seen lacks, at any depth, or an empty string.
+// unknownMember returns the name of a member of stored that seen lacks, at any depth, or an empty string.
 func unknownMember(stored, seen any) (unknown string) {
 	switch stored := stored.(type) {
 	case map[string]any:
@@ -156,7 +237,7 @@ func unknownMember(stored, seen any) (unknown string) {
 		for _, name := range slices.Sorted(maps.Keys(stored)) {
 			field, known := FindMember(seen, name, func(other string) bool { _, ok := stored[other]; return ok })
 			if !known {
-				return fmt.Sprintf("%.40q", name)
+				return cmp.Or(name, `""`) // an empty result would mean that all members are known
 			}
 			unknown = cmp.Or(unknown, unknownMember(stored[name], seen[field]))
 		}

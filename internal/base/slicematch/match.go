@@ -1,5 +1,6 @@
 // Package slicematch decides which stored element of a slice a written element replaces, when the writer knows only some fields of
-// the elements. Binary and JSON values share its rule, which docs/reference/types.md states.
+// the elements. Content cannot always show that, so the result is a best effort. docs/reference/types.md lists the writes that are
+// exact.
 package slicematch
 
 import "slices"
@@ -77,6 +78,57 @@ func Match(old, next []Element) (from []int, doubts []Doubt) {
 		}
 	}
 	return from, doubts
+}
+
+// Guesses returns the indexes of the stored elements whose match is a guess, given the origins of the written elements. The result is
+// empty for the writes that docs/reference/types.md calls exact.
+func Guesses(old, next []Element, from []int) (indexes []int) {
+	const removed = -1
+	to := slices.Repeat([]int{removed}, len(old))
+	for i, k := range from {
+		if k != New {
+			to[k] = i
+		}
+	}
+	anyNew, keepsPlaces := slices.Contains(from, New), true
+	for k, i := range to {
+		keepsPlaces = keepsPlaces && i == k
+	}
+	// The most frequent writes, which append or modify in place, need at most one of these counts.
+	var oldCount, nextCount, firstFields map[string]int
+	if !keepsPlaces {
+		oldCount, nextCount = counts(contents(old)), counts(contents(next))
+	} else if !anyNew {
+		firstFields = make(map[string]int, len(old))
+		for _, e := range old {
+			firstFields[e.firstField()]++
+		}
+	}
+	for k, e := range old {
+		var exact bool
+		switch i := to[k]; {
+		case i == removed: // a new element may be its modification, and an equal element may be the removed one
+			exact = !anyNew && nextCount[e.Content] == 0
+		case next[i].Content == e.Content: // equal elements may have exchanged places
+			exact = keepsPlaces || oldCount[e.Content] == 1 && nextCount[e.Content] == 1
+		default: // another element may have replaced it
+			id := e.firstField()
+			keepsID := id != "" && firstFields[id] == 1 && next[i].firstField() == id
+			exact = keepsPlaces && !anyNew && keepsID
+		}
+		if !exact {
+			indexes = append(indexes, k)
+		}
+	}
+	return indexes
+}
+
+// firstField returns the first of the IDs. It is empty if that field is zero, or if the element has no IDs.
+func (e *Element) firstField() string {
+	if len(e.ids) == 0 {
+		return ""
+	}
+	return e.ids[0]
 }
 
 func contents(elems []Element) (out []string) {
