@@ -162,6 +162,7 @@ func (t *Types) adoptJSONValues() {
 		if value, err = newConvertingCoder(t.Value); err != nil {
 			return // CheckSchema reports the mismatch
 		}
+		t.warnOfJSONTags()
 	}
 	_ = t.setCodecs(t.key, value, t.Current.Load().Row.Priority) // it has accepted this key before
 }
