@@ -214,7 +214,8 @@ func TestSlowSubscriberCatchesUp(t *testing.T) {
 	scripts.next(t, "online")
 }
 
-// The clients fail over to other servers while the name server fails or is silent.
+// The clients fail over to other servers while the name server fails or is silent. With the nsswitch.conf of Fedora, glibc
+// reports both as "no such name".
 func TestFailoverWithoutDNS(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, 3, "--map m")
@@ -222,7 +223,10 @@ func TestFailoverWithoutDNS(t *testing.T) {
 	for i, url := range s.urls() {
 		urls = append(urls, strings.Replace(url, "127.0.0.1", fmt.Sprintf("host%d.test", i), 1))
 	}
-	scripts := append(startOutageScripts(t, s, "dns-fails", urls...), startOutageScripts(t, s, "dns-silent", urls...)...)
+	var scripts outageScripts
+	for _, scenario := range []string{"dns-fails", "dns-silent", "dns-noname", "reader"} {
+		scripts = append(scripts, startOutageScripts(t, s, scenario, urls...)...)
+	}
 	scripts.next(t, "resolved")
 	for _, n := range s.nodes { // A connection that a hedged request has left open would need no lookup.
 		n.Kill()
@@ -233,7 +237,7 @@ func TestFailoverWithoutDNS(t *testing.T) {
 	scripts.finish()
 }
 
-// The clients do not write to the last address of a name that no longer exists, because another network may have that
+// The clients do not write to the last address of a name that no longer exists, once another network has that
 // address. That also holds if the name was deleted during an outage of the name server.
 func TestDeletedName(t *testing.T) {
 	t.Parallel()
@@ -242,6 +246,7 @@ func TestDeletedName(t *testing.T) {
 	scripts := append(startOutageScripts(t, s, "deleted", url), startOutageScripts(t, s, "deleted-outage", url)...)
 	scripts.next(t, "written")
 	s.nodes[0].Kill() // closes the connections, which need no lookup
+	s.nodes[0].args = []string{"node", "other", "--data", filepath.Join(s.dir, "other"), "--members", "1", "--map", "m"}
 	s.nodes[0].start()
 	s.nodes[0].awaitReady()
 	scripts.send("write")

@@ -205,6 +205,12 @@ const isFormatPending = (e) => [e, e?.cause].some((x) => x?._body?.format_pendin
 /** Report whether a thrown value is a MosaikError with one of the codes. @param {unknown} e @param {...ErrorCode} codes */
 const hasCode = (e, ...codes) => e instanceof MosaikError && codes.includes(e.code);
 
+/** Report whether an exception is a cancellation or a timeout, which a cleanup must not delay for long. @param {unknown} e */
+const isInterruption = (e) =>
+  isTemporary(e) ||
+  hasCode(e, "canceled", "deadline_exceeded") ||
+  (e instanceof Error && (e.name === "AbortError" || e.name === "TimeoutError"));
+
 /** Describe a thrown value in a form that the server accepts. @param {unknown} error */
 function errorMessage(error) {
   try {
@@ -748,27 +754,6 @@ function stopwatch() {
   return () => Math.max(Date.now() - wall, performance.now() - monotonic);
 }
 
-const minShutdownTime = 2000; // for each operation, so that jobs can still be released after the grace period
-const shutdownMargin = 100; // for the pool to return
-
-/** Limits the requests and the other operations of a pool to its grace period. */
-class Shutdown {
-  #end = Infinity;
-  /** @type {Set<() => void>} called when the grace period starts */
-  listeners = new Set();
-
-  /** @param {number} gracePeriod */
-  start(gracePeriod) {
-    this.#end = performance.now() + Number(gracePeriod) - shutdownMargin;
-    for (const listener of this.listeners) listener();
-  }
-
-  /** Return the deadline of an operation. @param {number} started */
-  deadline(started) {
-    return Math.max(this.#end, started + minShutdownTime);
-  }
-}
-
 /** Exponential backoff with jitter. After about a second, it logs the reason for the retries once. */
 class Backoff {
   #immediate;
@@ -953,34 +938,47 @@ class Link {
 
 const slowLookup = 200; // after which requests use the last addresses; less than the hedge delay
 const lookupInterval = 1000; // the minimum time between two lookups of a host
+const maxAboutLength = 1 << 16; // characters
 const maxResolvers = 4096;
 const prefetchIdleTime = 20; // without a new request after a response
 const maxPrefetchDelay = 1000; // after the first request
+
+/**
+ * @typedef {{name?: string}} KnownNetwork The network that a list of servers has named last. The name is undefined until a
+ *   server was asked, and empty if it does not tell.
+ */
+
+/** A host cannot be resolved, and its last address has not shown that it still belongs to the same network. */
+class UnverifiedAddressError extends Error {
+  status = 0; // of the response to api/about
+}
 
 /**
  * Resolves one host in the background. The HTTP client resolves it again for its connections, because a dispatcher that
  * the program owns accepts no lookup function.
  */
 class Resolver {
+  #root;
   #host;
-  #enabled;
-  /** @type {string[]} of the latest lookup that got a response; the first one is tried next */
+  /** @type {string[]} of the latest lookup that succeeded, because no failure proves that the name is gone; the first is tried next */
   #addresses = [];
+  #confirmedAt = -Infinity; // when a lookup or its server has shown that the first address is still right
   #failed = false; // the latest lookup has failed
   #inProgress = false;
   #started = -Infinity; // of the latest lookup
   #finishedOrSlow = Promise.resolve(); // the latest lookup
 
-  /** @param {string} host */
-  constructor(host) {
+  /** @param {string} root the URL of the API */
+  constructor(root) {
     const { process, document } = /** @type {any} */ (globalThis);
-    this.#host = host;
-    this.#enabled = !document && Boolean(process?.versions?.node) && !/^(\[.*|[\d.]+)$/.test(host);
+    this.#root = root;
+    this.#host = new URL(root).hostname;
+    this.enabled = !document && Boolean(process?.versions?.node) && !/^(\[.*|[\d.]+)$/.test(this.#host);
   }
 
   /** Start a lookup, unless one is recent or in progress. The promise is never rejected. */
   async refresh() {
-    if (!this.#enabled || this.#inProgress || performance.now() < this.#started + lookupInterval) return;
+    if (!this.enabled || this.#inProgress || performance.now() < this.#started + lookupInterval) return;
     [this.#inProgress, this.#started] = [true, performance.now()];
     let finish = () => {};
     this.#finishedOrSlow = new Promise((resolve) => (finish = resolve));
@@ -990,9 +988,9 @@ class Resolver {
       /** @type {{address: string}[]} */
       const found = await util.promisify((dns.default ?? dns).lookup)(this.#host, { all: true });
       [this.#addresses, this.#failed] = [found.map(({ address }) => address), false];
-    } catch (e) {
-      // The name no longer exists, so its addresses may now belong to a server of another network.
-      if (/** @type {any} */ (e)?.code === "ENOTFOUND") this.#addresses = [];
+      this.#confirmedAt = performance.now();
+    } catch {
+      if (!this.#failed) this.#confirmedAt = -Infinity;
       this.#failed = true;
     }
     this.#inProgress = false;
@@ -1002,20 +1000,74 @@ class Resolver {
 
   /**
    * Send a request to the host, or to one of its last addresses if the name server seems to be down.
-   * @param {HTTPClient} client @param {string} url @param {HTTPRequest} request
+   * @param {HTTPClient} client @param {KnownNetwork} network @param {string} url @param {HTTPRequest} request
    */
-  async send(client, url, request) {
+  async send(client, network, url, request) {
     this.refresh();
-    // The name server may have recovered since the last failure, and the name may have been deleted in the meantime.
+    // The name server may have recovered since the last failure, and the name may have changed in the meantime.
     if (this.#failed && this.#addresses.length > 0) await this.#finishedOrSlow;
     const down = this.#failed || (this.#inProgress && performance.now() > this.#started + slowLookup);
     const [address] = this.#addresses;
-    if (!down || !address) return client(url, request);
-    return client(url, { ...request, address }).catch((e) => {
+    if (!down || !address || !network.name) return client(url, request);
+    try {
+      // A dispatcher hides its connections, so a confirmation lasts as long as the result of a lookup does.
+      if (performance.now() > this.#confirmedAt + lookupInterval) await this.#verify(client, network, address, request);
+      return await client(url, { ...request, address });
+    } catch (e) {
       if (this.#addresses[0] === address) this.#addresses = [...this.#addresses.slice(1), address];
+      this.#confirmedAt = -Infinity;
       throw e;
-    });
+    }
   }
+
+  /**
+   * Throw unless the server at an address names the known network.
+   * @param {HTTPClient} client @param {KnownNetwork} network @param {string} address
+   * @param {HTTPRequest} request has the token and the signal
+   */
+  async #verify(client, network, address, { headers: { Authorization }, signal }) {
+    let [status, reason] = [0, ""];
+    try {
+      /** @type {Record<string, string>} */
+      const headers = Authorization ? { Authorization } : {};
+      const response = await client(this.#root + "about", { method: "GET", headers, body: undefined, signal, address });
+      status = response.status;
+      const name = await networkOf(response);
+      if (name === network.name) {
+        if (this.#addresses[0] === address) this.#confirmedAt = performance.now();
+        return;
+      }
+      reason = name ? `belongs to the network "${name}"` : `has responded with the status ${status}`;
+    } catch (e) {
+      if (neverSent(e)) throw e;
+      reason = `has not named its network: ${/** @type {any} */ (e)?.message}`;
+    }
+    const message = `${this.#host} cannot be resolved, and its last address ${reason}`;
+    throw Object.assign(new UnverifiedAddressError(message), { status });
+  }
+}
+
+/** Return the network that a response to api/about names. @param {HTTPResponse} response @returns {Promise<unknown>} */
+async function networkOf(response) {
+  const decoder = new TextDecoder();
+  let text = "";
+  for (let part; text.length <= maxAboutLength && (part = await response.read());)
+    text += decoder.decode(part, { stream: true });
+  return response.status === 200 ? JSON.parse(text).network : undefined;
+}
+
+/** @type {Map<string, KnownNetwork>} by the URLs of a client; clients share them, like the resolvers */
+const knownNetworks = new Map();
+
+/** Return the network of a list of servers, in any order. @param {string[]} urls */
+function knownNetwork(urls) {
+  const key = [...urls].sort().join(" ");
+  let network = knownNetworks.get(key);
+  if (!network) {
+    if (knownNetworks.size >= maxResolvers) knownNetworks.clear();
+    knownNetworks.set(key, (network = {}));
+  }
+  return network;
 }
 
 /** @type {Map<string, Resolver>} by the URL of a server; clients share them, because a program may connect for each request */
@@ -1026,7 +1078,7 @@ function resolverOf(url) {
   let resolver = resolvers.get(url);
   if (!resolver) {
     if (resolvers.size >= maxResolvers) resolvers.clear();
-    resolvers.set(url, (resolver = new Resolver(new URL(url).hostname)));
+    resolvers.set(url, (resolver = new Resolver(url)));
   }
   return resolver;
 }
@@ -1085,7 +1137,6 @@ const maxResponseLength = 1 << 28; // characters of a response or an event
 const fastHedges = 8; // attempts that start at the hedge delay; later ones start at doubling intervals
 const maxHedgeInterval = 2000;
 const maxInFlight = 10; // attempts of one request
-const freeAttempts = 2; // in flight without a permit, so that every request can fail over at once
 const maxRejections = 20; // by other servers, after which a write concludes that the server it is pinned to is gone
 const maxSlotRejections = 8; // after which a write concludes that no server accepts its slot
 const minFullRejections = 4; // before a write concludes that all servers behind a single URL are full
@@ -1118,15 +1169,16 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {number} [wait] how long the server may take to respond
  * @property {number} [serverTimeout] the parameter timeout. It shrinks near the deadline, so that the server's error arrives.
  * @property {number} [callTimeout] the parameter timeout of a function call, from which the time in the queue is deducted
- * @property {boolean} [urgent] a poll or a request about a lease, which must not wait behind other calls
- * @property {Semaphore} [hedges] has the permits for attempts beyond freeAttempts
+ * @property {Lane} [lane] selects the limits; "call" by default, and the transport recognizes "stale" and "pinned"
+ * @property {Admission} [admission] has the permits of the request; with it, further hedges need permits too
+ * @property {boolean} [isProbe] the admission belongs to another request, so this one never yields its permits
  * @property {boolean} [heartbeat] ask for heartbeats while the server waits; a pinned request always does
  * @property {boolean} [stream] return as soon as a successful response has its headers
  * @property {WriteKey} [key] the replicated idempotency key, which the caller releases; a new one by default
  * @property {AbortSignal} [signal] abandons the request, which then throws the signal's reason
  * @property {(text: string) => void} [onProgress] gets what has arrived of a large, successful response
  * @property {number} [linger] how long after its start the request ignores the signal
- * @property {Shutdown} [shutdown] of the pool that sends the request; it can shorten the timeout
+ * @property {Shutdown} [shutdown] of the pool or the cursor that sends the request; it can shorten the timeout
  * @property {{server?: number}} [affinity] shared by requests; it has the index of the server at which one of them was
  *   abandoned, and the next one starts there
  *
@@ -1157,8 +1209,8 @@ class Attempts {
   #initialDeadline;
   #retryUntil = Infinity; // no attempt starts later
   #margin = 0; // before the deadline, in which no attempt starts
-  #permits = 0; // of request.hedges
-  #replaceAfter = maxHedgeInterval; // the age at which a hedge is replaced if no permit is free
+  #permits = 0; // for hedges
+  #replaceAfter = maxHedgeInterval; // the age at which a silent attempt ends if permits are scarce
   #write;
   #delivery;
   #pinned;
@@ -1231,7 +1283,7 @@ class Attempts {
 
   /** @returns {Promise<APIResponse>} */
   async run() {
-    const { signal, linger = 0, key, affinity, shutdown, wait = 0 } = this.#request;
+    const { signal, linger = 0, key, affinity, shutdown, admission, isProbe, wait = 0 } = this.#request;
     this.#client = await this.#cluster.client();
     if (this.#pinned || this.#delivery === "replicated")
       await this.#key.assign(this.#cluster.slotScope(this.#request.path, this.#pinned));
@@ -1248,21 +1300,25 @@ class Attempts {
         if (shutdown) this.#deadline = Math.min(this.#deadline, shutdown.deadline(this.#started + wait));
         const stopAt = signal?.aborted ? this.#started + linger : Infinity;
         if (now >= stopAt || (signal?.aborted && this.#inFlight.length === 0)) throw this.#abortError(signal?.reason);
+        const stallsAt = shutdown?.stallsAt() ?? Infinity;
+        if (now >= stallsAt) throw this.#failure();
         const uploadUntil = this.#inFlight.at(-1)?.uploadUntil ?? 0;
         const earliest = Math.max(this.#nextAt, uploadUntil);
         const tooLate = earliest > Math.min(this.#retryUntil, this.#deadline - this.#margin);
         const due = this.#final || tooLate ? Infinity : earliest;
-        this.#keepPermits(this.#inFlight.length - freeAttempts);
+        this.#releaseHedgePermits();
         const nextAt = now >= due && this.#awaitsToken() ? this.#deadline : due;
         if (now >= nextAt && nextAt === due) {
           if (this.#mayHaveLostKey()) this.#final = true;
+          else if (admission?.hasYielded && !isProbe)
+            this.#final = !(await admission.resume(this.#deadline).catch(() => false));
           else if (this.#makeRoom(now)) this.#start(this.#client);
           continue;
         }
         const until = Math.min(this.#deadline, Math.max(this.#silenceLimit(), uploadUntil));
         if (now >= until || (nextAt === Infinity && this.#inFlight.length === 0)) throw this.#failure();
         await new Promise((resolve) => {
-          const cancel = watchdog(Math.min(until, nextAt, stopAt) - now, wake);
+          const cancel = watchdog(Math.min(until, nextAt, stopAt, stallsAt) - now, wake);
           this.#wake = () => resolve(cancel());
         });
       }
@@ -1276,9 +1332,9 @@ class Attempts {
       if (affinity && signal?.aborted && this.#inFlight.length > 0)
         affinity.server = this.#cluster.servers.indexOf(this.#inFlight[0].server);
       for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
-      this.#keepPermits(0);
+      this.#releaseHedgePermits();
       if (this.#key !== key) this.#key.release();
-      if (this.#request.hedges && this.#cluster.limits.hasBacklog()) await connectionReusable();
+      if (admission?.limits.hasQueue()) await connectionReusable();
     }
   }
 
@@ -1290,30 +1346,51 @@ class Attempts {
   }
 
   /**
-   * Get a permit for another attempt, or replace the oldest hedge. Postpone the attempt and return false if that hedge may
-   * only be slow.
+   * Get a permit for another attempt, or replace the latest of the attempts that need none. Postpone the attempt and return
+   * false if that one may only be slow.
    * @param {number} now
    */
   #makeRoom(now) {
-    const { hedges } = this.#request;
-    if (!hedges || this.#inFlight.length < freeAttempts || this.#inFlight.length >= maxInFlight) return true;
-    if (hedges.tryAcquire()) {
+    const { admission } = this.#request;
+    const count = this.#inFlight.length;
+    if (!admission || count < admission.freeAttempts || count >= maxInFlight) return true;
+    if (admission.limits.hedges.tryAcquire()) {
       this.#permits++;
       return true;
     }
-    const [, oldest] = this.#inFlight;
-    if (now < oldest.started + this.#replaceAfter) {
+    const replaced = this.#inFlight[admission.freeAttempts - 1];
+    if (now < replaced.started + this.#replaceAfter) {
       this.#nextAt = now + this.#cluster.link.hedgeDelay();
       return false;
     }
     this.#replaceAfter *= 2;
-    this.#abandon(oldest);
+    this.#abandon(replaced);
     return true;
   }
 
-  /** Release the permits beyond a count. @param {number} count */
-  #keepPermits(count) {
-    for (; this.#permits > Math.max(count, 0); this.#permits--) this.#request.hedges?.release();
+  /** Keep only the permits that the attempts in flight need. */
+  #releaseHedgePermits() {
+    const { admission } = this.#request;
+    if (!admission) return;
+    const needed = Math.max(this.#inFlight.length - admission.freeAttempts, 0);
+    for (; this.#permits > needed; this.#permits--) admission.limits.hedges.release();
+  }
+
+  /**
+   * Yield the permits, because a server has responded that the request must wait for room or for a quorum. Another attempt
+   * may still succeed, so it ends only if it has been silent for long and other calls are queued.
+   * @param {MosaikError} error
+   */
+  #letOthersPass(error) {
+    const { admission, isProbe } = this.#request;
+    if (!admission?.mayYield || isProbe || this.#final) return;
+    if (this.#inFlight.length > 0) {
+      const isSilent = performance.now() >= this.#inFlight[0].started + this.#replaceAfter;
+      if (!(isSilent && admission.limits.hasBacklog())) return;
+      this.#replaceAfter *= 2;
+      for (const attempt of [...this.#inFlight]) this.#abandon(attempt);
+    }
+    admission.yieldPermits(error.status === 429);
   }
 
   /**
@@ -1369,12 +1446,13 @@ class Attempts {
   /** Probe the server of an upload until that ends or the server fails. @param {Attempt} attempt @param {AbortSignal} signal */
   async #probeUpload(attempt, signal) {
     const { servers, link } = this.#cluster;
-    const { hedges } = this.#request;
+    const { admission } = this.#request;
     const probe = {
       method: "GET",
       path: "about",
       signal,
-      hedges,
+      admission,
+      isProbe: true,
       affinity: { server: servers.indexOf(attempt.server) },
     };
     let hedgeAfter = this.#uploadTime() - link.hedgeDelay();
@@ -1385,7 +1463,7 @@ class Attempts {
       const attempts = new Attempts(this.#cluster, { ...probe, hedgeAfter }, attempt.uploadUntil);
       const response = await attempts.run().catch(() => undefined); // If the error persists, the next attempt reports it.
       if (!response?.attempt.first) break;
-      this.#extendDeadline(attempt);
+      this.#transferred(attempt);
       hedgeAfter = maxSilence + link.allowance(); // A lost packet must not restart the upload.
       await sleep(heartbeatInterval, signal);
     }
@@ -1397,8 +1475,9 @@ class Attempts {
    * Restart the default timeout after progress, up to the time that the bodies need at the minimum rate.
    * @param {Attempt} attempt
    */
-  #extendDeadline(attempt) {
-    const { timeout, extensible = timeout === undefined } = this.#request;
+  #transferred(attempt) {
+    const { timeout, extensible = timeout === undefined, shutdown } = this.#request;
+    if (attempt.uploadUntil || attempt.downloaded) shutdown?.progressed(); // A heartbeat is no progress.
     if (!this.#cluster.defaultTimeout || !extensible || this.#final) return;
     const limit = this.#initialDeadline + (this.#size + attempt.downloaded) / minRate;
     this.#deadline = Math.max(this.#deadline, Math.min(performance.now() + this.#cluster.timeout, limit));
@@ -1471,7 +1550,7 @@ class Attempts {
     let http, result;
     try {
       const url = server.url + path + queryText({ ...query, ...this.#optional, ...timeout });
-      http = await resolverOf(server.url).send(client, url, {
+      http = await resolverOf(server.url).send(client, this.#cluster.network, url, {
         method,
         headers,
         body: attempt.body,
@@ -1483,7 +1562,9 @@ class Attempts {
       if (isForFramework(e) && (attempt.first || !this.#write)) return void (this.#exception = { error: e });
       if (isUntrusted(e)) this.#client = await this.#cluster.reloadCA();
       if (!this.#inFlight.includes(attempt)) return;
-      this.#abandon(attempt, !neverSent(e));
+      const unverified = e instanceof UnverifiedAddressError;
+      if (unverified && e.status === 401) this.#cluster.token.reject(attempt.token);
+      this.#abandon(attempt, !unverified && !neverSent(e));
       const untrusted = isUntrusted(e) && this.#client === client;
       if (untrusted && this.#untrusted.add(server).size === this.#cluster.servers.length) this.#final = true;
       return this.#retry(noResponse(server, e));
@@ -1536,7 +1617,7 @@ class Attempts {
         this.#request.onProgress?.(text);
       }
       attempt.uploadUntil = 0;
-      this.#extendDeadline(attempt);
+      this.#transferred(attempt);
     }
   }
 
@@ -1586,8 +1667,10 @@ class Attempts {
     // The server that a request is pinned to would only replay its error, but a proxy's error does not come from it.
     const repeatable = !this.#pinned || !error._body.code || (error.effect === "none" && error.status !== 504);
     // After a 401, the server continues the request, and keeps the result for an attempt with a valid token.
-    if (isTemporary(error) && error.effect !== "applied" && (repeatable || error.status === 401))
-      return this.#retry(error);
+    if (isTemporary(error) && error.effect !== "applied" && (repeatable || error.status === 401)) {
+      this.#retry(error);
+      return this.#letOthersPass(error);
+    }
     error._body.replicated = recorded;
     if (isFull(error) && !recorded) {
       this.#recordFull(server);
@@ -2164,6 +2247,7 @@ async function* streamCall(transport, name, argument, signal) {
 // The renewal of leases, and locks.
 
 
+const maxOutageDelay = 250; // between two requests, each of which has its own backoff; a longer one would delay a stop
 const leaseSafeFraction = 0.9; // fraction of a lease after which it counts as lost; the rest gives the program time to stop
 
 /**
@@ -2175,7 +2259,7 @@ const leaseSafeFraction = 0.9; // fraction of a lease after which it counts as l
  * @typedef {object} LockOptions
  * @property {number} [wait] limits the wait for the lock: 0 means not to wait, and the default is no limit
  * @property {number} [lease] 30 s by default. If this program crashes, the lock is free 2 s after the lease expires.
- * @property {AbortSignal} [signal] cancels the wait
+ * @property {AbortSignal} [signal] cancels the wait. Once it is aborted, the release waits at most 2 s for a quorum.
  */
 
 /** @param {string} message @param {unknown} [cause] */
@@ -2232,7 +2316,28 @@ class Claim {
 
   /** Send a request about the claim, such as "done". @param {string} action @param {Partial<APIRequest>} [request] */
   ask(action, request) {
-    return this.#transport.ask({ ...request, method: "POST", path: `${this.#path}/${action}`, urgent: true });
+    return this.#transport.ask({ ...request, method: "POST", path: `${this.#path}/${action}`, lane: "lease" });
+  }
+
+  /**
+   * Stop the renewals, and release a lock. After an interruption, this does not wait through an outage.
+   * @param {boolean} interrupted @param {AbortSignal} [signal] interrupts the release
+   */
+  async release(interrupted, signal) {
+    await this.stopRenewing();
+    const key = new WriteKey(); // With another key, a repetition would report that the lock was lost.
+    try {
+      if (!interrupted && !signal?.aborted) {
+        try {
+          return await this.ask("release", { key, signal });
+        } catch (e) {
+          if (!signal?.aborted) throw e;
+        }
+      }
+      return await this.#transport.cleanUp({ method: "POST", path: this.#path + "/release", key });
+    } finally {
+      key.release();
+    }
   }
 
   /** Renew the lease if a renewal is due, as after a long wait. Throw if the work must not start. */
@@ -2276,8 +2381,9 @@ class Claim {
       try {
         return await request();
       } catch (e) {
-        if (!isTemporary(e) || this.#stopped.signal.aborted) throw e;
-        await sleep(backoff.delay(/** @type {Error} */ (e).message), this.#stopped.signal);
+        if (!isTemporary(e) || this.#stopped.signal.aborted || this.#transport.hasStalled()) throw e;
+        const delay = backoff.delay(/** @type {Error} */ (e).message);
+        await sleep(Math.min(delay, maxOutageDelay), this.#stopped.signal);
       }
     }
   }
@@ -2357,10 +2463,12 @@ async function withLease(transport, name, path, query, options, run, entry) {
   try {
     result = await run(claim, grant);
   } catch (e) {
-    await releaseLease(claim, name).catch((problem) => console.warn(problem.message));
+    await releaseLease(claim, name, isInterruption(examinable(e)), signal).catch((problem) =>
+      console.warn(problem.message),
+    );
     throw e;
   }
-  await releaseLease(claim, name);
+  await releaseLease(claim, name, false, signal);
   return result;
 }
 
@@ -2371,29 +2479,27 @@ async function withLease(transport, name, path, query, options, run, entry) {
 async function acquire(transport, path, query, until, signal, entry) {
   const action = entry ? "/ephemeral" : "/acquire";
   const release = (/** @type {{id: string}} */ { id }) =>
-    transport.ask({
-      method: "POST",
-      path: `${path}/leases/${id}/release`,
-      timeout: transport.withdrawTimeout(),
-      urgent: true,
-    });
+    transport.cleanUp({ method: "POST", path: `${path}/leases/${id}/release` });
   for (;;) {
     const { grant, age } = await transport.claim(path + action, query, until, release, signal, entry);
     const claim = new Claim(transport, path + "/leases", grant, age);
     try {
-      await claim.confirm();
+      await unlessAborted(claim.confirm(), signal);
       return { claim, grant };
     } catch (e) {
-      await release(grant).catch(() => {});
+      await claim.release(true).catch(() => {});
+      signal?.throwIfAborted();
       if (performance.now() >= until) throw e;
     }
   }
 }
 
-/** Release a lease, and throw if it was lost or could not be released. @param {Claim} claim @param {string} name */
-async function releaseLease(claim, name) {
-  await claim.stopRenewing();
-  const failure = await claim.ask("release").then(
+/**
+ * Release a lease, and throw if it was lost or could not be released.
+ * @param {Claim} claim @param {string} name @param {boolean} interrupted @param {AbortSignal} [signal]
+ */
+async function releaseLease(claim, name, interrupted, signal) {
+  const failure = await claim.release(interrupted, signal).then(
     () => undefined,
     (e) => e,
   );
@@ -2403,6 +2509,365 @@ async function releaseLease(claim, name) {
   if (!failure) return;
   const message = `the ${name} was not released, and may be lost: ${failure.message}`;
   throw new MosaikError(0, { code: failure.code, message, effect: "unknown" }, failure);
+}
+
+
+// ---- javascript/limits.mjs
+
+// Limits the requests in flight, and thus the sockets.
+//
+// Without a limit, a burst of calls delays its own responses, so the client takes the servers for silent and sends even
+// more. The clients of the same servers share the limits, because a program may connect for each request.
+
+
+const maxHedges = 64; // beyond the free attempts of each request
+const maxQueued = 1 << 17; // calls that wait for any limit
+const maxSharedLimits = 4096;
+
+/** A semaphore that serves its waiters in order. */
+class Semaphore {
+  #used = 0;
+  #size;
+  /** @type {Set<() => void>} */
+  #waiting = new Set();
+  #oldest = this.#waiting.values(); // A new iterator would have to skip the deleted waiters.
+
+  /** @param {number} size */
+  constructor(size) {
+    this.#size = size;
+  }
+
+  isIdle() {
+    return this.#used === 0;
+  }
+
+  hasQueue() {
+    return this.#waiting.size > 0;
+  }
+
+  tryAcquire() {
+    if (this.#used === this.#size) return false;
+    this.#used++;
+    return true;
+  }
+
+  /**
+   * Wait after tryAcquire has failed, and return a function that cancels the wait.
+   * @param {() => void} granted is called when the caller holds a unit
+   */
+  enqueue(granted) {
+    this.#waiting.add(granted);
+    return () => void this.#waiting.delete(granted);
+  }
+
+  release() {
+    if (this.#waiting.size === 0) return void this.#used--;
+    const granted = /** @type {() => void} */ (this.#oldest.next().value);
+    this.#waiting.delete(granted);
+    granted();
+  }
+}
+
+/** A place within a limit, or in its queue. It can be requested again after its release. */
+class Permit {
+  granted = false;
+  /** @type {(() => void) | undefined} is called when a queued permit is granted */
+  onGrant;
+  #limits;
+  #size;
+  /** @type {Semaphore | undefined} while the permit is granted or queued */
+  #semaphore;
+  /** @type {(() => void) | undefined} */
+  #leaveQueue;
+
+  /** @param {Limits} limits @param {string} name of the limit @param {number} size of the limit */
+  constructor(limits, name, size) {
+    this.#limits = limits;
+    this.name = name;
+    this.#size = size;
+  }
+
+  /** Grant the permit or add it to the queue, and return whether it is granted. A repetition is harmless. */
+  request() {
+    if (this.#semaphore) return this.granted;
+    const { inUse } = this.#limits;
+    this.#semaphore = inUse.get(this.name);
+    if (!this.#semaphore) inUse.set(this.name, (this.#semaphore = new Semaphore(this.#size)));
+    this.granted = this.#semaphore.tryAcquire();
+    if (this.granted) return true;
+    this.#leaveQueue = this.#semaphore.enqueue(() => {
+      this.granted = true;
+      this.onGrant?.();
+    });
+    return false;
+  }
+
+  /** Grant the permit if one is free, and return whether it was. */
+  tryAcquire() {
+    if (!this.request()) this.release();
+    return this.granted;
+  }
+
+  /** Report whether permits of the same limit are queued. */
+  hasQueue() {
+    return Boolean(this.#semaphore?.hasQueue());
+  }
+
+  /** Pass the permit on to the next call, or remove it from the queue. A repetition is harmless. */
+  release() {
+    const semaphore = this.#semaphore;
+    if (!semaphore) return;
+    if (this.granted) semaphore.release();
+    else this.#leaveQueue?.();
+    this.granted = false;
+    this.#semaphore = this.#leaveQueue = undefined;
+    if (semaphore.isIdle()) this.#limits.inUse.delete(this.name);
+  }
+}
+
+/** The limits for one list of servers. */
+class Limits {
+  hedges = new Semaphore(maxHedges);
+  /** @type {Map<string, Semaphore>} by name */
+  inUse = new Map();
+  leaseRespondedAt = -Infinity; // the time of the latest final response to a request about a lease
+  #queued = 0; // calls and waiters
+  #queuedCalls = 0;
+
+  /** Report whether calls are queued. */
+  hasBacklog() {
+    return this.#queuedCalls > 0;
+  }
+
+  /** Report whether calls or waiters are queued. */
+  hasQueue() {
+    return this.#queued > 0;
+  }
+
+  /**
+   * Wait until one of the requested permits is granted, the time "until" has come, or the signal is aborted.
+   * @param {Permit[]} permits @param {number} until @param {AbortSignal} [signal] @param {boolean} [isCall]
+   */
+  async wait(permits, until, signal, isCall = false) {
+    if (signal?.aborted || permits.some((permit) => permit.granted)) return;
+    if (this.#queued >= maxQueued) throw notSent();
+    let [stopTimer, forget] = [() => {}, () => {}];
+    this.#queued++;
+    this.#queuedCalls += Number(isCall);
+    await new Promise((resolve) => {
+      const wake = () => resolve(undefined);
+      for (const permit of permits) permit.onGrant = wake;
+      [stopTimer, forget] = [watchdog(until - performance.now(), wake), onAbort(signal, wake)];
+    });
+    this.#queued--;
+    this.#queuedCalls -= Number(isCall);
+    stopTimer();
+    forget();
+  }
+}
+
+function notSent() {
+  const message = "not sent: the call has waited behind too many others; the servers are down or cannot keep up";
+  return new MosaikError(0, { code: "unavailable", message, effect: "none" });
+}
+
+/** @type {Map<string, Limits>} */
+const sharedLimits = new Map();
+
+/** Return the limits for the URLs of a client's servers, in any order. @param {string[]} urls */
+function limitsOf(urls) {
+  const key = [...urls].sort().join(" ");
+  let limits = sharedLimits.get(key);
+  if (!limits) {
+    if (sharedLimits.size >= maxSharedLimits) sharedLimits.clear();
+    sharedLimits.set(key, (limits = new Limits()));
+  }
+  return limits;
+}
+
+
+// ---- javascript/admission.mjs
+
+// Which limits a request counts against. docs/decisions/0055-limits-of-http-clients.md adds up their connections.
+
+
+const maxCallsPerCollection = 200; // less than maxCalls, so that a slow collection does not block the others
+const maxCalls = 256;
+const maxStaleReads = 200;
+const maxLeaseRequests = 100;
+const maxPinnedCalls = 1000; // for each function or stream; a shared limit would block the calls that a handler makes
+const minCallTime = 3000; // includes a failover; a call that started with less time could end with an unknown effect
+
+/**
+ * @typedef {"call" | "check" | "stale" | "pinned" | "lease" | "poll" | "none"} Lane A class of requests that do not wait for
+ *   the requests of other classes. "call": reads and writes that need a quorum. "check": a poll that does not wait; it counts
+ *   as a call, even in a pool. "stale": reads that need no quorum. "pinned": function calls and publishing. "lease": requests
+ *   that renew or end a lease. "poll": a Wait has its permit. "none": no limit applies.
+ */
+
+/** @param {Limits} limits @param {Lane} lane @param {string} target */
+function permitsOf(limits, lane, target) {
+  switch (lane) {
+    case "call":
+    case "check":
+      return [new Permit(limits, target, maxCallsPerCollection), new Permit(limits, "calls", maxCalls)];
+    case "stale":
+      return [new Permit(limits, "stale reads", maxStaleReads)];
+    case "pinned":
+      return [new Permit(limits, target, maxPinnedCalls)];
+    case "lease":
+      return [new Permit(limits, "leases", maxLeaseRequests)];
+    default:
+      return [];
+  }
+}
+
+/** The permits of one request. The owner must call release, even after an error. */
+class Admission {
+  hasYielded = false;
+  #lane;
+  #target;
+  #signal;
+  #permits;
+  #margin = 0; // before the deadline, in which the request does not leave a queue
+
+  /** @param {Limits} limits @param {Lane} lane @param {string} path @param {AbortSignal} [signal] */
+  constructor(limits, lane, path, signal) {
+    this.limits = limits;
+    this.#lane = lane;
+    this.#target = path.split("/", 2).join("/");
+    this.#signal = signal;
+    this.#permits = permitsOf(limits, lane, this.#target);
+    this.mayYield = lane !== "pinned" && lane !== "poll";
+    // Attempts in flight without a hedge permit. With two, a request can always fail over at once. Polls and renewals can
+    // last for a whole outage, so a second connection for each would take too many descriptors.
+    this.freeAttempts = lane === "poll" || lane === "lease" ? 1 : 2;
+  }
+
+  /**
+   * Wait for the permits, and return the deadline. Throw if that takes too long, or when the signal is aborted.
+   *
+   * A release has a short timeout, so that an outage does not delay an interruption. That timeout restarts while the requests
+   * ahead of it get responses, or else a program that cancels many holders at once would leave locks held.
+   * @param {number} start @param {number} timeout @returns {number | Promise<number>}
+   */
+  enter(start, timeout) {
+    this.#margin = this.#lane === "lease" ? 0 : Math.min(minCallTime, timeout / 2);
+    return this.#permits.every((permit) => permit.request()) ? start + timeout : this.#queue(start + timeout, timeout);
+  }
+
+  /** @param {number} deadline @param {number} timeout */
+  async #queue(deadline, timeout) {
+    for (;;) {
+      const granted = await this.#acquire(deadline - this.#margin);
+      this.#signal?.throwIfAborted();
+      if (this.#lane === "lease") deadline = Math.max(deadline, this.limits.leaseRespondedAt + timeout);
+      if (granted) return deadline;
+      if (performance.now() >= deadline - this.#margin) throw notSent();
+    }
+  }
+
+  /** Record that the request has got a final response. */
+  responded() {
+    if (this.#lane === "lease") this.limits.leaseRespondedAt = performance.now();
+  }
+
+  /**
+   * Let other calls pass, because this one must wait for room or for a quorum. It has no attempt in flight.
+   *
+   * It then counts against a limit of the calls that wait for the same thing, which bounds their request rate.
+   * @param {boolean} isFull
+   */
+  yieldPermits(isFull) {
+    const [first, shared] = [this.#permits[0], this.#permits[this.#permits.length - 1]];
+    const name = `${shared.name} that wait for ${isFull ? "room" : "a quorum"} in ${this.#target}`;
+    const retry = first.name === name ? first : new Permit(this.limits, name, maxCallsPerCollection);
+    for (const permit of this.#permits) if (permit !== retry) permit.release();
+    [this.#permits, this.hasYielded] = [[retry, shared], true];
+  }
+
+  /**
+   * Wait for the permits of the next attempt. Return false if that takes too long, or when the signal is aborted.
+   * @param {number} deadline
+   */
+  resume(deadline) {
+    this.hasYielded = false;
+    return this.#acquire(deadline - this.#margin);
+  }
+
+  release() {
+    for (const permit of this.#permits) permit.release();
+  }
+
+  /** Wait for the permits in their order, and return whether all were granted in time. @param {number} until */
+  async #acquire(until) {
+    for (const permit of this.#permits) {
+      if (permit.request()) continue;
+      await this.limits.wait([permit], until, this.#signal, true);
+      // The event loop may have been too busy to run the timer.
+      if (!permit.granted || performance.now() >= until) return false;
+    }
+    return true;
+  }
+}
+
+
+// ---- javascript/shutdown.mjs
+
+// How long a pool or a cursor that was told to stop waits for servers.
+
+
+const minShutdownTime = 2000; // for each operation, so that jobs can still be released after the grace period
+const shutdownMargin = 100; // for the pool to return
+const maxStall = 2500; // without progress; it leaves time to return within 3 s
+
+/** Limits the requests and the other operations of a pool or a cursor to its grace period, and ends them in an outage. */
+class Shutdown {
+  #link;
+  #started = false;
+  #end = Infinity;
+  #handlers = 0; // that are running
+  #progressAt = 0;
+  /** @type {Set<() => void>} called when a deadline has moved closer */
+  listeners = new Set();
+
+  /** @param {Link} link */
+  constructor(link) {
+    this.#link = link;
+  }
+
+  /** @param {number} gracePeriod */
+  start(gracePeriod) {
+    [this.#started, this.#end] = [true, performance.now() + Number(gracePeriod) - shutdownMargin];
+    this.progressed();
+    for (const listener of this.listeners) listener();
+  }
+
+  /** Run a handler. @template T @param {() => T} handler @returns {Promise<Awaited<T>>} */
+  async track(handler) {
+    this.#handlers++;
+    try {
+      return await handler();
+    } finally {
+      this.progressed();
+      if (--this.#handlers === 0 && this.#started) for (const listener of this.listeners) listener();
+    }
+  }
+
+  /** Record that a request has succeeded, or that its transfer advances. */
+  progressed() {
+    this.#progressAt = performance.now();
+  }
+
+  /** Return the deadline that the grace period sets for an operation. @param {number} started */
+  deadline(started) {
+    return Math.max(this.#end, started + minShutdownTime);
+  }
+
+  /** Return when requests stop waiting for servers, unless they make progress until then. */
+  stallsAt() {
+    return this.#started && this.#handlers === 0 ? this.#progressAt + maxStall + this.#link.allowance() : Infinity;
+  }
 }
 
 
@@ -2602,6 +3067,99 @@ function reuseError(name, batch) {
 }
 
 
+// ---- javascript/waits.mjs
+
+// Bounds the connections of the calls that wait for a lock, a job or a result.
+//
+// A long poll occupies a connection, so only a fixed number of waiters poll. The others form a line for each object, and only
+// the first of a line sends requests. It gets a spare poll, so that the waiters of one object cannot crowd out other objects.
+// While there is none, it checks its object with requests that do not wait.
+
+
+const maxLongPolls = 200;
+const maxSparePolls = 32;
+const spareTurn = 2000; // how long a spare poll waits while other objects need one
+const maxCheckers = 200; // that are between two checks at a time, which bounds the rate of all checks
+const minCheckInterval = 10;
+const maxCheckInterval = 300;
+
+/** The wait of one call until the time "until". The owner must call close. */
+class Wait {
+  #limits;
+  #until;
+  #signal;
+  #place; // in the line of the subject
+  #poll;
+  #spare;
+  #checkingSince = Infinity; // the first of the consecutive checks
+
+  /**
+   * @param {Limits} limits @param {string} subject identifies the lock, the queue or the job
+   * @param {number} until @param {AbortSignal} [signal]
+   */
+  constructor(limits, subject, until, signal) {
+    this.#limits = limits;
+    this.#until = until;
+    this.#signal = signal;
+    this.#place = new Permit(limits, "waiters for " + subject, 1);
+    this.#poll = new Permit(limits, "polls", maxLongPolls);
+    this.#spare = new Permit(limits, "spare polls", maxSparePolls);
+  }
+
+  /**
+   * Wait for the next turn, and return the lane of its request and how long that may wait at the server.
+   * @param {number} longest @returns {Promise<{lane: Lane, wait: number}>}
+   */
+  async nextPoll(longest) {
+    this.#poll.release();
+    if (this.#checkingSince < Infinity) await this.#pause();
+    else this.#spare.release();
+    if (this.#remaining() > 0 && !this.#place.request())
+      await this.#limits.wait([this.#place], this.#until, this.#signal);
+    this.#signal?.throwIfAborted();
+    if (this.#poll.tryAcquire()) {
+      this.#leaveLine();
+      return { lane: "poll", wait: Math.min(this.#remaining(), longest) };
+    }
+    if (!this.#spare.request()) {
+      this.#checkingSince = Math.min(this.#checkingSince, performance.now());
+      return { lane: "check", wait: 0 };
+    }
+    this.#checkingSince = Infinity;
+    return { lane: "poll", wait: Math.min(this.#remaining(), longest, this.#spare.hasQueue() ? spareTurn : Infinity) };
+  }
+
+  close() {
+    this.#poll.release();
+    this.#leaveLine();
+  }
+
+  /** Wait until the next check is due, or until the spare poll is granted. */
+  async #pause() {
+    const checker = new Permit(this.#limits, "checkers", maxCheckers);
+    try {
+      if (!checker.request()) await this.#limits.wait([checker, this.#spare], this.#until, this.#signal);
+      // The interval grows with the wait, so that a lock which is held briefly is not idle for long.
+      const now = performance.now();
+      const interval = Math.min(minCheckInterval + (now - this.#checkingSince) / 2, maxCheckInterval);
+      await this.#limits.wait([this.#spare], Math.min(now + interval, this.#until), this.#signal);
+    } finally {
+      checker.release();
+    }
+  }
+
+  #remaining() {
+    return Math.max(this.#until - performance.now(), 0);
+  }
+
+  #leaveLine() {
+    this.#checkingSince = Infinity;
+    this.#spare.release();
+    this.#place.release();
+  }
+}
+
+
 // ---- javascript/transport.mjs
 
 // Sends requests with the protocol that the servers support, and polls for jobs and locks.
@@ -2613,6 +3171,15 @@ function reuseError(name, batch) {
 const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
 const probeInterval = 60_000; // after which a client checks whether an earlier release has been upgraded
 const minWithdrawTimeout = 2000;
+
+/** @param {APIRequest} request @returns {Lane} */
+function laneOf({ lane = "call", stream, delivery, path, query }) {
+  if (stream) return "none";
+  if (lane !== "call") return lane;
+  if (delivery === "pinned") return "pinned";
+  const needsNoQuorum = query?.strong === "false" || path === "status";
+  return needsNoQuorum ? "stale" : lane;
+}
 
 /** Sends the requests of one client. */
 class Transport {
@@ -2631,24 +3198,43 @@ class Transport {
     return minWithdrawTimeout + this.cluster.link.allowance();
   }
 
+  /** Report whether the sender was told to stop, and has waited long enough for servers. */
+  hasStalled() {
+    return false;
+  }
+
   /** Send a request, and return the decoded body of its response. @param {APIRequest} request @returns {Promise<any>} */
   async ask(request) {
     return (await this.send(request)).value;
   }
 
+  /** Send a request that ends a lease after an interruption, with a short timeout. @param {APIRequest} request */
+  cleanUp(request) {
+    return this.ask({ ...request, timeout: this.withdrawTimeout(), lane: "lease" });
+  }
+
   /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
   async send(request) {
     const start = performance.now();
-    const deadline = start + (request.timeout ?? this.timeout);
+    const { callTimeout = 0, path, signal } = request;
+    const [timeout, lane] = [request.timeout ?? this.timeout, laneOf(request)];
     const json = "body" in request ? encoded(request.body) : undefined; // The value may change while the call waits.
-    if (request.urgent || request.stream) return this.#send({ ...request, json }, deadline);
-    const { limits } = this.cluster;
-    const { callTimeout = 0 } = request;
-    return limits.run(request, callTimeout > 0 ? start + callTimeout : deadline, () => {
+    if (lane === "none") return this.#send({ ...request, json }, start + timeout);
+    const admission = new Admission(this.cluster.limits, lane, path, signal);
+    try {
+      let deadline = admission.enter(start, callTimeout > 0 ? callTimeout : timeout);
+      if (typeof deadline !== "number") deadline = await deadline;
       const queued = Math.floor(performance.now() - start);
       const query = callTimeout > queued ? { ...request.query, timeout: callTimeout - queued } : request.query;
-      return this.#send({ ...request, query, json, hedges: limits.hedges }, deadline);
-    });
+      const response = await this.#send({ ...request, query, json, admission }, Math.max(deadline, start + timeout));
+      admission.responded();
+      return response;
+    } catch (e) {
+      if (e instanceof MosaikError && e.status && !isTemporary(e)) admission.responded();
+      throw e;
+    } finally {
+      admission.release();
+    }
   }
 
   /** @param {APIRequest} request @param {number} deadline @returns {Promise<APIResponse>} */
@@ -2659,6 +3245,7 @@ class Transport {
     await this.#checkPath(request, probeDeadline);
     const repeatable = request.method === "GET" || request.delivery === "repeatable";
     if (now >= cluster.probeAt && (request.heartbeat || !repeatable)) await this.#probe(request, probeDeadline);
+    else if (cluster.needsNetworkName()) await this.#learnNetwork(request, probeDeadline);
     if (repeatable) return new Attempts(cluster, request, deadline).run();
     if ((request.delivery ?? "replicated") === "replicated") {
       try {
@@ -2679,10 +3266,11 @@ class Transport {
    * Find a server that responds, learn its features, and return its index. During a burst, it may not become the current one.
    * @param {APIRequest} request @param {number} deadline
    */
-  async #probe({ signal, shutdown, hedges }, deadline) {
+  async #probe({ signal, shutdown, admission }, deadline) {
     const { cluster } = this;
-    const probe = { method: "GET", path: "about", signal, shutdown, hedges };
+    const probe = { method: "GET", path: "about", signal, shutdown, admission, isProbe: true };
     const { value, attempt } = await new Attempts(cluster, probe, deadline).run();
+    cluster.network.name = value.network ?? "";
     cluster.legacy = !value.features?.includes("replicated-idempotency");
     cluster.slots = Boolean(value.features?.includes("slots"));
     cluster.probeAt = cluster.slots ? Infinity : performance.now() + probeInterval;
@@ -2690,10 +3278,24 @@ class Transport {
   }
 
   /**
+   * Probe before a read, which must also work behind a proxy that passes only the paths of collections.
+   * @param {APIRequest} request @param {number} deadline
+   */
+  async #learnNetwork(request, deadline) {
+    try {
+      await this.#probe(request, deadline);
+    } catch (e) {
+      const isRejected = e instanceof MosaikError && e.status > 0 && e.status !== 401 && !isTemporary(e);
+      if (!isRejected) throw e; // The read would fail in the same way.
+      this.cluster.network.name = "";
+    }
+  }
+
+  /**
    * Throw if fetch or a proxy would change which collection or function the path addresses.
    * @param {APIRequest} request @param {number} deadline
    */
-  async #checkPath({ path, signal, hedges }, deadline) {
+  async #checkPath({ path, signal, admission }, deadline) {
     const { cluster } = this;
     const segments = path.split("/");
     if (segments.includes(".") || segments.includes(".."))
@@ -2703,7 +3305,7 @@ class Transport {
       // This path does not exist. If a proxy decodes it, the server finds a route and rejects the request.
       await new Attempts(
         cluster,
-        { method: "GET", path: "maps%2Fprobe", query: { limit: "0" }, signal, hedges },
+        { method: "GET", path: "maps%2Fprobe", query: { limit: "0" }, signal, admission, isProbe: true },
         deadline,
       ).run();
     } catch (e) {
@@ -2714,6 +3316,14 @@ class Transport {
     const { url } = cluster.servers[cluster.current];
     const message = `the proxy at ${url} decodes paths, so the name in ${path} would address something else`;
     throw invalid("name", message + "; use a name without slashes, or see docs/operate/proxy.md");
+  }
+
+  /**
+   * Return the wait for the lock, the queue or the job that a path and an optional key address.
+   * @param {string} path @param {unknown} key @param {number} until @param {AbortSignal} [signal]
+   */
+  waitFor(path, key, until, signal) {
+    return new Wait(this.cluster.limits, key === undefined ? path : path + queryText({ key }), until, signal);
   }
 
   /**
@@ -2743,56 +3353,71 @@ class Transport {
       headers: this.claimHeaders,
       wait: wait || 1,
       heartbeat: true,
-      urgent: true,
       key,
       affinity,
     });
     signal?.throwIfAborted();
-    // Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
-    for (let found = this.cluster.reached.has(poll(0)); ;) {
-      try {
-        const wait = Math.min(Math.max(until - performance.now(), 0), found ? maxWait * this.cluster.pollStretch() : 0);
-        const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
-        const grant = await this.ask({ ...poll(wait), timeout: wait + this.timeout, extensible: true, signal });
-        if (grant?.waited_ms) {
-          const waited = Math.min(grant.waited_ms, pollAge());
-          age = () => pollAge() - waited;
+    const turns = this.waitFor(path, query.key, until, signal);
+    let unanswered = false; // the latest poll may have been granted
+    try {
+      // Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
+      for (let found = this.cluster.reached.has(poll(0)); ; unanswered = false) {
+        try {
+          const { lane, wait } = await turns.nextPoll(found ? maxWait * this.cluster.pollStretch() : 0);
+          const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
+          unanswered = true;
+          const grant = await this.ask({ ...poll(wait), lane, timeout: wait + this.timeout, extensible: true, signal });
+          if (grant?.waited_ms) {
+            const waited = Math.min(grant.waited_ms, pollAge());
+            age = () => pollAge() - waited;
+          }
+          if (grant || performance.now() >= until) {
+            key.release();
+            return { grant, age };
+          }
+          found = true;
+        } catch (e) {
+          found ||= hasCode(e, "aborted");
+          signal?.throwIfAborted();
+          if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {
+            key.release(); // The key is used up.
+            [key, age] = [new WriteKey(isTake), stopwatch()];
+            continue;
+          }
+          if (performance.now() >= until || !(hasCode(e, "aborted") || isTemporary(e))) throw e;
+          if (isTemporary(e)) await sleep(backoff.delay(/** @type {Error} */ (e).message), signal);
         }
-        if (grant || performance.now() >= until) {
-          key.release();
-          return { grant, age };
-        }
-        found = true;
-      } catch (e) {
-        found ||= hasCode(e, "aborted");
-        // An earlier release withdraws the grant when the connection closes.
-        if (signal?.aborted && !this.cluster.legacy) {
-          const replay = new Attempts(this.cluster, poll(0), performance.now() + this.withdrawTimeout());
-          await replay
-            .run()
-            .then(({ value }) => value && release(value))
-            .catch(() => {});
-        }
-        signal?.throwIfAborted();
-        if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {
-          key.release(); // The key is used up.
-          [key, age] = [new WriteKey(isTake), stopwatch()];
-          continue;
-        }
-        if (performance.now() >= until || !(hasCode(e, "aborted") || isTemporary(e))) throw e;
-        if (isTemporary(e)) await sleep(backoff.delay(/** @type {Error} */ (e).message), signal);
       }
+    } catch (e) {
+      turns.close();
+      // An earlier release withdraws the grant when the connection closes.
+      if (signal?.aborted && (unanswered || key.uncertain) && !this.cluster.legacy) {
+        await this.cleanUp(poll(0))
+          .then((grant) => grant && release(grant))
+          .catch(() => {}); // The lease expires.
+      }
+      throw e;
+    } finally {
+      turns.close();
     }
   }
 }
 
-/** Sends the requests of one pool, which end with its grace period. The number of workers limits them. */
+/** Sends the requests of one pool or cursor, which end with its shutdown. Its workers bound them, so only polls have limits. */
 class PoolTransport extends Transport {
-  shutdown = new Shutdown();
+  shutdown = new Shutdown(this.cluster.link);
 
   /** @override @param {APIRequest} request */
-  send(request) {
-    return super.send({ ...request, shutdown: this.shutdown, urgent: true });
+  async send(request) {
+    const lane = request.lane === "poll" || request.lane === "check" ? request.lane : "none";
+    const response = await super.send({ ...request, shutdown: this.shutdown, lane });
+    this.shutdown.progressed();
+    return response;
+  }
+
+  /** @override */
+  hasStalled() {
+    return performance.now() >= this.shutdown.stallsAt();
   }
 }
 
@@ -2993,7 +3618,8 @@ class MosaikMap extends Collection {
    */
   async putLeased(key, value, lease, options) {
     const signal = signalOf("putLeased", options);
-    const release = (/** @type {{id: string}} */ { id }) => this.releaseLease(id);
+    const release = (/** @type {{id: string}} */ { id }) =>
+      this._transport.cleanUp({ method: "POST", path: `${this._path}/leases/${quoted(id)}/release` });
     const [path, query] = [this._path + "/ephemeral", { key, lease: checkedLease(lease) }];
     return (await this._transport.claim(path, query, performance.now(), release, signal, { body: value })).grant.id;
   }
@@ -3005,7 +3631,7 @@ class MosaikMap extends Collection {
   async updateLeased(token, value, options) {
     await this._write("POST", `/leases/${quoted(token)}/update`, {
       body: value,
-      urgent: true,
+      lane: "lease",
       signal: signalOf("updateLeased", options),
     });
   }
@@ -3024,7 +3650,7 @@ class MosaikMap extends Collection {
     await this._write("POST", `/leases/${quoted(token)}/extend`, {
       query,
       delivery: "repeatable",
-      urgent: true,
+      lane: "lease",
       signal: signalOf("extendLease", options),
     });
   }
@@ -3035,7 +3661,7 @@ class MosaikMap extends Collection {
    */
   async releaseLease(token, options) {
     await this._write("POST", `/leases/${quoted(token)}/release`, {
-      urgent: true,
+      lane: "lease",
       signal: signalOf("releaseLease", options),
     });
   }
@@ -4355,7 +4981,7 @@ async function runJobs(client, path, query, handler, options) {
   /** @type {JobBatcher | undefined} */
   let batcher;
   const release = (/** @type {{id: string}} */ { id }) =>
-    transport.ask({ method: "POST", path: `${path}/jobs/${id}/snooze`, timeout: transport.withdrawTimeout() });
+    transport.cleanUp({ method: "POST", path: `${path}/jobs/${id}/snooze` });
 
   /** @param {JobBatcher} batches @param {AbortSignal} draining */
   const poll = async (batches, draining) => {
@@ -4393,9 +5019,11 @@ async function runJobs(client, path, query, handler, options) {
         return undefined;
       }
       const run = (/** @type {Job} */ job, /** @type {StepUses} */ steps) =>
-        child && runner
-          ? runner.run(child, job, grant, stepQuery(claim, grant)).finally(() => void free())
-          : callHandler(() => withSteps(steps, () => /** @type {any} */ (handler)(job)), timeout);
+        transport.shutdown.track(() =>
+          child && runner
+            ? runner.run(child, job, grant, stepQuery(claim, grant)).finally(() => void free())
+            : callHandler(() => withSteps(steps, () => /** @type {any} */ (handler)(job)), timeout),
+        );
       return (task = {
         timeout: timeout || Infinity,
         process: (controller, stopped) =>
@@ -4575,6 +5203,67 @@ function settledOrAborted(settled, signal) {
 }
 
 
+// ---- javascript/results.mjs
+
+// Waits for the result of a job.
+
+
+/** @param {string} message @param {unknown} [cause] */
+const resultTimeout = (message, cause) => new MosaikError(0, { code: "deadline_exceeded", message }, cause);
+
+/**
+ * Poll the status route at a path until a job has ended. See Queue.result.
+ * @param {Transport} transport @param {string} path @param {any} key @param {number} timeout @param {AbortSignal} [signal]
+ */
+async function awaitResult(transport, path, key, timeout, signal) {
+  const until = performance.now() + timeout;
+  const isTimed = timeout > 0; // Otherwise the call is a single request, which has the client's timeout.
+  const turns = transport.waitFor(path, key, until, signal);
+
+  /** Poll through outages. */
+  async function nextStatus() {
+    for (;;) {
+      try {
+        const { lane, wait } = await turns.nextPoll(maxWait);
+        const left = isTimed ? Math.max(until - performance.now(), 0) + transport.withdrawTimeout() : Infinity;
+        const limits = { lane, wait, timeout: Math.min(wait + transport.timeout, left), extensible: true };
+        return await transport.ask({
+          method: "GET",
+          path,
+          query: { key, wait },
+          heartbeat: wait > 0,
+          signal,
+          ...limits,
+        });
+      } catch (e) {
+        if (!isTemporary(e) || signal?.aborted) throw e;
+        if (performance.now() >= until) {
+          const { message } = /** @type {Error} */ (e);
+          throw isTimed ? resultTimeout(`the state of the job ${plainText(key)} is not known: ${message}`, e) : e;
+        }
+        await sleep(100, signal);
+      }
+    }
+  }
+
+  try {
+    for (;;) {
+      const status = await nextStatus();
+      if (status.state === "completed") return status.result;
+      if (status.state === "failed")
+        throw new JobFailedError(plainText(key), status.last_error ?? "", status.traceback);
+      if (status.state === "unknown") {
+        const message = `the queue has no job ${plainText(key)}; it keeps completed jobs only for the policy's resultTTL`;
+        throw new MosaikError(0, { code: "not_found", message: status.last_error || message, field: "key" });
+      }
+      if (performance.now() >= until) throw resultTimeout(`the job ${plainText(key)} is still ${status.state}`);
+    }
+  } finally {
+    turns.close();
+  }
+}
+
+
 // ---- javascript/jobs.mjs
 
 // Queues and their jobs.
@@ -4723,28 +5412,7 @@ class Queue extends Collection {
    */
   async result(key, { timeout = Infinity, signal, ...unknown } = {}) {
     warnUnknownOptions("result", unknown);
-    for (const until = performance.now() + timeout; ;) {
-      const wait = Math.min(Math.max(until - performance.now(), 0), maxWait);
-      const limits = { wait, timeout: wait + this._transport.timeout, extensible: true, heartbeat: wait > 0, signal };
-      const status = await this._transport
-        .ask({ method: "GET", path: this._path + "/status", query: { key, wait }, urgent: true, ...limits })
-        .catch((e) => {
-          if (!isTemporary(e) || performance.now() >= until) throw e;
-          return sleep(100, signal);
-        });
-      if (!status) continue;
-      if (status.state === "completed") return status.result;
-      if (status.state === "failed")
-        throw new JobFailedError(plainText(key), status.last_error ?? "", status.traceback);
-      if (status.state === "unknown") {
-        const message = `the queue has no job ${plainText(key)}; it keeps completed jobs only for the policy's resultTTL`;
-        throw new MosaikError(0, { code: "not_found", message: status.last_error || message, field: "key" });
-      }
-      if (performance.now() >= until) {
-        const message = `the job ${plainText(key)} is still ${status.state}`;
-        throw new MosaikError(0, { code: "deadline_exceeded", message });
-      }
-    }
+    return awaitResult(this._transport, this._path + "/status", key, timeout, signal);
   }
 
   /**
@@ -5086,6 +5754,8 @@ async function runBatches(claim, { from, pinned = [] }, nextBatch, handler, stop
   const commit = (offset) =>
     claim.askThroughOutages("commit", { offset: String(offset) }).catch((e) => {
       fenced = e.code === "aborted";
+      if (stop?.aborted && isTemporary(e))
+        console.warn(`the cursor has stopped without a commit, so its last batch may run again: ${e.message}`);
       throw e;
     });
 
@@ -5329,7 +5999,7 @@ class Log {
       try {
         const query = { from, limit: String(limit) };
         const path = this.#path + "/items";
-        ({ items } = await this.#transport.ask({ method: "GET", path, query, signal, urgent: true }));
+        ({ items } = await this.#transport.ask({ method: "GET", path, query, signal, lane: "none" }));
       } catch (e) {
         if (e instanceof MosaikError && e.status === 410) this.#trimmed(e._body, false);
         if (!isStageOutage(e)) throw e;
@@ -5509,6 +6179,9 @@ class Cursor extends Consumer {
    * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
    * items, and a MosaikError for an item without a value; seek beyond them to continue.
    *
+   * After the signal is aborted, run waits for handler, and commits the batch if it has succeeded. Without a quorum, run then
+   * returns within 3 s, and the batch is delivered again.
+   *
    * @param {BatchHandler<T>} handler @param {StageOptions} [options]
    */
   async run(handler, { batchSize = 1000, lease = this.#defaults.lease, signal, ...unknown } = {}) {
@@ -5516,27 +6189,25 @@ class Cursor extends Consumer {
     checkCallable(handler);
     if (!Number.isInteger(batchSize) || batchSize < 1)
       throw invalid("batchSize", "batchSize must be a positive integer");
-    while (!signal?.aborted) {
-      let finished = false; // A lease that is lost or not released is then no error.
-      await withLease(
-        this._transport,
-        "cursor " + this.name,
-        this._path,
-        {},
-        { lease, signal },
-        async (claim, grant) => {
-          await runBatches(
-            claim,
-            grant,
-            (at, stop, limit = batchSize) => this.#log._nextBatch(at, limit, stop),
-            handler,
-            signal,
-          );
+    const transport = new PoolTransport(this._transport.cluster, this._transport.strictSteps);
+    const { shutdown } = transport;
+    const forget = onAbort(signal, () => shutdown.start(Infinity));
+    /** @type {Parameters<typeof runBatches>[2]} */
+    const nextBatch = (at, stop, limit = batchSize) => this.#log._nextBatch(at, limit, stop);
+    /** @type {BatchHandler<T>} */
+    const tracked = (items, context) => shutdown.track(() => handler(items, context));
+    try {
+      while (!signal?.aborted) {
+        let finished = false; // A lease that is lost or not released is then no error.
+        await withLease(transport, "cursor " + this.name, this._path, {}, { lease, signal }, async (claim, grant) => {
+          await runBatches(claim, grant, nextBatch, tracked, signal);
           finished = true;
-        },
-      ).catch((e) => {
-        if (!finished && !signal?.aborted) throw e;
-      });
+        }).catch((e) => {
+          if (!finished && !signal?.aborted) throw e;
+        });
+      }
+    } finally {
+      forget();
     }
   }
 }
@@ -5773,145 +6444,6 @@ function checkedToken(text, field, origin) {
 }
 
 
-// ---- javascript/limits.mjs
-
-// Limits the requests in flight, and thus the sockets.
-//
-// Without a limit, a burst of calls delays its own responses, so the client takes the servers for silent and sends even
-// more. The clients of the same servers share the limits, because a program may connect for each request.
-
-
-const maxCallsPerCollection = 200; // leaves room for other collections while one is busy or has no quorum
-const maxCalls = 256;
-const maxPinnedCalls = 1000; // for each function or stream; a shared limit would block the calls that a handler makes
-const maxHedges = 64; // beyond the first of each request
-const maxQueued = 1 << 17; // calls that wait for any limit
-const minCallTime = 3000; // includes a failover; a call that started with less time could end with an unknown effect
-const maxSharedLimits = 4096;
-
-/** A semaphore that serves its waiters in order. */
-class Semaphore {
-  #used = 0;
-  #size;
-  /** @type {Set<() => void>} */
-  #waiting = new Set();
-  #oldest = this.#waiting.values(); // A new iterator would have to skip the deleted waiters.
-
-  /** @param {number} size */
-  constructor(size) {
-    this.#size = size;
-  }
-
-  isIdle() {
-    return this.#used === 0;
-  }
-
-  tryAcquire() {
-    if (this.#used === this.#size) return false;
-    this.#used++;
-    return true;
-  }
-
-  /**
-   * Wait after tryAcquire has failed, and return a function that cancels the wait.
-   * @param {() => void} granted is called when the caller holds a unit
-   */
-  enqueue(granted) {
-    this.#waiting.add(granted);
-    return () => void this.#waiting.delete(granted);
-  }
-
-  release() {
-    if (this.#waiting.size === 0) return void this.#used--;
-    const granted = /** @type {() => void} */ (this.#oldest.next().value);
-    this.#waiting.delete(granted);
-    granted();
-  }
-}
-
-/** The limits for one list of servers. */
-class Limits {
-  hedges = new Semaphore(maxHedges);
-  #calls = new Semaphore(maxCalls);
-  /** @type {Map<string, Semaphore>} by the path of each collection, function or stream that has calls */
-  #targets = new Map();
-  #queued = 0;
-
-  /** Report whether calls are waiting. */
-  hasBacklog() {
-    return this.#queued > 0;
-  }
-
-  /**
-   * Call send when the limits allow it. Throw without calling it if that takes too long, or when the signal is aborted.
-   * @template T
-   * @param {{path: string, delivery?: string, signal?: AbortSignal}} request @param {number} deadline
-   * @param {() => Promise<T>} send
-   */
-  async run({ path, delivery, signal }, deadline, send) {
-    const until = deadline - Math.min(minCallTime, (deadline - performance.now()) / 2);
-    const pinned = delivery === "pinned";
-    const target = path.split("/", 2).join("/");
-    const own = this.#targets.get(target) ?? new Semaphore(pinned ? maxPinnedCalls : maxCallsPerCollection);
-    this.#targets.set(target, own);
-    /** @type {Semaphore[]} */
-    const held = [];
-    try {
-      for (const limit of pinned ? [own] : [own, this.#calls]) {
-        if (!limit.tryAcquire()) await this.#wait(limit, until, signal);
-        held.push(limit);
-      }
-      return await send();
-    } finally {
-      for (const limit of held) limit.release();
-      if (own.isIdle() && this.#targets.get(target) === own) this.#targets.delete(target);
-    }
-  }
-
-  /** @param {Semaphore} limit @param {number} until @param {AbortSignal} [signal] */
-  async #wait(limit, until, signal) {
-    signal?.throwIfAborted();
-    if (this.#queued >= maxQueued) throw notSent();
-    let [stopTimer, forget] = [() => {}, () => {}];
-    this.#queued++;
-    const granted = await new Promise((resolve) => {
-      const cancel = limit.enqueue(() => resolve(true));
-      const giveUp = () => {
-        cancel();
-        resolve(false);
-      };
-      [stopTimer, forget] = [watchdog(until - performance.now(), giveUp), onAbort(signal, giveUp)];
-    });
-    this.#queued--;
-    stopTimer();
-    forget();
-    if (granted && performance.now() < until) return;
-    if (granted) limit.release(); // The event loop was too busy to run the timer.
-    signal?.throwIfAborted();
-    throw notSent();
-  }
-}
-
-function notSent() {
-  const message = "not sent: the call has waited behind too many others; the servers are down or cannot keep up";
-  return new MosaikError(0, { code: "unavailable", message, effect: "none" });
-}
-
-/** @type {Map<string, Limits>} */
-const sharedLimits = new Map();
-
-/** Return the limits for the URLs of a client's servers, in any order. @param {string[]} urls */
-function limitsOf(urls) {
-  const key = [...urls].sort().join(" ");
-  let limits = sharedLimits.get(key);
-  if (!limits) {
-    if (sharedLimits.size >= maxSharedLimits) sharedLimits.clear();
-    sharedLimits.set(key, (limits = new Limits()));
-  }
-  return limits;
-}
-
-
 // ---- javascript/cluster.mjs
 
 // The servers of a client, and what the client has learned about them.
@@ -5947,6 +6479,7 @@ class Cluster {
   /** @type {Set<object>} the long polls in progress */
   polls = new Set();
   #caFile;
+  #hasNames;
   #otherResponses = 0; // since the latest response of the current server
   prefetch = new Prefetch();
   /** @type {Promise<HTTPClient> | undefined} */
@@ -5974,7 +6507,10 @@ class Cluster {
       balanced: false,
       fullUntil: 0,
     }));
-    this.limits = limitsOf(this.servers.map((server) => server.url));
+    const roots = this.servers.map((server) => server.url);
+    this.limits = limitsOf(roots);
+    this.network = knownNetwork(roots);
+    this.#hasNames = roots.some((root) => resolverOf(root).enabled);
     this.current = 0; // index of the server that responded last; requests start there
     this.respondedAt = -Infinity; // time of that response
     this.legacy = false; // a server runs a release without replicated idempotency keys
@@ -5992,6 +6528,11 @@ class Cluster {
     if (inDoubt && ++this.#otherResponses < moveAfter) return;
     this.#otherResponses = 0;
     [this.current, this.respondedAt] = [index, performance.now()];
+  }
+
+  /** Report whether the client has yet to learn the name with which it verifies addresses while DNS fails. */
+  needsNetworkName() {
+    return this.#hasNames && this.network.name === undefined;
   }
 
   /** Report whether the current server has just shown that it is alive. */
@@ -6125,7 +6666,9 @@ async function serveFunction(client, name, run, { workers, gracePeriod, signal, 
     const claim = new Claim(transport, path + "/calls", grant, stopwatch(), true);
     const process = async (/** @type {AbortController} */ handler, /** @type {AbortSignal} */ stopped) => {
       claim.startRenewing((reason) => handler.abort(reason));
-      const result = await callResult(name, () => run(grant.argument, { signal: handler.signal }));
+      const result = await callResult(name, () =>
+        transport.shutdown.track(() => run(grant.argument, { signal: handler.signal })),
+      );
       const interrupted = stopped.aborted && cancellationCodes.includes(result.error?.code ?? "");
       await sendResult(claim, name, interrupted ? { interrupted } : result);
       await claim.stopRenewing();

@@ -65,6 +65,13 @@ export type FollowOptions = {
     signal?: AbortSignal | undefined;
 };
 /**
+ * A class of requests that do not wait for
+ *   the requests of other classes. "call": reads and writes that need a quorum. "check": a poll that does not wait; it counts
+ *   as a call, even in a pool. "stale": reads that need no quorum. "pinned": function calls and publishing. "lease": requests
+ *   that renew or end a lease. "poll": a Wait has its permit. "none": no limit applies.
+ */
+export type Lane = "call" | "check" | "stale" | "pinned" | "lease" | "poll" | "none";
+/**
  * Returns a collection or a log for one write, as in job.step(fees, "fee").add(account, 5). The write happens once, and
  * every retry of the handler gets its first outcome. The name has 1 to 256 bytes; in a loop, include a stable id.
  * The write fails after the handler has returned. See also StepReusedError, AlreadyFinishedError and docs/guide/exactly-once.md.
@@ -237,6 +244,13 @@ export type RetrySlot = {
     age: () => number;
 };
 /**
+ * The network that a list of servers has named last. The name is undefined until a
+ *   server was asked, and empty if it does not tell.
+ */
+export type KnownNetwork = {
+    name?: string;
+};
+/**
  * How a request is kept from taking effect twice.
  *   "repeatable": a repetition is harmless. "replicated": the collection remembers the idempotency key, so any server
  *   can handle an attempt. "pinned": one server process remembers the key; each attempt names it, and all others reject
@@ -295,13 +309,17 @@ export type APIRequest = {
      */
     callTimeout?: number | undefined;
     /**
-     * a poll or a request about a lease, which must not wait behind other calls
+     * selects the limits; "call" by default, and the transport recognizes "stale" and "pinned"
      */
-    urgent?: boolean | undefined;
+    lane?: Lane | undefined;
     /**
-     * has the permits for attempts beyond freeAttempts
+     * has the permits of the request; with it, further hedges need permits too
      */
-    hedges?: Semaphore | undefined;
+    admission?: Admission | undefined;
+    /**
+     * the admission belongs to another request, so this one never yields its permits
+     */
+    isProbe?: boolean | undefined;
     /**
      * ask for heartbeats while the server waits; a pinned request always does
      */
@@ -327,7 +345,7 @@ export type APIRequest = {
      */
     linger?: number | undefined;
     /**
-     * of the pool that sends the request; it can shorten the timeout
+     * of the pool or the cursor that sends the request; it can shorten the timeout
      */
     shutdown?: Shutdown | undefined;
     /**
@@ -396,7 +414,7 @@ export type LockOptions = {
      */
     lease?: number | undefined;
     /**
-     * cancels the wait
+     * cancels the wait. Once it is aborted, the release waits at most 2 s for a quorum.
      */
     signal?: AbortSignal | undefined;
 };
@@ -806,6 +824,9 @@ export class Cursor<T extends Bound[0] = any, Bound extends [any] = [any]> exten
      *
      * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
      * items, and a MosaikError for an item without a value; seek beyond them to continue.
+     *
+     * After the signal is aborted, run waits for handler, and commits the batch if it has succeeded. Without a quorum, run then
+     * returns within 3 s, and the batch is delivered again.
      *
      * @param {BatchHandler<T>} handler @param {StageOptions} [options]
      */
@@ -1601,18 +1622,37 @@ export class Workers<T extends Bound[0] = any, Bound extends [any] = [any]> exte
     setPolicy(policy: JobPolicy, options?: ExtraOptions | undefined): Promise<void>;
     #private;
 }
-/** A semaphore that serves its waiters in order. */
-declare class Semaphore {
-    /** @param {number} size */
-    constructor(size: number);
-    isIdle(): boolean;
-    tryAcquire(): boolean;
+/** The permits of one request. The owner must call release, even after an error. */
+declare class Admission {
+    /** @param {Limits} limits @param {Lane} lane @param {string} path @param {AbortSignal} [signal] */
+    constructor(limits: Limits, lane: Lane, path: string, signal?: AbortSignal);
+    hasYielded: boolean;
+    limits: Limits;
+    mayYield: boolean;
+    freeAttempts: number;
     /**
-     * Wait after tryAcquire has failed, and return a function that cancels the wait.
-     * @param {() => void} granted is called when the caller holds a unit
+     * Wait for the permits, and return the deadline. Throw if that takes too long, or when the signal is aborted.
+     *
+     * A release has a short timeout, so that an outage does not delay an interruption. That timeout restarts while the requests
+     * ahead of it get responses, or else a program that cancels many holders at once would leave locks held.
+     * @param {number} start @param {number} timeout @returns {number | Promise<number>}
      */
-    enqueue(granted: () => void): () => undefined;
-    release(): undefined;
+    enter(start: number, timeout: number): number | Promise<number>;
+    /** Record that the request has got a final response. */
+    responded(): void;
+    /**
+     * Let other calls pass, because this one must wait for room or for a quorum. It has no attempt in flight.
+     *
+     * It then counts against a limit of the calls that wait for the same thing, which bounds their request rate.
+     * @param {boolean} isFull
+     */
+    yieldPermits(isFull: boolean): void;
+    /**
+     * Wait for the permits of the next attempt. Return false if that takes too long, or when the signal is aborted.
+     * @param {number} deadline
+     */
+    resume(deadline: number): Promise<boolean>;
+    release(): void;
     #private;
 }
 /** The idempotency key of one write. Several consecutive requests can share it. */
@@ -1637,14 +1677,22 @@ declare class WriteKey {
     release(): void;
     #private;
 }
-/** Limits the requests and the other operations of a pool to its grace period. */
+/** Limits the requests and the other operations of a pool or a cursor to its grace period, and ends them in an outage. */
 declare class Shutdown {
-    /** @type {Set<() => void>} called when the grace period starts */
+    /** @param {Link} link */
+    constructor(link: Link);
+    /** @type {Set<() => void>} called when a deadline has moved closer */
     listeners: Set<() => void>;
     /** @param {number} gracePeriod */
     start(gracePeriod: number): void;
-    /** Return the deadline of an operation. @param {number} started */
+    /** Run a handler. @template T @param {() => T} handler @returns {Promise<Awaited<T>>} */
+    track<T>(handler: () => T): Promise<Awaited<T>>;
+    /** Record that a request has succeeded, or that its transfer advances. */
+    progressed(): void;
+    /** Return the deadline that the grace period sets for an operation. @param {number} started */
     deadline(started: number): number;
+    /** Return when requests stop waiting for servers, unless they make progress until then. */
+    stallsAt(): number;
     #private;
 }
 /**
@@ -1709,10 +1757,19 @@ declare class Transport {
     claimHeaders: Record<string, string>;
     /** Return the timeout of each request that releases a grant after an interruption. */
     withdrawTimeout(): number;
+    /** Report whether the sender was told to stop, and has waited long enough for servers. */
+    hasStalled(): boolean;
     /** Send a request, and return the decoded body of its response. @param {APIRequest} request @returns {Promise<any>} */
     ask(request: APIRequest): Promise<any>;
+    /** Send a request that ends a lease after an interruption, with a short timeout. @param {APIRequest} request */
+    cleanUp(request: APIRequest): Promise<any>;
     /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
     send(request: APIRequest): Promise<APIResponse>;
+    /**
+     * Return the wait for the lock, the queue or the job that a path and an optional key address.
+     * @param {string} path @param {unknown} key @param {number} until @param {AbortSignal} [signal]
+     */
+    waitFor(path: string, key: unknown, until: number, signal?: AbortSignal): Wait;
     /**
      * Poll for a job or a lock until the time "until". Return the grant, and the greatest possible age of its lease.
      *
@@ -1757,6 +1814,49 @@ declare class Consumer {
      */
     delete(options?: ExtraOptions | undefined): Promise<boolean>;
 }
+/** The limits for one list of servers. */
+declare class Limits {
+    hedges: Semaphore;
+    /** @type {Map<string, Semaphore>} by name */
+    inUse: Map<string, Semaphore>;
+    leaseRespondedAt: number;
+    /** Report whether calls are queued. */
+    hasBacklog(): boolean;
+    /** Report whether calls or waiters are queued. */
+    hasQueue(): boolean;
+    /**
+     * Wait until one of the requested permits is granted, the time "until" has come, or the signal is aborted.
+     * @param {Permit[]} permits @param {number} until @param {AbortSignal} [signal] @param {boolean} [isCall]
+     */
+    wait(permits: Permit[], until: number, signal?: AbortSignal, isCall?: boolean): Promise<void>;
+    #private;
+}
+/** Derives waiting times from earlier responses. */
+declare class Link {
+    quickBody: number;
+    /** Return the round-trip time, or zero if it is unknown. */
+    roundTrip(): number;
+    /** Return the time to add to a fixed wait: four round trips, which include a new TLS connection. */
+    allowance(): number;
+    /** Report whether the round trip is too long for a local network. */
+    isDistant(): boolean;
+    /** Like isDistant, but false for a near server that has become busy. */
+    wasAlwaysDistant(): boolean;
+    /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
+    hedgeDelay(): number;
+    /**
+     * Record an exchange that has just ended, with the sizes of its bodies.
+     * @param {number} started @param {number} sent @param {number} received
+     */
+    record(started: number, sent: number, received: number): void;
+    /**
+     * Record a response that the server may have delayed. It can only correct a round trip that is too long. A subscriber
+     * sends no further requests, and its first sample includes the loading of the HTTP client.
+     * @param {number} started
+     */
+    recordWait(started: number): void;
+    #private;
+}
 /**
  * @typedef {object} ConnectOptions
  * @property {string | (() => string | Promise<string>)} [token] a function is called again after a server has rejected
@@ -1787,6 +1887,7 @@ declare class Cluster {
     /** @type {Server[]} */
     servers: Server[];
     limits: Limits;
+    network: KnownNetwork;
     current: number;
     respondedAt: number;
     legacy: boolean;
@@ -1796,6 +1897,8 @@ declare class Cluster {
     reached: ReachedCollections;
     /** Make later requests start at a server that has responded. @param {Server} server */
     prefer(server: Server): void;
+    /** Report whether the client has yet to learn the name with which it verifies addresses while DNS fails. */
+    needsNetworkName(): boolean;
     /** Report whether the current server has just shown that it is alive. */
     hasFreshResponse(): boolean;
     /** Return the index of the first server, from the current one on, that was not full recently. */
@@ -1815,30 +1918,55 @@ declare class Cluster {
     reloadCA(): Promise<HTTPClient>;
     #private;
 }
-/** Derives waiting times from earlier responses. */
-declare class Link {
-    quickBody: number;
-    /** Return the round-trip time, or zero if it is unknown. */
-    roundTrip(): number;
-    /** Return the time to add to a fixed wait: four round trips, which include a new TLS connection. */
-    allowance(): number;
-    /** Report whether the round trip is too long for a local network. */
-    isDistant(): boolean;
-    /** Like isDistant, but false for a near server that has become busy. */
-    wasAlwaysDistant(): boolean;
-    /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
-    hedgeDelay(): number;
+/** The wait of one call until the time "until". The owner must call close. */
+declare class Wait {
     /**
-     * Record an exchange that has just ended, with the sizes of its bodies.
-     * @param {number} started @param {number} sent @param {number} received
+     * @param {Limits} limits @param {string} subject identifies the lock, the queue or the job
+     * @param {number} until @param {AbortSignal} [signal]
      */
-    record(started: number, sent: number, received: number): void;
+    constructor(limits: Limits, subject: string, until: number, signal?: AbortSignal);
     /**
-     * Record a response that the server may have delayed. It can only correct a round trip that is too long. A subscriber
-     * sends no further requests, and its first sample includes the loading of the HTTP client.
-     * @param {number} started
+     * Wait for the next turn, and return the lane of its request and how long that may wait at the server.
+     * @param {number} longest @returns {Promise<{lane: Lane, wait: number}>}
      */
-    recordWait(started: number): void;
+    nextPoll(longest: number): Promise<{
+        lane: Lane;
+        wait: number;
+    }>;
+    close(): void;
+    #private;
+}
+/** A semaphore that serves its waiters in order. */
+declare class Semaphore {
+    /** @param {number} size */
+    constructor(size: number);
+    isIdle(): boolean;
+    hasQueue(): boolean;
+    tryAcquire(): boolean;
+    /**
+     * Wait after tryAcquire has failed, and return a function that cancels the wait.
+     * @param {() => void} granted is called when the caller holds a unit
+     */
+    enqueue(granted: () => void): () => undefined;
+    release(): undefined;
+    #private;
+}
+/** A place within a limit, or in its queue. It can be requested again after its release. */
+declare class Permit {
+    /** @param {Limits} limits @param {string} name of the limit @param {number} size of the limit */
+    constructor(limits: Limits, name: string, size: number);
+    granted: boolean;
+    /** @type {(() => void) | undefined} is called when a queued permit is granted */
+    onGrant: (() => void) | undefined;
+    name: string;
+    /** Grant the permit or add it to the queue, and return whether it is granted. A repetition is harmless. */
+    request(): boolean;
+    /** Grant the permit if one is free, and return whether it was. */
+    tryAcquire(): boolean;
+    /** Report whether permits of the same limit are queued. */
+    hasQueue(): boolean;
+    /** Pass the permit on to the next call, or remove it from the queue. A repetition is harmless. */
+    release(): void;
     #private;
 }
 /**
@@ -1866,24 +1994,6 @@ declare class Token {
     renewEarly(): void;
     /** Start to read the token if it is unknown or was rejected. Only a failure of the first read is thrown. */
     refresh(): Promise<void> | undefined;
-    #private;
-}
-/** The limits for one list of servers. */
-declare class Limits {
-    hedges: Semaphore;
-    /** Report whether calls are waiting. */
-    hasBacklog(): boolean;
-    /**
-     * Call send when the limits allow it. Throw without calling it if that takes too long, or when the signal is aborted.
-     * @template T
-     * @param {{path: string, delivery?: string, signal?: AbortSignal}} request @param {number} deadline
-     * @param {() => Promise<T>} send
-     */
-    run<T>({ path, delivery, signal }: {
-        path: string;
-        delivery?: string;
-        signal?: AbortSignal;
-    }, deadline: number, send: () => Promise<T>): Promise<T>;
     #private;
 }
 /** The collections that a client has found. If such a collection disappears without a deletion, its nodes are down. */

@@ -61,12 +61,22 @@ async function dns() {
   equal(await m.add(name), 1);
   console.log("resolved");
   await input();
-  server.state = scenario === "dns-silent" ? "silent" : "EAI_AGAIN";
+  server.state = scenario === "dns-silent" ? "silent" : scenario === "dns-noname" ? "ENOTFOUND" : "EAI_AGAIN";
   equal(await m.add(name), 2);
   server.state = "silent";
   await sleep(1100); // The next request starts a new lookup.
   equal(await m.add(name), 3);
   process.exit(); // Connections are still waiting for the silent name server.
+}
+
+/** A client that has only read knows its network too. */
+async function reader() {
+  const server = mockNameServer();
+  equal(await m.get(name), undefined);
+  console.log("resolved");
+  await input();
+  server.state = "ENOTFOUND";
+  equal(await m.get(name), undefined);
 }
 
 async function deleted() {
@@ -78,7 +88,7 @@ async function deleted() {
   server.state = "ENOTFOUND";
   await sleep(1100); // The client uses the result of a lookup for one second.
   await fails("unavailable", "none", "", () => connect(urls, { timeout: 2000 }).map("m").add(name));
-  server.state = "EAI_AGAIN"; // A later outage does not restore the addresses.
+  server.state = "EAI_AGAIN";
   await fails("unavailable", "none", "", () => connect(urls, { timeout: 2000 }).map("m").add(name));
 }
 
@@ -144,4 +154,4 @@ async function detached() {
   await fails("aborted", "none", "", () => m.releaseLease(token));
 }
 
-await { disk, follow, dns, deleted, dispatchers, exit, detached }[scenario.split("-")[0]]();
+await { disk, follow, dns, reader, deleted, dispatchers, exit, detached }[scenario.split("-")[0]]();

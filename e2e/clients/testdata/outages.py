@@ -64,7 +64,7 @@ def dns() -> None:
     equal(m.add(name), 1)
     print("resolved")
     input()
-    server.state = "silent" if scenario == "dns-silent" else "EAI_AGAIN"
+    server.state = "silent" if scenario == "dns-silent" else "EAI_NONAME" if scenario == "dns-noname" else "EAI_AGAIN"
     equal(m.add(name), 2)
     server.state = "silent"
     net.close()  # The next request needs a new connection.
@@ -82,8 +82,18 @@ def deleted() -> None:
     print("written")
     input()
     net._core._transport.timeout = 2
-    for server.state in "EAI_NONAME", "EAI_AGAIN":  # A later outage does not restore the addresses.
-        fails("unavailable", "none", "", lambda: m.add(name))
+    for server.state in "EAI_NONAME", "EAI_AGAIN":
+        assert "belongs to the network" in str(fails("unavailable", "none", "", lambda: m.add(name)))
+
+
+def reader() -> None:
+    """A client that has only read knows its network too."""
+    server = NameServer()
+    equal(m.get(name), None)
+    print("resolved")
+    input()
+    server.state = "EAI_NONAME"
+    equal(m.get(name), None)
 
 
 def detached() -> None:
@@ -104,4 +114,6 @@ def detached() -> None:
     fails("aborted", "none", "", lambda: m.release_lease(token))
 
 
-{"disk": disk, "follow": follow, "dns": dns, "deleted": deleted, "detached": detached}[scenario.split("-")[0]]()
+{"disk": disk, "follow": follow, "dns": dns, "reader": reader, "deleted": deleted, "detached": detached}[
+    scenario.split("-")[0]
+]()

@@ -12,13 +12,13 @@ import { isFull, isMissing, isTemporary, mayBeOutage, MosaikError } from "./erro
 import { WriteKey } from "./keys.mjs";
 import { minRate, smallBody } from "./link.mjs";
 import { connectionReusable, isForFramework, isUntrusted, neverSent } from "./platform.mjs";
-import { resolverOf } from "./resolver.mjs";
+import { resolverOf, UnverifiedAddressError } from "./resolver.mjs";
 import { onAbort } from "./signals.mjs";
 import { Backoff, sleep, stopwatch, watchdog } from "./timing.mjs";
+/** @import { Admission, Lane } from "./admission.mjs" */
 /** @import { Cluster, Server } from "./cluster.mjs" */
-/** @import { Semaphore } from "./limits.mjs" */
 /** @import { HTTPClient, HTTPResponse } from "./platform.mjs" */
-/** @import { Shutdown } from "./timing.mjs" */
+/** @import { Shutdown } from "./shutdown.mjs" */
 
 const heartbeatInterval = 400;
 export const maxSilence = 2000; // without a heartbeat, after which a connection that cannot be hedged is given up
@@ -26,7 +26,6 @@ export const maxResponseLength = 1 << 28; // characters of a response or an even
 const fastHedges = 8; // attempts that start at the hedge delay; later ones start at doubling intervals
 const maxHedgeInterval = 2000;
 const maxInFlight = 10; // attempts of one request
-const freeAttempts = 2; // in flight without a permit, so that every request can fail over at once
 const maxRejections = 20; // by other servers, after which a write concludes that the server it is pinned to is gone
 const maxSlotRejections = 8; // after which a write concludes that no server accepts its slot
 const minFullRejections = 4; // before a write concludes that all servers behind a single URL are full
@@ -59,15 +58,16 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {number} [wait] how long the server may take to respond
  * @property {number} [serverTimeout] the parameter timeout. It shrinks near the deadline, so that the server's error arrives.
  * @property {number} [callTimeout] the parameter timeout of a function call, from which the time in the queue is deducted
- * @property {boolean} [urgent] a poll or a request about a lease, which must not wait behind other calls
- * @property {Semaphore} [hedges] has the permits for attempts beyond freeAttempts
+ * @property {Lane} [lane] selects the limits; "call" by default, and the transport recognizes "stale" and "pinned"
+ * @property {Admission} [admission] has the permits of the request; with it, further hedges need permits too
+ * @property {boolean} [isProbe] the admission belongs to another request, so this one never yields its permits
  * @property {boolean} [heartbeat] ask for heartbeats while the server waits; a pinned request always does
  * @property {boolean} [stream] return as soon as a successful response has its headers
  * @property {WriteKey} [key] the replicated idempotency key, which the caller releases; a new one by default
  * @property {AbortSignal} [signal] abandons the request, which then throws the signal's reason
  * @property {(text: string) => void} [onProgress] gets what has arrived of a large, successful response
  * @property {number} [linger] how long after its start the request ignores the signal
- * @property {Shutdown} [shutdown] of the pool that sends the request; it can shorten the timeout
+ * @property {Shutdown} [shutdown] of the pool or the cursor that sends the request; it can shorten the timeout
  * @property {{server?: number}} [affinity] shared by requests; it has the index of the server at which one of them was
  *   abandoned, and the next one starts there
  *
@@ -98,8 +98,8 @@ export class Attempts {
   #initialDeadline;
   #retryUntil = Infinity; // no attempt starts later
   #margin = 0; // before the deadline, in which no attempt starts
-  #permits = 0; // of request.hedges
-  #replaceAfter = maxHedgeInterval; // the age at which a hedge is replaced if no permit is free
+  #permits = 0; // for hedges
+  #replaceAfter = maxHedgeInterval; // the age at which a silent attempt ends if permits are scarce
   #write;
   #delivery;
   #pinned;
@@ -172,7 +172,7 @@ export class Attempts {
 
   /** @returns {Promise<APIResponse>} */
   async run() {
-    const { signal, linger = 0, key, affinity, shutdown, wait = 0 } = this.#request;
+    const { signal, linger = 0, key, affinity, shutdown, admission, isProbe, wait = 0 } = this.#request;
     this.#client = await this.#cluster.client();
     if (this.#pinned || this.#delivery === "replicated")
       await this.#key.assign(this.#cluster.slotScope(this.#request.path, this.#pinned));
@@ -189,21 +189,25 @@ export class Attempts {
         if (shutdown) this.#deadline = Math.min(this.#deadline, shutdown.deadline(this.#started + wait));
         const stopAt = signal?.aborted ? this.#started + linger : Infinity;
         if (now >= stopAt || (signal?.aborted && this.#inFlight.length === 0)) throw this.#abortError(signal?.reason);
+        const stallsAt = shutdown?.stallsAt() ?? Infinity;
+        if (now >= stallsAt) throw this.#failure();
         const uploadUntil = this.#inFlight.at(-1)?.uploadUntil ?? 0;
         const earliest = Math.max(this.#nextAt, uploadUntil);
         const tooLate = earliest > Math.min(this.#retryUntil, this.#deadline - this.#margin);
         const due = this.#final || tooLate ? Infinity : earliest;
-        this.#keepPermits(this.#inFlight.length - freeAttempts);
+        this.#releaseHedgePermits();
         const nextAt = now >= due && this.#awaitsToken() ? this.#deadline : due;
         if (now >= nextAt && nextAt === due) {
           if (this.#mayHaveLostKey()) this.#final = true;
+          else if (admission?.hasYielded && !isProbe)
+            this.#final = !(await admission.resume(this.#deadline).catch(() => false));
           else if (this.#makeRoom(now)) this.#start(this.#client);
           continue;
         }
         const until = Math.min(this.#deadline, Math.max(this.#silenceLimit(), uploadUntil));
         if (now >= until || (nextAt === Infinity && this.#inFlight.length === 0)) throw this.#failure();
         await new Promise((resolve) => {
-          const cancel = watchdog(Math.min(until, nextAt, stopAt) - now, wake);
+          const cancel = watchdog(Math.min(until, nextAt, stopAt, stallsAt) - now, wake);
           this.#wake = () => resolve(cancel());
         });
       }
@@ -217,9 +221,9 @@ export class Attempts {
       if (affinity && signal?.aborted && this.#inFlight.length > 0)
         affinity.server = this.#cluster.servers.indexOf(this.#inFlight[0].server);
       for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
-      this.#keepPermits(0);
+      this.#releaseHedgePermits();
       if (this.#key !== key) this.#key.release();
-      if (this.#request.hedges && this.#cluster.limits.hasBacklog()) await connectionReusable();
+      if (admission?.limits.hasQueue()) await connectionReusable();
     }
   }
 
@@ -231,30 +235,51 @@ export class Attempts {
   }
 
   /**
-   * Get a permit for another attempt, or replace the oldest hedge. Postpone the attempt and return false if that hedge may
-   * only be slow.
+   * Get a permit for another attempt, or replace the latest of the attempts that need none. Postpone the attempt and return
+   * false if that one may only be slow.
    * @param {number} now
    */
   #makeRoom(now) {
-    const { hedges } = this.#request;
-    if (!hedges || this.#inFlight.length < freeAttempts || this.#inFlight.length >= maxInFlight) return true;
-    if (hedges.tryAcquire()) {
+    const { admission } = this.#request;
+    const count = this.#inFlight.length;
+    if (!admission || count < admission.freeAttempts || count >= maxInFlight) return true;
+    if (admission.limits.hedges.tryAcquire()) {
       this.#permits++;
       return true;
     }
-    const [, oldest] = this.#inFlight;
-    if (now < oldest.started + this.#replaceAfter) {
+    const replaced = this.#inFlight[admission.freeAttempts - 1];
+    if (now < replaced.started + this.#replaceAfter) {
       this.#nextAt = now + this.#cluster.link.hedgeDelay();
       return false;
     }
     this.#replaceAfter *= 2;
-    this.#abandon(oldest);
+    this.#abandon(replaced);
     return true;
   }
 
-  /** Release the permits beyond a count. @param {number} count */
-  #keepPermits(count) {
-    for (; this.#permits > Math.max(count, 0); this.#permits--) this.#request.hedges?.release();
+  /** Keep only the permits that the attempts in flight need. */
+  #releaseHedgePermits() {
+    const { admission } = this.#request;
+    if (!admission) return;
+    const needed = Math.max(this.#inFlight.length - admission.freeAttempts, 0);
+    for (; this.#permits > needed; this.#permits--) admission.limits.hedges.release();
+  }
+
+  /**
+   * Yield the permits, because a server has responded that the request must wait for room or for a quorum. Another attempt
+   * may still succeed, so it ends only if it has been silent for long and other calls are queued.
+   * @param {MosaikError} error
+   */
+  #letOthersPass(error) {
+    const { admission, isProbe } = this.#request;
+    if (!admission?.mayYield || isProbe || this.#final) return;
+    if (this.#inFlight.length > 0) {
+      const isSilent = performance.now() >= this.#inFlight[0].started + this.#replaceAfter;
+      if (!(isSilent && admission.limits.hasBacklog())) return;
+      this.#replaceAfter *= 2;
+      for (const attempt of [...this.#inFlight]) this.#abandon(attempt);
+    }
+    admission.yieldPermits(error.status === 429);
   }
 
   /**
@@ -310,12 +335,13 @@ export class Attempts {
   /** Probe the server of an upload until that ends or the server fails. @param {Attempt} attempt @param {AbortSignal} signal */
   async #probeUpload(attempt, signal) {
     const { servers, link } = this.#cluster;
-    const { hedges } = this.#request;
+    const { admission } = this.#request;
     const probe = {
       method: "GET",
       path: "about",
       signal,
-      hedges,
+      admission,
+      isProbe: true,
       affinity: { server: servers.indexOf(attempt.server) },
     };
     let hedgeAfter = this.#uploadTime() - link.hedgeDelay();
@@ -326,7 +352,7 @@ export class Attempts {
       const attempts = new Attempts(this.#cluster, { ...probe, hedgeAfter }, attempt.uploadUntil);
       const response = await attempts.run().catch(() => undefined); // If the error persists, the next attempt reports it.
       if (!response?.attempt.first) break;
-      this.#extendDeadline(attempt);
+      this.#transferred(attempt);
       hedgeAfter = maxSilence + link.allowance(); // A lost packet must not restart the upload.
       await sleep(heartbeatInterval, signal);
     }
@@ -338,8 +364,9 @@ export class Attempts {
    * Restart the default timeout after progress, up to the time that the bodies need at the minimum rate.
    * @param {Attempt} attempt
    */
-  #extendDeadline(attempt) {
-    const { timeout, extensible = timeout === undefined } = this.#request;
+  #transferred(attempt) {
+    const { timeout, extensible = timeout === undefined, shutdown } = this.#request;
+    if (attempt.uploadUntil || attempt.downloaded) shutdown?.progressed(); // A heartbeat is no progress.
     if (!this.#cluster.defaultTimeout || !extensible || this.#final) return;
     const limit = this.#initialDeadline + (this.#size + attempt.downloaded) / minRate;
     this.#deadline = Math.max(this.#deadline, Math.min(performance.now() + this.#cluster.timeout, limit));
@@ -412,7 +439,7 @@ export class Attempts {
     let http, result;
     try {
       const url = server.url + path + queryText({ ...query, ...this.#optional, ...timeout });
-      http = await resolverOf(server.url).send(client, url, {
+      http = await resolverOf(server.url).send(client, this.#cluster.network, url, {
         method,
         headers,
         body: attempt.body,
@@ -424,7 +451,9 @@ export class Attempts {
       if (isForFramework(e) && (attempt.first || !this.#write)) return void (this.#exception = { error: e });
       if (isUntrusted(e)) this.#client = await this.#cluster.reloadCA();
       if (!this.#inFlight.includes(attempt)) return;
-      this.#abandon(attempt, !neverSent(e));
+      const unverified = e instanceof UnverifiedAddressError;
+      if (unverified && e.status === 401) this.#cluster.token.reject(attempt.token);
+      this.#abandon(attempt, !unverified && !neverSent(e));
       const untrusted = isUntrusted(e) && this.#client === client;
       if (untrusted && this.#untrusted.add(server).size === this.#cluster.servers.length) this.#final = true;
       return this.#retry(noResponse(server, e));
@@ -477,7 +506,7 @@ export class Attempts {
         this.#request.onProgress?.(text);
       }
       attempt.uploadUntil = 0;
-      this.#extendDeadline(attempt);
+      this.#transferred(attempt);
     }
   }
 
@@ -527,8 +556,10 @@ export class Attempts {
     // The server that a request is pinned to would only replay its error, but a proxy's error does not come from it.
     const repeatable = !this.#pinned || !error._body.code || (error.effect === "none" && error.status !== 504);
     // After a 401, the server continues the request, and keeps the result for an attempt with a valid token.
-    if (isTemporary(error) && error.effect !== "applied" && (repeatable || error.status === 401))
-      return this.#retry(error);
+    if (isTemporary(error) && error.effect !== "applied" && (repeatable || error.status === 401)) {
+      this.#retry(error);
+      return this.#letOthersPass(error);
+    }
     error._body.replicated = recorded;
     if (isFull(error) && !recorded) {
       this.#recordFull(server);

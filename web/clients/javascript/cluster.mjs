@@ -5,7 +5,7 @@ import { invalid, warnUnknownOptions } from "./errors.mjs";
 import { limitsOf } from "./limits.mjs";
 import { Link } from "./link.mjs";
 import { defaultClient, environment, importBuiltin, privateCAClient } from "./platform.mjs";
-import { Prefetch } from "./resolver.mjs";
+import { knownNetwork, Prefetch, resolverOf } from "./resolver.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { HTTPClient } from "./platform.mjs" */
 
@@ -39,6 +39,7 @@ export class Cluster {
   /** @type {Set<object>} the long polls in progress */
   polls = new Set();
   #caFile;
+  #hasNames;
   #otherResponses = 0; // since the latest response of the current server
   prefetch = new Prefetch();
   /** @type {Promise<HTTPClient> | undefined} */
@@ -66,7 +67,10 @@ export class Cluster {
       balanced: false,
       fullUntil: 0,
     }));
-    this.limits = limitsOf(this.servers.map((server) => server.url));
+    const roots = this.servers.map((server) => server.url);
+    this.limits = limitsOf(roots);
+    this.network = knownNetwork(roots);
+    this.#hasNames = roots.some((root) => resolverOf(root).enabled);
     this.current = 0; // index of the server that responded last; requests start there
     this.respondedAt = -Infinity; // time of that response
     this.legacy = false; // a server runs a release without replicated idempotency keys
@@ -84,6 +88,11 @@ export class Cluster {
     if (inDoubt && ++this.#otherResponses < moveAfter) return;
     this.#otherResponses = 0;
     [this.current, this.respondedAt] = [index, performance.now()];
+  }
+
+  /** Report whether the client has yet to learn the name with which it verifies addresses while DNS fails. */
+  needsNetworkName() {
+    return this.#hasNames && this.network.name === undefined;
   }
 
   /** Report whether the current server has just shown that it is alive. */

@@ -173,7 +173,8 @@ export class MosaikMap extends Collection {
    */
   async putLeased(key, value, lease, options) {
     const signal = signalOf("putLeased", options);
-    const release = (/** @type {{id: string}} */ { id }) => this.releaseLease(id);
+    const release = (/** @type {{id: string}} */ { id }) =>
+      this._transport.cleanUp({ method: "POST", path: `${this._path}/leases/${quoted(id)}/release` });
     const [path, query] = [this._path + "/ephemeral", { key, lease: checkedLease(lease) }];
     return (await this._transport.claim(path, query, performance.now(), release, signal, { body: value })).grant.id;
   }
@@ -185,7 +186,7 @@ export class MosaikMap extends Collection {
   async updateLeased(token, value, options) {
     await this._write("POST", `/leases/${quoted(token)}/update`, {
       body: value,
-      urgent: true,
+      lane: "lease",
       signal: signalOf("updateLeased", options),
     });
   }
@@ -204,7 +205,7 @@ export class MosaikMap extends Collection {
     await this._write("POST", `/leases/${quoted(token)}/extend`, {
       query,
       delivery: "repeatable",
-      urgent: true,
+      lane: "lease",
       signal: signalOf("extendLease", options),
     });
   }
@@ -215,7 +216,7 @@ export class MosaikMap extends Collection {
    */
   async releaseLease(token, options) {
     await this._write("POST", `/leases/${quoted(token)}/release`, {
-      urgent: true,
+      lane: "lease",
       signal: signalOf("releaseLease", options),
     });
   }

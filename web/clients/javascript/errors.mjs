@@ -182,6 +182,12 @@ export const isFormatPending = (e) => [e, e?.cause].some((x) => x?._body?.format
 /** Report whether a thrown value is a MosaikError with one of the codes. @param {unknown} e @param {...ErrorCode} codes */
 export const hasCode = (e, ...codes) => e instanceof MosaikError && codes.includes(e.code);
 
+/** Report whether an exception is a cancellation or a timeout, which a cleanup must not delay for long. @param {unknown} e */
+export const isInterruption = (e) =>
+  isTemporary(e) ||
+  hasCode(e, "canceled", "deadline_exceeded") ||
+  (e instanceof Error && (e.name === "AbortError" || e.name === "TimeoutError"));
+
 /** Describe a thrown value in a form that the server accepts. @param {unknown} error */
 export function errorMessage(error) {
   try {

@@ -51,7 +51,9 @@ export async function serveFunction(client, name, run, { workers, gracePeriod, s
     const claim = new Claim(transport, path + "/calls", grant, stopwatch(), true);
     const process = async (/** @type {AbortController} */ handler, /** @type {AbortSignal} */ stopped) => {
       claim.startRenewing((reason) => handler.abort(reason));
-      const result = await callResult(name, () => run(grant.argument, { signal: handler.signal }));
+      const result = await callResult(name, () =>
+        transport.shutdown.track(() => run(grant.argument, { signal: handler.signal })),
+      );
       const interrupted = stopped.aborted && cancellationCodes.includes(result.error?.code ?? "");
       await sendResult(claim, name, interrupted ? { interrupted } : result);
       await claim.stopRenewing();

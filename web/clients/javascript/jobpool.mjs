@@ -56,7 +56,7 @@ export async function runJobs(client, path, query, handler, options) {
   /** @type {JobBatcher | undefined} */
   let batcher;
   const release = (/** @type {{id: string}} */ { id }) =>
-    transport.ask({ method: "POST", path: `${path}/jobs/${id}/snooze`, timeout: transport.withdrawTimeout() });
+    transport.cleanUp({ method: "POST", path: `${path}/jobs/${id}/snooze` });
 
   /** @param {JobBatcher} batches @param {AbortSignal} draining */
   const poll = async (batches, draining) => {
@@ -94,9 +94,11 @@ export async function runJobs(client, path, query, handler, options) {
         return undefined;
       }
       const run = (/** @type {Job} */ job, /** @type {StepUses} */ steps) =>
-        child && runner
-          ? runner.run(child, job, grant, stepQuery(claim, grant)).finally(() => void free())
-          : callHandler(() => withSteps(steps, () => /** @type {any} */ (handler)(job)), timeout);
+        transport.shutdown.track(() =>
+          child && runner
+            ? runner.run(child, job, grant, stepQuery(claim, grant)).finally(() => void free())
+            : callHandler(() => withSteps(steps, () => /** @type {any} */ (handler)(job)), timeout),
+        );
       return (task = {
         timeout: timeout || Infinity,
         process: (controller, stopped) =>

@@ -3,13 +3,12 @@
 import { Collection } from "./collections.mjs";
 import { parsePolicy, policyBody } from "./config.mjs";
 import { durationText, exactInteger, plainText, quoted } from "./encoding.mjs";
-import { isTemporary, JobFailedError, MosaikError, warnUnknownOptions } from "./errors.mjs";
+import { warnUnknownOptions } from "./errors.mjs";
 import { runJobs } from "./jobpool.mjs";
 import { jobBody, traceHeaders } from "./jobspec.mjs";
+import { awaitResult } from "./results.mjs";
 import { delayParameter } from "./settle.mjs";
 import { signalOf } from "./signals.mjs";
-import { sleep } from "./timing.mjs";
-import { maxWait } from "./transport.mjs";
 /** @import { ReadOptions } from "./collections.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { JobOptions, JobSpec } from "./jobspec.mjs" */
@@ -160,28 +159,7 @@ export class Queue extends Collection {
    */
   async result(key, { timeout = Infinity, signal, ...unknown } = {}) {
     warnUnknownOptions("result", unknown);
-    for (const until = performance.now() + timeout; ;) {
-      const wait = Math.min(Math.max(until - performance.now(), 0), maxWait);
-      const limits = { wait, timeout: wait + this._transport.timeout, extensible: true, heartbeat: wait > 0, signal };
-      const status = await this._transport
-        .ask({ method: "GET", path: this._path + "/status", query: { key, wait }, urgent: true, ...limits })
-        .catch((e) => {
-          if (!isTemporary(e) || performance.now() >= until) throw e;
-          return sleep(100, signal);
-        });
-      if (!status) continue;
-      if (status.state === "completed") return status.result;
-      if (status.state === "failed")
-        throw new JobFailedError(plainText(key), status.last_error ?? "", status.traceback);
-      if (status.state === "unknown") {
-        const message = `the queue has no job ${plainText(key)}; it keeps completed jobs only for the policy's resultTTL`;
-        throw new MosaikError(0, { code: "not_found", message: status.last_error || message, field: "key" });
-      }
-      if (performance.now() >= until) {
-        const message = `the job ${plainText(key)} is still ${status.state}`;
-        throw new MosaikError(0, { code: "deadline_exceeded", message });
-      }
-    }
+    return awaitResult(this._transport, this._path + "/status", key, timeout, signal);
   }
 
   /**

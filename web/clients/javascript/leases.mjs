@@ -1,11 +1,13 @@
 // The renewal of leases, and locks.
 
-import { hasCode, isTemporary, MosaikError, warnUnknownOptions } from "./errors.mjs";
+import { examinable, hasCode, isInterruption, isTemporary, MosaikError, warnUnknownOptions } from "./errors.mjs";
+import { WriteKey } from "./keys.mjs";
 import { onAbort, unlessAborted } from "./signals.mjs";
 import { Backoff, sleep, stopwatch } from "./timing.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
+const maxOutageDelay = 250; // between two requests, each of which has its own backoff; a longer one would delay a stop
 const leaseSafeFraction = 0.9; // fraction of a lease after which it counts as lost; the rest gives the program time to stop
 
 /**
@@ -17,7 +19,7 @@ const leaseSafeFraction = 0.9; // fraction of a lease after which it counts as l
  * @typedef {object} LockOptions
  * @property {number} [wait] limits the wait for the lock: 0 means not to wait, and the default is no limit
  * @property {number} [lease] 30 s by default. If this program crashes, the lock is free 2 s after the lease expires.
- * @property {AbortSignal} [signal] cancels the wait
+ * @property {AbortSignal} [signal] cancels the wait. Once it is aborted, the release waits at most 2 s for a quorum.
  */
 
 /** @param {string} message @param {unknown} [cause] */
@@ -74,7 +76,28 @@ export class Claim {
 
   /** Send a request about the claim, such as "done". @param {string} action @param {Partial<APIRequest>} [request] */
   ask(action, request) {
-    return this.#transport.ask({ ...request, method: "POST", path: `${this.#path}/${action}`, urgent: true });
+    return this.#transport.ask({ ...request, method: "POST", path: `${this.#path}/${action}`, lane: "lease" });
+  }
+
+  /**
+   * Stop the renewals, and release a lock. After an interruption, this does not wait through an outage.
+   * @param {boolean} interrupted @param {AbortSignal} [signal] interrupts the release
+   */
+  async release(interrupted, signal) {
+    await this.stopRenewing();
+    const key = new WriteKey(); // With another key, a repetition would report that the lock was lost.
+    try {
+      if (!interrupted && !signal?.aborted) {
+        try {
+          return await this.ask("release", { key, signal });
+        } catch (e) {
+          if (!signal?.aborted) throw e;
+        }
+      }
+      return await this.#transport.cleanUp({ method: "POST", path: this.#path + "/release", key });
+    } finally {
+      key.release();
+    }
   }
 
   /** Renew the lease if a renewal is due, as after a long wait. Throw if the work must not start. */
@@ -118,8 +141,9 @@ export class Claim {
       try {
         return await request();
       } catch (e) {
-        if (!isTemporary(e) || this.#stopped.signal.aborted) throw e;
-        await sleep(backoff.delay(/** @type {Error} */ (e).message), this.#stopped.signal);
+        if (!isTemporary(e) || this.#stopped.signal.aborted || this.#transport.hasStalled()) throw e;
+        const delay = backoff.delay(/** @type {Error} */ (e).message);
+        await sleep(Math.min(delay, maxOutageDelay), this.#stopped.signal);
       }
     }
   }
@@ -199,10 +223,12 @@ export async function withLease(transport, name, path, query, options, run, entr
   try {
     result = await run(claim, grant);
   } catch (e) {
-    await releaseLease(claim, name).catch((problem) => console.warn(problem.message));
+    await releaseLease(claim, name, isInterruption(examinable(e)), signal).catch((problem) =>
+      console.warn(problem.message),
+    );
     throw e;
   }
-  await releaseLease(claim, name);
+  await releaseLease(claim, name, false, signal);
   return result;
 }
 
@@ -213,29 +239,27 @@ export async function withLease(transport, name, path, query, options, run, entr
 async function acquire(transport, path, query, until, signal, entry) {
   const action = entry ? "/ephemeral" : "/acquire";
   const release = (/** @type {{id: string}} */ { id }) =>
-    transport.ask({
-      method: "POST",
-      path: `${path}/leases/${id}/release`,
-      timeout: transport.withdrawTimeout(),
-      urgent: true,
-    });
+    transport.cleanUp({ method: "POST", path: `${path}/leases/${id}/release` });
   for (;;) {
     const { grant, age } = await transport.claim(path + action, query, until, release, signal, entry);
     const claim = new Claim(transport, path + "/leases", grant, age);
     try {
-      await claim.confirm();
+      await unlessAborted(claim.confirm(), signal);
       return { claim, grant };
     } catch (e) {
-      await release(grant).catch(() => {});
+      await claim.release(true).catch(() => {});
+      signal?.throwIfAborted();
       if (performance.now() >= until) throw e;
     }
   }
 }
 
-/** Release a lease, and throw if it was lost or could not be released. @param {Claim} claim @param {string} name */
-async function releaseLease(claim, name) {
-  await claim.stopRenewing();
-  const failure = await claim.ask("release").then(
+/**
+ * Release a lease, and throw if it was lost or could not be released.
+ * @param {Claim} claim @param {string} name @param {boolean} interrupted @param {AbortSignal} [signal]
+ */
+async function releaseLease(claim, name, interrupted, signal) {
+  const failure = await claim.release(interrupted, signal).then(
     () => undefined,
     (e) => e,
   );

@@ -7,16 +7,12 @@ import { MosaikError } from "./errors.mjs";
 import { onAbort } from "./signals.mjs";
 import { watchdog } from "./timing.mjs";
 
-const maxCallsPerCollection = 200; // leaves room for other collections while one is busy or has no quorum
-const maxCalls = 256;
-const maxPinnedCalls = 1000; // for each function or stream; a shared limit would block the calls that a handler makes
-const maxHedges = 64; // beyond the first of each request
+const maxHedges = 64; // beyond the free attempts of each request
 const maxQueued = 1 << 17; // calls that wait for any limit
-const minCallTime = 3000; // includes a failover; a call that started with less time could end with an unknown effect
 const maxSharedLimits = 4096;
 
 /** A semaphore that serves its waiters in order. */
-export class Semaphore {
+class Semaphore {
   #used = 0;
   #size;
   /** @type {Set<() => void>} */
@@ -30,6 +26,10 @@ export class Semaphore {
 
   isIdle() {
     return this.#used === 0;
+  }
+
+  hasQueue() {
+    return this.#waiting.size > 0;
   }
 
   tryAcquire() {
@@ -55,70 +55,105 @@ export class Semaphore {
   }
 }
 
+/** A place within a limit, or in its queue. It can be requested again after its release. */
+export class Permit {
+  granted = false;
+  /** @type {(() => void) | undefined} is called when a queued permit is granted */
+  onGrant;
+  #limits;
+  #size;
+  /** @type {Semaphore | undefined} while the permit is granted or queued */
+  #semaphore;
+  /** @type {(() => void) | undefined} */
+  #leaveQueue;
+
+  /** @param {Limits} limits @param {string} name of the limit @param {number} size of the limit */
+  constructor(limits, name, size) {
+    this.#limits = limits;
+    this.name = name;
+    this.#size = size;
+  }
+
+  /** Grant the permit or add it to the queue, and return whether it is granted. A repetition is harmless. */
+  request() {
+    if (this.#semaphore) return this.granted;
+    const { inUse } = this.#limits;
+    this.#semaphore = inUse.get(this.name);
+    if (!this.#semaphore) inUse.set(this.name, (this.#semaphore = new Semaphore(this.#size)));
+    this.granted = this.#semaphore.tryAcquire();
+    if (this.granted) return true;
+    this.#leaveQueue = this.#semaphore.enqueue(() => {
+      this.granted = true;
+      this.onGrant?.();
+    });
+    return false;
+  }
+
+  /** Grant the permit if one is free, and return whether it was. */
+  tryAcquire() {
+    if (!this.request()) this.release();
+    return this.granted;
+  }
+
+  /** Report whether permits of the same limit are queued. */
+  hasQueue() {
+    return Boolean(this.#semaphore?.hasQueue());
+  }
+
+  /** Pass the permit on to the next call, or remove it from the queue. A repetition is harmless. */
+  release() {
+    const semaphore = this.#semaphore;
+    if (!semaphore) return;
+    if (this.granted) semaphore.release();
+    else this.#leaveQueue?.();
+    this.granted = false;
+    this.#semaphore = this.#leaveQueue = undefined;
+    if (semaphore.isIdle()) this.#limits.inUse.delete(this.name);
+  }
+}
+
 /** The limits for one list of servers. */
 export class Limits {
   hedges = new Semaphore(maxHedges);
-  #calls = new Semaphore(maxCalls);
-  /** @type {Map<string, Semaphore>} by the path of each collection, function or stream that has calls */
-  #targets = new Map();
-  #queued = 0;
+  /** @type {Map<string, Semaphore>} by name */
+  inUse = new Map();
+  leaseRespondedAt = -Infinity; // the time of the latest final response to a request about a lease
+  #queued = 0; // calls and waiters
+  #queuedCalls = 0;
 
-  /** Report whether calls are waiting. */
+  /** Report whether calls are queued. */
   hasBacklog() {
+    return this.#queuedCalls > 0;
+  }
+
+  /** Report whether calls or waiters are queued. */
+  hasQueue() {
     return this.#queued > 0;
   }
 
   /**
-   * Call send when the limits allow it. Throw without calling it if that takes too long, or when the signal is aborted.
-   * @template T
-   * @param {{path: string, delivery?: string, signal?: AbortSignal}} request @param {number} deadline
-   * @param {() => Promise<T>} send
+   * Wait until one of the requested permits is granted, the time "until" has come, or the signal is aborted.
+   * @param {Permit[]} permits @param {number} until @param {AbortSignal} [signal] @param {boolean} [isCall]
    */
-  async run({ path, delivery, signal }, deadline, send) {
-    const until = deadline - Math.min(minCallTime, (deadline - performance.now()) / 2);
-    const pinned = delivery === "pinned";
-    const target = path.split("/", 2).join("/");
-    const own = this.#targets.get(target) ?? new Semaphore(pinned ? maxPinnedCalls : maxCallsPerCollection);
-    this.#targets.set(target, own);
-    /** @type {Semaphore[]} */
-    const held = [];
-    try {
-      for (const limit of pinned ? [own] : [own, this.#calls]) {
-        if (!limit.tryAcquire()) await this.#wait(limit, until, signal);
-        held.push(limit);
-      }
-      return await send();
-    } finally {
-      for (const limit of held) limit.release();
-      if (own.isIdle() && this.#targets.get(target) === own) this.#targets.delete(target);
-    }
-  }
-
-  /** @param {Semaphore} limit @param {number} until @param {AbortSignal} [signal] */
-  async #wait(limit, until, signal) {
-    signal?.throwIfAborted();
+  async wait(permits, until, signal, isCall = false) {
+    if (signal?.aborted || permits.some((permit) => permit.granted)) return;
     if (this.#queued >= maxQueued) throw notSent();
     let [stopTimer, forget] = [() => {}, () => {}];
     this.#queued++;
-    const granted = await new Promise((resolve) => {
-      const cancel = limit.enqueue(() => resolve(true));
-      const giveUp = () => {
-        cancel();
-        resolve(false);
-      };
-      [stopTimer, forget] = [watchdog(until - performance.now(), giveUp), onAbort(signal, giveUp)];
+    this.#queuedCalls += Number(isCall);
+    await new Promise((resolve) => {
+      const wake = () => resolve(undefined);
+      for (const permit of permits) permit.onGrant = wake;
+      [stopTimer, forget] = [watchdog(until - performance.now(), wake), onAbort(signal, wake)];
     });
     this.#queued--;
+    this.#queuedCalls -= Number(isCall);
     stopTimer();
     forget();
-    if (granted && performance.now() < until) return;
-    if (granted) limit.release(); // The event loop was too busy to run the timer.
-    signal?.throwIfAborted();
-    throw notSent();
   }
 }
 
-function notSent() {
+export function notSent() {
   const message = "not sent: the call has waited behind too many others; the servers are down or cannot keep up";
   return new MosaikError(0, { code: "unavailable", message, effect: "none" });
 }

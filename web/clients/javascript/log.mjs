@@ -11,6 +11,7 @@ import { checkCallable } from "./pool.mjs";
 import { interruptible, onAbort, signalOf, unlessAborted } from "./signals.mjs";
 import { isStageOutage, runBatches } from "./stage.mjs";
 import { Backoff, sleep } from "./timing.mjs";
+import { PoolTransport } from "./transport.mjs";
 import { ItemTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
@@ -210,7 +211,7 @@ export class Log {
       try {
         const query = { from, limit: String(limit) };
         const path = this.#path + "/items";
-        ({ items } = await this.#transport.ask({ method: "GET", path, query, signal, urgent: true }));
+        ({ items } = await this.#transport.ask({ method: "GET", path, query, signal, lane: "none" }));
       } catch (e) {
         if (e instanceof MosaikError && e.status === 410) this.#trimmed(e._body, false);
         if (!isStageOutage(e)) throw e;
@@ -390,6 +391,9 @@ export class Cursor extends Consumer {
    * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
    * items, and a MosaikError for an item without a value; seek beyond them to continue.
    *
+   * After the signal is aborted, run waits for handler, and commits the batch if it has succeeded. Without a quorum, run then
+   * returns within 3 s, and the batch is delivered again.
+   *
    * @param {BatchHandler<T>} handler @param {StageOptions} [options]
    */
   async run(handler, { batchSize = 1000, lease = this.#defaults.lease, signal, ...unknown } = {}) {
@@ -397,27 +401,25 @@ export class Cursor extends Consumer {
     checkCallable(handler);
     if (!Number.isInteger(batchSize) || batchSize < 1)
       throw invalid("batchSize", "batchSize must be a positive integer");
-    while (!signal?.aborted) {
-      let finished = false; // A lease that is lost or not released is then no error.
-      await withLease(
-        this._transport,
-        "cursor " + this.name,
-        this._path,
-        {},
-        { lease, signal },
-        async (claim, grant) => {
-          await runBatches(
-            claim,
-            grant,
-            (at, stop, limit = batchSize) => this.#log._nextBatch(at, limit, stop),
-            handler,
-            signal,
-          );
+    const transport = new PoolTransport(this._transport.cluster, this._transport.strictSteps);
+    const { shutdown } = transport;
+    const forget = onAbort(signal, () => shutdown.start(Infinity));
+    /** @type {Parameters<typeof runBatches>[2]} */
+    const nextBatch = (at, stop, limit = batchSize) => this.#log._nextBatch(at, limit, stop);
+    /** @type {BatchHandler<T>} */
+    const tracked = (items, context) => shutdown.track(() => handler(items, context));
+    try {
+      while (!signal?.aborted) {
+        let finished = false; // A lease that is lost or not released is then no error.
+        await withLease(transport, "cursor " + this.name, this._path, {}, { lease, signal }, async (claim, grant) => {
+          await runBatches(claim, grant, nextBatch, tracked, signal);
           finished = true;
-        },
-      ).catch((e) => {
-        if (!finished && !signal?.aborted) throw e;
-      });
+        }).catch((e) => {
+          if (!finished && !signal?.aborted) throw e;
+        });
+      }
+    } finally {
+      forget();
     }
   }
 }

@@ -4,7 +4,7 @@ import { invalid, MosaikError, withoutStack } from "./errors.mjs";
 import { handlerProblem } from "./handlers.mjs";
 import { onAbort } from "./signals.mjs";
 import { watchdog } from "./timing.mjs";
-/** @import { Shutdown } from "./timing.mjs" */
+/** @import { Shutdown } from "./shutdown.mjs" */
 
 const maxPolls = 4; // idle workers that wait at the server; the others wait for their turn in this process
 const maxWorkers = 1 << 16;

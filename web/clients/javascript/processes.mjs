@@ -11,7 +11,7 @@ import { invalid, MosaikError, PermanentError, Snooze } from "./errors.mjs";
 import { importBuiltin } from "./platform.mjs";
 import { onAbort } from "./signals.mjs";
 import { sleep } from "./timing.mjs";
-/** @import { Shutdown } from "./timing.mjs" */
+/** @import { Shutdown } from "./shutdown.mjs" */
 
 const startTimeout = 60_000; // for a child to import the handler
 const exitTimeout = 5000; // for a healthy child to exit

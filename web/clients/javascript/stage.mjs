@@ -172,6 +172,8 @@ export async function runBatches(claim, { from, pinned = [] }, nextBatch, handle
   const commit = (offset) =>
     claim.askThroughOutages("commit", { offset: String(offset) }).catch((e) => {
       fenced = e.code === "aborted";
+      if (stop?.aborted && isTemporary(e))
+        console.warn(`the cursor has stopped without a commit, so its last batch may run again: ${e.message}`);
       throw e;
     });
 

@@ -41,27 +41,6 @@ export function stopwatch() {
   return () => Math.max(Date.now() - wall, performance.now() - monotonic);
 }
 
-const minShutdownTime = 2000; // for each operation, so that jobs can still be released after the grace period
-const shutdownMargin = 100; // for the pool to return
-
-/** Limits the requests and the other operations of a pool to its grace period. */
-export class Shutdown {
-  #end = Infinity;
-  /** @type {Set<() => void>} called when the grace period starts */
-  listeners = new Set();
-
-  /** @param {number} gracePeriod */
-  start(gracePeriod) {
-    this.#end = performance.now() + Number(gracePeriod) - shutdownMargin;
-    for (const listener of this.listeners) listener();
-  }
-
-  /** Return the deadline of an operation. @param {number} started */
-  deadline(started) {
-    return Math.max(this.#end, started + minShutdownTime);
-  }
-}
-
 /** Exponential backoff with jitter. After about a second, it logs the reason for the retries once. */
 export class Backoff {
   #immediate;

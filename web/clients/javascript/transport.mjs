@@ -1,11 +1,15 @@
 // Sends requests with the protocol that the servers support, and polls for jobs and locks.
 
+import { Admission } from "./admission.mjs";
 import { Attempts, MustPinError } from "./attempts.mjs";
-import { encoded } from "./encoding.mjs";
+import { encoded, queryText } from "./encoding.mjs";
 import { hasCode, invalid, isTemporary, MosaikError } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
+import { Shutdown } from "./shutdown.mjs";
 import { useStep } from "./steps.mjs";
-import { Backoff, Shutdown, sleep, stopwatch } from "./timing.mjs";
+import { Backoff, sleep, stopwatch } from "./timing.mjs";
+import { Wait } from "./waits.mjs";
+/** @import { Lane } from "./admission.mjs" */
 /** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Cluster } from "./cluster.mjs" */
 /** @import { StepUses } from "./steps.mjs" */
@@ -16,6 +20,15 @@ import { Backoff, Shutdown, sleep, stopwatch } from "./timing.mjs";
 export const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
 const probeInterval = 60_000; // after which a client checks whether an earlier release has been upgraded
 const minWithdrawTimeout = 2000;
+
+/** @param {APIRequest} request @returns {Lane} */
+function laneOf({ lane = "call", stream, delivery, path, query }) {
+  if (stream) return "none";
+  if (lane !== "call") return lane;
+  if (delivery === "pinned") return "pinned";
+  const needsNoQuorum = query?.strong === "false" || path === "status";
+  return needsNoQuorum ? "stale" : lane;
+}
 
 /** Sends the requests of one client. */
 export class Transport {
@@ -34,24 +47,43 @@ export class Transport {
     return minWithdrawTimeout + this.cluster.link.allowance();
   }
 
+  /** Report whether the sender was told to stop, and has waited long enough for servers. */
+  hasStalled() {
+    return false;
+  }
+
   /** Send a request, and return the decoded body of its response. @param {APIRequest} request @returns {Promise<any>} */
   async ask(request) {
     return (await this.send(request)).value;
   }
 
+  /** Send a request that ends a lease after an interruption, with a short timeout. @param {APIRequest} request */
+  cleanUp(request) {
+    return this.ask({ ...request, timeout: this.withdrawTimeout(), lane: "lease" });
+  }
+
   /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
   async send(request) {
     const start = performance.now();
-    const deadline = start + (request.timeout ?? this.timeout);
+    const { callTimeout = 0, path, signal } = request;
+    const [timeout, lane] = [request.timeout ?? this.timeout, laneOf(request)];
     const json = "body" in request ? encoded(request.body) : undefined; // The value may change while the call waits.
-    if (request.urgent || request.stream) return this.#send({ ...request, json }, deadline);
-    const { limits } = this.cluster;
-    const { callTimeout = 0 } = request;
-    return limits.run(request, callTimeout > 0 ? start + callTimeout : deadline, () => {
+    if (lane === "none") return this.#send({ ...request, json }, start + timeout);
+    const admission = new Admission(this.cluster.limits, lane, path, signal);
+    try {
+      let deadline = admission.enter(start, callTimeout > 0 ? callTimeout : timeout);
+      if (typeof deadline !== "number") deadline = await deadline;
       const queued = Math.floor(performance.now() - start);
       const query = callTimeout > queued ? { ...request.query, timeout: callTimeout - queued } : request.query;
-      return this.#send({ ...request, query, json, hedges: limits.hedges }, deadline);
-    });
+      const response = await this.#send({ ...request, query, json, admission }, Math.max(deadline, start + timeout));
+      admission.responded();
+      return response;
+    } catch (e) {
+      if (e instanceof MosaikError && e.status && !isTemporary(e)) admission.responded();
+      throw e;
+    } finally {
+      admission.release();
+    }
   }
 
   /** @param {APIRequest} request @param {number} deadline @returns {Promise<APIResponse>} */
@@ -62,6 +94,7 @@ export class Transport {
     await this.#checkPath(request, probeDeadline);
     const repeatable = request.method === "GET" || request.delivery === "repeatable";
     if (now >= cluster.probeAt && (request.heartbeat || !repeatable)) await this.#probe(request, probeDeadline);
+    else if (cluster.needsNetworkName()) await this.#learnNetwork(request, probeDeadline);
     if (repeatable) return new Attempts(cluster, request, deadline).run();
     if ((request.delivery ?? "replicated") === "replicated") {
       try {
@@ -82,10 +115,11 @@ export class Transport {
    * Find a server that responds, learn its features, and return its index. During a burst, it may not become the current one.
    * @param {APIRequest} request @param {number} deadline
    */
-  async #probe({ signal, shutdown, hedges }, deadline) {
+  async #probe({ signal, shutdown, admission }, deadline) {
     const { cluster } = this;
-    const probe = { method: "GET", path: "about", signal, shutdown, hedges };
+    const probe = { method: "GET", path: "about", signal, shutdown, admission, isProbe: true };
     const { value, attempt } = await new Attempts(cluster, probe, deadline).run();
+    cluster.network.name = value.network ?? "";
     cluster.legacy = !value.features?.includes("replicated-idempotency");
     cluster.slots = Boolean(value.features?.includes("slots"));
     cluster.probeAt = cluster.slots ? Infinity : performance.now() + probeInterval;
@@ -93,10 +127,24 @@ export class Transport {
   }
 
   /**
+   * Probe before a read, which must also work behind a proxy that passes only the paths of collections.
+   * @param {APIRequest} request @param {number} deadline
+   */
+  async #learnNetwork(request, deadline) {
+    try {
+      await this.#probe(request, deadline);
+    } catch (e) {
+      const isRejected = e instanceof MosaikError && e.status > 0 && e.status !== 401 && !isTemporary(e);
+      if (!isRejected) throw e; // The read would fail in the same way.
+      this.cluster.network.name = "";
+    }
+  }
+
+  /**
    * Throw if fetch or a proxy would change which collection or function the path addresses.
    * @param {APIRequest} request @param {number} deadline
    */
-  async #checkPath({ path, signal, hedges }, deadline) {
+  async #checkPath({ path, signal, admission }, deadline) {
     const { cluster } = this;
     const segments = path.split("/");
     if (segments.includes(".") || segments.includes(".."))
@@ -106,7 +154,7 @@ export class Transport {
       // This path does not exist. If a proxy decodes it, the server finds a route and rejects the request.
       await new Attempts(
         cluster,
-        { method: "GET", path: "maps%2Fprobe", query: { limit: "0" }, signal, hedges },
+        { method: "GET", path: "maps%2Fprobe", query: { limit: "0" }, signal, admission, isProbe: true },
         deadline,
       ).run();
     } catch (e) {
@@ -117,6 +165,14 @@ export class Transport {
     const { url } = cluster.servers[cluster.current];
     const message = `the proxy at ${url} decodes paths, so the name in ${path} would address something else`;
     throw invalid("name", message + "; use a name without slashes, or see docs/operate/proxy.md");
+  }
+
+  /**
+   * Return the wait for the lock, the queue or the job that a path and an optional key address.
+   * @param {string} path @param {unknown} key @param {number} until @param {AbortSignal} [signal]
+   */
+  waitFor(path, key, until, signal) {
+    return new Wait(this.cluster.limits, key === undefined ? path : path + queryText({ key }), until, signal);
   }
 
   /**
@@ -146,56 +202,71 @@ export class Transport {
       headers: this.claimHeaders,
       wait: wait || 1,
       heartbeat: true,
-      urgent: true,
       key,
       affinity,
     });
     signal?.throwIfAborted();
-    // Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
-    for (let found = this.cluster.reached.has(poll(0)); ;) {
-      try {
-        const wait = Math.min(Math.max(until - performance.now(), 0), found ? maxWait * this.cluster.pollStretch() : 0);
-        const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
-        const grant = await this.ask({ ...poll(wait), timeout: wait + this.timeout, extensible: true, signal });
-        if (grant?.waited_ms) {
-          const waited = Math.min(grant.waited_ms, pollAge());
-          age = () => pollAge() - waited;
+    const turns = this.waitFor(path, query.key, until, signal);
+    let unanswered = false; // the latest poll may have been granted
+    try {
+      // Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
+      for (let found = this.cluster.reached.has(poll(0)); ; unanswered = false) {
+        try {
+          const { lane, wait } = await turns.nextPoll(found ? maxWait * this.cluster.pollStretch() : 0);
+          const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
+          unanswered = true;
+          const grant = await this.ask({ ...poll(wait), lane, timeout: wait + this.timeout, extensible: true, signal });
+          if (grant?.waited_ms) {
+            const waited = Math.min(grant.waited_ms, pollAge());
+            age = () => pollAge() - waited;
+          }
+          if (grant || performance.now() >= until) {
+            key.release();
+            return { grant, age };
+          }
+          found = true;
+        } catch (e) {
+          found ||= hasCode(e, "aborted");
+          signal?.throwIfAborted();
+          if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {
+            key.release(); // The key is used up.
+            [key, age] = [new WriteKey(isTake), stopwatch()];
+            continue;
+          }
+          if (performance.now() >= until || !(hasCode(e, "aborted") || isTemporary(e))) throw e;
+          if (isTemporary(e)) await sleep(backoff.delay(/** @type {Error} */ (e).message), signal);
         }
-        if (grant || performance.now() >= until) {
-          key.release();
-          return { grant, age };
-        }
-        found = true;
-      } catch (e) {
-        found ||= hasCode(e, "aborted");
-        // An earlier release withdraws the grant when the connection closes.
-        if (signal?.aborted && !this.cluster.legacy) {
-          const replay = new Attempts(this.cluster, poll(0), performance.now() + this.withdrawTimeout());
-          await replay
-            .run()
-            .then(({ value }) => value && release(value))
-            .catch(() => {});
-        }
-        signal?.throwIfAborted();
-        if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {
-          key.release(); // The key is used up.
-          [key, age] = [new WriteKey(isTake), stopwatch()];
-          continue;
-        }
-        if (performance.now() >= until || !(hasCode(e, "aborted") || isTemporary(e))) throw e;
-        if (isTemporary(e)) await sleep(backoff.delay(/** @type {Error} */ (e).message), signal);
       }
+    } catch (e) {
+      turns.close();
+      // An earlier release withdraws the grant when the connection closes.
+      if (signal?.aborted && (unanswered || key.uncertain) && !this.cluster.legacy) {
+        await this.cleanUp(poll(0))
+          .then((grant) => grant && release(grant))
+          .catch(() => {}); // The lease expires.
+      }
+      throw e;
+    } finally {
+      turns.close();
     }
   }
 }
 
-/** Sends the requests of one pool, which end with its grace period. The number of workers limits them. */
+/** Sends the requests of one pool or cursor, which end with its shutdown. Its workers bound them, so only polls have limits. */
 export class PoolTransport extends Transport {
-  shutdown = new Shutdown();
+  shutdown = new Shutdown(this.cluster.link);
 
   /** @override @param {APIRequest} request */
-  send(request) {
-    return super.send({ ...request, shutdown: this.shutdown, urgent: true });
+  async send(request) {
+    const lane = request.lane === "poll" || request.lane === "check" ? request.lane : "none";
+    const response = await super.send({ ...request, shutdown: this.shutdown, lane });
+    this.shutdown.progressed();
+    return response;
+  }
+
+  /** @override */
+  hasStalled() {
+    return performance.now() >= this.shutdown.stallsAt();
   }
 }
 

@@ -38,7 +38,7 @@ from ._errors import (
 from ._events import Event
 from ._job_spec import JobSpec
 from ._jobs import AsyncQueue
-from ._leases import AsyncEntryLease, AsyncLease
+from ._locks import AsyncEntryLease, AsyncLease
 from ._log import AsyncCursor, AsyncLog, AsyncWorkers, Batch, LogItem, Span
 from ._network import AsyncNetwork, connect_async
 from ._runtime import AsyncFlag

@@ -22,14 +22,16 @@ import urllib.parse
 from collections.abc import Sequence
 from typing import Any, Callable
 
+from ._admission import Admission, Lane
 from ._cluster import Cluster
 from ._encoding import duration_string
 from ._errors import Error, is_full, is_missing, is_temporary, logger, may_be_outage, response_error
-from ._http import Exchange, Server
+from ._http import Exchange, Server, UnverifiedAddressError
 from ._keys import WriteKey
-from ._limits import Limits, Permit, hedge_permit
+from ._limits import Permit, hedge_permit
 from ._link import MIN_RATE, SMALL_BODY
 from ._runtime import POLL_INTERVAL, Flag, Stopwatch
+from ._shutdown import Shutdown
 
 HEARTBEAT = 0.4  # seconds between the heartbeats that the client requests
 MAX_SILENCE = 2.0  # seconds without a heartbeat after which a connection that cannot be hedged is given up
@@ -44,7 +46,6 @@ _FULL_WAIT = 3.0  # seconds that a write looks for a server with space; they inc
 _FULL_AVOIDANCE = 10.0  # seconds for which later writes do not start at a full server
 _SETTLE_TIME = 2.5  # seconds that a failed write waits for its other attempts, which may still succeed
 _DUPLICATE_WAIT = 1.0  # seconds that a duplicate waits for the other attempts, one of which may be the original
-_FREE_ATTEMPTS = 2  # in flight without a permit, so that every request can fail over at once
 _RESPONSE_MARGIN = 0.5  # seconds before the deadline at which a server stops waiting, so that its reason arrives
 _PINNED_WINDOW = 50.0  # seconds to retry after a lost response; a busy server keeps a key for only 60
 _REPLICATED_WINDOW = 300.0  # the same for a collection, which keeps a key for 600
@@ -86,7 +87,7 @@ class Request:
     linger: float = 0  # how long after its start the request ignores stop
     affinity: Affinity | None = None
     on_progress: Callable[[bytearray], None] | None = None  # gets what has arrived of a large, successful response
-    unlimited: bool = False  # bypasses the limits on calls in flight, as polls and requests about leases must
+    lane: Lane = Lane.CALL  # selects the limits; the transport recognizes stale reads and pinned requests
     server_timeout: float = 0  # the parameter "timeout", which each attempt reduces to fit the deadline
     call_timeout: float = 0  # the parameter "timeout" of a function call, from which the time in the queue is deducted
 
@@ -155,13 +156,17 @@ class Attempts:
         cluster: Cluster,
         request: Request,
         deadline: float,
-        expired: Callable[[], bool] | None = None,
-        limits: Limits | None = None,
+        shutdown: Shutdown | None = None,
+        admission: Admission | None = None,
+        is_probe: bool = False,
     ) -> None:
-        """expired is polled, and ends the request like its deadline. With limits, further hedges need permits."""
-        self._expired, self._limits = expired, limits
+        """shutdown is polled, and ends the request like its deadline. With an admission, further hedges need permits.
+
+        A probe uses the admission of another request, so it never yields those permits.
+        """
+        self._shutdown, self._admission, self._is_probe = shutdown, admission, is_probe
         self._hedge_permits: list[Permit] = []
-        self._replace_after = _MAX_HEDGE_INTERVAL  # the age at which a hedge is replaced if no permit is free
+        self._replace_after = _MAX_HEDGE_INTERVAL  # the age at which a silent attempt ends if permits are scarce
         self._cluster, self._request, self._deadline = cluster, request, deadline
         self._write = request.method != "GET"
         self._delivery = request.delivery if self._write else Delivery.REPEATABLE
@@ -223,7 +228,7 @@ class Attempts:
                     and (now >= self._started + request.linger or not self._in_flight)
                 ):
                     raise StoppedError
-                if self._expired and self._expired():
+                if self._shutdown and self._shutdown.expired():
                     raise self._failure()
                 upload_until = self._watch_upload(now)
                 next_at = max(self._next_at, upload_until)
@@ -231,10 +236,13 @@ class Attempts:
                     next_at = math.inf
                 if request.server_timeout and max(now, next_at) >= self._server_deadline():
                     next_at = math.inf
-                self._keep_hedge_permits(len(self._in_flight) - _FREE_ATTEMPTS)
+                self._release_hedge_permits(len(self._in_flight))
                 if now >= next_at:
                     if self._may_have_lost_key():
                         self._final = True
+                    elif self._admission and self._admission.has_yielded and not self._is_probe:
+                        if not await self._admission.resume(self._deadline):
+                            raise self._failure()
                     elif self._make_room(now):
                         await self._cluster.token.refresh(runtime.suspends, self._rejected_token)
                         self._rejected_token = ""
@@ -261,31 +269,51 @@ class Attempts:
                 self._stop_probes.set()
             for attempt in self._in_flight:
                 attempt.exchange.close()
-            self._keep_hedge_permits(0)
+            self._release_hedge_permits(0)
 
     def _make_room(self, now: float) -> bool:
-        """Get a permit for another attempt, or replace the oldest hedge.
+        """Get a permit for another attempt, or replace the latest of the attempts that need none.
 
-        Postpone the attempt and return false if that hedge may only be slow.
+        Postpone the attempt and return false if that one may only be slow.
         """
-        if not self._limits or not _FREE_ATTEMPTS <= len(self._in_flight) < _MAX_IN_FLIGHT:
+        admission = self._admission
+        if not admission or not admission.free_attempts <= len(self._in_flight) < _MAX_IN_FLIGHT:
             return True
         self._hedge_permits.append(hedge_permit())
-        self._limits.request(self._cluster.runtime, self._hedge_permits[-1])
-        if self._hedge_permits[-1].granted:
+        if admission.limits.try_acquire(self._cluster.runtime, self._hedge_permits[-1]):
             return True
-        self._limits.release(self._hedge_permits.pop())
-        oldest = self._in_flight[1]
-        if now < oldest.started + self._replace_after:
+        self._hedge_permits.pop()
+        replaced = self._in_flight[admission.free_attempts - 1]
+        if now < replaced.started + self._replace_after:
             self._next_at = now + self._cluster.link.hedge_delay()
             return False
         self._replace_after *= 2
-        self._abandon(oldest)
+        self._abandon(replaced)
         return True
 
-    def _keep_hedge_permits(self, count: int) -> None:
-        while self._limits and len(self._hedge_permits) > max(count, 0):
-            self._limits.release(self._hedge_permits.pop())
+    def _release_hedge_permits(self, in_flight: int) -> None:
+        """Keep only the permits that this number of attempts needs."""
+        admission = self._admission
+        while admission and self._hedge_permits and len(self._hedge_permits) > in_flight - admission.free_attempts:
+            admission.limits.release(self._hedge_permits.pop())
+
+    def _let_others_pass(self, error: Error) -> None:
+        """Yield the permits, because a server has responded that the request must wait for room or for a quorum.
+
+        Another attempt may still succeed, so it ends only if it has been silent for long and other calls are queued.
+        """
+        admission = self._admission
+        if not admission or not admission.may_yield or self._is_probe or self._final:
+            return
+        if self._in_flight:
+            is_silent = time.monotonic() >= self._in_flight[0].started + self._replace_after
+            if not (is_silent and admission.limits.has_queued_calls()):
+                return
+            self._replace_after *= 2
+            for attempt in list(self._in_flight):
+                self._abandon(attempt)
+        self._release_hedge_permits(0)
+        admission.yield_permits(is_full=error.status == 429)
 
     def _server_deadline(self) -> float:
         """Return when a server must stop waiting, so that its response arrives before the deadline."""
@@ -296,12 +324,12 @@ class Attempts:
     def _check_interval(self) -> float:
         """Return the longest time between two checks of the stop conditions."""
         stop = self._request.stop
-        if not stop and not self._expired:
+        if not stop and not self._shutdown:
             return 3600
         idle = self._heartbeat and self._in_flight and time.monotonic() > self._started + HEARTBEAT
         if self._request.wait and idle and not (stop and stop.is_set()):
             # An idle long poll wakes up only for its heartbeats, but a pool's grace period may be shorter than those.
-            return (HEARTBEAT if self._expired else self._interval) + POLL_INTERVAL
+            return (HEARTBEAT if self._shutdown else self._interval) + POLL_INTERVAL
         return POLL_INTERVAL
 
     def _start(self) -> None:
@@ -358,17 +386,21 @@ class Attempts:
         with contextlib.suppress(Exception):  # If the error persists, the next attempt reports it.
             while attempt in self._in_flight and time.monotonic() < attempt.upload_until:
                 probe = Request("GET", "about", hedge_after=silence, stop=stop, affinity=Affinity(index))
-                response = await Attempts(cluster, probe, attempt.upload_until, limits=self._limits).run()
+                response = await Attempts(
+                    cluster, probe, attempt.upload_until, None, self._admission, is_probe=True
+                ).run()
                 if not response.first:
                     break
-                self._extend_deadline(attempt)
+                self._transferred(attempt)
                 silence = MAX_SILENCE + link.allowance()  # A lost packet must not restart the upload.
                 await cluster.runtime.wait_flag(stop, HEARTBEAT)
         attempt.upload_until = 0
 
-    def _extend_deadline(self, attempt: _Attempt) -> None:
+    def _transferred(self, attempt: _Attempt) -> None:
         """Restart the default timeout after progress, up to the time that the bodies need at the minimum rate."""
         cluster, request = self._cluster, self._request
+        if self._shutdown and (attempt.upload_until or attempt.downloaded()):  # A heartbeat is no progress.
+            self._shutdown.progressed()
         if cluster.default_timeout and (request.timeout is None or request.extensible) and not self._final:
             limit = self._initial_deadline + (len(request.body) + attempt.downloaded()) / MIN_RATE
             self._deadline = max(self._deadline, min(time.monotonic() + cluster.timeout, limit))
@@ -440,7 +472,7 @@ class Attempts:
                     if self._request.on_progress:
                         self._request.on_progress(attempt.exchange.body)
                 attempt.upload_until = 0
-                self._extend_deadline(attempt)
+                self._transferred(attempt)
                 return
 
     def _advance(self, attempt: _Attempt) -> Response | None:
@@ -457,6 +489,8 @@ class Attempts:
                 return None
         except OSError as e:
             self._abandon(attempt)
+            if isinstance(e, UnverifiedAddressError) and e.status == 401 and self._cluster.token.reject(attempt.token):
+                self._rejected_token = attempt.token
             if isinstance(e, ssl.SSLCertVerificationError) and not self._trust_has_changed(attempt):
                 self._untrusted.add(exchange.server)
                 self._final = self._final or len(self._untrusted) == len(self._cluster.servers)
@@ -526,6 +560,7 @@ class Attempts:
         # After a 401, the server continues the request, and keeps the result for an attempt with a valid token.
         if is_temporary(error) and error.effect != "applied" and (repeatable or error.status == 401):
             self._retry(error)
+            self._let_others_pass(error)
             return
         error._body["replicated"] = "mosaik-idempotency" in attempt.exchange.headers
         if is_full(error) and not error._body["replicated"]:

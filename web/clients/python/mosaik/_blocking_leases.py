@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import copy
 import threading
 from types import TracebackType
-from typing import Any
+from typing import Any, cast
 
-from ._leases import AsyncEntryLease, AsyncLease
+from ._locks import AsyncEntryLease, AsyncLease, Attribute
 from ._runtime import run_blocking
 
 
@@ -15,16 +16,25 @@ class Lease:
 
     token is a fencing token, greater than all earlier tokens: the protected resource should reject lower tokens. lost
     is a threading.Event that is set when another process may hold the lock or the key.
+
+    Threads can share a lock. Each "with" statement gets its own Lease, whose token and lost belong to that block.
     """
 
     def __init__(self, core: AsyncLease) -> None:
-        self._core, self.name, self.token = core, core.name, 0
-        self.lost: threading.Event = core.lost._flag
+        self._core, self.name = core, core.name
+
+    @Attribute
+    def token(self) -> int:
+        return self._core.token
+
+    @Attribute
+    def lost(self) -> threading.Event:
+        return self._core.lost._flag
 
     def __enter__(self) -> Lease:
-        core = run_blocking(self._core.__aenter__())
-        self.token, self.lost = core.token, core.lost._flag
-        return self
+        held = copy.copy(self)
+        held._core = run_blocking(self._core.__aenter__())
+        return held
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -38,8 +48,7 @@ class EntryLease(Lease):
     _core: AsyncEntryLease
 
     def __enter__(self) -> EntryLease:
-        super().__enter__()
-        return self
+        return cast(EntryLease, super().__enter__())
 
     def update(self, value: Any) -> None:
         """Replace the entry's value, and keep the lease. If the lease has ended, the Error has the code "aborted"."""

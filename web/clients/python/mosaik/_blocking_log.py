@@ -198,12 +198,15 @@ class Cursor(Consumer):
 
         run waits during outages, and waits for the cursor again after a takeover or a seek. It raises TrimmedError for
         lost items, and an Error for an item without a value; seek beyond them to continue.
+
+        After stop is set, handler finishes its batch, and run commits it. Without a quorum, run returns within 3 s, and
+        the batch is delivered again. An asynchronous handler is canceled 25 s after the stop, or at once if the cursor
+        is lost or run is canceled.
         """
         run_blocking(self._core.run(handler, batch_size=batch_size, stop=stop))
 
     def __enter__(self) -> Cursor:
-        run_blocking(self._core.__aenter__())
-        return self
+        return Cursor(run_blocking(self._core.__aenter__()))
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None

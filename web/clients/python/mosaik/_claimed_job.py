@@ -10,10 +10,21 @@ from collections.abc import Mapping
 from types import TracebackType
 from typing import Any, Protocol, TypeVar
 
+from ._admission import Lane
 from ._attempts import Delivery, Request
 from ._downloads import JobDownload
 from ._encoding import encoded, parameters
-from ._errors import Error, PermanentError, Snooze, error_message, is_format_pending, is_permanent, log_failure, logger
+from ._errors import (
+    Error,
+    PermanentError,
+    Snooze,
+    error_message,
+    is_format_pending,
+    is_interruption,
+    is_permanent,
+    log_failure,
+    logger,
+)
 from ._failures import failure_traceback, worker_header
 from ._job_spec import JobSpec, job_body, trace_headers
 from ._leases import Claim
@@ -57,7 +68,7 @@ class AsyncJob:
 
     async def id(self) -> str:
         path = self._claim.path + "/stable-id"
-        request = Request("POST", path, self._item_query(), delivery=Delivery.REPEATABLE, unlimited=True)
+        request = Request("POST", path, self._item_query(), delivery=Delivery.REPEATABLE, lane=Lane.LEASE)
         return str((await self._claim.transport.ask(request))["stable_id"])
 
     def _item_query(self) -> dict[str, str]:
@@ -75,8 +86,7 @@ class AsyncJob:
         if result is not None and self.keeps_result:
             await self.done_and_enqueue(result=result)
             return
-        await self._claim.stop_renewing()
-        await self._claim.ask("done")
+        await self._claim.end("done")
 
     async def done_and_enqueue(self, *jobs: JobSpec, result: Any = None) -> list[Any]:
         self._steps.check()
@@ -84,13 +94,9 @@ class AsyncJob:
         completion: dict[str, Any] = {"next": [job_body(job) for job in keyed]}
         if result is not None and self.keeps_result:
             completion["result"] = result
-        headers = trace_headers(self.trace if jobs else None)
-        request = Request(
-            "POST", self._claim.path + "/complete", body=encoded(completion), headers=headers, unlimited=True
-        )
-        await self._claim.stop_renewing()
+        body, headers = encoded(completion), trace_headers(self.trace if jobs else None)
         try:
-            await self._claim.transport.ask(request)
+            await self._claim.end("complete", body=body, headers=headers)
         except Error as e:
             if e.effect == "none" and e.code not in ("aborted", "unavailable"):  # The job is still claimed.
                 await self._report(PermanentError(str(e)) if e.status == 413 else e)
@@ -110,8 +116,7 @@ class AsyncJob:
             await self._report(PermanentError(f"cannot encode the job's result: {e}"))
 
     async def give_back(self, delay: float = 0) -> None:
-        await self._claim.stop_renewing()
-        await self._claim.ask("return", parameters(delay=delay))
+        await self._claim.end("return", parameters(delay=delay))
 
     async def fail(self, error: object, permanent: bool = False) -> None:
         backoff = {} if permanent else {"backoff": "true"}
@@ -129,9 +134,8 @@ class AsyncJob:
 
     async def _settle(self, action: str, query: dict[str, Any], body: bytes, delay: float, **optional: str) -> None:
         """Send an action. If it is not supported, release the job with the delay instead."""
-        await self._claim.stop_renewing()
         try:
-            await self._claim.ask(action, query, body, **optional)
+            await self._claim.end(action, query, body, optional=optional)
         except Error as e:
             if e.code not in ("not_found", "failed_precondition"):
                 raise
@@ -170,9 +174,14 @@ class AsyncJob:
             await self.fail(invalid.with_traceback(snooze.__traceback__))
 
     async def __aenter__(self) -> AsyncJob:
-        if not self._claim.stopped.is_set():
-            await self._claim.confirm()
-        self._claim.start_renewing()
+        try:
+            if not self._claim.stopped.is_set():
+                await self._claim.confirm()
+            self._claim.start_renewing()
+        except BaseException as e:
+            if not isinstance(e, Exception):
+                await self._leave(e)
+            raise
         self._steps.__enter__()
         return self
 
@@ -193,6 +202,7 @@ class AsyncJob:
         if error is None:
             await self.done()
             return None
+        self._claim.interrupted = is_interruption(error)
         await self._report(error)
         return isinstance(error, (Snooze, PermanentError))
 
@@ -245,4 +255,4 @@ class JobClaimer:
 
     async def _withdraw(self, grant: Mapping[str, Any]) -> None:
         path = f"{self._path}/jobs/{grant['id']}/snooze"
-        await self._transport.ask(Request("POST", path, timeout=self._transport.withdraw_timeout(), unlimited=True))
+        await self._transport.clean_up(Request("POST", path))

@@ -8,10 +8,12 @@ import ssl
 import time
 from collections.abc import Iterable, Mapping
 
+from ._admission import MAX_CALLS
 from ._credentials import Token, TokenFunction, Trust
 from ._http import MAX_IDLE_CONNECTIONS, Exchange, Server
-from ._limits import MAX_CALLS, Limits, shared_limits
+from ._limits import Limits, shared_limits
 from ._link import Link
+from ._resolver import is_host_name, known_network
 from ._runtime import Runtime
 
 _DEFAULT_TIMEOUT = 30.0  # seconds
@@ -77,7 +79,15 @@ class Cluster:
         self._other_responses = 0  # since the latest response of the current server
         self._resolved = False  # the first lookups of all hosts have started
         self._urls = tuple(sorted(server.url for server in self.servers))
+        self.network = known_network(self._urls)
+        self._has_names = any(is_host_name(server.host) for server in self.servers)
+        for server in self.servers:
+            server.network = self.network
         self.servers[0].limit_idle(MAX_CALLS)
+
+    def needs_network_name(self) -> bool:
+        """Report whether the client has yet to learn the name with which it verifies addresses while DNS fails."""
+        return self._has_names and self.network.name is None
 
     def limits(self) -> Limits:
         return shared_limits(self._urls)
@@ -123,7 +133,7 @@ class Cluster:
                     other.resolver.lookup()
         authorization = {"Authorization": "Bearer " + self.token.value} if self.token.value else {}
         request = server.format_request(method, target, {**authorization, **headers}, body)
-        return Exchange(server, request, self.trust.context if self.trust and server.secure else None)
+        return Exchange(server, request, self.trust.context if self.trust and server.secure else None, authorization)
 
     def close(self) -> None:
         for server in self.servers:

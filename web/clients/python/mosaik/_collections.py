@@ -7,11 +7,12 @@ import time
 from collections.abc import AsyncGenerator, Iterable, Mapping
 from typing import Any, Callable
 
+from ._admission import Lane
 from ._attempts import Delivery, Request
 from ._encoding import consistency, duration_string, encoded, key_string, parameters, position_path, quoted
 from ._errors import Error, is_missing, logger
 from ._events import Event, closing, subscribe
-from ._leases import AsyncEntryLease
+from ._locks import AsyncEntryLease
 from ._transport import Transport
 
 _CONSUMER_WAIT = 10.0  # seconds that one attempt of a send waits for a consumer that starts late
@@ -100,7 +101,7 @@ class AsyncMap(AsyncCollection):
 
         async def release(grant: Mapping[str, Any]) -> None:
             path = self._path + _lease_path(grant["id"], "release")
-            await transport.ask(Request("POST", path, timeout=transport.withdraw_timeout(), unlimited=True))
+            await transport.clean_up(Request("POST", path))
 
         path = self._path + "/ephemeral"
         grant, _ = await transport.claim(path, query, time.monotonic(), release, body=encoded(value))
@@ -108,14 +109,14 @@ class AsyncMap(AsyncCollection):
 
     async def update_leased(self, token: str, value: Any) -> None:
         path = self._path + _lease_path(token, "update")
-        await self._transport.ask(Request("POST", path, body=encoded(value), unlimited=True))
+        await self._transport.ask(Request("POST", path, body=encoded(value), lane=Lane.LEASE))
 
     async def extend_lease(self, token: str, lease: float) -> None:
         path, query = self._path + _lease_path(token, "extend"), parameters(lease=_checked_lease(lease))
-        await self._transport.ask(Request("POST", path, query, delivery=Delivery.REPEATABLE, unlimited=True))
+        await self._transport.ask(Request("POST", path, query, delivery=Delivery.REPEATABLE, lane=Lane.LEASE))
 
     async def release_lease(self, token: str) -> None:
-        await self._transport.ask(Request("POST", self._path + _lease_path(token, "release"), unlimited=True))
+        await self._transport.ask(Request("POST", self._path + _lease_path(token, "release"), lane=Lane.LEASE))
 
     async def add(self, key: Any, amount: Any = 1, ttl: float = 0) -> Any:
         return (await self._write("POST", "/add", encoded(amount), key=key_string(key), ttl=ttl)).value

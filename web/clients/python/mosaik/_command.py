@@ -22,7 +22,7 @@ from ._callables import check_callable, is_async
 from ._encoding import parse_duration
 from ._errors import Error, logger
 from ._network import connect_async
-from ._pool import RELEASE_TIME
+from ._shutdown import RELEASE_TIME
 from ._signals import stop_on_signals
 
 _EXIT_TIME = 0.2  # seconds at the end of the grace period in which the process exits

@@ -8,6 +8,7 @@ import re
 import time
 from typing import Callable
 
+from ._admission import Lane
 from ._attempts import Delivery, Request
 from ._encoding import encoded, parameters
 from ._errors import Error
@@ -43,7 +44,7 @@ class JobDownload:
             path, body = self._path + "/jobs/batch", encoded({"worker": "download", "extend": ids})
         query = parameters(lease=self._lease)
         request = Request(
-            "POST", path, query, body, delivery=Delivery.REPEATABLE, timeout=self._lease / 2, unlimited=True
+            "POST", path, query, body, delivery=Delivery.REPEATABLE, timeout=self._lease / 2, lane=Lane.LEASE
         )
         with contextlib.suppress(Error):  # Claim.confirm reports a lost job.
             await self._transport.send(request)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import traceback
 from typing import Any
@@ -115,6 +116,14 @@ def response_error(status: int, body: Any) -> Error:
 def is_temporary(error: Error) -> bool:
     """Report whether a later request can succeed without any change to the request or the configuration."""
     return error.status in (429, 499, 502, 503, 504) or error.code == "unavailable" or "renewable" in error._body
+
+
+def is_interruption(error: BaseException | None) -> bool:
+    """Report whether an exception is a cancellation or a timeout, which a cleanup must not delay for long."""
+    if isinstance(error, Error):
+        return is_temporary(error) or error.code == "deadline_exceeded"
+    is_timeout = isinstance(error, (TimeoutError, asyncio.TimeoutError))
+    return is_timeout or not (error is None or isinstance(error, Exception))
 
 
 def is_full(error: Error) -> bool:

@@ -14,6 +14,7 @@ from ._failures import worker_header
 from ._leases import Claim
 from ._pool import PollLimit, Pool, StopEvent, handler_flag
 from ._runtime import Flag, HandlerCanceledError, Stopwatch
+from ._shutdown import Shutdown
 from ._transport import MAX_WAIT, Transport
 
 # The duration of a poll in seconds. A stopping worker waits for its polls, because a call may be on its way.
@@ -35,10 +36,11 @@ class FunctionServer:
 
     def __init__(self, transport: Transport, name: str, function: Callable[[Any], object]) -> None:
         check_callable("the function", function, allow_async=transport.runtime.suspends)
+        shutdown = Shutdown(transport.cluster.link)
         self._pool: Pool[_Call] = Pool(
-            transport.runtime, self._take, self._process, lambda call: self._send(call, {"declined": True})
+            transport.runtime, shutdown, self._take, self._process, lambda call: self._send(call, {"declined": True})
         )
-        self._transport, self._name, self._function = Transport(transport.cluster, self._pool.expired), name, function
+        self._transport, self._name, self._function = Transport(transport.cluster, shutdown), name, function
         self._path = "functions/" + quoted(name)
         self._polls = PollLimit(transport.runtime)
 

@@ -7,6 +7,7 @@ thread or in an event loop.
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import re
 import selectors
@@ -17,7 +18,7 @@ from collections.abc import Generator, Mapping, Sequence
 from typing import Any
 
 from ._openssl import openssl_lock
-from ._resolver import Lookup, Resolver
+from ._resolver import KnownNetwork, Lookup, Resolver
 from ._runtime import process_id, select_sockets
 
 _MAX_HEADER_BYTES = 1 << 16
@@ -26,6 +27,12 @@ MAX_IDLE_CONNECTIONS = 64  # per server, except for the current one
 _STATUS_LINE = re.compile(r"HTTP/1\.[01] [0-9]{3}")
 
 Steps = Generator[int, None, None]  # yields the selectors event that it waits for
+
+
+class UnverifiedAddressError(ConnectionError):
+    """A host cannot be resolved, and its last address has not shown that it still belongs to the same network."""
+
+    status = 0  # of the response to api/about
 
 
 class Server:
@@ -49,6 +56,7 @@ class Server:
         self.balanced = False  # several server processes respond at this URL
         self.full_until = 0.0  # until when writes avoid the server, because its disk or memory was full
         self.resolver = Resolver(self.host, self.port)
+        self.network = KnownNetwork()
         self.address_index = 0  # which address of the host is tried first
         self._max_idle = MAX_IDLE_CONNECTIONS
         self._idle: list[tuple[tuple[int, int], socket.socket]] = []
@@ -98,8 +106,15 @@ class Server:
 class Exchange:
     """One request and its response. The owner calls advance whenever the socket is ready for the event in want."""
 
-    def __init__(self, server: Server, request: bytes, tls: ssl.SSLContext | None) -> None:
-        """Prepare an exchange on an idle or a new connection."""
+    def __init__(
+        self,
+        server: Server,
+        request: bytes,
+        tls: ssl.SSLContext | None,
+        authorization: Mapping[str, str],
+        borrowed: socket.socket | None = None,
+    ) -> None:
+        """Prepare an exchange on an idle or a new connection, or on a borrowed one that stays with its owner."""
         self.server = server
         self.sent = False  # the server may have received the request
         self.status = 0  # 0 until the headers have arrived
@@ -108,7 +123,9 @@ class Exchange:
         self.done = False
         self.want = selectors.EVENT_WRITE
         self.owner = process_id()
-        self._socket = server.take_connection()
+        self._authorization, self._borrowed = authorization, borrowed is not None
+        self._reusable = False  # the connection can serve another exchange
+        self._socket = borrowed or server.take_connection()
         self._starts_tls = tls is not None and self._socket is None
         self._resolved: socket.socket | None = None  # what the exchange waits for while the host is being resolved
         self._buffer = bytearray()
@@ -148,9 +165,11 @@ class Exchange:
     def _run(self, request: bytes, lookup: Lookup | None, tls: ssl.SSLContext | None) -> Steps:
         if lookup is not None:
             yield from self._await_lookup(lookup)
-            yield from self._connect(lookup.addresses())
-            if tls is not None:
-                yield from self._handshake(tls)
+            is_current = lookup.has_succeeded()
+            address = yield from self._connect(lookup.addresses(), tls)
+            if not is_current and not (yield from self._verify_network()):
+                self._connection().close()
+                yield from self._connect([address], tls)
         try:
             yield from self._send(request)
             reusable = True
@@ -167,9 +186,28 @@ class Exchange:
         else:
             reusable = False
             yield from self._read_until_closed()
-        if reusable and version == "HTTP/1.1" and "close" not in self.headers.get("connection", "").lower():
+        self._reusable = (
+            reusable and version == "HTTP/1.1" and "close" not in self.headers.get("connection", "").lower()
+        )
+        if self._reusable and not self._borrowed:
             connection, self._socket = self._connection(), None
             self.server.keep_connection(connection)
+
+    def _verify_network(self) -> Generator[int, None, bool]:
+        """Raise an OSError unless the server names the known network. Return whether the connection is still usable."""
+        server, name = self.server, None
+        request = server.format_request("GET", "about", self._authorization, b"")
+        about = Exchange(server, request, None, {}, self._connection())
+        yield from about._steps
+        with contextlib.suppress(ValueError, TypeError, KeyError):
+            name = json.loads(about.body)["network"]
+        if name and name == server.network.name:
+            return about._reusable
+        server.address_index += 1
+        reason = f"belongs to the network {name!r}" if name else f"has responded with the status {about.status}"
+        error = UnverifiedAddressError(f"{server.host} cannot be resolved, and its last address {reason}")
+        error.status = about.status
+        raise error
 
     def _await_lookup(self, lookup: Lookup) -> Steps:
         while not lookup.is_ready():
@@ -177,8 +215,8 @@ class Exchange:
                 yield selectors.EVENT_READ
             self._resolved = None
 
-    def _connect(self, addresses: Sequence[Any]) -> Steps:
-        """Connect to the first address that accepts. While one does not respond, other attempts start at the next."""
+    def _connect(self, addresses: Sequence[Any], tls: ssl.SSLContext | None) -> Generator[int, None, Any]:
+        """Connect to the first address that accepts, and return it. Other attempts skip one that is silent."""
         first = self.server.address_index
         for i in range(first, first + len(addresses)):
             family, kind, protocol, _, address = addresses[i % len(addresses)]
@@ -199,7 +237,10 @@ class Exchange:
                     raise
             else:
                 self.server.address_index = i
-                return
+                break
+        if tls is not None:
+            yield from self._handshake(tls)
+        return addresses[i % len(addresses)]
 
     def _handshake(self, tls: ssl.SSLContext) -> Steps:
         connection = tls.wrap_socket(

@@ -24,6 +24,7 @@ from ._handlers import call_handler, complete_job, report_failure
 from ._pool import PollLimit, Pool, StopEvent, check_count, handler_flag
 from ._processes import ChildProgram, PoolBrokenError, ProcessRunner
 from ._runtime import AsyncFlag, Flag, HandlerCanceledError, process_id
+from ._shutdown import Shutdown
 from ._transport import Transport
 
 _MIN_OVERRUN, _MAX_OVERRUN = 1.0, 5.0  # seconds that a handler has to react to its timeout
@@ -76,10 +77,11 @@ class JobPool:
         self._source, self._handler, self._options = copy.copy(source), handler, options
         self._runtime = source._transport.runtime
         self._polls = PollLimit(self._runtime)
+        self._shutdown = Shutdown(source._transport.cluster.link)
         self._pool: Pool[AsyncJob] = Pool(
-            self._runtime, self._take, self._process, lambda job: job._report(None), self._supervise
+            self._runtime, self._shutdown, self._take, self._process, lambda job: job._report(None), self._supervise
         )
-        self._source._transport = Transport(source._transport.cluster, self._pool.expired)
+        self._source._transport = Transport(source._transport.cluster, self._shutdown)
         self._running: set[_Running] = set()
         self._late_results: collections.deque[tuple[AsyncJob, object]] = collections.deque(maxlen=_MAX_LATE_RESULTS)
         self._children: ProcessRunner | None = None
@@ -89,7 +91,7 @@ class JobPool:
         async with contextlib.AsyncExitStack() as cleanup:
             if options.processes:  # This forks, so it must precede all threads of the pool.
                 program = ChildProgram(source, self._handler, options.on_child_start, options.on_child_exit)
-                self._children = ProcessRunner(program, options.max_jobs_per_child, self._pool.expired)
+                self._children = ProcessRunner(program, options.max_jobs_per_child, self._shutdown.is_over)
                 cleanup.push_async_callback(self._children.close)
                 await self._children.start()
             self._batcher = JobBatcher(source._transport, source._path, options.lease, self._pool.draining)

@@ -7,6 +7,7 @@ import time
 from collections.abc import AsyncGenerator, Awaitable, Iterable, Mapping
 from typing import Any, Callable
 
+from ._admission import Lane
 from ._attempts import Request
 from ._callables import check_callable
 from ._claimed_job import AsyncJob, JobClaimer
@@ -18,6 +19,7 @@ from ._job_pool import JobPool, PoolOptions
 from ._job_spec import JobSpec, job_body, trace_headers
 from ._pool import StopEvent
 from ._transport import MAX_WAIT
+from ._waits import Wait
 
 
 class AsyncJobSource(JobClaimer):
@@ -117,32 +119,46 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
         return dict(await self._transport.ask(Request("GET", self._path + "/jobs/stats")))
 
     async def status(self, key: Any) -> dict[str, Any]:
-        return await self._status(key, 0)
+        return await self._status(key, Lane.CALL, 0, self._transport.timeout)
 
-    async def _status(self, key: Any, wait: float) -> dict[str, Any]:
-        query, timeout = parameters(key=key_string(key), wait=wait), wait + self._transport.timeout
+    async def _status(self, key: Any, lane: Lane, wait: float, timeout: float) -> dict[str, Any]:
         request = Request(
             "GET",
             self._path + "/status",
-            query,
+            parameters(key=key_string(key), wait=wait),
             timeout=timeout,
             extensible=True,
             wait=wait,
             heartbeat=wait > 0,
-            unlimited=wait > 0,
+            lane=lane,
         )
         return dict(await self._transport.ask(request))
 
-    async def result(self, key: Any, timeout: float | None = None) -> Any:
-        until = time.monotonic() + (math.inf if timeout is None else timeout)
+    async def _next_status(self, key: Any, turns: Wait, until: float, is_timed: bool) -> dict[str, Any]:
+        """Poll through outages. If is_timed is set, the time "until" also limits the wait for servers."""
+        transport = self._transport
         while True:
             try:
-                status = await self._status(key, min(max(until - time.monotonic(), 0), MAX_WAIT))
+                lane, wait = await turns.next_poll(MAX_WAIT)
+                left = max(until - time.monotonic(), 0) + transport.withdraw_timeout() if is_timed else math.inf
+                return await self._status(key, lane, wait, min(wait + transport.timeout, left))
             except Error as e:
-                if not is_temporary(e) or time.monotonic() >= until:
+                if not is_temporary(e):
                     raise
-                await self._transport.runtime.sleep(0.1)
-                continue
+                if time.monotonic() >= until:
+                    if not is_timed:
+                        raise
+                    raise Error("deadline_exceeded", f"the state of the job {key} is not known: {e}") from e
+                await transport.runtime.sleep(0.1)
+
+    async def result(self, key: Any, timeout: float | None = None) -> Any:
+        until = time.monotonic() + (math.inf if timeout is None else timeout)
+        with self._transport.wait_for(self._path + "/status", key_string(key), until) as turns:
+            return await self._result(key, turns, until, is_timed=bool(timeout and timeout > 0))
+
+    async def _result(self, key: Any, turns: Wait, until: float, is_timed: bool) -> Any:
+        while True:
+            status = await self._next_status(key, turns, until, is_timed)
             if status["state"] == "completed":
                 return status.get("result")
             if status["state"] == "failed":

@@ -1,19 +1,18 @@
-"""The renewal of leases, and locks."""
+"""The renewal and the end of leases."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import math
 import time
 from collections.abc import Awaitable, Mapping
-from types import TracebackType
 from typing import Any, Callable
 
+from ._admission import Lane
 from ._attempts import Backoff, Delivery, Request, StoppedError
-from ._encoding import encoded, parameters
+from ._encoding import parameters
 from ._errors import Error, is_temporary, logger
-from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
+from ._runtime import POLL_INTERVAL, Flag, Stopwatch, process_id
 from ._transport import Transport
 
 _LEASE_SAFE_FRACTION = 0.9  # fraction of a lease after which it counts as lost; the rest gives the program time to stop
@@ -35,15 +34,46 @@ class Claim:
         self.duration: float = grant["lease_ms"] / 1000
         self.lost = Flag()  # set before another process can get the claim
         self.stopped = Flag()
+        self.interrupted = False  # the holder was canceled or has timed out, so end must not delay it for long
         self.owner = process_id()  # the process that renews the lease
         self._query = {} if fixed else parameters(lease=self.duration)
         self._join: Callable[[], Awaitable[None]] | None = None
         self._count_from(age)
 
-    async def ask(self, action: str, query: dict[str, Any] | None = None, body: bytes = b"", **optional: str) -> Any:
-        """Send a request about the claim, such as "done"."""
-        request = Request("POST", f"{self.path}/{action}", query or {}, body, optional=optional, unlimited=True)
-        return await self.transport.ask(request)
+    async def ask(self, action: str, body: bytes = b"") -> Any:
+        """Send a request about the claim, such as "update"."""
+        return await self.transport.ask(Request("POST", f"{self.path}/{action}", body=body, lane=Lane.LEASE))
+
+    async def end(
+        self,
+        action: str,
+        query: dict[str, Any] | None = None,
+        body: bytes = b"",
+        headers: dict[str, str] | None = None,
+        optional: dict[str, str] | None = None,
+    ) -> None:
+        """Stop the renewals, and send the request that ends the claim, such as "done". An interruption repeats it."""
+        path = f"{self.path}/{action}"
+        request = Request("POST", path, query or {}, body, headers or {}, optional=optional or {}, lane=Lane.LEASE)
+        if self.interrupted:
+            return await self._end_soon(request)
+        try:
+            await self.stop_renewing()
+            await self.transport.send(request)
+        except (Error, GeneratorExit):
+            raise
+        except BaseException:
+            with contextlib.suppress(Error):  # The first request may have been applied. Otherwise the lease expires.
+                await self._end_soon(request)
+            raise
+
+    async def _end_soon(self, request: Request) -> None:
+        async def end() -> None:
+            await self.stop_renewing()
+            await self.transport.clean_up(request)
+
+        self.stopped.set()
+        await self.transport.runtime.shield(end())
 
     async def confirm(self) -> None:
         """Renew the lease if a renewal is due, as after a long wait. Raise an Error if the work must not start."""
@@ -62,7 +92,7 @@ class Claim:
 
     async def ask_through_outages(self, action: str, query: dict[str, Any]) -> None:
         """Send a repeatable request about the claim until a server responds."""
-        request = Request("POST", f"{self.path}/{action}", query, delivery=Delivery.REPEATABLE, unlimited=True)
+        request = Request("POST", f"{self.path}/{action}", query, delivery=Delivery.REPEATABLE, lane=Lane.LEASE)
         await self._through_outages(lambda: self.transport.send(request))
 
     async def regain(self) -> None:
@@ -76,15 +106,15 @@ class Claim:
                 self.lost.clear()
 
     async def _through_outages(self, request: Callable[[], Awaitable[object]]) -> None:
-        backoff = Backoff()
+        backoff, shutdown = Backoff(), self.transport.shutdown
         while True:
             try:
                 await request()
                 return
             except Error as e:
-                if not is_temporary(e) or self.stopped.is_set():
+                if not is_temporary(e) or self.stopped.is_set() or (shutdown and shutdown.expired()):
                     raise
-                await self.transport.runtime.sleep(backoff.delay(e))
+                await self.transport.runtime.sleep(POLL_INTERVAL if shutdown and shutdown.started else backoff.delay(e))
 
     def start_renewing(self) -> None:
         self.owner = process_id()
@@ -116,7 +146,7 @@ class Claim:
             optional=parameters(wait=wait),
             wait=wait,
             stop=self.stopped,
-            unlimited=True,
+            lane=Lane.LEASE,
         )
         await self.transport.send(request)
         self._count_from(age)
@@ -143,101 +173,3 @@ class Claim:
                 # The server may still hold the lease, and the program may still be working.
                 delay = self.duration / 3 if superseded else min(self.duration / 10, 2.0)
                 warned = True
-
-
-class AsyncLease:
-    """The asyncio form of Lease, for an "async with" statement."""
-
-    _claim: Claim  # set while the lock is held
-
-    def __init__(
-        self,
-        transport: Transport,
-        name: str,
-        path: str,
-        query: dict[str, Any],
-        wait: float | None,
-        kind: str = "lock",
-        value: bytes = b"",
-    ) -> None:
-        """value is the JSON value of an ephemeral entry, and is empty for other leases."""
-        self._value, self._entered = value, False
-        self._description = f"the {kind} {name}"
-        self._transport, self._lock_path, self._query, self._wait = transport, path, query, wait
-        self.name, self.token, self.lost = name, 0, AsyncFlag(Flag())
-
-    def __del__(self) -> None:
-        if self._value and not self._entered:
-            logger.warning('%s was never created: use put_ephemeral in a "with" statement', self._description)
-
-    async def _release(self, grant: Mapping[str, Any]) -> None:
-        """Release a lease without delaying an interruption for long."""
-        path = f"{self._lock_path}/leases/{grant['id']}/release"
-        await self._transport.ask(Request("POST", path, timeout=self._transport.withdraw_timeout(), unlimited=True))
-
-    async def __aenter__(self) -> AsyncLease:
-        return await self._acquire(math.inf if self._wait is None else time.monotonic() + self._wait, None)
-
-    async def _acquire(self, until: float, stop: Flag | None) -> AsyncLease:
-        self._entered = True
-        transport, leases = self._transport, self._lock_path + "/leases"
-        path = self._lock_path + ("/ephemeral" if self._value else "/acquire")
-
-        while True:
-            grant, age = await transport.claim(path, self._query, until, self._release, stop, body=self._value)
-            claim = Claim(transport, leases, grant, age)
-            try:
-                await claim.confirm()
-                break
-            except BaseException as e:
-                with contextlib.suppress(Error):
-                    await self._release(grant)
-                if not isinstance(e, Error) or time.monotonic() >= until:
-                    raise
-        self._claim, self.token, self.lost = claim, grant.get("token", 0), AsyncFlag(claim.lost)
-        claim.start_renewing()
-        return self
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        claim, failure = self._claim, None
-        if claim.owner != process_id():
-            return  # This is a forked child, and the parent still holds the lock.
-        try:
-            await claim.stop_renewing()
-            await claim.ask("release")
-        except Error as e:
-            failure = e
-            if e.code == "aborted":
-                claim.lost.set()
-        except asyncio.CancelledError:
-            with contextlib.suppress(Error):
-                await self._release(claim.grant)
-            raise
-        if claim.lost.is_set():
-            problem = Error("aborted", f"{self._description} was lost: another process may have held it", "unknown")
-        elif failure:
-            problem = Error(
-                failure.code, f"{self._description} was not released, and may be lost: {failure}", "unknown"
-            )
-        else:
-            return
-        if kind is None:
-            raise problem from failure
-        logger.warning("%s", problem)  # The block's exception takes precedence.
-
-
-class AsyncEntryLease(AsyncLease):
-    """The asyncio form of EntryLease."""
-
-    async def __aenter__(self) -> AsyncEntryLease:
-        await super().__aenter__()
-        return self
-
-    async def update(self, value: Any) -> None:
-        if not self.token:
-            raise Error(
-                "failed_precondition", f'{self._description} does not exist yet: use a "with" statement', "none"
-            )
-        await self._claim.ask("update", body=encoded(value))

@@ -15,12 +15,8 @@ import time
 from ._errors import Error
 from ._runtime import Flag, Runtime, process_id
 
-MAX_CALLS = 256  # ordinary calls in flight
-_MAX_COLLECTION_CALLS = 200  # less than MAX_CALLS, so that a collection without a quorum does not block the others
-_MAX_PINNED_CALLS = 1000  # for each function or stream; a shared limit would block the calls that a handler makes
-_MAX_HEDGES = 64  # beyond the first of each request
+_MAX_HEDGES = 64  # beyond the free attempts of each request
 _MAX_QUEUED = 1 << 17  # calls that wait for any limit
-_MIN_CALL_TIME = 3.0  # seconds; a call that starts closer to its deadline is likely to end with an unknown effect
 
 
 class Permit:
@@ -65,27 +61,44 @@ class Limits:
         self._owner = process_id()
         self._lock = threading.RLock()  # A signal handler or a finalizer may start or end a call while it is held.
         self._limits: dict[str, _Limit] = {}  # by name; only those in use
-        self._waiting: set[Permit] = set()  # of the calls that are queued
+        self._waiting: set[Permit] = set()  # that a call or a waiter is queued for
+        self._waiting_calls: set[Permit] = set()  # the part that calls are queued for
+        self.lease_responded_at = 0.0  # the time of the latest final response to a request about a lease
 
     def has_queued_calls(self) -> bool:
-        return bool(self._waiting)
+        return bool(self._waiting_calls)
 
-    async def acquire(self, runtime: Runtime, permits: list[Permit], timeout: float) -> None:
-        """Wait for the permits of a call, in their order. The caller must release all of them, even after an error."""
-        until = time.monotonic() + timeout - min(_MIN_CALL_TIME, timeout / 2)
-        for permit in permits:
-            self.request(runtime, permit)
-            if not permit.wakeup:
-                continue
-            if not runtime.suspends and _running_loop():
-                return  # This call blocks an event loop, whose tasks may hold all permits.
-            try:
-                self._waiting.add(permit)
-                await runtime.wait_flag(permit.wakeup, until - time.monotonic())
-            finally:
-                self._waiting.discard(permit)
-            if not permit.granted or time.monotonic() > until:
-                raise _overload_error(permit, "it timed out in the client's queue")
+    def has_queue(self, permit: Permit) -> bool:
+        """Report whether other permits of the same limit are queued."""
+        limit = self._limits.get(permit.name)
+        return bool(limit and limit.queue)
+
+    async def wait(
+        self, runtime: Runtime, permit: Permit, until: float, stop: Flag | None, is_call: bool = False
+    ) -> None:
+        """Wait until a requested permit is granted, the time "until" has come, or stop is set."""
+        if permit.granted or not permit.wakeup:
+            return
+        if len(self._waiting) >= _MAX_QUEUED:
+            raise overload_error(permit, "the client's queue is full")
+        woken = Flag(permit.wakeup, stop) if stop else permit.wakeup
+        try:
+            self._waiting.add(permit)
+            if is_call:
+                self._waiting_calls.add(permit)
+            await runtime.wait_flag(woken, until - time.monotonic())
+        finally:
+            self._waiting.discard(permit)
+            self._waiting_calls.discard(permit)
+            woken.detach()
+
+    def try_acquire(self, runtime: Runtime, permit: Permit) -> bool:
+        """Grant a permit if one is free, and return whether it was."""
+        self.request(runtime, permit)
+        if permit.granted:
+            return True
+        self.release(permit)
+        return False
 
     def request(self, runtime: Runtime, permit: Permit) -> None:
         """Grant a permit or add it to its queue, without waiting."""
@@ -98,8 +111,6 @@ class Limits:
             if len(limit.holders) < permit.size and not limit.queue:
                 limit.holders[permit], permit.granted = None, True
                 return
-            if len(self._waiting) >= _MAX_QUEUED:
-                raise _overload_error(permit, "the client's queue is full")
             permit.wakeup, limit.queue[permit] = Flag(), None
             admitted = limit.admit(permit.size)
         _wake(admitted)
@@ -120,14 +131,6 @@ class Limits:
         _wake(admitted)
 
 
-def call_permits(path: str, pinned: bool) -> list[Permit]:
-    """Return the permits that a call needs."""
-    name = "calls to " + "/".join(path.split("/", 2)[:2])
-    if pinned:
-        return [Permit(name, _MAX_PINNED_CALLS)]
-    return [Permit(name, _MAX_COLLECTION_CALLS), Permit("calls", MAX_CALLS)]
-
-
 def hedge_permit() -> Permit:
     return Permit("hedges", _MAX_HEDGES)
 
@@ -139,6 +142,11 @@ def shared_limits(urls: tuple[str, ...]) -> Limits:
     """Return the limits for a list of servers. A forked child gets new ones, without the calls of its parent."""
     key = (process_id(), urls)
     return _shared_limits.get(key) or _shared_limits.setdefault(key, Limits())
+
+
+def blocks_event_loop(runtime: Runtime) -> bool:
+    """Report whether a call blocks an event loop. It must not be queued, because the loop may hold all permits."""
+    return not runtime.suspends and _running_loop() is not None
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:
@@ -155,6 +163,6 @@ def _wake(permits: list[Permit]) -> None:
                 permit.wakeup.set()
 
 
-def _overload_error(permit: Permit, reason: str) -> Error:
+def overload_error(permit: Permit, reason: str) -> Error:
     message = f"the call was not sent: {reason}, because this process has {permit.size} {permit.name} in flight"
     return Error("unavailable", message)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import dataclasses
 import datetime
 import itertools
@@ -11,15 +12,18 @@ from collections.abc import AsyncGenerator, Iterable, Mapping
 from types import TracebackType
 from typing import Any, Callable, Union
 
+from ._admission import Lane
 from ._attempts import Backoff, Delivery, Request, StoppedError
 from ._encoding import encoded, milliseconds, parameters, quoted
 from ._errors import Error, TrimmedError, logger, response_error
 from ._events import closing, resumable_events
 from ._job_spec import trace_headers
 from ._jobs import AsyncJobSource
-from ._leases import AsyncLease, Claim
+from ._leases import Claim
+from ._locks import AsyncLease, Holding
 from ._pool import StopEvent
 from ._runtime import AsyncFlag, Flag, T
+from ._shutdown import Shutdown
 from ._stage import Stage, is_stage_outage
 from ._steps import StepUses, strict_query
 from ._transport import Transport
@@ -241,49 +245,67 @@ class AsyncCursor(AsyncConsumer):
     def __init__(self, log: AsyncLog, name: str, wait: float | None, lease: float) -> None:
         super().__init__(log, "cursors", name)
         self._lease = AsyncLease(self._transport, name, self._path, parameters(lease=lease), wait, "cursor")
-        self._from = ""  # the position after the latest commit; empty unless the cursor is held
 
     @property
     def lost(self) -> AsyncFlag:
         return self._lease.lost
 
     async def tail(self, *, skip_trimmed: bool = False) -> AsyncGenerator[LogItem, None]:
-        start = self._from
+        holding = self._holding()
+        start = holding.position
         while True:
-            await self._confirm()
+            await self._confirm(holding)
             with contextlib.suppress(StoppedError):  # The lease has expired.
-                async with closing(self._log._tail(start, skip_trimmed, self.lost._flag)) as items:
+                async with closing(self._log._tail(start, skip_trimmed, holding.claim.lost)) as items:
                     async for item in items:
-                        await self._confirm()
+                        await self._confirm(holding)
                         start = item.resume
                         yield item
 
     async def commit(self, item: LogItem) -> None:
-        await self._confirm()
-        claim = self._lease._claim
+        holding = self._holding()
+        await self._confirm(holding)
         try:
-            await claim.ask_through_outages("commit", {"offset": item.offset})
+            await holding.claim.ask_through_outages("commit", {"offset": item.offset})
         except Error as e:
             if e.code == "aborted":
-                claim.lost.set()
+                holding.claim.lost.set()
             raise
-        self._from = item.resume
-        await claim.regain()  # The lease may have expired while the commit was waiting.
+        holding.position = item.resume
+        await holding.claim.regain()  # The lease may have expired while the commit was waiting.
 
     async def run(
         self, handler: Callable[[Batch], object], *, batch_size: int = 1000, stop: StopEvent | None = None
     ) -> None:
-        await Stage(self._transport.runtime, self, handler, stop).run(batch_size)
+        shutdown = Shutdown(self._transport.cluster.link)
+        transport = self._transport.with_shutdown(shutdown)
 
-    async def _acquire(self, stop: Flag) -> Claim:
-        claim = (await self._lease._acquire(math.inf, stop))._claim
-        self._from = claim.grant["from"]
-        return claim
+        async def acquire(stopped: Flag) -> AsyncCursor:
+            return self._bound_to(await self._lease._acquire(transport, math.inf, stopped))
+
+        await Stage(transport.runtime, acquire, handler, stop, shutdown).run(batch_size)
+
+    def _bound_to(self, held: AsyncLease) -> AsyncCursor:
+        """Return the cursor for one grant."""
+        cursor = copy.copy(self)
+        cursor._lease = held
+        return cursor
+
+    def _holding(self, holding: Holding | None = None) -> Holding:
+        """Return the given grant or else the caller's. Raise RuntimeError if its block has ended."""
+        holding = holding or self._lease._holding()
+        if not holding or holding.claim.stopped.is_set():
+            raise RuntimeError(f'the cursor {self.name} is not held: use it in a "with" statement')
+        return holding
+
+    @property
+    def _claim(self) -> Claim:
+        return self._lease._claim
 
     def _batch(self, items: list[LogItem], steps: StepUses) -> Batch:
         batch, first, last = Batch(items), items[0], items[-1]
         offsets = {"first_offset": str(first.offset), "last_offset": str(last.offset)}
-        batch._query = {"claim": self._lease._claim.path, "first_time": first.time, "last_time": last.time, **offsets}
+        batch._query = {"claim": self._claim.path, "first_time": first.time, "last_time": last.time, **offsets}
         batch._query.update(strict_query(self._log._strict_steps))
         batch._steps = steps
         return batch
@@ -294,8 +316,8 @@ class AsyncCursor(AsyncConsumer):
 
     async def _next_batch(self, size: int, stop: Flag, start: str = "") -> list[LogItem]:
         """Wait for the items at start or after the latest commit. Raise StoppedError when stop is set."""
-        start = start or self._from
-        request = Request("GET", self._log._path + "/items", {"from": start, "limit": size}, stop=stop, unlimited=True)
+        start = start or self._holding().position
+        request = Request("GET", self._log._path + "/items", {"from": start, "limit": size}, stop=stop, lane=Lane.NONE)
         backoff = Backoff()
         while not stop.is_set():
             try:
@@ -313,22 +335,19 @@ class AsyncCursor(AsyncConsumer):
                 await tail.__anext__()
         raise StoppedError
 
-    async def _confirm(self) -> None:
+    async def _confirm(self, holding: Holding | None = None) -> None:
         """Wait until the lease is valid, and raise an Error if the cursor is lost."""
-        if not self._from:
-            raise RuntimeError(f'the cursor {self.name} is not held: use it in a "with" statement')
-        await self._lease._claim.regain()
-        if self.lost.is_set():
+        claim = self._holding(holding).claim
+        await claim.regain()
+        if claim.lost.is_set():
             raise Error("aborted", f"the cursor {self.name} was lost: another reader may hold it") from None
 
     async def __aenter__(self) -> AsyncCursor:
-        self._from = (await self._lease.__aenter__())._claim.grant["from"]
-        return self
+        return self._bound_to(await self._lease.__aenter__())
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._from = ""
         await self._lease.__aexit__(kind, error, trace)
 
 

@@ -17,7 +17,7 @@ from ._encoding import encoded, key_string, parameters, quoted
 from ._events import Event, stream_call, subscribe
 from ._functions import FunctionServer
 from ._jobs import AsyncQueue
-from ._leases import AsyncLease
+from ._locks import AsyncLease
 from ._log import AsyncLog
 from ._pool import StopEvent
 from ._runtime import ASYNCIO

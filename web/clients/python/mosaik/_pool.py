@@ -11,12 +11,11 @@ from typing import Callable, Generic, Protocol
 
 from ._attempts import StoppedError
 from ._runtime import POLL_INTERVAL, Flag, Runtime, T
+from ._shutdown import Shutdown
 
 _MAX_POLLS = 4  # idle workers that wait at the server; the others wait for their turn in this process
 _MAX_WORKERS = 1 << 16
 _IDLE_INTERVAL = 0.5  # seconds between the checks of a pool without running handlers
-_MIN_REPORT_TIME = 1.0  # seconds for requests after the stop and after each handler, however short the grace period is
-RELEASE_TIME = 2.0  # the same after a handler that was still running at the end of the grace period
 
 
 class StopEvent(Protocol):
@@ -64,31 +63,24 @@ class Pool(Generic[T]):
     def __init__(
         self,
         runtime: Runtime,
+        shutdown: Shutdown,
         take: Callable[[Flag], Awaitable[T | None]],
         process: Callable[[T, Flag], Awaitable[None]],
         release: Callable[[T], Awaitable[None]],
         supervise: Callable[[], int] = lambda: 0,
     ) -> None:
         self._runtime, self._take, self._process, self._release = runtime, take, process, release
-        self._supervise = supervise
+        self._shutdown, self._supervise = shutdown, supervise
         self.draining, self._aborted = Flag(), Flag()
         self._failure: BaseException | None = None
         self._workers: list[tuple[Flag, Callable[[], Awaitable[None]]]] = []  # whether each is done, and its join
-        self._handlers: set[int] = set()  # the id of each task whose handler is running
-        self._deadline, self._report_until = math.inf, 0.0
 
     def handler_started(self, task: T) -> None:
-        self._handlers.add(id(task))
+        self._shutdown.handler_started(task)
 
     def handler_ended(self, task: T, needs_time: bool = True) -> None:
         """Record that a handler has returned or was abandoned, and whether its outcome needs time to be reported."""
-        if needs_time:
-            self._report_until = time.monotonic() + (RELEASE_TIME if self._aborted.is_set() else _MIN_REPORT_TIME)
-        self._handlers.discard(id(task))
-
-    def expired(self) -> bool:
-        """Report whether a draining pool must stop waiting for servers and for its child processes."""
-        return not self._handlers and time.monotonic() >= max(self._deadline, self._report_until)
+        self._shutdown.handler_ended(task, needs_time, late=self._aborted.is_set())
 
     async def run(self, workers: int, grace_period: float, stop: StopEvent | None) -> None:
         """Run until stop is set or the caller is interrupted, and then drain."""
@@ -121,8 +113,7 @@ class Pool(Generic[T]):
                 await self._await_next_check(stop)
         finally:
             self.draining.set()
-            # Noticing the stop, noticing this deadline and returning can each take one interval.
-            self._deadline = time.monotonic() + max(grace_period - 3 * POLL_INTERVAL, _MIN_REPORT_TIME)
+            self._shutdown.start(grace_period)
             try:
                 await self._await_workers(time.monotonic() + grace_period)
             finally:  # A second interruption ends the grace period.
@@ -139,7 +130,7 @@ class Pool(Generic[T]):
 
         Waiting on stop itself would hold its lock, and a signal handler that sets it would then deadlock.
         """
-        idle = stop is None and not self._handlers
+        idle = stop is None and not self._shutdown.handlers
         await self._runtime.wait_flag(self.draining, _IDLE_INTERVAL if idle else POLL_INTERVAL)
 
     async def _await_workers(self, until: float) -> None:

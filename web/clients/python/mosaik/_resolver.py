@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import ipaddress
 import socket
 import threading
 import time
@@ -14,16 +15,36 @@ from typing import Any, Callable
 from ._runtime import process_id
 
 _SLOW_LOOKUP = 0.2  # seconds after which new connections stop waiting for a lookup; less than the hedge delay
-# The name server has responded that the name does not exist or has no address. Some systems lack EAI_NODATA.
-_NAME_NOT_FOUND = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 
 
 @dataclasses.dataclass
 class _LastResult:
     """What the finished lookups of a host have found."""
 
-    addresses: Sequence[Any] = ()  # of the latest lookup that got a response
+    addresses: Sequence[Any] = ()  # of the latest lookup that succeeded; no failure proves that the name is gone
     failed: bool = False  # the latest lookup has failed
+
+
+@dataclasses.dataclass
+class KnownNetwork:
+    """The network that a list of servers has named last. The clients of a process share it."""
+
+    name: str | None = None  # None until a server was asked, and empty if it does not tell
+
+
+_known_networks: dict[tuple[str, ...], KnownNetwork] = {}  # by URLs
+
+
+def known_network(urls: tuple[str, ...]) -> KnownNetwork:
+    return _known_networks.setdefault(urls, KnownNetwork())
+
+
+def is_host_name(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return True
+    return False
 
 
 def _notify(notifier: socket.socket) -> None:
@@ -52,6 +73,10 @@ class Lookup:
         down = time.monotonic() > self._started + _SLOW_LOOKUP
         return self.done or (down and bool(self._last.addresses))
 
+    def has_succeeded(self) -> bool:
+        """Report whether the addresses come from this lookup. Earlier ones may now belong to another network."""
+        return self.done and self._failure is None
+
     def addresses(self) -> Sequence[Any]:
         """Return the last result of socket.getaddrinfo for TCP, or raise OSError. is_ready must have returned true."""
         if not self._last.addresses:
@@ -62,7 +87,7 @@ class Lookup:
         self.finished, notifier = socket.socketpair()
         weakref.finalize(self, self.finished.close).atexit = False
         try:
-            # An earlier failure does not justify the last addresses, because the name may have been deleted since.
+            # An earlier failure does not justify the last addresses, because the name may have changed since.
             # The timer limits the wait for this lookup, also for a request that is not hedged.
             if self._last.failed and self._last.addresses:
                 timer = threading.Timer(_SLOW_LOOKUP, _notify, [notifier.dup()])
@@ -77,8 +102,6 @@ class Lookup:
             self._last.addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
         except Exception as e:
             self._failure = e
-            if isinstance(e, socket.gaierror) and e.errno in _NAME_NOT_FOUND:
-                self._last.addresses = ()  # They may now belong to a server of another network.
         self._last.failed = self._failure is not None
         self.done = True
         _notify(notifier)

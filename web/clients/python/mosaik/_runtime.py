@@ -10,6 +10,7 @@ from __future__ import annotations
 import abc
 import asyncio
 import contextlib
+import contextvars
 import math
 import os
 import select
@@ -132,6 +133,14 @@ class Runtime(abc.ABC):
     async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
         """Run the user's code and return its result. Interrupt it when canceled is set, if that is possible."""
 
+    @abc.abstractmethod
+    async def shield(self, cleanup: Coroutine[Any, Any, T]) -> T:
+        """Run a short cleanup to its end, even if the caller is canceled again, which anyio does at every await."""
+
+    @abc.abstractmethod
+    def current_task(self) -> object:
+        """Return an object that identifies the calling task or thread."""
+
     async def sleep(self, seconds: float) -> None:
         await self.wait_flag(Flag(), seconds)
 
@@ -160,9 +169,50 @@ class BlockingRuntime(Runtime):
             raise TypeError("the handler is a coroutine function: use mosaik.connect_async")
         return _finished_result(result)
 
+    async def shield(self, cleanup: Coroutine[Any, Any, T]) -> T:
+        return await cleanup
+
+    def current_task(self) -> object:
+        # A thread of a pool runs many tasks, to which web frameworks give separate contexts.
+        if _blocking_task.get() is None:
+            _blocking_task.set(object())
+        return _blocking_task.get(), threading.get_ident()
+
+
+_blocking_task: contextvars.ContextVar[object] = contextvars.ContextVar("mosaik task", default=None)
+
+
+class _Cleanup(asyncio.Task[Any]):
+    """A task that cannot be canceled, so that asyncio.run waits for it."""
+
+    def cancel(self, msg: object = None) -> bool:
+        return False
+
+
+_cleanups: set[asyncio.Task[Any]] = set()  # An event loop has only weak references to its tasks.
+
+
+def _forget_cleanup(task: asyncio.Task[Any]) -> None:
+    _cleanups.discard(task)
+    if not task.cancelled():
+        task.exception()  # The caller may be gone, and asyncio would log the exception.
+
 
 class AsyncioRuntime(Runtime):
     suspends = True
+
+    async def shield(self, cleanup: Coroutine[Any, Any, T]) -> T:
+        task: asyncio.Task[T] = _Cleanup(cleanup, loop=asyncio.get_running_loop(), name="mosaik cleanup")
+        _cleanups.add(task)
+        task.add_done_callback(_forget_cleanup)
+        await asyncio.wait([task])
+        return task.result()
+
+    def current_task(self) -> object:
+        try:
+            return asyncio.current_task()
+        except RuntimeError:  # Another thread reads the attributes of a lock.
+            return None
 
     async def wait_sockets(self, wanted: Mapping[int, int], timeout: float) -> set[int]:
         loop, woken = asyncio.get_running_loop(), asyncio.Event()

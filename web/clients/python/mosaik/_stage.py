@@ -6,15 +6,17 @@ import contextlib
 import copy
 import functools
 import threading
-from collections.abc import Iterator, Sequence
+import time
+from collections.abc import Awaitable, Iterator, Sequence
 from typing import Any, Callable, Protocol
 
 from ._attempts import Backoff, Request, Response, StoppedError
 from ._cluster import Cluster
-from ._errors import Error, is_temporary, needs_split
+from ._errors import Error, is_interruption, is_temporary, logger, needs_split
 from ._leases import Claim
 from ._pool import StopEvent
 from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Runtime, T
+from ._shutdown import DEFAULT_GRACE_PERIOD, Shutdown
 from ._steps import StepUses
 from ._transport import ItemTransport
 
@@ -124,8 +126,8 @@ _batch_writes: dict[int, BatchWrites] = {}  # by the id of each item that a runn
 class StageReader(Protocol):
     """One lease of a cursor."""
 
-    async def _acquire(self, stop: Flag) -> Claim:
-        """Wait for the cursor."""
+    @property
+    def _claim(self) -> Claim: ...
 
     def _batch(self, items: list[Any], steps: StepUses) -> object:
         """Return the argument of the handler."""
@@ -142,11 +144,20 @@ class StageReader(Protocol):
 class Stage:
     """One call of Cursor.run."""
 
+    _reader: StageReader  # of the current lease
+
     def __init__(
-        self, runtime: Runtime, reader: StageReader, handler: Callable[[Any], Any], stop: StopEvent | None
+        self,
+        runtime: Runtime,
+        acquire: Callable[[Flag], Awaitable[StageReader]],
+        handler: Callable[[Any], Any],
+        stop: StopEvent | None,
+        shutdown: Shutdown,
     ) -> None:
-        self._runtime, self._reader, self._handler = runtime, reader, handler
-        self._stop, self._stopped = stop, Flag()
+        """acquire waits for the cursor until its flag is set. shutdown limits the requests of the reader."""
+        self._runtime, self._acquire, self._handler = runtime, acquire, handler
+        self._stop, self._stopped, self._shutdown = stop, Flag(), shutdown
+        self._aborted = Flag()  # is set at the end of the grace period
         self._pinned: list[tuple[int, int]] = []  # the offsets of the batches whose steps may have outcomes
 
     async def run(self, batch_size: int) -> None:
@@ -157,12 +168,18 @@ class Stage:
             with contextlib.suppress(StoppedError):
                 while not self._is_stopped():
                     await self._hold(batch_size)
+        except Error as e:
+            if not (self._shutdown.expired() and is_stage_outage(e)):
+                raise
+            logger.warning("the cursor has stopped without a commit, so its last batch may run again: %s", e)
         finally:
             self._stopped.set()
             await join()
 
     def _is_stopped(self) -> bool:
-        if self._stop and self._stop.is_set():
+        if self._stop and self._stop.is_set() and not self._stopped.is_set():
+            self._shutdown.start(DEFAULT_GRACE_PERIOD)
+            self._aborted.deadline = time.monotonic() + DEFAULT_GRACE_PERIOD
             self._stopped.set()
         return self._stopped.is_set()
 
@@ -172,12 +189,22 @@ class Stage:
 
     async def _hold(self, batch_size: int) -> None:
         """Acquire the cursor, and process batches until the stage is stopped or the cursor is lost."""
-        claim = await self._reader._acquire(self._stopped)
-        lost, self._pinned = claim.lost, [(pin["first"], pin["last"]) for pin in claim.grant.get("pinned", ())]
+        self._reader = await self._acquire(self._stopped)
+        claim = self._reader._claim
+        try:
+            self._pinned = [(pin["first"], pin["last"]) for pin in claim.grant.get("pinned", ())]
+            await self._process_batches(claim, batch_size)
+        except BaseException as e:
+            claim.interrupted = is_interruption(e)
+            raise
+        finally:
+            await self._reader._release()
+
+    async def _process_batches(self, claim: Claim, batch_size: int) -> None:
         try:
             while not self._is_stopped():
                 await self._reader._confirm()
-                interrupted = Flag(lost, self._stopped)
+                interrupted = Flag(claim.lost, self._stopped)
                 try:
                     await self._process(await self._next_batch(batch_size, interrupted), interrupted)
                 except (StoppedError, HandlerCanceledError):
@@ -186,10 +213,8 @@ class Stage:
                 finally:
                     interrupted.detach()
         except Error as e:
-            if e.code != "aborted" or not (lost.is_set() or await _is_fenced(claim)):
+            if e.code != "aborted" or not (claim.lost.is_set() or await _is_fenced(claim)):
                 raise
-        finally:
-            await self._reader._release()
 
     async def _next_batch(self, size: int, interrupted: Flag) -> list[Any]:
         """Wait for the next batch. It has either all items of a pinned batch, or none."""
@@ -205,13 +230,15 @@ class Stage:
             items += await self._reader._next_batch(last - items[-1].offset, interrupted, items[-1].resume)
         return items[: last - start + 1]
 
-    async def _handle(self, batch: list[Any], interrupted: Flag) -> bool:
+    async def _handle(self, batch: list[Any]) -> bool:
         """Call the handler once. Return false if the batch must be split."""
         steps, offsets = StepUses(), (batch[0].offset, batch[-1].offset)
+        canceled = Flag(self._reader._claim.lost, self._aborted)
+        self._shutdown.handler_started(batch)
         try:
             with steps, BatchWrites().track(batch) as items:
                 await self._runtime.run_handler(
-                    functools.partial(self._handler, self._reader._batch(items, steps)), interrupted
+                    functools.partial(self._handler, self._reader._batch(items, steps)), canceled
                 )
         except Error as e:
             if len(batch) == 1 or not needs_split(e):
@@ -221,6 +248,8 @@ class Stage:
                 raise Error(e.code, f"{e}; {reason}, because a step may have an outcome for it", status=e.status) from e
             return False
         finally:
+            canceled.detach()
+            self._shutdown.handler_ended(batch, late=self._aborted.is_set())
             if steps.possible_outcomes and offsets not in self._pinned:  # An interruption makes the stage read again.
                 self._pinned.append(offsets)
         return True
@@ -230,7 +259,7 @@ class Stage:
         backoff = Backoff()
         while not (self._is_stopped() or interrupted.is_set()):
             try:
-                handled = await self._handle(batch, interrupted)
+                handled = await self._handle(batch)
             except Error as e:
                 if not (is_stage_outage(e) or any(map(e._body.get, ("log_full", "disk_full", "memory_full")))):
                     raise

@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import dataclasses
 import math
 import time
 from collections.abc import Awaitable
 from typing import Any, Callable
 
+from ._admission import Admission, Lane
 from ._attempts import Affinity, Attempts, Backoff, Delivery, MustPinError, Request, Response
 from ._cluster import FRESH_RESPONSE, Cluster
 from ._encoding import parameters
 from ._errors import Error, is_temporary
 from ._keys import WriteKey
-from ._limits import Limits, call_permits
 from ._runtime import Flag, Stopwatch
+from ._shutdown import Shutdown
+from ._waits import Wait
 
 MAX_WAIT = 25.0  # seconds that a single request waits; proxies close idle requests after 30 or 60
 _PROBE_INTERVAL = 60.0  # seconds after which a client checks whether an earlier release has been upgraded
@@ -27,10 +30,15 @@ class Transport:
 
     is_step = False
 
-    def __init__(self, cluster: Cluster, expired: Callable[[], bool] | None = None) -> None:
-        """A pool passes expired. Its requests time out when that returns true, and bypass the limits on calls."""
-        self._expired = expired
+    def __init__(self, cluster: Cluster, shutdown: Shutdown | None = None) -> None:
+        """A pool or a cursor passes its shutdown. Its workers bound its requests, so only its polls have limits."""
+        self.shutdown = shutdown
         self.cluster, self.runtime, self.timeout = cluster, cluster.runtime, cluster.timeout
+
+    def with_shutdown(self, shutdown: Shutdown) -> Transport:
+        transport = copy.copy(self)
+        transport.shutdown = shutdown
+        return transport
 
     def withdraw_timeout(self) -> float:
         """Return the seconds for each request that releases a grant after an interruption."""
@@ -40,65 +48,103 @@ class Transport:
         """Send a request, and return the decoded body of its response."""
         return (await self.send(request)).value
 
+    async def clean_up(self, request: Request) -> Any:
+        """Send a request that ends a lease after an interruption. It has a short timeout, and cannot be canceled."""
+        request = dataclasses.replace(request, timeout=self.withdraw_timeout(), lane=Lane.LEASE)
+        return await self.runtime.shield(self.ask(request))
+
     async def send(self, request: Request) -> Response:
         """Send a request, and retry it after temporary failures."""
         timeout = self.timeout if request.timeout is None else request.timeout
-        start = time.monotonic()
-        deadline = start + timeout
-        if request.unlimited or request.stream or self._expired:
-            return await self._send(request, deadline, None)
-        limits, permits = self.cluster.limits(), call_permits(request.path, request.delivery is Delivery.PINNED)
+        start, lane = time.monotonic(), self._lane(request)
+        if lane is Lane.NONE:
+            response = await self._send(request, start + timeout, None)
+            if self.shutdown:
+                self.shutdown.progressed()
+            return response
+        admission = Admission(self.cluster.limits(), self.runtime, lane, request.path, request.stop)
         try:
-            await limits.acquire(self.runtime, permits, request.call_timeout if request.call_timeout > 0 else timeout)
-            remaining = request.call_timeout - (time.monotonic() - start)
-            if remaining > 0 and any(permit.wakeup for permit in permits):
-                request = dataclasses.replace(request, query={**request.query, **parameters(timeout=remaining)})
-            return await self._send(request, deadline, limits)
+            if request.call_timeout > 0:
+                await admission.enter(start, request.call_timeout)
+                deadline, remaining = start + timeout, request.call_timeout - (time.monotonic() - start)
+                if remaining > 0 and admission.was_queued:
+                    request = dataclasses.replace(request, query={**request.query, **parameters(timeout=remaining)})
+            else:
+                deadline = await admission.enter(start, timeout)
+            response = await self._send(request, deadline, admission)
+            admission.responded()
+            return response
+        except Error as e:
+            if not is_temporary(e):
+                admission.responded()
+            raise
         finally:
-            for permit in permits:
-                limits.release(permit)
+            admission.release()
 
-    async def _send(self, request: Request, deadline: float, limits: Limits | None) -> Response:
+    def _lane(self, request: Request) -> Lane:
+        lane = request.lane
+        if request.stream or (self.shutdown and lane is not Lane.POLL and lane is not Lane.CHECK):
+            return Lane.NONE
+        if lane is not Lane.CALL:
+            return lane
+        if request.delivery is Delivery.PINNED:
+            return Lane.PINNED
+        needs_no_quorum = request.query.get("strong") == "false" or request.path == "status"
+        return Lane.STALE if needs_no_quorum else lane
+
+    async def _send(self, request: Request, deadline: float, admission: Admission | None) -> Response:
         cluster, now = self.cluster, time.monotonic()
         probe_deadline = min(deadline, now + self.timeout)
-        await self._check_path(request, probe_deadline, limits)
+        await self._check_path(request, probe_deadline, admission)
         repeatable = request.method == "GET" or request.delivery is Delivery.REPEATABLE
         if now >= cluster.probe_at and (request.heartbeat or not repeatable):
-            await self._probe(request, probe_deadline, limits)
+            await self._probe(request, probe_deadline, admission)
+        elif cluster.needs_network_name():
+            await self._learn_network(request, probe_deadline, admission)
         if repeatable:
-            return await Attempts(cluster, request, deadline, self._expired, limits).run()
+            return await Attempts(cluster, request, deadline, self.shutdown, admission).run()
         if request.delivery is Delivery.REPLICATED:
             if not cluster.legacy:
                 with contextlib.suppress(MustPinError):
-                    return await Attempts(cluster, request, deadline, self._expired, limits).run()
+                    return await Attempts(cluster, request, deadline, self.shutdown, admission).run()
             request = dataclasses.replace(request, delivery=Delivery.PINNED)
         # This request cannot fail over once it is sent, so it must start at a server that is alive.
         has_others = len(cluster.servers) > 1 or cluster.servers[0].balanced
         if (
             has_others or request.delivery is Delivery.ONCE
         ) and time.monotonic() > cluster.responded_at + FRESH_RESPONSE:
-            alive = await self._probe(request, probe_deadline, limits)
+            alive = await self._probe(request, probe_deadline, admission)
             request = dataclasses.replace(request, affinity=Affinity(alive))
-        return await Attempts(cluster, request, deadline, self._expired, limits).run()
+        return await Attempts(cluster, request, deadline, self.shutdown, admission).run()
 
-    async def _probe(self, request: Request, deadline: float, limits: Limits | None) -> int:
+    async def _probe(self, request: Request, deadline: float, admission: Admission | None) -> int:
         """Find a server that responds, learn its features, and return its index, which a burst may not make current."""
         cluster, probe = self.cluster, Request("GET", "about", stop=request.stop)
-        response = await Attempts(cluster, probe, deadline, self._expired, limits).run()
+        response = await Attempts(cluster, probe, deadline, self.shutdown, admission, is_probe=True).run()
         about = response.value
+        cluster.network.name = about.get("network", "")
         cluster.legacy = "replicated-idempotency" not in about.get("features", ())
         cluster.slots = "slots" in about.get("features", ())
         cluster.probe_at = math.inf if cluster.slots else time.monotonic() + _PROBE_INTERVAL
         return cluster.servers.index(response.exchange.server)
 
-    async def _check_path(self, request: Request, deadline: float, limits: Limits | None) -> None:
+    async def _learn_network(self, request: Request, deadline: float, admission: Admission | None) -> None:
+        """Probe before a read, which must also work behind a proxy that passes only the paths of collections."""
+        try:
+            await self._probe(request, deadline, admission)
+        except Error as e:
+            if is_temporary(e) or e.status == 401:  # The read would fail in the same way.
+                raise
+            self.cluster.network.name = ""
+
+    async def _check_path(self, request: Request, deadline: float, admission: Admission | None) -> None:
         """Raise an Error if a proxy would change which collection or function the path addresses."""
         cluster, path = self.cluster, request.path
         if cluster.keeps_paths or not ("%2F" in path or {"", ".", ".."} & set(path.split("/"))):
             return
         try:  # This path does not exist. If a proxy decodes it, the server finds a route and rejects the request.
             probe = Request("GET", "maps%2Fprobe", {"limit": "0"}, stop=request.stop)
-            await Attempts(cluster, probe, deadline, self._expired, limits).run()
+            await Attempts(cluster, probe, deadline, self.shutdown, admission, is_probe=True).run()
         except Error as e:
             if e.status == 404:
                 cluster.keeps_paths = True
@@ -109,6 +155,10 @@ class Transport:
         message = f"the proxy at {url} decodes paths, so the name in {path} would address something else"
         message += "; use a name without slashes, or see docs/operate/proxy.md"
         raise Error("invalid_argument", message, field="name")
+
+    def wait_for(self, path: str, key: object, until: float, stop: Flag | None = None) -> Wait:
+        """Return the wait for the lock, the queue or the job that a path and an optional key address."""
+        return Wait(self.cluster.limits(), self.runtime, f"{path} {key}", until, stop)
 
     async def claim(
         self,
@@ -133,7 +183,7 @@ class Transport:
         found = self.cluster.reached.has([path])
         affinity = Affinity()  # Only the server of an abandoned poll knows about a claim that is not committed yet.
 
-        def poll(wait: float, timeout: float, stop: Flag | None) -> Request:
+        def poll(lane: Lane, wait: float, timeout: float, stop: Flag | None) -> Request:
             limits = parameters(wait=wait, timeout=10)
             return Request(
                 "POST",
@@ -149,42 +199,52 @@ class Transport:
                 stop=stop,
                 affinity=affinity,
                 on_progress=on_progress,
-                unlimited=True,
+                lane=lane,
             )
 
-        try:
-            while True:
-                try:
-                    wait = min(max(until - time.monotonic(), 0), MAX_WAIT * self.cluster.poll_stretch() if found else 0)
-                    poll_age = Stopwatch()  # No attempt of this poll is sent earlier.
-                    grant = await self.ask(poll(wait, self.timeout, stop))
-                    if grant and (waited := grant.get("waited_ms")):
-                        poll_age.postpone(waited / 1000)
-                        return grant, poll_age
-                    if grant is not None or time.monotonic() >= until:
-                        return grant, age
-                    found = True
-                except Error as e:
-                    found = found or e.code == "aborted"
-                    if e.code == "aborted" and e._body.get("replicated"):  # The key is used up.
-                        key.release()
-                        key, age = WriteKey(is_take), Stopwatch()
-                        continue
-                    if time.monotonic() >= until or not (e.code == "aborted" or is_temporary(e)):
-                        raise
-                    if e.code != "aborted":
-                        await self.runtime.wait_flag(stop or Flag(), backoff.delay(e))
-        except (Error, GeneratorExit):
-            raise
-        except BaseException:
-            if not self.cluster.legacy:  # An earlier release withdraws the grant when the connection closes.
-                with contextlib.suppress(Error, MustPinError):
-                    deadline = time.monotonic() + self.withdraw_timeout()
-                    if grant := (await Attempts(self.cluster, poll(0, 0, None), deadline, self._expired).run()).value:
+        async def withdraw() -> None:
+            try:
+                with contextlib.suppress(Error):
+                    request = dataclasses.replace(poll(Lane.LEASE, 0, 0, None), timeout=self.withdraw_timeout())
+                    if grant := await self.ask(request):
                         await release(grant)
+            finally:
+                key.release()
+
+        unanswered = False  # the latest poll may have been granted
+        try:
+            with self.wait_for(path, query.get("key"), until, stop) as turns:
+                while True:
+                    try:
+                        lane, wait = await turns.next_poll(MAX_WAIT * self.cluster.poll_stretch() if found else 0)
+                        poll_age, unanswered = Stopwatch(), True  # No attempt of this poll is sent earlier.
+                        grant = await self.ask(poll(lane, wait, self.timeout, stop))
+                        if grant and (waited := grant.get("waited_ms")):
+                            poll_age.postpone(waited / 1000)
+                            age = poll_age
+                        if grant is not None or time.monotonic() >= until:
+                            break
+                        found, unanswered = True, False
+                    except Error as e:
+                        found, unanswered = found or e.code == "aborted", False
+                        if e.code == "aborted" and e._body.get("replicated"):  # The key is used up.
+                            key.release()
+                            key, age = WriteKey(is_take), Stopwatch()
+                            continue
+                        if time.monotonic() >= until or not (e.code == "aborted" or is_temporary(e)):
+                            raise
+                        if e.code != "aborted":
+                            await self.runtime.wait_flag(stop or Flag(), backoff.delay(e))
+        except BaseException as e:
+            # An earlier release withdraws the grant when the connection closes.
+            may_have_grant = (unanswered or key.uncertain) and not self.cluster.legacy
+            if may_have_grant and not isinstance(e, (Error, GeneratorExit)):
+                await self.runtime.shield(withdraw())
+            else:
+                key.release()
             raise
-        finally:
-            key.release()
+        key.release()
+        return grant, age
 
 
 class ItemTransport(Transport):

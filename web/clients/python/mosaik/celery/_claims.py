@@ -16,6 +16,7 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import Any, Callable
 
+from .._admission import Lane
 from .._attempts import Delivery, Request
 from .._downloads import JobDownload
 from .._encoding import encoded, parameters
@@ -175,7 +176,7 @@ class Claims:
         def complete() -> bool:
             try:
                 self._store.ask(
-                    Request("POST", self._store.path("queue", lease.queue) + route, key=key, unlimited=True)
+                    Request("POST", self._store.path("queue", lease.queue) + route, key=key, lane=Lane.LEASE)
                 )
             except Error as e:
                 if e.code != "aborted":
@@ -274,7 +275,7 @@ class Claims:
         async def withdraw(grant: Any) -> None:
             await transport.ask(
                 Request(
-                    "POST", f"{path}/jobs/{grant['id']}/snooze", timeout=transport.withdraw_timeout(), unlimited=True
+                    "POST", f"{path}/jobs/{grant['id']}/snooze", timeout=transport.withdraw_timeout(), lane=Lane.LEASE
                 )
             )
 
@@ -366,7 +367,7 @@ class Claims:
         path = f"{self._store.path('queue', queue)}/jobs/{route}"
         body = encoded({"worker": self._worker, **batch}) if batch else b""
         request = Request(
-            "POST", path, self._query, body, worker_header(), Delivery.REPEATABLE, stop=self._closed, unlimited=True
+            "POST", path, self._query, body, worker_header(), Delivery.REPEATABLE, stop=self._closed, lane=Lane.LEASE
         )
         request.on_progress = JobDownload(
             self._store.transport, self._store.path("queue", queue), self._lease
@@ -375,7 +376,7 @@ class Claims:
 
     def _release(self, lease: Lease) -> None:
         path = f"{self._store.path('queue', lease.queue)}/jobs/{lease.grant['id']}/{lease.action}"
-        request = Request("POST", path, stop=self._closed, unlimited=True)
+        request = Request("POST", path, stop=self._closed, lane=Lane.LEASE)
         if lease.action == "fail":
             request.query, request.body = parameters(permanent=True), encoded("the job is not a Kombu message")
         try:

@@ -1,0 +1,110 @@
+"""Which limits a request counts against. docs/decisions/0055-limits-of-http-clients.md adds up their connections."""
+
+from __future__ import annotations
+
+import enum
+import time
+
+from ._limits import Limits, Permit, blocks_event_loop, overload_error
+from ._runtime import Flag, Runtime
+
+MAX_CALLS = 256  # ordinary calls in flight
+_MAX_COLLECTION_CALLS = 200  # less than MAX_CALLS, so that a slow collection does not block the others
+_MAX_STALE_READS = 200
+_MAX_LEASE_REQUESTS = 100
+_MAX_PINNED_CALLS = 1000  # for each function or stream; a shared limit would block the calls that a handler makes
+_MIN_CALL_TIME = 3.0  # seconds; a call that starts closer to its deadline is likely to end with an unknown effect
+
+
+class Lane(enum.Enum):
+    """A class of requests that do not wait for the requests of other classes."""
+
+    CALL = enum.auto()  # reads and writes that need a quorum
+    CHECK = enum.auto()  # a poll that does not wait; it counts as a call, even in a pool
+    STALE = enum.auto()  # reads that need no quorum
+    PINNED = enum.auto()  # function calls and publishing
+    LEASE = enum.auto()  # requests that renew or end a lease
+    POLL = enum.auto()  # a Wait has its permit
+    NONE = enum.auto()  # no limit applies
+
+
+class Admission:
+    """The permits of one request. The owner must call release, even after an error."""
+
+    def __init__(self, limits: Limits, runtime: Runtime, lane: Lane, path: str, stop: Flag | None) -> None:
+        self.limits, self._runtime, self._lane, self._stop = limits, runtime, lane, stop
+        self._target = "/".join(path.split("/", 2)[:2])
+        self._margin = 0.0  # before the deadline, in which the request does not leave a queue
+        self.was_queued = self.has_yielded = False
+        self.may_yield = lane is not Lane.PINNED and lane is not Lane.POLL
+        # Attempts in flight without a hedge permit. With two, a request can always fail over at once. Polls and
+        # renewals can last for a whole outage, so a second connection for each would take too many descriptors.
+        self.free_attempts = 1 if lane is Lane.POLL or lane is Lane.LEASE else 2
+        if lane is Lane.CALL or lane is Lane.CHECK:
+            self._permits = [Permit("calls to " + self._target, _MAX_COLLECTION_CALLS), Permit("calls", MAX_CALLS)]
+        elif lane is Lane.STALE:
+            self._permits = [Permit("stale reads", _MAX_STALE_READS)]
+        elif lane is Lane.PINNED:
+            self._permits = [Permit("calls to " + self._target, _MAX_PINNED_CALLS)]
+        elif lane is Lane.LEASE:
+            self._permits = [Permit("requests about leases", _MAX_LEASE_REQUESTS)]
+        else:
+            self._permits = []
+
+    async def enter(self, start: float, timeout: float) -> float:
+        """Wait for the permits or the stop flag, and return the deadline. Raise an Error if that takes too long.
+
+        A release has a short timeout, so that an outage does not delay an interruption. That timeout restarts while the
+        requests ahead of it get responses, or else a program that cancels many holders at once would leave locks held.
+        """
+        deadline, is_lease = start + timeout, self._lane is Lane.LEASE
+        self._margin = 0 if is_lease else min(_MIN_CALL_TIME, timeout / 2)
+        while missing := await self._acquire(deadline - self._margin):
+            if not is_lease or self.limits.lease_responded_at + timeout <= time.monotonic():
+                raise overload_error(missing, "it timed out in the client's queue")
+            deadline = self.limits.lease_responded_at + timeout
+        return max(deadline, self.limits.lease_responded_at + timeout) if is_lease and self.was_queued else deadline
+
+    def responded(self) -> None:
+        """Record that the request has got a final response."""
+        if self._lane is Lane.LEASE:
+            self.limits.lease_responded_at = time.monotonic()
+
+    def yield_permits(self, is_full: bool) -> None:
+        """Let other calls pass, because this one must wait for room or for a quorum. It has no attempt in flight.
+
+        It then counts against a limit of the calls that wait for the same thing, which bounds their request rate.
+        """
+        first, shared = self._permits[0], self._permits[-1]
+        name = f"{shared.name} that wait for {'room' if is_full else 'a quorum'} in {self._target}"
+        retry = first if first.name == name else Permit(name, _MAX_COLLECTION_CALLS)
+        for permit in self._permits:
+            if permit is not retry:
+                self.limits.release(permit)
+        self._permits, self.has_yielded = [retry, Permit(shared.name, shared.size)], True
+
+    async def resume(self, deadline: float) -> bool:
+        """Wait for the permits of the next attempt or for the stop flag. Return false if that takes too long."""
+        self.has_yielded = False
+        return not await self._acquire(deadline - self._margin)
+
+    def release(self) -> None:
+        for permit in self._permits:
+            self.limits.release(permit)
+
+    async def _acquire(self, until: float) -> Permit | None:
+        """Wait for the permits in their order, and return the first one that was not granted in time."""
+        for permit in self._permits:
+            if not (permit.granted or permit.wakeup):
+                self.limits.request(self._runtime, permit)
+            if permit.granted:
+                continue
+            if blocks_event_loop(self._runtime):
+                break
+            self.was_queued = True
+            await self.limits.wait(self._runtime, permit, until, self._stop, is_call=True)
+            if self._stop and self._stop.is_set():
+                break  # The request ends before its next attempt.
+            if not permit.granted or time.monotonic() > until:
+                return permit
+        return None

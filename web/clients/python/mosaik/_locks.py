@@ -1,0 +1,173 @@
+"""Locks and ephemeral entries. A cursor is held in the same way."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import dataclasses
+import math
+import time
+from collections.abc import Mapping
+from types import TracebackType
+from typing import Any, Callable, Generic, cast
+
+from ._attempts import Request
+from ._encoding import encoded
+from ._errors import Error, is_interruption, logger
+from ._leases import Claim
+from ._runtime import AsyncFlag, Flag, T, process_id
+from ._transport import Transport
+
+
+class Attribute(Generic[T]):
+    """A computed attribute. Unlike a property, it can be assigned, as the tests of a program may do."""
+
+    def __init__(self, compute: Callable[[Any], T]) -> None:
+        self._compute = compute
+
+    def __get__(self, instance: object, owner: object = None) -> T:
+        return cast(T, self) if instance is None else self._compute(instance)
+
+
+@dataclasses.dataclass(eq=False)
+class Holding:
+    """The grant of one "with" statement."""
+
+    claim: Claim
+    lost: AsyncFlag
+    task: object  # that has entered the statement
+    position: str  # of a cursor, after its latest commit
+
+    def is_active(self) -> bool:
+        return not self.claim.stopped.is_set() and self.claim.owner == process_id()
+
+
+class AsyncLease:
+    """The asyncio form of Lease, for an "async with" statement."""
+
+    def __init__(
+        self,
+        transport: Transport,
+        name: str,
+        path: str,
+        query: dict[str, Any],
+        wait: float | None,
+        kind: str = "lock",
+        value: bytes = b"",
+    ) -> None:
+        """value is the JSON value of an ephemeral entry, and is empty for other leases."""
+        self._value, self._entered = value, False
+        self._description = f"the {kind} {name}"
+        self._transport, self._lock_path, self._query, self._wait = transport, path, query, wait
+        self.name = name
+        # Oldest first. After the loss of a lease, the next block can start before the previous one has ended.
+        self._holdings: list[Holding] = []
+        self._never_lost = AsyncFlag(Flag())
+
+    def __del__(self) -> None:
+        if self._value and not self._entered:
+            logger.warning('%s was never created: use put_ephemeral in a "with" statement', self._description)
+
+    @Attribute
+    def token(self) -> int:
+        holding = self._holding()
+        return int(holding.claim.grant.get("token", 0)) if holding else 0
+
+    @Attribute
+    def lost(self) -> AsyncFlag:
+        holding = self._holding()
+        return holding.lost if holding else self._never_lost
+
+    @property
+    def _claim(self) -> Claim:
+        holding = self._holding()
+        if not holding:
+            raise RuntimeError(f'{self._description} is not held: use it in a "with" statement')
+        return holding.claim
+
+    def _holding(self) -> Holding | None:
+        """Return the grant of the caller's block, or the latest one if all blocks have ended.
+
+        A framework can end a block in another task than the one that has entered it. Such a caller gets the oldest
+        grant, so that the loser of a lease never uses or releases the grant of the next holder.
+        """
+        holdings = self._holdings.copy()
+        if len(holdings) < 2:
+            return holdings[0] if holdings else None
+        active, task = [h for h in holdings if h.is_active()], self._transport.runtime.current_task()
+        return next((h for h in active if h.task == task), active[0] if active else holdings[-1])
+
+    async def __aenter__(self) -> AsyncLease:
+        until = math.inf if self._wait is None else time.monotonic() + self._wait
+        return await self._acquire(self._transport, until, None)
+
+    async def _acquire(self, transport: Transport, until: float, stop: Flag | None) -> AsyncLease:
+        """Wait for the lock, and return a copy of this object that has only the new grant."""
+        self._entered = True
+        leases, path = self._lock_path + "/leases", self._lock_path + ("/ephemeral" if self._value else "/acquire")
+
+        async def release(grant: Mapping[str, Any]) -> None:
+            await transport.clean_up(Request("POST", f"{leases}/{grant['id']}/release"))
+
+        while True:
+            grant, age = await transport.claim(path, self._query, until, release, stop, body=self._value)
+            claim = Claim(transport, leases, grant, age)
+            try:
+                await claim.confirm()
+                claim.start_renewing()
+                return self._hold(claim)
+            except BaseException as e:
+                claim.interrupted = True
+                with contextlib.suppress(Error):
+                    await claim.end("release")
+                if not isinstance(e, Error) or time.monotonic() >= until:
+                    raise
+
+    def _hold(self, claim: Claim) -> AsyncLease:
+        task = self._transport.runtime.current_task()
+        holding, held = Holding(claim, AsyncFlag(claim.lost), task, claim.grant.get("from", "")), copy.copy(self)
+        held._holdings = [holding]
+        self._holdings.append(holding)
+        for ended in [h for h in self._holdings.copy() if not h.is_active()]:
+            with contextlib.suppress(ValueError):  # Another thread may have removed it.
+                self._holdings.remove(ended)
+        return held
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        claim, failure = self._claim, None
+        if claim.owner != process_id():
+            return  # This is a forked child, and the parent still holds the lock.
+        try:
+            claim.interrupted = claim.interrupted or is_interruption(error)
+            await claim.end("release")
+        except Error as e:
+            failure = e
+            if e.code == "aborted":
+                claim.lost.set()
+        if claim.lost.is_set():
+            problem = Error("aborted", f"{self._description} was lost: another process may have held it", "unknown")
+        elif failure:
+            problem = Error(
+                failure.code, f"{self._description} was not released, and may be lost: {failure}", "unknown"
+            )
+        else:
+            return
+        if kind is None:
+            raise problem from failure
+        logger.warning("%s", problem)  # The block's exception takes precedence.
+
+
+class AsyncEntryLease(AsyncLease):
+    """The asyncio form of EntryLease."""
+
+    async def __aenter__(self) -> AsyncEntryLease:
+        return cast(AsyncEntryLease, await super().__aenter__())
+
+    async def update(self, value: Any) -> None:
+        if not self.token:
+            raise Error(
+                "failed_precondition", f'{self._description} does not exist yet: use a "with" statement', "none"
+            )
+        await self._claim.ask("update", encoded(value))
