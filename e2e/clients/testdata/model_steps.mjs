@@ -1,0 +1,212 @@
+// The steps of the model that run while the servers respond.
+import {
+  Actor,
+  Consumer,
+  callTime,
+  check,
+  cursorOf,
+  data,
+  driver,
+  entered,
+  hour,
+  ledger,
+  net,
+  plan,
+  poolOf,
+  promptly,
+  released,
+  sleep,
+  until,
+  untilAborted,
+  within,
+} from "./model_support.mjs";
+
+// These probes are repeated at the end of the seed, because an abandoned request can obtain a grant late.
+export const probes = new Map();
+
+/** The lock of a step, which checks rule 1. JavaScript has no lock objects, so the variant "shared" is a plain lock. */
+export class Lock {
+  #token = 0;
+  #held = false;
+
+  constructor(variant, name, key) {
+    this.what = `the lock ${key}`;
+    this.hold = (...rest) => (variant === "keyed" ? net.keyedLock("keys", key, ...rest) : net.lock(name, ...rest));
+    this.isFree = () => entered(this.hold(() => {}, { wait: 0, lease: hour }));
+    probes.set(this.what, this.isFree);
+  }
+
+  use(work, options) {
+    const block = async ({ token, signal }) => {
+      check(!this.#held, "rule 1", `${this.what} has two holders`);
+      check(token > this.#token, "rule 1", `${this.what} has the token ${token} after ${this.#token}`);
+      [this.#token, this.#held] = [token, true];
+      try {
+        await work();
+      } finally {
+        this.#held = false;
+      }
+      check(!signal.aborted, "rule 1", `the holder of ${this.what} has lost it`);
+    };
+    return this.hold(block, { lease: hour, ...options });
+  }
+
+  /** Acquire the lock, and return a function that makes the holder write and release it. */
+  async occupy() {
+    let leave;
+    const holder = this.use(() => new Promise((resolve) => (leave = resolve)).then(() => ledger.write()));
+    await promptly(
+      `acquiring ${this.what}`,
+      until(() => leave),
+    );
+    return () => {
+      leave();
+      return promptly(`the holder of ${this.what}`, holder);
+    };
+  }
+}
+
+export const isUnclaimed = async (queue) => !(await net.queue(queue).stats()).taken;
+
+export const steps = {
+  /** Write and read, and cancel a further write after each delay. */
+  async writes({ delays }) {
+    async function writeAndRead() {
+      const key = await ledger.write();
+      const [strong, stale] = [await data.get(key), await data.get(key, { strong: false })];
+      check(strong === 1 && (stale ?? 1) === 1, "exactly once", `${key} is ${strong}, and ${stale} in a stale read`);
+    }
+    for (const delay of delays) {
+      const [writer, victim] = [writeAndRead(), new Actor((signal) => ledger.write({ signal }))];
+      await sleep(delay / 10);
+      await victim.abort("a write");
+      await promptly("a write with its reads", writer);
+    }
+  },
+
+  /** Follow a counter that is incremented after each delay, and cancel the subscription. */
+  async subscription({ key, delays }) {
+    let seen = 0;
+    const subscriber = new Actor(async (signal) => {
+      for await (const event of data.followKey(key, { signal })) {
+        check((event.new ?? seen) >= seen, "exactly once", `a subscription got ${event.new} after ${seen}`);
+        seen = event.new ?? seen;
+      }
+    });
+    for (const delay of delays) {
+      await sleep(delay);
+      await promptly("a write", data.add(key));
+    }
+    await promptly(
+      "the wait for an event",
+      until(() => seen === delays.length),
+    );
+    await subscriber.abort("a subscription");
+  },
+
+  /** Let one task for each delay hold a lock for that time, and cancel a further one. */
+  async contend({ variant, key, delays }) {
+    const lock = new Lock(variant, "contend", key);
+    const users = Promise.all(delays.map((delay) => lock.use(() => ledger.write().then(() => sleep(delay)))));
+    const victim = new Actor((signal) => lock.use(() => ledger.write({ signal }), { signal }));
+    await sleep(delays[0]);
+    await victim.abort(`a user of ${lock.what}`);
+    await within(callTime * delays.length, "rule 2 or 3", `the other users of ${lock.what}`, users);
+  },
+
+  /** Cancel the user of a lock after each delay: while it acquires, holds, releases, waits or gets a handover. */
+  async abandon({ variant, key, delays }) {
+    const lock = new Lock(variant, "abandon", key);
+    for (const [i, delay] of delays.entries()) {
+      const situation = ["holder", "brief holder", "next holder", "waiter"][(plan.seed + i) % 4];
+      const release = ["next holder", "waiter"].includes(situation) && (await lock.occupy());
+      const victim = new Actor((signal) =>
+        lock.use(() => situation === "brief holder" || untilAborted(signal), { signal }),
+      );
+      const handover = situation === "next holder" && release();
+      await sleep(delay);
+      let since = await victim.abort(`a ${situation} of ${lock.what}`);
+      if (release) {
+        await (handover || release());
+        since = driver.now;
+      }
+      await released(lock.what, since, lock.isFree);
+    }
+  },
+
+  /** Check that a few waiters get a lock in the order of their arrival. */
+  async order({ key }) {
+    const [lock, served, waiters] = [new Lock("keyed", "", key), [], []];
+    const release = await lock.occupy();
+    for (const number of [0, 1, 2]) {
+      waiters.push(lock.use(() => served.push(number)));
+      await driver.sleep(500);
+    }
+    await release();
+    await promptly(`the waiters of ${lock.what}`, Promise.all(waiters));
+    check(served.join() === "0,1,2", "rule 2", `the waiters were served in the order ${served}`);
+  },
+
+  /** Push a job for a pool, and cancel the pool after each delay. Only pools take jobs in JavaScript. */
+  async claim({ variant, key, delays }) {
+    const [queue, what] = [net.queue("claim"), "a job of the queue claim"];
+    probes.set(what, () => isUnclaimed("claim"));
+    for (const [i, delay] of delays.entries()) {
+      const workers = variant === "take" ? 1 : 2;
+      const victim = new Consumer(poolOf("claim", { workers, gracePeriod: 1 }), (job) => untilAborted(job.signal));
+      await sleep(delays.at(i - 1));
+      const push = queue.push(i, { key: `${key}/${i}` });
+      await sleep(delay);
+      const since = await victim.abort("a pool");
+      await promptly("a push", push);
+      await released(what, since, probes.get(what));
+      check((await queue.delete(`${key}/${i}`)).ok, "exactly once", `the job ${key}/${i} is lost`);
+    }
+  },
+
+  /** Push one job for each delay into a bounded queue, and wait for the results while a pool is replaced. */
+  async pool({ delays }) {
+    const queue = net.queue("pool");
+    await net.configureCollection("queue", "pool", { bound: 4 });
+    async function handle(job) {
+      await ledger.write({ target: job.step(data, "write"), key: job.key });
+      return sleep(job.value, job.key);
+    }
+    async function submit(delay) {
+      const key = ledger.newKey();
+      await queue.pushUnique(delay, { key });
+      const result = await queue.result(key);
+      check(result === key && ledger.acknowledged.has(key), "exactly once", `the job ${key} has the result ${result}`);
+    }
+    const producers = Promise.all(delays.map(submit));
+    const first = new Consumer(poolOf("pool", { workers: 3 }), handle);
+    await sleep(2 * delays[0]);
+    await first.shutDown("a pool");
+    await released("a job of a stopped pool", driver.now, () => isUnclaimed("pool"));
+    const second = new Consumer(poolOf("pool", { workers: 3 }), handle);
+    await within(callTime * delays.length, "rule 2", "the wait for the results", producers);
+    await second.shutDown("an idle pool");
+  },
+
+  /** Append one item for each delay, stop the reader, and let a second one finish. "cancel" passes the signal on. */
+  async cursor({ variant, delays }) {
+    const [log, keys] = [net.log("cursor"), delays.map(() => ledger.newKey())];
+    probes.set("the cursor", () => entered(log.cursor("reader").hold(() => {}, { wait: 0 })));
+    await log.cursor("reader").seek("next");
+    await log.appendBatch(keys);
+    async function handle(batch, { signal }) {
+      const options = variant === "cancel" ? { signal } : {};
+      await batch.step(data, "write").txn({ add: batch.map((item) => [item.value, 1]), ...options });
+      for (const item of batch) ledger.acknowledged.add(item.value);
+      await sleep(100 + delays.at(-1), undefined, options);
+    }
+    const first = new Consumer(cursorOf("cursor", "reader"), handle);
+    await sleep(3 * delays[0]);
+    await first.shutDown("a cursor");
+    await released("the cursor", driver.now, probes.get("the cursor"));
+    const second = new Consumer(cursorOf("cursor", "reader"), handle);
+    const finished = until(() => keys.every((key) => ledger.acknowledged.has(key)));
+    await within(2 * callTime, "rule 2", "the second reader of a cursor", finished);
+    await second.shutDown("a cursor");
+  },
+};
