@@ -227,11 +227,17 @@ func TestSliceMatching(t *testing.T) {
 		{"finish the last and append in a new state", "running 1", "done 1, queued 2", "--", "A-", guess},
 		{"modify the last to equal another and append", "tea 2, tea 1", "tea 2, tea 2, cup 1", rejected, "AB-", guess},
 		{"remove the last and append two", "bread 1, tea 1", "bread 1, cup 1, oil 2", "A--", "A--", guess},
+		{"replace the last by one with its count and append", "bread 1, tea 2", "bread 1, caviar 2, milk 1", "A--", "A--", guess},
+		{"finish the last and append with a repeated number", "done 1, running 2", "done 1, done 2, running 1", rejected, "AB-", guess},
+		// The content is that of "finish the only one and append" with other names, so the guess is wrong for JSON values.
+		{"modify the only one and insert one with its count", "tea 1", "caviar 1, tea 2", rejected, "A-", guess},
+		{"remove the first and modify all fields of the last", "failed 100, failed 101, pending 102", "failed 101, done 200", "BC", "BC", guess},
 		{"remove two and append", "done 1, open 2, done 3", "open 2, open 4", "BC", "B-", guess},
 		{"remove one and modify another", "bread 1, tea 1, cup 1", "tea 1, cup 2", "BC", "BC", guess},
 
 		{"modify and insert before", "bread 1, tea 1", "bread 1, cup 1, tea 2", rejected, rejected, false},
 		{"modify and exchange", "bread 1, tea 1", "tea 2, bread 2", rejected, rejected, false},
+		{"remove two distinct elements and append", "bread 1, tea 2, cup 3", "tea 2, oil 4", "BC", rejected, false},
 		{"sort equal elements", "tea 1, tea 1, bread 1", "bread 1, tea 1, tea 1", rejected, rejected, false},
 	} {
 		inBothEncodings(t, c.name, func(l *lab, old *collections.Map[string, []knownPart], all *collections.Map[string, []taggedPart]) {

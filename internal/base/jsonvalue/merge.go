@@ -104,6 +104,7 @@ func (p part) elements() (elems []part) {
 // mergeArrays merges each element with the stored element that it replaces.
 func (m *merger) mergeArrays(old []part, next []any) (merged []any, err error) {
 	var before, after []slicematch.Element
+	var seen []any
 	first := ""
 	for _, p := range old {
 		for name := range p.ordered.Members() {
@@ -111,7 +112,7 @@ func (m *merger) mergeArrays(old []part, next []any) (merged []any, err error) {
 		}
 	}
 	for _, p := range old {
-		before = append(before, elementOf(p.seen, first))
+		before, seen = append(before, elementOf(p.seen, first)), append(seen, p.seen)
 	}
 	for _, v := range next {
 		after = append(after, elementOf(v, first))
@@ -119,18 +120,13 @@ func (m *merger) mergeArrays(old []part, next []any) (merged []any, err error) {
 	from, doubts := slicematch.Match(before, after)
 	// Replicas do not merge JSON values, so the writer is free to correct two results of slicematch.Pair.
 	switch {
-	case len(next) > len(old) && modifiesOneAndAppends(old, next, doubts):
+	case len(next) > len(old) && modifiesOneAndAppends(seen, next, first, doubts):
 		from, doubts = slices.Repeat([]int{slicematch.New}, len(next)), nil
 		for k := range old {
 			from[k] = k
 		}
 	case len(next) < len(old):
-		// Pair takes a new element for a modification of the removed one that had the same neighbors.
-		for i, k := range from {
-			if k != slicematch.New && areUnrelated(old[k].seen, next[i]) {
-				from[i] = slicematch.New
-			}
-		}
+		doubts = append(doubts, separateUnrelated(seen, next, first, from)...)
 	}
 	for _, k := range slicematch.Guesses(before, after, from) {
 		if m.guessed == "" {
@@ -156,11 +152,11 @@ func (m *merger) mergeArrays(old []part, next []any) (merged []any, err error) {
 }
 
 // modifiesOneAndAppends reports whether next, which is longer than old, has the stored elements in their places, and one of them is
-// modified but still recognizable. doubts is the result of slicematch.Match.
-func modifiesOneAndAppends(old []part, next []any, doubts []slicematch.Doubt) bool {
+// modified but still recognizable. first is the name of the first field, and doubts is the result of slicematch.Match.
+func modifiesOneAndAppends(old, next []any, first string, doubts []slicematch.Doubt) bool {
 	var changed []int
-	for k, p := range old {
-		if !equal(p.seen, next[k]) {
+	for k, v := range old {
+		if !equal(v, next[k]) {
 			changed = append(changed, k)
 		}
 	}
@@ -171,8 +167,10 @@ func modifiesOneAndAppends(old []part, next []any, doubts []slicematch.Doubt) bo
 	// If another element has a kept value too, the program may have replaced the element, or inserted one before it. A shared value
 	// therefore suffices only if Match has found no better origin than the place.
 	suspected := slices.Contains(doubts, slicematch.Doubt{Index: k, Origin: k})
-	for _, name := range equalMembers(old[k].seen, next[k]) {
-		if suspected || isUniqueMember(next, k, name) {
+	// A member whose values repeat, such as a count, is often equal by chance. It does not outweigh a first field that is a key.
+	firstIsKey := isKey(old, first) && isKey(next, first)
+	for _, name := range equalMembers(old[k], next[k]) {
+		if suspected || isUniqueMember(next, k, name) && (!firstIsKey || isKey(next, name)) {
 			return true
 		}
 	}
@@ -188,6 +186,62 @@ func isUniqueMember(elems []any, k int, name string) bool {
 		}
 	}
 	return true
+}
+
+// isKey reports whether all elements differ in a member.
+func isKey(elems []any, name string) bool {
+	values := make(map[string]bool, len(elems))
+	for _, v := range elems {
+		object, _ := v.(map[string]any)
+		values[string(appendValue(nil, object[name]))] = true
+	}
+	return len(values) == len(elems)
+}
+
+// separateUnrelated corrects the origins in from for an array that shrinks, and returns further doubts. slicematch.Pair takes a new
+// element for a modification of the removed one that had the same neighbors, even if they differ in all members.
+func separateUnrelated(old, next []any, first string, from []int) (doubts []slicematch.Doubt) {
+	var unrelated []int
+	removed := slices.Clone(old)
+	for i, k := range from {
+		if k != slicematch.New {
+			removed[k] = nil
+			if areUnrelated(old[k], next[i]) {
+				unrelated = append(unrelated, i)
+			}
+		}
+	}
+	if unrelated == nil {
+		return nil
+	}
+	removedMembers := make(map[member]bool)
+	for _, v := range removed {
+		for _, m := range membersOf(v) {
+			removedMembers[m] = true
+		}
+	}
+	firstIsKey := isKey(old, first)
+	for _, i := range unrelated {
+		switch {
+		case slices.ContainsFunc(membersOf(old[from[i]]), func(m member) bool { return removedMembers[m] }):
+			from[i] = slicematch.New // the program has probably removed all elements with that value
+		case firstIsKey: // the first field may be an ID, or a state that no other element has
+			doubts = append(doubts, slicematch.Doubt{Index: i, Origin: slicematch.New})
+		}
+	}
+	return doubts
+}
+
+// member is a member of an object, with the text of its value.
+type member struct{ name, value string }
+
+// membersOf returns the members of v, or nil if v is not an object.
+func membersOf(v any) (members []member) {
+	object, _ := v.(map[string]any)
+	for name, value := range object {
+		members = append(members, member{name, string(appendValue(nil, value))})
+	}
+	return members
 }
 
 // areUnrelated reports whether two objects differ in all members. An object with a single member does so after any modification, so
