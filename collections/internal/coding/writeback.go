@@ -98,6 +98,23 @@ func (t *Types) EncodeOver(v, seen any) (string, error) {
 	return string(own), nil
 }
 
+// EncodeWithAllFields encodes a value that has foreign fields with the declared type that has all fields, and returns the digest of that
+// type. ok is false if the schema has no such type, or if that type cannot hold the value.
+func (t *Types) EncodeWithAllFields(v any, s *replica.Schema) (_ replica.Text, digest uint64, ok bool) {
+	row, all := t.Pin().Row, t.versions.Load().AllFields()
+	for _, row.Value = range s.Types {
+		format, description := replica.SplitType(row.Value)
+		if c, err := codec.Compare(all, description); err != nil || c.Loss() != nil {
+			continue
+		}
+		if c, err := codec.JSON(format, description); err == nil {
+			encoded, err := t.encodeWith(c, v)
+			return replica.Text(encoded), row.Digest(), err == nil
+		}
+	}
+	return "", 0, false
+}
+
 // Seen returns the stored value to compare with v, which has foreign fields, or nil if there is none. It has the fields that the handle's
 // type has removed only if v names one of them, because a write may omit them, and so do the reads of v0.13.
 func (t *Types) Seen(v any, typ, data string) any {

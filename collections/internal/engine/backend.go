@@ -135,6 +135,8 @@ type Request struct {
 	Key, Priority, Value any
 	// Seen points to the value that Value replaces, or is nil if that is unknown; see coding.Types.EncodeOver.
 	Seen any
+	// isNew is set if ReadSeen has found no row.
+	isNew bool
 	// Index is a list index, or the new length for Truncate. OtherIndex is the second index of a Swap.
 	Index, OtherIndex uint64
 	// TTL is the TTL of an entry or the delay of a job, in nanoseconds. Zero means none.

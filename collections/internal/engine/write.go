@@ -70,7 +70,7 @@ func (c *Collection) Write(ctx context.Context, r Request, value any) (Outcome, 
 	op, err := c.PrepareRequest(ctx, &r)
 	switch {
 	case err != nil:
-		res, version, err = c.recordedWriteBack(ctx, r, err)
+		res, version, err = c.writeForeign(ctx, r, err)
 	case op.Act == replica.Add:
 		return c.add(ctx, op, value)
 	case op.Act == replica.Remove:

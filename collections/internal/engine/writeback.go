@@ -50,7 +50,7 @@ func (c *Collection) ReadSeen(ctx context.Context, r *Request) (err error) {
 		err = c.Backend.Perform(ctx, x, exchange.CallRead)
 		row = x.Result()
 	}
-	r.Seen = c.Types.Seen(r.Value, row.Type, row.Value.Data)
+	r.Seen, r.isNew = c.Types.Seen(r.Value, row.Type, row.Value.Data), err == nil && row.Type == ""
 	return c.Reject(err)
 }
 
@@ -75,10 +75,12 @@ func (c *Collection) EncodeExpected(ctx context.Context, r *Request, old any) (r
 	return expected, nil
 }
 
-// recordedWriteBack handles a request that could not be encoded because of cause. If an earlier attempt was applied, and another program
-// has changed a foreign field since, it returns the result of that attempt.
-func (c *Collection) recordedWriteBack(ctx context.Context, r Request, cause error) (*exchange.Reply, groups.Index, error) {
-	if r.Value == nil || !HasWriteID(ctx) || !c.Types.HasForeignFields(r.Value) {
+// writeForeign handles a request that could not be encoded because of cause. A Put of a new entry writes its foreign fields with another
+// declared type. Otherwise, if an earlier attempt was applied, and another program has changed a foreign field since, writeForeign returns
+// the result of that attempt.
+func (c *Collection) writeForeign(ctx context.Context, r Request, cause error) (*exchange.Reply, groups.Index, error) {
+	creates := r.isNew && r.Act == replica.Put && !c.InTxn // a transaction has one type for all its writes
+	if r.Value == nil || !creates && !HasWriteID(ctx) || !c.Types.HasForeignFields(r.Value) {
 		return new(exchange.Reply), 0, cause
 	}
 	r.Seen = r.Value
@@ -87,5 +89,15 @@ func (c *Collection) recordedWriteBack(ctx context.Context, r Request, cause err
 	if cmp.Or(err1, err2) != nil {
 		return new(exchange.Reply), 0, cause
 	}
-	return c.RecordedOr(ctx, id.Identity(new(c.Command(op)), 0), cause)
+	// A repetition finds the entry and writes the handle's type, so the identity must always describe that form.
+	identity := id.Identity(new(c.Command(op)), 0)
+	if creates {
+		if value, digest, ok := c.Types.EncodeWithAllFields(r.Value, new(c.Backend.Schema())); ok {
+			op.Value = value
+			cmd := replica.NewCommand(digest, op)
+			cmd.Identity = identity
+			return c.Apply(ctx, cmd)
+		}
+	}
+	return c.RecordedOr(ctx, identity, cause)
 }

@@ -208,6 +208,43 @@ func TestJSONClientWritesBack(t *testing.T) {
 	})
 }
 
+func TestJSONHandleCopiesEntry(t *testing.T) {
+	type writer interface {
+		Put(context.Context, string, collections.JSON, ...collections.PutOption) (collections.Outcome[collections.JSON], error)
+	}
+	for name, open := range map[string]func(*lab) writer{
+		"replica": func(l *lab) writer { return release[collections.JSON](l, 2) },
+		"client":  func(l *lab) writer { return must(collections.NewMapClient[string, collections.JSON](l.Node(2), "m")) },
+	} {
+		simulate(t, name, func(t *testing.T, l *lab) {
+			old := release[withPassword](l, 0)
+			must(old.Put(l.ctx, "other", withPassword{"Bob", "his own"}))
+			next, script := release[withHash](l, 1), open(l)
+			const ann = `{"Hash":"2bb8","Password":"secret","Name":"Ann"}`
+			for _, ctx := range []context.Context{l.ctx, collections.WithIdempotencyKey(l.ctx, "copy")} {
+				must(old.Delete(l.ctx, "k"))
+				must(script.Put(ctx, "k", ann))
+				expect(l, old, withPassword{"Ann", "secret"})
+				expect(l, next, withHash{"Ann", "2bb8"})
+				if got := must(script.Put(ctx, "k", ann)).Duplicate; got != (ctx != l.ctx) {
+					t.Errorf("the repetition has Duplicate = %v", got)
+				}
+			}
+			l.expectRejected(second(script.Put(l.ctx, "other", ann)), "Password")
+			l.expectRejected(second(script.Put(l.ctx, "new", `{"Name":"Ann","Pasword":"secret"}`)), "Pasword")
+		})
+	}
+	simulate(t, "a transaction fails", func(t *testing.T, l *lab) {
+		const ann = `{"Name":"Ann","Password":"secret"}`
+		must(release[withPassword](l, 0).Put(l.ctx, "k", withPassword{"Ann", "secret"}))
+		must(release[withHash](l, 1).Put(l.ctx, "k", withHash{"Ann", "2bb8"}))
+		l.expectRejected(second(release[collections.JSON](l, 2).Tx(l.ctx, func(tx *collections.Tx[string, collections.JSON]) error {
+			tx.Put("new", ann)
+			return nil
+		})), "Password")
+	})
+}
+
 // phase is an enumeration whose decoder rejects the values above maxPhase, as an earlier release would.
 type phase byte
 
