@@ -58,20 +58,22 @@ class Flood:
     async def start(self, wait: Callable[[int, float], Coroutine[Any, Any, object]]) -> None:
         """Call wait with each number and its time limit, and let the flood last for a while."""
 
-        async def expire(number: int) -> None:
+        async def run(number: int, limit: float) -> None:
+            if BLOCKING:
+                flooding.wait()  # Busy threads would delay the start of the others until the first waits have expired.
             try:
-                await wait(number, EXPIRY if self._step.variant == "expire" else math.inf)
+                await wait(number, limit)
             except mosaik.Error as e:
-                if self._step.variant != "expire" or e.code not in ("aborted", "deadline_exceeded"):
+                if limit == math.inf or e.code not in ("aborted", "deadline_exceeded"):
                     raise
 
         for number in range(FLOOD_SIZE):
             if number in self.patient_numbers:
-                self._patient.append(Actor(functools.partial(wait, number, math.inf)))
+                self._patient.append(Actor(functools.partial(run, number, math.inf)))
+            elif self._step.variant == "expire":
+                self._others.append(Actor(functools.partial(run, number, EXPIRY)))
             else:
-                self._others.append(Actor(functools.partial(expire, number), "" if BLOCKING else self._step.cancel))
-            if number % 50 == 0:
-                await asyncio.sleep(0)
+                self._others.append(Actor(functools.partial(run, number, math.inf), self._step.cancel))
         log("the flood has started")
         flooding.set()
         self._expiry = driver.now + EXPIRY
