@@ -294,6 +294,8 @@ class MainThread:
         """Interrupt the client or a pause. The model's own records must stay consistent, so the signal is repeated."""
         if not (frame and self._current and self._current.interrupt):
             return
+        if "importlib" in frame.f_code.co_filename:
+            return  # CPython can leak its import lock, as when the first getaddrinfo imports the codec for host names.
         if frame.f_code is pause.__code__ or not frame.f_code.co_filename.rpartition("/")[2].startswith("model"):
             self._current.interrupt = False
             log(f"KeyboardInterrupt in {frame.f_code.co_name}, line {frame.f_lineno}")
