@@ -253,6 +253,23 @@ func TestDeletedName(t *testing.T) {
 	scripts.finish()
 }
 
+// A reader with a host name also works behind a proxy that responds to api/about with a page.
+func TestReaderWithoutAbout(t *testing.T) {
+	t.Parallel()
+	url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/api/maps/") {
+			http.Error(w, `{"code":"not_found","field":"key"}`, http.StatusNotFound)
+		} else {
+			fmt.Fprint(w, "<!doctype html>")
+		}
+	}))
+	scripts := startOutageScripts(t, &store{t: t}, "reader", strings.Replace(url, "127.0.0.1", "host.test", 1))
+	scripts.next(t, "resolved")
+	for _, script := range scripts {
+		script.Kill()
+	}
+}
+
 // A dispatcher that may choose a proxy by the host name gets that name, also while the name server is down.
 func TestProxyChoiceWithoutDNS(t *testing.T) {
 	t.Parallel()

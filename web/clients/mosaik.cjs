@@ -1164,6 +1164,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {Delivery} [delivery] "replicated" by default; ignored for GET
  * @property {number} [timeout] for all attempts
  * @property {boolean} [extensible] transfers extend timeout if they extend the client's timeout
+ * @property {number} [downloadTimeout] replaces a shorter timeout once a large response is arriving
  * @property {number} [hedgeAfter] the minimum hedge delay
  * @property {Record<string, any>} [optional] parameters that earlier releases reject
  * @property {number} [wait] how long the server may take to respond
@@ -1476,8 +1477,9 @@ class Attempts {
    * @param {Attempt} attempt
    */
   #transferred(attempt) {
-    const { timeout, extensible = timeout === undefined, shutdown } = this.#request;
+    const { timeout, extensible = timeout === undefined, downloadTimeout = 0, shutdown } = this.#request;
     if (attempt.uploadUntil || attempt.downloaded) shutdown?.progressed(); // A heartbeat is no progress.
+    if (attempt.downloaded && !this.#final) this.#deadline = Math.max(this.#deadline, this.#started + downloadTimeout);
     if (!this.#cluster.defaultTimeout || !extensible || this.#final) return;
     const limit = this.#initialDeadline + (this.#size + attempt.downloaded) / minRate;
     this.#deadline = Math.max(this.#deadline, Math.min(performance.now() + this.#cluster.timeout, limit));
@@ -1791,7 +1793,8 @@ class Attempts {
   /** Abandon all attempts, and return the exception for the request. */
   #failure() {
     let error = this.#error;
-    if (!error || (this.#inFlight.length > 0 && !this.#final && !error.status)) {
+    const hasResponse = error?.status || error?.cause instanceof UnverifiedAddressError;
+    if (!error || (this.#inFlight.length > 0 && !this.#final && !hasResponse)) {
       error = noResponse(this.#inFlight[0]?.server ?? this.#cluster.servers[this.#index], new Error("timed out"));
       this.#cluster.respondedAt = -Infinity;
     }
@@ -2316,7 +2319,7 @@ class Claim {
 
   /** Send a request about the claim, such as "done". @param {string} action @param {Partial<APIRequest>} [request] */
   ask(action, request) {
-    return this.#transport.ask({ ...request, method: "POST", path: `${this.#path}/${action}`, lane: "lease" });
+    return this.#transport.ask({ lane: "release", ...request, method: "POST", path: `${this.#path}/${action}` });
   }
 
   /**
@@ -2413,7 +2416,13 @@ class Claim {
   async #renew(timeout, wait = 0) {
     const age = stopwatch();
     const limits = { timeout, wait, signal: this.#stopped.signal };
-    await this.ask("extend", { query: this.#query, optional: { wait }, delivery: "repeatable", ...limits });
+    await this.ask("extend", {
+      query: this.#query,
+      optional: { wait },
+      delivery: "repeatable",
+      lane: "renewal",
+      ...limits,
+    });
     this.#age = age;
   }
 
@@ -2528,7 +2537,7 @@ const maxSharedLimits = 4096;
 class Semaphore {
   #used = 0;
   #size;
-  /** @type {Set<() => void>} */
+  /** @type {Set<(granted: boolean) => void>} */
   #waiting = new Set();
   #oldest = this.#waiting.values(); // A new iterator would have to skip the deleted waiters.
 
@@ -2553,7 +2562,7 @@ class Semaphore {
 
   /**
    * Wait after tryAcquire has failed, and return a function that cancels the wait.
-   * @param {() => void} granted is called when the caller holds a unit
+   * @param {(granted: boolean) => void} granted is called when the caller holds a unit, or is dismissed
    */
   enqueue(granted) {
     this.#waiting.add(granted);
@@ -2562,17 +2571,27 @@ class Semaphore {
 
   release() {
     if (this.#waiting.size === 0) return void this.#used--;
-    const granted = /** @type {() => void} */ (this.#oldest.next().value);
-    this.#waiting.delete(granted);
-    granted();
+    this.#wakeOldest(true);
+  }
+
+  /** Wake the first waiters without a unit. @param {number} count */
+  dismiss(count) {
+    for (let n = Math.min(count, this.#waiting.size); n > 0; n--) this.#wakeOldest(false);
+  }
+
+  /** @param {boolean} granted */
+  #wakeOldest(granted) {
+    const wake = /** @type {(granted: boolean) => void} */ (this.#oldest.next().value);
+    this.#waiting.delete(wake);
+    wake(granted);
   }
 }
 
 /** A place within a limit, or in its queue. It can be requested again after its release. */
 class Permit {
   granted = false;
-  /** @type {(() => void) | undefined} is called when a queued permit is granted */
-  onGrant;
+  /** @type {(() => void) | undefined} is called when a queued permit is granted or dismissed */
+  onWake;
   #limits;
   #size;
   /** @type {Semaphore | undefined} while the permit is granted or queued */
@@ -2595,9 +2614,10 @@ class Permit {
     if (!this.#semaphore) inUse.set(this.name, (this.#semaphore = new Semaphore(this.#size)));
     this.granted = this.#semaphore.tryAcquire();
     if (this.granted) return true;
-    this.#leaveQueue = this.#semaphore.enqueue(() => {
-      this.granted = true;
-      this.onGrant?.();
+    this.#leaveQueue = this.#semaphore.enqueue((granted) => {
+      this.granted = granted;
+      if (!granted) this.#semaphore = undefined;
+      this.onWake?.();
     });
     return false;
   }
@@ -2630,7 +2650,7 @@ class Limits {
   hedges = new Semaphore(maxHedges);
   /** @type {Map<string, Semaphore>} by name */
   inUse = new Map();
-  leaseRespondedAt = -Infinity; // the time of the latest final response to a request about a lease
+  releasedAt = -Infinity; // the time of the latest final response to a release
   #queued = 0; // calls and waiters
   #queuedCalls = 0;
 
@@ -2645,7 +2665,7 @@ class Limits {
   }
 
   /**
-   * Wait until one of the requested permits is granted, the time "until" has come, or the signal is aborted.
+   * Wait until one of the requested permits is granted or dismissed, the time "until" has come, or the signal is aborted.
    * @param {Permit[]} permits @param {number} until @param {AbortSignal} [signal] @param {boolean} [isCall]
    */
   async wait(permits, until, signal, isCall = false) {
@@ -2656,7 +2676,7 @@ class Limits {
     this.#queuedCalls += Number(isCall);
     await new Promise((resolve) => {
       const wake = () => resolve(undefined);
-      for (const permit of permits) permit.onGrant = wake;
+      for (const permit of permits) permit.onWake = wake;
       [stopTimer, forget] = [watchdog(until - performance.now(), wake), onAbort(signal, wake)];
     });
     this.#queued--;
@@ -2694,15 +2714,17 @@ function limitsOf(urls) {
 const maxCallsPerCollection = 200; // less than maxCalls, so that a slow collection does not block the others
 const maxCalls = 256;
 const maxStaleReads = 200;
-const maxLeaseRequests = 100;
+const maxRenewals = 100;
+const maxReleases = 64; // separate, so that a burst of them costs no holder its lease
 const maxPinnedCalls = 1000; // for each function or stream; a shared limit would block the calls that a handler makes
 const minCallTime = 3000; // includes a failover; a call that started with less time could end with an unknown effect
 
 /**
- * @typedef {"call" | "check" | "stale" | "pinned" | "lease" | "poll" | "none"} Lane A class of requests that do not wait for
- *   the requests of other classes. "call": reads and writes that need a quorum. "check": a poll that does not wait; it counts
- *   as a call, even in a pool. "stale": reads that need no quorum. "pinned": function calls and publishing. "lease": requests
- *   that renew or end a lease. "poll": a Wait has its permit. "none": no limit applies.
+ * @typedef {"call" | "check" | "stale" | "pinned" | "renewal" | "release" | "poll" | "none"} Lane A class of requests that do
+ *   not wait for the requests of other classes. "call": reads and writes that need a quorum. "check": a poll that does not
+ *   wait; it counts as a call, even in a pool. "stale": reads that need no quorum. "pinned": function calls and publishing.
+ *   "renewal": requests that extend a lease. "release": requests that end a lease or commit a batch.
+ *   "poll": a Wait has its permit. "none": no limit applies.
  */
 
 /** @param {Limits} limits @param {Lane} lane @param {string} target */
@@ -2715,8 +2737,10 @@ function permitsOf(limits, lane, target) {
       return [new Permit(limits, "stale reads", maxStaleReads)];
     case "pinned":
       return [new Permit(limits, target, maxPinnedCalls)];
-    case "lease":
-      return [new Permit(limits, "leases", maxLeaseRequests)];
+    case "renewal":
+      return [new Permit(limits, "renewals", maxRenewals)];
+    case "release":
+      return [new Permit(limits, "releases", maxReleases)];
     default:
       return [];
   }
@@ -2739,9 +2763,9 @@ class Admission {
     this.#signal = signal;
     this.#permits = permitsOf(limits, lane, this.#target);
     this.mayYield = lane !== "pinned" && lane !== "poll";
-    // Attempts in flight without a hedge permit. With two, a request can always fail over at once. Polls and renewals can
-    // last for a whole outage, so a second connection for each would take too many descriptors.
-    this.freeAttempts = lane === "poll" || lane === "lease" ? 1 : 2;
+    // Attempts in flight without a hedge permit. With two, a request can always fail over at once. For polls and leases, that
+    // would take too many descriptors.
+    this.freeAttempts = lane === "poll" || lane === "renewal" || lane === "release" ? 1 : 2;
   }
 
   /**
@@ -2752,7 +2776,7 @@ class Admission {
    * @param {number} start @param {number} timeout @returns {number | Promise<number>}
    */
   enter(start, timeout) {
-    this.#margin = this.#lane === "lease" ? 0 : Math.min(minCallTime, timeout / 2);
+    this.#margin = this.#lane === "release" ? 0 : Math.min(minCallTime, timeout / 2);
     return this.#permits.every((permit) => permit.request()) ? start + timeout : this.#queue(start + timeout, timeout);
   }
 
@@ -2761,7 +2785,7 @@ class Admission {
     for (;;) {
       const granted = await this.#acquire(deadline - this.#margin);
       this.#signal?.throwIfAborted();
-      if (this.#lane === "lease") deadline = Math.max(deadline, this.limits.leaseRespondedAt + timeout);
+      if (this.#lane === "release") deadline = Math.max(deadline, this.limits.releasedAt + timeout);
       if (granted) return deadline;
       if (performance.now() >= deadline - this.#margin) throw notSent();
     }
@@ -2769,7 +2793,7 @@ class Admission {
 
   /** Record that the request has got a final response. */
   responded() {
-    if (this.#lane === "lease") this.limits.leaseRespondedAt = performance.now();
+    if (this.#lane === "release") this.limits.releasedAt = performance.now();
   }
 
   /**
@@ -3074,52 +3098,63 @@ function reuseError(name, batch) {
 // A long poll occupies a connection, so only a fixed number of waiters poll. The others form a line for each object, and only
 // the first of a line sends requests. It gets a spare poll, so that the waiters of one object cannot crowd out other objects.
 // While there is none, it checks its object with requests that do not wait.
+//
+// A queue or a result can serve many waiters at once. So when a waiter of a line is served, the next ones check too.
 
 
 const maxLongPolls = 200;
-const maxSparePolls = 32;
+const maxSparePolls = 16; // for locks and for other objects each, because only a poll gets a lock that is never free
 const spareTurn = 2000; // how long a spare poll waits while other objects need one
 const maxCheckers = 200; // that are between two checks at a time, which bounds the rate of all checks
+const followers = 8; // that check after a waiter was served, so that a line of 1,000 is served in four round trips
 const minCheckInterval = 10;
 const maxCheckInterval = 300;
 
 /** The wait of one call until the time "until". The owner must call close. */
 class Wait {
   #limits;
+  #exclusive;
   #until;
   #signal;
   #place; // in the line of the subject
   #poll;
   #spare;
   #checkingSince = Infinity; // the first of the consecutive checks
+  #beyondLimit = false; // the latest request was a check or a spare poll
 
   /**
    * @param {Limits} limits @param {string} subject identifies the lock, the queue or the job
-   * @param {number} until @param {AbortSignal} [signal]
+   * @param {boolean} exclusive it serves one waiter at a time @param {number} until @param {AbortSignal} [signal]
    */
-  constructor(limits, subject, until, signal) {
+  constructor(limits, subject, exclusive, until, signal) {
+    this.#exclusive = exclusive;
     this.#limits = limits;
     this.#until = until;
     this.#signal = signal;
     this.#place = new Permit(limits, "waiters for " + subject, 1);
     this.#poll = new Permit(limits, "polls", maxLongPolls);
-    this.#spare = new Permit(limits, "spare polls", maxSparePolls);
+    this.#spare = new Permit(limits, exclusive ? "spare polls for locks" : "spare polls", maxSparePolls);
   }
 
   /**
    * Wait for the next turn, and return the lane of its request and how long that may wait at the server.
-   * @param {number} longest @returns {Promise<{lane: Lane, wait: number}>}
+   * @param {number} longest
+   * @param {boolean} [skipLine] the last poll may have been granted, and the waiters in the line may need that grant
+   * @returns {Promise<{lane: Lane, wait: number}>}
    */
-  async nextPoll(longest) {
+  async nextPoll(longest, skipLine = false) {
     this.#poll.release();
     if (this.#checkingSince < Infinity) await this.#pause();
     else this.#spare.release();
-    if (this.#remaining() > 0 && !this.#place.request())
+    if (this.#remaining() > 0 && !skipLine && !this.#place.request())
       await this.#limits.wait([this.#place], this.#until, this.#signal);
     this.#signal?.throwIfAborted();
-    if (this.#poll.tryAcquire()) {
+    this.#beyondLimit = !this.#poll.tryAcquire();
+    if (!(this.#beyondLimit && this.#place.granted)) {
       this.#leaveLine();
-      return { lane: "poll", wait: Math.min(this.#remaining(), longest) };
+      return this.#beyondLimit
+        ? { lane: "check", wait: 0 }
+        : { lane: "poll", wait: Math.min(this.#remaining(), longest) };
     }
     if (!this.#spare.request()) {
       this.#checkingSince = Math.min(this.#checkingSince, performance.now());
@@ -3129,7 +3164,12 @@ class Wait {
     return { lane: "poll", wait: Math.min(this.#remaining(), longest, this.#spare.hasQueue() ? spareTurn : Infinity) };
   }
 
+  /** Release the permits. A repetition is harmless. */
   close() {
+    const wasServed = this.#remaining() > 0 && !this.#signal?.aborted;
+    if (wasServed && this.#beyondLimit && !this.#exclusive)
+      this.#limits.inUse.get(this.#place.name)?.dismiss(followers);
+    this.#beyondLimit = false;
     this.#poll.release();
     this.#leaveLine();
   }
@@ -3210,7 +3250,7 @@ class Transport {
 
   /** Send a request that ends a lease after an interruption, with a short timeout. @param {APIRequest} request */
   cleanUp(request) {
-    return this.ask({ ...request, timeout: this.withdrawTimeout(), lane: "lease" });
+    return this.ask({ ...request, timeout: this.withdrawTimeout(), lane: "release" });
   }
 
   /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
@@ -3245,7 +3285,8 @@ class Transport {
     await this.#checkPath(request, probeDeadline);
     const repeatable = request.method === "GET" || request.delivery === "repeatable";
     if (now >= cluster.probeAt && (request.heartbeat || !repeatable)) await this.#probe(request, probeDeadline);
-    else if (cluster.needsNetworkName()) await this.#learnNetwork(request, probeDeadline);
+    if (cluster.needsNetworkName() && request.method === "GET" && !request.stream)
+      return this.#readAndLearn(request, deadline);
     if (repeatable) return new Attempts(cluster, request, deadline).run();
     if ((request.delivery ?? "replicated") === "replicated") {
       try {
@@ -3278,17 +3319,29 @@ class Transport {
   }
 
   /**
-   * Probe before a read, which must also work behind a proxy that passes only the paths of collections.
+   * Send a read, and learn the network's name once a server has responded to it.
    * @param {APIRequest} request @param {number} deadline
    */
-  async #learnNetwork(request, deadline) {
-    try {
-      await this.#probe(request, deadline);
-    } catch (e) {
-      const isRejected = e instanceof MosaikError && e.status > 0 && e.status !== 401 && !isTemporary(e);
-      if (!isRejected) throw e; // The read would fail in the same way.
-      this.cluster.network.name = "";
-    }
+  async #readAndLearn(request, deadline) {
+    const response = await new Attempts(this.cluster, request, deadline).run().catch(async (e) => {
+      if (isMissing(e)) await this.#learnNetwork(request);
+      throw e;
+    });
+    await this.#learnNetwork(request);
+    return response;
+  }
+
+  /**
+   * Probe once and briefly, because a reader may be behind a proxy that passes only the paths of collections.
+   * @param {APIRequest} request
+   */
+  async #learnNetwork(request) {
+    const { network } = this.cluster;
+    if (network.name !== undefined) return;
+    network.name = "";
+    await this.#probe(request, performance.now() + this.withdrawTimeout()).catch(() => {
+      if (request.signal?.aborted) network.name ||= undefined; // The next read tries again.
+    });
   }
 
   /**
@@ -3323,7 +3376,9 @@ class Transport {
    * @param {string} path @param {unknown} key @param {number} until @param {AbortSignal} [signal]
    */
   waitFor(path, key, until, signal) {
-    return new Wait(this.cluster.limits, key === undefined ? path : path + queryText({ key }), until, signal);
+    const subject = key === undefined ? path : path + queryText({ key });
+    const exclusive = !path.endsWith("/take") && !path.endsWith("/status");
+    return new Wait(this.cluster.limits, subject, exclusive, until, signal);
   }
 
   /**
@@ -3361,9 +3416,9 @@ class Transport {
     let unanswered = false; // the latest poll may have been granted
     try {
       // Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
-      for (let found = this.cluster.reached.has(poll(0)); ; unanswered = false) {
+      for (let found = this.cluster.reached.has(poll(0)); ;) {
         try {
-          const { lane, wait } = await turns.nextPoll(found ? maxWait * this.cluster.pollStretch() : 0);
+          const { lane, wait } = await turns.nextPoll(found ? maxWait * this.cluster.pollStretch() : 0, unanswered);
           const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
           unanswered = true;
           const grant = await this.ask({ ...poll(wait), lane, timeout: wait + this.timeout, extensible: true, signal });
@@ -3375,10 +3430,11 @@ class Transport {
             key.release();
             return { grant, age };
           }
-          found = true;
+          [found, unanswered] = [true, false];
         } catch (e) {
           found ||= hasCode(e, "aborted");
           signal?.throwIfAborted();
+          unanswered = !hasCode(e, "aborted") && key.uncertain;
           if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {
             key.release(); // The key is used up.
             [key, age] = [new WriteKey(isTake), stopwatch()];
@@ -3599,7 +3655,7 @@ class MosaikMap extends Collection {
           token,
           signal: claim.signal,
           update: async (body, options) => {
-            await claim.ask("update", { body, signal: signalOf("update", options) });
+            await claim.ask("update", { lane: "call", body, signal: signalOf("update", options) });
           },
         }),
       { body: value },
@@ -3631,7 +3687,6 @@ class MosaikMap extends Collection {
   async updateLeased(token, value, options) {
     await this._write("POST", `/leases/${quoted(token)}/update`, {
       body: value,
-      lane: "lease",
       signal: signalOf("updateLeased", options),
     });
   }
@@ -3650,7 +3705,7 @@ class MosaikMap extends Collection {
     await this._write("POST", `/leases/${quoted(token)}/extend`, {
       query,
       delivery: "repeatable",
-      lane: "lease",
+      lane: "renewal",
       signal: signalOf("extendLease", options),
     });
   }
@@ -3661,7 +3716,7 @@ class MosaikMap extends Collection {
    */
   async releaseLease(token, options) {
     await this._write("POST", `/leases/${quoted(token)}/release`, {
-      lane: "lease",
+      lane: "release",
       signal: signalOf("releaseLease", options),
     });
   }
@@ -5226,7 +5281,8 @@ async function awaitResult(transport, path, key, timeout, signal) {
       try {
         const { lane, wait } = await turns.nextPoll(maxWait);
         const left = isTimed ? Math.max(until - performance.now(), 0) + transport.withdrawTimeout() : Infinity;
-        const limits = { lane, wait, timeout: Math.min(wait + transport.timeout, left), extensible: true };
+        const downloadTimeout = wait + transport.timeout;
+        const limits = { lane, wait, timeout: Math.min(downloadTimeout, left), downloadTimeout, extensible: true };
         return await transport.ask({
           method: "GET",
           path,

@@ -65,12 +65,13 @@ export type FollowOptions = {
     signal?: AbortSignal | undefined;
 };
 /**
- * A class of requests that do not wait for
- *   the requests of other classes. "call": reads and writes that need a quorum. "check": a poll that does not wait; it counts
- *   as a call, even in a pool. "stale": reads that need no quorum. "pinned": function calls and publishing. "lease": requests
- *   that renew or end a lease. "poll": a Wait has its permit. "none": no limit applies.
+ * A class of requests that do
+ *   not wait for the requests of other classes. "call": reads and writes that need a quorum. "check": a poll that does not
+ *   wait; it counts as a call, even in a pool. "stale": reads that need no quorum. "pinned": function calls and publishing.
+ *   "renewal": requests that extend a lease. "release": requests that end a lease or commit a batch.
+ *   "poll": a Wait has its permit. "none": no limit applies.
  */
-export type Lane = "call" | "check" | "stale" | "pinned" | "lease" | "poll" | "none";
+export type Lane = "call" | "check" | "stale" | "pinned" | "renewal" | "release" | "poll" | "none";
 /**
  * Returns a collection or a log for one write, as in job.step(fees, "fee").add(account, 5). The write happens once, and
  * every retry of the handler gets its first outcome. The name has 1 to 256 bytes; in a loop, include a stable id.
@@ -288,6 +289,10 @@ export type APIRequest = {
      * transfers extend timeout if they extend the client's timeout
      */
     extensible?: boolean | undefined;
+    /**
+     * replaces a shorter timeout once a large response is arriving
+     */
+    downloadTimeout?: number | undefined;
     /**
      * the minimum hedge delay
      */
@@ -1819,13 +1824,13 @@ declare class Limits {
     hedges: Semaphore;
     /** @type {Map<string, Semaphore>} by name */
     inUse: Map<string, Semaphore>;
-    leaseRespondedAt: number;
+    releasedAt: number;
     /** Report whether calls are queued. */
     hasBacklog(): boolean;
     /** Report whether calls or waiters are queued. */
     hasQueue(): boolean;
     /**
-     * Wait until one of the requested permits is granted, the time "until" has come, or the signal is aborted.
+     * Wait until one of the requested permits is granted or dismissed, the time "until" has come, or the signal is aborted.
      * @param {Permit[]} permits @param {number} until @param {AbortSignal} [signal] @param {boolean} [isCall]
      */
     wait(permits: Permit[], until: number, signal?: AbortSignal, isCall?: boolean): Promise<void>;
@@ -1922,17 +1927,20 @@ declare class Cluster {
 declare class Wait {
     /**
      * @param {Limits} limits @param {string} subject identifies the lock, the queue or the job
-     * @param {number} until @param {AbortSignal} [signal]
+     * @param {boolean} exclusive it serves one waiter at a time @param {number} until @param {AbortSignal} [signal]
      */
-    constructor(limits: Limits, subject: string, until: number, signal?: AbortSignal);
+    constructor(limits: Limits, subject: string, exclusive: boolean, until: number, signal?: AbortSignal);
     /**
      * Wait for the next turn, and return the lane of its request and how long that may wait at the server.
-     * @param {number} longest @returns {Promise<{lane: Lane, wait: number}>}
+     * @param {number} longest
+     * @param {boolean} [skipLine] the last poll may have been granted, and the waiters in the line may need that grant
+     * @returns {Promise<{lane: Lane, wait: number}>}
      */
-    nextPoll(longest: number): Promise<{
+    nextPoll(longest: number, skipLine?: boolean): Promise<{
         lane: Lane;
         wait: number;
     }>;
+    /** Release the permits. A repetition is harmless. */
     close(): void;
     #private;
 }
@@ -1945,10 +1953,12 @@ declare class Semaphore {
     tryAcquire(): boolean;
     /**
      * Wait after tryAcquire has failed, and return a function that cancels the wait.
-     * @param {() => void} granted is called when the caller holds a unit
+     * @param {(granted: boolean) => void} granted is called when the caller holds a unit, or is dismissed
      */
-    enqueue(granted: () => void): () => undefined;
+    enqueue(granted: (granted: boolean) => void): () => undefined;
     release(): undefined;
+    /** Wake the first waiters without a unit. @param {number} count */
+    dismiss(count: number): void;
     #private;
 }
 /** A place within a limit, or in its queue. It can be requested again after its release. */
@@ -1956,8 +1966,8 @@ declare class Permit {
     /** @param {Limits} limits @param {string} name of the limit @param {number} size of the limit */
     constructor(limits: Limits, name: string, size: number);
     granted: boolean;
-    /** @type {(() => void) | undefined} is called when a queued permit is granted */
-    onGrant: (() => void) | undefined;
+    /** @type {(() => void) | undefined} is called when a queued permit is granted or dismissed */
+    onWake: (() => void) | undefined;
     name: string;
     /** Grant the permit or add it to the queue, and return whether it is granted. A repetition is harmless. */
     request(): boolean;

@@ -101,19 +101,40 @@ const cases = {
     await waits.cancel();
   },
 
-  // The waiters of one lock do not keep another waiter from the queue of a lock that is never free.
+  // The waiters of other objects do not keep another waiter from the queue of a lock that is never free.
   async contended_lock() {
-    await create(["keyedlock"]);
-    const [client, others] = [otherProcess(), cancelable()];
+    await create(["keyedlock", "queue"]);
+    const [client, others, queue] = [otherProcess(), cancelable(), net.queue(name + "-queue")];
+    await Promise.all(times(300, (i) => queue.push(i, { key: String(i), delay: hour })));
     const { signal } = others;
     const contend = async () => {
-      for (;;) await keyLock("contended", () => sleep(50), { client, signal });
+      for (;;) await keyLock("contended", () => sleep(500), { client, signal });
     };
     await keyLock("k", async () => {
       times(400, () => others.add(keyLock("k", nothing, { signal })));
-      times(4, () => others.add(contend()));
+      times(6, () => others.add(contend()));
+      times(300, (i) => others.add(queue.result(String(i), { signal })));
       await sleep(1000);
       await soon(keyLock("contended", nothing));
+      await others.cancel();
+    });
+  },
+
+  // On a slow link, a line of waiters is not served one at a time, and a burst of releases costs no lease.
+  async slow_link() {
+    await Promise.all([create(["keyedlock", "map"]), create(["queue"], { policy: { resultTTL: hour } })]);
+    const [queue, map, others, original] = [net.queue(name + "-queue"), net.map(name + "-map"), cancelable(), fetch];
+    const { signal } = others;
+    await queue.push("job", { key: "k" });
+    await keyLock("k", async () => {
+      times(200, () => others.add(keyLock("k", nothing, { signal })));
+      await sleep(1000);
+      globalThis.fetch = (...request) => sleep(500).then(() => original(...request));
+      const results = Promise.all(times(100, () => queue.result("k")));
+      others.add(queue.runPool(() => "done", { signal }));
+      equal(await soon(results), Array(100).fill("done"));
+      await keyLock("short", () => Promise.allSettled(times(1000, () => map.releaseLease("invalid"))), { lease: 6000 });
+      globalThis.fetch = original;
       await others.cancel();
     });
   },

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import os
 import signal
 import sys
@@ -192,20 +193,61 @@ async def many_objects() -> None:
 
 
 async def contended_lock() -> None:
-    """The waiters of one lock do not keep another waiter from the queue of a lock that is never free."""
-    await create("keyedlock")
-    other = other_process()
+    """The waiters of other objects do not keep another waiter from the queue of a lock that is never free."""
+    await create("keyedlock", "queue")
+    other, queue = other_process(), net.queue(name + "-queue")
+    await asyncio.gather(*(queue.push(i, key=str(i), delay=HOUR) for i in range(300)))
 
     async def contend() -> None:
         while True:
             async with key_lock("contended", other):
-                await asyncio.sleep(0.05)
+                await asyncio.sleep(0.5)
 
     async with key_lock("k"):
-        tasks = [start(use(key_lock("k"))) for _ in range(400)] + [start(contend()) for _ in range(4)]
+        tasks = [start(use(key_lock("k"))) for _ in range(400)] + [start(contend()) for _ in range(6)]
+        tasks += [start(queue.result(str(i))) for i in range(300)]
         await asyncio.sleep(1)
         await soon(use(key_lock("contended")))
         await cancel(*tasks)
+
+
+async def slow_link() -> None:
+    """On a slow link, a line of waiters is not served one at a time, and a burst of releases costs no lease."""
+    await create("keyedlock", "map")
+    await create("queue", policy=mosaik.JobPolicy(result_ttl=HOUR))
+    queue, transport = net.queue(name + "-queue"), type(net._transport)
+    send = transport._send
+
+    async def delayed(*arguments: Any) -> object:
+        await asyncio.sleep(0.5)
+        return await send(*arguments)
+
+    await queue.push("job", key="k")
+    async with key_lock("k"):
+        others = [start(use(key_lock("k"))) for _ in range(200)]
+        await asyncio.sleep(1)
+        with mock.patch.object(transport, "_send", delayed):
+            results = asyncio.gather(*(queue.result("k") for _ in range(100)))
+            job = await queue.take()
+            assert job
+            await job.done("done")
+            equal(await soon(results), ["done"] * 100)
+            async with net.keyed_lock(name + "-keyedlock", "short", lease=6):
+                releases = (net.map(name + "-map").release_lease("invalid") for _ in range(1000))
+                await asyncio.gather(*releases, return_exceptions=True)
+        await cancel(*others)
+
+
+def blocks_in_other_contexts() -> None:
+    """If it is unknown which of two blocks ends first, both report that the lock may have been lost."""
+    asyncio.run(create("lock"))
+    lock = blocking.lock(name + "-lock", lease=HOUR)
+    revoke(contextvars.copy_context().run(lock.__enter__))
+    contextvars.copy_context().run(lock.__enter__)
+    for _ in range(2):
+        fails("aborted", "unknown", "", lambda: lock.__exit__(None, None, None))
+    with blocking.lock(name + "-lock", wait=0):
+        pass
 
 
 async def full_queues() -> None:
@@ -345,6 +387,7 @@ async def outage() -> None:
     print("stopped")
 
     await asyncio.to_thread(input)
+    # Each write has its own client, as in a web server that connects for each request.
     writes = [start(mosaik.connect_async(timeout=600).map(values.name).add("n")) for _ in range(1200)]
     await asyncio.sleep(3)
     open_files()

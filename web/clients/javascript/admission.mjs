@@ -6,15 +6,17 @@ import { notSent, Permit } from "./limits.mjs";
 const maxCallsPerCollection = 200; // less than maxCalls, so that a slow collection does not block the others
 const maxCalls = 256;
 const maxStaleReads = 200;
-const maxLeaseRequests = 100;
+const maxRenewals = 100;
+const maxReleases = 64; // separate, so that a burst of them costs no holder its lease
 const maxPinnedCalls = 1000; // for each function or stream; a shared limit would block the calls that a handler makes
 const minCallTime = 3000; // includes a failover; a call that started with less time could end with an unknown effect
 
 /**
- * @typedef {"call" | "check" | "stale" | "pinned" | "lease" | "poll" | "none"} Lane A class of requests that do not wait for
- *   the requests of other classes. "call": reads and writes that need a quorum. "check": a poll that does not wait; it counts
- *   as a call, even in a pool. "stale": reads that need no quorum. "pinned": function calls and publishing. "lease": requests
- *   that renew or end a lease. "poll": a Wait has its permit. "none": no limit applies.
+ * @typedef {"call" | "check" | "stale" | "pinned" | "renewal" | "release" | "poll" | "none"} Lane A class of requests that do
+ *   not wait for the requests of other classes. "call": reads and writes that need a quorum. "check": a poll that does not
+ *   wait; it counts as a call, even in a pool. "stale": reads that need no quorum. "pinned": function calls and publishing.
+ *   "renewal": requests that extend a lease. "release": requests that end a lease or commit a batch.
+ *   "poll": a Wait has its permit. "none": no limit applies.
  */
 
 /** @param {Limits} limits @param {Lane} lane @param {string} target */
@@ -27,8 +29,10 @@ function permitsOf(limits, lane, target) {
       return [new Permit(limits, "stale reads", maxStaleReads)];
     case "pinned":
       return [new Permit(limits, target, maxPinnedCalls)];
-    case "lease":
-      return [new Permit(limits, "leases", maxLeaseRequests)];
+    case "renewal":
+      return [new Permit(limits, "renewals", maxRenewals)];
+    case "release":
+      return [new Permit(limits, "releases", maxReleases)];
     default:
       return [];
   }
@@ -51,9 +55,9 @@ export class Admission {
     this.#signal = signal;
     this.#permits = permitsOf(limits, lane, this.#target);
     this.mayYield = lane !== "pinned" && lane !== "poll";
-    // Attempts in flight without a hedge permit. With two, a request can always fail over at once. Polls and renewals can
-    // last for a whole outage, so a second connection for each would take too many descriptors.
-    this.freeAttempts = lane === "poll" || lane === "lease" ? 1 : 2;
+    // Attempts in flight without a hedge permit. With two, a request can always fail over at once. For polls and leases, that
+    // would take too many descriptors.
+    this.freeAttempts = lane === "poll" || lane === "renewal" || lane === "release" ? 1 : 2;
   }
 
   /**
@@ -64,7 +68,7 @@ export class Admission {
    * @param {number} start @param {number} timeout @returns {number | Promise<number>}
    */
   enter(start, timeout) {
-    this.#margin = this.#lane === "lease" ? 0 : Math.min(minCallTime, timeout / 2);
+    this.#margin = this.#lane === "release" ? 0 : Math.min(minCallTime, timeout / 2);
     return this.#permits.every((permit) => permit.request()) ? start + timeout : this.#queue(start + timeout, timeout);
   }
 
@@ -73,7 +77,7 @@ export class Admission {
     for (;;) {
       const granted = await this.#acquire(deadline - this.#margin);
       this.#signal?.throwIfAborted();
-      if (this.#lane === "lease") deadline = Math.max(deadline, this.limits.leaseRespondedAt + timeout);
+      if (this.#lane === "release") deadline = Math.max(deadline, this.limits.releasedAt + timeout);
       if (granted) return deadline;
       if (performance.now() >= deadline - this.#margin) throw notSent();
     }
@@ -81,7 +85,7 @@ export class Admission {
 
   /** Record that the request has got a final response. */
   responded() {
-    if (this.#lane === "lease") this.limits.leaseRespondedAt = performance.now();
+    if (this.#lane === "release") this.limits.releasedAt = performance.now();
   }
 
   /**

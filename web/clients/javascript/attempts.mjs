@@ -53,6 +53,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {Delivery} [delivery] "replicated" by default; ignored for GET
  * @property {number} [timeout] for all attempts
  * @property {boolean} [extensible] transfers extend timeout if they extend the client's timeout
+ * @property {number} [downloadTimeout] replaces a shorter timeout once a large response is arriving
  * @property {number} [hedgeAfter] the minimum hedge delay
  * @property {Record<string, any>} [optional] parameters that earlier releases reject
  * @property {number} [wait] how long the server may take to respond
@@ -365,8 +366,9 @@ export class Attempts {
    * @param {Attempt} attempt
    */
   #transferred(attempt) {
-    const { timeout, extensible = timeout === undefined, shutdown } = this.#request;
+    const { timeout, extensible = timeout === undefined, downloadTimeout = 0, shutdown } = this.#request;
     if (attempt.uploadUntil || attempt.downloaded) shutdown?.progressed(); // A heartbeat is no progress.
+    if (attempt.downloaded && !this.#final) this.#deadline = Math.max(this.#deadline, this.#started + downloadTimeout);
     if (!this.#cluster.defaultTimeout || !extensible || this.#final) return;
     const limit = this.#initialDeadline + (this.#size + attempt.downloaded) / minRate;
     this.#deadline = Math.max(this.#deadline, Math.min(performance.now() + this.#cluster.timeout, limit));
@@ -680,7 +682,8 @@ export class Attempts {
   /** Abandon all attempts, and return the exception for the request. */
   #failure() {
     let error = this.#error;
-    if (!error || (this.#inFlight.length > 0 && !this.#final && !error.status)) {
+    const hasResponse = error?.status || error?.cause instanceof UnverifiedAddressError;
+    if (!error || (this.#inFlight.length > 0 && !this.#final && !hasResponse)) {
       error = noResponse(this.#inFlight[0]?.server ?? this.#cluster.servers[this.#index], new Error("timed out"));
       this.#cluster.respondedAt = -Infinity;
     }

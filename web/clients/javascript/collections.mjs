@@ -154,7 +154,7 @@ export class MosaikMap extends Collection {
           token,
           signal: claim.signal,
           update: async (body, options) => {
-            await claim.ask("update", { body, signal: signalOf("update", options) });
+            await claim.ask("update", { lane: "call", body, signal: signalOf("update", options) });
           },
         }),
       { body: value },
@@ -186,7 +186,6 @@ export class MosaikMap extends Collection {
   async updateLeased(token, value, options) {
     await this._write("POST", `/leases/${quoted(token)}/update`, {
       body: value,
-      lane: "lease",
       signal: signalOf("updateLeased", options),
     });
   }
@@ -205,7 +204,7 @@ export class MosaikMap extends Collection {
     await this._write("POST", `/leases/${quoted(token)}/extend`, {
       query,
       delivery: "repeatable",
-      lane: "lease",
+      lane: "renewal",
       signal: signalOf("extendLease", options),
     });
   }
@@ -216,7 +215,7 @@ export class MosaikMap extends Collection {
    */
   async releaseLease(token, options) {
     await this._write("POST", `/leases/${quoted(token)}/release`, {
-      lane: "lease",
+      lane: "release",
       signal: signalOf("releaseLease", options),
     });
   }

@@ -76,7 +76,7 @@ export class Claim {
 
   /** Send a request about the claim, such as "done". @param {string} action @param {Partial<APIRequest>} [request] */
   ask(action, request) {
-    return this.#transport.ask({ ...request, method: "POST", path: `${this.#path}/${action}`, lane: "lease" });
+    return this.#transport.ask({ lane: "release", ...request, method: "POST", path: `${this.#path}/${action}` });
   }
 
   /**
@@ -173,7 +173,13 @@ export class Claim {
   async #renew(timeout, wait = 0) {
     const age = stopwatch();
     const limits = { timeout, wait, signal: this.#stopped.signal };
-    await this.ask("extend", { query: this.#query, optional: { wait }, delivery: "repeatable", ...limits });
+    await this.ask("extend", {
+      query: this.#query,
+      optional: { wait },
+      delivery: "repeatable",
+      lane: "renewal",
+      ...limits,
+    });
     this.#age = age;
   }
 

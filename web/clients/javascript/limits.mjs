@@ -15,7 +15,7 @@ const maxSharedLimits = 4096;
 class Semaphore {
   #used = 0;
   #size;
-  /** @type {Set<() => void>} */
+  /** @type {Set<(granted: boolean) => void>} */
   #waiting = new Set();
   #oldest = this.#waiting.values(); // A new iterator would have to skip the deleted waiters.
 
@@ -40,7 +40,7 @@ class Semaphore {
 
   /**
    * Wait after tryAcquire has failed, and return a function that cancels the wait.
-   * @param {() => void} granted is called when the caller holds a unit
+   * @param {(granted: boolean) => void} granted is called when the caller holds a unit, or is dismissed
    */
   enqueue(granted) {
     this.#waiting.add(granted);
@@ -49,17 +49,27 @@ class Semaphore {
 
   release() {
     if (this.#waiting.size === 0) return void this.#used--;
-    const granted = /** @type {() => void} */ (this.#oldest.next().value);
-    this.#waiting.delete(granted);
-    granted();
+    this.#wakeOldest(true);
+  }
+
+  /** Wake the first waiters without a unit. @param {number} count */
+  dismiss(count) {
+    for (let n = Math.min(count, this.#waiting.size); n > 0; n--) this.#wakeOldest(false);
+  }
+
+  /** @param {boolean} granted */
+  #wakeOldest(granted) {
+    const wake = /** @type {(granted: boolean) => void} */ (this.#oldest.next().value);
+    this.#waiting.delete(wake);
+    wake(granted);
   }
 }
 
 /** A place within a limit, or in its queue. It can be requested again after its release. */
 export class Permit {
   granted = false;
-  /** @type {(() => void) | undefined} is called when a queued permit is granted */
-  onGrant;
+  /** @type {(() => void) | undefined} is called when a queued permit is granted or dismissed */
+  onWake;
   #limits;
   #size;
   /** @type {Semaphore | undefined} while the permit is granted or queued */
@@ -82,9 +92,10 @@ export class Permit {
     if (!this.#semaphore) inUse.set(this.name, (this.#semaphore = new Semaphore(this.#size)));
     this.granted = this.#semaphore.tryAcquire();
     if (this.granted) return true;
-    this.#leaveQueue = this.#semaphore.enqueue(() => {
-      this.granted = true;
-      this.onGrant?.();
+    this.#leaveQueue = this.#semaphore.enqueue((granted) => {
+      this.granted = granted;
+      if (!granted) this.#semaphore = undefined;
+      this.onWake?.();
     });
     return false;
   }
@@ -117,7 +128,7 @@ export class Limits {
   hedges = new Semaphore(maxHedges);
   /** @type {Map<string, Semaphore>} by name */
   inUse = new Map();
-  leaseRespondedAt = -Infinity; // the time of the latest final response to a request about a lease
+  releasedAt = -Infinity; // the time of the latest final response to a release
   #queued = 0; // calls and waiters
   #queuedCalls = 0;
 
@@ -132,7 +143,7 @@ export class Limits {
   }
 
   /**
-   * Wait until one of the requested permits is granted, the time "until" has come, or the signal is aborted.
+   * Wait until one of the requested permits is granted or dismissed, the time "until" has come, or the signal is aborted.
    * @param {Permit[]} permits @param {number} until @param {AbortSignal} [signal] @param {boolean} [isCall]
    */
   async wait(permits, until, signal, isCall = false) {
@@ -143,7 +154,7 @@ export class Limits {
     this.#queuedCalls += Number(isCall);
     await new Promise((resolve) => {
       const wake = () => resolve(undefined);
-      for (const permit of permits) permit.onGrant = wake;
+      for (const permit of permits) permit.onWake = wake;
       [stopTimer, forget] = [watchdog(until - performance.now(), wake), onAbort(signal, wake)];
     });
     this.#queued--;

@@ -11,8 +11,7 @@ import { checkCallable } from "./pool.mjs";
 import { interruptible, onAbort, signalOf, unlessAborted } from "./signals.mjs";
 import { isStageOutage, runBatches } from "./stage.mjs";
 import { Backoff, sleep } from "./timing.mjs";
-import { PoolTransport } from "./transport.mjs";
-import { ItemTransport } from "./transport.mjs";
+import { ItemTransport, PoolTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { JobHandler, JobPoolOptions, Trace } from "./jobs.mjs" */

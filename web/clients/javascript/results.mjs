@@ -24,7 +24,8 @@ export async function awaitResult(transport, path, key, timeout, signal) {
       try {
         const { lane, wait } = await turns.nextPoll(maxWait);
         const left = isTimed ? Math.max(until - performance.now(), 0) + transport.withdrawTimeout() : Infinity;
-        const limits = { lane, wait, timeout: Math.min(wait + transport.timeout, left), extensible: true };
+        const downloadTimeout = wait + transport.timeout;
+        const limits = { lane, wait, timeout: Math.min(downloadTimeout, left), downloadTimeout, extensible: true };
         return await transport.ask({
           method: "GET",
           path,

@@ -3,7 +3,7 @@
 import { Admission } from "./admission.mjs";
 import { Attempts, MustPinError } from "./attempts.mjs";
 import { encoded, queryText } from "./encoding.mjs";
-import { hasCode, invalid, isTemporary, MosaikError } from "./errors.mjs";
+import { hasCode, invalid, isMissing, isTemporary, MosaikError } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
 import { Shutdown } from "./shutdown.mjs";
 import { useStep } from "./steps.mjs";
@@ -59,7 +59,7 @@ export class Transport {
 
   /** Send a request that ends a lease after an interruption, with a short timeout. @param {APIRequest} request */
   cleanUp(request) {
-    return this.ask({ ...request, timeout: this.withdrawTimeout(), lane: "lease" });
+    return this.ask({ ...request, timeout: this.withdrawTimeout(), lane: "release" });
   }
 
   /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
@@ -94,7 +94,8 @@ export class Transport {
     await this.#checkPath(request, probeDeadline);
     const repeatable = request.method === "GET" || request.delivery === "repeatable";
     if (now >= cluster.probeAt && (request.heartbeat || !repeatable)) await this.#probe(request, probeDeadline);
-    else if (cluster.needsNetworkName()) await this.#learnNetwork(request, probeDeadline);
+    if (cluster.needsNetworkName() && request.method === "GET" && !request.stream)
+      return this.#readAndLearn(request, deadline);
     if (repeatable) return new Attempts(cluster, request, deadline).run();
     if ((request.delivery ?? "replicated") === "replicated") {
       try {
@@ -127,17 +128,29 @@ export class Transport {
   }
 
   /**
-   * Probe before a read, which must also work behind a proxy that passes only the paths of collections.
+   * Send a read, and learn the network's name once a server has responded to it.
    * @param {APIRequest} request @param {number} deadline
    */
-  async #learnNetwork(request, deadline) {
-    try {
-      await this.#probe(request, deadline);
-    } catch (e) {
-      const isRejected = e instanceof MosaikError && e.status > 0 && e.status !== 401 && !isTemporary(e);
-      if (!isRejected) throw e; // The read would fail in the same way.
-      this.cluster.network.name = "";
-    }
+  async #readAndLearn(request, deadline) {
+    const response = await new Attempts(this.cluster, request, deadline).run().catch(async (e) => {
+      if (isMissing(e)) await this.#learnNetwork(request);
+      throw e;
+    });
+    await this.#learnNetwork(request);
+    return response;
+  }
+
+  /**
+   * Probe once and briefly, because a reader may be behind a proxy that passes only the paths of collections.
+   * @param {APIRequest} request
+   */
+  async #learnNetwork(request) {
+    const { network } = this.cluster;
+    if (network.name !== undefined) return;
+    network.name = "";
+    await this.#probe(request, performance.now() + this.withdrawTimeout()).catch(() => {
+      if (request.signal?.aborted) network.name ||= undefined; // The next read tries again.
+    });
   }
 
   /**
@@ -172,7 +185,9 @@ export class Transport {
    * @param {string} path @param {unknown} key @param {number} until @param {AbortSignal} [signal]
    */
   waitFor(path, key, until, signal) {
-    return new Wait(this.cluster.limits, key === undefined ? path : path + queryText({ key }), until, signal);
+    const subject = key === undefined ? path : path + queryText({ key });
+    const exclusive = !path.endsWith("/take") && !path.endsWith("/status");
+    return new Wait(this.cluster.limits, subject, exclusive, until, signal);
   }
 
   /**
@@ -210,9 +225,9 @@ export class Transport {
     let unanswered = false; // the latest poll may have been granted
     try {
       // Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
-      for (let found = this.cluster.reached.has(poll(0)); ; unanswered = false) {
+      for (let found = this.cluster.reached.has(poll(0)); ;) {
         try {
-          const { lane, wait } = await turns.nextPoll(found ? maxWait * this.cluster.pollStretch() : 0);
+          const { lane, wait } = await turns.nextPoll(found ? maxWait * this.cluster.pollStretch() : 0, unanswered);
           const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
           unanswered = true;
           const grant = await this.ask({ ...poll(wait), lane, timeout: wait + this.timeout, extensible: true, signal });
@@ -224,10 +239,11 @@ export class Transport {
             key.release();
             return { grant, age };
           }
-          found = true;
+          [found, unanswered] = [true, false];
         } catch (e) {
           found ||= hasCode(e, "aborted");
           signal?.throwIfAborted();
+          unanswered = !hasCode(e, "aborted") && key.uncertain;
           if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {
             key.release(); // The key is used up.
             [key, age] = [new WriteKey(isTake), stopwatch()];

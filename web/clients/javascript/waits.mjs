@@ -3,55 +3,66 @@
 // A long poll occupies a connection, so only a fixed number of waiters poll. The others form a line for each object, and only
 // the first of a line sends requests. It gets a spare poll, so that the waiters of one object cannot crowd out other objects.
 // While there is none, it checks its object with requests that do not wait.
+//
+// A queue or a result can serve many waiters at once. So when a waiter of a line is served, the next ones check too.
 
 import { Permit } from "./limits.mjs";
 /** @import { Lane } from "./admission.mjs" */
 /** @import { Limits } from "./limits.mjs" */
 
 const maxLongPolls = 200;
-const maxSparePolls = 32;
+const maxSparePolls = 16; // for locks and for other objects each, because only a poll gets a lock that is never free
 const spareTurn = 2000; // how long a spare poll waits while other objects need one
 const maxCheckers = 200; // that are between two checks at a time, which bounds the rate of all checks
+const followers = 8; // that check after a waiter was served, so that a line of 1,000 is served in four round trips
 const minCheckInterval = 10;
 const maxCheckInterval = 300;
 
 /** The wait of one call until the time "until". The owner must call close. */
 export class Wait {
   #limits;
+  #exclusive;
   #until;
   #signal;
   #place; // in the line of the subject
   #poll;
   #spare;
   #checkingSince = Infinity; // the first of the consecutive checks
+  #beyondLimit = false; // the latest request was a check or a spare poll
 
   /**
    * @param {Limits} limits @param {string} subject identifies the lock, the queue or the job
-   * @param {number} until @param {AbortSignal} [signal]
+   * @param {boolean} exclusive it serves one waiter at a time @param {number} until @param {AbortSignal} [signal]
    */
-  constructor(limits, subject, until, signal) {
+  constructor(limits, subject, exclusive, until, signal) {
+    this.#exclusive = exclusive;
     this.#limits = limits;
     this.#until = until;
     this.#signal = signal;
     this.#place = new Permit(limits, "waiters for " + subject, 1);
     this.#poll = new Permit(limits, "polls", maxLongPolls);
-    this.#spare = new Permit(limits, "spare polls", maxSparePolls);
+    this.#spare = new Permit(limits, exclusive ? "spare polls for locks" : "spare polls", maxSparePolls);
   }
 
   /**
    * Wait for the next turn, and return the lane of its request and how long that may wait at the server.
-   * @param {number} longest @returns {Promise<{lane: Lane, wait: number}>}
+   * @param {number} longest
+   * @param {boolean} [skipLine] the last poll may have been granted, and the waiters in the line may need that grant
+   * @returns {Promise<{lane: Lane, wait: number}>}
    */
-  async nextPoll(longest) {
+  async nextPoll(longest, skipLine = false) {
     this.#poll.release();
     if (this.#checkingSince < Infinity) await this.#pause();
     else this.#spare.release();
-    if (this.#remaining() > 0 && !this.#place.request())
+    if (this.#remaining() > 0 && !skipLine && !this.#place.request())
       await this.#limits.wait([this.#place], this.#until, this.#signal);
     this.#signal?.throwIfAborted();
-    if (this.#poll.tryAcquire()) {
+    this.#beyondLimit = !this.#poll.tryAcquire();
+    if (!(this.#beyondLimit && this.#place.granted)) {
       this.#leaveLine();
-      return { lane: "poll", wait: Math.min(this.#remaining(), longest) };
+      return this.#beyondLimit
+        ? { lane: "check", wait: 0 }
+        : { lane: "poll", wait: Math.min(this.#remaining(), longest) };
     }
     if (!this.#spare.request()) {
       this.#checkingSince = Math.min(this.#checkingSince, performance.now());
@@ -61,7 +72,12 @@ export class Wait {
     return { lane: "poll", wait: Math.min(this.#remaining(), longest, this.#spare.hasQueue() ? spareTurn : Infinity) };
   }
 
+  /** Release the permits. A repetition is harmless. */
   close() {
+    const wasServed = this.#remaining() > 0 && !this.#signal?.aborted;
+    if (wasServed && this.#beyondLimit && !this.#exclusive)
+      this.#limits.inUse.get(this.#place.name)?.dismiss(followers);
+    this.#beyondLimit = false;
     this.#poll.release();
     this.#leaveLine();
   }

@@ -5,13 +5,15 @@ from __future__ import annotations
 import enum
 import time
 
+from ._http import close_unused_pools
 from ._limits import Limits, Permit, blocks_event_loop, overload_error
 from ._runtime import Flag, Runtime
 
 MAX_CALLS = 256  # ordinary calls in flight
 _MAX_COLLECTION_CALLS = 200  # less than MAX_CALLS, so that a slow collection does not block the others
 _MAX_STALE_READS = 200
-_MAX_LEASE_REQUESTS = 100
+_MAX_RENEWALS = 100
+_MAX_RELEASES = 64  # separate, so that a burst of them costs no holder its lease
 _MAX_PINNED_CALLS = 1000  # for each function or stream; a shared limit would block the calls that a handler makes
 _MIN_CALL_TIME = 3.0  # seconds; a call that starts closer to its deadline is likely to end with an unknown effect
 
@@ -23,9 +25,14 @@ class Lane(enum.Enum):
     CHECK = enum.auto()  # a poll that does not wait; it counts as a call, even in a pool
     STALE = enum.auto()  # reads that need no quorum
     PINNED = enum.auto()  # function calls and publishing
-    LEASE = enum.auto()  # requests that renew or end a lease
+    RENEWAL = enum.auto()  # requests that extend a lease
+    RELEASE = enum.auto()  # requests that end a lease or commit a batch
     POLL = enum.auto()  # a Wait has its permit
     NONE = enum.auto()  # no limit applies
+
+
+# With a second attempt, a request can always fail over at once. For these, that would take too many descriptors.
+_SINGLE_ATTEMPT_LANES = (Lane.POLL, Lane.RENEWAL, Lane.RELEASE)
 
 
 class Admission:
@@ -37,17 +44,17 @@ class Admission:
         self._margin = 0.0  # before the deadline, in which the request does not leave a queue
         self.was_queued = self.has_yielded = False
         self.may_yield = lane is not Lane.PINNED and lane is not Lane.POLL
-        # Attempts in flight without a hedge permit. With two, a request can always fail over at once. Polls and
-        # renewals can last for a whole outage, so a second connection for each would take too many descriptors.
-        self.free_attempts = 1 if lane is Lane.POLL or lane is Lane.LEASE else 2
+        self.free_attempts = 1 if lane in _SINGLE_ATTEMPT_LANES else 2  # in flight without a hedge permit
         if lane is Lane.CALL or lane is Lane.CHECK:
             self._permits = [Permit("calls to " + self._target, _MAX_COLLECTION_CALLS), Permit("calls", MAX_CALLS)]
         elif lane is Lane.STALE:
             self._permits = [Permit("stale reads", _MAX_STALE_READS)]
         elif lane is Lane.PINNED:
             self._permits = [Permit("calls to " + self._target, _MAX_PINNED_CALLS)]
-        elif lane is Lane.LEASE:
-            self._permits = [Permit("requests about leases", _MAX_LEASE_REQUESTS)]
+        elif lane is Lane.RENEWAL:
+            self._permits = [Permit("renewals", _MAX_RENEWALS)]
+        elif lane is Lane.RELEASE:
+            self._permits = [Permit("releases", _MAX_RELEASES)]
         else:
             self._permits = []
 
@@ -57,18 +64,18 @@ class Admission:
         A release has a short timeout, so that an outage does not delay an interruption. That timeout restarts while the
         requests ahead of it get responses, or else a program that cancels many holders at once would leave locks held.
         """
-        deadline, is_lease = start + timeout, self._lane is Lane.LEASE
-        self._margin = 0 if is_lease else min(_MIN_CALL_TIME, timeout / 2)
+        deadline, is_release = start + timeout, self._lane is Lane.RELEASE
+        self._margin = 0 if is_release else min(_MIN_CALL_TIME, timeout / 2)
         while missing := await self._acquire(deadline - self._margin):
-            if not is_lease or self.limits.lease_responded_at + timeout <= time.monotonic():
+            if not is_release or self.limits.released_at + timeout <= time.monotonic():
                 raise overload_error(missing, "it timed out in the client's queue")
-            deadline = self.limits.lease_responded_at + timeout
-        return max(deadline, self.limits.lease_responded_at + timeout) if is_lease and self.was_queued else deadline
+            deadline = self.limits.released_at + timeout
+        return max(deadline, self.limits.released_at + timeout) if is_release and self.was_queued else deadline
 
     def responded(self) -> None:
         """Record that the request has got a final response."""
-        if self._lane is Lane.LEASE:
-            self.limits.lease_responded_at = time.monotonic()
+        if self._lane is Lane.RELEASE:
+            self.limits.released_at = time.monotonic()
 
     def yield_permits(self, is_full: bool) -> None:
         """Let other calls pass, because this one must wait for room or for a quorum. It has no attempt in flight.
@@ -82,6 +89,7 @@ class Admission:
             if permit is not retry:
                 self.limits.release(permit)
         self._permits, self.has_yielded = [retry, Permit(shared.name, shared.size)], True
+        close_unused_pools()
 
     async def resume(self, deadline: float) -> bool:
         """Wait for the permits of the next attempt or for the stop flag. Return false if that takes too long."""

@@ -18,13 +18,12 @@ import math
 import random
 import ssl
 import time
-import urllib.parse
 from collections.abc import Sequence
 from typing import Any, Callable
 
 from ._admission import Admission, Lane
 from ._cluster import Cluster
-from ._encoding import duration_string
+from ._encoding import duration_string, query_string
 from ._errors import Error, is_full, is_missing, is_temporary, logger, may_be_outage, response_error
 from ._http import Exchange, Server, UnverifiedAddressError
 from ._keys import WriteKey
@@ -77,6 +76,7 @@ class Request:
     delivery: Delivery = Delivery.REPLICATED  # ignored for GET
     timeout: float | None = None  # for all attempts; None selects the client's timeout
     extensible: bool = False  # transfers extend timeout if they extend the client's timeout
+    download_timeout: float = 0  # replaces a shorter timeout once a large response is arriving
     optional: dict[str, str] = dataclasses.field(default_factory=dict)  # parameters that earlier releases reject
     wait: float = 0  # how long the server may take to respond
     hedge_after: float = 0  # the minimum hedge delay
@@ -350,7 +350,7 @@ class Attempts:
         if request.server_timeout:
             remaining = max(self._server_deadline() - time.monotonic(), 0.001)
             query["timeout"] = duration_string(min(request.server_timeout, remaining))
-        target = request.path + ("?" + urllib.parse.urlencode(query, doseq=True) if query else "")
+        target = request.path + ("?" + query_string(query) if query else "")
         headers, token = self._headers(), cluster.token.value
         try:
             exchange = cluster.exchange(server, request.method, target, headers, request.body)
@@ -401,6 +401,8 @@ class Attempts:
         cluster, request = self._cluster, self._request
         if self._shutdown and (attempt.upload_until or attempt.downloaded()):  # A heartbeat is no progress.
             self._shutdown.progressed()
+        if attempt.downloaded() and not self._final:
+            self._deadline = max(self._deadline, self._started + request.download_timeout)
         if cluster.default_timeout and (request.timeout is None or request.extensible) and not self._final:
             limit = self._initial_deadline + (len(request.body) + attempt.downloaded()) / MIN_RATE
             self._deadline = max(self._deadline, min(time.monotonic() + cluster.timeout, limit))
@@ -671,7 +673,8 @@ class Attempts:
     def _failure(self) -> Exception:
         """Abandon all attempts, and return the exception for the request."""
         error = self._error
-        if error is None or (self._in_flight and not self._final and not error.status):
+        has_response = error and (error.status or isinstance(error.__cause__, UnverifiedAddressError))
+        if error is None or (self._in_flight and not self._final and not has_response):
             server = self._in_flight[0].exchange.server if self._in_flight else self._cluster.servers[self._index]
             error = _no_response(server, TimeoutError("timed out"))
             self._cluster.responded_at = 0

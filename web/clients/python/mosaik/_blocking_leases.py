@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import copy
 import threading
 from types import TracebackType
 from typing import Any, cast
 
-from ._locks import AsyncEntryLease, AsyncLease, Attribute
+from ._locks import AsyncEntryLease, AsyncLease, attribute, shallow_copy
 from ._runtime import run_blocking
 
 
@@ -20,19 +19,14 @@ class Lease:
     Threads can share a lock. Each "with" statement gets its own Lease, whose token and lost belong to that block.
     """
 
+    token: int = attribute(lambda self: self._core.token)
+    lost: threading.Event = attribute(lambda self: self._core.lost._flag)
+
     def __init__(self, core: AsyncLease) -> None:
         self._core, self.name = core, core.name
 
-    @Attribute
-    def token(self) -> int:
-        return self._core.token
-
-    @Attribute
-    def lost(self) -> threading.Event:
-        return self._core.lost._flag
-
     def __enter__(self) -> Lease:
-        held = copy.copy(self)
+        held = shallow_copy(self)
         held._core = run_blocking(self._core.__aenter__())
         return held
 

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from types import TracebackType
 from typing import Any, Protocol, TypeVar
 
-from ._admission import Lane
 from ._attempts import Delivery, Request
 from ._downloads import JobDownload
 from ._encoding import encoded, parameters
@@ -68,7 +67,7 @@ class AsyncJob:
 
     async def id(self) -> str:
         path = self._claim.path + "/stable-id"
-        request = Request("POST", path, self._item_query(), delivery=Delivery.REPEATABLE, lane=Lane.LEASE)
+        request = Request("POST", path, self._item_query(), delivery=Delivery.REPEATABLE)
         return str((await self._claim.transport.ask(request))["stable_id"])
 
     def _item_query(self) -> dict[str, str]:

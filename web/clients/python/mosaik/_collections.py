@@ -109,14 +109,14 @@ class AsyncMap(AsyncCollection):
 
     async def update_leased(self, token: str, value: Any) -> None:
         path = self._path + _lease_path(token, "update")
-        await self._transport.ask(Request("POST", path, body=encoded(value), lane=Lane.LEASE))
+        await self._transport.ask(Request("POST", path, body=encoded(value)))
 
     async def extend_lease(self, token: str, lease: float) -> None:
         path, query = self._path + _lease_path(token, "extend"), parameters(lease=_checked_lease(lease))
-        await self._transport.ask(Request("POST", path, query, delivery=Delivery.REPEATABLE, lane=Lane.LEASE))
+        await self._transport.ask(Request("POST", path, query, delivery=Delivery.REPEATABLE, lane=Lane.RENEWAL))
 
     async def release_lease(self, token: str) -> None:
-        await self._transport.ask(Request("POST", self._path + _lease_path(token, "release"), lane=Lane.LEASE))
+        await self._transport.ask(Request("POST", self._path + _lease_path(token, "release"), lane=Lane.RELEASE))
 
     async def add(self, key: Any, amount: Any = 1, ttl: float = 0) -> Any:
         return (await self._write("POST", "/add", encoded(amount), key=key_string(key), ttl=ttl)).value

@@ -44,7 +44,7 @@ class JobDownload:
             path, body = self._path + "/jobs/batch", encoded({"worker": "download", "extend": ids})
         query = parameters(lease=self._lease)
         request = Request(
-            "POST", path, query, body, delivery=Delivery.REPEATABLE, timeout=self._lease / 2, lane=Lane.LEASE
+            "POST", path, query, body, delivery=Delivery.REPEATABLE, timeout=self._lease / 2, lane=Lane.RENEWAL
         )
         with contextlib.suppress(Error):  # Claim.confirm reports a lost job.
             await self._transport.send(request)

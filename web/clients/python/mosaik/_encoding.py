@@ -11,8 +11,16 @@ from typing import Any
 from ._errors import Error
 
 _TEXT_PARAMETERS = ("source", "prefix", "order_by")
+_UNRESERVED = re.compile(r"[A-Za-z0-9_.~-]*")
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 _CONVERTED_NAME = re.compile(r'[{,]"(?:-?[0-9][0-9.e+-]*|true|false|null)":')  # may come from a key that is not a str
+
+
+def query_string(query: dict[str, Any]) -> str:
+    """Encode the parameters of a request, whose names need no quoting. Most values need none either."""
+    if all(type(value) is str and _UNRESERVED.fullmatch(value) for value in query.values()):
+        return "&".join([f"{name}={value}" for name, value in query.items()])
+    return urllib.parse.urlencode(query, doseq=True)
 
 
 def quoted(name: str) -> str:

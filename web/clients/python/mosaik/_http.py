@@ -6,6 +6,7 @@ thread or in an event loop.
 
 from __future__ import annotations
 
+import collections
 import contextlib
 import json
 import os
@@ -14,6 +15,7 @@ import selectors
 import socket
 import ssl
 import urllib.parse
+import weakref
 from collections.abc import Generator, Mapping, Sequence
 from typing import Any
 
@@ -24,6 +26,7 @@ from ._runtime import process_id, select_sockets
 _MAX_HEADER_BYTES = 1 << 16
 _MAX_BODY_BYTES = 1 << 28  # of a response, or of the unread part of an event stream
 MAX_IDLE_CONNECTIONS = 64  # per server, except for the current one
+_MAX_IDLE_POOLS = 100  # servers of all clients that keep idle connections while calls wait
 _STATUS_LINE = re.compile(r"HTTP/1\.[01] [0-9]{3}")
 
 Steps = Generator[int, None, None]  # yields the selectors event that it waits for
@@ -60,6 +63,7 @@ class Server:
         self.address_index = 0  # which address of the host is tried first
         self._max_idle = MAX_IDLE_CONNECTIONS
         self._idle: list[tuple[tuple[int, int], socket.socket]] = []
+        self._reference = weakref.ref(self, _forget_pool)
 
     def take_connection(self) -> socket.socket | None:
         """Return the most recently used connection that is still open, if there is one."""
@@ -76,6 +80,8 @@ class Server:
     def keep_connection(self, connection: socket.socket) -> None:
         if len(self._idle) < self._max_idle:
             self._idle.append((process_id(), connection))
+            _forget_pool(self._reference)
+            _idle_pools[self._reference] = None
         else:
             connection.close()
 
@@ -101,6 +107,22 @@ class Server:
         if method != "GET":
             lines.append(f"Content-Length: {len(body)}")
         return "\r\n".join([*lines, "", ""]).encode() + body
+
+
+# The servers that may have idle connections, least recently used first. Each operation on it is atomic.
+_idle_pools: collections.OrderedDict[weakref.ref[Server], None] = collections.OrderedDict()
+
+
+def _forget_pool(reference: weakref.ref[Server], pools: dict[weakref.ref[Server], None] = _idle_pools) -> None:
+    pools.pop(reference, None)  # The default argument outlives the module's variables when the interpreter exits.
+
+
+def close_unused_pools() -> None:
+    """Bound the idle connections of a program that connects for each request, because its calls are now waiting."""
+    with contextlib.suppress(KeyError):  # Another thread has emptied it.
+        while len(_idle_pools) > _MAX_IDLE_POOLS:
+            if server := _idle_pools.popitem(last=False)[0]():
+                server.close()
 
 
 class Exchange:
@@ -166,7 +188,10 @@ class Exchange:
         if lookup is not None:
             yield from self._await_lookup(lookup)
             is_current = lookup.has_succeeded()
-            address = yield from self._connect(lookup.addresses(), tls)
+            addresses = lookup.addresses()
+            if not (is_current or self.server.network.name):
+                raise OSError(f"{self.server.host} is not resolved, and its last address cannot be verified")
+            address = yield from self._connect(addresses, tls)
             if not is_current and not (yield from self._verify_network()):
                 self._connection().close()
                 yield from self._connect([address], tls)

@@ -128,6 +128,7 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
             parameters(key=key_string(key), wait=wait),
             timeout=timeout,
             extensible=True,
+            download_timeout=wait + self._transport.timeout,
             wait=wait,
             heartbeat=wait > 0,
             lane=lane,

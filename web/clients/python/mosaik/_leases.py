@@ -40,10 +40,6 @@ class Claim:
         self._join: Callable[[], Awaitable[None]] | None = None
         self._count_from(age)
 
-    async def ask(self, action: str, body: bytes = b"") -> Any:
-        """Send a request about the claim, such as "update"."""
-        return await self.transport.ask(Request("POST", f"{self.path}/{action}", body=body, lane=Lane.LEASE))
-
     async def end(
         self,
         action: str,
@@ -54,7 +50,7 @@ class Claim:
     ) -> None:
         """Stop the renewals, and send the request that ends the claim, such as "done". An interruption repeats it."""
         path = f"{self.path}/{action}"
-        request = Request("POST", path, query or {}, body, headers or {}, optional=optional or {}, lane=Lane.LEASE)
+        request = Request("POST", path, query or {}, body, headers or {}, optional=optional or {}, lane=Lane.RELEASE)
         if self.interrupted:
             return await self._end_soon(request)
         try:
@@ -84,7 +80,7 @@ class Claim:
         except Error as e:
             if e._body.get("superseded"):  # Let the replacement start. The response is always "aborted".
                 with contextlib.suppress(Error):
-                    await self.ask("return")
+                    await self.transport.ask(Request("POST", self.path + "/return", lane=Lane.RELEASE))
             raise Error("aborted", f"the lease could not be renewed: {e}", e.effect) from e
         self.lost.clear()
         if self.lost.is_set():
@@ -92,7 +88,7 @@ class Claim:
 
     async def ask_through_outages(self, action: str, query: dict[str, Any]) -> None:
         """Send a repeatable request about the claim until a server responds."""
-        request = Request("POST", f"{self.path}/{action}", query, delivery=Delivery.REPEATABLE, lane=Lane.LEASE)
+        request = Request("POST", f"{self.path}/{action}", query, delivery=Delivery.REPEATABLE, lane=Lane.RELEASE)
         await self._through_outages(lambda: self.transport.send(request))
 
     async def regain(self) -> None:
@@ -146,7 +142,7 @@ class Claim:
             optional=parameters(wait=wait),
             wait=wait,
             stop=self.stopped,
-            lane=Lane.LEASE,
+            lane=Lane.RENEWAL,
         )
         await self.transport.send(request)
         self._count_from(age)

@@ -13,6 +13,7 @@ import threading
 import time
 
 from ._errors import Error
+from ._http import close_unused_pools
 from ._runtime import Flag, Runtime, process_id
 
 _MAX_HEDGES = 64  # beyond the free attempts of each request
@@ -63,10 +64,15 @@ class Limits:
         self._limits: dict[str, _Limit] = {}  # by name; only those in use
         self._waiting: set[Permit] = set()  # that a call or a waiter is queued for
         self._waiting_calls: set[Permit] = set()  # the part that calls are queued for
-        self.lease_responded_at = 0.0  # the time of the latest final response to a request about a lease
+        self.released_at = 0.0  # the time of the latest final response to a release
 
     def has_queued_calls(self) -> bool:
         return bool(self._waiting_calls)
+
+    def count(self, name: str) -> int:
+        """Return the number of granted permits of a limit."""
+        limit = self._limits.get(name)
+        return len(limit.holders) if limit else 0
 
     def has_queue(self, permit: Permit) -> bool:
         """Report whether other permits of the same limit are queued."""
@@ -81,6 +87,7 @@ class Limits:
             return
         if len(self._waiting) >= _MAX_QUEUED:
             raise overload_error(permit, "the client's queue is full")
+        close_unused_pools()
         woken = Flag(permit.wakeup, stop) if stop else permit.wakeup
         try:
             self._waiting.add(permit)
@@ -115,6 +122,14 @@ class Limits:
             admitted = limit.admit(permit.size)
         _wake(admitted)
 
+    def dismiss(self, name: str, count: int) -> None:
+        """Remove the first permits from the queue of a limit, and wake their waiters without a grant."""
+        if self._owner != process_id():
+            return
+        with self._lock, contextlib.suppress(KeyError):  # The limit is not in use, or a reentrant call has emptied it.
+            queue = self._limits[name].queue
+            _wake([queue.popitem(last=False)[0] for _ in range(min(count, len(queue)))])
+
     def release(self, permit: Permit) -> None:
         """Pass a permit on to the next call, or remove it from its queue. A repetition is harmless."""
         if self._owner != process_id():
@@ -125,10 +140,11 @@ class Limits:
                 return
             limit.holders.pop(permit, None)
             limit.queue.pop(permit, None)
-            admitted = limit.admit(permit.size) if limit.queue else []
+            admitted = limit.admit(permit.size) if limit.queue else None
             if not limit.holders:
                 self._limits.pop(permit.name, None)
-        _wake(admitted)
+        if admitted:
+            _wake(admitted)
 
 
 def hedge_permit() -> Permit:

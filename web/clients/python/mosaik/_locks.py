@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import copy
 import dataclasses
+import functools
 import math
 import time
 from collections.abc import Mapping
 from types import TracebackType
-from typing import Any, Callable, Generic, cast
+from typing import Any, Callable, cast
 
 from ._attempts import Request
 from ._encoding import encoded
@@ -19,14 +19,24 @@ from ._runtime import AsyncFlag, Flag, T, process_id
 from ._transport import Transport
 
 
-class Attribute(Generic[T]):
-    """A computed attribute. Unlike a property, it can be assigned, as the tests of a program may do."""
-
-    def __init__(self, compute: Callable[[Any], T]) -> None:
+class _Computed:
+    def __init__(self, compute: Callable[[Any], object]) -> None:
         self._compute = compute
 
-    def __get__(self, instance: object, owner: object = None) -> T:
-        return cast(T, self) if instance is None else self._compute(instance)
+    def __get__(self, instance: object, owner: object = None) -> object:
+        return self if instance is None else self._compute(instance)
+
+
+def attribute(compute: Callable[[Any], T]) -> T:
+    """Define a computed attribute. Unlike a property, it can be assigned, as the tests of a program may do."""
+    return cast(T, _Computed(compute))
+
+
+def shallow_copy(original: T) -> T:
+    """Do the work of copy.copy for a plain object in a fifth of its time."""
+    duplicate = object.__new__(type(original))
+    vars(duplicate).update(vars(original))
+    return duplicate
 
 
 @dataclasses.dataclass(eq=False)
@@ -37,6 +47,7 @@ class Holding:
     lost: AsyncFlag
     task: object  # that has entered the statement
     position: str  # of a cursor, after its latest commit
+    in_doubt: bool = False  # a task that has entered no block has ended one, and that may have been this one
 
     def is_active(self) -> bool:
         return not self.claim.stopped.is_set() and self.claim.owner == process_id()
@@ -62,21 +73,25 @@ class AsyncLease:
         self.name = name
         # Oldest first. After the loss of a lease, the next block can start before the previous one has ended.
         self._holdings: list[Holding] = []
-        self._never_lost = AsyncFlag(Flag())
 
     def __del__(self) -> None:
         if self._value and not self._entered:
             logger.warning('%s was never created: use put_ephemeral in a "with" statement', self._description)
 
-    @Attribute
-    def token(self) -> int:
+    def _token(self) -> int:
         holding = self._holding()
         return int(holding.claim.grant.get("token", 0)) if holding else 0
 
-    @Attribute
-    def lost(self) -> AsyncFlag:
+    def _lost(self) -> AsyncFlag:
         holding = self._holding()
         return holding.lost if holding else self._never_lost
+
+    token: int = attribute(_token)
+    lost: AsyncFlag = attribute(_lost)
+
+    @functools.cached_property
+    def _never_lost(self) -> AsyncFlag:
+        return AsyncFlag(Flag())
 
     @property
     def _claim(self) -> Claim:
@@ -89,7 +104,7 @@ class AsyncLease:
         """Return the grant of the caller's block, or the latest one if all blocks have ended.
 
         A framework can end a block in another task than the one that has entered it. Such a caller gets the oldest
-        grant, so that the loser of a lease never uses or releases the grant of the next holder.
+        grant, so that the loser of a lease does not use or release a grant while its holder is in its block.
         """
         holdings = self._holdings.copy()
         if len(holdings) < 2:
@@ -125,13 +140,22 @@ class AsyncLease:
 
     def _hold(self, claim: Claim) -> AsyncLease:
         task = self._transport.runtime.current_task()
-        holding, held = Holding(claim, AsyncFlag(claim.lost), task, claim.grant.get("from", "")), copy.copy(self)
-        held._holdings = [holding]
+        holding, held = Holding(claim, AsyncFlag(claim.lost), task, claim.grant.get("from", "")), shallow_copy(self)
+        held._holdings, earlier = [holding], self._holdings.copy()
         self._holdings.append(holding)
-        for ended in [h for h in self._holdings.copy() if not h.is_active()]:
+        for ended in [h for h in earlier if not h.is_active()]:
             with contextlib.suppress(ValueError):  # Another thread may have removed it.
                 self._holdings.remove(ended)
         return held
+
+    def _record_doubt(self) -> bool:
+        """Record that a block ends, and report whether the caller may have had another grant than it ends."""
+        ending = self._holding()
+        if not ending or ending.task == self._transport.runtime.current_task():
+            return False
+        for holding in self._holdings.copy():
+            holding.in_doubt = holding.in_doubt or (holding is not ending and holding.is_active())
+        return ending.in_doubt
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -139,6 +163,7 @@ class AsyncLease:
         claim, failure = self._claim, None
         if claim.owner != process_id():
             return  # This is a forked child, and the parent still holds the lock.
+        may_be_other_grant = self._record_doubt()
         try:
             claim.interrupted = claim.interrupted or is_interruption(error)
             await claim.end("release")
@@ -148,6 +173,9 @@ class AsyncLease:
                 claim.lost.set()
         if claim.lost.is_set():
             problem = Error("aborted", f"{self._description} was lost: another process may have held it", "unknown")
+        elif may_be_other_grant:
+            message = f"{self._description} may have been lost: one of the blocks that share this object has lost it"
+            problem = Error("aborted", message, "unknown")
         elif failure:
             problem = Error(
                 failure.code, f"{self._description} was not released, and may be lost: {failure}", "unknown"
@@ -170,4 +198,4 @@ class AsyncEntryLease(AsyncLease):
             raise Error(
                 "failed_precondition", f'{self._description} does not exist yet: use a "with" statement', "none"
             )
-        await self._claim.ask("update", encoded(value))
+        await self._transport.ask(Request("POST", self._claim.path + "/update", body=encoded(value)))

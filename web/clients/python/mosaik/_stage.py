@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import functools
+import math
 import threading
 import time
 from collections.abc import Awaitable, Iterator, Sequence
@@ -178,7 +179,7 @@ class Stage:
 
     def _is_stopped(self) -> bool:
         if self._stop and self._stop.is_set() and not self._stopped.is_set():
-            self._shutdown.start(DEFAULT_GRACE_PERIOD)
+            self._shutdown.start(math.inf)  # A handler that finishes late still has the time to commit.
             self._aborted.deadline = time.monotonic() + DEFAULT_GRACE_PERIOD
             self._stopped.set()
         return self._stopped.is_set()
@@ -249,7 +250,7 @@ class Stage:
             return False
         finally:
             canceled.detach()
-            self._shutdown.handler_ended(batch, late=self._aborted.is_set())
+            self._shutdown.handler_ended(batch)
             if steps.possible_outcomes and offsets not in self._pinned:  # An interruption makes the stage read again.
                 self._pinned.append(offsets)
         return True

@@ -14,7 +14,7 @@ from ._admission import Admission, Lane
 from ._attempts import Affinity, Attempts, Backoff, Delivery, MustPinError, Request, Response
 from ._cluster import FRESH_RESPONSE, Cluster
 from ._encoding import parameters
-from ._errors import Error, is_temporary
+from ._errors import Error, is_missing, is_temporary
 from ._keys import WriteKey
 from ._runtime import Flag, Stopwatch
 from ._shutdown import Shutdown
@@ -50,7 +50,7 @@ class Transport:
 
     async def clean_up(self, request: Request) -> Any:
         """Send a request that ends a lease after an interruption. It has a short timeout, and cannot be canceled."""
-        request = dataclasses.replace(request, timeout=self.withdraw_timeout(), lane=Lane.LEASE)
+        request = dataclasses.replace(request, timeout=self.withdraw_timeout(), lane=Lane.RELEASE)
         return await self.runtime.shield(self.ask(request))
 
     async def send(self, request: Request) -> Response:
@@ -99,8 +99,8 @@ class Transport:
         repeatable = request.method == "GET" or request.delivery is Delivery.REPEATABLE
         if now >= cluster.probe_at and (request.heartbeat or not repeatable):
             await self._probe(request, probe_deadline, admission)
-        elif cluster.needs_network_name():
-            await self._learn_network(request, probe_deadline, admission)
+        if cluster.needs_network_name() and request.method == "GET" and not request.stream:
+            return await self._read_and_learn(request, deadline, admission)
         if repeatable:
             return await Attempts(cluster, request, deadline, self.shutdown, admission).run()
         if request.delivery is Delivery.REPLICATED:
@@ -128,14 +128,30 @@ class Transport:
         cluster.probe_at = math.inf if cluster.slots else time.monotonic() + _PROBE_INTERVAL
         return cluster.servers.index(response.exchange.server)
 
-    async def _learn_network(self, request: Request, deadline: float, admission: Admission | None) -> None:
-        """Probe before a read, which must also work behind a proxy that passes only the paths of collections."""
+    async def _read_and_learn(self, request: Request, deadline: float, admission: Admission | None) -> Response:
+        """Send a read, and learn the network's name once a server has responded to it."""
         try:
-            await self._probe(request, deadline, admission)
+            response = await Attempts(self.cluster, request, deadline, self.shutdown, admission).run()
         except Error as e:
-            if is_temporary(e) or e.status == 401:  # The read would fail in the same way.
-                raise
-            self.cluster.network.name = ""
+            if is_missing(e):
+                await self._learn_network(request, admission)
+            raise
+        await self._learn_network(request, admission)
+        return response
+
+    async def _learn_network(self, request: Request, admission: Admission | None) -> None:
+        """Probe once and briefly, because a reader may be behind a proxy that passes only the paths of collections."""
+        network = self.cluster.network
+        if network.name is not None:
+            return
+        network.name = ""
+        try:
+            await self._probe(request, time.monotonic() + self.withdraw_timeout(), admission)
+        except (Error, AttributeError):  # The proxy has rejected the path, or has responded with other JSON.
+            pass
+        except BaseException:
+            network.name = network.name or None  # The next read tries again.
+            raise
 
     async def _check_path(self, request: Request, deadline: float, admission: Admission | None) -> None:
         """Raise an Error if a proxy would change which collection or function the path addresses."""
@@ -158,7 +174,8 @@ class Transport:
 
     def wait_for(self, path: str, key: object, until: float, stop: Flag | None = None) -> Wait:
         """Return the wait for the lock, the queue or the job that a path and an optional key address."""
-        return Wait(self.cluster.limits(), self.runtime, f"{path} {key}", until, stop)
+        exclusive = not path.endswith(("/take", "/status"))
+        return Wait(self.cluster.limits(), self.runtime, f"{path} {key}", exclusive, until, stop)
 
     async def claim(
         self,
@@ -205,7 +222,7 @@ class Transport:
         async def withdraw() -> None:
             try:
                 with contextlib.suppress(Error):
-                    request = dataclasses.replace(poll(Lane.LEASE, 0, 0, None), timeout=self.withdraw_timeout())
+                    request = dataclasses.replace(poll(Lane.RELEASE, 0, 0, None), timeout=self.withdraw_timeout())
                     if grant := await self.ask(request):
                         await release(grant)
             finally:
@@ -216,7 +233,8 @@ class Transport:
             with self.wait_for(path, query.get("key"), until, stop) as turns:
                 while True:
                     try:
-                        lane, wait = await turns.next_poll(MAX_WAIT * self.cluster.poll_stretch() if found else 0)
+                        longest = MAX_WAIT * self.cluster.poll_stretch() if found else 0
+                        lane, wait = await turns.next_poll(longest, skip_line=unanswered)
                         poll_age, unanswered = Stopwatch(), True  # No attempt of this poll is sent earlier.
                         grant = await self.ask(poll(lane, wait, self.timeout, stop))
                         if grant and (waited := grant.get("waited_ms")):
@@ -226,7 +244,7 @@ class Transport:
                             break
                         found, unanswered = True, False
                     except Error as e:
-                        found, unanswered = found or e.code == "aborted", False
+                        found, unanswered = found or e.code == "aborted", e.code != "aborted" and key.uncertain
                         if e.code == "aborted" and e._body.get("replicated"):  # The key is used up.
                             key.release()
                             key, age = WriteKey(is_take), Stopwatch()

@@ -176,7 +176,7 @@ class Claims:
         def complete() -> bool:
             try:
                 self._store.ask(
-                    Request("POST", self._store.path("queue", lease.queue) + route, key=key, lane=Lane.LEASE)
+                    Request("POST", self._store.path("queue", lease.queue) + route, key=key, lane=Lane.NONE)
                 )
             except Error as e:
                 if e.code != "aborted":
@@ -275,7 +275,7 @@ class Claims:
         async def withdraw(grant: Any) -> None:
             await transport.ask(
                 Request(
-                    "POST", f"{path}/jobs/{grant['id']}/snooze", timeout=transport.withdraw_timeout(), lane=Lane.LEASE
+                    "POST", f"{path}/jobs/{grant['id']}/snooze", timeout=transport.withdraw_timeout(), lane=Lane.NONE
                 )
             )
 
@@ -367,7 +367,7 @@ class Claims:
         path = f"{self._store.path('queue', queue)}/jobs/{route}"
         body = encoded({"worker": self._worker, **batch}) if batch else b""
         request = Request(
-            "POST", path, self._query, body, worker_header(), Delivery.REPEATABLE, stop=self._closed, lane=Lane.LEASE
+            "POST", path, self._query, body, worker_header(), Delivery.REPEATABLE, stop=self._closed, lane=Lane.NONE
         )
         request.on_progress = JobDownload(
             self._store.transport, self._store.path("queue", queue), self._lease
@@ -376,7 +376,7 @@ class Claims:
 
     def _release(self, lease: Lease) -> None:
         path = f"{self._store.path('queue', lease.queue)}/jobs/{lease.grant['id']}/{lease.action}"
-        request = Request("POST", path, stop=self._closed, lane=Lane.LEASE)
+        request = Request("POST", path, stop=self._closed, lane=Lane.NONE)
         if lease.action == "fail":
             request.query, request.body = parameters(permanent=True), encoded("the job is not a Kombu message")
         try:

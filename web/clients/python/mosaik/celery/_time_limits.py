@@ -53,7 +53,7 @@ class _Postponed:
             nonlocal due
             path, query = "maps/" + self.store.name("bindings"), parameters(key="celery", strong=True)
             with contextlib.suppress(Error):  # Any permanent error, such as a missing key, ends the wait too.
-                self.store.retry(lambda: self.store.ask(Request("GET", path, query, lane=Lane.LEASE)))
+                self.store.retry(lambda: self.store.ask(Request("GET", path, query, lane=Lane.NONE)))
             now = time.monotonic()
             grace = now - start if now - start < _MIN_OUTAGE else max(now - start, _MIN_GRACE)
             due = now + min(grace, _SOFT_GRACE if self.soft else _HARD_GRACE)
