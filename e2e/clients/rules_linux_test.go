@@ -30,7 +30,7 @@ func TestRules(t *testing.T) {
 			"stop_cursor"}
 		if c == python {
 			names = append(names, "shared_lock_object", "shared_blocking_objects", "blocks_in_other_contexts",
-				"repeated_cancellation", "keyboard_interrupt")
+				"repeated_cancellation", "canceled_handover", "keyboard_interrupt")
 		}
 		s := newStore(t, 1, "")
 		for _, name := range names { // They run in sequence, because each has a burst.

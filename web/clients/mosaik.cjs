@@ -3211,6 +3211,7 @@ class Wait {
 const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
 const probeInterval = 60_000; // after which a client checks whether an earlier release has been upgraded
 const minWithdrawTimeout = 2000;
+const pollArrivalTime = 100; // by which a poll can reach a server later than a request on another connection
 
 /** @param {APIRequest} request @returns {Lane} */
 function laneOf({ lane = "call", stream, delivery, path, query }) {
@@ -3411,7 +3412,18 @@ class Transport {
       key,
       affinity,
     });
+    /** Release the grant of the key, and report whether a later poll could still get one. */
+    const collect = async () => {
+      try {
+        const grant = await this.cleanUp(poll(0));
+        if (grant) await release(grant);
+        return !grant;
+      } catch (e) {
+        return e instanceof MosaikError && e.code === "aborted" && !e._body.replicated; // Otherwise a lease expires.
+      }
+    };
     signal?.throwIfAborted();
+    let polledAt = performance.now();
     const turns = this.waitFor(path, query.key, until, signal);
     let unanswered = false; // the latest poll may have been granted
     try {
@@ -3420,7 +3432,7 @@ class Transport {
         try {
           const { lane, wait } = await turns.nextPoll(found ? maxWait * this.cluster.pollStretch() : 0, unanswered);
           const pollAge = stopwatch(); // No attempt of this poll is sent earlier.
-          unanswered = true;
+          [unanswered, polledAt] = [true, performance.now()];
           const grant = await this.ask({ ...poll(wait), lane, timeout: wait + this.timeout, extensible: true, signal });
           if (grant?.waited_ms) {
             const waited = Math.min(grant.waited_ms, pollAge());
@@ -3447,10 +3459,11 @@ class Transport {
     } catch (e) {
       turns.close();
       // An earlier release withdraws the grant when the connection closes.
-      if (signal?.aborted && (unanswered || key.uncertain) && !this.cluster.legacy) {
-        await this.cleanUp(poll(0))
-          .then((grant) => grant && release(grant))
-          .catch(() => {}); // The lease expires.
+      const mayHaveGrant = signal?.aborted && (unanswered || key.uncertain) && !this.cluster.legacy;
+      if (mayHaveGrant && (await collect())) {
+        // The abandoned poll has its own connection, so that request may have passed it.
+        await sleep(Math.max(polledAt + pollArrivalTime - performance.now(), 0));
+        await collect();
       }
       throw e;
     } finally {

@@ -355,7 +355,8 @@ async def outage_lease(step: Step) -> None:
         tokens.append(token)
         await pause_until(leave.is_set)
         check(held.token == token, "rule 1", f"the token of a holder has changed from {token} to {held.token}")
-        check(not first or held.lost.is_set(), "rule 1", "the first holder does not see that its lease is lost")
+        is_replaced = first and len(tokens) > 1  # Otherwise a renewal after the outage may have kept the lease.
+        check(not is_replaced or held.lost.is_set(), "rule 1", "the first holder does not see that its lease is lost")
 
     first = Actor(lambda: may_fail(hold(lock, block)))
     await until(lambda: tokens)

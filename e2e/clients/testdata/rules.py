@@ -69,6 +69,21 @@ def revoke(held: Any) -> None:
     urllib.request.urlopen(urllib.request.Request(url, b"", headers)).close()
 
 
+async def canceled_handover() -> None:
+    """A canceled poll may reach the server after its withdrawal, and must not keep the lock."""
+    await create("keyedlock")
+
+    async def race(key: int) -> None:
+        holder = await key_lock(key).__aenter__()
+        waiter, release = start(use(key_lock(key))), start(holder.__aexit__(None, None, None))
+        await asyncio.sleep(key % 5 / 5000)
+        await asyncio.gather(cancel(waiter), release)
+        await soon(use(key_lock(key)))
+
+    for first in range(0, 1000, 25):
+        await asyncio.gather(*map(race, range(first, first + 25)))
+
+
 async def shared_lock_object() -> None:
     """The loser of a lease neither sees nor releases the grant of the next task."""
     await create("lock")

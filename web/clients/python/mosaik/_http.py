@@ -64,6 +64,7 @@ class Server:
         self._max_idle = MAX_IDLE_CONNECTIONS
         self._idle: list[tuple[tuple[int, int], socket.socket]] = []
         self._reference = weakref.ref(self, _forget_pool)
+        hash(self._reference)  # The callback needs the hash, which cannot be computed once this object is gone.
 
     def take_connection(self) -> socket.socket | None:
         """Return the most recently used connection that is still open, if there is one."""

@@ -21,6 +21,7 @@ from ._shutdown import Shutdown
 from ._waits import Wait
 
 MAX_WAIT = 25.0  # seconds that a single request waits; proxies close idle requests after 30 or 60
+_POLL_ARRIVAL_TIME = 0.1  # seconds by which a poll can reach a server later than a request on another connection
 _PROBE_INTERVAL = 60.0  # seconds after which a client checks whether an earlier release has been upgraded
 _WITHDRAW_TIMEOUT = 2.0  # seconds
 
@@ -219,15 +220,25 @@ class Transport:
                 lane=lane,
             )
 
+        async def collect() -> bool:
+            """Release the grant of the key, and report whether a later poll could still get one."""
+            request = dataclasses.replace(poll(Lane.RELEASE, 0, 0, None), timeout=self.withdraw_timeout())
+            try:
+                if grant := await self.ask(request):
+                    await release(grant)
+            except Error as e:
+                return e.code == "aborted" and not e._body.get("replicated")
+            return not grant
+
         async def withdraw() -> None:
             try:
-                with contextlib.suppress(Error):
-                    request = dataclasses.replace(poll(Lane.RELEASE, 0, 0, None), timeout=self.withdraw_timeout())
-                    if grant := await self.ask(request):
-                        await release(grant)
+                if await collect():  # The abandoned poll has its own connection, so this request may have passed it.
+                    await self.runtime.sleep(max(_POLL_ARRIVAL_TIME - (time.monotonic() - polled_at), 0))
+                    await collect()
             finally:
                 key.release()
 
+        polled_at = time.monotonic()
         unanswered = False  # the latest poll may have been granted
         try:
             with self.wait_for(path, query.get("key"), until, stop) as turns:
@@ -236,6 +247,7 @@ class Transport:
                         longest = MAX_WAIT * self.cluster.poll_stretch() if found else 0
                         lane, wait = await turns.next_poll(longest, skip_line=unanswered)
                         poll_age, unanswered = Stopwatch(), True  # No attempt of this poll is sent earlier.
+                        polled_at = poll_age.monotonic
                         grant = await self.ask(poll(lane, wait, self.timeout, stop))
                         if grant and (waited := grant.get("waited_ms")):
                             poll_age.postpone(waited / 1000)
