@@ -12,7 +12,8 @@ import (
 //
 //   - A pop or a claim could take another item than its caller has received, so it is always dropped. Another change by position is
 //     dropped unless the list is the same as when the losing history applied it.
-//   - After a recovery, a command is dropped if it could change what the winning history has written or deleted since.
+//   - After a recovery, a command is dropped if it could change what the winning history has written or deleted since. A service on
+//     disk treats a node that ran alone in the same way, and then protects all that it has written.
 //
 // The screen sees commands but not their results, so a write of the winner that has failed protects its key too. Its memory is
 // bounded by the winner's log.

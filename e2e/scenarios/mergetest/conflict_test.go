@@ -16,11 +16,9 @@ func TestInstallationsMeet(t *testing.T) {
 		name   string
 		hosts  int
 		expect bool
-		other  medium
 	}{
-		{"default-options", 1, false, onDisk},
-		{"both-expect-3", 3, true, onDisk},
-		{"other-in-memory", 3, true, inMemory},
+		{"default-options", 1, false},
+		{"both-expect-3", 3, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.hosts > 1 {
@@ -31,7 +29,7 @@ func TestInstallationsMeet(t *testing.T) {
 				if c.expect {
 					l.use(groups.ExpectMembers(3))
 				}
-				production, staging := l.bootstrap(c.hosts, onDisk), l.bootstrap(c.hosts, c.other)
+				production, staging := l.bootstrap(c.hosts, onDisk), l.bootstrap(c.hosts, onDisk)
 				orders := state{}.after(l.kind, l.write(production[0], series(put, "order", 5)...)...)
 				load := state{}.after(l.kind, l.write(staging[0], series(put, "load", 10)...)...)
 				l.compact(production...)
@@ -49,6 +47,23 @@ func TestInstallationsMeet(t *testing.T) {
 			})
 		})
 	}
+
+	t.Run("other-in-memory", func(t *testing.T) {
+		tier.Need(t, tier.CI, "it runs six nodes")
+		runLab(t, kindMap, func(l *lab) {
+			l.use(smallLog, groups.ExpectMembers(3))
+			production, staging := l.bootstrap(3, onDisk), l.bootstrap(3, inMemory)
+			orders := state{}.after(l.kind, l.write(production[0], series(put, "order", 5)...)...)
+			load := l.write(staging[0], series(put, "load", 10)...)
+			l.compact(production...)
+			l.compact(staging...)
+			l.heal()
+			l.awaitUnited(l.hosts...)
+			l.awaitState(orders, l.hosts...)
+			l.wantNothingDropped(production...)
+			l.wantCounted(len(load), staging...)
+		})
+	})
 
 	// A host is replaced, and a drill on another network recovers its data.
 	for _, name := range []string{"other-recovered", "other-recovered-no-restart"} {
@@ -74,6 +89,10 @@ func TestInstallationsMeet(t *testing.T) {
 				l.awaitConflict()
 				l.awaitState(orders, production...)
 				l.awaitState(load, drill)
+				if name == "other-recovered" { // production cannot show that it had a quorum at the time of the drill
+					l.wantReplaced(drill, production...)
+					l.stop(l.net.Close, drill)
+				}
 				l.awaitUnited(production...)
 			})
 		})

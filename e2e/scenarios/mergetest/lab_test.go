@@ -36,11 +36,12 @@ const maxEntries = 20
 // host runs one node with one replica.
 type host struct {
 	replica
-	index int
-	dir   string // empty for a host in memory
-	store logstore.Store
-	full  bool          // the disk is full from the next start on
-	sync  time.Duration // the duration of a sync from the next start on, or zero for a fast disk
+	index   int
+	dir     string // empty for a host in memory
+	store   logstore.Store
+	options []groups.Option // replace those of the lab from the next start on, unless they are nil
+	full    bool            // the disk is full from the next start on
+	sync    time.Duration   // the duration of a sync from the next start on, or zero for a fast disk
 }
 
 // lab is a simulated network whose hosts all open the same group.
@@ -176,7 +177,11 @@ func (l *lab) stop(how func(int), hosts ...*host) {
 func (l *lab) start(hosts ...*host) {
 	for _, h := range hosts {
 		h.openStore()
-		h.replica = openReplica(l.net.Restart(h.index), l.kind, groupName, l.options...)
+		options := l.options
+		if h.options != nil {
+			options = h.options
+		}
+		h.replica = openReplica(l.net.Restart(h.index), l.kind, groupName, options...)
 	}
 }
 

@@ -24,6 +24,7 @@ var (
 
 // TestRandomMerges writes to two histories of a collection, and merges them while hosts restart. Each acknowledged write must be in
 // the state, be superseded by a later write, or be counted and, on disk, be in a saved copy. [merge.results] has the exact rules.
+// If a host is destroyed meanwhile, that must hold for the writes of each surviving disk.
 func TestRandomMerges(t *testing.T) {
 	for i := range cmp.Or(*seedCount, tier.Pick[uint64](4, 50, 1000)) {
 		seed := *firstSeed + i
@@ -38,8 +39,11 @@ func TestRandomMerges(t *testing.T) {
 			runLab(t, pick(rng, kindMap, kindList, kindQueue), func(l *lab) {
 				r := &randomRun{lab: l, rng: rng, delay: delay}
 				r.diverge()
-				r.meet()
-				r.check()
+				if r.meet(); r.destroyed != nil {
+					r.checkSurvivors()
+				} else {
+					r.check()
+				}
 			}, testnet.Seed(seed), testnet.Links(testnet.Link{Delay: delay, Jitter: delay / 2}))
 		})
 	}
@@ -55,6 +59,7 @@ const (
 	wrongRecovery  origin = "wrong recovery" // the other hosts have kept their quorum
 	separateStarts origin = "separate starts"
 	installations  origin = "installations" // both sides have ExpectMembers
+	loneNode       origin = "lone node"     // the first side is a service on disk with ExpectMembers
 )
 
 // side is one of the two histories.
@@ -84,11 +89,12 @@ type randomRun struct {
 	closed      bool    // a node has closed gracefully, which releases the jobs that it holds
 	ordered     bool    // an operator has ordered the merge
 	emptied     []*host // hosts in memory that have restarted
+	destroyed   *host
 }
 
 // diverge creates two histories with random writes.
 func (r *randomRun) diverge() {
-	r.origin = pick(r.rng, recovery, recovery, recovery, wrongRecovery, separateStarts, installations)
+	r.origin = pick(r.rng, recovery, recovery, recovery, wrongRecovery, separateStarts, separateStarts, installations, loneNode, loneNode)
 	m := pick(r.rng, inMemory, onDisk, onDisk)
 	r.smallLog = r.rng.IntN(5) < 2
 	if r.smallLog {
@@ -96,9 +102,18 @@ func (r *randomRun) diverge() {
 	}
 	r.Logf("%s, %s, %s, small log: %v", r.origin, r.kind, m, r.smallLog)
 	a, b := &r.sides[0], &r.sides[1]
+	if r.origin == loneNode {
+		service, lone := r.serviceAndLoneNode(pick(r.rng, inMemory, onDisk))
+		a.hosts, b.hosts = service, []*host{lone}
+		r.work(a)
+		r.work(b)
+		return
+	}
 	if !r.afterRecovery() {
 		sizes, other := []int{1, 1, 2, 3}, m
-		if r.origin == installations {
+		if r.origin == separateStarts {
+			other = pick(r.rng, m, m, inMemory)
+		} else {
 			sizes, other = []int{3}, pick(r.rng, m, inMemory)
 			r.use(groups.ExpectMembers(3))
 		}
@@ -123,6 +138,21 @@ func (r *randomRun) diverge() {
 }
 
 func (r *randomRun) afterRecovery() bool { return r.origin == recovery || r.origin == wrongRecovery }
+
+// isProtected reports whether a side wins against an unrelated one that is not, and screens its writes.
+func (r *randomRun) isProtected(s *side) bool {
+	return s.onDisk() && (r.origin == installations || (r.origin == loneNode && s == &r.sides[0]))
+}
+
+// mergeOf describes the merge in which a side absorbs the other.
+func (r *randomRun) mergeOf(winner, loser *side) merge {
+	return merge{
+		kind: r.kind, shared: r.shared.state, winner: winner.writes, loser: loser.writes,
+		afterRecovery: r.afterRecovery() || (r.isProtected(winner) && !r.isProtected(loser)),
+		settings:      loser.settings, uncertain: r.smallLog, interrupted: r.interrupted,
+		mayDiscard: r.smallLog && (r.ordered || !loser.onDisk()),
+	}
+}
 
 // work performs random writes on a side, and may compact its log.
 func (r *randomRun) work(s *side) {
@@ -172,7 +202,7 @@ func (r *randomRun) drawWrite(s *side) write {
 // meet connects the histories, resolves a conflict, and injects faults until the histories have merged.
 func (r *randomRun) meet() {
 	r.revive(r.hosts...)
-	faults := pick(r.rng, 0, 1, 1, 2)
+	faults, destroys := pick(r.rng, 0, 1, 1, 2), r.rng.IntN(2) == 0
 	var ordering atomic.Bool
 	for start := time.Now(); !united(r.hosts); time.Sleep(max(r.delay, time.Since(start)/100)) {
 		if time.Since(start) > waitTimeout {
@@ -192,6 +222,10 @@ func (r *randomRun) meet() {
 		}
 		if faults > 0 && r.merging() {
 			time.Sleep(time.Duration(r.rng.Int64N(int64(12 * r.delay))))
+			if faults == 1 && destroys && r.destroy() {
+				r.interrupted = true
+				return
+			}
 			r.interrupt()
 			faults, start = faults-1, time.Now()
 		}
@@ -267,6 +301,9 @@ func (r *randomRun) check() {
 	if r.hosts[0].history() != winner.history {
 		r.Fatal("the hosts are in a third history")
 	}
+	if r.isProtected(loser) && !r.isProtected(winner) {
+		r.Error("a service on disk has lost against a history without its protection")
+	}
 	if loser.onDisk() && loser.padded && !r.ordered {
 		r.Error("a compacted history on disk was discarded without an operator")
 	}
@@ -275,11 +312,7 @@ func (r *randomRun) check() {
 	got := r.hosts[0].state()
 	r.awaitState(got, r.hosts...)
 
-	m := merge{
-		kind: r.kind, shared: r.shared.state, winner: winner.writes, loser: loser.writes, afterRecovery: r.afterRecovery(),
-		settings: loser.settings, uncertain: r.smallLog, interrupted: r.interrupted,
-		mayDiscard: r.smallLog && (r.ordered || !loser.onDisk()),
-	}
+	m := r.mergeOf(winner, loser)
 	correct := m.results()
 	results := slices.DeleteFunc(slices.Clone(correct), func(x result) bool {
 		return !slices.Equal(x.state, got) && !(r.closed && got.equalsReleased(x.state))

@@ -208,7 +208,7 @@ func (c *conflictDetector) annotateHello(m *wire.Hello, to *peer) {
 	if c.cfg.Bugs.MergeAll {
 		return
 	}
-	m.Condition |= wire.DetectsConflicts | wire.DetectsRestores | wire.CountsDrops
+	m.Condition |= wire.DetectsConflicts | wire.DetectsRestores | wire.CountsDrops | wire.PrefersProtected
 	if c.inHistory() && !c.table.Durable() {
 		m.Condition |= wire.InMemory
 	}
@@ -398,5 +398,6 @@ func ConflictAdvice(own *wire.Ancestry, conflicts ...Conflict) string {
 	}
 	return fmt.Sprintf("a merge would discard the writes that only history %[1]x has, because its log is compacted; "+
 		`to keep %[2]x, merge them with "mosaik merge" or Group.Merge; to keep %[1]x, stop the hosts of %[2]x and move their data directories away, `+
-		"which discards the writes that only they have; to keep both, give each its own network name", loser[:5], winner[:5])
+		"which discards the writes that only they have, and then recover the groups that have lost their quorum with those hosts; "+
+		"to keep both, give each its own network name", loser[:5], winner[:5])
 }

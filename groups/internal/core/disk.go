@@ -78,6 +78,15 @@ func (d *disk) afterSync(seq uint64, do func()) {
 	d.waiters = append(d.waiters, syncWaiter{seq: seq, callbacks: []func(){do}})
 }
 
+// afterPendingSyncs is afterSync for all batches so far.
+func (d *disk) afterPendingSyncs(do func()) {
+	if d.since == 0 {
+		do()
+		return
+	}
+	d.afterSync(d.lastSeq, do)
+}
+
 // lastWaiter returns the newest waiter that matches, or nil.
 func (d *disk) lastWaiter(match func(*syncWaiter) bool) *syncWaiter {
 	for i := len(d.waiters) - 1; i >= 0; i-- {

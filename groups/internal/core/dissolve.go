@@ -1,6 +1,7 @@
 package core
 
 import (
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -11,9 +12,10 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// A member erases its log when it leaves a history that has merged into another. If the merge has dropped writes, the driver of a
-// durable member first saves a copy of the state. Until then the member serves no calls, and stores nothing about the end of its
-// history. After a crash it therefore resumes in that history, and learns of the end again.
+// A member erases its log when it leaves a history that has merged into another. The winner may be lost before the member has its
+// state, so the driver of a durable member first saves a copy, which is temporary unless the merge has dropped writes. Until then the
+// member serves no calls, and stores nothing about the end of its history. After a crash it therefore resumes in that history, and
+// learns of the end again.
 
 // copyRetryInterval is the time between two attempts to save the copy. Each attempt may write the whole state.
 const copyRetryInterval = 10 * time.Second
@@ -69,9 +71,15 @@ func (mg *merger) leaveDissolved() {
 		return
 	}
 	x, dropped := d.gone, d.gone.Dropped
-	nothingDropped := dropped.Writes == 0 && dropped.Bound != wire.Uncounted
-	if !nothingDropped && !mg.hasFinalState() {
+	// A member without commands of its own may still have the last copy of the shared ones.
+	mayHaveState := mg.userIndex > 0 || mg.replaying() || !wire.SeedOf(mg.ancestry.Parents).IsZero()
+	needsTemporaryCopy := mg.cfg.SavesTemporaryCopies && mayHaveState && !mg.r.fetcher.released
+	if (!dropsNothing(dropped) || needsTemporaryCopy) && !mg.hasFinalState() {
 		return
+	}
+	// Only a deletion surfaces the commands against the policy. No history absorbs them, and the deleted data must not stay on disk.
+	if isDeleted := x.Surfaced && mg.policy.Merge == MergeRepropose; isDeleted {
+		needsTemporaryCopy = false
 	}
 	if dropped.Bound == wire.Uncounted {
 		dropped = mg.proposedDrops(x.Into)
@@ -82,8 +90,8 @@ func (mg *merger) leaveDissolved() {
 	// A member that has stopped before the histories diverged has nothing to report. Neither has one that has released its state.
 	hasOwnCommands := dropped.Writes > 0 && mg.userIndex > mg.findShared(x.Into).Shared && !mg.r.fetcher.released
 	event := Event{From: x.From, Into: x.Into, Commands: mg.userIndex, Dropped: dropped}
-	if hasOwnCommands && mg.cfg.SavesCopies && !d.saved {
-		d.saving, event.Kind = true, EventSaveCopy
+	if needsCopy := (hasOwnCommands && mg.cfg.SavesCopies) || needsTemporaryCopy; needsCopy && !d.saved {
+		d.saving, event.Kind, event.Temporary = true, EventSaveCopy, !hasOwnCommands
 		mg.out.Events = append(mg.out.Events, event)
 		return
 	}
@@ -114,6 +122,43 @@ func (mg *merger) onCopySaved(q *Request) {
 	mg.leaveDissolved()
 }
 
+// reportAbsorptions tells the driver which of the ended histories are part of this member's log, once that is durable.
+func (mg *merger) reportAbsorptions() {
+	// The entry that adds this member follows the absorption of the history that it has left.
+	if mg.absorptionsReported || !mg.cfg.SavesTemporaryCopies || mg.joining() {
+		return
+	}
+	mg.absorptionsReported = true
+	for _, x := range mg.endedHistories {
+		if x.Round == 0 && mg.hasCommandsOf(x) {
+			mg.r.disk.afterPendingSyncs(func() {
+				mg.out.Events = append(mg.out.Events, Event{Kind: EventAbsorptionStored, From: x.From, Into: mg.historyID})
+			})
+		}
+	}
+}
+
+// hasCommandsOf reports whether this history has the result of a merge: it has absorbed the loser itself, or through further merges that
+// are known to have dropped nothing. A fork of the winner counts only if it has inherited the absorption.
+func (mg *merger) hasCommandsOf(x wire.Gone) bool {
+	for range maxEndedHistories {
+		if mg.mergeState.Finalized(x.From, mg.mergeState.Grant(x.From)) {
+			return true
+		}
+		i := slices.IndexFunc(mg.endedHistories, func(next wire.Gone) bool { return next.From == x.Into && next.Round == 0 })
+		if i < 0 {
+			break
+		}
+		x = mg.endedHistories[i]
+		if !dropsNothing(x.Dropped) {
+			break
+		}
+	}
+	return false
+}
+
+func dropsNothing(d wire.Drops) bool { return d.Writes == 0 && d.Bound != wire.Uncounted }
+
 // acceptsLoss reports whether the group prefers a merge that loses writes to one that waits for an operator.
 func (ms *membership) acceptsLoss() bool {
 	return ms.policy.Merge != MergeRepropose || ms.policy.Available != 0 || ms.cfg.Transient
@@ -122,8 +167,8 @@ func (ms *membership) acceptsLoss() bool {
 // reason explains why the member is offline.
 func (d *dissolution) reason() reason.Reason {
 	if d.failure != "" {
-		return reason.Newf(status.CodeMergeBlocked, "merge blocked: the merge into history %x drops acknowledged writes, "+
-			"and this member cannot save a copy of them: %s", d.gone.Into[:5], d.failure)
+		return reason.Newf(status.CodeMergeBlocked, "merge blocked: this member cannot save a copy of its state "+
+			"before it joins history %x: %s", d.gone.Into[:5], d.failure)
 	}
-	return reason.Newf(status.CodeMerging, "merging into history %x: saving what the merge drops", d.gone.Into[:5])
+	return reason.Newf(status.CodeMerging, "merging into history %x: saving a copy of the state", d.gone.Into[:5])
 }

@@ -347,11 +347,14 @@ const (
 	// EventDowntime reports that the group time has jumped by more than clock.MaxUnconfirmedJump to a wall clock that
 	// nothing confirms. Reason is the size of the jump.
 	EventDowntime
-	// EventSaveCopy asks the driver to save the current state, because the merge of From into Into drops writes. The driver has
-	// applied the commands, and responds with a RequestCopySaved.
+	// EventSaveCopy asks the driver to save the current state, before the member leaves From for Into. The driver has applied the
+	// commands, and responds with a RequestCopySaved.
 	EventSaveCopy
 	// EventDropped reports that the merge of From into Into has dropped acknowledged writes.
 	EventDropped
+	// EventAbsorptionStored reports that this member's disk has the commands of From again, so that its temporary copy is obsolete.
+	// It may be repeated, and the member need not have such a copy.
+	EventAbsorptionStored
 )
 
 // Event is a change to the group's history that is reported to users.
@@ -366,4 +369,5 @@ type Event struct {
 	Reason     string
 	Handover   Handover   // for EventDivergence
 	Dropped    wire.Drops // for EventSaveCopy and EventDropped
+	Temporary  bool       // for EventSaveCopy: the merge drops nothing, so the copy is needed only until EventAbsorptionStored
 }

@@ -48,11 +48,16 @@ type Side struct {
 	Key
 	Branch   Branch        // its forks since the histories diverged
 	Standing wire.Standing // what it has done since the other side's forks
+	// Protected is set if the history is on disk, expects several members, and has no common ancestor with the other side. It is false on
+	// both sides if either leader runs v0.13 or earlier.
+	Protected bool
 }
 
 // Outranks reports whether the history s absorbs the history o. It is the whole rule for the winner of a merge.
 func (s Side) Outranks(o Side) bool {
 	switch {
+	case s.Protected != o.Protected:
+		return s.Protected
 	case s.YieldsTo(o) != o.YieldsTo(s):
 		return o.YieldsTo(s)
 	case s.YieldsTo(o) && s.Branch.LastRecovery != o.Branch.LastRecovery:

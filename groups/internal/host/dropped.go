@@ -100,10 +100,15 @@ func (g *Group) dropNote() string {
 	if text == "" || r.Copy == "" {
 		return text
 	}
-	text += "; the state from before the merge is in " + r.Copy
+	return text + g.describeCopy(r.Copy, HistoryName(r.From))
+}
+
+// describeCopy returns the end of a note, which names the copy of a history.
+func (g *Group) describeCopy(path, history string) string {
+	text := "; the state from before the merge is in " + path
 	if g.cfg.Restorable {
-		text += fmt.Sprintf("; to read it, run on that host: mosaik restore %s --network=%s --as=%s", diagnose.ShellQuote(r.Copy),
-			diagnose.ShellQuote(cmp.Or(g.svc.node.NetworkName, "NETWORK")), diagnose.ShellQuote("dropped-"+HistoryName(r.From)))
+		text += fmt.Sprintf("; to read it, run on that host: mosaik restore %s --network=%s --as=%s", diagnose.ShellQuote(path),
+			diagnose.ShellQuote(cmp.Or(g.svc.node.NetworkName, "NETWORK")), diagnose.ShellQuote("dropped-"+history))
 	}
 	return text
 }

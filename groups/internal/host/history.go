@@ -64,6 +64,9 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 	case core.EventSaveCopy:
 		l.saveCopy(*n)
 		return
+	case core.EventAbsorptionStored:
+		l.removeTemporaryCopy(n.From)
+		return
 	case core.EventDropped:
 		l.reportDropped(n)
 		return

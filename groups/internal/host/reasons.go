@@ -38,8 +38,11 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 	if s.Blocked != 0 {
 		return reason.New(s.Code, s.describeBlocked(g.svc.now()))
 	}
-	if s.Online || s.Fenced || s.BootstrapBlocked {
-		return reason.New(s.Code, s.Reason) // A blocked bootstrap already names the rejected peers.
+	if s.Online || s.Fenced {
+		return reason.New(s.Code, s.Reason)
+	}
+	if s.BootstrapBlocked { // The reason already names the rejected peers.
+		return reason.New(s.Code, strings.Join(append([]string{s.Reason}, g.copyAdvice(s)...), "; "))
 	}
 	rejected := g.Rejections()
 	var primary reason.Reason
@@ -72,6 +75,7 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 		}
 		parts = append(parts, fmt.Sprintf("no bond to %s: %s", g.Names().Describe(r.Peer), r))
 	}
+	parts = append(parts, g.copyAdvice(s)...)
 	if s.AwaitsRollout {
 		parts = append(parts, "the group is new, and starts when more nodes have opened it")
 	} else if alone := len(s.Bonds) == 0 && len(rejected) == 0; alone && s.Role == core.RoleUnjoined && !upgradePending {
@@ -211,7 +215,7 @@ func (g *Group) notes(s *State) reason.List {
 	var notes reason.List
 	older := g.olderHistoryNote(s)
 	notes.Add(status.CodeOlderHistory, older)
-	notes.Add(status.CodeWritesDropped, g.dropNote())
+	notes.Add(status.CodeWritesDropped, cmp.Or(g.dropNote(), g.keptCopyNote(s)))
 	notes.Add(status.CodeMemberLagging, g.lagNote(s))
 	notes.Add(status.CodeVotePending, g.voteNote(s))
 	for _, n := range s.Notes {

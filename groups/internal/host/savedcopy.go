@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/panics"
 )
 
-// maxSavedCopies limits the copies of one group in a store. Only an operator deletes them, because each may be the last record of
-// some writes.
+// maxSavedCopies limits the copies of one group in a store, and separately its temporary copies. Only an operator makes room,
+// because each may be the last record of some writes.
 const maxSavedCopies = 8
 
 // savesCopies reports whether a group can save its state before a merge drops writes.
@@ -28,7 +28,7 @@ func (g *Group) saveCopy(n core.Event) {
 	g.snapshots.Go(func(ctx context.Context) {
 		var path string
 		var err error
-		if p := panics.Isolate(func() { path, err = g.writeCopy(ctx, n.From) }); p != nil { // the store is application code
+		if p := panics.Isolate(func() { path, err = g.writeCopy(ctx, n.From, n.Temporary) }); p != nil { // the store is application code
 			err = p
 		}
 		response := &core.Request{Kind: core.RequestCopySaved, History: n.From}
@@ -37,7 +37,9 @@ func (g *Group) saveCopy(n core.Event) {
 			return // the next run saves the copy
 		case err != nil:
 			response.Failure = err.Error()
-			g.log.Error("cannot save the state from before a merge that drops acknowledged writes", "from", HistoryName(n.From), "err", err)
+			g.log.Error("cannot save the state from before a merge", "from", HistoryName(n.From), "err", err)
+		case n.Temporary:
+			g.store.temporaryCopies.add(path)
 		default:
 			g.recordDrops(&n, path)
 			g.storeDropReport() // before the log is erased, so that a restart finds one of the two
@@ -48,18 +50,22 @@ func (g *Group) saveCopy(n core.Event) {
 }
 
 // writeCopy writes the current state of a history to the store's archive, and returns the path of the file.
-func (g *Group) writeCopy(ctx context.Context, history core.HistoryID) (path string, err error) {
+func (g *Group) writeCopy(ctx context.Context, history core.HistoryID, temporary bool) (path string, err error) {
 	archive, name := g.cfg.Storage.(logstore.Archive), HistoryName(history)+".backup"
+	add := archive.AddToArchive
+	if temporary {
+		add, name = archive.(logstore.TemporaryArchive).AddTemporaryFile, HistoryName(history)+temporarySuffix
+	}
 	others, err := archive.ListArchive(g.store.storedAs)
 	if err != nil {
 		return "", err
 	}
 	// A crash after an earlier attempt may have left a copy of this history, which the new copy replaces.
-	others = slices.DeleteFunc(others, func(path string) bool { return filepath.Base(path) == name })
+	others = slices.DeleteFunc(others, func(path string) bool { return filepath.Base(path) == name || isTemporaryCopy(path) != temporary })
 	if len(others) >= maxSavedCopies {
 		return "", fmt.Errorf("%s holds %s from earlier merges; move or delete one", filepath.Dir(others[0]), humanize.Count(len(others), "file"))
 	}
-	return archive.AddToArchive(g.store.storedAs, name, func(w io.Writer) error { return g.cfg.WriteBackup(ctx, g, w) })
+	return add(g.store.storedAs, name, func(w io.Writer) error { return g.cfg.WriteBackup(ctx, g, w) })
 }
 
 // loadDrops restores the report of earlier runs, and reminds the operator of their copies, because the note expires.
@@ -67,7 +73,12 @@ func (g *Group) loadDrops() {
 	r := readDropReport(g.cfg.Storage, g.store.storedAs)
 	if archive, ok := g.cfg.Storage.(logstore.Archive); ok {
 		paths, err := archive.ListArchive(g.store.storedAs)
-		if len(paths) > 0 {
+		for _, path := range paths {
+			if isTemporaryCopy(path) {
+				g.store.temporaryCopies.add(path)
+			}
+		}
+		if paths = slices.DeleteFunc(paths, isTemporaryCopy); len(paths) > 0 {
 			g.log.Warn("the store has states from before merges that dropped writes; delete the files when you no longer need them", "files", paths)
 		}
 		if r != nil && err == nil { // the operator may have deleted the copy or moved the store

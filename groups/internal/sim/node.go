@@ -103,7 +103,7 @@ func (n *Node) config(pref core.Preference, expect int) core.Config {
 		BootstrapDelay: 3 * time.Second, VolatileRemoval: 10 * time.Second, DurableRemoval: 5 * time.Minute, Patience: 10 * time.Second,
 		MaxVoters: 5, MaxInflight: 4, MaxEntryBytes: 1 << 20, MaxPendingCalls: 1024, MaxPendingBytes: 8 << 20,
 		MaxUncommitted: 64 << 20, Durable: n.disk != nil, HasSeed: n.w.LoadInitialState != nil, Bugs: n.w.Bugs.Core,
-		CompareStates: !n.w.NoComparisons, SavesCopies: n.disk != nil,
+		CompareStates: !n.w.NoComparisons, SavesCopies: n.disk != nil, SavesTemporaryCopies: n.disk != nil,
 	}
 	if n.w.Bugs.SameID {
 		cfg.BootNonce, cfg.Seed = uint64(n.Index)+1, uint64(n.Index)+1

@@ -51,6 +51,9 @@ const (
 	WorkFailed                               // that function has recently failed
 )
 
+// PrefersProtected reports that in the sender's merges, a [Protected] history wins against an unrelated one that is not protected.
+const PrefersProtected Condition = 1 << 44
+
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
 func ForLevel(level int, m Message) Message {
 	if h, ok := m.(*Hello); ok && level < 7 && h.Condition&CountsDrops != 0 {

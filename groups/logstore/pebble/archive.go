@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"strconv"
 	"strings"
 
@@ -18,7 +19,11 @@ import (
 // change the layout version.
 const archiveDir = "dropped"
 
-var _ logstore.Archive = (*store)(nil)
+// temporaryAllowance is how many bytes of a temporary file may use the reserve. Small groups therefore merge on a full disk, and a
+// few dozen of them at once still leave most of the smallest reserve to the logs.
+const temporaryAllowance = 1 << 20
+
+var _ logstore.TemporaryArchive = (*store)(nil)
 
 // ListArchive implements logstore.Archive.
 func (s *store) ListArchive(group id.ID) (paths []string, err error) {
@@ -37,12 +42,31 @@ func (s *store) ListArchive(group id.ID) (paths []string, err error) {
 
 // AddToArchive implements logstore.Archive.
 func (s *store) AddToArchive(group id.ID, name string, write func(io.Writer) error) (path string, err error) {
+	return s.addToArchive(group, name, 0, write)
+}
+
+// AddTemporaryFile implements logstore.TemporaryArchive.
+func (s *store) AddTemporaryFile(group id.ID, name string, write func(io.Writer) error) (path string, err error) {
+	return s.addToArchive(group, name, temporaryAllowance, write)
+}
+
+// RemoveFromArchive implements logstore.TemporaryArchive. The group's directory stays, because another file may be on its way.
+func (s *store) RemoveFromArchive(group id.ID, name string) error {
+	path := s.fs.PathJoin(s.dir, archiveDir, group.Short(), name)
+	if err := s.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("pebble: remove %s: %w", path, err)
+	}
+	return nil
+}
+
+// addToArchive writes a file, of which allowance bytes may use the reserve.
+func (s *store) addToArchive(group id.ID, name string, allowance int, write func(io.Writer) error) (path string, err error) {
 	dir := s.fs.PathJoin(s.dir, archiveDir, group.Short())
 	path = s.fs.PathJoin(dir, name)
 	temp := path + "." + strconv.FormatUint(s.tempFiles.Add(1), 10) + tempSuffix
 	err = makeDir(s.fs, dir)
 	if err == nil {
-		err = s.writeArchiveFile(temp, write)
+		err = s.writeArchiveFile(temp, allowance, write)
 	}
 	if err == nil {
 		err = s.fs.Rename(temp, path)
@@ -58,12 +82,12 @@ func (s *store) AddToArchive(group id.ID, name string, write func(io.Writer) err
 }
 
 // writeArchiveFile creates and syncs a file.
-func (s *store) writeArchiveFile(path string, write func(io.Writer) error) error {
+func (s *store) writeArchiveFile(path string, allowance int, write func(io.Writer) error) error {
 	f, err := s.fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
-	w := bufio.NewWriterSize(&archiveWriter{store: s, file: f}, imageBlockSize)
+	w := bufio.NewWriterSize(&archiveWriter{store: s, file: f, allowance: allowance}, imageBlockSize)
 	err = write(w)
 	if err == nil {
 		err = w.Flush()
@@ -76,13 +100,15 @@ func (s *store) writeArchiveFile(path string, write func(io.Writer) error) error
 
 // archiveWriter writes a file without taking the space or the bandwidth that the logs need.
 type archiveWriter struct {
-	store    *store
-	file     vfs.File
-	unsynced int // bytes written since the last sync; see maxUnsyncedBytes
+	store     *store
+	file      vfs.File
+	allowance int // further bytes that may use the reserve
+	unsynced  int // bytes written since the last sync; see maxUnsyncedBytes
 }
 
 func (w *archiveWriter) Write(p []byte) (int, error) {
-	if w.store.Space().Full {
+	w.allowance = max(w.allowance-len(p), 0)
+	if w.allowance == 0 && w.store.Space().Full {
 		return 0, fmt.Errorf("%w above its reserve", logstore.ErrNoSpace)
 	}
 	w.store.space.countWritten(len(p))

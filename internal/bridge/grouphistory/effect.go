@@ -23,7 +23,8 @@ type Merger[C any] interface {
 	EffectRecorder
 
 	// NewScreen returns the screen for one merge into the state machine's history. afterRecovery reports that an operator's
-	// recovery has separated the histories. It is safe to call concurrently with Apply.
+	// recovery has separated the histories, or that the loser is a stranger to a service, which counts the same.
+	// It is safe to call concurrently with Apply.
 	NewScreen(afterRecovery bool) Screen[C]
 }
 

@@ -1,0 +1,193 @@
+package mergetest
+
+import (
+	"context"
+	"encoding/hex"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/status"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+// serviceAndLoneNode starts three hosts on disk that expect each other, and a node that runs alone without that option.
+func (l *lab) serviceAndLoneNode(m medium) (service []*host, lone *host) {
+	l.Helper()
+	lone = l.bootstrap(1, m)[0]
+	lone.options = slices.Clone(l.options)
+	l.use(groups.ExpectMembers(3))
+	return l.bootstrap(3, onDisk), lone
+}
+
+// A node that ran alone removes nothing from a service, even if it has had more commands. Its additions are kept.
+func TestLoneNodeJoins(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind   kind
+		medium medium
+		harm   write
+	}{
+		"map-clear":   {kindMap, onDisk, write{action: clearAll}},
+		"map-put":     {kindMap, inMemory, write{put, "order001", "test"}},
+		"map-delete":  {kindMap, onDisk, write{action: remove, key: "order001"}},
+		"list-clear":  {kindList, inMemory, write{action: clearAll}},
+		"queue-clear": {kindQueue, onDisk, write{action: clearAll}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name != "map-clear" {
+				tier.Need(t, tier.CI, "it runs four nodes")
+			}
+			runLab(t, c.kind, func(l *lab) {
+				service, lone := l.serviceAndLoneNode(c.medium)
+				orders, history := l.write(service[0], series(put, "order", 3)...), service[0].history()
+				tests := series(put, "test", 10)
+				own := state{}.after(l.kind, l.write(lone, append([]write{c.harm}, tests...)...)...)
+				l.heal()
+				l.awaitUnited(l.hosts...)
+				if got := lone.history(); got != history {
+					l.Errorf("history %s has won instead of the service's, %s", got, history)
+				}
+				l.awaitState(state{}.after(l.kind, slices.Concat(orders, tests)...), l.hosts...)
+				l.wantNothingDropped(service...)
+				l.wantDropped(1, lone)
+				if c.medium == onDisk {
+					l.wantCopy(own, lone)
+				}
+			})
+		})
+	}
+}
+
+// A busier node in memory does not make a service run its finished jobs again.
+func TestServiceKeepsFinishedJobs(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs four nodes")
+	runLab(t, kindQueue, func(l *lab) {
+		service, lone := l.serviceAndLoneNode(inMemory)
+		l.write(service[0], write{action: put, key: "order"}, write{action: complete})
+		tests := l.write(lone, series(put, "test", 20)...)
+		l.heal()
+		l.awaitUnited(l.hosts...)
+		l.awaitState(state{}.after(l.kind, tests...), l.hosts...)
+	})
+}
+
+// The winner of a merge is lost as soon as the loser has left its history, so only the loser's copy has its writes.
+func TestWinnerIsLost(t *testing.T) {
+	for name, writes := range map[string][]write{
+		"nothing-dropped": series(put, "order", 2),
+		"pop-dropped":     append(series(put, "order", 2), write{action: pop}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLab(t, kindList, func(l *lab) {
+				l.net.SetLinks(testnet.Link{Delay: 20 * time.Millisecond})
+				winner, loser, _ := l.startApart(writes...)
+				want, history := loser.state(), loser.history()
+				l.heal()
+				for start := time.Now(); loser.history() == history; time.Sleep(time.Millisecond) {
+					if time.Since(start) > waitTimeout {
+						l.Fatal("the histories have not merged")
+					}
+				}
+				l.stop(l.net.PowerOff, winner)
+				for range 2 {
+					time.Sleep(30 * time.Second)
+					copies, reason := loser.copies(), loser.status().Reason
+					if len(copies) != 1 || !strings.Contains(reason, "mosaik restore "+copies[0]+" --data") {
+						l.Fatalf("the host has the copies %q, and the reason %q", copies, reason)
+					}
+					if got := l.readCopy(copies[0]); !slices.Equal(got, want) {
+						l.Fatalf("the copy has %v, want %v", got, want)
+					}
+					l.restart(loser)
+				}
+
+				// The winner was only down.
+				l.revive(winner)
+				l.awaitUnited(winner, loser)
+				if name == "nothing-dropped" {
+					l.wantNothingDropped(loser)
+				} else {
+					l.wantCopy(want, loser)
+				}
+			})
+		})
+	}
+}
+
+// A large state needs room for its temporary copy. TestMergeWithoutLossNeedsNoRoom has a small one.
+func TestLargeMergeWaitsForRoom(t *testing.T) {
+	tier.Need(t, tier.CI, "it writes megabytes")
+	runLab(t, kindMap, func(l *lab) {
+		noise := make([]byte, 300<<10) // Backups are compressed.
+		_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
+		writes := series(put, "loser", 8)
+		for i := range writes {
+			slices.Reverse(noise[i:])
+			writes[i].value = hex.EncodeToString(noise)
+		}
+		winner, loser, merged := l.startApart(writes...)
+		loser.full = true
+		l.restart(loser)
+		l.heal()
+		l.awaitBlocked(loser, "reserve", state{}.after(l.kind, writes...))
+		loser.full = false
+		l.restart(loser)
+		l.awaitUnited(winner, loser)
+		l.awaitState(merged, winner, loser)
+		l.wantNothingDropped(winner, loser)
+	})
+}
+
+// Replaced hosts with a compacted log return beside the recovery. They must not be a second service while the conflict lasts.
+func TestReplacedHostsStopServing(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs three nodes on disk")
+	runLab(t, kindJournal, func(l *lab) {
+		l.use(smallLog, groups.ExpectMembers(3))
+		hosts := l.bootstrap(3, onDisk)
+		l.outage(hosts, func() {
+			l.write(hosts[1], write{action: put, key: "old"})
+			l.compact(hosts[1:]...)
+		})
+		l.write(hosts[0], write{action: put, key: "new"})
+		l.revive(hosts...)
+		var leading atomic.Int32
+		for _, h := range hosts {
+			l.background.Go(func() {
+				_ = h.replica.(journalReplica).Lead(l.Context(), func(ctx context.Context, _ uint64) error { // it ends with the node
+					defer leading.Add(-1)
+					leading.Add(1)
+					<-ctx.Done()
+					return nil
+				})
+			})
+		}
+		l.awaitConflict()
+		l.wantReplaced(hosts[0], hosts[1:]...)
+		if n := leading.Load(); n != 1 {
+			l.Errorf("%d functions of Lead run", n)
+		}
+		l.orderMerge(hosts[1])
+		l.awaitState(state{{key: "new"}}, hosts...)
+	})
+}
+
+// wantReplaced checks that hosts accept no writes, and name the host of the recovery.
+func (l *lab) wantReplaced(recovered *host, hosts ...*host) {
+	l.Helper()
+	name := l.net.Node(recovered.index).ID().Short()
+	for _, h := range hosts {
+		ctx, cancel := context.WithTimeout(l.Context(), 10*time.Second)
+		err := h.pad(ctx)
+		cancel()
+		g := l.groupStatus(h)
+		_, advice, _ := strings.Cut(g.Reason, "stop ")
+		if err == nil || h.status().Ready || g.Code != status.CodeHistoryConflict || !strings.Contains(advice, name) {
+			l.Errorf("a write on host %d returns %v, and its status is %s: %s", h.index, err, g.Code, g.Reason)
+		}
+	}
+}
