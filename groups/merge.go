@@ -43,8 +43,9 @@ var ErrStateGone = transfer.ErrStateGone
 // the commands are applied to a state that their callers did not see.
 //
 // A history cannot be proposed again if compaction has removed commands that the other history lacks. If only one
-// history is in that condition, it wins, unless a recovery has replaced it. A loser in that condition is handled as with
-// [MergeSurface], regardless of the policy: its members emit a [Diverged] event and keep a [Divergence] with its final state.
+// history is in that condition, it wins, unless a recovery has replaced it or [ExpectMembers] protects the other one. A loser in that
+// condition is handled as with [MergeSurface], regardless of the policy: its members emit a [Diverged] event and keep a [Divergence]
+// with its final state.
 // With this policy and without [AvailabilityFirst], such a loser on disk merges only on request; see [Group.Merge].
 func MergeRepropose() Option {
 	return func(o *options) error {

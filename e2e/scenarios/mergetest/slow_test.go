@@ -17,12 +17,12 @@ import (
 // slowStore is a store on disk with slow syncs.
 type slowStore struct {
 	*slowdisk.Store
-	logstore.Archive
+	logstore.TemporaryArchive
 	sync time.Duration
 }
 
 func slowDown(store logstore.Store, sync time.Duration) slowStore {
-	s := slowStore{slowdisk.New(), store.(logstore.Archive), sync}
+	s := slowStore{slowdisk.New(), store.(logstore.TemporaryArchive), sync}
 	s.Store.Store = silentStore{store}
 	s.SetLatency(sync)
 	return s
@@ -30,7 +30,12 @@ func slowDown(store logstore.Store, sync time.Duration) slowStore {
 
 func (s slowStore) AddToArchive(group id.ID, name string, write func(io.Writer) error) (string, error) {
 	time.Sleep(2 * s.sync) // for the file and its directory
-	return s.Archive.AddToArchive(group, name, write)
+	return s.TemporaryArchive.AddToArchive(group, name, write)
+}
+
+func (s slowStore) AddTemporaryFile(group id.ID, name string, write func(io.Writer) error) (string, error) {
+	time.Sleep(2 * s.sync)
+	return s.TemporaryArchive.AddTemporaryFile(group, name, write)
 }
 
 // silentStore reports only failed syncs, because a [slowdisk.Store] confirms the writes.

@@ -134,8 +134,8 @@ var advice = map[status.Code]Advice{
 	},
 
 	status.CodeHistoryConflict: {
-		Action: "If a node reports an older history, or one that a merge would discard, follow its advice. After a restore, stop the old hosts and move their data " +
-			`directories away. Otherwise, give each installation its own network name. If the histories belong together, back up both and run "mosaik merge".`,
+		Action: "If a node reports an older history, a recovery, or a history that a merge would discard, follow its advice. After a restore, stop the old hosts and move their " +
+			`data directories away. Otherwise, give each installation its own network name. If the histories belong together, back up both and run "mosaik merge".`,
 	},
 	status.CodeWritesDropped: {
 		Action: "Compare the data with the saved state that the note names, repeat the missing writes, and delete the file on each host. " +
