@@ -204,8 +204,8 @@ func WithConsensus(c Consensus) Option {
 // [Policy], and applies to members that have to bootstrap the group again.
 //
 // If n is 2 or more and the group is on disk, it does not merge with another such history that was bootstrapped
-// separately. The members report a conflict instead; see [Group.Merge]. It wins against any other history that was
-// bootstrapped separately.
+// separately. The members report a conflict instead; see [Group.Merge]. Once it has writes, it wins a merge with any other
+// history that was bootstrapped separately.
 func ExpectMembers(n int) Option {
 	return func(o *options) error {
 		if n < 1 || n > maxMembers {

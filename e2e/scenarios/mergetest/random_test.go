@@ -39,7 +39,8 @@ func TestRandomMerges(t *testing.T) {
 			runLab(t, pick(rng, kindMap, kindList, kindQueue), func(l *lab) {
 				r := &randomRun{lab: l, rng: rng, delay: delay}
 				r.diverge()
-				if r.meet(); r.destroyed != nil {
+				r.meet()
+				if r.destroyed != nil {
 					r.checkSurvivors()
 				} else {
 					r.check()
@@ -301,7 +302,7 @@ func (r *randomRun) check() {
 	if r.hosts[0].history() != winner.history {
 		r.Fatal("the hosts are in a third history")
 	}
-	if r.isProtected(loser) && !r.isProtected(winner) {
+	if r.isProtected(loser) && !r.isProtected(winner) && len(loser.state) > 0 {
 		r.Error("a service on disk has lost against a history without its protection")
 	}
 	if loser.onDisk() && loser.padded && !r.ordered {

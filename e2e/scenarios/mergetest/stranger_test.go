@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -58,6 +59,60 @@ func TestLoneNodeJoins(t *testing.T) {
 				if c.medium == onDisk {
 					l.wantCopy(own, lone)
 				}
+			})
+		})
+	}
+}
+
+// New hosts that have bootstrapped an empty service join the history with the data, even if its log is compacted.
+func TestUnusedServiceLoses(t *testing.T) {
+	for _, m := range []medium{inMemory, onDisk} {
+		t.Run(string(m), func(t *testing.T) {
+			tier.Need(t, tier.CI, "it runs four nodes")
+			runLab(t, kindMap, func(l *lab) {
+				defaults := slices.Clone(l.options)
+				l.use(smallLog)
+				lone := l.bootstrap(1, m)[0]
+				orders := l.write(lone, series(put, "order", 3)...)
+				l.compact(lone)
+				l.options = append(defaults, groups.ExpectMembers(3))
+				l.bootstrap(3, onDisk)
+				l.heal()
+				l.awaitUnited(l.hosts...)
+				l.awaitState(state{}.after(l.kind, orders...), l.hosts...)
+				l.wantNothingDropped(l.hosts...)
+			})
+		})
+	}
+}
+
+// A member leaves its history for a winner, but joins a third history, into which the winner merges later. Its copy is obsolete then,
+// and the note about it also ends if the operator deletes the file earlier.
+func TestCopyAfterIndirectMerge(t *testing.T) {
+	for _, name := range []string{"winner-merges", "file-deleted"} {
+		t.Run(name, func(t *testing.T) {
+			runLab(t, kindList, func(l *lab) {
+				l.net.SetLinks(testnet.Link{Delay: 20 * time.Millisecond})
+				third := l.bootstrap(1, onDisk)[0]
+				l.write(third, series(put, "third", 20)...)
+				winner, loser, _ := l.startApart(series(put, "order", 2)...)
+				history := loser.history()
+				l.partition([]*host{winner, loser})
+				l.introduce([]*host{winner, loser})
+				for loser.history() == history {
+					time.Sleep(time.Millisecond)
+				}
+				l.partition([]*host{third, loser})
+				l.introduce([]*host{third, loser})
+				l.awaitUnited(third, loser)
+				hasNote := func() bool { return strings.Contains(loser.status().Note, "may have dropped") }
+				l.await("the note names the copy", hasNote)
+				if name == "winner-merges" {
+					l.heal()
+				} else if err := os.Remove(loser.copies()[0]); err != nil {
+					l.Fatal(err)
+				}
+				l.await("the copy and its note are gone", func() bool { return !hasNote() && len(loser.copies()) == 0 })
 			})
 		})
 	}

@@ -174,7 +174,8 @@ func (c *conflictDetector) vetoed() bool { return c.cfg.MayMerge != nil && !c.cf
 
 // mayAbsorb reports whether this history may absorb a peer's history.
 func (c *conflictDetector) mayAbsorb(p *peer) bool {
-	return !c.blocks(p) && !c.vetoed() && !c.isDeleted(p.hello)
+	mayBeUnused := c.protected() && !c.r.merger.hasAppliedWrites() && !c.r.merger.isUnused() // then the winner is not known yet
+	return !c.blocks(p) && !c.vetoed() && !c.isDeleted(p.hello) && !mayBeUnused
 }
 
 // isDeleted reports whether a merge with a peer's history would bring back deleted data; see [Config.Deleted]. Histories
@@ -342,6 +343,8 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 		return fail(FailedCanceled, "the request was canceled")
 	case c.historyID != q.history:
 		return fail(FailedOffline, "this member has left its history")
+	case c.dissolution != nil: // the history has ended, and this member is saving its copy
+		return a, false
 	case late && bothLed:
 		return fail(FailedOffline, "the leaders have not started the merge; they must be connected, and all members of both histories must run the same version of the program")
 	case late:

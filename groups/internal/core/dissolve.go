@@ -91,7 +91,8 @@ func (mg *merger) leaveDissolved() {
 	hasOwnCommands := dropped.Writes > 0 && mg.userIndex > mg.findShared(x.Into).Shared && !mg.r.fetcher.released
 	event := Event{From: x.From, Into: x.Into, Commands: mg.userIndex, Dropped: dropped}
 	if needsCopy := (hasOwnCommands && mg.cfg.SavesCopies) || needsTemporaryCopy; needsCopy && !d.saved {
-		d.saving, event.Kind, event.Temporary = true, EventSaveCopy, !hasOwnCommands
+		d.saving = true
+		event.Kind, event.Temporary = EventSaveCopy, !hasOwnCommands
 		mg.out.Events = append(mg.out.Events, event)
 		return
 	}
@@ -125,10 +126,10 @@ func (mg *merger) onCopySaved(q *Request) {
 // reportAbsorptions tells the driver which of the ended histories are part of this member's log, once that is durable.
 func (mg *merger) reportAbsorptions() {
 	// The entry that adds this member follows the absorption of the history that it has left.
-	if mg.absorptionsReported || !mg.cfg.SavesTemporaryCopies || mg.joining() {
+	if !mg.cfg.SavesTemporaryCopies || slices.Equal(mg.absorptionsChecked, mg.endedHistories) || mg.joining() {
 		return
 	}
-	mg.absorptionsReported = true
+	mg.absorptionsChecked = mg.endedHistories
 	for _, x := range mg.endedHistories {
 		if x.Round == 0 && mg.hasCommandsOf(x) {
 			mg.r.disk.afterPendingSyncs(func() {

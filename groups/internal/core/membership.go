@@ -51,12 +51,13 @@ type membership struct {
 	lead          uint64 // member ID of the leader; zero if unknown
 	leaderChanged bool   // the leader or term changed; cleared by hellos.announceLeader
 
-	lastLeaderContact   time.Duration // time of the last message from the leader
-	grownAt             time.Duration // time at which this member last learned of another durable member
-	resumed             bool          // the member has restarted and has not had a leader since
-	superseded          bool          // see merger.updateSuperseded
-	absorptionsReported bool          // see merger.reportAbsorptions
-	dissolution         *dissolution  // nil unless the history has merged into another
+	lastLeaderContact  time.Duration // time of the last message from the leader
+	grownAt            time.Duration // time at which this member last learned of another durable member
+	resumed            bool          // the member has restarted and has not had a leader since
+	superseded         bool          // see merger.updateSuperseded
+	unusedUpTo         Index         // the commands up to this one are no writes; see merger.hasAppliedWrites
+	absorptionsChecked []wire.Gone   // the ended histories as of the last check; see merger.reportAbsorptions
+	dissolution        *dissolution  // nil unless the history has merged into another
 
 	deadMembers map[uint64]string // members that will never act again, with the proof
 	departed    map[uint64]bool   // members that reported having left

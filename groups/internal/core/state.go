@@ -121,7 +121,7 @@ func (s *State) inherited(by wire.Ancestry) *State {
 // restoreState replaces the state derived from the log with the state from a snapshot.
 func (ms *membership) restoreState(s *State) {
 	ms.ancestry = s.Ancestry
-	ms.mergeState = s.MergeState
+	ms.mergeState, ms.absorptionsChecked = s.MergeState, nil
 	ms.policy = s.Policy
 	ms.table, ms.grownAt = s.Table, ms.now
 	ms.conf = s.Conf

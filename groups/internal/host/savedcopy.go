@@ -78,7 +78,8 @@ func (g *Group) loadDrops() {
 				g.store.temporaryCopies.add(path)
 			}
 		}
-		if paths = slices.DeleteFunc(paths, isTemporaryCopy); len(paths) > 0 {
+		paths = slices.DeleteFunc(paths, isTemporaryCopy)
+		if len(paths) > 0 {
 			g.log.Warn("the store has states from before merges that dropped writes; delete the files when you no longer need them", "files", paths)
 		}
 		if r != nil && err == nil { // the operator may have deleted the copy or moved the store

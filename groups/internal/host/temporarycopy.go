@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
@@ -20,14 +21,17 @@ import (
 
 const (
 	temporarySuffix = ".merging.backup"
-	// temporaryCopyGrace is how long a member can be online before its temporary copy is reported. The deletion waits for a sync.
+	// temporaryCopyGrace is how long a member can be online, or wait for a leader, before its temporary copy is reported.
 	temporaryCopyGrace = 10 * time.Second
+	// copyCheckInterval is the least time between two checks whether the operator has deleted a reported copy.
+	copyCheckInterval = 5 * time.Second
 )
 
 // temporaryCopies lists the temporary copies of a group in its store. It is safe for concurrent use.
 type temporaryCopies struct {
-	mu    sync.Mutex
-	paths []string
+	mu        sync.Mutex
+	paths     []string
+	checkedAt atomic.Int64 // time of the last check for deleted files
 }
 
 func isTemporaryCopy(path string) bool { return strings.HasSuffix(path, temporarySuffix) }
@@ -84,27 +88,55 @@ func (l *loop) removeTemporaryCopy(from core.HistoryID) {
 	})
 }
 
+// reportedCopy returns the temporary copy that the status names, or an empty string.
+func (g *Group) reportedCopy(s *State) string {
+	c, now := &g.store.temporaryCopies, g.svc.now()
+	path, last := c.other(s.HistoryID), c.checkedAt.Load()
+	if path != "" && now-time.Duration(last) >= copyCheckInterval && c.checkedAt.CompareAndSwap(last, int64(now)) {
+		g.forgetIfDeleted(path)
+	}
+	return c.other(s.HistoryID)
+}
+
+func (g *Group) forgetIfDeleted(path string) {
+	var paths []string
+	var err error
+	if p := panics.Isolate(func() { paths, err = g.cfg.Storage.(logstore.Archive).ListArchive(g.store.storedAs) }); p != nil {
+		err = p
+	}
+	if err != nil {
+		g.log.Debug("cannot list the copies from merges", "err", err)
+	} else if !slices.Contains(paths, path) {
+		g.store.temporaryCopies.remove(historyOfCopy(path))
+	}
+}
+
 // copyAdvice returns how an offline member continues if the winner of its merge is gone. It returns nothing if the member has no
-// copy, or has the winner's state.
+// copy, has been restored, or has a history's state again, which a restore would discard.
 func (g *Group) copyAdvice(s *State) []string {
-	path := g.store.temporaryCopies.other(s.HistoryID)
-	if r := g.metrics.drops.Load(); path == "" && r != nil && s.Committed == 0 {
+	if g.cfg.Engine.Restored || slices.ContainsFunc(s.Members, func(m core.Member) bool { return m.ID == s.Member }) {
+		return nil
+	}
+	path := g.reportedCopy(s)
+	if r := g.metrics.drops.Load(); path == "" && r.writes() > 0 {
 		path = r.Copy
 	}
 	if path == "" {
 		return nil
 	}
-	return []string{fmt.Sprintf("the state from before a merge is in %s; if the hosts of the winning history are lost, stop the group's nodes, "+
-		"run mosaik store delete DATA/store %s --yes on each, and then, with this file on a majority of them, mosaik restore %s --data DATA",
+	return []string{fmt.Sprintf("the state from before a merge is in %s; only if every host of the winning history is lost, stop the group's nodes, "+
+		`run "mosaik store delete DATA/store %s --yes" on each, and then, with this file on a majority of them, "mosaik restore %s --data DATA"; `+
+		"remove the lost hosts from the peers before you start the nodes",
 		path, g.cfg.ID.Short(), diagnose.ShellQuote(path))}
 }
 
-// keptCopyNote reports the temporary copy of a member that is online in a history without the merge, because the winner was lost.
+// keptCopyNote reports the temporary copy of a member whose merge has not completed: the member has no leader, or is online in a history
+// which is not known to have the result of the merge.
 func (g *Group) keptCopyNote(s *State) string {
-	path := g.store.temporaryCopies.other(s.HistoryID)
-	if path == "" || !s.Online || g.svc.now()-s.Since < temporaryCopyGrace {
+	path := g.reportedCopy(s)
+	isCatchingUp := !s.Online && !s.Leader.IsZero()
+	if path == "" || isCatchingUp || g.svc.now()-s.Since < temporaryCopyGrace {
 		return ""
 	}
-	return fmt.Sprintf("a merge has dropped an unknown number of acknowledged writes of history %s, because the history that had taken them was lost",
-		historyOfCopy(path)) + g.describeCopy(path, historyOfCopy(path))
+	return "a merge may have dropped acknowledged writes of history " + historyOfCopy(path) + g.describeCopy(path, historyOfCopy(path))
 }

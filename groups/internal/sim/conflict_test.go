@@ -136,11 +136,12 @@ func TestConflictingHistoriesMergeOnlyByOrder(t *testing.T) {
 	}
 }
 
-// Two conflicting histories do not merge indirectly through a third history that is longer than both.
+// Two conflicting histories do not merge indirectly through a third history that is longer than both. It runs an earlier release,
+// because it would lose otherwise.
 func TestNoMergeThroughThirdHistory(t *testing.T) {
 	x := newTwoHistories(t, 2, [2]bool{true, true}, [2]bool{})
 	x.partition(func(i int) int { return i / 4 }, 5)
-	x.Tune = func(c *core.Config) { c.BootstrapAlone = true }
+	x.Tune = func(c *core.Config) { c.BootstrapAlone, c.Bugs.MergeAll = true, true }
 	third := x.Start(4, core.Normal, 1)
 	for range 3 {
 		x.add(third, 30*time.Second)

@@ -51,8 +51,11 @@ const (
 	WorkFailed                               // that function has recently failed
 )
 
-// PrefersProtected reports that in the sender's merges, a [Protected] history wins against an unrelated one that is not protected.
-const PrefersProtected Condition = 1 << 44
+// The flags for merges with a service.
+const (
+	PrefersProtected Condition = 1 << (44 + iota) // in the sender's merges, a Protected history wins against an unrelated one that is not
+	Unused                                        // the sender's history is Protected, but has applied no writes yet, so it has no such priority
+)
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
 func ForLevel(level int, m Message) Message {

@@ -50,7 +50,7 @@ func (s *store) AddTemporaryFile(group id.ID, name string, write func(io.Writer)
 	return s.addToArchive(group, name, temporaryAllowance, write)
 }
 
-// RemoveFromArchive implements logstore.TemporaryArchive. The group's directory stays, because another file may be on its way.
+// RemoveFromArchive implements logstore.TemporaryArchive. The group's directory stays, because another file may be written concurrently.
 func (s *store) RemoveFromArchive(group id.ID, name string) error {
 	path := s.fs.PathJoin(s.dir, archiveDir, group.Short(), name)
 	if err := s.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -23,7 +23,7 @@ type Merger[C any] interface {
 	EffectRecorder
 
 	// NewScreen returns the screen for one merge into the state machine's history. afterRecovery reports that an operator's
-	// recovery has separated the histories, or that the loser is a stranger to a service, which counts the same.
+	// recovery has separated the histories, or that the winner is on disk with ExpectMembers and the loser is unrelated to it.
 	// It is safe to call concurrently with Apply.
 	NewScreen(afterRecovery bool) Screen[C]
 }
