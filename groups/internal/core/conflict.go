@@ -216,6 +216,11 @@ func (c *conflictDetector) annotateHello(m *wire.Hello, to *peer) {
 	if c.protected() {
 		m.Condition |= wire.Protected
 	}
+	// A rival that sees this flag too early, as during a replay, only waits for this history to freeze.
+	if c.protected() && !c.r.merger.hasAppliedWrites() {
+		m.Condition |= wire.Unused
+		c.announcedUnused = true
+	}
 	// The peer would start a merge, unless it sees this history as frozen.
 	if c.blocks(to) && !c.detectedBy(to.hello) {
 		m.Frozen = true

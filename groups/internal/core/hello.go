@@ -154,10 +154,6 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 func (h *hellos) condition() wire.Condition {
 	c := wire.ConditionPresent | wire.TakesOlderSnapshots | wire.SettlesVoters | h.r.candidacy.condition()
 	c |= wire.Delays{Sync: h.r.disk.latency(), Lag: h.r.lag.recent.value}.Condition()
-	// A rival that sees this flag too early, as during a replay, only waits for this history to freeze.
-	if !h.cfg.Bugs.MergeAll && h.r.conflicts.protected() && !h.r.merger.hasAppliedWrites() {
-		c |= wire.Unused
-	}
 	if h.r.lag.cause != NotLagging {
 		c |= wire.Lagging
 	}

@@ -56,6 +56,7 @@ type membership struct {
 	resumed            bool          // the member has restarted and has not had a leader since
 	superseded         bool          // see merger.updateSuperseded
 	unusedUpTo         Index         // the commands up to this one are no writes; see merger.hasAppliedWrites
+	announcedUnused    bool          // a peer may have a hello with the flag Unused
 	absorptionsChecked []wire.Gone   // the ended histories as of the last check; see merger.reportAbsorptions
 	dissolution        *dissolution  // nil unless the history has merged into another
 
