@@ -7,11 +7,12 @@ import (
 
 // merge describes a completed merge. It decides which results are correct.
 type merge struct {
-	kind          kind
-	shared        state   // the state at which the histories have diverged
-	winner, loser []write // the acknowledged writes since then
-	settings      int     // number of settings that the loser has changed, which count as writes if its log is discarded
-	afterRecovery bool
+	kind           kind
+	shared         state   // the state at which the histories have diverged
+	winner, loser  []write // the acknowledged writes since then
+	settings       int     // number of settings that the loser has changed, which count as writes if its log is discarded
+	winnerSettings int     // the same for the winner, whose settings a Clear could change
+	afterRecovery  bool
 	// uncertain is set if the winner may not know which keys it has written, because its log is compacted.
 	uncertain bool
 	// interrupted is set if a fault has hit the merge. A new leader takes the writes that were already replayed for its own.
@@ -39,6 +40,9 @@ func (m merge) results() []result {
 		won = next
 	}
 	results, discarded := []result{{state: won}}, result{won, m.settings}
+	if m.afterRecovery && m.uncertain && m.settings > 0 { // The winner may have changed the same settings.
+		results = append(results, discarded)
+	}
 	for i, w := range m.loser {
 		count := 1
 		if w.action == claim {
@@ -97,7 +101,7 @@ func (m merge) mayDrop(i int, protected map[string]bool) bool {
 	case m.uncertain:
 		return true
 	case w.action == clearAll:
-		return len(own) > 0
+		return len(own)+m.winnerSettings > 0
 	default:
 		return protected[w.key] || slices.ContainsFunc(own, func(x write) bool { return x.action == clearAll || x.key == w.key })
 	}

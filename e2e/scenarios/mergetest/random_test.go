@@ -150,7 +150,7 @@ func (r *randomRun) mergeOf(winner, loser *side) merge {
 	return merge{
 		kind: r.kind, shared: r.shared.state, winner: winner.writes, loser: loser.writes,
 		afterRecovery: r.afterRecovery() || (r.isProtected(winner) && !r.isProtected(loser)),
-		settings:      loser.settings, uncertain: r.smallLog, interrupted: r.interrupted,
+		settings:      loser.settings, winnerSettings: winner.settings, uncertain: r.smallLog, interrupted: r.interrupted,
 		mayDiscard: r.smallLog && (r.ordered || !loser.onDisk()),
 	}
 }

@@ -34,7 +34,7 @@ func (mg *merger) newReplayScreen(h *wire.Hello) *replayScreen {
 	// A recovery on either side counts, because the operator may have recovered the wrong side.
 	afterRecovery := common != 0 && (own.Reason == wire.Ordered || other.Reason == wire.Ordered)
 	// A node that ran alone has not seen the data of a service. Two services merge only on an operator's order.
-	meetsStranger := common == 0 && mg.r.conflicts.protected() && !mg.peerProtected(h)
+	meetsStranger := common == 0 && mg.r.conflicts.protected() && !mg.isUnused() && !mg.peerProtected(h)
 	screen := mg.auditor.NewScreen(afterRecovery || meetsStranger)
 	// Each history may have started from a saved state of its own, and a fork may have inherited entries that its parent has replaced.
 	seeded := common == 0 && !(wire.SeedOf(mg.ancestry.Parents).IsZero() && wire.SeedOf(h.Parents).IsZero())
