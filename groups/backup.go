@@ -2,7 +2,6 @@ package groups
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -67,9 +66,9 @@ func writeLocalBackup(ctx context.Context, g *host.Group, a untypedAdapter, netw
 	case err != nil:
 		return err
 	case failed != nil:
-		return fmt.Errorf("the state machine's Snapshot: %w", failed)
+		return fmt.Errorf("%w: %w", host.ErrSnapshotFailed, failed)
 	case view == nil:
-		return errors.New("the state machine's Snapshot returned no view")
+		return fmt.Errorf("%w: it returned no view", host.ErrSnapshotFailed)
 	}
 	return writeBackup(ctx, g, network, own, view, index, id.Random(), w)
 }

@@ -1,6 +1,8 @@
 package mergetest
 
 import (
+	"errors"
+	"fmt"
 	"context"
 	"encoding/hex"
 	"math/rand/v2"
@@ -116,6 +118,27 @@ func TestCopyAfterIndirectMerge(t *testing.T) {
 			})
 		})
 	}
+}
+
+// brokenJournal cannot take snapshots.
+type brokenJournal struct{ journal }
+
+func (*brokenJournal) Snapshot() (groups.View, error) { return nil, errors.ErrUnsupported }
+
+// A group whose snapshots fail still completes a merge that drops nothing.
+func TestMergeWithoutSnapshots(t *testing.T) {
+	runLab(t, kindMap, func(l *lab) {
+		l.startApart(write{action: put, key: "order"})
+		var replicas []journalReplica
+		for _, h := range l.hosts {
+			g := must(groups.Join(l.net.Node(h.index), groups.OpenKey("broken"), func() *brokenJournal { return new(brokenJournal) },
+				groups.WithStorage(h.store), groups.BootstrapAlone()))
+			must(g.Execute(l.Context(), fmt.Sprint("key", h.index)))
+			replicas = append(replicas, journalReplica{g})
+		}
+		l.heal()
+		l.await("both members have both keys", func() bool { return len(replicas[0].state()) == 2 && len(replicas[1].state()) == 2 })
+	})
 }
 
 // A busier node in memory does not make a service run its finished jobs again.

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -16,6 +17,9 @@ import (
 // maxSavedCopies limits the copies of one group in a store, and separately its temporary copies. Only an operator makes room,
 // because each may be the last record of some writes.
 const maxSavedCopies = 8
+
+// ErrSnapshotFailed is wrapped by an error of GroupConfig.WriteBackup that comes from the state machine.
+var ErrSnapshotFailed = errors.New("the state machine's Snapshot has failed")
 
 // savesCopies reports whether a group can save its state before a merge drops writes.
 func (cfg *GroupConfig) savesCopies() bool {
@@ -35,6 +39,8 @@ func (g *Group) saveCopy(n core.Event) {
 		switch {
 		case ctx.Err() != nil:
 			return // the next run saves the copy
+		case n.Temporary && errors.Is(err, ErrSnapshotFailed): // a group continues without snapshots, and this merge drops nothing
+			g.log.Warn("merging without a temporary copy of the state", "from", HistoryName(n.From), "err", err)
 		case err != nil:
 			response.Failure = err.Error()
 			g.log.Error("cannot save the state from before a merge", "from", HistoryName(n.From), "err", err)
