@@ -1,10 +1,10 @@
 package mergetest
 
 import (
-	"errors"
-	"fmt"
 	"context"
 	"encoding/hex"
+	"errors"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"slices"
