@@ -213,7 +213,7 @@ func TestMethodsThatAreNeverCalled(t *testing.T) {
 		{&closeWithBool{}, []string{"another signature", validClose}},
 		{pointerMethods{}, []string{"pointer receiver", validFlush, validClose}},
 		{embedsValue{}, []string{"pointer receiver", validFlush, validClose}},
-		{&embedsTwo{}, []string{"embedded machinetest_test.pointerMethods", validFlush}},
+		{&embedsTwo{otherFlusher: otherFlusher{}}, []string{"embedded machinetest_test.pointerMethods", validFlush}},
 		{embedsAmbiguous{&embedsTwo{}}, []string{"embedded machinetest_test.pointerMethods", validFlush}},
 		{&pointerMethods{}, nil},
 		{&embedsValue{}, nil},
