@@ -90,6 +90,13 @@ func TestUnsafeExpelIsCaught(t *testing.T) {
 	}
 }
 
+// With this seed, the group forks while a member leaves. The scenario must stop that member, although its history has no leader.
+func TestDepartureDuringFork(t *testing.T) {
+	if _, err := runRemovals(t, 4191890674, NoDisks, Bugs{}, 100*time.Millisecond); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // With this seed, the leader proposes to remove an unreachable member. Its engine then stalls and commits the removal
 // seconds after the member has reconnected. That is not a violation.
 func TestRemovalCommittedAfterLag(t *testing.T) {

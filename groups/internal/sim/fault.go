@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
 // scheduleFault schedules the next fault.
@@ -175,10 +176,14 @@ func (s *Scenario) stopAfterLeave(n *Node) {
 }
 
 // isReplicated reports whether the faults have stopped and another node has all of n's data. A group with few voters
-// then forks without n.
+// then forks without n, unless it has already done so.
 func (s *Scenario) isReplicated(n *Node) bool {
-	return s.stopped && s.idle() && slices.ContainsFunc(s.World.nodes, func(o *Node) bool {
-		return o != n && o.Alive && !o.Left && o.Status != nil && o.Status.Online && o.Status.HistoryID == n.Status.HistoryID
+	return s.stopped && slices.ContainsFunc(s.World.nodes, func(o *Node) bool {
+		if o == n || !o.Alive || o.Left || o.Status == nil || !o.Status.Online {
+			return false
+		}
+		hasForked := slices.ContainsFunc(o.Status.Ancestry.Parents, func(p wire.Parent) bool { return p.HistoryID == n.Status.HistoryID })
+		return hasForked || (s.idle() && o.Status.HistoryID == n.Status.HistoryID)
 	})
 }
 
