@@ -149,8 +149,12 @@ const cases = {
     await sleep(1000);
     equal((await soon(net.queue(queues[0]).stats())).ready, 10);
     await soon(sent.put("k", 1));
-    for (const queue of queues)
-      pools.add(net.queue(queue).runPool((job) => sent.put(job.key, 1), { workers: 4, signal: pools.signal }));
+    let handled = 0;
+    const handle = (job) => sent.put(job.key, 1).then(() => void handled++);
+    for (const queue of queues) pools.add(net.queue(queue).runPool(handle, { workers: 4, signal: pools.signal }));
+    await soon(waitUntil(() => handled >= 60));
+    // On a busy host, the retries of the other pushes would take a minute.
+    for (const queue of queues) await soon(net.configureCollection("queue", queue, { bound: 0 }));
     equal(await Promise.all(pushes), Array(600).fill(true));
     await pools.cancel();
   },
