@@ -42,6 +42,35 @@ function cancelable() {
 const openFiles = () => times(100, () => openSync("/dev/null")).forEach((descriptor) => closeSync(descriptor));
 
 const cases = {
+  // A canceled poll reaches the server after its withdrawal and after a release, and must not keep the lock.
+  async late_poll() {
+    await create(["keyedlock"]);
+    const [waiter, original, polls] = [cancelable(), fetch, []];
+    let canceled;
+    const holder = keyLock("k", () => new Promise(start));
+    function start(withdrawn) {
+      globalThis.fetch = async (url, options) => {
+        if (!String(url).includes("/acquire")) return original(url, options);
+        polls.push(() => original(url, { ...options, signal: undefined }));
+        if (polls.length === 1) {
+          canceled = sleep(0).then(waiter.cancel);
+          await aborted(options.signal);
+          throw options.signal.reason;
+        }
+        globalThis.fetch = original;
+        const response = await polls[1]();
+        withdrawn();
+        await holder;
+        assert.match(await (await polls[0]()).text(), /"token"/);
+        return response;
+      };
+      waiter.add(keyLock("k", nothing, { signal: waiter.signal }));
+    }
+    await soon(holder);
+    await canceled;
+    await soon(keyLock("k", nothing));
+  },
+
   // More waiters than descriptors leave enough for the holder and for the program's files.
   async lock_waiters() {
     await create(["keyedlock", "map"]);

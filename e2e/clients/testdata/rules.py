@@ -9,7 +9,6 @@ import os
 import signal
 import sys
 import threading
-import time
 import urllib.request
 from collections.abc import Awaitable, Coroutine
 from typing import Any
@@ -70,21 +69,29 @@ def revoke(held: Any) -> None:
     urllib.request.urlopen(urllib.request.Request(url, b"", headers)).close()
 
 
-async def canceled_handover() -> None:
-    """A canceled poll may reach the server after its withdrawal, and must not keep the lock."""
+async def late_poll() -> None:
+    """A canceled poll reaches the server after its withdrawal and after a release, and must not keep the lock."""
     await create("keyedlock")
+    holder, lock, sent = await key_lock("k").__aenter__(), key_lock("k", other_process()), asyncio.Event()
+    ask, polls = lock._transport.ask, []
 
-    async def race(key: int) -> None:
-        holder = await key_lock(key).__aenter__()
-        waiter, release = start(use(key_lock(key))), start(holder.__aexit__(None, None, None))
-        await asyncio.sleep(key % 5 / 5000)
-        await asyncio.gather(cancel(waiter), release)
-        await soon(use(key_lock(key)))
+    async def reorder(request: Any) -> Any:
+        polls.append(request)
+        if len(polls) == 1:
+            sent.set()
+            await asyncio.sleep(HOUR)
+        try:
+            return await ask(request)
+        finally:
+            if len(polls) == 2:
+                await holder.__aexit__(None, None, None)
+                assert await ask(polls[0])
 
-    until = time.monotonic() + 10  # A busy host has fewer rounds, and more reordering.
-    for first in range(0, 1000, 25):
-        if time.monotonic() < until:
-            await asyncio.gather(*map(race, range(first, first + 25)))
+    with mock.patch.object(lock._transport, "ask", reorder):
+        waiter = start(use(lock))
+        await soon(sent.wait())
+        await cancel(waiter)
+    await soon(use(key_lock("k")))
 
 
 async def shared_lock_object() -> None:
