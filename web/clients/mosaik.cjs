@@ -1391,7 +1391,10 @@ class Attempts {
       this.#replaceAfter *= 2;
       for (const attempt of [...this.#inFlight]) this.#abandon(attempt);
     }
-    admission.yieldPermits(error.status === 429);
+    const needsRoom = error.status === 429;
+    admission.yieldPermits(needsRoom);
+    // A burst that moved from server to server as a whole would leave its connections idle at each, and fetch keeps them.
+    if (needsRoom && !this.#pinned) this.#index = Math.floor(Math.random() * this.#cluster.servers.length);
   }
 
   /**
