@@ -24,7 +24,7 @@ import (
 
 var (
 	modelFirst    = flag.Uint64("model.first", 1, "first seed of TestModel")
-	modelSeeds    = flag.Uint64("model.seeds", 4, "number of seeds of TestModel for each client")
+	modelSeeds    = flag.Uint64("model.seeds", 5, "number of seeds of TestModel for each client")
 	modelClusters = flag.Int("model.clusters", 1, "number of clusters that run the seeds of each client in parallel")
 	modelClients  = flag.String("model.clients", "../../web/clients", "directory with the mosaik.py and mosaik.mjs that TestModel checks")
 )

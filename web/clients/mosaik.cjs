@@ -744,6 +744,24 @@ function watchdog(time, expire) {
   return () => clearTimeout(timer);
 }
 
+const lagCheckInterval = 100;
+const maxCheckGap = 300; // between two checks of a LagMeter; the rest of a longer gap is lag
+
+/**
+ * Measures for how long the event loop was blocked. A short timeout must exclude that time, or else a busy program would
+ * leave a lock held although its servers respond. The owner calls check at least once in each lagCheckInterval.
+ */
+class LagMeter {
+  #checkedAt = performance.now();
+
+  /** Return the lag since the previous check. */
+  check() {
+    const previous = this.#checkedAt;
+    this.#checkedAt = performance.now();
+    return Math.max(this.#checkedAt - previous - maxCheckGap, 0);
+  }
+}
+
 /**
  * Return a function that returns the time since this call. It takes the larger of two readings, because the wall clock
  * can be set back and the monotonic clock can stop while the host is suspended.
@@ -1179,6 +1197,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {AbortSignal} [signal] abandons the request, which then throws the signal's reason
  * @property {(text: string) => void} [onProgress] gets what has arrived of a large, successful response
  * @property {number} [linger] how long after its start the request ignores the signal
+ * @property {LagMeter} [lag] excludes the lag of the event loop from the timeout; a started shutdown does that too
  * @property {Shutdown} [shutdown] of the pool or the cursor that sends the request; it can shorten the timeout
  * @property {{server?: number}} [affinity] shared by requests; it has the index of the server at which one of them was
  *   abandoned, and the next one starts there
@@ -1292,11 +1311,14 @@ class Attempts {
     const forget = onAbort(signal, wake);
     shutdown?.listeners.add(wake);
     if (this.#isPoll) this.#cluster.polls.add(this);
+    let { lag } = this.#request;
     try {
       for (;;) {
         if (this.#outcome instanceof MosaikError) throw this.#outcome;
         if (this.#outcome) return this.#outcome;
         if (this.#exception) throw this.#exception.error;
+        if (shutdown?.started) lag ??= new LagMeter();
+        if (lag) this.#exclude(lag.check());
         const now = performance.now();
         if (shutdown) this.#deadline = Math.min(this.#deadline, shutdown.deadline(this.#started + wait));
         const stopAt = signal?.aborted ? this.#started + linger : Infinity;
@@ -1319,7 +1341,8 @@ class Attempts {
         const until = Math.min(this.#deadline, Math.max(this.#silenceLimit(), uploadUntil));
         if (now >= until || (nextAt === Infinity && this.#inFlight.length === 0)) throw this.#failure();
         await new Promise((resolve) => {
-          const cancel = watchdog(Math.min(until, nextAt, stopAt, stallsAt) - now, wake);
+          const checkAt = lag ? now + lagCheckInterval : Infinity;
+          const cancel = watchdog(Math.min(until, nextAt, stopAt, stallsAt, checkAt) - now, wake);
           this.#wake = () => resolve(cancel());
         });
       }
@@ -1337,6 +1360,14 @@ class Attempts {
       if (this.#key !== key) this.#key.release();
       if (admission?.limits.hasQueue()) await connectionReusable();
     }
+  }
+
+  /** Postpone the request's time limits, and those of the releases that are queued behind it. @param {number} lag */
+  #exclude(lag) {
+    if (lag === 0) return;
+    this.#started += lag;
+    this.#deadline += lag;
+    this.#request.admission?.restartQueueTimeout();
   }
 
   /** Report whether the token is being read, and wake the request afterwards. */
@@ -2653,7 +2684,7 @@ class Limits {
   hedges = new Semaphore(maxHedges);
   /** @type {Map<string, Semaphore>} by name */
   inUse = new Map();
-  releasedAt = -Infinity; // the time of the latest final response to a release
+  releasesRestartedAt = -Infinity; // when the timeouts of the queued releases last restarted
   #queued = 0; // calls and waiters
   #queuedCalls = 0;
 
@@ -2788,15 +2819,15 @@ class Admission {
     for (;;) {
       const granted = await this.#acquire(deadline - this.#margin);
       this.#signal?.throwIfAborted();
-      if (this.#lane === "release") deadline = Math.max(deadline, this.limits.releasedAt + timeout);
+      if (this.#lane === "release") deadline = Math.max(deadline, this.limits.releasesRestartedAt + timeout);
       if (granted) return deadline;
       if (performance.now() >= deadline - this.#margin) throw notSent();
     }
   }
 
-  /** Record that the request has got a final response. */
-  responded() {
-    if (this.#lane === "release") this.limits.releasedAt = performance.now();
+  /** Give the queued releases more time, because this request has got a final response or was delayed by the program. */
+  restartQueueTimeout() {
+    if (this.#lane === "release") this.limits.releasesRestartedAt = performance.now();
   }
 
   /**
@@ -2851,10 +2882,11 @@ const maxStall = 2500; // without progress; it leaves time to return within 3 s
 /** Limits the requests and the other operations of a pool or a cursor to its grace period, and ends them in an outage. */
 class Shutdown {
   #link;
-  #started = false;
+  started = false;
   #end = Infinity;
   #handlers = 0; // that are running
   #progressAt = 0;
+  #lag = new LagMeter(); // since the latest progress
   /** @type {Set<() => void>} called when a deadline has moved closer */
   listeners = new Set();
 
@@ -2865,7 +2897,7 @@ class Shutdown {
 
   /** @param {number} gracePeriod */
   start(gracePeriod) {
-    [this.#started, this.#end] = [true, performance.now() + Number(gracePeriod) - shutdownMargin];
+    [this.started, this.#end] = [true, performance.now() + Number(gracePeriod) - shutdownMargin];
     this.progressed();
     for (const listener of this.listeners) listener();
   }
@@ -2877,13 +2909,15 @@ class Shutdown {
       return await handler();
     } finally {
       this.progressed();
-      if (--this.#handlers === 0 && this.#started) for (const listener of this.listeners) listener();
+      if (--this.#handlers === 0 && this.started) for (const listener of this.listeners) listener();
     }
   }
 
   /** Record that a request has succeeded, or that its transfer advances. */
   progressed() {
+    if (!this.started) return;
     this.#progressAt = performance.now();
+    this.#lag.check();
   }
 
   /** Return the deadline that the grace period sets for an operation. @param {number} started */
@@ -2893,7 +2927,9 @@ class Shutdown {
 
   /** Return when requests stop waiting for servers, unless they make progress until then. */
   stallsAt() {
-    return this.#started && this.#handlers === 0 ? this.#progressAt + maxStall + this.#link.allowance() : Infinity;
+    if (!this.started || this.#handlers > 0) return Infinity;
+    this.#progressAt += this.#lag.check();
+    return this.#progressAt + maxStall + this.#link.allowance();
   }
 }
 
@@ -3254,7 +3290,7 @@ class Transport {
 
   /** Send a request that ends a lease after an interruption, with a short timeout. @param {APIRequest} request */
   cleanUp(request) {
-    return this.ask({ ...request, timeout: this.withdrawTimeout(), lane: "release" });
+    return this.ask({ ...request, timeout: this.withdrawTimeout(), lane: "release", lag: new LagMeter() });
   }
 
   /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
@@ -3267,14 +3303,17 @@ class Transport {
     const admission = new Admission(this.cluster.limits, lane, path, signal);
     try {
       let deadline = admission.enter(start, callTimeout > 0 ? callTimeout : timeout);
-      if (typeof deadline !== "number") deadline = await deadline;
+      if (typeof deadline !== "number") {
+        deadline = await deadline;
+        request.lag?.check(); // The time in the queue is no lag.
+      }
       const queued = Math.floor(performance.now() - start);
       const query = callTimeout > queued ? { ...request.query, timeout: callTimeout - queued } : request.query;
       const response = await this.#send({ ...request, query, json, admission }, Math.max(deadline, start + timeout));
-      admission.responded();
+      admission.restartQueueTimeout();
       return response;
     } catch (e) {
-      if (e instanceof MosaikError && e.status && !isTemporary(e)) admission.responded();
+      if (e instanceof MosaikError && e.status && !isTemporary(e)) admission.restartQueueTimeout();
       throw e;
     } finally {
       admission.release();

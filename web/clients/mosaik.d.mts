@@ -350,6 +350,10 @@ export type APIRequest = {
      */
     linger?: number | undefined;
     /**
+     * excludes the lag of the event loop from the timeout; a started shutdown does that too
+     */
+    lag?: LagMeter | undefined;
+    /**
      * of the pool or the cursor that sends the request; it can shorten the timeout
      */
     shutdown?: Shutdown | undefined;
@@ -1643,8 +1647,8 @@ declare class Admission {
      * @param {number} start @param {number} timeout @returns {number | Promise<number>}
      */
     enter(start: number, timeout: number): number | Promise<number>;
-    /** Record that the request has got a final response. */
-    responded(): void;
+    /** Give the queued releases more time, because this request has got a final response or was delayed by the program. */
+    restartQueueTimeout(): void;
     /**
      * Let other calls pass, because this one must wait for room or for a quorum. It has no attempt in flight.
      *
@@ -1682,10 +1686,20 @@ declare class WriteKey {
     release(): void;
     #private;
 }
+/**
+ * Measures for how long the event loop was blocked. A short timeout must exclude that time, or else a busy program would
+ * leave a lock held although its servers respond. The owner calls check at least once in each lagCheckInterval.
+ */
+declare class LagMeter {
+    /** Return the lag since the previous check. */
+    check(): number;
+    #private;
+}
 /** Limits the requests and the other operations of a pool or a cursor to its grace period, and ends them in an outage. */
 declare class Shutdown {
     /** @param {Link} link */
     constructor(link: Link);
+    started: boolean;
     /** @type {Set<() => void>} called when a deadline has moved closer */
     listeners: Set<() => void>;
     /** @param {number} gracePeriod */
@@ -1824,7 +1838,7 @@ declare class Limits {
     hedges: Semaphore;
     /** @type {Map<string, Semaphore>} by name */
     inUse: Map<string, Semaphore>;
-    releasedAt: number;
+    releasesRestartedAt: number;
     /** Report whether calls are queued. */
     hasBacklog(): boolean;
     /** Report whether calls or waiters are queued. */

@@ -200,6 +200,34 @@ const cases = {
     await Promise.all(times(1200, (key) => keyLock(key, nothing, { wait: 0 })));
   },
 
+  // The event loop is blocked for longer than the timeout of a cleanup. The cleanups still release everything.
+  async blocked_loop() {
+    await create(["keyedlock", "queue"]);
+    const [queue, work, original] = [net.queue(name + "-queue"), cancelable(), fetch];
+    await queue.push("job");
+    const canceled = aborted(work.signal);
+    let entered = 0;
+    const hang = () => (entered++, canceled);
+    times(100, (key) => work.add(keyLock(key, hang, { signal: work.signal }))); // Some of their releases are queued.
+    work.add(
+      queue.runPool((job) => (entered++, aborted(job.signal)), { lease: hour, gracePeriod: 1, signal: work.signal }),
+    );
+    await waitUntil(() => entered === 101);
+    // Like a new connection, this delays each request by some turns of the loop.
+    globalThis.fetch = (...request) =>
+      sleep(1)
+        .then(() => sleep(100))
+        .then(() => sleep(100))
+        .then(() => original(...request));
+    const ended = work.cancel();
+    await sleep(10);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3000);
+    await ended;
+    globalThis.fetch = original;
+    await Promise.all(times(100, (key) => keyLock(key, nothing, { wait: 0 })));
+    equal((await queue.stats()).taken, 0);
+  },
+
   // A stopped cursor commits the batch that its handler finishes.
   async stop_cursor() {
     await create(["log"]);

@@ -9,6 +9,7 @@ import os
 import signal
 import sys
 import threading
+import time
 import urllib.request
 from collections.abc import Awaitable, Coroutine
 from typing import Any
@@ -315,6 +316,39 @@ async def many_holders() -> None:
         await entered.acquire()
     await cancel(*tasks)
     await asyncio.gather(*(use(key_lock(key, wait=0)) for key in range(1200)))
+
+
+async def blocked_loop() -> None:
+    """The event loop is blocked for longer than the timeout of a cleanup. The cleanups still release everything."""
+    await create("keyedlock", "queue")
+    queue, entered = net.queue(name + "-queue"), asyncio.Semaphore(0)
+    await queue.push("job")
+
+    async def hang(_: object = None) -> None:
+        entered.release()
+        await asyncio.sleep(HOUR)
+
+    async def hold(key: int) -> None:
+        async with key_lock(key):
+            await hang()
+
+    tasks = [start(hold(key)) for key in range(100)]  # Some of their releases are queued.
+    tasks.append(start(queue.run_pool(hang, lease=HOUR, grace_period=0.001)))
+    for _ in tasks:
+        await entered.acquire()
+    runtime = net._transport.runtime
+    wait_sockets, blocks = runtime.wait_sockets, [3.0]
+
+    async def block_once(*args: Any) -> set[int]:
+        if blocks:
+            asyncio.get_running_loop().call_soon(time.sleep, blocks.pop())
+        return await wait_sockets(*args)
+
+    net._transport.cluster.close()  # The first wait of each cleanup is then for a new connection.
+    with mock.patch.object(runtime, "wait_sockets", block_once):
+        await cancel(*tasks)
+    await asyncio.gather(*(use(key_lock(key, wait=0)) for key in range(100)))
+    equal((await queue.stats())["taken"], 0)
 
 
 async def repeated_cancellation() -> None:

@@ -77,15 +77,15 @@ export class Admission {
     for (;;) {
       const granted = await this.#acquire(deadline - this.#margin);
       this.#signal?.throwIfAborted();
-      if (this.#lane === "release") deadline = Math.max(deadline, this.limits.releasedAt + timeout);
+      if (this.#lane === "release") deadline = Math.max(deadline, this.limits.releasesRestartedAt + timeout);
       if (granted) return deadline;
       if (performance.now() >= deadline - this.#margin) throw notSent();
     }
   }
 
-  /** Record that the request has got a final response. */
-  responded() {
-    if (this.#lane === "release") this.limits.releasedAt = performance.now();
+  /** Give the queued releases more time, because this request has got a final response or was delayed by the program. */
+  restartQueueTimeout() {
+    if (this.#lane === "release") this.limits.releasesRestartedAt = performance.now();
   }
 
   /**

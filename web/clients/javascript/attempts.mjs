@@ -14,7 +14,7 @@ import { minRate, smallBody } from "./link.mjs";
 import { connectionReusable, isForFramework, isUntrusted, neverSent } from "./platform.mjs";
 import { resolverOf, UnverifiedAddressError } from "./resolver.mjs";
 import { onAbort } from "./signals.mjs";
-import { Backoff, sleep, stopwatch, watchdog } from "./timing.mjs";
+import { Backoff, lagCheckInterval, LagMeter, sleep, stopwatch, watchdog } from "./timing.mjs";
 /** @import { Admission, Lane } from "./admission.mjs" */
 /** @import { Cluster, Server } from "./cluster.mjs" */
 /** @import { HTTPClient, HTTPResponse } from "./platform.mjs" */
@@ -68,6 +68,7 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {AbortSignal} [signal] abandons the request, which then throws the signal's reason
  * @property {(text: string) => void} [onProgress] gets what has arrived of a large, successful response
  * @property {number} [linger] how long after its start the request ignores the signal
+ * @property {LagMeter} [lag] excludes the lag of the event loop from the timeout; a started shutdown does that too
  * @property {Shutdown} [shutdown] of the pool or the cursor that sends the request; it can shorten the timeout
  * @property {{server?: number}} [affinity] shared by requests; it has the index of the server at which one of them was
  *   abandoned, and the next one starts there
@@ -181,11 +182,14 @@ export class Attempts {
     const forget = onAbort(signal, wake);
     shutdown?.listeners.add(wake);
     if (this.#isPoll) this.#cluster.polls.add(this);
+    let { lag } = this.#request;
     try {
       for (;;) {
         if (this.#outcome instanceof MosaikError) throw this.#outcome;
         if (this.#outcome) return this.#outcome;
         if (this.#exception) throw this.#exception.error;
+        if (shutdown?.started) lag ??= new LagMeter();
+        if (lag) this.#exclude(lag.check());
         const now = performance.now();
         if (shutdown) this.#deadline = Math.min(this.#deadline, shutdown.deadline(this.#started + wait));
         const stopAt = signal?.aborted ? this.#started + linger : Infinity;
@@ -208,7 +212,8 @@ export class Attempts {
         const until = Math.min(this.#deadline, Math.max(this.#silenceLimit(), uploadUntil));
         if (now >= until || (nextAt === Infinity && this.#inFlight.length === 0)) throw this.#failure();
         await new Promise((resolve) => {
-          const cancel = watchdog(Math.min(until, nextAt, stopAt, stallsAt) - now, wake);
+          const checkAt = lag ? now + lagCheckInterval : Infinity;
+          const cancel = watchdog(Math.min(until, nextAt, stopAt, stallsAt, checkAt) - now, wake);
           this.#wake = () => resolve(cancel());
         });
       }
@@ -226,6 +231,14 @@ export class Attempts {
       if (this.#key !== key) this.#key.release();
       if (admission?.limits.hasQueue()) await connectionReusable();
     }
+  }
+
+  /** Postpone the request's time limits, and those of the releases that are queued behind it. @param {number} lag */
+  #exclude(lag) {
+    if (lag === 0) return;
+    this.#started += lag;
+    this.#deadline += lag;
+    this.#request.admission?.restartQueueTimeout();
   }
 
   /** Report whether the token is being read, and wake the request afterwards. */

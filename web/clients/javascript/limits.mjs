@@ -128,7 +128,7 @@ export class Limits {
   hedges = new Semaphore(maxHedges);
   /** @type {Map<string, Semaphore>} by name */
   inUse = new Map();
-  releasedAt = -Infinity; // the time of the latest final response to a release
+  releasesRestartedAt = -Infinity; // when the timeouts of the queued releases last restarted
   #queued = 0; // calls and waiters
   #queuedCalls = 0;
 

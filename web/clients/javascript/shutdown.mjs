@@ -1,5 +1,6 @@
 // How long a pool or a cursor that was told to stop waits for servers.
 
+import { LagMeter } from "./timing.mjs";
 /** @import { Link } from "./link.mjs" */
 
 const minShutdownTime = 2000; // for each operation, so that jobs can still be released after the grace period
@@ -9,10 +10,11 @@ const maxStall = 2500; // without progress; it leaves time to return within 3 s
 /** Limits the requests and the other operations of a pool or a cursor to its grace period, and ends them in an outage. */
 export class Shutdown {
   #link;
-  #started = false;
+  started = false;
   #end = Infinity;
   #handlers = 0; // that are running
   #progressAt = 0;
+  #lag = new LagMeter(); // since the latest progress
   /** @type {Set<() => void>} called when a deadline has moved closer */
   listeners = new Set();
 
@@ -23,7 +25,7 @@ export class Shutdown {
 
   /** @param {number} gracePeriod */
   start(gracePeriod) {
-    [this.#started, this.#end] = [true, performance.now() + Number(gracePeriod) - shutdownMargin];
+    [this.started, this.#end] = [true, performance.now() + Number(gracePeriod) - shutdownMargin];
     this.progressed();
     for (const listener of this.listeners) listener();
   }
@@ -35,13 +37,15 @@ export class Shutdown {
       return await handler();
     } finally {
       this.progressed();
-      if (--this.#handlers === 0 && this.#started) for (const listener of this.listeners) listener();
+      if (--this.#handlers === 0 && this.started) for (const listener of this.listeners) listener();
     }
   }
 
   /** Record that a request has succeeded, or that its transfer advances. */
   progressed() {
+    if (!this.started) return;
     this.#progressAt = performance.now();
+    this.#lag.check();
   }
 
   /** Return the deadline that the grace period sets for an operation. @param {number} started */
@@ -51,6 +55,8 @@ export class Shutdown {
 
   /** Return when requests stop waiting for servers, unless they make progress until then. */
   stallsAt() {
-    return this.#started && this.#handlers === 0 ? this.#progressAt + maxStall + this.#link.allowance() : Infinity;
+    if (!this.started || this.#handlers > 0) return Infinity;
+    this.#progressAt += this.#lag.check();
+    return this.#progressAt + maxStall + this.#link.allowance();
   }
 }

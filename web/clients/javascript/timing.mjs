@@ -31,6 +31,24 @@ export function watchdog(time, expire) {
   return () => clearTimeout(timer);
 }
 
+export const lagCheckInterval = 100;
+const maxCheckGap = 300; // between two checks of a LagMeter; the rest of a longer gap is lag
+
+/**
+ * Measures for how long the event loop was blocked. A short timeout must exclude that time, or else a busy program would
+ * leave a lock held although its servers respond. The owner calls check at least once in each lagCheckInterval.
+ */
+export class LagMeter {
+  #checkedAt = performance.now();
+
+  /** Return the lag since the previous check. */
+  check() {
+    const previous = this.#checkedAt;
+    this.#checkedAt = performance.now();
+    return Math.max(this.#checkedAt - previous - maxCheckGap, 0);
+  }
+}
+
 /**
  * Return a function that returns the time since this call. It takes the larger of two readings, because the wall clock
  * can be set back and the monotonic clock can stop while the host is suspended.

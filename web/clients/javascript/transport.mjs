@@ -7,7 +7,7 @@ import { hasCode, invalid, isMissing, isTemporary, MosaikError } from "./errors.
 import { WriteKey } from "./keys.mjs";
 import { Shutdown } from "./shutdown.mjs";
 import { useStep } from "./steps.mjs";
-import { Backoff, sleep, stopwatch } from "./timing.mjs";
+import { Backoff, LagMeter, sleep, stopwatch } from "./timing.mjs";
 import { Wait } from "./waits.mjs";
 /** @import { Lane } from "./admission.mjs" */
 /** @import { APIRequest, APIResponse } from "./attempts.mjs" */
@@ -60,7 +60,7 @@ export class Transport {
 
   /** Send a request that ends a lease after an interruption, with a short timeout. @param {APIRequest} request */
   cleanUp(request) {
-    return this.ask({ ...request, timeout: this.withdrawTimeout(), lane: "release" });
+    return this.ask({ ...request, timeout: this.withdrawTimeout(), lane: "release", lag: new LagMeter() });
   }
 
   /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
@@ -73,14 +73,17 @@ export class Transport {
     const admission = new Admission(this.cluster.limits, lane, path, signal);
     try {
       let deadline = admission.enter(start, callTimeout > 0 ? callTimeout : timeout);
-      if (typeof deadline !== "number") deadline = await deadline;
+      if (typeof deadline !== "number") {
+        deadline = await deadline;
+        request.lag?.check(); // The time in the queue is no lag.
+      }
       const queued = Math.floor(performance.now() - start);
       const query = callTimeout > queued ? { ...request.query, timeout: callTimeout - queued } : request.query;
       const response = await this.#send({ ...request, query, json, admission }, Math.max(deadline, start + timeout));
-      admission.responded();
+      admission.restartQueueTimeout();
       return response;
     } catch (e) {
-      if (e instanceof MosaikError && e.status && !isTemporary(e)) admission.responded();
+      if (e instanceof MosaikError && e.status && !isTemporary(e)) admission.restartQueueTimeout();
       throw e;
     } finally {
       admission.release();

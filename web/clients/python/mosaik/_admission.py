@@ -67,15 +67,17 @@ class Admission:
         deadline, is_release = start + timeout, self._lane is Lane.RELEASE
         self._margin = 0 if is_release else min(_MIN_CALL_TIME, timeout / 2)
         while missing := await self._acquire(deadline - self._margin):
-            if not is_release or self.limits.released_at + timeout <= time.monotonic():
+            if not is_release or self.limits.releases_restarted_at + timeout <= time.monotonic():
                 raise overload_error(missing, "it timed out in the client's queue")
-            deadline = self.limits.released_at + timeout
-        return max(deadline, self.limits.released_at + timeout) if is_release and self.was_queued else deadline
+            deadline = self.limits.releases_restarted_at + timeout
+        return (
+            max(deadline, self.limits.releases_restarted_at + timeout) if is_release and self.was_queued else deadline
+        )
 
-    def responded(self) -> None:
-        """Record that the request has got a final response."""
+    def restart_queue_timeout(self) -> None:
+        """Give the queued releases more time, because this request has a final response or the program delayed it."""
         if self._lane is Lane.RELEASE:
-            self.limits.released_at = time.monotonic()
+            self.limits.releases_restarted_at = time.monotonic()
 
     def yield_permits(self, is_full: bool) -> None:
         """Let other calls pass, because this one must wait for room or for a quorum. It has no attempt in flight.

@@ -29,7 +29,7 @@ from ._http import Exchange, Server, UnverifiedAddressError
 from ._keys import WriteKey
 from ._limits import Permit, hedge_permit
 from ._link import MIN_RATE, SMALL_BODY
-from ._runtime import POLL_INTERVAL, Flag, Stopwatch
+from ._runtime import POLL_INTERVAL, Flag, LagMeter, Stopwatch
 from ._shutdown import Shutdown
 
 HEARTBEAT = 0.4  # seconds between the heartbeats that the client requests
@@ -76,6 +76,7 @@ class Request:
     delivery: Delivery = Delivery.REPLICATED  # ignored for GET
     timeout: float | None = None  # for all attempts; None selects the client's timeout
     extensible: bool = False  # transfers extend timeout if they extend the client's timeout
+    excludes_lag: bool = False  # timeout excludes the program's own delays; a started shutdown does that too
     download_timeout: float = 0  # replaces a shorter timeout once a large response is arriving
     optional: dict[str, str] = dataclasses.field(default_factory=dict)  # parameters that earlier releases reject
     wait: float = 0  # how long the server may take to respond
@@ -188,6 +189,7 @@ class Attempts:
         self._backoff = Backoff(immediate=len(cluster.servers))
         self._started = self._active_at = self._next_at = time.monotonic()
         self._initial_deadline = deadline
+        self._lag: LagMeter | None = None
         self._retry_until = math.inf  # no attempt starts later
         self._stop_probes: Flag | None = None  # None until an upload is probed
         self._key_window = _PINNED_WINDOW if self._pinned else _REPLICATED_WINDOW
@@ -221,6 +223,8 @@ class Attempts:
         request, runtime = self._request, self._cluster.runtime
         try:
             while True:
+                if request.excludes_lag or (self._shutdown and self._shutdown.started):
+                    self._exclude_lag()
                 now = time.monotonic()
                 if (
                     request.stop
@@ -270,6 +274,15 @@ class Attempts:
             for attempt in self._in_flight:
                 attempt.exchange.close()
             self._release_hedge_permits(0)
+
+    def _exclude_lag(self) -> None:
+        """Postpone the request's time limits, and those of the releases that are queued behind it."""
+        self._lag = self._lag or LagMeter()
+        if lag := self._lag.check():
+            self._started += lag
+            self._deadline += lag
+            if self._admission:
+                self._admission.restart_queue_timeout()
 
     def _make_room(self, now: float) -> bool:
         """Get a permit for another attempt, or replace the latest of the attempts that need none.
@@ -324,6 +337,8 @@ class Attempts:
     def _check_interval(self) -> float:
         """Return the longest time between two checks of the stop conditions."""
         stop = self._request.stop
+        if self._lag:
+            return POLL_INTERVAL
         if not stop and not self._shutdown:
             return 3600
         idle = self._heartbeat and self._in_flight and time.monotonic() > self._started + HEARTBEAT

@@ -64,7 +64,7 @@ class Limits:
         self._limits: dict[str, _Limit] = {}  # by name; only those in use
         self._waiting: set[Permit] = set()  # that a call or a waiter is queued for
         self._waiting_calls: set[Permit] = set()  # the part that calls are queued for
-        self.released_at = 0.0  # the time of the latest final response to a release
+        self.releases_restarted_at = 0.0  # when the timeouts of the queued releases last restarted
 
     def has_queued_calls(self) -> bool:
         return bool(self._waiting_calls)

@@ -24,6 +24,7 @@ from typing import Any, Callable, TypeVar
 T = TypeVar("T")
 
 POLL_INTERVAL = 0.1  # seconds between checks of a stop condition that cannot interrupt a wait
+_MAX_CHECK_GAP = 0.3  # seconds between two checks of a LagMeter; the rest of a longer gap is lag
 _WALL_CLOCK_INTERVAL = 1.0  # seconds between checks of the wall clock, which can jump during a wait
 
 
@@ -45,6 +46,22 @@ class Stopwatch:
         seconds = min(seconds, self.elapsed())
         self.monotonic += seconds
         self.wall += seconds
+
+
+class LagMeter:
+    """Measures for how long the program has kept a task or a thread from running.
+
+    A short timeout must exclude that time, or else a busy program would leave a lock held although its servers respond.
+    The owner calls check at least once in each POLL_INTERVAL.
+    """
+
+    def __init__(self) -> None:
+        self._checked_at = time.monotonic()
+
+    def check(self) -> float:
+        """Return the seconds of lag since the previous check."""
+        previous, self._checked_at = self._checked_at, time.monotonic()
+        return max(self._checked_at - previous - _MAX_CHECK_GAP, 0)
 
 
 class Flag(threading.Event):

@@ -6,7 +6,7 @@ import math
 import time
 
 from ._link import Link
-from ._runtime import POLL_INTERVAL
+from ._runtime import POLL_INTERVAL, LagMeter
 
 DEFAULT_GRACE_PERIOD = 25.0  # seconds
 _MAX_STALL = 2.5  # seconds without progress; with the checks that notice the stop and this limit, a stop takes under 3
@@ -22,11 +22,13 @@ class Shutdown:
         self.started = False
         self.handlers: set[int] = set()  # the id of each task whose handler is running
         self._deadline, self._report_until, self._progress_at = math.inf, 0.0, 0.0
+        self._lag = LagMeter()
 
     def start(self, grace_period: float) -> None:
-        self._progress_at = time.monotonic()
+        self.progressed()
+        self._report_until = max(self._report_until, self._progress_at + _MIN_REPORT_TIME)
         # Noticing the stop, noticing this deadline and returning can each take one interval.
-        self._deadline = self._progress_at + max(grace_period - 3 * POLL_INTERVAL, _MIN_REPORT_TIME)
+        self._deadline = self._progress_at + grace_period - 3 * POLL_INTERVAL
         self.started = True
 
     def handler_started(self, task: object) -> None:
@@ -37,6 +39,7 @@ class Shutdown:
 
         needs_time is set if its outcome has yet to be reported, and late if the grace period is over.
         """
+        self._exclude_lag()
         if needs_time:
             self._progress_at = time.monotonic()
             self._report_until = self._progress_at + (RELEASE_TIME if late else _MIN_REPORT_TIME)
@@ -44,6 +47,7 @@ class Shutdown:
 
     def progressed(self) -> None:
         """Record that a request has succeeded, or that its transfer advances."""
+        self._exclude_lag()
         self._progress_at = time.monotonic()
 
     def is_over(self) -> bool:
@@ -54,4 +58,11 @@ class Shutdown:
         """Report whether requests must stop waiting for servers."""
         if not self.started or self.handlers:
             return False
+        self._exclude_lag()
         return self.is_over() or time.monotonic() >= self._progress_at + _MAX_STALL + self._link.allowance()
+
+    def _exclude_lag(self) -> None:
+        lag = self._lag.check()
+        if self.started and not self.handlers:  # Otherwise nothing checks the meter regularly.
+            self._progress_at += lag
+            self._report_until += lag

@@ -51,8 +51,10 @@ class Transport:
 
     async def clean_up(self, request: Request) -> Any:
         """Send a request that ends a lease after an interruption. It has a short timeout, and cannot be canceled."""
-        request = dataclasses.replace(request, timeout=self.withdraw_timeout(), lane=Lane.RELEASE)
-        return await self.runtime.shield(self.ask(request))
+        return await self.runtime.shield(self.ask(self._as_cleanup(request)))
+
+    def _as_cleanup(self, request: Request) -> Request:
+        return dataclasses.replace(request, timeout=self.withdraw_timeout(), lane=Lane.RELEASE, excludes_lag=True)
 
     async def send(self, request: Request) -> Response:
         """Send a request, and retry it after temporary failures."""
@@ -73,11 +75,11 @@ class Transport:
             else:
                 deadline = await admission.enter(start, timeout)
             response = await self._send(request, deadline, admission)
-            admission.responded()
+            admission.restart_queue_timeout()
             return response
         except Error as e:
             if not is_temporary(e):
-                admission.responded()
+                admission.restart_queue_timeout()
             raise
         finally:
             admission.release()
@@ -222,9 +224,8 @@ class Transport:
 
         async def collect() -> bool:
             """Release the grant of the key, and report whether a later poll could still get one."""
-            request = dataclasses.replace(poll(Lane.RELEASE, 0, 0, None), timeout=self.withdraw_timeout())
             try:
-                if grant := await self.ask(request):
+                if grant := await self.ask(self._as_cleanup(poll(Lane.RELEASE, 0, 0, None))):
                     await release(grant)
             except Error as e:
                 return e.code == "aborted" and not e._body.get("replicated")
