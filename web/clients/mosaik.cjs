@@ -407,9 +407,11 @@ async function workerHeaders() {
   }
 }
 
-/** Return a new idempotency key. crypto.randomUUID is missing on pages that were not loaded over TLS. */
+/** Return a new idempotency key. */
 async function randomKey() {
   const source = globalThis.crypto ?? (await importBuiltin("crypto")).webcrypto; // Node.js 18 has no global crypto.
+  // randomUUID is six times as fast in Node.js, but it is missing on pages that were not loaded over TLS.
+  if (source.randomUUID) return source.randomUUID().replaceAll("-", "");
   return Array.from(source.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
 }
 
@@ -2286,6 +2288,8 @@ async function* streamCall(transport, name, argument, signal) {
 
 const maxOutageDelay = 250; // between two requests, each of which has its own backoff; a longer one would delay a stop
 const leaseSafeFraction = 0.9; // fraction of a lease after which it counts as lost; the rest gives the program time to stop
+// The default reason of a signal is a new DOMException, which takes a twentieth of the CPU time of a brief lock.
+const renewalsStopped = Object.assign(new Error("the lease is no longer renewed"), { name: "AbortError" });
 
 /**
  * @typedef {object} HeldLock
@@ -2438,7 +2442,8 @@ class Claim {
 
   async stopRenewing() {
     clearTimeout(this.#starting);
-    if (this.#running || !this.#onLost) this.#stopped.abort(); // A pool has no other requests that wait for it.
+    // A pool has no other requests that wait for the signal.
+    if (this.#running || !this.#onLost) this.#stopped.abort(renewalsStopped);
     await this.#running;
   }
 

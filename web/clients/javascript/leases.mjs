@@ -9,6 +9,8 @@ import { Backoff, sleep, stopwatch } from "./timing.mjs";
 
 const maxOutageDelay = 250; // between two requests, each of which has its own backoff; a longer one would delay a stop
 const leaseSafeFraction = 0.9; // fraction of a lease after which it counts as lost; the rest gives the program time to stop
+// The default reason of a signal is a new DOMException, which takes a twentieth of the CPU time of a brief lock.
+const renewalsStopped = Object.assign(new Error("the lease is no longer renewed"), { name: "AbortError" });
 
 /**
  * @typedef {object} HeldLock
@@ -161,7 +163,8 @@ export class Claim {
 
   async stopRenewing() {
     clearTimeout(this.#starting);
-    if (this.#running || !this.#onLost) this.#stopped.abort(); // A pool has no other requests that wait for it.
+    // A pool has no other requests that wait for the signal.
+    if (this.#running || !this.#onLost) this.#stopped.abort(renewalsStopped);
     await this.#running;
   }
 

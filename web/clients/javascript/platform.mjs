@@ -38,9 +38,11 @@ export async function workerHeaders() {
   }
 }
 
-/** Return a new idempotency key. crypto.randomUUID is missing on pages that were not loaded over TLS. */
+/** Return a new idempotency key. */
 export async function randomKey() {
   const source = globalThis.crypto ?? (await importBuiltin("crypto")).webcrypto; // Node.js 18 has no global crypto.
+  // randomUUID is six times as fast in Node.js, but it is missing on pages that were not loaded over TLS.
+  if (source.randomUUID) return source.randomUUID().replaceAll("-", "");
   return Array.from(source.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
 }
 

@@ -111,8 +111,10 @@ class Cluster:
     def server_with_space(self) -> int:
         """Return the index of the first server, from the current one on, that was not full recently."""
         now, first, count = time.monotonic(), self.current, len(self.servers)
-        order = ((first + i) % count for i in range(count))
-        return next((i for i in order if self.servers[i].full_until <= now), first)
+        for i in range(first, first + count):
+            if self.servers[i % count].full_until <= now:
+                return i % count
+        return first
 
     def poll_stretch(self) -> int:
         """Return the factor for the wait and the heartbeat interval of a long poll, which keeps many polls cheap."""

@@ -160,8 +160,10 @@ class Exchange:
     def advance(self) -> None:
         """Do as much as is possible without blocking. Raise OSError if the exchange has failed."""
         try:
-            # Session tickets arrive before the first response, so the lock is needed until then.
-            with openssl_lock() if self._starts_tls and not self.status else contextlib.nullcontext():
+            if self._starts_tls and not self.status:  # Session tickets arrive before the first response.
+                with openssl_lock():
+                    self.want = next(self._steps)
+            else:
                 self.want = next(self._steps)
         except StopIteration:
             self.done = True
@@ -329,8 +331,10 @@ class Exchange:
             if not _STATUS_LINE.match(first):
                 raise ValueError(f"it starts with {first[:40]!r}")
             if (status := int(first[9:12])) >= 200:
-                fields = (line.partition(":") for line in lines)
-                self.status, self.headers = status, {name.lower(): value.strip() for name, _, value in fields}
+                self.status = status
+                for line in lines:
+                    name, _, value = line.partition(":")
+                    self.headers[name.lower()] = value.strip()
                 return first[:8]
 
     def _read_body(self, size: int) -> Steps:

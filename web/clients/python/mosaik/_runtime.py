@@ -233,19 +233,20 @@ class AsyncioRuntime(Runtime):
 
     async def wait_sockets(self, wanted: Mapping[int, int], timeout: float) -> set[int]:
         loop, woken = asyncio.get_running_loop(), asyncio.Event()
-        timer = loop.call_later(timeout, woken.set)
-        with contextlib.ExitStack() as cleanup:
-            cleanup.callback(timer.cancel)
-            try:
-                for fd, events in wanted.items():
-                    reading = events == selectors.EVENT_READ
-                    (loop.add_reader if reading else loop.add_writer)(fd, woken.set)
-                    cleanup.callback(loop.remove_reader if reading else loop.remove_writer, fd)
-            except NotImplementedError:  # The default event loop of Windows cannot watch sockets.
-                while not woken.is_set() and not select_sockets(wanted, 0):  # noqa: ASYNC110
-                    await asyncio.sleep(0.002)
-            else:
-                await woken.wait()
+        timer, watched = loop.call_later(timeout, woken.set), []
+        try:
+            for fd, events in wanted.items():
+                (loop.add_reader if events == selectors.EVENT_READ else loop.add_writer)(fd, woken.set)
+                watched.append(fd)
+        except NotImplementedError:  # The default event loop of Windows cannot watch sockets.
+            while not woken.is_set() and not select_sockets(wanted, 0):  # noqa: ASYNC110
+                await asyncio.sleep(0.002)
+        else:
+            await woken.wait()
+        finally:
+            timer.cancel()
+            for fd in watched:
+                (loop.remove_reader if wanted[fd] == selectors.EVENT_READ else loop.remove_writer)(fd)
         return select_sockets(wanted, 0)
 
     async def wait_flag(self, flag: Flag, timeout: float) -> bool:
