@@ -229,7 +229,8 @@ func TestSliceMatching(t *testing.T) {
 		{"remove the last and append two", "bread 1, tea 1", "bread 1, cup 1, oil 2", "A--", "A--", guess},
 		{"replace the last by one with its count and append", "bread 1, tea 2", "bread 1, caviar 2, milk 1", "A--", "A--", guess},
 		{"finish the last and append with a repeated number", "done 1, running 2", "done 1, done 2, running 1", rejected, "AB-", guess},
-		// The content is that of "finish the only one and append" with other names, so the guess is wrong for JSON values.
+		// This case has the same values as the case "finish the only one and append", except for the names, so the guess is wrong
+		// for JSON values.
 		{"modify the only one and insert one with its count", "tea 1", "caviar 1, tea 2", rejected, "A-", guess},
 		{"remove the first and modify all fields of the last", "failed 100, failed 101, pending 102", "failed 101, done 200", "BC", "BC", guess},
 		{"remove two and append", "done 1, open 2, done 3", "open 2, open 4", "BC", "B-", guess},

@@ -39,7 +39,7 @@ type host struct {
 	index   int
 	dir     string // empty for a host in memory
 	store   logstore.Store
-	options []groups.Option // replace those of the lab from the next start on, unless they are nil
+	options []groups.Option // if not nil, these options replace the lab's options when the host next starts
 	full    bool            // the disk is full from the next start on
 	sync    time.Duration   // the duration of a sync from the next start on, or zero for a fast disk
 }
