@@ -101,6 +101,27 @@ func TestMergeWaitsForRoom(t *testing.T) {
 	}
 }
 
+// A ninth temporary copy blocks the merge until the operator deletes one of the eight.
+func TestTemporaryCopiesAreLimited(t *testing.T) {
+	tier.Need(t, tier.CI, "TestMergeWaitsForRoom covers the limit in the default tier")
+	runLab(t, kindList, func(l *lab) {
+		writes := series(put, "loser", 2)
+		winner, loser, merged := l.startApart(writes...)
+		dir := filepath.Join(loser.dir, "dropped", loser.status().Group.Short())
+		must(0, os.MkdirAll(dir, 0o700))
+		for i := range 8 {
+			must(0, os.WriteFile(filepath.Join(dir, fmt.Sprint(i, ".merging.backup")), nil, 0o600))
+		}
+		earlier := loser.copies()
+		l.heal()
+		l.awaitBlocked(loser, dir+" holds 8 files", state{}.after(l.kind, writes...))
+		must(0, os.Remove(earlier[0]))
+		l.awaitUnited(winner, loser)
+		l.awaitState(merged, winner, loser)
+		l.await("only the new copy is deleted", func() bool { return slices.Equal(loser.copies(), earlier[1:]) })
+	})
+}
+
 func TestMergeWithoutLossNeedsNoRoom(t *testing.T) {
 	tier.Need(t, tier.CI, "TestMergeWaitsForRoom covers the full disk in the default tier")
 	runLab(t, kindList, func(l *lab) {
