@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -86,6 +87,26 @@ func TestUnusedServiceLoses(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Concurrent commands share log entries, so the first write of a service can have a higher index than the last entry of its log.
+func TestFirstWriteAfterBatches(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs four nodes")
+	runLab(t, kindMap, func(l *lab) {
+		l.net.SetLinks(testnet.Link{Delay: 20 * time.Millisecond})
+		service, lone := l.serviceAndLoneNode(inMemory)
+		var pads sync.WaitGroup
+		for range 500 {
+			pads.Go(func() { must(0, service[0].pad(l.Context())) })
+		}
+		pads.Wait()
+		orders := l.write(service[0], series(put, "order", 3)...)
+		l.write(lone, write{action: clearAll})
+		l.heal()
+		l.awaitUnited(l.hosts...)
+		l.awaitReplicated(l.hosts...)
+		l.awaitState(state{}.after(l.kind, orders...), l.hosts...)
+	})
 }
 
 // A member leaves its history for a winner, but joins a third history, into which the winner merges later. Its copy is obsolete then,

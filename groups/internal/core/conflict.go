@@ -174,8 +174,9 @@ func (c *conflictDetector) vetoed() bool { return c.cfg.MayMerge != nil && !c.cf
 
 // mayAbsorb reports whether this history may absorb a peer's history.
 func (c *conflictDetector) mayAbsorb(p *peer) bool {
-	mayBeUnused := c.protected() && !c.r.merger.hasAppliedWrites() && !c.r.merger.isUnused() // then the winner is not known yet
-	return !c.blocks(p) && !c.vetoed() && !c.isDeleted(p.hello) && !mayBeUnused
+	// The rank of a service depends on whether it has writes, and it knows that only after it has applied its commands.
+	rankUnknown := c.protected() && !c.r.merger.hasAppliedWrites() && !c.r.merger.isUnused()
+	return !c.blocks(p) && !c.vetoed() && !c.isDeleted(p.hello) && !rankUnknown
 }
 
 // isDeleted reports whether a merge with a peer's history would bring back deleted data; see [Config.Deleted]. Histories

@@ -55,7 +55,8 @@ type membership struct {
 	grownAt            time.Duration // time at which this member last learned of another durable member
 	resumed            bool          // the member has restarted and has not had a leader since
 	superseded         bool          // see merger.updateSuperseded
-	unusedUpTo         Index         // the commands up to this one are no writes; see merger.hasAppliedWrites
+	unusedUpTo         Index         // no command up to this user index is a write; see merger.hasAppliedWrites
+	effectDue          uint64        // once this raft index is applied, so is the command after unusedUpTo; zero if not determined
 	announcedUnused    bool          // a peer may have a hello with the flag Unused
 	absorptionsChecked []wire.Gone   // the ended histories as of the last check; see merger.reportAbsorptions
 	dissolution        *dissolution  // nil unless the history has merged into another
