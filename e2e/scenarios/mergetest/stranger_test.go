@@ -109,6 +109,33 @@ func TestFirstWriteAfterBatches(t *testing.T) {
 	})
 }
 
+// A merge into a service without writes is interrupted. The next attempt protects what the service has written since.
+func TestFirstWriteBetweenAttempts(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs four nodes")
+	runLab(t, kindMap, func(l *lab) {
+		l.net.SetLinks(testnet.Link{Delay: 20 * time.Millisecond})
+		service, lone := l.serviceAndLoneNode(inMemory)
+		leader := l.leaderFirst(service)[0]
+		for range 10 { // the history with more commands wins
+			must(0, leader.pad(l.Context()))
+		}
+		tests := l.write(lone, write{action: put, key: "test"})
+		l.heal()
+		for start := time.Now(); len(leader.state()) == 0; time.Sleep(time.Millisecond) {
+			if time.Since(start) > waitTimeout {
+				l.Fatal("the merge has not started")
+			}
+		}
+		l.partition(service)
+		orders := l.write(leader, series(put, "order", 3)...)
+		l.write(lone, write{action: clearAll})
+		l.heal()
+		l.awaitUnited(l.hosts...)
+		l.awaitState(state{}.after(l.kind, slices.Concat(tests, orders)...), l.hosts...)
+		l.wantDropped(1, lone)
+	})
+}
+
 // A member leaves its history for a winner, but joins a third history, into which the winner merges later. Its copy is obsolete then,
 // and the note about it also ends if the operator deletes the file earlier.
 func TestCopyAfterIndirectMerge(t *testing.T) {

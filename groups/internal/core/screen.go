@@ -17,6 +17,8 @@ import (
 // apply the result identically.
 type replayScreen struct {
 	Screen
+	protects bool   // see merger.protectsWrites
+	attempt  uint64 // the last attempt of the merge that has used it
 	observed uint64 // raft index up to which it has observed the log
 	// replayed holds the calls that this leader has queued for the loser, by session. It takes the calls that an earlier leader has
 	// replayed for the winner's own, which can only drop more.
@@ -26,8 +28,8 @@ type replayScreen struct {
 	senderCounts bool
 }
 
-// newReplayScreen returns the screen for the history of a peer.
-func (mg *merger) newReplayScreen(h *wire.Hello) *replayScreen {
+// protectsWrites reports whether the commands of a peer's history must not change what this history has written.
+func (mg *merger) protectsWrites(h *wire.Hello) bool {
 	theirs := helloAncestry(h)
 	common := wire.CommonPrefix(&mg.ancestry, theirs)
 	own, other := genesis.BranchOf(&mg.ancestry, theirs), genesis.BranchOf(theirs, &mg.ancestry)
@@ -35,7 +37,14 @@ func (mg *merger) newReplayScreen(h *wire.Hello) *replayScreen {
 	afterRecovery := common != 0 && (own.Reason == wire.Ordered || other.Reason == wire.Ordered)
 	// A node that ran alone has not seen the data of a service. Two services merge only on an operator's order.
 	meetsStranger := common == 0 && mg.r.conflicts.protected() && !mg.isUnused() && !mg.peerProtected(h)
-	screen := mg.auditor.NewScreen(afterRecovery || meetsStranger)
+	return afterRecovery || meetsStranger
+}
+
+// newReplayScreen returns the screen for the history of a peer.
+func (mg *merger) newReplayScreen(h *wire.Hello) *replayScreen {
+	theirs, protects := helloAncestry(h), mg.protectsWrites(h)
+	common, own := wire.CommonPrefix(&mg.ancestry, theirs), genesis.BranchOf(&mg.ancestry, theirs)
+	screen := mg.auditor.NewScreen(protects)
 	// Each history may have started from a saved state of its own, and a fork may have inherited entries that its parent has replaced.
 	seeded := common == 0 && !(wire.SeedOf(mg.ancestry.Parents).IsZero() && wire.SeedOf(h.Parents).IsZero())
 	if seeded || own.Base.Last > common {
@@ -43,7 +52,8 @@ func (mg *merger) newReplayScreen(h *wire.Hello) *replayScreen {
 	}
 	// A fork has not written the entries that it has inherited, even those that it did not know to be committed. Every log counts
 	// as compacted up to firstIndex, which holds no command.
-	return &replayScreen{Screen: screen, observed: max(common, own.Base.Last, firstIndex), replayed: make(map[uint64]wire.CallRange)}
+	return &replayScreen{Screen: screen, protects: protects, observed: max(common, own.Base.Last, firstIndex),
+		replayed: make(map[uint64]wire.CallRange)}
 }
 
 // catchUp observes the winner's calls that the leader has appended or queued since the last call.
@@ -117,10 +127,15 @@ func (mg *merger) screen(from id.PeerID, m *wire.Repropose) (*wire.Repropose, bo
 		return nil, false
 	}
 	x := mg.tracker.incomingFrom(m.From, from, m.Attempt)
-	if x.screen == nil {
+	switch old := x.screen; {
+	case old == nil:
 		x.screen = mg.newReplayScreen(p.hello)
+	case old.attempt != m.Attempt && !old.protects && mg.protectsWrites(p.hello):
+		// The service had no writes when the earlier attempt started, so the old screen would let the loser erase its data.
+		x.screen = mg.newReplayScreen(p.hello)
+		x.screen.dropped = old.dropped
 	}
-	x.screen.senderCounts = p.announces(wire.CountsDrops)
+	x.screen.attempt, x.screen.senderCounts = m.Attempt, p.announces(wire.CountsDrops)
 	x.pinned, x.pinnedUntil = cmp.Or(x.pinned, mg.commitIndex), mg.now+pinTimeout
 	if err := x.screen.catchUp(l); err != nil {
 		return nil, false
