@@ -117,7 +117,11 @@ func (c *conflictDetector) isOtherInstallation(h *wire.Hello) bool {
 }
 
 // keepsCompacted reports whether only an operator may discard this history's state if its log cannot be reproposed.
-func (ms *membership) keepsCompacted() bool { return ms.table.Durable() && !ms.acceptsLoss() }
+func (ms *membership) keepsCompacted() bool {
+	// A fork lists only its first voter until the other survivors have joined, and a merge can be faster than they are.
+	onDisk := ms.table.Durable() || ms.awaitsDurableSurvivor
+	return onDisk && !ms.acceptsLoss()
+}
 
 // discardedBy returns the history on disk whose state a merge with the history of a peer would discard, or zero if there is none.
 func (c *conflictDetector) discardedBy(p *peer) wire.HistoryID {

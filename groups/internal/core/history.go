@@ -208,6 +208,7 @@ func (r *Replica) enterFork(to *wire.Ancestry, self, round uint64, entries []*ra
 		term: state.GetTerm(), commitIndex: state.GetCommit(), commonIndex: was.commonIndex,
 		lastLeaderContact: was.lastLeaderContact, resumed: was.resumed,
 	}
+	r.awaitsDurableSurvivor = !r.table.Durable() && was.hasDurableSurvivor(old, to.HistoryID)
 	r.resetComponents()
 	r.forker.pendingEvent, r.markers.latest = event, state.GetCommit()
 	r.leaderChangedAt, r.muted = r.now, true
@@ -216,6 +217,15 @@ func (r *Replica) enterFork(to *wire.Ancestry, self, round uint64, entries []*ra
 	if r.inHistory() && r.fatal == nil { // otherwise raft has failed to start, and the fork must not be announced
 		r.disk.afterSync(seq, r.forker.onSynced)
 	}
+}
+
+// hasDurableSurvivor reports whether a durable member of the history parent is connected, and is in that history or in the given fork.
+// The receiver is the membership of parent.
+func (ms *membership) hasDurableSurvivor(parent, fork wire.HistoryID) bool {
+	return ms.awaitsDurableSurvivor || slices.ContainsFunc(ms.table.All(), func(row *member.Row) bool {
+		p := ms.peers[row.Peer]
+		return row.Durable && (p.announcesHistory(parent) || p.announcesHistory(fork))
+	})
 }
 
 // moveTo leaves a history that has ended and joins its successor. final means that this member has applied the old

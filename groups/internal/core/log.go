@@ -145,7 +145,7 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 	r.confChanger.onCommitted(e.GetIndex(), op)
 	r.comparer.onMemberChange(op.Kind)
 	if op.Kind == member.Add && op.Member.Durable {
-		r.grownAt = r.now
+		r.grownAt, r.awaitsDurableSurvivor = r.now, false
 	}
 	if op.Kind == member.Add && op.Member.ID == r.self {
 		r.checkSession()

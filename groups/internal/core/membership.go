@@ -61,6 +61,9 @@ type membership struct {
 	absorptionsChecked []wire.Gone   // the ended histories as of the last check; see merger.reportAbsorptions
 	dissolution        *dissolution  // nil unless the history has merged into another
 
+	// awaitsDurableSurvivor is set in a fork that lists no durable member yet, if such a member was connected at the time of the fork.
+	awaitsDurableSurvivor bool
+
 	deadMembers map[uint64]string // members that will never act again, with the proof
 	departed    map[uint64]bool   // members that reported having left
 	evicted     bool              // this member has just found its own removal in the log

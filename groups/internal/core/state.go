@@ -124,6 +124,7 @@ func (ms *membership) restoreState(s *State) {
 	ms.mergeState, ms.absorptionsChecked = s.MergeState, nil
 	ms.policy = s.Policy
 	ms.table, ms.grownAt = s.Table, ms.now
+	ms.awaitsDurableSurvivor = ms.awaitsDurableSurvivor && !s.Table.Durable()
 	ms.conf = s.Conf
 	ms.userIndex = s.UserIndex
 	ms.time = s.Time

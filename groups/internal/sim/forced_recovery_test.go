@@ -170,3 +170,11 @@ func TestForcedRecovery(t *testing.T) {
 		})
 	}
 }
+
+// With this seed, a member in memory forks a compacted history, and meets a recovery before the survivors on disk have joined the
+// fork. The merge would drop their writes, so it needs an order.
+func TestForkInMemoryKeepsSurvivorsOnDisk(t *testing.T) {
+	if _, _, err := runForcedRecovery(t, 2240072692, recoveryOptions{tune: compactEagerly, rough: true}); err != nil {
+		t.Fatal(err)
+	}
+}

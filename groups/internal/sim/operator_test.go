@@ -27,8 +27,6 @@ func (r *splitRun) resolveConflicts() {
 }
 
 // checkDiscarded checks that a member on disk has lost its commands in a merge only by an order, and only after it has saved a copy.
-//
-// Known defect: with seed 2240072692 of "rough compacted", a history that has just forked by proof merges without an order.
 func (r *splitRun) checkDiscarded() error {
 	all := slices.Concat(r.past, r.w.nodes)
 	for _, n := range all {
