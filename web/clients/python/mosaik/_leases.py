@@ -114,7 +114,9 @@ class Claim:
 
     def start_renewing(self) -> None:
         self.owner = process_id()
-        self._join = self.transport.runtime.spawn(self._renew_loop(), "mosaik lease")
+        # Most leases end before their first renewal, and then need no task.
+        delay = min(self._until_renewal(), POLL_INTERVAL)
+        self._join = self.transport.runtime.spawn_within(delay, self._renew_loop, "mosaik lease")
 
     async def stop_renewing(self) -> None:
         self.stopped.set()

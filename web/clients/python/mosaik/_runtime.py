@@ -158,6 +158,12 @@ class Runtime(abc.ABC):
     def current_task(self) -> object:
         """Return an object that identifies the calling task or thread."""
 
+    def spawn_within(
+        self, delay: float, work: Callable[[], Coroutine[Any, Any, None]], name: str
+    ) -> Callable[[], Awaitable[None]]:
+        """Like spawn, but work may start as late as delay. It does not start once the returned function was called."""
+        return self.spawn(work(), name)
+
     async def sleep(self, seconds: float) -> None:
         await self.wait_flag(Flag(), seconds)
 
@@ -276,6 +282,19 @@ class AsyncioRuntime(Runtime):
 
         async def join() -> None:
             await asyncio.wait([task])  # Unlike "await task", this does not pass a cancellation on.
+
+        return join
+
+    def spawn_within(
+        self, delay: float, work: Callable[[], Coroutine[Any, Any, None]], name: str
+    ) -> Callable[[], Awaitable[None]]:
+        started: list[Callable[[], Awaitable[None]]] = []
+        timer = asyncio.get_running_loop().call_later(delay, lambda: started.append(self.spawn(work(), name)))
+
+        async def join() -> None:
+            timer.cancel()
+            if started:
+                await started[0]()
 
         return join
 
