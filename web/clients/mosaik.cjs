@@ -748,6 +748,7 @@ function watchdog(time, expire) {
 
 const lagCheckInterval = 100;
 const maxCheckGap = 300; // between two checks of a LagMeter; the rest of a longer gap is lag
+const maxLag = 30_000; // that a LagMeter reports in total, because a browser can throttle the timers of a hidden tab
 
 /**
  * Measures for how long the event loop was blocked. A short timeout must exclude that time, or else a busy program would
@@ -755,12 +756,19 @@ const maxCheckGap = 300; // between two checks of a LagMeter; the rest of a long
  */
 class LagMeter {
   #checkedAt = performance.now();
+  #left = maxLag;
 
   /** Return the lag since the previous check. */
   check() {
-    const previous = this.#checkedAt;
+    const lag = Math.min(Math.max(performance.now() - this.#checkedAt - maxCheckGap, 0), this.#left);
+    this.#left -= lag;
+    this.skip();
+    return lag;
+  }
+
+  /** Ignore the time since the previous check, in which the owner has waited for something else. */
+  skip() {
     this.#checkedAt = performance.now();
-    return Math.max(this.#checkedAt - previous - maxCheckGap, 0);
   }
 }
 
@@ -964,8 +972,8 @@ const prefetchIdleTime = 20; // without a new request after a response
 const maxPrefetchDelay = 1000; // after the first request
 
 /**
- * @typedef {{name?: string}} KnownNetwork The network that a list of servers has named last. The name is undefined until a
- *   server was asked, and empty if it does not tell.
+ * @typedef {{name?: string, askAt?: number}} KnownNetwork The network that a list of servers has named last. While the name
+ *   is unknown, askAt is the earliest time at which a read asks for it.
  */
 
 /** A host cannot be resolved, and its last address has not shown that it still belongs to the same network. */
@@ -1335,9 +1343,10 @@ class Attempts {
         const nextAt = now >= due && this.#awaitsToken() ? this.#deadline : due;
         if (now >= nextAt && nextAt === due) {
           if (this.#mayHaveLostKey()) this.#final = true;
-          else if (admission?.hasYielded && !isProbe)
+          else if (admission?.hasYielded && !isProbe) {
             this.#final = !(await admission.resume(this.#deadline).catch(() => false));
-          else if (this.#makeRoom(now)) this.#start(this.#client);
+            lag?.skip();
+          } else if (this.#makeRoom(now)) this.#start(this.#client);
           continue;
         }
         const until = Math.min(this.#deadline, Math.max(this.#silenceLimit(), uploadUntil));
@@ -2802,8 +2811,8 @@ class Admission {
     this.#signal = signal;
     this.#permits = permitsOf(limits, lane, this.#target);
     this.mayYield = lane !== "pinned" && lane !== "poll";
-    // Attempts in flight without a hedge permit. With two, a request can always fail over at once. For polls and leases, that
-    // would take too many descriptors.
+    // Attempts in flight without a hedge permit. With two, a request can always fail over at once, but a second attempt of
+    // each poll, renewal and release would take too many descriptors.
     this.freeAttempts = lane === "poll" || lane === "renewal" || lane === "release" ? 1 : 2;
   }
 
@@ -2811,7 +2820,7 @@ class Admission {
    * Wait for the permits, and return the deadline. Throw if that takes too long, or when the signal is aborted.
    *
    * A release has a short timeout, so that an outage does not delay an interruption. That timeout restarts while the requests
-   * ahead of it get responses, or else a program that cancels many holders at once would leave locks held.
+   * ahead of it get responses or the program delays them. Otherwise a program that cancels many holders would leave locks held.
    * @param {number} start @param {number} timeout @returns {number | Promise<number>}
    */
   enter(start, timeout) {
@@ -2922,7 +2931,7 @@ class Shutdown {
   progressed() {
     if (!this.started) return;
     this.#progressAt = performance.now();
-    this.#lag.check();
+    this.#lag.skip();
   }
 
   /** Return the deadline that the grace period sets for an operation. @param {number} started */
@@ -3147,10 +3156,10 @@ function reuseError(name, batch) {
 
 
 const maxLongPolls = 200;
-const maxSparePolls = 16; // for locks and for other objects each, because only a poll gets a lock that is never free
+const maxSparePolls = 16; // for locks and for other objects each, because a check cannot acquire a lock that has waiters
 const spareTurn = 2000; // how long a spare poll waits while other objects need one
 const maxCheckers = 200; // that are between two checks at a time, which bounds the rate of all checks
-const followers = 8; // that check after a waiter was served, so that a line of 1,000 is served in four round trips
+const wakeBatch = 8; // waiters that check after one was served, so that a line of 1,000 is served in four round trips
 const minCheckInterval = 10;
 const maxCheckInterval = 300;
 
@@ -3212,7 +3221,7 @@ class Wait {
   close() {
     const wasServed = this.#remaining() > 0 && !this.#signal?.aborted;
     if (wasServed && this.#beyondLimit && !this.#exclusive)
-      this.#limits.inUse.get(this.#place.name)?.dismiss(followers);
+      this.#limits.inUse.get(this.#place.name)?.dismiss(wakeBatch);
     this.#beyondLimit = false;
     this.#poll.release();
     this.#leaveLine();
@@ -3253,7 +3262,7 @@ class Wait {
 /** @typedef {(url: string, path: string) => (() => void) | undefined} Reserve may reject a write, or return what undoes the reservation */
 
 const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
-const probeInterval = 60_000; // after which a client checks whether an earlier release has been upgraded
+const probeInterval = 60_000; // after which a client asks again for a missing feature or for the network's name
 const minWithdrawTimeout = 2000;
 const pollArrivalTime = 100; // by which a poll can reach a server later than a request on another connection
 
@@ -3310,7 +3319,7 @@ class Transport {
       let deadline = admission.enter(start, callTimeout > 0 ? callTimeout : timeout);
       if (typeof deadline !== "number") {
         deadline = await deadline;
-        request.lag?.check(); // The time in the queue is no lag.
+        request.lag?.skip();
       }
       const queued = Math.floor(performance.now() - start);
       const query = callTimeout > queued ? { ...request.query, timeout: callTimeout - queued } : request.query;
@@ -3355,10 +3364,11 @@ class Transport {
    * Find a server that responds, learn its features, and return its index. During a burst, it may not become the current one.
    * @param {APIRequest} request @param {number} deadline
    */
-  async #probe({ signal, shutdown, admission }, deadline) {
+  async #probe({ signal, shutdown, admission, lag }, deadline) {
     const { cluster } = this;
     const probe = { method: "GET", path: "about", signal, shutdown, admission, isProbe: true };
     const { value, attempt } = await new Attempts(cluster, probe, deadline).run();
+    lag?.skip();
     cluster.network.name = value.network ?? "";
     cluster.legacy = !value.features?.includes("replicated-idempotency");
     cluster.slots = Boolean(value.features?.includes("slots"));
@@ -3372,24 +3382,22 @@ class Transport {
    */
   async #readAndLearn(request, deadline) {
     const response = await new Attempts(this.cluster, request, deadline).run().catch(async (e) => {
-      if (isMissing(e)) await this.#learnNetwork(request);
+      if (isMissing(e)) await this.#learnNetwork(request, deadline);
       throw e;
     });
-    await this.#learnNetwork(request);
+    await this.#learnNetwork(request, deadline);
     return response;
   }
 
   /**
-   * Probe once and briefly, because a reader may be behind a proxy that passes only the paths of collections.
-   * @param {APIRequest} request
+   * Probe briefly and rarely, because a reader may be behind a proxy that passes only the paths of collections.
+   * @param {APIRequest} request @param {number} deadline of the read
    */
-  async #learnNetwork(request) {
-    const { network } = this.cluster;
-    if (network.name !== undefined) return;
-    network.name = "";
-    await this.#probe(request, performance.now() + this.withdrawTimeout()).catch(() => {
-      if (request.signal?.aborted) network.name ||= undefined; // The next read tries again.
-    });
+  async #learnNetwork(request, deadline) {
+    if (!this.cluster.needsNetworkName()) return;
+    const now = performance.now();
+    this.cluster.network.askAt = now + probeInterval;
+    await this.#probe(request, Math.min(now + this.withdrawTimeout(), deadline)).catch(() => {});
   }
 
   /**
@@ -6648,7 +6656,7 @@ class Cluster {
 
   /** Report whether the client has yet to learn the name with which it verifies addresses while DNS fails. */
   needsNetworkName() {
-    return this.#hasNames && this.network.name === undefined;
+    return this.#hasNames && !this.network.name && performance.now() >= (this.network.askAt ?? 0);
   }
 
   /** Report whether the current server has just shown that it is alive. */

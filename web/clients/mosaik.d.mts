@@ -245,11 +245,12 @@ export type RetrySlot = {
     age: () => number;
 };
 /**
- * The network that a list of servers has named last. The name is undefined until a
- *   server was asked, and empty if it does not tell.
+ * The network that a list of servers has named last. While the name
+ *   is unknown, askAt is the earliest time at which a read asks for it.
  */
 export type KnownNetwork = {
     name?: string;
+    askAt?: number;
 };
 /**
  * How a request is kept from taking effect twice.
@@ -1643,7 +1644,7 @@ declare class Admission {
      * Wait for the permits, and return the deadline. Throw if that takes too long, or when the signal is aborted.
      *
      * A release has a short timeout, so that an outage does not delay an interruption. That timeout restarts while the requests
-     * ahead of it get responses, or else a program that cancels many holders at once would leave locks held.
+     * ahead of it get responses or the program delays them. Otherwise a program that cancels many holders would leave locks held.
      * @param {number} start @param {number} timeout @returns {number | Promise<number>}
      */
     enter(start: number, timeout: number): number | Promise<number>;
@@ -1693,6 +1694,8 @@ declare class WriteKey {
 declare class LagMeter {
     /** Return the lag since the previous check. */
     check(): number;
+    /** Ignore the time since the previous check, in which the owner has waited for something else. */
+    skip(): void;
     #private;
 }
 /** Limits the requests and the other operations of a pool or a cursor to its grace period, and ends them in an outage. */

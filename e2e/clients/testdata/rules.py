@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import logging
 import os
 import signal
 import sys
@@ -349,6 +350,46 @@ async def blocked_loop() -> None:
         await cancel(*tasks)
     await asyncio.gather(*(use(key_lock(key, wait=0)) for key in range(100)))
     equal((await queue.stats())["taken"], 0)
+
+
+async def rejected_releases() -> None:
+    """The releases of many canceled holders end on time while the servers reject them. Their turns are no lag."""
+
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError):
+            while request := await reader.readuntil(b"\r\n\r\n"):
+                status, body = 200, b'{"id":"1","lease_ms":3600000,"features":["replicated-idempotency","slots"]}'
+                if b"/release" in request:
+                    status, body = 503, b'{"code":"unavailable","message":"no quorum","effect":"none"}'
+                writer.write(b"HTTP/1.1 %d -\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body))
+        writer.close()
+
+    server, entered = await asyncio.start_server(respond, "127.0.0.1", backlog=1000), asyncio.Semaphore(0)
+    client = mosaik.connect_async(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
+
+    async def hold(key: int) -> None:
+        async with key_lock(key, client):
+            entered.release()
+            await asyncio.sleep(HOUR)
+
+    logging.disable()
+    tasks = [start(hold(key)) for key in range(3000)]
+    for _ in tasks:
+        await entered.acquire()
+    await cancel(*tasks)
+
+
+def failed_probe() -> None:
+    """A reader whose request for the network's name has failed asks again later."""
+    blocking.create_collection("map", name + "-map")
+    values = mosaik.connect(os.environ["MOSAIK_WEB_URL"].replace("127.0.0.1", "localhost")).map(name + "-map")
+    transport, now = values._core._transport, time.monotonic
+    results = [mosaik.Error("permission_denied", "rejected by a proxy"), mock.DEFAULT]
+    with mock.patch.object(transport, "_probe", mock.AsyncMock(wraps=transport._probe, side_effect=results)) as probe:
+        for elapsed, want in [(0, 1), (1, 1), (70, 2), (140, 2)]:
+            with mock.patch("time.monotonic", lambda elapsed=elapsed: now() + elapsed):
+                values.get("k")
+            equal(probe.call_count, want)
 
 
 async def repeated_cancellation() -> None:

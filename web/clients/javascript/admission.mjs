@@ -55,8 +55,8 @@ export class Admission {
     this.#signal = signal;
     this.#permits = permitsOf(limits, lane, this.#target);
     this.mayYield = lane !== "pinned" && lane !== "poll";
-    // Attempts in flight without a hedge permit. With two, a request can always fail over at once. For polls and leases, that
-    // would take too many descriptors.
+    // Attempts in flight without a hedge permit. With two, a request can always fail over at once, but a second attempt of
+    // each poll, renewal and release would take too many descriptors.
     this.freeAttempts = lane === "poll" || lane === "renewal" || lane === "release" ? 1 : 2;
   }
 
@@ -64,7 +64,7 @@ export class Admission {
    * Wait for the permits, and return the deadline. Throw if that takes too long, or when the signal is aborted.
    *
    * A release has a short timeout, so that an outage does not delay an interruption. That timeout restarts while the requests
-   * ahead of it get responses, or else a program that cancels many holders at once would leave locks held.
+   * ahead of it get responses or the program delays them. Otherwise a program that cancels many holders would leave locks held.
    * @param {number} start @param {number} timeout @returns {number | Promise<number>}
    */
   enter(start, timeout) {

@@ -204,9 +204,10 @@ export class Attempts {
         const nextAt = now >= due && this.#awaitsToken() ? this.#deadline : due;
         if (now >= nextAt && nextAt === due) {
           if (this.#mayHaveLostKey()) this.#final = true;
-          else if (admission?.hasYielded && !isProbe)
+          else if (admission?.hasYielded && !isProbe) {
             this.#final = !(await admission.resume(this.#deadline).catch(() => false));
-          else if (this.#makeRoom(now)) this.#start(this.#client);
+            lag?.skip();
+          } else if (this.#makeRoom(now)) this.#start(this.#client);
           continue;
         }
         const until = Math.min(this.#deadline, Math.max(this.#silenceLimit(), uploadUntil));

@@ -92,7 +92,7 @@ export class Cluster {
 
   /** Report whether the client has yet to learn the name with which it verifies addresses while DNS fails. */
   needsNetworkName() {
-    return this.#hasNames && this.network.name === undefined;
+    return this.#hasNames && !this.network.name && performance.now() >= (this.network.askAt ?? 0);
   }
 
   /** Report whether the current server has just shown that it is alive. */

@@ -11,8 +11,8 @@ const prefetchIdleTime = 20; // without a new request after a response
 const maxPrefetchDelay = 1000; // after the first request
 
 /**
- * @typedef {{name?: string}} KnownNetwork The network that a list of servers has named last. The name is undefined until a
- *   server was asked, and empty if it does not tell.
+ * @typedef {{name?: string, askAt?: number}} KnownNetwork The network that a list of servers has named last. While the name
+ *   is unknown, askAt is the earliest time at which a read asks for it.
  */
 
 /** A host cannot be resolved, and its last address has not shown that it still belongs to the same network. */

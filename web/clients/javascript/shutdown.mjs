@@ -45,7 +45,7 @@ export class Shutdown {
   progressed() {
     if (!this.started) return;
     this.#progressAt = performance.now();
-    this.#lag.check();
+    this.#lag.skip();
   }
 
   /** Return the deadline that the grace period sets for an operation. @param {number} started */

@@ -33,6 +33,7 @@ export function watchdog(time, expire) {
 
 export const lagCheckInterval = 100;
 const maxCheckGap = 300; // between two checks of a LagMeter; the rest of a longer gap is lag
+const maxLag = 30_000; // that a LagMeter reports in total, because a browser can throttle the timers of a hidden tab
 
 /**
  * Measures for how long the event loop was blocked. A short timeout must exclude that time, or else a busy program would
@@ -40,12 +41,19 @@ const maxCheckGap = 300; // between two checks of a LagMeter; the rest of a long
  */
 export class LagMeter {
   #checkedAt = performance.now();
+  #left = maxLag;
 
   /** Return the lag since the previous check. */
   check() {
-    const previous = this.#checkedAt;
+    const lag = Math.min(Math.max(performance.now() - this.#checkedAt - maxCheckGap, 0), this.#left);
+    this.#left -= lag;
+    this.skip();
+    return lag;
+  }
+
+  /** Ignore the time since the previous check, in which the owner has waited for something else. */
+  skip() {
     this.#checkedAt = performance.now();
-    return Math.max(this.#checkedAt - previous - maxCheckGap, 0);
   }
 }
 

@@ -18,7 +18,7 @@ import { Wait } from "./waits.mjs";
 /** @typedef {(url: string, path: string) => (() => void) | undefined} Reserve may reject a write, or return what undoes the reservation */
 
 export const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
-const probeInterval = 60_000; // after which a client checks whether an earlier release has been upgraded
+const probeInterval = 60_000; // after which a client asks again for a missing feature or for the network's name
 const minWithdrawTimeout = 2000;
 const pollArrivalTime = 100; // by which a poll can reach a server later than a request on another connection
 
@@ -75,7 +75,7 @@ export class Transport {
       let deadline = admission.enter(start, callTimeout > 0 ? callTimeout : timeout);
       if (typeof deadline !== "number") {
         deadline = await deadline;
-        request.lag?.check(); // The time in the queue is no lag.
+        request.lag?.skip();
       }
       const queued = Math.floor(performance.now() - start);
       const query = callTimeout > queued ? { ...request.query, timeout: callTimeout - queued } : request.query;
@@ -120,10 +120,11 @@ export class Transport {
    * Find a server that responds, learn its features, and return its index. During a burst, it may not become the current one.
    * @param {APIRequest} request @param {number} deadline
    */
-  async #probe({ signal, shutdown, admission }, deadline) {
+  async #probe({ signal, shutdown, admission, lag }, deadline) {
     const { cluster } = this;
     const probe = { method: "GET", path: "about", signal, shutdown, admission, isProbe: true };
     const { value, attempt } = await new Attempts(cluster, probe, deadline).run();
+    lag?.skip();
     cluster.network.name = value.network ?? "";
     cluster.legacy = !value.features?.includes("replicated-idempotency");
     cluster.slots = Boolean(value.features?.includes("slots"));
@@ -137,24 +138,22 @@ export class Transport {
    */
   async #readAndLearn(request, deadline) {
     const response = await new Attempts(this.cluster, request, deadline).run().catch(async (e) => {
-      if (isMissing(e)) await this.#learnNetwork(request);
+      if (isMissing(e)) await this.#learnNetwork(request, deadline);
       throw e;
     });
-    await this.#learnNetwork(request);
+    await this.#learnNetwork(request, deadline);
     return response;
   }
 
   /**
-   * Probe once and briefly, because a reader may be behind a proxy that passes only the paths of collections.
-   * @param {APIRequest} request
+   * Probe briefly and rarely, because a reader may be behind a proxy that passes only the paths of collections.
+   * @param {APIRequest} request @param {number} deadline of the read
    */
-  async #learnNetwork(request) {
-    const { network } = this.cluster;
-    if (network.name !== undefined) return;
-    network.name = "";
-    await this.#probe(request, performance.now() + this.withdrawTimeout()).catch(() => {
-      if (request.signal?.aborted) network.name ||= undefined; // The next read tries again.
-    });
+  async #learnNetwork(request, deadline) {
+    if (!this.cluster.needsNetworkName()) return;
+    const now = performance.now();
+    this.cluster.network.askAt = now + probeInterval;
+    await this.#probe(request, Math.min(now + this.withdrawTimeout(), deadline)).catch(() => {});
   }
 
   /**

@@ -11,10 +11,10 @@ import { Permit } from "./limits.mjs";
 /** @import { Limits } from "./limits.mjs" */
 
 const maxLongPolls = 200;
-const maxSparePolls = 16; // for locks and for other objects each, because only a poll gets a lock that is never free
+const maxSparePolls = 16; // for locks and for other objects each, because a check cannot acquire a lock that has waiters
 const spareTurn = 2000; // how long a spare poll waits while other objects need one
 const maxCheckers = 200; // that are between two checks at a time, which bounds the rate of all checks
-const followers = 8; // that check after a waiter was served, so that a line of 1,000 is served in four round trips
+const wakeBatch = 8; // waiters that check after one was served, so that a line of 1,000 is served in four round trips
 const minCheckInterval = 10;
 const maxCheckInterval = 300;
 
@@ -76,7 +76,7 @@ export class Wait {
   close() {
     const wasServed = this.#remaining() > 0 && !this.#signal?.aborted;
     if (wasServed && this.#beyondLimit && !this.#exclusive)
-      this.#limits.inUse.get(this.#place.name)?.dismiss(followers);
+      this.#limits.inUse.get(this.#place.name)?.dismiss(wakeBatch);
     this.#beyondLimit = false;
     this.#poll.release();
     this.#leaveLine();

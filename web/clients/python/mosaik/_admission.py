@@ -31,7 +31,7 @@ class Lane(enum.Enum):
     NONE = enum.auto()  # no limit applies
 
 
-# With a second attempt, a request can always fail over at once. For these, that would take too many descriptors.
+# A second attempt lets a request fail over at once, but in these lanes it would take too many descriptors.
 _SINGLE_ATTEMPT_LANES = (Lane.POLL, Lane.RENEWAL, Lane.RELEASE)
 
 
@@ -62,7 +62,8 @@ class Admission:
         """Wait for the permits or the stop flag, and return the deadline. Raise an Error if that takes too long.
 
         A release has a short timeout, so that an outage does not delay an interruption. That timeout restarts while the
-        requests ahead of it get responses, or else a program that cancels many holders at once would leave locks held.
+        requests ahead of it get responses or the program delays them. Otherwise a program that cancels many holders
+        would leave locks held.
         """
         deadline, is_release = start + timeout, self._lane is Lane.RELEASE
         self._margin = 0 if is_release else min(_MIN_CALL_TIME, timeout / 2)

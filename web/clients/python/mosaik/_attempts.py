@@ -247,6 +247,8 @@ class Attempts:
                     elif self._admission and self._admission.has_yielded and not self._is_probe:
                         if not await self._admission.resume(self._deadline):
                             raise self._failure()
+                        if self._lag:
+                            self._lag.skip()
                     elif self._make_room(now):
                         await self._cluster.token.refresh(runtime.suspends, self._rejected_token)
                         self._rejected_token = ""

@@ -87,7 +87,7 @@ class Cluster:
 
     def needs_network_name(self) -> bool:
         """Report whether the client has yet to learn the name with which it verifies addresses while DNS fails."""
-        return self._has_names and self.network.name is None
+        return self._has_names and not self.network.name and time.monotonic() >= self.network.ask_at
 
     def limits(self) -> Limits:
         return shared_limits(self._urls)

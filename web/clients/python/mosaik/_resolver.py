@@ -29,7 +29,8 @@ class _LastResult:
 class KnownNetwork:
     """The network that a list of servers has named last. The clients of a process share it."""
 
-    name: str | None = None  # None until a server was asked, and empty if it does not tell
+    name = ""  # empty while it is unknown
+    ask_at = 0.0  # the earliest time at which a read asks for an unknown name
 
 
 _known_networks: dict[tuple[str, ...], KnownNetwork] = {}  # by URLs

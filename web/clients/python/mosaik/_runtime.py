@@ -25,6 +25,7 @@ T = TypeVar("T")
 
 POLL_INTERVAL = 0.1  # seconds between checks of a stop condition that cannot interrupt a wait
 _MAX_CHECK_GAP = 0.3  # seconds between two checks of a LagMeter; the rest of a longer gap is lag
+_MAX_LAG = 30.0  # seconds that a LagMeter reports in total, so that an overloaded program still ends
 _WALL_CLOCK_INTERVAL = 1.0  # seconds between checks of the wall clock, which can jump during a wait
 
 
@@ -56,12 +57,18 @@ class LagMeter:
     """
 
     def __init__(self) -> None:
-        self._checked_at = time.monotonic()
+        self._checked_at, self._left = time.monotonic(), _MAX_LAG
 
     def check(self) -> float:
         """Return the seconds of lag since the previous check."""
-        previous, self._checked_at = self._checked_at, time.monotonic()
-        return max(self._checked_at - previous - _MAX_CHECK_GAP, 0)
+        lag = min(max(time.monotonic() - self._checked_at - _MAX_CHECK_GAP, 0), self._left)
+        self._left -= lag
+        self.skip()
+        return lag
+
+    def skip(self) -> None:
+        """Ignore the time since the previous check, in which the owner has waited for something else."""
+        self._checked_at = time.monotonic()
 
 
 class Flag(threading.Event):

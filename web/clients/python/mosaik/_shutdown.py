@@ -62,7 +62,8 @@ class Shutdown:
         return self.is_over() or time.monotonic() >= self._progress_at + _MAX_STALL + self._link.allowance()
 
     def _exclude_lag(self) -> None:
-        lag = self._lag.check()
-        if self.started and not self.handlers:  # Otherwise nothing checks the meter regularly.
+        if not self.started or self.handlers:  # Nothing checks the meter regularly.
+            self._lag.skip()
+        elif lag := self._lag.check():
             self._progress_at += lag
             self._report_until += lag

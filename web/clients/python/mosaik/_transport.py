@@ -22,7 +22,7 @@ from ._waits import Wait
 
 MAX_WAIT = 25.0  # seconds that a single request waits; proxies close idle requests after 30 or 60
 _POLL_ARRIVAL_TIME = 0.1  # seconds by which a poll can reach a server later than a request on another connection
-_PROBE_INTERVAL = 60.0  # seconds after which a client checks whether an earlier release has been upgraded
+_PROBE_INTERVAL = 60.0  # seconds after which a client asks again for a missing feature or for the network's name
 _WITHDRAW_TIMEOUT = 2.0  # seconds
 
 
@@ -137,24 +137,19 @@ class Transport:
             response = await Attempts(self.cluster, request, deadline, self.shutdown, admission).run()
         except Error as e:
             if is_missing(e):
-                await self._learn_network(request, admission)
+                await self._learn_network(request, deadline, admission)
             raise
-        await self._learn_network(request, admission)
+        await self._learn_network(request, deadline, admission)
         return response
 
-    async def _learn_network(self, request: Request, admission: Admission | None) -> None:
-        """Probe once and briefly, because a reader may be behind a proxy that passes only the paths of collections."""
-        network = self.cluster.network
-        if network.name is not None:
+    async def _learn_network(self, request: Request, deadline: float, admission: Admission | None) -> None:
+        """Probe briefly and rarely, because a proxy may pass only the paths of collections."""
+        if not self.cluster.needs_network_name():
             return
-        network.name = ""
-        try:
-            await self._probe(request, time.monotonic() + self.withdraw_timeout(), admission)
-        except (Error, AttributeError):  # The proxy has rejected the path, or has responded with other JSON.
-            pass
-        except BaseException:
-            network.name = network.name or None  # The next read tries again.
-            raise
+        now = time.monotonic()
+        self.cluster.network.ask_at = now + _PROBE_INTERVAL
+        with contextlib.suppress(Error, AttributeError):  # A proxy may reject the path, or respond with other JSON.
+            await self._probe(request, min(now + self.withdraw_timeout(), deadline), admission)
 
     async def _check_path(self, request: Request, deadline: float, admission: Admission | None) -> None:
         """Raise an Error if a proxy would change which collection or function the path addresses."""

@@ -20,10 +20,10 @@ from ._limits import Limits, Permit, blocks_event_loop
 from ._runtime import Flag, Runtime
 
 _MAX_LONG_POLLS = 200
-_MAX_SPARE_POLLS = 16  # for locks and for other objects each, because only a poll gets a lock that is never free
+_MAX_SPARE_POLLS = 16  # for locks and for other objects each, because a check cannot acquire a lock that has waiters
 _SPARE_TURN = 2.0  # seconds that a spare poll waits while other objects need one
 _MAX_CHECKERS = 200  # that are between two checks at a time, which bounds the rate of all checks
-_FOLLOWERS = 8  # that check after a waiter was served, so that a line of 1,000 is served in four round trips
+_WAKE_BATCH = 8  # waiters that check after one was served, so that a line of 1,000 is served in four round trips
 _MIN_CHECK_INTERVAL, _MAX_CHECK_INTERVAL = 0.01, 0.3  # seconds
 
 
@@ -111,6 +111,6 @@ class Wait:
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
         was_served = self._remaining() and (error is None or isinstance(error, Error))
         if was_served and self._beyond_limit and not self._exclusive:
-            self._limits.dismiss(self._line, _FOLLOWERS)
+            self._limits.dismiss(self._line, _WAKE_BATCH)
         self._release(self._poll)
         self._leave_line()
