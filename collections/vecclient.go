@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // VecClient reads and writes a [Vec] without holding a replica; see [MapClient].
@@ -48,11 +49,12 @@ func decodePositioned[T any](position int, f *client.Fetched) (e KeyValue[int, T
 
 // Page returns the elements from a position on, each with its position. limit is as in [PageQuery].
 func (v *VecClient[T]) Page(ctx context.Context, from, limit int) (Page[KeyValue[int, T]], error) {
-	return readPage(ctx, v.core, client.PageRequest{Skip: from, Limit: limit}, decodePositioned[T])
+	return readPage(ctx, v.core, client.PageRequest{Skip: from, Limit: limit, Resume: clientopt.Continuation(ctx)}, decodePositioned[T])
 }
 
-// All returns the positions and elements in order. It reads them page by page, so it can skip or repeat elements that
-// concurrent writes move; use Changes from version zero for a snapshot. An error ends the loop.
+// All returns the elements in order, each with its position at the time of its page. It returns each element that exists
+// throughout the loop exactly once, unless Swap moves it, or the members have dropped the changes since the previous page.
+// Use Changes from version zero for a snapshot. An error ends the loop.
 func (v *VecClient[T]) All(ctx context.Context) iter.Seq2[KeyValue[int, T], error] {
 	return readAll(ctx, v.core, client.PageRequest{}, decodePositioned[T])
 }

@@ -1,17 +1,21 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"strconv"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // elements is one page of a set or a list.
 type elements struct {
 	Elements []json.RawMessage   `json:"elements"`
 	Next     *string             `json:"next,omitempty"` // value for the after parameter; nil on the last page
+	// Cursor replaces Next for a list. As the after parameter, it allows for the elements that were added or removed since this page.
+	Cursor string `json:"cursor,omitempty"`
 	Version  collections.Version `json:"version"`
 }
 
@@ -33,7 +37,7 @@ func listRoutes() []*route {
 	return []*route{
 		listKind.listRoute(),
 		{method: "GET", path: "api/lists/{name}", summary: "List elements in order", serve: listList, response: elements{},
-			params: []param{{"after", intParam, "Start after this position."}, limitParam, strongParam, timeoutParam}},
+			params: []param{{"after", cursorParam, "The cursor field of the previous page, or the position after which to start."}, limitParam, strongParam, timeoutParam}},
 		{method: "POST", path: "api/lists/{name}", summary: "Append the request body", serve: pushBack, request: anyValue{}, response: outcome{}, params: wait},
 		{method: "POST", path: "api/lists/{name}/clear", summary: "Remove all elements", serve: clearHandler[*jsonList], response: outcome{}, params: wait},
 		{method: "POST", path: "api/lists/{name}/pop", summary: "Remove and return the first or last element", serve: popElement, response: outcome{},
@@ -123,8 +127,13 @@ func addElement(ctx context.Context, c *call) (response, error) {
 
 func listList(ctx context.Context, c *call) (response, error) {
 	from := 0
-	if after, ok := c.params["after"].(int); ok {
-		from = max(after+1, after) // The sum can overflow a 32-bit int.
+	if after, ok := c.params["after"].(pageCursor); ok {
+		from = max(after.position+1, after.position) // The sum can overflow a 32-bit int.
+		resume, err := strconv.ParseUint(cmp.Or(after.token, "0"), 10, 64)
+		if err != nil {
+			return response{}, invalidf("after", "after must be a position, or the cursor field of the previous page")
+		}
+		ctx = clientopt.WithContinuation(ctx, resume)
 	}
 	page, err := handleOf[*jsonList](c).Page(ctx, from, c.params.limit())
 	out := elements{Elements: make([]json.RawMessage, len(page.Items)), Version: page.Version}
@@ -132,7 +141,8 @@ func listList(ctx context.Context, c *call) (response, error) {
 		out.Elements[i] = rawJSON(x.Value)
 	}
 	if page.More {
-		out.Next = new(strconv.Itoa(page.Items[len(page.Items)-1].Key))
+		last := page.Items[len(page.Items)-1].Key
+		out.Next, out.Cursor = new(strconv.Itoa(last)), pageCursor{last, strconv.FormatUint(uint64(page.Resume), 10)}.String()
 	}
 	return response{value: out}, err
 }

@@ -318,12 +318,10 @@ func failItem(ctx context.Context, c *call) (response, error) {
 
 func listFailedItems(ctx context.Context, c *call) (response, error) {
 	page, size := failedItems{Items: []failedItem{}}, 0
-	for f, err := range c.workers().FailedJobs(ctx) {
+	for f, err := range c.workers().FailedJobs(clientopt.WithContinuation(ctx, queryParam(c.params, "after", uint64(0)))) {
 		switch {
 		case err != nil:
 			return response{}, err
-		case f.Item.Offset <= queryParam(c.params, "after", uint64(0)):
-			continue
 		case len(page.Items) == c.params.limit() || size >= maxLogPageBytes:
 			page.Next = strconv.FormatUint(page.Items[len(page.Items)-1].Offset, 10)
 			return response{value: page}, nil

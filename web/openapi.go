@@ -235,6 +235,8 @@ func (k paramKind) schema() object {
 		return object{"type": "array", "items": object{"type": "string"}}
 	case intParam, uint64Param:
 		return object{"type": "integer", "minimum": 0}
+	case cursorParam:
+		return object{"type": []string{"string", "integer"}, "minimum": 0}
 	case durationParam:
 		return object{"type": "string", "examples": []string{"30s"}}
 	case boolParam:

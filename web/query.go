@@ -23,6 +23,7 @@ const (
 	stringParam   paramKind = "text"
 	stringsParam  paramKind = "texts" // may be repeated
 	intParam      paramKind = "number"
+	cursorParam   paramKind = "cursor" // a pageCursor
 	uint64Param   paramKind = "offset"
 	durationParam paramKind = "span" // parsed by time.ParseDuration
 	boolParam     paramKind = "flag"
@@ -89,6 +90,8 @@ func (k paramKind) parse(name string, values []string) (any, error) {
 			return nil, invalidf(name, "%s must be a non-negative integer, not %.40q", name, v)
 		}
 		return int(n), nil
+	case cursorParam:
+		return parsePageCursor(name, v)
 	case uint64Param:
 		n, err := strconv.ParseUint(v, 10, 64)
 		if err != nil {

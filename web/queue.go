@@ -6,9 +6,9 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base32"
+	"encoding/base64"
 	"encoding/json"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
@@ -51,7 +51,7 @@ func queueRoutes() []*route {
 	return []*route{
 		queueKind.listRoute(),
 		{method: "GET", path: "api/queues/{name}", summary: "List entries in dequeue order", serve: listQueue, response: jobs{},
-			params: []param{{"after", intParam, "Number of entries to skip. Pass the next field of the previous page."}, {"state", stringParam, "Return only entries in this state: ready, delayed, taken or failed."}, limitParam, strongParam, timeoutParam}},
+			params: []param{{"after", cursorParam, "The next field of the previous page, or a number of entries to skip."}, {"state", stringParam, "Return only entries in this state: ready, delayed, taken or failed."}, limitParam, strongParam, timeoutParam}},
 		{method: "POST", path: "api/queues/{name}", summary: "Enqueue the request body under a random key; requires string keys", serve: pushNew, access: scope.Produce, request: anyValue{}, response: pushed{},
 			params: []param{priorityParam, delayParam, timeoutParam}},
 		{method: "GET", path: "api/queues/{name}/{key}", summary: "Read the value of a key", serve: getHandler[*jsonQueue], response: anyValue{}, params: []param{strongParam, timeoutParam}},
@@ -68,7 +68,13 @@ func queueRoutes() []*route {
 }
 
 func listQueue(ctx context.Context, c *call) (response, error) {
-	query := collections.JobQuery{Skip: queryParam(c.params, "after", 0), Limit: c.params.limit()}
+	after := queryParam(c.params, "after", pageCursor{})
+	query := collections.JobQuery{Cursor: after.token, Limit: c.params.limit()}
+	if after.token == "" {
+		query.Skip = after.position
+	} else if !isQueueCursor(after.token) {
+		return response{}, invalidf("after", "after must be a number of entries, or the next field of the previous page")
+	}
 	if state := queryParam(c.params, "state", ""); state != "" {
 		i := slices.IndexFunc(jobStates, func(s collections.JobState) bool { return s.String() == state })
 		if i < 0 {
@@ -85,9 +91,17 @@ func listQueue(ctx context.Context, c *call) (response, error) {
 		out.Entries = append(out.Entries, e)
 	}
 	if page.More {
-		out.Next = strconv.Itoa(page.Next)
+		out.Next = pageCursor{after.position - query.Skip + page.Next, page.Cursor}.String()
 	}
 	return response{value: out}, err
+}
+
+// isQueueCursor reports whether a text has the form of a [collections.JobQuery.Cursor]. The queue treats a shorter one as its end,
+// which would hide that a cursor was truncated.
+func isQueueCursor(text string) bool {
+	const sequenceSize = 8
+	token, err := base64.RawURLEncoding.DecodeString(text)
+	return err == nil && len(token) >= sequenceSize
 }
 
 func queuedOf(e jsonEntry) queued {

@@ -31,7 +31,7 @@ func TestFeatures(t *testing.T) {
 		client            client
 		script, scenarios string
 	}{
-		{python, "features", "collections pool retention log"},
+		{python, "features", "collections pool retention log listings"},
 		{python, "aio", "requests cancellation pool"},
 		{python, "stage", "blocking aio second_write"},
 		{node, "stage", "run"},
@@ -39,7 +39,7 @@ func TestFeatures(t *testing.T) {
 		{node, "ephemeral", "run"},
 		{python, "steps", "jobs stage aio changed"},
 		{node, "steps", "jobs stage changed"},
-		{node, "features", "collections pool retention log"},
+		{node, "features", "collections pool retention log listings"},
 	} {
 		for scenario := range strings.FieldsSeq(x.scenarios) {
 			t.Run(x.script+x.client.extension+"/"+scenario, func(t *testing.T) {

@@ -86,6 +86,8 @@ type PageRequest struct {
 	Order                   exchange.QueueOrder
 	// All is set if the caller wants all pages, so that they may be read ahead.
 	All bool
+	// Resume is that of the page of a list to which Skip refers. Zero selects the current list.
+	Resume uint64
 	// The following fields come from a JobQuery.
 	State       *replica.JobState
 	Cursor      string
@@ -102,7 +104,9 @@ func (cl *Client) encodePageRequest(r *PageRequest) (*exchange.ReadPage, error) 
 		return nil, errors.New("the cursor is malformed")
 	}
 	x := &exchange.ReadPage{Order: r.Order, State: r.State, Token: string(token), Skip: r.Skip, Limit: min(cmp.Or(r.Limit, exchange.DefaultPageLimit), exchange.MaxPageLimit)}
-
+	if r.Resume != 0 {
+		x.SetListPosition(r.Resume)
+	}
 	if cl.Types.Current.Load() == nil { // the collection is empty
 		return x, nil
 	}
@@ -148,8 +152,9 @@ func (cl *Client) Pages(ctx context.Context, r PageRequest, add func(position in
 			err = fault.NotApplied(mismatch)
 			return false
 		}
+		first := x.Next - len(x.Rows) // Only a list uses the positions.
 		for i, job := range x.Rows {
-			if !add(x.Skip+i, &Fetched{Row: cl.RowOf(&x.Schema, job.Key, job.Priority, job.Value), Job: job}) {
+			if !add(first+i, &Fetched{Row: cl.RowOf(&x.Schema, job.Key, job.Priority, job.Value), Job: job}) {
 				return false
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
@@ -177,7 +178,7 @@ func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, 
 
 // FailedJobs calls yield with the dead letters until it returns false.
 func (w *workers) FailedJobs(ctx context.Context, yield func(*JobItem) bool) error {
-	for after := uint64(0); w.invalid == nil; {
+	for after := clientopt.Continuation(ctx); w.invalid == nil; {
 		x := &exchange.LogFetch{Name: w.name, After: after, Stale: exchange.IsStale(ctx)}
 		items, err := w.log.fetchJobs(ctx, x, exchange.ReadMode(ctx))
 		if len(items) == 0 {

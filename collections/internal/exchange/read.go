@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"encoding/binary"
 	"math"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -29,7 +30,7 @@ const (
 type ReadPage struct {
 	// From and To select the keys of a table, as in replica.Table.Range.
 	From, To string
-	// Order, Token and State select the rows of a queue. State is nil for all states.
+	// Order, Token and State select the rows of a queue. State is nil for all states. For a list, see SetListPosition.
 	Order QueueOrder
 	Token string
 	State *replica.JobState
@@ -76,11 +77,25 @@ func (x *ReadPage) Advance(rows replica.Kind) {
 	switch rows {
 	case replica.KindList:
 		x.Skip = x.Next
+		x.SetListPosition(uint64(x.Resume))
 	case replica.KindQueue:
 		x.Skip, x.Token = 0, x.NextToken
 	default:
 		x.From = x.NextToken + "\x00"
 	}
+}
+
+// SetListPosition makes Skip refer to the list as of the Resume of an earlier page. Members of v0.13 and earlier ignore that.
+func (x *ReadPage) SetListPosition(resume uint64) {
+	x.Token = string(binary.BigEndian.AppendUint64(nil, resume))
+}
+
+// ListPosition returns the value from SetListPosition, or zero.
+func (x *ReadPage) ListPosition() uint64 {
+	if len(x.Token) != 8 {
+		return 0
+	}
+	return binary.BigEndian.Uint64([]byte(x.Token))
 }
 
 // ReadPages reads a page and all following pages, each as a chunk. The response has no rows.

@@ -96,17 +96,24 @@ func readPage(ctx context.Context, m *member, x *exchange.ReadPage, consistency 
 		return fault.NotApplied(errors.New("a log has no pages"))
 	}
 	var f *replica.Frozen
-	if err := m.runQuery(ctx, queryFunc(func(sm *stateMachine) { f = sm.freeze() }), consistency); err != nil {
+	skip, position := x.Skip, x.ListPosition()
+	freeze := func(sm *stateMachine) {
+		f = sm.freeze()
+		if m.Kind.Rows == replica.KindList && position != 0 {
+			skip = sm.data.ShiftIndex(x.Skip, position)
+		}
+	}
+	if err := m.runQuery(ctx, queryFunc(freeze), consistency); err != nil {
 		return err
 	}
 	x.Schema = *f.Schema()
 	x.Rows = nil
 	x.More = false
-	x.Next = x.Skip
+	x.Next = skip
 	x.NextToken = x.Token
 	x.Version, x.Resume = positionOf(&f.Replica)
 	size := 0
-	for token, row := range pageRows(x, f, m.Kind, m.Now()) {
+	for token, row := range pageRows(x, skip, f, m.Kind, m.Now()) {
 		if x.State == nil || row.Job.State == *x.State {
 			x.More = len(x.Rows) >= x.Limit || size >= maxBytes
 			if x.More {
@@ -121,11 +128,11 @@ func readPage(ctx context.Context, m *member, x *exchange.ReadPage, consistency 
 }
 
 // pageRows returns the rows from the start of the page on, each with its page token.
-func pageRows(x *exchange.ReadPage, f *replica.Frozen, k engine.Kind, now int64) iter.Seq2[string, replica.JobRow] {
+func pageRows(x *exchange.ReadPage, skip int, f *replica.Frozen, k engine.Kind, now int64) iter.Seq2[string, replica.JobRow] {
 	return func(yield func(string, replica.JobRow) bool) {
 		switch k.Rows {
 		case replica.KindList:
-			for i := x.Skip; i < f.Len() && yield("", replica.JobRow{Row: replica.Row{Value: f.List().Get(i)}}); i++ {
+			for i := skip; i < f.Len() && yield("", replica.JobRow{Row: replica.Row{Value: f.List().Get(i)}}); i++ {
 			}
 		case replica.KindQueue:
 			q, skipped := f.Queue(), 0
@@ -138,7 +145,7 @@ func pageRows(x *exchange.ReadPage, f *replica.Frozen, k engine.Kind, now int64)
 			}
 			for token, row := range rows {
 				skipped++
-				if skipped > x.Skip && !yield(token, visibleJob(row, q, now)) {
+				if skipped > skip && !yield(token, visibleJob(row, q, now)) {
 					return
 				}
 			}

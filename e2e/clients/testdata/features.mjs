@@ -8,6 +8,25 @@ const large = 10n ** 30n;
 
 /** @type {Record<string, () => Promise<void>>} */
 const scenarios = {
+  // A loop that removes elements misses none, and a listing continues at a server that accepts only positions.
+  async listings() {
+    await Promise.all(["queue", "list"].map((kind) => net.createCollection(kind, "js-listed")));
+    const [queue, list] = [net.queue("js-listed"), net.list("js-listed")];
+    const numbers = Array.from({ length: 1020 }, (_, i) => i);
+    for (const i of numbers) await Promise.all([queue.push(i, { key: String(i) }), list.append(i)]);
+    const [jobs, values] = [[], []];
+    for await (const job of queue.items()) if (jobs.push(job.value) <= 10) await queue.delete(job.key);
+    for await (const value of list.items()) if (values.push(value) <= 10) await list.delete(0);
+    equal([jobs, values], [numbers, numbers]);
+
+    const original = fetch;
+    const problem = { code: "invalid_argument", message: "after must be an integer", effect: "none", field: "after" };
+    globalThis.fetch = async (url, options) =>
+      /after=\d+\./.test(url) ? Response.json(problem, { status: 400 }) : original(url, options);
+    const rest = numbers.slice(10);
+    equal([(await all(queue.items())).map((job) => job.value), await all(list.items())], [rest, rest]);
+  },
+
   async collections() {
     equal((await net.createCollection("map", "js", { quota: 1 << 20 })).quota, 1 << 20);
     await fails("already_exists", "none", "", () => net.createCollection("map", "js", { quota: 1 << 21 }));

@@ -7,6 +7,7 @@ import signal as signals
 import sys
 import threading
 from typing import Any
+from unittest import mock
 
 import mosaik
 from support import equal, fails, wait_until
@@ -192,6 +193,36 @@ def log() -> None:
 
     events.workers("once", order_by="none").run_pool(settle, stop=stop)
     equal((repeated, sums.get("fees"), sums.get("count")), ([False, True], 5, 1))
+
+
+def listings() -> None:
+    """A loop that removes elements misses none, and a listing continues at a server that accepts only positions."""
+    count = 1020
+    net.create_collection("queue", "py-listed")
+    net.create_collection("list", "py-listed")
+    queue, values = net.queue("py-listed"), net.list("py-listed")
+    for i in range(count):
+        queue.push(i, key=str(i))
+        values.append(i)
+    jobs, seen = queue.items(), []
+    for job, value in zip(jobs, values.items()):
+        seen.append((job["value"], value))
+        if len(seen) <= 10:
+            queue.delete(job["key"])
+            values.delete(0)
+    equal(seen, [(i, i) for i in range(count)])
+
+    transport = queue._core._transport
+    ask = transport.ask
+
+    async def earlier_release(request: Any) -> Any:
+        if not request.query.get("after", "0").isdigit():
+            raise mosaik.Error("invalid_argument", "after must be a non-negative integer", field="after")
+        return await ask(request)
+
+    with mock.patch.object(transport, "ask", earlier_release):
+        equal([job["value"] for job in queue.items()], list(range(10, count)))
+        equal(list(values.items()), list(range(10, count)))
 
 
 def serve() -> None:

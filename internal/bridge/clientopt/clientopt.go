@@ -52,6 +52,20 @@ func ExtendWait(ctx context.Context) time.Duration {
 	return wait
 }
 
+type continuationKey struct{}
+
+// WithContinuation returns a context with which a listing continues an earlier one. For VecClient.Page, at is the Resume of the
+// earlier page, to which the requested position then refers. Workers.FailedJobs starts after the offset at.
+func WithContinuation(ctx context.Context, at uint64) context.Context {
+	return context.WithValue(ctx, continuationKey{}, at)
+}
+
+// Continuation returns the value from [WithContinuation], or zero.
+func Continuation(ctx context.Context) uint64 {
+	at, _ := ctx.Value(continuationKey{}).(uint64)
+	return at
+}
+
 type ephemeralExportKey struct{}
 
 // WithEphemeralExport returns a context with which an export includes ephemeral entries.

@@ -79,15 +79,17 @@ export class Collection {
 
   /** @protected @param {string} part @param {ReadOptions & Record<string, any>} query @returns {AsyncGenerator<any, void, void>} */
   async *_pages(part, { strong = true, signal, ...query }) {
+    const read = () =>
+      this._transport.ask({ method: "GET", path: this._path, query: { ...query, strong: `${strong}` }, signal });
     do {
-      const page = await this._transport.ask({
-        method: "GET",
-        path: this._path,
-        query: { ...query, strong: `${strong}` },
-        signal,
+      const page = await read().catch((e) => {
+        const position = /^(\d+)\./.exec(query.after ?? "")?.[1];
+        if (!(e instanceof MosaikError && e.field === "after" && position)) throw e;
+        query.after = position; // The listing has reached a server of an earlier release.
+        return read();
       });
       yield* page[part];
-      query.after = page.next;
+      query.after = page.cursor ?? page.next;
     } while (query.after !== undefined);
   }
 

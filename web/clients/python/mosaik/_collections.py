@@ -55,14 +55,21 @@ class AsyncCollection:
 
     async def _pages(self, part: str, strong: bool, **query: Any) -> AsyncGenerator[Any, None]:
         while True:
-            page = await self._transport.ask(
-                Request("GET", self._path, parameters(strong=consistency(strong), **query))
-            )
+            try:
+                page = await self._transport.ask(
+                    Request("GET", self._path, parameters(strong=consistency(strong), **query))
+                )
+            except Error as e:
+                position, has_token, _ = query.get("after", "").partition(".")
+                if not (e.field == "after" and has_token and position.isdigit()):
+                    raise
+                query["after"] = position  # The listing has reached a server of an earlier release.
+                continue
             for element in page[part]:
                 yield element
             if "next" not in page:
                 return
-            query["after"] = page["next"]
+            query["after"] = page.get("cursor", page["next"])
 
     async def clear(self) -> Outcome:
         return await self._write("POST", "/clear")
