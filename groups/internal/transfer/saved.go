@@ -184,7 +184,13 @@ func (s *Snapshots) restoreImage(data logstore.Image, set *parts.Set, user core.
 	return nil
 }
 
-// Forget deletes all snapshots and parts of a group from its store.
+// dirRemover is an optional interface of a [logstore.Images] that keeps the files of each group in directories.
+type dirRemover interface {
+	// RemoveEmptyDirs removes the group's directories that have no files. No file of the group may be created during the call.
+	RemoveEmptyDirs()
+}
+
+// Forget deletes all snapshots and parts of a group from its store. The group must not be running.
 func Forget(store logstore.Images) error {
 	list, err := store.List()
 	for _, index := range list {
@@ -194,6 +200,9 @@ func Forget(store logstore.Images) error {
 	}
 	if stored := parts.Stored(store); stored != nil && err == nil {
 		err = stored.Disable()
+	}
+	if dirs, ok := store.(dirRemover); ok && err == nil {
+		dirs.RemoveEmptyDirs()
 	}
 	return err
 }

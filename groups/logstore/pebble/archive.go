@@ -25,9 +25,12 @@ const temporaryAllowance = 1 << 20
 
 var _ logstore.TemporaryArchive = (*store)(nil)
 
+// archiveOf returns the directory of a group's files.
+func (s *store) archiveOf(group id.ID) string { return s.fs.PathJoin(s.dir, archiveDir, group.Short()) }
+
 // ListArchive implements logstore.Archive.
 func (s *store) ListArchive(group id.ID) (paths []string, err error) {
-	dir := s.fs.PathJoin(s.dir, archiveDir, group.Short())
+	dir := s.archiveOf(group)
 	names, err := listDir(s.fs, dir)
 	if err != nil {
 		return nil, fmt.Errorf("pebble: list the archive: %w", err)
@@ -52,7 +55,7 @@ func (s *store) AddTemporaryFile(group id.ID, name string, write func(io.Writer)
 
 // RemoveFromArchive implements logstore.TemporaryArchive. The group's directory stays, because another file may be written concurrently.
 func (s *store) RemoveFromArchive(group id.ID, name string) error {
-	path := s.fs.PathJoin(s.dir, archiveDir, group.Short(), name)
+	path := s.fs.PathJoin(s.archiveOf(group), name)
 	if err := s.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("pebble: remove %s: %w", path, err)
 	}
@@ -61,7 +64,7 @@ func (s *store) RemoveFromArchive(group id.ID, name string) error {
 
 // addToArchive writes a file, of which allowance bytes may use the reserve.
 func (s *store) addToArchive(group id.ID, name string, allowance int, write func(io.Writer) error) (path string, err error) {
-	dir := s.fs.PathJoin(s.dir, archiveDir, group.Short())
+	dir := s.archiveOf(group)
 	path = s.fs.PathJoin(dir, name)
 	temp := path + "." + strconv.FormatUint(s.tempFiles.Add(1), 10) + tempSuffix
 	err = makeDir(s.fs, dir)

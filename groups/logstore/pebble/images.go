@@ -41,9 +41,9 @@ func appendChecksum(b, data []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(data, castagnoli))
 }
 
-// removeTempImages removes the incomplete files that a crashed process left behind. kind is imagesDir, partsDir or
-// archiveDir.
-func (s *store) removeTempImages(kind string) error {
+// removeLeftovers removes the incomplete files that a crashed process left behind, and the empty directories of groups. kind
+// is imagesDir, partsDir or archiveDir.
+func (s *store) removeLeftovers(kind string) error {
 	root := s.fs.PathJoin(s.dir, kind)
 	groups, err := listDir(s.fs, root)
 	if err != nil {
@@ -62,8 +62,18 @@ func (s *store) removeTempImages(kind string) error {
 				}
 			}
 		}
+		if kind != partsDir { // an empty directory records that a group has enabled parts
+			s.removeIfEmpty(dir)
+		}
 	}
 	return nil
+}
+
+// removeIfEmpty removes a directory that has no files. It ignores errors, because the next Open tries again.
+func (s *store) removeIfEmpty(dir string) {
+	if names, err := s.fs.List(dir); err == nil && len(names) == 0 {
+		_ = s.fs.Remove(dir)
+	}
 }
 
 // groupsWithImages returns the groups that have at least one image.
@@ -166,6 +176,12 @@ func (imgs *images) Drop(index uint64) error {
 		return fmt.Errorf("pebble: drop image %d: %w", index, err)
 	}
 	return nil
+}
+
+// RemoveEmptyDirs implements transfer.dirRemover.
+func (imgs *images) RemoveEmptyDirs() {
+	imgs.store.removeIfEmpty(imgs.dir)
+	imgs.store.removeIfEmpty(imgs.store.archiveOf(imgs.group))
 }
 
 // Open implements logstore.Images.

@@ -187,6 +187,6 @@ func (s *store) loadContents() error {
 		chans.Signal(s.purgeRequested)
 	}
 	s.files.fs, s.files.root, s.files.dir = s.guard, s.dir, s.fs.PathJoin(s.dir, entriesDir)
-	_ = s.removeTempImages(archiveDir) // whatever the operator has put there must not keep the store from opening
-	return errors.Join(s.files.load(s.scan), s.removeTempImages(imagesDir), s.removeTempImages(partsDir))
+	_ = s.removeLeftovers(archiveDir) // whatever the operator has put there must not keep the store from opening
+	return errors.Join(s.files.load(s.scan), s.removeLeftovers(imagesDir), s.removeLeftovers(partsDir))
 }
