@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions"
@@ -11,10 +12,13 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
 	"github.com/mosaik-go/mosaik/internal/base/scope"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
 // Backups serves GET api/backup, which responds with the archive of [backup.Write]. The archive holds all groups of the
 // node, including those that the API does not expose. A scoped token needs the scope admin:*.
+//
+// The client may pause for up to 10 minutes, or for 15 s once the node or the http.Server is shutting down.
 func Backups() Option {
 	return func(o *options) error {
 		o.backups = true
@@ -58,6 +62,9 @@ func serveBackup(w http.ResponseWriter, c *call) error {
 	ctx, cancel := context.WithCancel(c.http.Context())
 	defer cancel()
 	defer context.AfterFunc(c.baseCtx, cancel)()
+	ending, stop := withLifetime(ctx, c.lifetime())
+	defer stop()
+	out.ending = ending
 	out.clearDeadline()
 	m, err := backup.Write(ctx, c.net, out, opts...)
 	log := node.Of(c.net).Logger
@@ -79,6 +86,7 @@ func serveBackup(w http.ResponseWriter, c *call) error {
 type archiveWriter struct {
 	call    *call
 	to      http.ResponseWriter
+	ending  context.Context // done once the request is canceled or the server shuts down
 	started bool
 	waited  bool // receiverGrace has passed
 }
@@ -94,16 +102,21 @@ func (a *archiveWriter) Write(p []byte) (int, error) {
 	if !a.started {
 		a.start()
 	}
-	defer a.clearDeadline()
-	if err := writeSteadily(a.to, p, a.call.limits.writeTimeout); err != nil {
-		return 0, err
+	for part := range slices.Chunk(p, flushThreshold) {
+		err := a.withDeadline(func() error {
+			_, err := a.to.Write(part)
+			return err
+		})
+		if err != nil {
+			return 0, err
+		}
 	}
 	return len(p), nil
 }
 
 // Flush sends the buffered data. The first call, which precedes the manifest, fails if the client disconnects within receiverGrace.
 func (a *archiveWriter) Flush() error {
-	err := writeAndFlush(a.to, nil, a.call.limits.writeTimeout)
+	err := a.withDeadline(http.NewResponseController(a.to).Flush)
 	if err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
@@ -114,6 +127,25 @@ func (a *archiveWriter) Flush() error {
 	ctx := a.call.http.Context()
 	backoff.Sleep(ctx, receiverGrace)
 	return context.Cause(ctx)
+}
+
+// withDeadline calls write, which may wait for a paused receiver. Once a.ending is done, the write has only the timeout of other
+// responses, so that a stalled download does not block a shutdown, and a download that advances can still finish.
+func (a *archiveWriter) withDeadline(write func() error) error {
+	control := http.NewResponseController(a.to)
+	_ = control.SetWriteDeadline(time.Now().Add(timeouts.BackupReceiver)) // If deadlines are unsupported, the server's timeouts apply.
+	defer a.clearDeadline()
+	shortened := make(chan struct{})
+	stop := context.AfterFunc(a.ending, func() {
+		defer close(shortened)
+		_ = control.SetWriteDeadline(time.Now().Add(a.call.limits.writeTimeout))
+	})
+	defer func() {
+		if !stop() {
+			<-shortened
+		}
+	}()
+	return write()
 }
 
 // clearDeadline lets the backup take any time until its next write. HTTP/2 resets a stream at its deadline even if no write is pending.

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
 )
 
 // Frame kinds.
@@ -37,8 +38,8 @@ const (
 	maxFrameSize    = 4 << 20
 	maxResultSize   = 256 << 20 // of a response in JSON
 
-	responseTimeout = 2 * time.Minute  // for the next frame of a response
-	writeTimeout    = 10 * time.Minute // the receiver may write to a slow pipe
+	responseTimeout = 2 * time.Minute // for the next frame of a response
+	writeTimeout    = timeouts.BackupReceiver
 )
 
 // ErrDamaged reports that no member has an intact copy of a part.

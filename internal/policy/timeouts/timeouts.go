@@ -83,3 +83,7 @@ var (
 	Hedge          = Wait{RoundTrips: 1.5}
 	Request        = Wait{RoundTrips: 8, Max: 20 * time.Second} // a new connection, a stream, and a call that needs a quorum
 )
+
+// BackupReceiver is how long a node waits for the receiver of a backup to read more data. An uploader pauses for minutes while it
+// repeats a part, and an interrupted backup starts from the beginning.
+const BackupReceiver = 10 * time.Minute
