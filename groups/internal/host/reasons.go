@@ -52,6 +52,9 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 	} else {
 		primary = g.quorumReason(s, rejected)
 	}
+	if load := g.snapshots.DescribeLoad(); load != "" {
+		primary.Text += "; " + load
+	}
 	var faults reason.List // of this member
 	if s.SeedError != "" && s.Role == core.RoleUnjoined {
 		faults.Add(status.CodeInitialStateUnreadable,
@@ -240,6 +243,7 @@ func (g *Group) notes(s *State) reason.List {
 		notes.Add(status.CodeMemberDiverged, s.LastFaults)
 	}
 	if s.Online {
+		notes.Add(status.CodeCatchingUp, g.snapshots.DescribeLoad())
 		notes.Add(status.CodeStateMachineSlow, g.DescribeSlowCalls(s))
 		notes.Add(status.CodeOverloaded, g.OverloadNote())
 	}

@@ -51,7 +51,7 @@ type memoryLimits struct {
 // often larger than its snapshot, so the fetch checks before each chunk.
 func (f *fetch) fits(further int64) bool {
 	unread := f.manifest.Size - int64(f.chunksWritten)*int64(f.manifest.Chunk)
-	return f.limits.budget.Fits(unread + further + f.restoringBytes.Load())
+	return f.limits.budget.Fits(unread + further + f.loadingBytes())
 }
 
 // makeRoom releases the old state of an in-memory member unless fits returns true. It fails only if the fetch is canceled.

@@ -163,12 +163,12 @@ func (s *Snapshots) Restore(user core.Index) error {
 
 // restoreImage reads a stored snapshot into a new state machine and installs it.
 func (s *Snapshots) restoreImage(data logstore.Image, set *parts.Set, user core.Index) error {
-	s.restoringBytes.Store(data.Size())
-	defer s.restoringBytes.Store(0)
+	src, done := s.startLoad(data)
+	defer done()
 	var err error
 	p := s.driver.Guard(func() {
 		var prepared any
-		in := &checkedReader{src: content(data)}
+		in := &checkedReader{src: src}
 		prepared, err = s.machine.Prepare(in, set)
 		err = cmp.Or(err, in.err)
 		if err == nil {

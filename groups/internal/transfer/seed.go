@@ -106,7 +106,9 @@ func (s *Snapshots) readSeed(ctx context.Context) (*InitialState, error) {
 	var restored io.Reader
 	if backup != nil {
 		defer backup.Close()
-		restored = content(backup)
+		var done func()
+		restored, done = s.startLoad(backup)
+		defer done()
 		if string(backup.Meta()) == RollbackMeta {
 			restored = rollback.Reader{Reader: restored}
 		}

@@ -157,8 +157,8 @@ type Snapshots struct {
 
 	deferred deferredCalls
 
-	limits         memoryLimits
-	restoringBytes atomic.Int64 // size of the stored snapshot that the applier is restoring, or zero
+	limits  memoryLimits
+	loading atomic.Pointer[imageLoad] // the stored snapshot or backup that is being restored, or nil
 
 	fetch    *fetch         // in progress or waiting for Install; owned by the group's loop
 	detached *detachedFetch // nil if there is none; owned by the group's loop

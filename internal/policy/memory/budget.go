@@ -51,6 +51,7 @@ type Budget struct {
 
 	added     atomic.Int64              // bytes passed to Add since the latest update
 	cached    atomic.Int64              // growth of the caches since the latest update, in bytes
+	unread    atomic.Int64              // see AddUnread
 	fullSince atomic.Pointer[time.Time] // nil unless the memory is full
 	shares    atomic.Pointer[shares]
 
@@ -65,7 +66,8 @@ type Budget struct {
 	nextCollect time.Time // while the memory is full
 }
 
-// NewBudget returns a budget and its first state. The limit must not be zero. The caller must call [Budget.Run].
+// NewBudget returns a budget and its first state. The limit must not be zero. The caller must call [Budget.Run],
+// unless it uses only [Budget.Fits].
 func NewBudget(l Limit) (*Budget, State) {
 	if l.Process == nil {
 		l.Process = currentProcess{}

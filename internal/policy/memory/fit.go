@@ -23,6 +23,15 @@ func (b *Budget) Fits(bytes int64) bool {
 	return fits()
 }
 
+// AddUnread changes the number of bytes that the snapshots being restored have yet to bring into memory, and returns the new
+// total. The groups of a node restore their snapshots concurrently, so the total must fit.
+func (b *Budget) AddUnread(delta int64) int64 {
+	if b == nil {
+		return 0
+	}
+	return b.unread.Add(delta)
+}
+
 // SharedBuffer divides the size of one buffer equally among its current users. It is safe for concurrent use. A nil
 // SharedBuffer has no limit.
 type SharedBuffer struct {
