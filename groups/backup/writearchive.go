@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups/internal/capture"
+	"github.com/mosaik-go/mosaik/internal/bridge/backupprogress"
 )
 
 // Write saves all groups that the node has joined at one point in time, and writes them to w as a tar archive.
@@ -61,7 +62,8 @@ func writeArchive(ctx context.Context, c *cut, w io.Writer) error {
 	if err := writeManifest(contentsName); err != nil {
 		return err
 	}
-	writeGroup := func(state savedState, name string) (g Group, err error) {
+	writeGroup := func(member *member, name string) (g Group, err error) {
+		state := member.provider.saved(member.ID)
 		defer state.discard(ctx)
 		if err := state.load(ctx, c, nil); err != nil {
 			return g, err
@@ -71,13 +73,13 @@ func writeArchive(ctx context.Context, c *cut, w io.Writer) error {
 			err = start(name, size)
 		}
 		if err == nil {
-			g, err = state.write(ctx, out)
+			g, err = state.write(ctx, backupprogress.Writer(ctx, out, member.Name, size))
 		}
 		g.File.Name = name
 		return g, err
 	}
 	for i, member := range c.members {
-		g, err := writeGroup(member.provider.saved(member.ID), m.Groups[i].File.Name)
+		g, err := writeGroup(member, m.Groups[i].File.Name)
 		if err != nil {
 			return fmt.Errorf("%s: %w", m.Groups[i].Label(), err)
 		}

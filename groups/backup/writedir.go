@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/base/fileutil"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
 	"github.com/mosaik-go/mosaik/internal/base/platform"
+	"github.com/mosaik-go/mosaik/internal/bridge/backupprogress"
 )
 
 const (
@@ -298,7 +299,7 @@ func (w *dirWriter) writeGroup(ctx context.Context, c *cut, m *member, name stri
 		return g, err
 	}
 	err = fileutil.AtomicFile{Path: w.path(name), TempPath: w.path(name + ".part"), NoReplace: true}.Write(func(out io.Writer) error {
-		g, err = state.write(ctx, out)
+		g, err = state.write(ctx, backupprogress.Writer(ctx, out, m.Name, 0))
 		return err
 	})
 	g.File.Name = name

@@ -14,9 +14,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/groups/backup"
 	"github.com/mosaik-go/mosaik/internal/base/humanize"
+	"github.com/mosaik-go/mosaik/internal/bridge/backupprogress"
 	"github.com/mosaik-go/mosaik/internal/net/rendezvous/local"
 )
 
@@ -33,6 +35,7 @@ writes one file per group and a manifest to DIR, and creates DIR if needed. If D
 the same files to standard output as a tar archive. The nodes keep running, and writes wait for
 about one round trip. Run the command as the user of the service, and with the service's
 $` + mosaik.SecretEnv + ` and $` + local.Env + ` if it sets those variables.
+If standard error is a terminal, the command prints its progress there.
 
 If the backup holds a write, it holds every write to any group that was acknowledged before that
 write began. If that cannot be ensured, the command warns that the backup is not consistent.
@@ -74,14 +77,19 @@ Use "mosaik verify" to verify a backup, and "mosaik restore" to restore it.`,
 func writeBackup(cmd *cobra.Command, net *mosaik.Network, dir string, opts []backup.Option) (err error) {
 	var m *backup.Manifest
 	out, report := cmd.OutOrStdout(), cmd.OutOrStdout()
+	ctx := cmd.Context()
+	if isTerminal(cmd.ErrOrStderr()) { // the log of a scheduled backup gets only the result and the warnings
+		p := cli.NewProgress(cmd.ErrOrStderr())
+		ctx = backupprogress.With(ctx, func(group string, written, size int64) { p.Bytes(group, "wrote", written, size) })
+	}
 	switch {
 	case dir != "-":
-		m, err = backup.WriteDir(cmd.Context(), net, dir, opts...)
+		m, err = backup.WriteDir(ctx, net, dir, opts...)
 	case isTerminal(out):
 		return errors.New("standard output is a terminal; redirect the archive to a file or a pipe")
 	default:
 		dir, report = "", cmd.ErrOrStderr()
-		m, err = backup.Write(cmd.Context(), net, out, opts...)
+		m, err = backup.Write(ctx, net, out, opts...)
 	}
 	if m == nil {
 		return err

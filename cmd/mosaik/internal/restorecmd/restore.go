@@ -9,7 +9,6 @@ import (
 	"io"
 	"time"
 
-	units "github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
@@ -58,7 +57,7 @@ See docs/operate/backup.md.`,
 				return err
 			}
 			defer from.Close()
-			p := &progress{out: cmd.ErrOrStderr(), next: time.Now().Add(progressInterval)}
+			p := &progress{Progress: cli.NewProgress(cmd.ErrOrStderr()), out: cmd.ErrOrStderr()}
 			if f.data != "" {
 				err = restoreStopped(cmd.Context(), from, &f, p, cmd.OutOrStdout())
 			} else {
@@ -103,39 +102,18 @@ func open(cmd *cobra.Command, path string) (*backup.Reader, error) {
 	return backup.Open(path)
 }
 
-// progressInterval is the time between two lines of progress.
-const progressInterval = 2 * time.Second
-
-// progress prints at most one line per progressInterval.
+// progress prints the progress of a restore, and its warnings to out.
 type progress struct {
-	out  io.Writer
-	next time.Time
-}
-
-func (p *progress) due() bool {
-	now := time.Now()
-	if now.Before(p.next) {
-		return false
-	}
-	p.next = now.Add(progressInterval)
-	return true
+	*cli.Progress
+	out io.Writer
 }
 
 func (p *progress) reading(g *backup.Group, read int64) {
-	if !p.due() {
-		return
+	total := g.File.Size
+	if len(g.Bases) > 0 { // the size of an increment does not include its bases
+		total = 0
 	}
-	text := units.IBytes(uint64(read))
-	if len(g.Bases) == 0 { // the size of an increment does not include its bases
-		text += " of " + units.IBytes(uint64(g.File.Size))
-	}
-	fmt.Fprintf(p.out, "%s: read %s\n", g.Name, text)
-}
-
-func (p *progress) waiting(reason string) {
-	if reason != "" && p.due() {
-		fmt.Fprintln(p.out, "waiting:", reason)
-	}
+	p.Bytes(g.Name, "read", read, total)
 }
 
 // describe returns the summary of a restored group.

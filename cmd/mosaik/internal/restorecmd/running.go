@@ -51,7 +51,7 @@ func restoreRunning(ctx context.Context, from *backup.Reader, f *flags, p *progr
 		return err
 	}
 	summary := key.Kind + " " + key.Name + ": continued an unfinished restore"
-	r := metastore.Restore{Key: key, Scratch: store, MinSize: g.File.Size, Waiting: p.waiting, Load: func(group id.ID) error {
+	r := metastore.Restore{Key: key, Scratch: store, MinSize: g.File.Size, Waiting: p.Waiting, Load: func(group id.ID) error {
 		content := fileutil.ProgressReader(from, func(n int64) { p.reading(g, n) })
 		//lint:ignore SA1019 The scratch store needs the backup under another group id.
 		info, err := groups.RestoreStore(ctx, store, group, rollback.Reader{Reader: content})
