@@ -84,7 +84,7 @@ func RestoreAll(ctx context.Context, store logstore.Store, from *backup.Reader, 
 		}
 		in, err := format.NewReader(format.Cancelable(ctx, content))
 		if err == nil {
-			err = txn.stage(ctx, g.ID, in, rollback.Reader{Reader: content})
+			err = txn.stage(ctx, g.ID, in, rollback.Reader{Reader: content, Size: g.File.Size})
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", g.Label(), err)
@@ -184,7 +184,8 @@ type stagedRestore struct {
 // stage copies the backup of a group into the store. r is the source of in.
 func (t *restoreTxn) stage(ctx context.Context, group id.ID, in *format.Reader, r io.Reader) error {
 	s := &stagedRestore{store: t.store, group: group}
-	if _, ok := r.(rollback.Reader); ok {
+	source, rollsBack := r.(rollback.Reader)
+	if rollsBack {
 		s.meta = []byte(transfer.RollbackMeta)
 		in.Header.KeepExpired = rollback.RetentionOf(ctx).Keep
 	}
@@ -197,7 +198,7 @@ func (t *restoreTxn) stage(ctx context.Context, group id.ID, in *format.Reader, 
 		return err
 	})
 	if err == nil {
-		err = s.copy(ctx, in)
+		err = s.copy(ctx, in, source.Size)
 	}
 	if err != nil {
 		return fmt.Errorf("group %s: %w", group.Short(), err)
@@ -206,16 +207,18 @@ func (t *restoreTxn) stage(ctx context.Context, group id.ID, in *format.Reader, 
 	return nil
 }
 
-func (s *stagedRestore) copy(ctx context.Context, in *format.Reader) (err error) {
+// copy writes the backup to the store. size is the size of its file, or zero if it is unknown.
+func (s *stagedRestore) copy(ctx context.Context, in *format.Reader, size int64) (err error) {
 	var store logstore.Parts
 	if in.Header.Parts > 0 {
+		size = 0 // parts stay on disk, so the size of the file says nothing about the memory that the group needs
 		store, err = parts.Enable(s.images)
 		if err != nil {
 			return err
 		}
 	}
 	importer := parts.NewImporter(store)
-	image, finish := withInspection(ctx, s.image)
+	image, finish := withInspection(ctx, s.image, size)
 	defer finish()
 	err = format.CopyWithoutParts(image, in, importer.Add)
 	return asBadBackup(cmp.Or(err, importer.Wait()))

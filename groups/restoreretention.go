@@ -13,9 +13,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/bridge/rollback"
 )
 
-// withInspection returns a writer that passes a backup without parts to dst, and to the rollback.Retention of ctx. The caller
-// must call finish, which waits for the inspection.
-func withInspection(ctx context.Context, dst io.Writer) (_ io.Writer, finish func()) {
+// withInspection returns a writer that passes a backup without parts to dst, and to the rollback.Retention of ctx. size becomes
+// rollback.Group.Size. The caller must call finish, which waits for the inspection.
+func withInspection(ctx context.Context, dst io.Writer, size int64) (_ io.Writer, finish func()) {
 	inspect := rollback.RetentionOf(ctx).Inspect
 	if inspect == nil {
 		return dst, func() {}
@@ -25,6 +25,7 @@ func withInspection(ctx context.Context, dst io.Writer) (_ io.Writer, finish fun
 	reading.Go(func() {
 		g, err := readForInspection(r)
 		if err == nil { // otherwise the writer has failed, and reports why
+			g.Size = size
 			inspect(g)
 		}
 		_, _ = io.Copy(io.Discard, r)

@@ -19,6 +19,8 @@ type Group struct {
 	Name string
 	// Time is the latest group time in the backup, or else the wall-clock time of the backup.
 	Time time.Time
+	// Size is about the number of bytes that a member reads into memory. It is zero if it is unknown, as for a group with parts.
+	Size int64
 	// State is the snapshot of the state machine. It is nil if the state depends on commands that follow the snapshot.
 	State io.Reader
 }

@@ -8,7 +8,11 @@ import (
 
 // Reader marks a backup for which the [Handler] is called. A backup from another reader keeps its leases, which the released
 // calls promise.
-type Reader struct{ io.Reader }
+type Reader struct {
+	io.Reader
+	// Size is the size of the group's file in bytes, or zero if it is unknown.
+	Size int64
+}
 
 // Backup describes the backup from which a group starts.
 type Backup struct {

@@ -41,14 +41,17 @@ func (m *Memory) Apply() (mosaik.Option, error) {
 // SetDefaultSoftLimit sets the soft limit of the Go runtime for a command without the flag. A command that opens a node or a store
 // reports an invalid limit itself.
 func SetDefaultSoftLimit() {
-	if limit, err := new(Memory).parse(); err == nil {
+	if limit, err := DefaultMemoryLimit(); err == nil {
 		limit.SetSoftLimit()
 	}
 }
 
+// DefaultMemoryLimit returns the limit of a command without the flag. It fails if the environment has an invalid limit.
+func DefaultMemoryLimit() (memory.Limit, error) { return memory.LimitFromEnv(memory.Detect()) }
+
 func (m *Memory) parse() (memory.Limit, error) {
 	if m.text == "" {
-		return memory.LimitFromEnv(memory.Detect())
+		return DefaultMemoryLimit()
 	}
 	limit, err := memory.ParseLimit(m.text)
 	if err != nil {

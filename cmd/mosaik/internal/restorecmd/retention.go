@@ -19,11 +19,14 @@ import (
 const minUncountedAge = time.Hour
 
 // addRetention adds --keep-expired to the command, and makes its restores report the data that has expired since the backup.
+// Counting that data loads each collection, under a memoryGuard.
 func addRetention(cmd *cobra.Command) {
 	keep := cmd.Flags().Bool("keep-expired", false, "keep the data that has expired since the backup, by extending its retention by the age of the backup")
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		guard := newMemoryGuard(cmd.ErrOrStderr())
 		report := func(g rollback.Group) {
+			g.State = guard.admit(g)
 			switch name, what := names.Clean(g.Name), describeExpired(g, time.Now()); {
 			case what == "":
 			case *keep:
@@ -45,7 +48,8 @@ func describeExpired(g rollback.Group, now time.Time) string {
 	}
 	e, err := collectionadmin.CountExpired[collections.Option](kind, g.State, g.Time, now)
 	age := now.Sub(g.Time)
-	if errors.Is(err, errors.ErrUnsupported) && age >= minUncountedAge { // other errors mean damage, or another state machine
+	uncounted := errors.Is(err, errors.ErrUnsupported) || errors.Is(err, errTooLarge) // other errors mean damage, or another state machine
+	if uncounted && age >= minUncountedAge {
 		return fmt.Sprintf("any data that expired in the %s since the collection's last write", humanize.Duration(age))
 	}
 	var all []string
