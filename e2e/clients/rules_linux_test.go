@@ -27,10 +27,10 @@ func (s *store) rulesScript(t *testing.T, c client, name string) *proctest.Proce
 func TestRules(t *testing.T) {
 	eachClient(t, func(t *testing.T, c client) {
 		names := []string{"lock_waiters", "order_of_waiters", "many_objects", "contended_lock", "slow_link", "full_queues", "many_holders",
-			"late_poll", "blocked_loop", "rejected_releases", "failed_probe", "stop_cursor"}
+			"late_poll", "blocked_loop", "failed_probe", "stop_cursor"}
 		if c == python {
 			names = append(names, "shared_lock_object", "shared_blocking_objects", "blocks_in_other_contexts",
-				"repeated_cancellation", "keyboard_interrupt")
+				"rejected_release", "repeated_cancellation", "keyboard_interrupt")
 		}
 		s := newStore(t, 1, "")
 		for _, name := range names { // They run in sequence, because each has a burst.

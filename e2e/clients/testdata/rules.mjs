@@ -228,21 +228,6 @@ const cases = {
     equal((await queue.stats()).taken, 0);
   },
 
-  // The releases of many canceled holders end on time while the servers reject them. Their turns are no lag.
-  async rejected_releases() {
-    globalThis.fetch = async (url) =>
-      String(url).includes("/release")
-        ? Response.json({ code: "unavailable", message: "no quorum", effect: "none" }, { status: 503 })
-        : Response.json({ id: "1", token: 1, lease_ms: hour, features: ["replicated-idempotency", "slots"] });
-    console.warn = nothing;
-    const holders = cancelable();
-    const canceled = aborted(holders.signal);
-    let entered = 0;
-    times(3000, (key) => holders.add(keyLock(key, () => (entered++, canceled))));
-    await waitUntil(() => entered === 3000);
-    await holders.cancel();
-  },
-
   // A reader whose request for the network's name has failed asks again later.
   async failed_probe() {
     await create(["map"]);

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import logging
 import os
 import signal
 import sys
@@ -352,8 +351,8 @@ async def blocked_loop() -> None:
     equal((await queue.stats())["taken"], 0)
 
 
-async def rejected_releases() -> None:
-    """The releases of many canceled holders end on time while the servers reject them. Their turns are no lag."""
+async def rejected_release() -> None:
+    """A release that the servers reject waits for its turn among many others. That wait does not extend its timeout."""
 
     async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError):
@@ -364,19 +363,20 @@ async def rejected_releases() -> None:
                 writer.write(b"HTTP/1.1 %d -\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body))
         writer.close()
 
-    server, entered = await asyncio.start_server(respond, "127.0.0.1", backlog=1000), asyncio.Semaphore(0)
+    async def slow_turn(admission: Any, deadline: float) -> bool:
+        admission.has_yielded = False
+        await asyncio.sleep(1.5)
+        return time.monotonic() < deadline
+
+    server = await asyncio.start_server(respond, "127.0.0.1")
     client = mosaik.connect_async(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
-
-    async def hold(key: int) -> None:
-        async with key_lock(key, client):
-            entered.release()
-            await asyncio.sleep(HOUR)
-
-    logging.disable()
-    tasks = [start(hold(key)) for key in range(3000)]
-    for _ in tasks:
-        await entered.acquire()
-    await cancel(*tasks)
+    with (
+        mock.patch("mosaik.Admission.resume", autospec=True, side_effect=slow_turn) as turns,
+        contextlib.suppress(asyncio.CancelledError),
+    ):
+        async with key_lock("k", client):
+            raise asyncio.CancelledError
+    assert 1 <= turns.call_count <= 3, turns.call_count
 
 
 def failed_probe() -> None:
