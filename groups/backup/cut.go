@@ -37,7 +37,7 @@ type cut struct {
 	providers []provider
 	reject    func(capture.Group) error // returns an error for a group that cannot be written
 
-	members  []*member           // the groups to save, sorted by name
+	members  []*member           // the groups to save, in the order of compareMembers
 	failures map[id.ID][]failure // providers that cannot save a group
 	listings []capture.Listing   // latest listing of each provider
 	expiries int                 // attempts that failed only because holds expired
@@ -180,10 +180,22 @@ func (c *cut) choose(ctx context.Context) (members []*member) {
 			omitted = append(omitted, Omitted{ID: g.ID, Name: names.Clean(g.Name), Reason: "it has members only on other nodes"})
 		}
 	}
-	slices.SortFunc(members, func(a, b *member) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
+	slices.SortFunc(members, compareMembers)
 	slices.SortFunc(omitted, func(a, b Omitted) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
 	c.manifest.Omitted = omitted
 	return members
+}
+
+// compareMembers sorts groups by name, with the logs last. Every other state keeps its replaced values in memory until it is
+// written, while most of a log is on disk and can take long to copy.
+func compareMembers(a, b *member) int {
+	rank := func(m *member) int {
+		if strings.HasPrefix(m.Name, "log ") {
+			return 1
+		}
+		return 0
+	}
+	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID))
 }
 
 // chooseAmong selects one of the members of a group, or explains why the group is omitted. After a failure, it tries

@@ -176,9 +176,9 @@ func (w *dirWriter) writeComplete(ctx context.Context, c *cut) (*Manifest, error
 		}
 		c.record(ctx)
 	}
-	failed := len(slices.DeleteFunc(slices.Clone(m.Omitted), func(o Omitted) bool { return !o.Failed }))
-	if failed > 0 {
-		return m, fmt.Errorf("failed to back up %d of %s", failed, humanize.Count(failed+len(m.Groups), "group"))
+	failed := slices.DeleteFunc(slices.Clone(m.Omitted), func(o Omitted) bool { return !o.Failed })
+	if len(failed) > 0 {
+		return m, fmt.Errorf("failed to back up %d of %s, including %s", len(failed), humanize.Count(len(failed)+len(m.Groups), "group"), failed[0].Label())
 	}
 	return m, w.verifyKept(ctx, m)
 }
