@@ -2,7 +2,9 @@
 //
 // If a backup holds a write, it also holds every write to any of its groups that was acknowledged before that write
 // began. To achieve this, the leaders of all groups delay new commands for about one round trip. The data is copied
-// afterwards, from the local members, while the service continues.
+// afterwards, from the local members, while the service continues. A collection that is deleted or closed meanwhile is
+// still saved. If a program closes a group with its own state machine before the group is copied, the backup fails and
+// names the group. docs/reference/backups.md describes the memory and the disk space that a slow backup needs.
 //
 // [WriteDir] writes a directory with a [Manifest] and one file per group. [Write] writes the same files as a tar
 // archive. A [Reader] reads and verifies both. The definitions of run-time collections and the revoked tokens are

@@ -81,8 +81,12 @@ func (s *memoryService) report(now memory.State) {
 // DescribeFullMemory explains why a node whose memory is full rejects writes.
 func (n *Node) DescribeFullMemory() string {
 	limit := n.Memory.Limit()
-	return fmt.Sprintf("the process holds as much data as its memory limit of %d MiB (%s) allows; writes that add data are rejected until data is deleted",
-		limit.Bytes>>20, limit.Source())
+	until := "data is deleted"
+	if n.RetainingBackups.Load() > 0 {
+		until = "the running backup has finished or is canceled, because it keeps replaced and deleted values in memory"
+	}
+	return fmt.Sprintf("the process holds as much data as its memory limit of %d MiB (%s) allows; writes that add data are rejected until %s",
+		limit.Bytes>>20, limit.Source(), until)
 }
 
 // Describe implements Service.

@@ -132,6 +132,13 @@ type Node struct {
 	// OpeningStored is set on a storage node until it has opened the run-time collections in its store, which needs a quorum.
 	OpeningStored atomic.Bool
 
+	// ListUnused is set on a storage node; see [Node.UnusedCollections]. The function returns the groups of the run-time
+	// collections that are deleted or not yet created, and the storage nodes.
+	ListUnused atomic.Pointer[func() (groups map[id.ID]bool, storageNodes []id.PeerID)]
+
+	// RetainingBackups counts the running backups that keep replaced or deleted values in memory while the memory is short.
+	RetainingBackups atomic.Int64
+
 	// Warned has a key for each warning that the node logs only once. Each package uses its own key type.
 	Warned sync.Map
 

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync"
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
@@ -33,6 +35,21 @@ func (n *Node) LoadStoredGroups() ([]id.ID, error) {
 		return nil, fmt.Errorf("list the groups of the store: %w", err)
 	}
 	return all, nil
+}
+
+// UnusedCollections returns a function that reports whether a node's copy of a group belongs to a run-time collection that is deleted
+// or not yet created. The function reads the definitions once, at its first call. It returns false unless both nodes are storage nodes,
+// because a program may keep its own data under the same name.
+func (n *Node) UnusedCollections() func(group id.ID, holder id.PeerID) bool {
+	list := n.ListUnused.Load()
+	if list == nil {
+		return func(id.ID, id.PeerID) bool { return false }
+	}
+	once := sync.OnceValues(*list)
+	return func(group id.ID, holder id.PeerID) bool {
+		groups, storageNodes := once()
+		return groups[group] && slices.Contains(storageNodes, holder)
+	}
 }
 
 // UnjoinedGroups returns the stored groups that the node has not joined since it started. The result is empty until the node

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/policy/timeouts"
@@ -30,6 +30,10 @@ type captureSession struct {
 	svc     *Service
 	leaders []*leaderSession // from the latest OpPrepare
 	marks   map[id.ID]*mark
+	buffers stateBuffers
+
+	atCut       []*Group // the groups that were open at the point in time, until the next listing
+	stopSpiller func()   // waits for the spiller; nil unless one is running
 }
 
 // leaderSession is a session with one peer about some of the groups of a request.
@@ -42,7 +46,7 @@ type leaderSession struct {
 
 // ServeBackup serves a session of package capture until the connection is closed. It implements node.BackupServer.
 func (s *Service) ServeBackup(c node.Conn) {
-	x := &captureSession{svc: s, marks: make(map[id.ID]*mark)}
+	x := &captureSession{svc: s, marks: make(map[id.ID]*mark), buffers: newStateBuffers()}
 	defer x.reset()
 	capture.Serve(s.ctx, c, captureIdleTimeout, x.handle)
 }
@@ -57,7 +61,10 @@ func (x *captureSession) reset() {
 	for _, m := range x.marks {
 		m.discard()
 	}
-	x.leaders = nil
+	if x.stopSpiller != nil {
+		x.stopSpiller()
+	}
+	x.leaders, x.stopSpiller = nil, nil
 	clear(x.marks)
 }
 
@@ -87,52 +94,54 @@ func (x *captureSession) handle(ctx context.Context, req *capture.Request, w io.
 		delete(x.marks, req.Groups[0])
 		return nil, nil
 	}
-	return m.read(func(view transfer.View) (any, error) { return readSaved(ctx, m, view, req, w) })
+	return x.readSaved(ctx, m, req, w)
 }
 
 // readSaved handles a request that reads the state of a completed mark.
-func readSaved(ctx context.Context, m *mark, view transfer.View, req *capture.Request, w io.Writer) (_ any, err error) {
-	set := transfer.PartsOf(view)
+func (x *captureSession) readSaved(ctx context.Context, m *mark, req *capture.Request, w io.Writer) (_ any, err error) {
 	switch {
 	case req.Op == capture.OpDescribe:
 		d := &capture.Description{Header: *m.header}
-		if set != nil {
-			d.Parts, err = set.Refs(ctx)
-		}
+		d.Parts, err = m.partRefs(ctx)
 		d.Header.Parts = len(d.Parts)
 		return d, err
-	case req.Op == capture.OpPart && set != nil:
-		err = set.Copy(ctx, w, req.Key)
+	case req.Op == capture.OpPart && m.parts != nil:
+		err = m.copyPart(ctx, w, req.Key)
 		if errors.Is(err, parts.ErrDamaged) {
 			err = fmt.Errorf("%w: %w", capture.ErrDamaged, err)
 		}
 		return nil, err
 	case req.Op == capture.OpState:
-		out := bufio.NewWriterSize(w, 64<<10)
-		if err := transfer.WriteView(ctx, m.group.supervisor.guard, view, out); err != nil {
-			return nil, err
-		}
-		return nil, out.Flush()
+		return nil, m.copyState(ctx, w, x.buffers)
 	}
 	return nil, fmt.Errorf("unknown operation %.20q", req.Op)
 }
 
+// list lists the groups. The listing that follows a cut also has the groups that were open at the cut and have closed since. The
+// backup thus notices a short-lived group that it has missed, and does not report a saved group as omitted.
 func (x *captureSession) list() (*capture.Listing, error) {
 	starting := x.svc.starting() // read first, so that a group that opens during the listing counts as starting or running
-	running := x.svc.allGroups()
+	running := append(x.svc.allGroups(), x.atCut...)
+	x.atCut = nil
 	stored, err := x.svc.listStored(running, starting)
 	if err != nil {
 		return nil, err
 	}
-	l := &capture.Listing{Stored: stored}
+	// The nodes open and remove a run-time collection at slightly different times. The backup lacks nothing in between.
+	isUnused := x.svc.node.UnusedCollections()
+	l := &capture.Listing{Stored: slices.DeleteFunc(stored, func(g capture.StoredGroup) bool {
+		return !g.Restored && isUnused(g.ID, x.svc.node.ID())
+	})}
 	known := make(map[id.ID]bool)
 	for _, g := range running {
-		known[g.ID()] = true
-		l.Joined = append(l.Joined, capture.Group{ID: g.ID(), Name: g.Name(), Online: g.State().Online})
+		if !known[g.ID()] {
+			known[g.ID()] = true
+			l.Joined = append(l.Joined, capture.Group{ID: g.ID(), Name: g.Name(), Online: g.State().Online})
+		}
 	}
 	for peer := range x.svc.node.Disc.Catalog().Peers() {
 		for _, group := range peer.Groups() {
-			if !known[group] {
+			if !known[group] && !isUnused(group, peer.ID()) {
 				known[group] = true
 				l.Elsewhere = append(l.Elsewhere, capture.Group{ID: group, Name: peer.NameOf(group)})
 			}
@@ -175,6 +184,8 @@ func (x *captureSession) catchUp(ctx context.Context, group id.ID) (leader id.Pe
 	err = awaitCaughtUp(ctx, g)
 	s := g.State()
 	switch {
+	case err != nil && x.svc.isBeingClosed(g): // the next attempt does not list the group, or finds a new one with its ID
+		return leader, resultOf(err)
 	case err != nil && s.recoverablyOffline():
 		problem := "the group is offline: " + g.OfflineReason(s)
 		if g.cfg.Storage.Durable() {
@@ -291,19 +302,45 @@ func (x *captureSession) hold(ctx context.Context, req *capture.Request) []captu
 // release ends the holds, and waits for the marks unless the backup must be retried anyway.
 func (x *captureSession) release(ctx context.Context, req *capture.Request) []capture.Result {
 	results := make([]capture.Result, len(req.Groups))
+	open := x.svc.allGroups() // before the holds end, because a run-time collection can be deleted afterwards
 	x.askLeaders(ctx, req, confirmTimeout+leaderTimeout, func(_ *leaderSession, i int, r capture.Result) { results[i] = r })
-	if slices.ContainsFunc(results, func(r capture.Result) bool { return r.Problem != "" }) {
+	if hasProblem(results) {
 		return results
 	}
-	ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
+	catchUp, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
 	for i, group := range req.Groups {
 		results[i].Problem = "the group was not held"
 		if m := x.marks[group]; m != nil {
-			results[i] = m.await(ctx)
+			results[i] = m.await(catchUp)
 		}
 	}
+	if !hasProblem(results) {
+		x.atCut = open
+		x.startSpiller(ctx)
+	}
 	return results
+}
+
+func hasProblem(results []capture.Result) bool {
+	return slices.ContainsFunc(results, func(r capture.Result) bool { return r.Problem != "" })
+}
+
+// startSpiller starts a spiller for the marks on a node with a memory limit.
+func (x *captureSession) startSpiller(ctx context.Context) {
+	if x.svc.node.Memory == nil || x.stopSpiller != nil {
+		return
+	}
+	s := &spiller{svc: x.svc}
+	for _, m := range x.marks {
+		s.marks = append(s.marks, &spillCandidate{mark: m})
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	done := chans.Go(func() { s.run(ctx) })
+	x.stopSpiller = func() {
+		cancel()
+		<-done
+	}
 }
 
 // record records the time of a backup on this node and on the reachable voters, so that it outlives this node.

@@ -44,6 +44,15 @@ func (s *Service) setState(m *membership, state membershipState) {
 	m.setStateLocked(state)
 }
 
+// isBeingClosed reports whether a call is closing the group or has closed it. It returns false for a lingering group, which may
+// stay for an unlimited time.
+func (s *Service) isBeingClosed(g *Group) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m := s.groups[g.cfg.ID]
+	return m == nil || m.group != g || m.state == membershipClosing
+}
+
 // tryClaim returns the state in which it found m. If that is membershipOpen, the caller now has the exclusive right to close
 // the group. changed is closed at the next change of the state.
 func (s *Service) tryClaim(m *membership) (found membershipState, changed <-chan struct{}) {
@@ -380,6 +389,12 @@ func (s *Service) awaitBackground(ctx context.Context, served <-chan struct{}) {
 		s.log.Warn("a background task is still using the store; closing without waiting for the disk")
 	}
 	s.workers.close(!blocked)
+}
+
+func (s *Service) isClosing() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.closing
 }
 
 // startClosing rejects further joins and returns all memberships.

@@ -74,6 +74,7 @@
 //	nameclash.go, normalize.go  groups with similar names and different IDs
 //	metrics.go, trace.go        metrics and spans
 //	capture.go, mark.go         states for a backup of several groups
+//	markedstate.go, spill.go    reading such a state, and moving it to the disk
 //	hold.go, lastbackup.go      holds on the leader; the time of the last backup
 //	time.go, clockwatch.go      group time, and changes of the wall clock
 //	storekeeper.go, budget.go   the disk space that the logs of a store share

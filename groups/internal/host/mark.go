@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,32 +11,42 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/capture"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
+	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
+	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
-var errMarkMissed = errors.New("the member has passed the point of the backup")
+var (
+	errMarkMissed    = errors.New("the member has passed the point of the backup")
+	errMarkDiscarded = errors.New("the backup has released the state")
+	errClosedEarly   = errors.New("the group was closed before the backup had copied it")
+)
 
-// mark asks the applier for a view of the state after exactly one command.
+// mark asks the applier for a view of the state after exactly one command, and holds that state for a backup.
 type mark struct {
-	group   *Group
-	history string // short name of the history; empty selects the current state
-	index   core.Index
-	done    chan struct{} // closed when the applier has set the result
-	ended   chan struct{} // closed when the mark is discarded
+	group        *Group
+	history      string // short name of the history; empty selects the current state
+	index        core.Index
+	done         chan struct{} // closed when the applier has set the result
+	ended        chan struct{} // closed when the mark is discarded
+	groupStopped chan struct{} // closed when the group has stopped, and either detached or lost is final
 
-	mu        sync.Mutex // guards the following fields; header and err are constant once done is closed
-	discarded bool
-	reading   bool // see read
-	view      transfer.View
-	header    *backup.Header
-	err       error
+	mu       sync.Mutex  // guards the following fields; header, parts and err are constant once done is closed
+	view     *sharedView // the state without its parts; nil before done is closed, and once lost is set
+	spilled  bool        // view is a file
+	parts    *parts.Set  // nil if the state has no parts
+	detached *parts.Detached
+	lost     error // why the state can no longer be read
+	header   *backup.Header
+	err      error
 }
 
 // placeMark passes a mark to the applier, ahead of all commands that are committed later. It does not block. The caller
 // must discard the mark.
 func placeMark(g *Group, history string, index core.Index) *mark {
-	m := &mark{group: g, history: history, index: index, done: make(chan struct{}), ended: make(chan struct{})}
+	m := &mark{group: g, history: history, index: index, done: make(chan struct{}), ended: make(chan struct{}), groupStopped: make(chan struct{})}
 	place := func() {
 		a := &g.applier
 		a.marks = append(a.marks, m)
@@ -46,9 +57,9 @@ func placeMark(g *Group, history string, index core.Index) *mark {
 	if !g.mailbox.closed {
 		g.applyQueue.add(applyTask{call: &applierCall{do: place, done: make(chan struct{})}})
 		g.roles.startApplierLocked()
-		g.snapshots.Go(func(running context.Context) { // an idle backup must not keep the state machine of a stopped group open
+		g.snapshots.Go(func(running context.Context) { // Close waits for this, so the store still has the group's parts
 			if !chans.Wait(running, m.ended) {
-				m.discard()
+				m.outliveGroup()
 			}
 		})
 	}
@@ -74,14 +85,14 @@ func (a *applier) reachMarks(applied core.Index) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		switch {
-		case m.discarded:
+		case m.lost != nil:
 			return true
 		case m.index > applied:
 			return false
 		case m.history != "" && (m.index < applied || !a.inHistory(m.history)): // the state is not the one that the mark names
 			m.err = errMarkMissed
 		default:
-			m.view, m.err = a.snapshots.View()
+			m.takeViewLocked()
 			m.header = a.cfg.BackupHeader(a.Group, applied)
 		}
 		close(m.done)
@@ -89,12 +100,26 @@ func (a *applier) reachMarks(applied core.Index) {
 	})
 }
 
+// takeViewLocked takes the view, and separates it from its parts, which need not move to the disk. The applier calls it.
+func (m *mark) takeViewLocked() {
+	var view transfer.View
+	if view, m.err = m.group.snapshots.View(); m.err != nil {
+		return
+	}
+	if whole, ok := view.(*transfer.PartView); ok {
+		view, m.parts = whole.View, whole.Parts
+	}
+	m.view = newSharedView(view)
+}
+
 // await waits until the applier has reached the mark.
 func (m *mark) await(ctx context.Context) capture.Result {
 	select {
 	case <-m.done:
 	case <-m.group.done:
-		return resultOf(m.group.Err())
+		if !chans.Ready(m.done) {
+			return resultOf(m.group.Err())
+		}
 	case <-ctx.Done():
 		return resultOf(fmt.Errorf("the member has not caught up with the leader: %w", context.Cause(ctx)))
 	}
@@ -104,43 +129,82 @@ func (m *mark) await(ctx context.Context) capture.Result {
 	return resultOf(m.err)
 }
 
-// read calls use with the view of a completed mark. Calls must not overlap.
-func (m *mark) read(use func(transfer.View) (any, error)) (any, error) {
+// retainsMemory reports whether the view may hold values that the group no longer needs.
+func (m *mark) retainsMemory() bool {
 	m.mu.Lock()
-	view := m.view
-	m.reading = view != nil
+	inMemory := m.view != nil && !m.spilled
 	m.mu.Unlock()
-	if view == nil {
-		return nil, ErrClosed
-	}
-	defer func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.reading = false
-		m.releaseIfUnusedLocked()
-	}()
-	return use(view)
+	return inMemory && (m.group.stopped.Load() || m.group.progress.machineIndex() != m.header.Index)
 }
 
-// discard releases the view after any read in progress, or prevents the applier from taking it. It is idempotent.
+// replaceView replaces the view with a file that has the same content. It returns false if the state is no longer needed.
+func (m *mark) replaceView(file transfer.View) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.lost != nil {
+		return false
+	}
+	m.retireViewLocked(errViewReplaced)
+	m.view, m.spilled = newSharedView(file), true
+	return true
+}
+
+// outliveGroup keeps the state of a group that is stopping readable, or else gives it up. It does not wait for the backup.
+func (m *mark) outliveGroup() {
+	defer close(m.groupStopped)
+	var detached *parts.Detached
+	var err error
+	switch g := m.group; {
+	case !chans.Ready(m.done) || g.svc.isClosing():
+		err = errClosedEarly
+	case !g.cfg.PlainViews: // the application may free what the view refers to as soon as Close returns
+		err = errClosedEarly
+	case m.parts != nil:
+		if detached, err = m.parts.Detach(g.keepParts); err != nil {
+			err = fmt.Errorf("%w: %w", errClosedEarly, err)
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.detached = detached
+	if err = cmp.Or(m.lost, err); err != nil {
+		m.loseLocked(err)
+	}
+}
+
+// keepParts returns temporary files with stored parts of the group.
+func (g *Group) keepParts(refs []snap.PartRef) (logstore.Scratch, error) {
+	scratch, err := g.newScratch()
+	if err != nil {
+		return nil, err
+	}
+	for _, ref := range refs {
+		// The backup reports a missing part as damaged when it gets there, or skips it.
+		if err := scratch.KeepPart(g.store.storedAs, ref.Hash); err != nil && !errors.Is(err, logstore.ErrNoImage) {
+			g.closeScratch(scratch)
+			return nil, err
+		}
+	}
+	return scratch, nil
+}
+
+// loseLocked releases the view and the detached parts, or prevents the applier from taking the view.
+func (m *mark) loseLocked(cause error) {
+	m.lost = cause
+	m.retireViewLocked(cause)
+	if m.detached != nil {
+		m.group.closeScratch(m.detached)
+		m.detached = nil
+	}
+}
+
+// discard releases the state. It must be called once, and not during a read of the parts.
 func (m *mark) discard() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.discarded {
-		m.discarded = true
-		close(m.ended)
-	}
-	m.releaseIfUnusedLocked()
-}
-
-func (m *mark) releaseIfUnusedLocked() {
-	if !m.discarded || m.reading {
-		return
-	}
-	if m.view != nil && m.err == nil {
-		m.group.ReleaseView(m.view)
-	}
-	m.view = nil
+	close(m.ended)
+	m.loseLocked(errMarkDiscarded)
+	m.parts.Release()
 }
 
 // machineIndex returns the index of the last command that the state machine has applied.

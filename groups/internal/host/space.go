@@ -31,7 +31,8 @@ func (g *Group) Full() bool {
 func (g *Group) diskFull() bool { return g.store.keeper != nil && g.store.keeper.space().Full }
 
 // AwaitSpace admits or rejects a call that adds data. It waits until a memory has been full for [memory.Grace], because most such
-// shortages end earlier. The cause names the members, and is nil if the call may be sent.
+// shortages end earlier, and longer while a backup is moving its states to the disk.
+// The cause names the members, and is nil if the call may be sent.
 func (g *Group) AwaitSpace(ctx context.Context) (failure core.Failure, cause error) {
 	for {
 		failure, since, cause := g.shortage()
@@ -46,14 +47,14 @@ func (g *Group) AwaitSpace(ctx context.Context) (failure core.Failure, cause err
 	}
 }
 
-// shortage returns the reason for [Group.Full], and the time since which a memory has been full.
+// shortage returns the reason for [Group.Full], and the time from which the wait for a full memory counts.
 func (g *Group) shortage() (failure core.Failure, since time.Time, cause error) {
 	n, s := g.svc.node, g.State()
 	switch local := n.Memory.FullSince(); {
 	case g.diskFull():
 		return FailedDiskFull, since, fmt.Errorf("on %s, %s", g.Names().Describe(n.ID()), describeSpace(g.store.keeper.space()))
 	case local != nil:
-		return FailedMemoryFull, *local, fmt.Errorf("on %s, %s", g.Names().Describe(n.ID()), n.DescribeFullMemory())
+		return FailedMemoryFull, g.svc.graceStart(*local), fmt.Errorf("on %s, %s", g.Names().Describe(n.ID()), n.DescribeFullMemory())
 	case !s.QuorumFull:
 		return 0, since, nil
 	}

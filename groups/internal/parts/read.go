@@ -169,14 +169,21 @@ var ErrNoCopy = errors.New("use the store of another member, or save the rest wi
 
 // CopyStored writes a part from the store of a stopped node to w.
 func CopyStored(w io.Writer, store logstore.Parts, hash id.ID) error {
-	im, err := store.Open(hash)
-	if err == nil {
-		defer im.Close()
-		_, err = io.CopyBuffer(w, io.NewSectionReader(im, 0, im.Size()), make([]byte, copyBufferSize))
-	}
+	err := CopyFile(w, store.Open, hash)
 	if errors.Is(err, logstore.ErrCorrupt) || errors.Is(err, logstore.ErrNoImage) {
 		return fmt.Errorf("%s; %w", describe(hash, err), ErrNoCopy)
 	}
+	return err
+}
+
+// CopyFile writes the file that open returns for a name to w.
+func CopyFile(w io.Writer, open func(id.ID) (logstore.Image, error), name id.ID) error {
+	im, err := open(name)
+	if err != nil {
+		return err
+	}
+	defer im.Close()
+	_, err = io.CopyBuffer(w, io.NewSectionReader(im, 0, im.Size()), make([]byte, copyBufferSize))
 	return err
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/base/chans"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -53,6 +54,7 @@ func NewKeeper(s *Store, config KeeperConfig) (*Keeper, error) {
 func (k *Keeper) Run(ctx context.Context) error {
 	runCtx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+	node.Of(k.store.net).ListUnused.Store(new(k.listUnused))
 	var wg sync.WaitGroup
 	var watched *recordMap
 	for runCtx.Err() == nil {
@@ -71,6 +73,22 @@ func (k *Keeper) Run(ctx context.Context) error {
 		return nil
 	}
 	return context.Cause(runCtx)
+}
+
+// listUnused implements [node.Node.ListUnused].
+func (k *Keeper) listUnused() (groups map[id.ID]bool, storageNodes []id.PeerID) {
+	v := k.store.view.Load()
+	if !v.current() {
+		return nil, nil // an old definition may not describe the collection
+	}
+	groups = make(map[id.ID]bool)
+	for key, r := range recordsIn(v.records) {
+		isNew := r.State == stateCreating && !r.Adopted
+		if (isNew || r.State == stateRemoved) && len(r.Flagged) == 0 {
+			groups[k.store.groupOf(key)] = true
+		}
+	}
+	return groups, k.store.storageNodes()
 }
 
 // watchFailure calls fail if a replica fails before it is closed.

@@ -107,7 +107,8 @@ var advice = map[status.Code]Advice{
 			"entries and collections. Writes resume without a restart.",
 	},
 	status.CodeMemoryFull: {
-		Action: "Delete entries, jobs or collections, or start workers for the queues that grow. Writes resume without a restart. " +
+		Action: "If the note names a backup, let it finish or cancel it, and give the node more memory or free disk space before the next one. " +
+			"Otherwise delete entries, jobs or collections, or start workers for the queues that grow. Writes resume without a restart. " +
 			"To keep more data, restart the members one at a time with more memory and a higher --memory-limit. " +
 			"If the data is well below the capacity, a restart alone frees the gaps that deleted values have left.",
 	},

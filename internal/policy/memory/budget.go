@@ -16,6 +16,9 @@ const (
 	updateInterval = time.Second
 	// updatesPerLimit is the number of updates while the process grows by its limit.
 	updatesPerLimit = 64
+	// shortPercent is the share of the capacity above which the memory is short. It lies between the data of a node with the advised
+	// limit, which is about 72 %, and the alert at 85 %.
+	shortPercent = 80
 	// While the memory is full, garbage collections detect that data was deleted. The pause between them starts at minCollectPause,
 	// and grows to updateInterval, or to collectPauseFactor times their duration.
 	minCollectPause     = 50 * time.Millisecond
@@ -52,6 +55,7 @@ type Budget struct {
 	added     atomic.Int64              // bytes passed to Add since the latest update
 	cached    atomic.Int64              // growth of the caches since the latest update, in bytes
 	unread    atomic.Int64              // see AddUnread
+	short     atomic.Bool               // see Short
 	fullSince atomic.Pointer[time.Time] // nil unless the memory is full
 	shares    atomic.Pointer[shares]
 
@@ -111,6 +115,10 @@ func (b *Budget) Run(ctx context.Context, report func(State)) {
 // Full reports whether writes that add data must wait or fail.
 func (b *Budget) Full() bool { return b.FullSince() != nil }
 
+// Short reports whether the memory is full, or whether the data is so close to the capacity that memory which is not needed should be
+// freed before writes have to wait.
+func (b *Budget) Short() bool { return b != nil && (b.short.Load() || b.Full()) }
+
 // FullSince returns the time since which the memory has been full, or nil.
 func (b *Budget) FullSince() *time.Time {
 	if b == nil {
@@ -160,6 +168,7 @@ func (b *Budget) update() State {
 		b.cycle, b.unmeasured = s.Cycle, 0
 		b.data = max(s.Live-usual.total()-last.total(), 0)
 	}
+	b.short.Store(b.data+b.unmeasured > capacity/100*shortPercent)
 	free := cacheCapacity - b.data
 	if b.Full() {
 		free = min(free, b.Limit().headroom(s)+s.Live-b.data)
