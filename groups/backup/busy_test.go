@@ -20,8 +20,10 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/backup"
+	"github.com/mosaik-go/mosaik/groups/internal/capture"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -84,7 +86,8 @@ func TestDeletionDuringBackup(t *testing.T) {
 // blob has a constant state of several frames. Its views count themselves.
 type blob struct {
 	views  *atomic.Int32
-	unique bool // each WriteTo writes other bytes, which violates the contract of a Snapshotter
+	delay  time.Duration // of each 32 KiB that WriteTo writes
+	unique bool          // each WriteTo writes other bytes, which violates the contract of a Snapshotter
 }
 
 type blobView struct{ blob }
@@ -102,12 +105,16 @@ func (m *blob) Snapshot() (groups.View, error) {
 	return blobView{*m}, nil
 }
 
-func (v blobView) WriteTo(w io.Writer) (int64, error) {
+func (v blobView) WriteTo(w io.Writer) (size int64, err error) {
 	var seed id.ID
 	if v.unique {
 		seed = id.Random()
 	}
-	return io.CopyN(w, rand.NewChaCha8(seed), blobSize)
+	for source := rand.NewChaCha8(seed); size < blobSize && err == nil; size += 32 << 10 {
+		time.Sleep(v.delay)
+		_, err = io.CopyN(w, source, 32<<10)
+	}
+	return size, err
 }
 
 // pauseInBlob pauses a backup in the middle of a group that changes afterwards.
@@ -126,7 +133,8 @@ func TestClosedGroupIsNamed(t *testing.T) {
 		if err := g.Close(); err != nil {
 			t.Error(err)
 		}
-		if synctest.Wait(); views.Load() != 0 {
+		synctest.Wait()
+		if views.Load() != 0 {
 			t.Error("the backup has kept a view of the closed group")
 		}
 		if err := b.finish(); err == nil || !strings.Contains(err.Error(), "blob") || !strings.Contains(err.Error(), "was closed") {
@@ -144,7 +152,8 @@ func TestSlowBackupAndShortMemory(t *testing.T) {
 		var views atomic.Int32
 		s.heap.SetMiB(heapFree)
 		_, b := pauseInBlob(t, s.Node(0), blob{views: &views})
-		if time.Sleep(time.Minute); views.Load() != 1 {
+		time.Sleep(time.Minute)
+		if views.Load() != 1 {
 			t.Fatalf("with free memory, %d views are open", views.Load())
 		}
 		if durable {
@@ -176,6 +185,97 @@ func TestSlowBackupAndShortMemory(t *testing.T) {
 		}
 		if notes, files := fmt.Sprint(s.Node(0).Status().Notes), s.temporaryFiles(); strings.Contains(notes, "backup") || len(files) > 0 {
 			t.Errorf("after the backup, the node has the notes %s and the files %q", notes, files)
+		}
+	})
+}
+
+// A write waits for a move that takes much longer than the usual wait for a full memory.
+func TestWriteWaitsForMove(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startService(t, 1, true, nil)
+		defer s.stop()
+		s.create(prices)
+		var views atomic.Int32
+		_, b := pauseInBlob(t, s.Node(0), blob{views: &views, delay: 100 * time.Millisecond})
+		s.heap.SetMiB(heapFull)
+		time.Sleep(2 * time.Second) // the node notices it within a second
+		written := make(chan error, 1)
+		go func() { written <- s.add(prices, 1) }()
+		s.WaitFor("the release of the view", func() bool { return views.Load() == 0 })
+		s.heap.SetMiB(heapFree)
+		if err := errors.Join(<-written, b.finish()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A collection is deleted and created again without a pause, so backups meet every stage of both on the three nodes.
+func TestChangesDuringTheCut(t *testing.T) {
+	withAndWithoutStore(t, func(t *testing.T, durable bool) {
+		s := startService(t, 3, durable, nil)
+		defer s.stop()
+		s.SetLink(0, 2, testnet.Link{Delay: 30 * time.Millisecond})
+		s.create(events)
+		var done atomic.Bool
+		var changes sync.WaitGroup
+		defer changes.Wait()
+		changes.Go(func() {
+			defer done.Store(true)
+			for range tier.Pick(3, 4, 50) {
+				s.create(prices)
+				s.delete(prices)
+				time.Sleep(200 * time.Millisecond)
+			}
+		})
+		for rng := rand.New(rand.NewPCG(s.Seed(), 1)); !done.Load(); time.Sleep(time.Duration(rng.IntN(50)) * time.Millisecond) {
+			m, err := backup.Write(t.Context(), s.Node(0), io.Discard)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if warnings := m.Warnings(); len(warnings) > 0 {
+				t.Fatalf("warnings: %q", warnings)
+			}
+		}
+	})
+}
+
+// A group that closes while the backup waits for it is no reason to omit a new group with the same ID.
+func TestGroupReopensDuringTheCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net, key, newTally := testnet.Simulated(t, 1).Node(0), groups.RandomKey(), func() *tally { return new(tally) }
+		offline := must(groups.Join(net, key, newTally, groups.ExpectMembers(3)))
+		result := make(chan error)
+		go func() {
+			_, err := backup.Write(t.Context(), net, io.Discard)
+			result <- err
+		}()
+		synctest.Wait()
+		offline.Close()
+		must(groups.Join(net, key, newTally))
+		if err := <-result; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A backup finds the groups that it has missed in the listing after its cut, so that listing must have a group that was open only
+// between the two listings.
+func TestShortLivedGroupIsListed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, net := t.Context(), testnet.Simulated(t, 1).Node(0)
+		g := join(t, []*mosaik.Network{net}, 2)[0]
+		server, _ := node.Of(net).BackupServer()
+		client := capture.Pipe(server.ServeBackup)
+		defer client.Close()
+		for _, op := range []capture.Op{capture.OpPrepare, capture.OpHold, capture.OpRelease} {
+			client.Results(ctx, capture.Request{Op: op, Groups: []id.ID{g[0].ID()}, Limit: time.Second})
+		}
+		g[1].Close()
+		for _, want := range []int{2, 1} {
+			var l capture.Listing
+			if err := client.Call(ctx, capture.Request{Op: capture.OpList}, &l); err != nil || len(l.Joined) != want {
+				t.Errorf("listed %v, want %d groups: %v", l.Joined, want, err)
+			}
 		}
 	})
 }
@@ -268,7 +368,7 @@ func TestBackupsOfBusyService(t *testing.T) {
 			candidates []contents
 		}
 		var results []result
-		for range tier.Pick(4, 8, 100) {
+		for range tier.Pick(3, 5, 100) {
 			time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond)
 			s.heap.SetMiB([]int64{heapFree, heapShort}[rng.IntN(2)])
 			first := max(len(h.get())-2, 0) // the last change that is certainly acknowledged

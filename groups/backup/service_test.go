@@ -167,7 +167,8 @@ func restore(t *testing.T, archive []byte) contents {
 		c[key] = nil
 		for _, value := range s.values(key) {
 			var n int
-			if fmt.Sscanf(value.(string), "%09d", &n); value != item(n) {
+			must(fmt.Sscanf(value.(string), "%09d", &n))
+			if value != item(n) {
 				t.Fatalf("item %d of %v is damaged", n, key)
 			}
 			c[key] = append(c[key], n)

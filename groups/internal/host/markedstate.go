@@ -45,7 +45,8 @@ func (m *mark) retireViewLocked(cause error) {
 }
 
 func (m *mark) releaseLocked(v *sharedView) {
-	if v.users--; v.users == 0 {
+	v.users--
+	if v.users == 0 {
 		m.group.ReleaseView(v.View)
 	}
 }

@@ -39,7 +39,7 @@ func (g *Group) AwaitSpace(ctx context.Context) (failure core.Failure, cause err
 		if cause == nil {
 			return 0, nil
 		}
-		waited := failure == FailedMemoryFull && time.Since(since) < memory.Grace && backoff.Sleep(ctx, spacePollInterval)
+		waited := failure == FailedMemoryFull && time.Since(g.svc.graceStart(since)) < memory.Grace && backoff.Sleep(ctx, spacePollInterval)
 		if !waited {
 			g.metrics.countOutcome(failure)
 			return failure, cause
@@ -47,14 +47,14 @@ func (g *Group) AwaitSpace(ctx context.Context) (failure core.Failure, cause err
 	}
 }
 
-// shortage returns the reason for [Group.Full], and the time from which the wait for a full memory counts.
+// shortage returns the reason for [Group.Full], and the time since which a memory has been full.
 func (g *Group) shortage() (failure core.Failure, since time.Time, cause error) {
 	n, s := g.svc.node, g.State()
 	switch local := n.Memory.FullSince(); {
 	case g.diskFull():
 		return FailedDiskFull, since, fmt.Errorf("on %s, %s", g.Names().Describe(n.ID()), describeSpace(g.store.keeper.space()))
 	case local != nil:
-		return FailedMemoryFull, g.svc.graceStart(*local), fmt.Errorf("on %s, %s", g.Names().Describe(n.ID()), n.DescribeFullMemory())
+		return FailedMemoryFull, *local, fmt.Errorf("on %s, %s", g.Names().Describe(n.ID()), n.DescribeFullMemory())
 	case !s.QuorumFull:
 		return 0, since, nil
 	}

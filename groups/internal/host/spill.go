@@ -130,7 +130,7 @@ func (c *spillCandidate) writeFile(ctx context.Context, scratch logstore.Scratch
 		return err
 	}
 	defer w.Abort()
-	if _, err := c.writeTo(ctx, spillProgress{w, c.group.svc}); err != nil {
+	if _, err := c.writeTo(ctx, w); err != nil {
 		return err
 	}
 	return w.Commit(nil)
@@ -139,7 +139,7 @@ func (c *spillCandidate) writeFile(ctx context.Context, scratch logstore.Scratch
 // writeTo writes the view to a writer that does not block for long, and returns its size.
 func (c *spillCandidate) writeTo(ctx context.Context, w io.Writer) (int64, error) {
 	out := &countingWriter{to: w}
-	err := c.writeView(ctx, out, func(error) {})
+	err := c.writeView(ctx, spillProgress{out, c.group.svc}, func(error) {})
 	return out.bytes, err
 }
 
