@@ -365,7 +365,7 @@ async def rejected_release() -> None:
 
     async def slow_turn(admission: Any, deadline: float) -> bool:
         admission.has_yielded = False
-        await asyncio.sleep(1.5)
+        await asyncio.sleep(1)
         return time.monotonic() < deadline
 
     server = await asyncio.start_server(respond, "127.0.0.1")
