@@ -152,10 +152,13 @@ func (m *mark) replaceView(file transfer.View) bool {
 // outliveGroup keeps the state of a group that is stopping readable, or else gives it up. It does not wait for the backup.
 func (m *mark) outliveGroup() {
 	defer close(m.groupStopped)
+	if m.loseIfPending() {
+		return
+	}
 	var detached *parts.Detached
 	var err error
 	switch g := m.group; {
-	case !chans.Ready(m.done) || g.svc.isClosing():
+	case g.svc.isClosing():
 		err = errClosedEarly
 	case !g.cfg.PlainViews: // the application may free what the view refers to as soon as Close returns
 		err = errClosedEarly
@@ -170,6 +173,18 @@ func (m *mark) outliveGroup() {
 	if err = cmp.Or(m.lost, err); err != nil {
 		m.loseLocked(err)
 	}
+}
+
+// loseIfPending gives up a mark that the applier has not completed, and reports whether it has done so. The lock keeps the
+// applier from completing the mark in between, which would make the backup fail later instead of repeating its attempt.
+func (m *mark) loseIfPending() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	pending := !chans.Ready(m.done)
+	if pending {
+		m.loseLocked(errClosedEarly)
+	}
+	return pending
 }
 
 // keepParts returns temporary files with stored parts of the group.

@@ -2,6 +2,7 @@ package host
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"hash/crc32"
@@ -74,10 +75,8 @@ func (m *mark) writeView(ctx context.Context, w io.Writer, interrupt func(cause 
 		interrupt(context.Cause(v.retired))
 	})()
 	err := transfer.WriteView(ctx, m.group.supervisor.guard, v.View, w)
-	if err != nil && v.retired.Err() != nil {
-		return context.Cause(v.retired)
-	}
-	return err
+	err = cmp.Or(err, context.Cause(ctx)) // an interrupted view may return nil although it has not written the whole state
+	return cmp.Or(context.Cause(v.retired), err)
 }
 
 // stateBufferSize is the size in bytes of each of the stateBuffers. It fills one frame of package capture.

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/base/backoff"
+	"github.com/mosaik-go/mosaik/internal/base/chans"
 )
 
 // A view keeps the values that its group replaces or deletes, so a slow backup can double the memory of a state. When the memory
@@ -56,6 +57,8 @@ type spillCandidate struct {
 func (s *spiller) run(ctx context.Context) {
 	defer s.setRetaining(false)
 	for backoff.Sleep(ctx, spillCheckInterval) {
+		// A mark refers to its group, which would keep the buffers of a closed group in memory.
+		s.marks = slices.DeleteFunc(s.marks, func(c *spillCandidate) bool { return chans.Ready(c.ended) })
 		var retaining []*spillCandidate
 		if s.svc.node.Memory.Short() {
 			retaining = slices.DeleteFunc(slices.Clone(s.marks), func(c *spillCandidate) bool { return !c.retainsMemory() })
@@ -138,19 +141,26 @@ func (c *spillCandidate) writeFile(ctx context.Context, scratch logstore.Scratch
 
 // writeTo writes the view to a writer that does not block for long, and returns its size.
 func (c *spillCandidate) writeTo(ctx context.Context, w io.Writer) (int64, error) {
+	// Writes wait only for the first attempt, because attempts that keep failing would delay them until the backup ends.
+	if c.retryAt.IsZero() {
+		w = spillProgress{w, c.group.svc}
+	}
 	out := &countingWriter{to: w}
-	err := c.writeView(ctx, spillProgress{out, c.group.svc}, func(error) {})
-	return out.bytes, err
+	err := c.writeView(ctx, out, func(error) {})
+	return out.bytes, cmp.Or(err, out.err)
 }
 
+// countingWriter counts bytes. It keeps the first error, because a view that ignores it would leave an incomplete file.
 type countingWriter struct {
 	to    io.Writer
 	bytes int64
+	err   error
 }
 
 func (w *countingWriter) Write(p []byte) (int, error) {
 	n, err := w.to.Write(p)
 	w.bytes += int64(n)
+	w.err = cmp.Or(w.err, err)
 	return n, err
 }
 
