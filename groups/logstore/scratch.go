@@ -5,7 +5,8 @@ import "github.com/mosaik-go/mosaik/id"
 // Scratcher is an optional interface of a durable [Store] that can hold temporary files. Without it, a backup keeps its
 // states in memory, and fails if a group with parts closes before it is copied.
 type Scratcher interface {
-	// NewScratch returns an empty set of temporary files, which the caller must close.
+	// NewScratch returns an empty set of temporary files, which the caller must close. A backup can outlive the store, so
+	// NewScratch and the writers of a Scratch must fail with [ErrClosed] once the store is closed.
 	NewScratch() (Scratch, error)
 }
 

@@ -27,6 +27,9 @@ var _ logstore.Scratcher = (*store)(nil)
 
 // NewScratch implements logstore.Scratcher.
 func (s *store) NewScratch() (logstore.Scratch, error) {
+	if s.ctx.Err() != nil {
+		return nil, s.stopError()
+	}
 	dir := s.fs.PathJoin(s.dir, imagesDir, scratchPrefix+id.Random().Short())
 	if err := s.fs.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("pebble: create a directory for temporary files: %w", s.space.classify(err))
@@ -40,6 +43,9 @@ func (x *scratch) path(name id.ID) string {
 
 // checkRoom fails unless the disk can take a number of bytes without approaching its reserve.
 func (x *scratch) checkRoom(bytes int64) error {
+	if x.store.ctx.Err() != nil { // the free space is no longer measured
+		return x.store.stopError()
+	}
 	space := x.store.Space()
 	isMeasured := space.Size > 0
 	if space.Full || isMeasured && space.Free-bytes < space.Reserve+space.Reserve/scratchMarginDivisor {

@@ -40,3 +40,28 @@ func TestScratch(t *testing.T) {
 		t.Errorf("after a restart, opening the file returned %v", err)
 	}
 }
+
+// A backup can outlive the store of a closed collection. That store neither measures its free space nor locks its directory.
+func TestScratchOfClosedStore(t *testing.T) {
+	t.Parallel()
+	s := open(t, "store", pebble.WithFS(vfs.NewMem()))
+	scratch, err := s.(logstore.Scratcher).NewScratch()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer scratch.Close()
+	w, err := scratch.Create(id.Random(), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Abort()
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := w.Write([]byte{1}); !errors.Is(err, logstore.ErrClosed) {
+		t.Errorf("Write returned %v", err)
+	}
+	if _, err := s.(logstore.Scratcher).NewScratch(); !errors.Is(err, logstore.ErrClosed) {
+		t.Errorf("NewScratch returned %v", err)
+	}
+}
