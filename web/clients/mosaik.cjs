@@ -747,8 +747,8 @@ function watchdog(time, expire) {
 }
 
 const lagCheckInterval = 100;
-const maxCheckGap = 300; // between two checks of a LagMeter; the rest of a longer gap is lag
-const maxLag = 30_000; // that a LagMeter reports in total, because a browser can throttle the timers of a hidden tab
+const maxCheckGap = 200; // between two checks of a LagMeter; the rest of a longer gap is lag
+const maxLag = 30_000; // limits the total of a LagMeter, because a browser can throttle the timers of a hidden tab
 
 /**
  * Measures for how long the event loop was blocked. A short timeout must exclude that time, or else a busy program would
@@ -836,6 +836,7 @@ async function takeSlot(scope) {
 class WriteKey {
   text = "";
   inSlot = false; // the attempts ask the server to use the slot
+  sent = false; // an attempt has started
   uncertain = false; // an attempt without a response may have been applied
   #mayUseSlot;
   /** @type {RetrySlot | undefined} */
@@ -1463,6 +1464,7 @@ class Attempts {
       this.#activeAt = started;
     }
     this.#count++;
+    this.#key.sent = true;
     const large = this.#size > (this.#pinned ? smallBody : link.quickBody);
     if (!this.#mayBeApplied()) this.#keyAge = stopwatch();
     this.#nextAt = started + this.#allowedSilence(server);
@@ -3514,7 +3516,7 @@ class Transport {
     } catch (e) {
       turns.close();
       // An earlier release withdraws the grant when the connection closes.
-      const mayHaveGrant = signal?.aborted && (unanswered || key.uncertain) && !this.cluster.legacy;
+      const mayHaveGrant = signal?.aborted && key.sent && (unanswered || key.uncertain) && !this.cluster.legacy;
       if (mayHaveGrant && (await collect())) {
         // The abandoned poll has its own connection, so that request may have passed it.
         await sleep(Math.max(polledAt + pollArrivalTime - performance.now(), 0));

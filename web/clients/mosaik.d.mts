@@ -1670,6 +1670,7 @@ declare class WriteKey {
     constructor(mayUseSlot?: boolean);
     text: string;
     inSlot: boolean;
+    sent: boolean;
     uncertain: boolean;
     /**
      * Choose the key unless it is already chosen. It names a slot of the scope unless that is empty.

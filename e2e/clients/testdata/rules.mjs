@@ -71,6 +71,17 @@ const cases = {
     await soon(keyLock("k", nothing));
   },
 
+  // A waiter that is canceled during the client's first request has nothing to withdraw. A withdrawal could acquire the lock.
+  async canceled_before_poll() {
+    const [waiter, original, urls] = [cancelable(), fetch, []];
+    globalThis.fetch = (url, options) => (urls.push(String(url)), original(url, options).finally(waiter.cancel));
+    await assert.rejects(keyLock("k", nothing, { signal: waiter.signal }), { name: "AbortError" });
+    equal(
+      urls.filter((url) => !url.endsWith("/about")),
+      [],
+    );
+  },
+
   // More waiters than descriptors leave enough for the holder and for the program's files.
   async lock_waiters() {
     await create(["keyedlock", "map"]);

@@ -95,6 +95,16 @@ async def late_poll() -> None:
     await soon(use(key_lock("k")))
 
 
+async def canceled_before_poll() -> None:
+    """A waiter that is canceled during the client's first request has nothing to withdraw."""
+    cluster = net._transport.cluster
+    with mock.patch.object(cluster, "exchange", wraps=cluster.exchange) as exchange:
+        waiter = start(use(key_lock("k")))
+        await asyncio.sleep(0)
+        await cancel(waiter)
+    equal([call.args[2] for call in exchange.call_args_list], ["about"])
+
+
 async def shared_lock_object() -> None:
     """The loser of a lease neither sees nor releases the grant of the next task."""
     await create("lock")

@@ -324,6 +324,7 @@ export class Attempts {
       this.#activeAt = started;
     }
     this.#count++;
+    this.#key.sent = true;
     const large = this.#size > (this.#pinned ? smallBody : link.quickBody);
     if (!this.#mayBeApplied()) this.#keyAge = stopwatch();
     this.#nextAt = started + this.#allowedSilence(server);

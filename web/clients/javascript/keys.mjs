@@ -27,6 +27,7 @@ async function takeSlot(scope) {
 export class WriteKey {
   text = "";
   inSlot = false; // the attempts ask the server to use the slot
+  sent = false; // an attempt has started
   uncertain = false; // an attempt without a response may have been applied
   #mayUseSlot;
   /** @type {RetrySlot | undefined} */

@@ -32,8 +32,8 @@ export function watchdog(time, expire) {
 }
 
 export const lagCheckInterval = 100;
-const maxCheckGap = 300; // between two checks of a LagMeter; the rest of a longer gap is lag
-const maxLag = 30_000; // that a LagMeter reports in total, because a browser can throttle the timers of a hidden tab
+const maxCheckGap = 200; // between two checks of a LagMeter; the rest of a longer gap is lag
+const maxLag = 30_000; // limits the total of a LagMeter, because a browser can throttle the timers of a hidden tab
 
 /**
  * Measures for how long the event loop was blocked. A short timeout must exclude that time, or else a busy program would

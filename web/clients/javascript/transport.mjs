@@ -270,7 +270,7 @@ export class Transport {
     } catch (e) {
       turns.close();
       // An earlier release withdraws the grant when the connection closes.
-      const mayHaveGrant = signal?.aborted && (unanswered || key.uncertain) && !this.cluster.legacy;
+      const mayHaveGrant = signal?.aborted && key.sent && (unanswered || key.uncertain) && !this.cluster.legacy;
       if (mayHaveGrant && (await collect())) {
         // The abandoned poll has its own connection, so that request may have passed it.
         await sleep(Math.max(polledAt + pollArrivalTime - performance.now(), 0));

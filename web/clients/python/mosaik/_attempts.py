@@ -362,6 +362,7 @@ class Attempts:
             self._hedges += 1
             cluster.link.quick_body = SMALL_BODY
         self._count += 1
+        self._key.sent = True
         self._next_at = time.monotonic() + self._allowed_silence(server)
         query = {**request.query, **self._optional}
         if request.server_timeout:

@@ -24,7 +24,7 @@ from typing import Any, Callable, TypeVar
 T = TypeVar("T")
 
 POLL_INTERVAL = 0.1  # seconds between checks of a stop condition that cannot interrupt a wait
-_MAX_CHECK_GAP = 0.3  # seconds between two checks of a LagMeter; the rest of a longer gap is lag
+_MAX_CHECK_GAP = 0.2  # seconds between two checks of a LagMeter; the rest of a longer gap is lag
 _MAX_LAG = 30.0  # seconds that a LagMeter reports in total, so that an overloaded program still ends
 _WALL_CLOCK_INTERVAL = 1.0  # seconds between checks of the wall clock, which can jump during a wait
 

@@ -263,7 +263,7 @@ class Transport:
                             await self.runtime.wait_flag(stop or Flag(), backoff.delay(e))
         except BaseException as e:
             # An earlier release withdraws the grant when the connection closes.
-            may_have_grant = (unanswered or key.uncertain) and not self.cluster.legacy
+            may_have_grant = key.sent and (unanswered or key.uncertain) and not self.cluster.legacy
             if may_have_grant and not isinstance(e, (Error, GeneratorExit)):
                 await self.runtime.shield(withdraw())
             else:
