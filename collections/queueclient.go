@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // PriorityQueueClient reads and writes a [PriorityQueue], and processes its jobs, without holding a replica; see
@@ -97,6 +98,7 @@ func (q *PriorityQueueClient[P, K, V]) decodeJob(_ int, f *client.Fetched) (JobI
 // Page returns one page of entries with their job states.
 func (q *PriorityQueueClient[P, K, V]) Page(ctx context.Context, query JobQuery) (Page[JobInfo[P, K, V]], error) {
 	r := client.PageRequest{State: (*replica.JobState)(query.State), Cursor: query.Cursor, Skip: query.Skip, Limit: query.Limit}
+	r.PushedBy = clientopt.ListingOf(ctx).PushedBy
 	return readPage(ctx, q.core, r, q.decodeJob)
 }
 

@@ -49,11 +49,11 @@ func decodePositioned[T any](position int, f *client.Fetched) (e KeyValue[int, T
 
 // Page returns the elements from a position on, each with its position. limit is as in [PageQuery].
 func (v *VecClient[T]) Page(ctx context.Context, from, limit int) (Page[KeyValue[int, T]], error) {
-	return readPage(ctx, v.core, client.PageRequest{Skip: from, Limit: limit, Resume: clientopt.Continuation(ctx)}, decodePositioned[T])
+	return readPage(ctx, v.core, client.PageRequest{Skip: from, Limit: limit, ListCursor: &clientopt.ListingOf(ctx).ListCursor}, decodePositioned[T])
 }
 
 // All returns the elements in order, each with its position at the time of its page. It returns each element that exists
-// throughout the loop exactly once, unless Swap moves it, or the members have dropped the changes since the previous page.
+// throughout the loop exactly once, unless Swap moves it, or the member lacks the insertions and removals since the previous page.
 // Use Changes from version zero for a snapshot. An error ends the loop.
 func (v *VecClient[T]) All(ctx context.Context) iter.Seq2[KeyValue[int, T], error] {
 	return readAll(ctx, v.core, client.PageRequest{}, decodePositioned[T])

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"strconv"
@@ -12,11 +11,11 @@ import (
 
 // elements is one page of a set or a list.
 type elements struct {
-	Elements []json.RawMessage   `json:"elements"`
-	Next     *string             `json:"next,omitempty"` // value for the after parameter; nil on the last page
-	// Cursor replaces Next for a list. As the after parameter, it allows for the elements that were added or removed since this page.
-	Cursor string `json:"cursor,omitempty"`
-	Version  collections.Version `json:"version"`
+	Elements []json.RawMessage `json:"elements"`
+	Next     *string           `json:"next,omitempty"` // value for the after parameter; nil on the last page
+	// Cursor replaces Next for a list. With it, the next page skips or repeats nothing if elements were added or removed.
+	Cursor  string              `json:"cursor,omitempty"`
+	Version collections.Version `json:"version"`
 }
 
 func setRoutes() []*route {
@@ -126,23 +125,23 @@ func addElement(ctx context.Context, c *call) (response, error) {
 }
 
 func listList(ctx context.Context, c *call) (response, error) {
-	from := 0
-	if after, ok := c.params["after"].(pageCursor); ok {
-		from = max(after.position+1, after.position) // The sum can overflow a 32-bit int.
-		resume, err := strconv.ParseUint(cmp.Or(after.token, "0"), 10, 64)
-		if err != nil {
-			return response{}, invalidf("after", "after must be a position, or the cursor field of the previous page")
-		}
-		ctx = clientopt.WithContinuation(ctx, resume)
+	after, continues, err := c.afterCursor()
+	if err != nil {
+		return response{}, err
 	}
-	page, err := handleOf[*jsonList](c).Page(ctx, from, c.params.limit())
+	from := 0
+	if continues {
+		from = max(after.position+1, after.position) // The sum can overflow a 32-bit int.
+	}
+	listing := clientopt.Listing{ListCursor: after.token}
+	page, err := handleOf[*jsonList](c).Page(clientopt.WithListing(ctx, &listing), from, c.params.limit())
 	out := elements{Elements: make([]json.RawMessage, len(page.Items)), Version: page.Version}
 	for i, x := range page.Items {
 		out.Elements[i] = rawJSON(x.Value)
 	}
 	if page.More {
 		last := page.Items[len(page.Items)-1].Key
-		out.Next, out.Cursor = new(strconv.Itoa(last)), pageCursor{last, strconv.FormatUint(uint64(page.Resume), 10)}.String()
+		out.Next, out.Cursor = new(strconv.Itoa(last)), c.formatCursor(pageCursor{last, listing.ListCursor})
 	}
 	return response{value: out}, err
 }

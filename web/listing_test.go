@@ -92,7 +92,9 @@ func listings(t *testing.T, random *rand.Rand) (*client, []listing) {
 			byKey("DELETE", "queues/failed/", ""), "entries", "key"},
 		{"completed jobs", "api/queues/completed/jobs/completed?", settle("completed", "/done", ""), nil, "entries", "key"},
 		{"keyed lock", "api/keyedlocks/c?",
-			func(name string, _ int) { leases[name] = send("POST", "keyedlocks/c/acquire?lease=1h&key="+name, "").ID },
+			func(name string, _ int) {
+				leases[name] = send("POST", "keyedlocks/c/acquire?lease=1h&key="+name, "").ID
+			},
 			func(name string, _ int) { send("POST", "keyedlocks/c/leases/"+leases[name]+"/release", "") }, "holders", "key"},
 		{"dead letters of workers", "api/logs/c/workers/w/jobs/failed?",
 			func(name string, _ int) {
@@ -154,6 +156,76 @@ func TestListingsBesideChanges(t *testing.T) {
 	}
 }
 
+// A listing ends although its loop replaces each element with a new one at the end, or reloads the whole list.
+func TestListingEnds(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		const count = 9
+		c, all := listings(t, rand.New(rand.NewPCG(1, 0)))
+		run := func(l *listing, afterPage func(names []string)) {
+			seen := 0
+			for names, after := l.page(c, 2, ""); seen <= count; names, after = l.page(c, 2, after) {
+				if seen += len(names); after == "" {
+					break
+				}
+				afterPage(names)
+			}
+			if seen != count {
+				t.Errorf("%s: listed %d elements, want %d", l.name, seen, count)
+			}
+		}
+		fill := func(l *listing) {
+			for i := range count {
+				l.add(fmt.Sprint("e", i), i)
+			}
+		}
+		list, queue := &all[2], &all[3]
+		for _, l := range []*listing{list, queue} {
+			fill(l)
+			run(l, func(names []string) {
+				for _, name := range names {
+					l.remove(name, 0)
+					l.add(name+"x", count-1)
+				}
+			})
+		}
+		run(list, func([]string) {
+			c.want(200, "", "POST", "api/lists/c/clear", "")
+			fill(list)
+		})
+	})
+}
+
+// A loop removes each element of a list as it lists it, although one page is larger than the retained changes.
+func TestListingOfLargeElements(t *testing.T) {
+	t.Parallel()
+	vtime.Run(t, func(t *testing.T) {
+		const count = 120
+		net := vtime.Net(t, 1).Node(0)
+		list := must[*collections.Vec[string]](t)(collections.NewVec[string](net, "c"))
+		for i := range count {
+			if _, err := list.PushBack(t.Context(), fmt.Sprintf("%-100000d", i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c, l, seen := serve(t, net), listing{path: "api/lists/c?", field: "elements"}, 0
+		for names, after := l.page(c, count, ""); ; names, after = l.page(c, count, after) {
+			for _, name := range names {
+				if first, err := list.PopFront(t.Context()); err != nil || first.Value != name {
+					t.Fatalf("listed %.5s, but the first element is %.5s: %v", name, first.Value, err)
+				}
+				seen++
+			}
+			if after == "" {
+				break
+			}
+		}
+		if seen != count {
+			t.Errorf("listed %d elements, want %d", seen, count)
+		}
+	})
+}
+
 // A number in after is a position, and a damaged cursor is rejected instead of ending the listing.
 func TestQueueListingByPosition(t *testing.T) {
 	t.Parallel()
@@ -170,7 +242,7 @@ func TestQueueListingByPosition(t *testing.T) {
 			}
 			after = next
 		}
-		for _, damaged := range []string{"x", "-1", "2.AA", "2.!"} {
+		for _, damaged := range []string{"x", "-1", "2.AA", after[:len(after)-1], "1" + after} {
 			c.want(400, `"field":"after"`, "GET", "api/queues/q?after="+damaged, "")
 		}
 	})

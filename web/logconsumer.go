@@ -318,7 +318,8 @@ func failItem(ctx context.Context, c *call) (response, error) {
 
 func listFailedItems(ctx context.Context, c *call) (response, error) {
 	page, size := failedItems{Items: []failedItem{}}, 0
-	for f, err := range c.workers().FailedJobs(clientopt.WithContinuation(ctx, queryParam(c.params, "after", uint64(0)))) {
+	ctx = clientopt.WithListing(ctx, &clientopt.Listing{After: queryParam(c.params, "after", uint64(0))})
+	for f, err := range c.workers().FailedJobs(ctx) {
 		switch {
 		case err != nil:
 			return response{}, err

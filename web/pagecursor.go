@@ -1,26 +1,41 @@
 package web
 
 import (
+	"fmt"
+	"hash/crc32"
 	"strconv"
 	"strings"
 )
 
-// pageCursor is the after parameter of a queue or a list. Its text is POSITION or POSITION.TOKEN.
+// pageCursor is the after parameter of a queue or a list. Its text is POSITION or POSITION.TOKEN.CHECKSUM.
 //
 // A position alone skips or repeats elements when earlier ones are removed or added, and the token prevents that. Servers of
-// v0.13 and earlier accept only a position, so a client that reaches one of them can continue with the first part.
+// v0.13 and earlier accept only a position, so a client that reaches one of them can continue with the first part. Without the
+// checksum, a truncated token or the token of another collection would silently select a wrong page.
 type pageCursor struct {
 	position int
 	token    string
 }
 
-func (p pageCursor) String() string { return strconv.Itoa(p.position) + "." + p.token }
+// formatCursor returns the text of a cursor for the collection of the call.
+func (c *call) formatCursor(p pageCursor) string {
+	text := fmt.Sprint(p.position, ".", p.token)
+	sum := crc32.ChecksumIEEE(fmt.Append(nil, c.collection.key.kind, " ", c.collection.key.name, " ", text))
+	return fmt.Sprintf("%s.%08x", text, sum)
+}
 
-func parsePageCursor(name, text string) (pageCursor, error) {
-	number, token, _ := strings.Cut(text, ".")
-	position, err := strconv.ParseUint(number, 10, 31)
-	if err != nil {
-		return pageCursor{}, invalidf(name, "%s must be a non-negative integer, or a value from the previous page, not %.40q", name, text)
+// afterCursor returns the after parameter. given is false if it is missing or empty.
+func (c *call) afterCursor() (p pageCursor, given bool, err error) {
+	text := queryParam(c.params, "after", "")
+	if text == "" {
+		return p, false, nil
 	}
-	return pageCursor{int(position), token}, nil
+	number, rest, hasToken := strings.Cut(text, ".")
+	position, err := strconv.ParseUint(number, 10, 31)
+	p.position = int(position)
+	p.token, _, _ = strings.Cut(rest, ".")
+	if err != nil || hasToken && text != c.formatCursor(p) {
+		return p, false, invalidf("after", "after must be a non-negative integer, or a value from the previous page of this collection, not %.80q", text)
+	}
+	return p, true, nil
 }

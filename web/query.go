@@ -90,8 +90,6 @@ func (k paramKind) parse(name string, values []string) (any, error) {
 			return nil, invalidf(name, "%s must be a non-negative integer, not %.40q", name, v)
 		}
 		return int(n), nil
-	case cursorParam:
-		return parsePageCursor(name, v)
 	case uint64Param:
 		n, err := strconv.ParseUint(v, 10, 64)
 		if err != nil {

@@ -6,13 +6,16 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base32"
-	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/base/scope"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 )
 
 // queued is an entry of a queue. See [collections.JobInfo].
@@ -68,12 +71,17 @@ func queueRoutes() []*route {
 }
 
 func listQueue(ctx context.Context, c *call) (response, error) {
-	after := queryParam(c.params, "after", pageCursor{})
-	query := collections.JobQuery{Cursor: after.token, Limit: c.params.limit()}
-	if after.token == "" {
+	after, _, err := c.afterCursor()
+	if err != nil {
+		return response{}, err
+	}
+	// The token has the version of the first page, so that the listing of a queue ends although jobs keep arriving.
+	version, cursor, _ := strings.Cut(after.token, "-")
+	pushedBy, _ := strconv.ParseUint(version, 16, 64) // It is zero without a token.
+	ctx = clientopt.WithListing(ctx, &clientopt.Listing{PushedBy: pushedBy})
+	query := collections.JobQuery{Cursor: cursor, Limit: c.params.limit()}
+	if cursor == "" {
 		query.Skip = after.position
-	} else if !isQueueCursor(after.token) {
-		return response{}, invalidf("after", "after must be a number of entries, or the next field of the previous page")
 	}
 	if state := queryParam(c.params, "state", ""); state != "" {
 		i := slices.IndexFunc(jobStates, func(s collections.JobState) bool { return s.String() == state })
@@ -91,17 +99,10 @@ func listQueue(ctx context.Context, c *call) (response, error) {
 		out.Entries = append(out.Entries, e)
 	}
 	if page.More {
-		out.Next = pageCursor{after.position - query.Skip + page.Next, page.Cursor}.String()
+		token := fmt.Sprintf("%x-%s", cmp.Or(pushedBy, uint64(page.Version)), page.Cursor)
+		out.Next = c.formatCursor(pageCursor{after.position - query.Skip + page.Next, token})
 	}
 	return response{value: out}, err
-}
-
-// isQueueCursor reports whether a text has the form of a [collections.JobQuery.Cursor]. The queue treats a shorter one as its end,
-// which would hide that a cursor was truncated.
-func isQueueCursor(text string) bool {
-	const sequenceSize = 8
-	token, err := base64.RawURLEncoding.DecodeString(text)
-	return err == nil && len(token) >= sequenceSize
 }
 
 func queuedOf(e jsonEntry) queued {

@@ -86,8 +86,9 @@ type PageRequest struct {
 	Order                   exchange.QueueOrder
 	// All is set if the caller wants all pages, so that they may be read ahead.
 	All bool
-	// Resume is that of the page of a list to which Skip refers. Zero selects the current list.
-	Resume uint64
+	// PushedBy and ListCursor are as in clientopt.Listing.
+	PushedBy   uint64
+	ListCursor *string
 	// The following fields come from a JobQuery.
 	State       *replica.JobState
 	Cursor      string
@@ -104,8 +105,8 @@ func (cl *Client) encodePageRequest(r *PageRequest) (*exchange.ReadPage, error) 
 		return nil, errors.New("the cursor is malformed")
 	}
 	x := &exchange.ReadPage{Order: r.Order, State: r.State, Token: string(token), Skip: r.Skip, Limit: min(cmp.Or(r.Limit, exchange.DefaultPageLimit), exchange.MaxPageLimit)}
-	if r.Resume != 0 {
-		x.SetListPosition(r.Resume)
+	if r.ListCursor != nil {
+		x.Token = *r.ListCursor
 	}
 	if cl.Types.Current.Load() == nil { // the collection is empty
 		return x, nil
@@ -119,6 +120,9 @@ func (cl *Client) encodePageRequest(r *PageRequest) (*exchange.ReadPage, error) 
 	x.From, x.To = bound(r.From), bound(r.To)
 	if x.To == coding.EncodedEmptyString && cl.Types.HasStringKeys() {
 		x.To = ""
+	}
+	if r.PushedBy != 0 {
+		x.SetPushedBy(r.PushedBy)
 	}
 	if r.After != nil {
 		x.From = max(x.From, bound(r.After)+"\x00")
@@ -162,6 +166,9 @@ func (cl *Client) Pages(ctx context.Context, r PageRequest, add func(position in
 		switch cl.Kind.Rows {
 		case replica.KindList:
 			p.Next = x.Next
+			if r.ListCursor != nil {
+				*r.ListCursor = x.NextToken
+			}
 		case replica.KindQueue:
 			p.Next, p.Cursor = p.Next+x.Next, base64.RawURLEncoding.EncodeToString([]byte(x.NextToken))
 		}

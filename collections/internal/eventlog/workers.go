@@ -178,7 +178,7 @@ func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, 
 
 // FailedJobs calls yield with the dead letters until it returns false.
 func (w *workers) FailedJobs(ctx context.Context, yield func(*JobItem) bool) error {
-	for after := clientopt.Continuation(ctx); w.invalid == nil; {
+	for after := clientopt.ListingOf(ctx).After; w.invalid == nil; {
 		x := &exchange.LogFetch{Name: w.name, After: after, Stale: exchange.IsStale(ctx)}
 		items, err := w.log.fetchJobs(ctx, x, exchange.ReadMode(ctx))
 		if len(items) == 0 {

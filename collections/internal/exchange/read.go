@@ -1,8 +1,8 @@
 package exchange
 
 import (
-	"encoding/binary"
 	"math"
+	"strconv"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
@@ -30,7 +30,8 @@ const (
 type ReadPage struct {
 	// From and To select the keys of a table, as in replica.Table.Range.
 	From, To string
-	// Order, Token and State select the rows of a queue. State is nil for all states. For a list, see SetListPosition.
+	// Order, Token and State select the rows of a queue. State is nil for all states. For a list, Token says to which
+	// version Skip refers; members of v0.13 and earlier ignore it.
 	Order QueueOrder
 	Token string
 	State *replica.JobState
@@ -76,8 +77,7 @@ func (x *ReadPage) response(c *wirefmt.Coder) {
 func (x *ReadPage) Advance(rows replica.Kind) {
 	switch rows {
 	case replica.KindList:
-		x.Skip = x.Next
-		x.SetListPosition(uint64(x.Resume))
+		x.Skip, x.Token = x.Next, x.NextToken
 	case replica.KindQueue:
 		x.Skip, x.Token = 0, x.NextToken
 	default:
@@ -85,17 +85,15 @@ func (x *ReadPage) Advance(rows replica.Kind) {
 	}
 }
 
-// SetListPosition makes Skip refer to the list as of the Resume of an earlier page. Members of v0.13 and earlier ignore that.
-func (x *ReadPage) SetListPosition(resume uint64) {
-	x.Token = string(binary.BigEndian.AppendUint64(nil, resume))
-}
+// SetPushedBy makes a page of a queue omit the jobs that were pushed after a version. Members of v0.13 and earlier ignore that.
+func (x *ReadPage) SetPushedBy(version uint64) { x.To = strconv.FormatUint(version, 10) }
 
-// ListPosition returns the value from SetListPosition, or zero.
-func (x *ReadPage) ListPosition() uint64 {
-	if len(x.Token) != 8 {
-		return 0
+// PushedBy returns the value from SetPushedBy, or the greatest version.
+func (x *ReadPage) PushedBy() uint64 {
+	if version, err := strconv.ParseUint(x.To, 10, 64); err == nil {
+		return version
 	}
-	return binary.BigEndian.Uint64([]byte(x.Token))
+	return math.MaxUint64
 }
 
 // ReadPages reads a page and all following pages, each as a chunk. The response has no rows.

@@ -96,11 +96,11 @@ func readPage(ctx context.Context, m *member, x *exchange.ReadPage, consistency 
 		return fault.NotApplied(errors.New("a log has no pages"))
 	}
 	var f *replica.Frozen
-	skip, position := x.Skip, x.ListPosition()
+	rest := replica.Unlisted{From: x.Skip}
 	freeze := func(sm *stateMachine) {
 		f = sm.freeze()
-		if m.Kind.Rows == replica.KindList && position != 0 {
-			skip = sm.data.ShiftIndex(x.Skip, position)
+		if m.Kind.Rows == replica.KindList {
+			rest = sm.data.Unlisted(x.Skip, x.Token)
 		}
 	}
 	if err := m.runQuery(ctx, queryFunc(freeze), consistency); err != nil {
@@ -109,11 +109,11 @@ func readPage(ctx context.Context, m *member, x *exchange.ReadPage, consistency 
 	x.Schema = *f.Schema()
 	x.Rows = nil
 	x.More = false
-	x.Next = skip
+	x.Next = rest.From
 	x.NextToken = x.Token
 	x.Version, x.Resume = positionOf(&f.Replica)
 	size := 0
-	for token, row := range pageRows(x, skip, f, m.Kind, m.Now()) {
+	for token, row := range pageRows(x, rest, f, m.Kind, m.Now()) {
 		if x.State == nil || row.Job.State == *x.State {
 			x.More = len(x.Rows) >= x.Limit || size >= maxBytes
 			if x.More {
@@ -127,15 +127,15 @@ func readPage(ctx context.Context, m *member, x *exchange.ReadPage, consistency 
 	return nil
 }
 
-// pageRows returns the rows from the start of the page on, each with its page token.
-func pageRows(x *exchange.ReadPage, skip int, f *replica.Frozen, k engine.Kind, now int64) iter.Seq2[string, replica.JobRow] {
+// pageRows returns the rows from the start of the page on, each with its page token. Only a list uses rest.
+func pageRows(x *exchange.ReadPage, rest replica.Unlisted, f *replica.Frozen, k engine.Kind, now int64) iter.Seq2[string, replica.JobRow] {
 	return func(yield func(string, replica.JobRow) bool) {
 		switch k.Rows {
 		case replica.KindList:
-			for i := skip; i < f.Len() && yield("", replica.JobRow{Row: replica.Row{Value: f.List().Get(i)}}); i++ {
+			for i := rest.From; i < rest.To && yield(rest.Token, replica.JobRow{Row: replica.Row{Value: f.List().Get(i)}}); i++ {
 			}
 		case replica.KindQueue:
-			q, skipped := f.Queue(), 0
+			q, skipped, pushedBy := f.Queue(), 0, x.PushedBy()
 			rows := q.JobsAfter(x.Token)
 			switch x.Order {
 			case exchange.AscendingOrder:
@@ -144,8 +144,11 @@ func pageRows(x *exchange.ReadPage, skip int, f *replica.Frozen, k engine.Kind, 
 				rows = q.FailedJobsAfter(x.Token, now)
 			}
 			for token, row := range rows {
+				if x.Order != exchange.FailureOrder && replica.VersionOfCursor(token) > pushedBy {
+					continue
+				}
 				skipped++
-				if skipped > skip && !yield(token, visibleJob(row, q, now)) {
+				if skipped > x.Skip && !yield(token, visibleJob(row, q, now)) {
 					return
 				}
 			}

@@ -1,26 +1,12 @@
 package replica
 
-import "iter"
+import (
+	"encoding/binary"
+	"iter"
+)
 
-// The functions in this file continue a listing after rows were added or removed. Those of a queue yield the rows with their
-// cursors, and start at the first row if after is empty. A cursor stays valid when its row is removed.
-
-// ShiftIndex takes the index of the first unlisted element of a list as of a position in its history, and returns the index at
-// which the listing continues now. If the replica no longer has the changes since then, it returns the index unchanged.
-func (r *Replica) ShiftIndex(index int, position uint64) int {
-	changes, _ := r.ChangesAfter(position)
-	for i := range changes {
-		switch c := &changes[i]; {
-		case c.Kind == ChangeCleared:
-			index = 0
-		case c.Kind == ChangeInserted && c.Index < index:
-			index++
-		case c.Kind == ChangeRemoved && c.Index < index:
-			index--
-		}
-	}
-	return index
-}
+// The functions in this file list the rows of a queue from a cursor on. Each yields the rows with their cursors, and
+// starts at the first row if after is empty. A cursor stays valid when its row is removed.
 
 // JobsAfter continues [Queue.Jobs] after a cursor. It yields nothing if the cursor is malformed.
 func (q *Queue) JobsAfter(after string) iter.Seq2[string, JobRow] {
@@ -84,6 +70,11 @@ func (q *Queue) FailedJobsAfter(after string, now int64) iter.Seq2[string, JobRo
 			}
 		}
 	}
+}
+
+// VersionOfCursor returns the version at which the row with a cursor of JobsAfter or AscendAfter got its place in the queue.
+func VersionOfCursor(cursor string) uint64 {
+	return binary.BigEndian.Uint64([]byte(cursor[len(cursor)-sequenceSize:])) >> stepBits
 }
 
 // successor returns the lowest string above a cursor, or an empty string if there is no cursor.

@@ -361,7 +361,10 @@ func (r *Replica) Reaches(position uint64) bool {
 	return ok && v <= r.applied.Version
 }
 
+// stepBits is the number of low bits of a sequence that number the operations of one command.
+const stepBits = 20
+
 // sequence returns a number that increases with every operation in the log.
-func (r *Replica) sequence() uint64 { return r.applied.Version<<20 | r.step&(1<<20-1) }
+func (r *Replica) sequence() uint64 { return r.applied.Version<<stepBits | r.step&(1<<stepBits-1) }
 
 var errCorrupt = errors.New("replica: the state is damaged")

@@ -12,7 +12,7 @@ import (
 )
 
 // minLoggedDivisor gives the share of the memory limit from which a load is logged although its bytes fit. A state of small
-// elements takes many times the size of its snapshot, so that load may still be the last thing that the process does.
+// elements takes many times the size of its snapshot, so that load may still exhaust the memory.
 const minLoggedDivisor = 64
 
 // imageLoad reads a stored snapshot or backup for the state machine, and counts the bytes.
@@ -39,11 +39,12 @@ func (s *Snapshots) startLoad(data logstore.Image) (_ io.Reader, done func()) {
 	l.unread.Store(l.size)
 	total, limit := l.budget.AddUnread(l.size), l.budget.Limit()
 	attrs := []any{"size", formatSize(l.size), "memory_limit", formatSize(limit.Bytes), "limited_by", limit.Source()}
+	isLarge := limit.Bytes > 0 && l.size >= limit.Bytes/minLoggedDivisor
 	switch {
-	case !l.budget.Fits(total):
-		s.log.Warn("the data to load does not fit into the free memory, so the process may be killed; add memory or raise the limit",
+	case !l.budget.Fits(total) && (isLarge || l.budget.Fits(total-l.size)): // of many small groups, only the first warns
+		s.log.Warn("the data to load does not fit into the free memory, so the process may be killed unless the state is kept on disk; add memory or raise the limit",
 			append(attrs, "all_groups_loading", formatSize(total))...)
-	case limit.Bytes > 0 && l.size >= limit.Bytes/minLoggedDivisor:
+	case isLarge:
 		s.log.Info("loading a snapshot into memory", attrs...)
 	}
 	s.loading.Store(l)

@@ -52,18 +52,29 @@ func ExtendWait(ctx context.Context) time.Duration {
 	return wait
 }
 
-type continuationKey struct{}
-
-// WithContinuation returns a context with which a listing continues an earlier one. For VecClient.Page, at is the Resume of the
-// earlier page, to which the requested position then refers. Workers.FailedJobs starts after the offset at.
-func WithContinuation(ctx context.Context, at uint64) context.Context {
-	return context.WithValue(ctx, continuationKey{}, at)
+// Listing holds the parts of a paged listing's progress that the public methods do not take.
+type Listing struct {
+	// After is the offset after which Workers.FailedJobs starts.
+	After uint64
+	// PushedBy, unless it is zero, makes PriorityQueueClient.Page omit the jobs that were pushed after that version.
+	PushedBy uint64
+	// ListCursor lets VecClient.Page follow the elements that have moved since the previous page. Page replaces it.
+	ListCursor string
 }
 
-// Continuation returns the value from [WithContinuation], or zero.
-func Continuation(ctx context.Context) uint64 {
-	at, _ := ctx.Value(continuationKey{}).(uint64)
-	return at
+type listingKey struct{}
+
+// WithListing returns a context whose calls continue a listing.
+func WithListing(ctx context.Context, l *Listing) context.Context {
+	return context.WithValue(ctx, listingKey{}, l)
+}
+
+// ListingOf returns the value from [WithListing], or a new Listing.
+func ListingOf(ctx context.Context) *Listing {
+	if l, ok := ctx.Value(listingKey{}).(*Listing); ok {
+		return l
+	}
+	return new(Listing)
 }
 
 type ephemeralExportKey struct{}

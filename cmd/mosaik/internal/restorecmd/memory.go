@@ -57,7 +57,7 @@ func (m *memoryGuard) admit(g rollback.Group) io.Reader {
 func (m *memoryGuard) warn(g rollback.Group, problem string) {
 	m.warned = true
 	limit := m.budget.Limit()
-	fmt.Fprintf(m.out, "warning: %s: %s; the memory limit of %s (%s) leaves %s for data, so a node with that limit may be killed "+
+	fmt.Fprintf(m.out, "warning: %s: %s; the memory limit of %s (%s) leaves %s for data, so a process with that limit may be killed "+
 		"when it loads the data; see docs/operate/memory.md\n",
 		names.Clean(g.Name), problem, formatSize(limit.Bytes), limit.Source(), formatSize(m.capacity))
 }

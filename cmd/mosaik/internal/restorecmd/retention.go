@@ -48,9 +48,13 @@ func describeExpired(g rollback.Group, now time.Time) string {
 	}
 	e, err := collectionadmin.CountExpired[collections.Option](kind, g.State, g.Time, now)
 	age := now.Sub(g.Time)
-	uncounted := errors.Is(err, errors.ErrUnsupported) || errors.Is(err, errTooLarge) // other errors mean damage, or another state machine
-	if uncounted && age >= minUncountedAge {
+	// Other errors mean damage, or another state machine.
+	switch {
+	case age < minUncountedAge:
+	case errors.Is(err, errors.ErrUnsupported):
 		return fmt.Sprintf("any data that expired in the %s since the collection's last write", humanize.Duration(age))
+	case errors.Is(err, errTooLarge):
+		return fmt.Sprintf("any data that expired in the %s since the backup", humanize.Duration(age))
 	}
 	var all []string
 	if e.Items > 0 && e.Estimated {
