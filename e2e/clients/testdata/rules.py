@@ -79,6 +79,7 @@ async def late_poll() -> None:
     async def reorder(request: Any) -> Any:
         polls.append(request)
         if len(polls) == 1:
+            request.key.sent = True
             sent.set()
             await asyncio.sleep(HOUR)
         try:
