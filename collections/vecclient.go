@@ -54,7 +54,7 @@ func (v *VecClient[T]) Page(ctx context.Context, from, limit int) (Page[KeyValue
 
 // All returns the elements in order, each with its position at the time of its page. It returns each element that exists
 // throughout the loop exactly once, unless Swap moves it, or the member lacks the insertions and removals since the previous page.
-// Use Changes from version zero for a snapshot. An error ends the loop.
+// It omits the elements that are appended during the loop. Use Changes from version zero for a snapshot. An error ends the loop.
 func (v *VecClient[T]) All(ctx context.Context) iter.Seq2[KeyValue[int, T], error] {
 	return readAll(ctx, v.core, client.PageRequest{}, decodePositioned[T])
 }

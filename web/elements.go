@@ -13,7 +13,7 @@ import (
 type elements struct {
 	Elements []json.RawMessage `json:"elements"`
 	Next     *string           `json:"next,omitempty"` // value for the after parameter; nil on the last page
-	// Cursor replaces Next for a list. With it, the next page skips or repeats nothing if elements were added or removed.
+	// Cursor replaces Next for a list. With it, the next page neither skips nor repeats elements if others were added or removed.
 	Cursor  string              `json:"cursor,omitempty"`
 	Version collections.Version `json:"version"`
 }

@@ -75,9 +75,9 @@ func listQueue(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	// The token has the version of the first page, so that the listing of a queue ends although jobs keep arriving.
-	version, cursor, _ := strings.Cut(after.token, "-")
-	pushedBy, _ := strconv.ParseUint(version, 16, 64) // It is zero without a token.
+	// The token has the Resume of the first page, so that the listing of a queue ends although jobs keep arriving.
+	resume, cursor, _ := strings.Cut(after.token, "-")
+	pushedBy, _ := strconv.ParseUint(resume, 16, 64) // It is zero without a token.
 	ctx = clientopt.WithListing(ctx, &clientopt.Listing{PushedBy: pushedBy})
 	query := collections.JobQuery{Cursor: cursor, Limit: c.params.limit()}
 	if cursor == "" {
@@ -99,7 +99,7 @@ func listQueue(ctx context.Context, c *call) (response, error) {
 		out.Entries = append(out.Entries, e)
 	}
 	if page.More {
-		token := fmt.Sprintf("%x-%s", cmp.Or(pushedBy, uint64(page.Version)), page.Cursor)
+		token := fmt.Sprintf("%x-%s", cmp.Or(pushedBy, uint64(page.Resume)), page.Cursor)
 		out.Next = c.formatCursor(pageCursor{after.position - query.Skip + page.Next, token})
 	}
 	return response{value: out}, err

@@ -28,7 +28,7 @@ const (
 
 // ReadPage reads consecutive rows.
 type ReadPage struct {
-	// From and To select the keys of a table, as in replica.Table.Range.
+	// From and To select the keys of a table, as in replica.Table.Range. For a queue, see SetPushedBy.
 	From, To string
 	// Order, Token and State select the rows of a queue. State is nil for all states. For a list, Token says to which
 	// version Skip refers; members of v0.13 and earlier ignore it.
@@ -85,13 +85,17 @@ func (x *ReadPage) Advance(rows replica.Kind) {
 	}
 }
 
-// SetPushedBy makes a page of a queue omit the jobs that were pushed after a version. Members of v0.13 and earlier ignore that.
-func (x *ReadPage) SetPushedBy(version uint64) { x.To = strconv.FormatUint(version, 10) }
+// SetPushedBy makes a page of a queue omit the jobs that were pushed after the Resume of an earlier page. Members of v0.13 and
+// earlier ignore that.
+func (x *ReadPage) SetPushedBy(resume uint64) { x.To = strconv.FormatUint(resume, 10) }
 
-// PushedBy returns the value from SetPushedBy, or the greatest version.
-func (x *ReadPage) PushedBy() uint64 {
-	if version, err := strconv.ParseUint(x.To, 10, 64); err == nil {
-		return version
+// PushedBy returns the version up to which a page has the jobs of a replica. A merge gives the jobs of the losing history new
+// versions, so the Resume of another history sets no limit.
+func (x *ReadPage) PushedBy(r *replica.Replica) uint64 {
+	if resume, err := strconv.ParseUint(x.To, 10, 64); err == nil {
+		if version, ok := r.VersionAt(resume); ok {
+			return version
+		}
 	}
 	return math.MaxUint64
 }

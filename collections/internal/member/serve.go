@@ -135,7 +135,7 @@ func pageRows(x *exchange.ReadPage, rest replica.Unlisted, f *replica.Frozen, k 
 			for i := rest.From; i < rest.To && yield(rest.Token, replica.JobRow{Row: replica.Row{Value: f.List().Get(i)}}); i++ {
 			}
 		case replica.KindQueue:
-			q, skipped, pushedBy := f.Queue(), 0, x.PushedBy()
+			q, skipped, pushedBy := f.Queue(), 0, x.PushedBy(&f.Replica)
 			rows := q.JobsAfter(x.Token)
 			switch x.Order {
 			case exchange.AscendingOrder:

@@ -58,7 +58,7 @@ type changeLog struct {
 	extra  int    // bytes by which the limits are raised; see RetainMore
 	// replaced is the total size of the old values of all changes, in bytes.
 	replaced int64
-	// dropped holds the indexes of dropped changes, for the listings of a list.
+	// dropped holds the shifts of dropped changes, for the listings of a list.
 	dropped shiftLog
 	// disabled is set if nothing reads the changes.
 	disabled bool
@@ -111,7 +111,7 @@ func (c *changeLog) last() *block {
 // either.
 func (c *changeLog) drop() {
 	b := c.blocks[0]
-	c.dropped.add(c.floor, b.list)
+	c.dropped.add(b.list)
 	c.floor = b.list[len(b.list)-1].Version
 	c.size, c.len = c.size-b.size, c.len-len(b.list)
 	c.blocks[0] = nil

@@ -357,8 +357,14 @@ func (r *Replica) ChangesAfter(position uint64) ([]Change, bool) {
 
 // Reaches reports whether a position belongs to the replica's history and has been applied.
 func (r *Replica) Reaches(position uint64) bool {
+	_, ok := r.VersionAt(position)
+	return ok
+}
+
+// VersionAt returns the version of a position, and whether the replica [Replica.Reaches] it.
+func (r *Replica) VersionAt(position uint64) (uint64, bool) {
 	v, ok := r.history.version(position)
-	return ok && v <= r.applied.Version
+	return v, ok && v <= r.applied.Version
 }
 
 // stepBits is the number of low bits of a sequence that number the operations of one command.

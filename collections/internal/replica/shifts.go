@@ -1,6 +1,10 @@
 package replica
 
-import "fmt"
+import (
+	"fmt"
+	"math"
+	"sort"
+)
 
 // The elements of a list have no keys, so a listing continues at an index. This file moves that index by the insertions and
 // removals that precede it. For example, if 10 elements were listed and 3 of them were then removed, the listing continues at 7.
@@ -32,15 +36,12 @@ func (s shift) apply(index int) int {
 // shiftLog holds the shifts of the changes that a changeLog has dropped. Without it, a loop that removes the elements of one page
 // would displace the changes that the next page needs.
 type shiftLog struct {
-	floor  uint64 // all dropped shifts after this version are available; meaningless while there are none
+	floor  uint64 // all dropped shifts after this version are available
 	shifts []shift
 }
 
-// add keeps the shifts of dropped changes. floor is the version after which the changeLog had all changes.
-func (l *shiftLog) add(floor uint64, dropped []Change) {
-	if len(l.shifts) == 0 {
-		l.floor = floor
-	}
+// add keeps the shifts of dropped changes.
+func (l *shiftLog) add(dropped []Change) {
 	for i := range dropped {
 		if c := &dropped[i]; c.Kind == ChangeInserted || c.Kind == ChangeRemoved || c.Kind == ChangeCleared {
 			l.shifts = append(l.shifts, c.shift())
@@ -64,7 +65,8 @@ func (r *Replica) Unlisted(index int, token string) Unlisted {
 	rest := Unlisted{From: index, To: r.Len()}
 	var resume uint64
 	var end int
-	if _, err := fmt.Sscanf(token, "%x-%x", &resume, &end); err == nil {
+	_, err := fmt.Sscanf(token, "%x-%x", &resume, &end)
+	if isValid := err == nil && index <= end && end <= math.MaxInt32/2; isValid { // A shift cannot overflow such indexes.
 		if from, to, ok := r.shiftRange(index, end, resume); ok {
 			rest.From, rest.To = from, min(to, rest.To)
 		}
@@ -76,12 +78,9 @@ func (r *Replica) Unlisted(index int, token string) Unlisted {
 // shiftRange applies the shifts after a position in the history to two indexes. It returns false if the replica lacks some of them,
 // or if the list was cleared, because a program that reloads a list expects the listing to continue.
 func (r *Replica) shiftRange(from, to int, resume uint64) (_, _ int, ok bool) {
-	since, ok := r.history.version(resume)
-	dropped, oldest := &r.changes.dropped, r.changes.floor
-	if len(dropped.shifts) > 0 {
-		oldest = dropped.floor
-	}
-	if !ok || since < oldest {
+	since, ok := r.VersionAt(resume)
+	dropped := &r.changes.dropped
+	if !ok || since < dropped.floor {
 		return 0, 0, false
 	}
 	apply := func(s shift) {
@@ -89,10 +88,11 @@ func (r *Replica) shiftRange(from, to int, resume uint64) (_, _ int, ok bool) {
 			from, to, ok = s.apply(from), s.apply(to), ok && s.kind != ChangeCleared
 		}
 	}
-	for _, s := range dropped.shifts {
+	first := sort.Search(len(dropped.shifts), func(i int) bool { return dropped.shifts[i].version > since })
+	for _, s := range dropped.shifts[first:] {
 		apply(s)
 	}
-	for _, b := range r.changes.blocks {
+	for _, b := range r.changes.blocks[r.changes.firstBlockAfter(since):] {
 		for i := range b.list {
 			apply(b.list[i].shift())
 		}

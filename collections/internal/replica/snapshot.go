@@ -82,7 +82,7 @@ func (r *Replica) Restore(from io.Reader) error {
 	if errors.Is(err, wirefmt.ErrMalformed) {
 		return errCorrupt
 	}
-	r.changes.floor = r.applied.Version
+	r.changes.floor, r.changes.dropped.floor = r.applied.Version, r.applied.Version
 	for c := range r.creations() {
 		r.account(&c)
 	}

@@ -136,6 +136,31 @@ func TestFirstWriteBetweenAttempts(t *testing.T) {
 	})
 }
 
+// A merge into a service without writes is interrupted. The next attempt does not take the replayed writes for the service's own.
+func TestReplayedWritesAreNotProtected(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs four nodes")
+	runLab(t, kindMap, func(l *lab) {
+		l.net.SetLinks(testnet.Link{Delay: 20 * time.Millisecond})
+		service, lone := l.serviceAndLoneNode(inMemory)
+		leader := l.leaderFirst(service)[0]
+		for range 10 { // the history with more commands wins
+			must(0, leader.pad(l.Context()))
+		}
+		first := l.write(lone, write{action: put, key: "test"})
+		l.heal()
+		for start := time.Now(); len(leader.state()) == 0; time.Sleep(time.Millisecond) {
+			if time.Since(start) > waitTimeout {
+				l.Fatal("the merge has not started")
+			}
+		}
+		l.partition(service)
+		second := l.write(lone, write{action: remove, key: "test"})
+		l.heal()
+		l.awaitUnited(l.hosts...)
+		l.awaitState(state{}.after(l.kind, slices.Concat(first, second)...), l.hosts...)
+	})
+}
+
 // A member leaves its history for a winner, but joins a third history, into which the winner merges later. Its copy is obsolete then,
 // and the note about it also ends if the operator deletes the file earlier.
 func TestCopyAfterIndirectMerge(t *testing.T) {

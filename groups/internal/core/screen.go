@@ -133,7 +133,8 @@ func (mg *merger) screen(from id.PeerID, m *wire.Repropose) (*wire.Repropose, bo
 	case old.attempt != m.Attempt && !old.protects && mg.protectsWrites(p.hello):
 		// The service had no writes when the earlier attempt started, so the old screen would let the loser erase its data.
 		x.screen = mg.newReplayScreen(p.hello)
-		x.screen.dropped = old.dropped
+		x.screen.dropped, x.screen.replayed = old.dropped, old.replayed // The earlier attempt's calls are still the loser's.
+		x.screen.Unalign()                                              // The new screen has not seen their edits of a list.
 	}
 	x.screen.attempt, x.screen.senderCounts = m.Attempt, p.announces(wire.CountsDrops)
 	x.pinned, x.pinnedUntil = cmp.Or(x.pinned, mg.commitIndex), mg.now+pinTimeout

@@ -42,7 +42,7 @@ func (s *Snapshots) startLoad(data logstore.Image) (_ io.Reader, done func()) {
 	isLarge := limit.Bytes > 0 && l.size >= limit.Bytes/minLoggedDivisor
 	switch {
 	case !l.budget.Fits(total) && (isLarge || l.budget.Fits(total-l.size)): // of many small groups, only the first warns
-		s.log.Warn("the data to load does not fit into the free memory, so the process may be killed unless the state is kept on disk; add memory or raise the limit",
+		s.log.Warn("the data to load does not fit into the free memory, so the process may be killed unless the state machine keeps its state in a database; add memory or raise the limit",
 			append(attrs, "all_groups_loading", formatSize(total))...)
 	case isLarge:
 		s.log.Info("loading a snapshot into memory", attrs...)

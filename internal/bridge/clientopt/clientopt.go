@@ -56,7 +56,7 @@ func ExtendWait(ctx context.Context) time.Duration {
 type Listing struct {
 	// After is the offset after which Workers.FailedJobs starts.
 	After uint64
-	// PushedBy, unless it is zero, makes PriorityQueueClient.Page omit the jobs that were pushed after that version.
+	// PushedBy, unless it is zero, makes PriorityQueueClient.Page omit the jobs that were pushed after the page with this Resume.
 	PushedBy uint64
 	// ListCursor lets VecClient.Page follow the elements that have moved since the previous page. Page replaces it.
 	ListCursor string
