@@ -603,6 +603,14 @@ function connectionReusable() {
   return setImmediate && new Promise((resolve) => setImmediate(resolve)).catch(() => {}); // The edge runtime of Next.js throws.
 }
 
+/**
+ * Wait until Node.js can have replaced the connection of an aborted request with an idle one, which takes three turns of the
+ * event loop. A burst of requests that starts sooner doubles the number of connections.
+ */
+async function connectionReplaced() {
+  for (let turn = 0; turn < 3; turn++) await connectionReusable();
+}
+
 /** Report whether a server's certificate was rejected. @param {any} e */
 const isUntrusted = (e) => /CERT|^UNABLE_TO_VERIFY/.test(String((e?.cause ?? e)?.code));
 
@@ -1275,6 +1283,8 @@ class Attempts {
   /** @type {{error: unknown} | undefined} ends the request unchanged, as when the token could not be read */
   #exception;
   #wake = () => {};
+  /** @type {(() => void) | undefined} continues the request once the connections of its abandoned attempts are free */
+  #afterReconnect;
   /** @type {Attempt[]} */
   #inFlight = [];
   /** @type {Set<Server>} servers whose certificates are invalid */
@@ -1328,6 +1338,12 @@ class Attempts {
         if (this.#outcome instanceof MosaikError) throw this.#outcome;
         if (this.#outcome) return this.#outcome;
         if (this.#exception) throw this.#exception.error;
+        if (this.#afterReconnect) {
+          await connectionReplaced();
+          this.#afterReconnect();
+          this.#afterReconnect = undefined;
+          continue;
+        }
         if (shutdown?.started) lag ??= new LagMeter();
         if (lag) this.#exclude(lag.check());
         const now = performance.now();
@@ -1390,8 +1406,8 @@ class Attempts {
   }
 
   /**
-   * Get a permit for another attempt, or replace the latest of the attempts that need none. Postpone the attempt and return
-   * false if that one may only be slow.
+   * Get a permit for another attempt, or replace the latest of the attempts that need none. Return false if the attempt
+   * must wait, because that one may only be slow, or until its connection is free.
    * @param {number} now
    */
   #makeRoom(now) {
@@ -1409,7 +1425,8 @@ class Attempts {
     }
     this.#replaceAfter *= 2;
     this.#abandon(replaced);
-    return true;
+    this.#afterReconnect = () => {};
+    return false;
   }
 
   /** Keep only the permits that the attempts in flight need. */
@@ -1428,14 +1445,16 @@ class Attempts {
   #letOthersPass(error) {
     const { admission, isProbe } = this.#request;
     if (!admission?.mayYield || isProbe || this.#final) return;
+    const needsRoom = error.status === 429;
     if (this.#inFlight.length > 0) {
       const isSilent = performance.now() >= this.#inFlight[0].started + this.#replaceAfter;
       if (!(isSilent && admission.limits.hasBacklog())) return;
       this.#replaceAfter *= 2;
       for (const attempt of [...this.#inFlight]) this.#abandon(attempt);
+      this.#afterReconnect = () => admission.yieldPermits(needsRoom);
+    } else {
+      admission.yieldPermits(needsRoom);
     }
-    const needsRoom = error.status === 429;
-    admission.yieldPermits(needsRoom);
     // A burst that moved from server to server as a whole would leave its connections idle at each, and fetch keeps them.
     if (needsRoom && !this.#pinned) this.#index = Math.floor(Math.random() * this.#cluster.servers.length);
   }

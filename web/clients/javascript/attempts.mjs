@@ -11,7 +11,7 @@ import { decoded, durationText, encoded, queryText, withoutExponents } from "./e
 import { isFull, isMissing, isTemporary, mayBeOutage, MosaikError } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
 import { minRate, smallBody } from "./link.mjs";
-import { connectionReusable, isForFramework, isUntrusted, neverSent } from "./platform.mjs";
+import { connectionReplaced, connectionReusable, isForFramework, isUntrusted, neverSent } from "./platform.mjs";
 import { resolverOf, UnverifiedAddressError } from "./resolver.mjs";
 import { onAbort } from "./signals.mjs";
 import { Backoff, lagCheckInterval, LagMeter, sleep, stopwatch, watchdog } from "./timing.mjs";
@@ -135,6 +135,8 @@ export class Attempts {
   /** @type {{error: unknown} | undefined} ends the request unchanged, as when the token could not be read */
   #exception;
   #wake = () => {};
+  /** @type {(() => void) | undefined} continues the request once the connections of its abandoned attempts are free */
+  #afterReconnect;
   /** @type {Attempt[]} */
   #inFlight = [];
   /** @type {Set<Server>} servers whose certificates are invalid */
@@ -188,6 +190,12 @@ export class Attempts {
         if (this.#outcome instanceof MosaikError) throw this.#outcome;
         if (this.#outcome) return this.#outcome;
         if (this.#exception) throw this.#exception.error;
+        if (this.#afterReconnect) {
+          await connectionReplaced();
+          this.#afterReconnect();
+          this.#afterReconnect = undefined;
+          continue;
+        }
         if (shutdown?.started) lag ??= new LagMeter();
         if (lag) this.#exclude(lag.check());
         const now = performance.now();
@@ -250,8 +258,8 @@ export class Attempts {
   }
 
   /**
-   * Get a permit for another attempt, or replace the latest of the attempts that need none. Postpone the attempt and return
-   * false if that one may only be slow.
+   * Get a permit for another attempt, or replace the latest of the attempts that need none. Return false if the attempt
+   * must wait, because that one may only be slow, or until its connection is free.
    * @param {number} now
    */
   #makeRoom(now) {
@@ -269,7 +277,8 @@ export class Attempts {
     }
     this.#replaceAfter *= 2;
     this.#abandon(replaced);
-    return true;
+    this.#afterReconnect = () => {};
+    return false;
   }
 
   /** Keep only the permits that the attempts in flight need. */
@@ -288,14 +297,16 @@ export class Attempts {
   #letOthersPass(error) {
     const { admission, isProbe } = this.#request;
     if (!admission?.mayYield || isProbe || this.#final) return;
+    const needsRoom = error.status === 429;
     if (this.#inFlight.length > 0) {
       const isSilent = performance.now() >= this.#inFlight[0].started + this.#replaceAfter;
       if (!(isSilent && admission.limits.hasBacklog())) return;
       this.#replaceAfter *= 2;
       for (const attempt of [...this.#inFlight]) this.#abandon(attempt);
+      this.#afterReconnect = () => admission.yieldPermits(needsRoom);
+    } else {
+      admission.yieldPermits(needsRoom);
     }
-    const needsRoom = error.status === 429;
-    admission.yieldPermits(needsRoom);
     // A burst that moved from server to server as a whole would leave its connections idle at each, and fetch keeps them.
     if (needsRoom && !this.#pinned) this.#index = Math.floor(Math.random() * this.#cluster.servers.length);
   }

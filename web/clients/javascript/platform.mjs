@@ -234,6 +234,14 @@ export function connectionReusable() {
   return setImmediate && new Promise((resolve) => setImmediate(resolve)).catch(() => {}); // The edge runtime of Next.js throws.
 }
 
+/**
+ * Wait until Node.js can have replaced the connection of an aborted request with an idle one, which takes three turns of the
+ * event loop. A burst of requests that starts sooner doubles the number of connections.
+ */
+export async function connectionReplaced() {
+  for (let turn = 0; turn < 3; turn++) await connectionReusable();
+}
+
 /** Report whether a server's certificate was rejected. @param {any} e */
 export const isUntrusted = (e) => /CERT|^UNABLE_TO_VERIFY/.test(String((e?.cause ?? e)?.code));
 

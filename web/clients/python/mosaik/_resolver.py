@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import encodings.idna  # noqa: F401  # getaddrinfo would load it late, and a failure to load a codec is permanent.
 import ipaddress
 import socket
 import threading
