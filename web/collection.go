@@ -102,18 +102,24 @@ func (c *call) serveWithTypes(ctx, transferCtx context.Context) (response, error
 		return response{}, err
 	}
 	mayBeLarge := c.route.paged() || !c.route.writes() && c.route.kind != logKind && c.collection.largeValues.recent()
-	if mayBeLarge && c.readMemory == nil && c.class() != classLongPoll { // A long poll would block other reads while it waits.
-		memory, err := c.memory.reserve(ctx, forResults, readMemory)
-		if err != nil {
+	if mayBeLarge && c.class() != classLongPoll { // A long poll would block other reads while it waits.
+		if err := c.reserveReadMemory(ctx); err != nil {
 			return response{}, err
 		}
-		c.readMemory = memory
 	}
 	res, err := c.serveOnce(transferCtx)
 	if value, _ := res.value.(storedJSON); err == nil && max(len(value), len(c.body.data)) >= largeValue {
 		c.collection.largeValues.record()
 	}
 	return res, err
+}
+
+// reserveReadMemory reserves the memory for a page or a large value, unless the call already has it.
+func (c *call) reserveReadMemory(ctx context.Context) (err error) {
+	if c.readMemory == nil {
+		c.readMemory, err = c.memory.reserve(ctx, forResults, readMemory)
+	}
+	return err
 }
 
 // failsOver reports whether the client has shown that it tries other servers.

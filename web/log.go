@@ -82,7 +82,8 @@ func logRoutes() []*route {
 		{method: "GET", path: "api/logs/{name}/sequence", summary: "Read the highest sequence number that the log has accepted from a source", serve: showSequence, access: scope.Produce, response: sourceSequence{}, neverStale: true,
 			params: []param{sourceParam, timeoutParam}},
 		{method: "GET", path: "api/logs/{name}/items", summary: "Read items; responds with 410 if retention has removed the first one", serve: readLog, response: logPage{}, neverStale: true,
-			params: []param{fromParam, {"to", stringParam, "Position before which to stop. The default is next."}, limitParam, timeoutParam}},
+			params: []param{fromParam, {"to", stringParam, "Position before which to stop. The default is next."}, limitParam, timeoutParam,
+				{waitParam.name, durationParam, "How long to wait for an item at from. The default is not to wait, and the maximum is 5m."}}},
 		{method: "GET", path: tailPath, summary: "Receive items as server-sent events; Last-Event-ID resumes at any server", stream: serveTail, response: eventStreamBody{}, neverStale: true,
 			params: []param{fromParam, heartbeatParam, tokenParam}},
 	}, retentionRoutes(), allowedBy(scope.Consume, cursorRoutes()), allowedBy(scope.Consume, workerRoutes()))
@@ -220,6 +221,11 @@ func readLog(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
+	if c.params.wait() > 0 {
+		if from, err = c.awaitItem(ctx, from); err != nil {
+			return response{}, err
+		}
+	}
 	l, page, size := handleOf[*jsonLog](c), logPage{Items: []logItem{}}, 0
 	for item, err := range l.Read(ctx, from, to) {
 		trimmed := errors.Is(err, collections.ErrTrimmed)
@@ -238,4 +244,21 @@ func readLog(ctx context.Context, c *call) (response, error) {
 		page.Next, _, err = l.Resolve(ctx, from)
 	}
 	return response{value: page}, err
+}
+
+// awaitItem waits until the log has an item at a position or the call's wait has passed, and then reserves the memory for a page.
+// It returns a position that still addresses that item, which "next" would not.
+func (c *call) awaitItem(ctx context.Context, from collections.Position) (_ collections.Position, err error) {
+	l := handleOf[*jsonLog](c)
+	if from == collections.Next() {
+		if from, _, err = l.Resolve(ctx, from); err != nil {
+			return from, err
+		}
+	}
+	waiting, cancel := context.WithTimeout(ctx, c.params.wait())
+	defer cancel()
+	for range l.Tail(waiting, from) { // Read reports any error again, so it is ignored here.
+		break
+	}
+	return from, c.reserveReadMemory(ctx)
 }

@@ -29,6 +29,32 @@ func (c *cluster) trim() {
 	}
 }
 
+// A read with wait returns as soon as there is an item, and otherwise returns an empty page at the end of its wait.
+func TestLogReadWaits(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		timed := func(want time.Duration, part, request string) {
+			t.Helper()
+			start := time.Now()
+			c.want(outsider, 200, part, request, "")
+			if got := time.Since(start); got < want || got > want+time.Second {
+				t.Errorf("%s took %v, want %v", request, got, want)
+			}
+		}
+		c.want(0, 200, "", "POST logs/c", "1")
+		timed(0, `"value":1`, "GET logs/c/items?wait=20s")
+		timed(20*time.Second, `{"items":[],"next":"2`, "GET logs/c/items?from=2&wait=20s")
+		var appending sync.WaitGroup
+		defer appending.Wait()
+		appending.Go(func() {
+			time.Sleep(5 * time.Second)
+			c.want(0, 200, "", "POST logs/c", "2")
+		})
+		timed(5*time.Second, `{"items":[{"offset":2,`, "GET logs/c/items?from=next&wait=20s")
+		c.trim()
+		c.want(outsider, 410, `"lost":`, "GET logs/c/items?from=1&wait=20s", "")
+	})
+}
+
 func TestLogAppendAndRead(t *testing.T) {
 	withCluster(t, []*kind{logKind}, func(c *cluster) {
 		const parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"

@@ -39,7 +39,7 @@ const (
 // modelCollections lists the collections of a cluster. A seed has at most one step of each kind, and concurrent steps
 // share only the map and the keyed lock, in which each step has its own keys.
 var modelCollections = []string{
-	"map data", "keyedlock keys", "lock contend", "lock abandon", "lock flood", "log cursor", "log outage",
+	"map data", "keyedlock keys", "lock contend", "lock abandon", "lock flood", "log appends", "log cursor", "log outage",
 	"queue claim", "queue pool", "queue flood0", "queue flood1", "queue idle", "queue busy",
 }
 
@@ -93,6 +93,7 @@ func newModelPlan(c client, seed uint64) modelPlan {
 	}
 	p.Steps = some(
 		step("writes", 8),
+		step("appends", 6),
 		step("subscription", 6),
 		step("contend", 4, "plain", "keyed", "shared"),
 		step("abandon", 10, "plain", "keyed", "shared"),

@@ -125,6 +125,12 @@ class Snooze extends Error {
 Object.defineProperty(PermanentError.prototype, "name", { value: "PermanentError", writable: true });
 Object.defineProperty(Snooze.prototype, "name", { value: "Snooze", writable: true });
 
+/** Return the exception for a write that was sent and then aborted with a reason. @param {unknown} reason */
+function withUnknownEffect(reason) {
+  if (!(reason instanceof MosaikError) || reason.effect === "unknown") return reason;
+  return new MosaikError(0, { code: reason.code, message: reason.message, effect: "unknown" }, reason);
+}
+
 /** Remove stack frames that would show only the pool. @param {Error} error */
 const withoutStack = (error) => Object.assign(error, { stack: String(error) });
 
@@ -1464,9 +1470,7 @@ class Attempts {
    * @param {unknown} reason
    */
   #abortError(reason) {
-    const misleading = reason instanceof MosaikError && reason.effect !== "unknown";
-    if (!misleading || !this.#write || !this.#mayBeApplied()) return reason;
-    return new MosaikError(0, { code: reason.code, message: reason.message, effect: "unknown" }, reason);
+    return this.#write && this.#mayBeApplied() ? withUnknownEffect(reason) : reason;
   }
 
   /** @param {HTTPClient} client */
@@ -3333,7 +3337,7 @@ class Transport {
     const start = performance.now();
     const { callTimeout = 0, path, signal } = request;
     const [timeout, lane] = [request.timeout ?? this.timeout, laneOf(request)];
-    const json = "body" in request ? encoded(request.body) : undefined; // The value may change while the call waits.
+    const json = "body" in request ? encoded(request.body) : request.json; // The value may change while the call waits.
     if (lane === "none") return this.#send({ ...request, json }, start + timeout);
     const admission = new Admission(this.cluster.limits, lane, path, signal);
     try {
@@ -3393,6 +3397,7 @@ class Transport {
     cluster.network.name = value.network ?? "";
     cluster.legacy = !value.features?.includes("replicated-idempotency");
     cluster.slots = Boolean(value.features?.includes("slots"));
+    cluster.waitsForItems = Boolean(value.features?.includes("wait-for-items"));
     cluster.probeAt = cluster.slots ? Infinity : performance.now() + probeInterval;
     return cluster.servers.indexOf(attempt.server);
   }
@@ -5734,6 +5739,119 @@ const keysBody = (keys) => ({ keys: Array.isArray(keys) ? keys.map(exactInteger)
 const schedulePath = (name) => "/jobs/schedules/" + quoted(name);
 
 
+// ---- javascript/appends.mjs
+
+// Sends the concurrent appends to one log in a shared request.
+//
+// An append to an idle log is sent at once. An append that finds another one in flight opens a batch, which is sent at the
+// end of this turn of the event loop. So no append waits for a batch to fill.
+
+
+// These limits keep a batch far below the limit of an append, and its upload short on a slow link.
+const maxSharedLength = 64 << 10; // characters
+const maxSharedAppend = 8 << 10; // characters; a larger append gains little from sharing
+
+/** The appends that share one request. */
+class AppendBatch {
+  length = 0;
+  isClosed = false;
+  /**
+   * The callers that are still waiting. json is an array of count items. resolve gets the result of join.
+   * @type {Set<{json: string, count: number, resolve: (first: number) => void, reject: (error: unknown) => void}>}
+   */
+  #appends = new Set();
+  #abandoned = new AbortController();
+
+  /**
+   * Return the offset of the first item, or 0 if the caller must send its own request.
+   * @param {string} json @param {number} count @param {AbortSignal} [signal] @returns {Promise<number>}
+   */
+  async join(json, count, signal) {
+    this.length += json.length;
+    let forget = () => {};
+    try {
+      return await new Promise((resolve, reject) => {
+        const append = { json, count, resolve, reject };
+        this.#appends.add(append);
+        forget = onAbort(signal, () => {
+          this.#appends.delete(append);
+          if (this.isClosed && this.#appends.size === 0) this.#abandoned.abort();
+          reject(this.isClosed ? withUnknownEffect(signal?.reason) : signal?.reason);
+        });
+      });
+    } finally {
+      forget();
+    }
+  }
+
+  /**
+   * Close the batch, and send it until it has an outcome or all its callers have left. This never throws, and a repetition is
+   * harmless.
+   * @param {Transport} transport @param {APIRequest} request of one of the appends
+   */
+  async send(transport, { method, path, headers }) {
+    if (this.isClosed) return;
+    this.isClosed = true;
+    const appends = [...this.#appends];
+    if (appends.length < 2) return appends[0]?.resolve(0);
+    try {
+      const json = `[${appends.map((append) => append.json.slice(1, -1)).join(",")}]`;
+      let { first } = await transport.ask({ method, path, headers, json, signal: this.#abandoned.signal });
+      for (const append of appends) {
+        append.resolve(first);
+        first += append.count;
+      }
+    } catch (e) {
+      // A server may have rejected the batch because of its size or of another caller's item.
+      const maySucceedAlone = e instanceof MosaikError && e.effect === "none" && !isTemporary(e);
+      for (const append of appends) {
+        if (maySucceedAlone) append.resolve(0);
+        else append.reject(e instanceof MosaikError ? copyOfError(e) : e);
+      }
+    }
+  }
+}
+
+/** Return an equal error, because a caller may modify the one that it catches. @param {MosaikError} error */
+const copyOfError = ({ status, _body, code, message, effect, cause }) =>
+  new MosaikError(status, { ..._body, code, message, effect }, cause);
+
+/** @type {WeakMap<Transport, Map<string, {callers: number, latest?: AppendBatch}>>} the appends in progress, by path and trace */
+const sharedLogs = new WeakMap();
+
+/**
+ * Append the items of a request that has no parameters, and return their offsets.
+ * @param {Transport} transport @param {APIRequest & {json: string}} request @param {number} count of its items
+ * @returns {Promise<{first: number, last: number}>}
+ */
+async function appendShared(transport, request, count) {
+  const { path, headers, json, signal } = request;
+  if (count === 0 || json.length > maxSharedAppend) return transport.ask(request);
+  let logs = sharedLogs.get(transport);
+  if (!logs) sharedLogs.set(transport, (logs = new Map()));
+  const key = path + JSON.stringify(headers);
+  const log = logs.get(key) ?? { callers: 0 };
+  logs.set(key, log);
+  try {
+    if (++log.callers === 1) return await transport.ask(request);
+    let batch = log.latest;
+    if (!batch || batch.isClosed || batch.length + json.length > maxSharedLength) {
+      batch?.send(transport, request);
+      const opened = (batch = log.latest = new AppendBatch());
+      // In Node.js, this is the end of the turn. A browser has no such event, and a timer would delay the batch.
+      Promise.resolve(connectionReusable()).then(() => opened.send(transport, request));
+    }
+    const deadline = performance.now() + transport.timeout;
+    const first = await batch.join(json, count, signal);
+    if (first) return { first, last: first + count - 1 };
+    return await transport.ask({ ...request, timeout: deadline - performance.now(), extensible: true });
+  } finally {
+    if (--log.callers === 0) logs.delete(key);
+    if (!signal?.aborted) log.latest?.send(transport, request); // With the fake timers of a test, a turn never ends.
+  }
+}
+
+
 // ---- javascript/stage.mjs
 
 // Stages: a cursor that passes batches of items to a handler.
@@ -6003,6 +6121,9 @@ async function runBatches(claim, { from, pinned = [] }, nextBatch, handler, stop
  *   program has read this property, tail throws after an outage that outlasts the lease.
  */
 
+// A cursor that has caught up waits this long on its connection, and then with a tail, whose heartbeats reveal a frozen server.
+const itemWait = 2000;
+
 /**
  * A durable, append-only log.
  * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
@@ -6058,24 +6179,22 @@ class Log {
   async #append(values, condition, { source, sequence, previous, trace, signal, ...unknown } = {}) {
     warnUnknownOptions("append", unknown);
     if (!Array.isArray(values)) throw invalid("values", "values must be an array of items");
-    return this.#transport
-      .ask({
-        method: "POST",
-        path: this.#path + "/batch",
-        query: {
-          ...condition,
-          source,
-          sequence: identifier("sequence", sequence ?? "").toString(),
-          previous: identifier("previous", previous || "").toString(),
-        },
-        body: values,
-        headers: traceHeaders(trace),
-        delivery: source ? "repeatable" : "replicated",
-        signal,
-      })
-      .catch((e) => {
-        throw e instanceof MosaikError && e._body.log_full ? new LogFullError(e) : e;
-      });
+    const transport = this.#transport;
+    const query = {
+      ...condition,
+      source,
+      sequence: identifier("sequence", sequence ?? "").toString(),
+      previous: identifier("previous", previous || "").toString(),
+    };
+    const request = { method: "POST", path: this.#path + "/batch", headers: traceHeaders(trace), signal };
+    const hasIdentity = transport instanceof ItemTransport || source || query.sequence || query.previous;
+    try {
+      if (!hasIdentity && !condition.if_next)
+        return await appendShared(transport, { ...request, json: encoded(values) }, values.length);
+      return await transport.ask({ ...request, query, body: values, delivery: source ? "repeatable" : "replicated" });
+    } catch (e) {
+      throw e instanceof MosaikError && e._body.log_full ? new LogFullError(e) : e;
+    }
   }
 
   /**
@@ -6139,14 +6258,17 @@ class Log {
    * @param {string} from @param {number} limit @param {AbortSignal} signal @returns {Promise<LogItem[]>}
    */
   async _nextBatch(from, limit, signal) {
-    for (const backoff = new Backoff(); ;) {
+    for (let backoff = new Backoff(), wait = 0; ;) {
       signal.throwIfAborted();
       /** @type {LogItem[]} */
       let items;
       try {
         const query = { from, limit: String(limit) };
         const path = this.#path + "/items";
-        ({ items } = await this.#transport.ask({ method: "GET", path, query, signal, lane: "none" }));
+        const waiting = wait
+          ? { wait, optional: { wait }, timeout: wait + this.#transport.timeout, extensible: true }
+          : {};
+        ({ items } = await this.#transport.ask({ method: "GET", path, query, signal, lane: "none", ...waiting }));
       } catch (e) {
         if (e instanceof MosaikError && e.status === 410) this.#trimmed(e._body, false);
         if (!isStageOutage(e)) throw e;
@@ -6156,7 +6278,8 @@ class Log {
       const unreadable = items.findIndex((item) => item.error);
       if (unreadable === 0) throw new MosaikError(0, { code: "failed_precondition", message: items[0].error });
       if (items.length) return unreadable < 0 ? items : items.slice(0, unreadable);
-      for await (const _ of this.tail({ start: from, signal })) break;
+      wait = !wait && this.#transport.cluster.waitsForItems ? itemWait : 0;
+      if (!wait) for await (const _ of this.tail({ start: from, signal })) break;
     }
   }
 
@@ -6662,6 +6785,7 @@ class Cluster {
     this.respondedAt = -Infinity; // time of that response
     this.legacy = false; // a server runs a release without replicated idempotency keys
     this.slots = false; // the servers record slots in collections
+    this.waitsForItems = false; // a read of a log accepts the parameter wait
     this.probeAt = 0; // when to ask a server for its features again
     this.keepsPaths = false; // a probe has shown that no proxy decodes paths
     this.reached = new ReachedCollections();

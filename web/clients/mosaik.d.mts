@@ -877,48 +877,6 @@ export class List extends Collection<any> {
     items({ strong, signal, ...unknown }?: ReadOptions): AsyncGenerator<any, void, void>;
 }
 /**
- * @typedef {number | string | Date} Position "oldest", "next", an offset, a time, or the resume field of an item.
- *
- * @typedef {{first: number, last: number, duplicate?: boolean}} Span The offsets of an append. Offsets start at 1.
- *   duplicate reports that an earlier append with the same sequence number or for the same item was applied instead.
- */
-/**
- * @template [T=any]
- * @typedef {object} LogItem
- * @property {number} offset
- * @property {T} value
- * @property {string} time of the append, in RFC 3339 format
- * @property {string} resume the position just after this item; unlike an offset, it detects a changed history
- * @property {Trace} [trace] the trace context of the append
- * @property {string} [error] why the server cannot render the value as JSON; value is then undefined
- */
-/**
- * @typedef {object} AppendOptions The log accepts each sequence number of a source once, in any order, so a producer
- *   can repeat an append after a crash. A repetition of the highest number returns the original offsets, and a
- *   repetition of a lower number returns 0 for both.
- * @property {string} [source]
- * @property {number | bigint} [sequence]
- * @property {number | bigint} [previous] the number of the source's previous append. If the log does not have it, as
- *   after a restore, the append fails with the code "aborted".
- * @property {Trace} [trace]
- * @property {AbortSignal} [signal] see CallOptions
- *
- * @typedef {object} LogReadOptions
- * @property {boolean} [skipTrimmed] If the retention policy has removed unread items, log a warning and continue with the
- *   oldest item. By default, the reader throws a TrimmedError.
- * @property {AbortSignal} [signal] stops the reader
- */
-/**
- * @template [T=any]
- * @typedef {object} HeldCursor
- * @property {(options?: LogReadOptions) => AsyncGenerator<LogItem<T>, void, void>} tail yields the items after the
- *   latest commit. It yields nothing while the lease cannot be renewed, and throws if the cursor is lost.
- * @property {(item: LogItem, options?: ExtraOptions) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
- *   during outages.
- * @property {AbortSignal} signal aborted when another reader may hold the cursor. A signal cannot be reset, so if the
- *   program has read this property, tail throws after an outage that outlasts the lease.
- */
-/**
  * A durable, append-only log.
  * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
  * @template {[any]} [Bound=[any]] must be omitted; see Queue
@@ -1915,6 +1873,7 @@ declare class Cluster {
     respondedAt: number;
     legacy: boolean;
     slots: boolean;
+    waitsForItems: boolean;
     probeAt: number;
     keepsPaths: boolean;
     reached: ReachedCollections;

@@ -84,6 +84,27 @@ export const steps = {
     }
   },
 
+  /** Append concurrently, and cancel one of the appends after each delay. Each item is at its offset, and only there. */
+  async appends({ delays }) {
+    const [log, offsets, items] = [net.log("appends"), new Map(), new Map()];
+    const append = async (value, signal) => offsets.set(value, (await log.append(value, { signal })).first);
+    const start = (await log.info()).next;
+    for (const [i, delay] of delays.entries()) {
+      const writers = [append(`${i}/first`)];
+      const victim = new Actor((signal) => append(`${i}/canceled`, signal));
+      for (let n = 0; n < 6; n++) writers.push(append(`${i}/${n}`));
+      if (i % 2) await sleep(delay / 10);
+      await victim.abort("an append");
+      await promptly("the other appends", Promise.all(writers));
+    }
+    for await (const { value, offset } of log.read({ start })) {
+      check(!items.has(value), "exactly once", `${value} was appended twice`);
+      items.set(value, offset);
+    }
+    for (const [value, offset] of offsets)
+      check(items.get(value) === offset, "exactly once", `${value} is at ${items.get(value)} instead of ${offset}`);
+  },
+
   /** Follow a counter that is incremented after each delay, and cancel the subscription. */
   async subscription({ key, delays }) {
     let seen = 0;

@@ -105,6 +105,27 @@ async def writes(step: Step) -> None:
         await promptly("a write with its reads", writer.future)
 
 
+async def appends(step: Step) -> None:
+    """Append concurrently, and cancel one of the appends after each delay. Each item is only at its offset."""
+    log, offsets = net.log("appends"), {}
+
+    async def append(value: str) -> None:
+        offsets[value] = (await call(log.append(value))).first
+
+    start = (await observer.log("appends").info())["next"]
+    for i, delay in enumerate(step.delays):
+        first, canceled, *others = [functools.partial(append, f"{i}/{n}") for n in range(8)]
+        writers = [Actor(first)]
+        victim = await Actor.cancelable(step, canceled)
+        writers += map(Actor, others)
+        await asyncio.sleep(delay / 10 if i % 2 else 0)
+        await victim.abort("an append")
+        await promptly("the other appends", asyncio.gather(*(writer.future for writer in writers)))
+    items = [(item.value, item.offset) async for item in observer.log("appends").read(start)]
+    is_exact = len(dict(items)) == len(items) and offsets.items() <= set(items)
+    check(is_exact, "exactly once", f"the log has {items}, but the appends have returned {offsets}")
+
+
 async def subscription(step: Step) -> None:
     """Follow a counter that is incremented after each delay, and cancel the subscription."""
     seen: list[int] = []

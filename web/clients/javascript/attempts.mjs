@@ -8,7 +8,7 @@
 // So small probes are hedged in its place, and it is sent again only if a later attempt of a probe overtakes the first.
 
 import { decoded, durationText, encoded, queryText, withoutExponents } from "./encoding.mjs";
-import { isFull, isMissing, isTemporary, mayBeOutage, MosaikError } from "./errors.mjs";
+import { isFull, isMissing, isTemporary, mayBeOutage, MosaikError, withUnknownEffect } from "./errors.mjs";
 import { WriteKey } from "./keys.mjs";
 import { minRate, smallBody } from "./link.mjs";
 import { connectionReplaced, connectionReusable, isForFramework, isUntrusted, neverSent } from "./platform.mjs";
@@ -316,9 +316,7 @@ export class Attempts {
    * @param {unknown} reason
    */
   #abortError(reason) {
-    const misleading = reason instanceof MosaikError && reason.effect !== "unknown";
-    if (!misleading || !this.#write || !this.#mayBeApplied()) return reason;
-    return new MosaikError(0, { code: reason.code, message: reason.message, effect: "unknown" }, reason);
+    return this.#write && this.#mayBeApplied() ? withUnknownEffect(reason) : reason;
   }
 
   /** @param {HTTPClient} client */

@@ -75,6 +75,7 @@ export class Cluster {
     this.respondedAt = -Infinity; // time of that response
     this.legacy = false; // a server runs a release without replicated idempotency keys
     this.slots = false; // the servers record slots in collections
+    this.waitsForItems = false; // a read of a log accepts the parameter wait
     this.probeAt = 0; // when to ask a server for its features again
     this.keepsPaths = false; // a probe has shown that no proxy decodes paths
     this.reached = new ReachedCollections();

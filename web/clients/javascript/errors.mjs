@@ -102,6 +102,12 @@ export class Snooze extends Error {
 Object.defineProperty(PermanentError.prototype, "name", { value: "PermanentError", writable: true });
 Object.defineProperty(Snooze.prototype, "name", { value: "Snooze", writable: true });
 
+/** Return the exception for a write that was sent and then aborted with a reason. @param {unknown} reason */
+export function withUnknownEffect(reason) {
+  if (!(reason instanceof MosaikError) || reason.effect === "unknown") return reason;
+  return new MosaikError(0, { code: reason.code, message: reason.message, effect: "unknown" }, reason);
+}
+
 /** Remove stack frames that would show only the pool. @param {Error} error */
 export const withoutStack = (error) => Object.assign(error, { stack: String(error) });
 

@@ -1,7 +1,8 @@
 // The durable log, with its cursors and worker groups.
 
+import { appendShared } from "./appends.mjs";
 import { parsePolicy, policyBody } from "./config.mjs";
-import { identifier, quoted, wholeMilliseconds } from "./encoding.mjs";
+import { encoded, identifier, quoted, wholeMilliseconds } from "./encoding.mjs";
 import { invalid, isConflict, LogFullError, MosaikError, TrimmedError, warnUnknownOptions } from "./errors.mjs";
 import { resumableEvents } from "./events.mjs";
 import { runJobs } from "./jobpool.mjs";
@@ -67,6 +68,9 @@ import { ItemTransport, PoolTransport } from "./transport.mjs";
  *   program has read this property, tail throws after an outage that outlasts the lease.
  */
 
+// A cursor that has caught up waits this long on its connection, and then with a tail, whose heartbeats reveal a frozen server.
+const itemWait = 2000;
+
 /**
  * A durable, append-only log.
  * @template {Bound[0]} [T=any] the type of the values, which is not checked at run time
@@ -122,24 +126,22 @@ export class Log {
   async #append(values, condition, { source, sequence, previous, trace, signal, ...unknown } = {}) {
     warnUnknownOptions("append", unknown);
     if (!Array.isArray(values)) throw invalid("values", "values must be an array of items");
-    return this.#transport
-      .ask({
-        method: "POST",
-        path: this.#path + "/batch",
-        query: {
-          ...condition,
-          source,
-          sequence: identifier("sequence", sequence ?? "").toString(),
-          previous: identifier("previous", previous || "").toString(),
-        },
-        body: values,
-        headers: traceHeaders(trace),
-        delivery: source ? "repeatable" : "replicated",
-        signal,
-      })
-      .catch((e) => {
-        throw e instanceof MosaikError && e._body.log_full ? new LogFullError(e) : e;
-      });
+    const transport = this.#transport;
+    const query = {
+      ...condition,
+      source,
+      sequence: identifier("sequence", sequence ?? "").toString(),
+      previous: identifier("previous", previous || "").toString(),
+    };
+    const request = { method: "POST", path: this.#path + "/batch", headers: traceHeaders(trace), signal };
+    const hasIdentity = transport instanceof ItemTransport || source || query.sequence || query.previous;
+    try {
+      if (!hasIdentity && !condition.if_next)
+        return await appendShared(transport, { ...request, json: encoded(values) }, values.length);
+      return await transport.ask({ ...request, query, body: values, delivery: source ? "repeatable" : "replicated" });
+    } catch (e) {
+      throw e instanceof MosaikError && e._body.log_full ? new LogFullError(e) : e;
+    }
   }
 
   /**
@@ -203,14 +205,17 @@ export class Log {
    * @param {string} from @param {number} limit @param {AbortSignal} signal @returns {Promise<LogItem[]>}
    */
   async _nextBatch(from, limit, signal) {
-    for (const backoff = new Backoff(); ;) {
+    for (let backoff = new Backoff(), wait = 0; ;) {
       signal.throwIfAborted();
       /** @type {LogItem[]} */
       let items;
       try {
         const query = { from, limit: String(limit) };
         const path = this.#path + "/items";
-        ({ items } = await this.#transport.ask({ method: "GET", path, query, signal, lane: "none" }));
+        const waiting = wait
+          ? { wait, optional: { wait }, timeout: wait + this.#transport.timeout, extensible: true }
+          : {};
+        ({ items } = await this.#transport.ask({ method: "GET", path, query, signal, lane: "none", ...waiting }));
       } catch (e) {
         if (e instanceof MosaikError && e.status === 410) this.#trimmed(e._body, false);
         if (!isStageOutage(e)) throw e;
@@ -220,7 +225,8 @@ export class Log {
       const unreadable = items.findIndex((item) => item.error);
       if (unreadable === 0) throw new MosaikError(0, { code: "failed_precondition", message: items[0].error });
       if (items.length) return unreadable < 0 ? items : items.slice(0, unreadable);
-      for await (const _ of this.tail({ start: from, signal })) break;
+      wait = !wait && this.#transport.cluster.waitsForItems ? itemWait : 0;
+      if (!wait) for await (const _ of this.tail({ start: from, signal })) break;
     }
   }
 

@@ -68,7 +68,7 @@ export class Transport {
     const start = performance.now();
     const { callTimeout = 0, path, signal } = request;
     const [timeout, lane] = [request.timeout ?? this.timeout, laneOf(request)];
-    const json = "body" in request ? encoded(request.body) : undefined; // The value may change while the call waits.
+    const json = "body" in request ? encoded(request.body) : request.json; // The value may change while the call waits.
     if (lane === "none") return this.#send({ ...request, json }, start + timeout);
     const admission = new Admission(this.cluster.limits, lane, path, signal);
     try {
@@ -128,6 +128,7 @@ export class Transport {
     cluster.network.name = value.network ?? "";
     cluster.legacy = !value.features?.includes("replicated-idempotency");
     cluster.slots = Boolean(value.features?.includes("slots"));
+    cluster.waitsForItems = Boolean(value.features?.includes("wait-for-items"));
     cluster.probeAt = cluster.slots ? Infinity : performance.now() + probeInterval;
     return cluster.servers.indexOf(attempt.server);
   }

@@ -266,6 +266,7 @@ class Attempts:
                     if response:
                         return response
                 self._keep_responsive([waiting[fd] for fd in ready])
+                self._postpone_hedge([waiting[fd] for fd in ready])
         except BaseException as e:
             if request.affinity and self._in_flight and not isinstance(e, Error):
                 request.affinity.server = self._cluster.servers.index(self._in_flight[0].exchange.server)
@@ -494,6 +495,12 @@ class Attempts:
                 attempt.upload_until = 0
                 self._transferred(attempt)
                 return
+
+    def _postpone_hedge(self, ready: list[_Attempt]) -> None:
+        """Restart the allowed silence if a TLS handshake has advanced. A second handshake would only slow it down."""
+        for attempt in ready:
+            if attempt in self._in_flight and attempt.exchange.starts_tls and not attempt.exchange.status:
+                self._next_at = max(self._next_at, time.monotonic() + self._allowed_silence(attempt.exchange.server))
 
     def _advance(self, attempt: _Attempt) -> Response | None:
         """Continue an attempt whose socket is ready, and return its response if it has succeeded."""

@@ -71,6 +71,7 @@ class Cluster:
         self.responded_at = 0.0  # time of that response
         self.legacy = False  # a server runs a release without replicated idempotency keys
         self.slots = False  # the servers record slots in collections
+        self.waits_for_items = False  # a read of a log accepts the parameter "wait"
         self.probe_at = 0.0  # when to ask a server for its features again
         self.keeps_paths = False  # a probe has shown that no proxy decodes paths
         self.reached = ReachedCollections()

@@ -149,7 +149,7 @@ class Exchange:
         self._authorization, self._borrowed = authorization, borrowed is not None
         self._reusable = False  # the connection can serve another exchange
         self._socket = borrowed or server.take_connection()
-        self._starts_tls = tls is not None and self._socket is None
+        self.starts_tls = tls is not None and self._socket is None
         self._resolved: socket.socket | None = None  # what the exchange waits for while the host is being resolved
         self._buffer = bytearray()
         self._steps = self._run(request, None if self._socket else server.resolver.lookup(), tls)
@@ -160,7 +160,7 @@ class Exchange:
     def advance(self) -> None:
         """Do as much as is possible without blocking. Raise OSError if the exchange has failed."""
         try:
-            if self._starts_tls and not self.status:  # Session tickets arrive before the first response.
+            if self.starts_tls and not self.status:  # Session tickets arrive before the first response.
                 with openssl_lock():
                     self.want = next(self._steps)
             else:

@@ -13,6 +13,7 @@ from types import TracebackType
 from typing import Any, Callable, Union
 
 from ._admission import Lane
+from ._appends import append_shared
 from ._attempts import Backoff, Delivery, Request, StoppedError
 from ._encoding import encoded, milliseconds, parameters, quoted
 from ._errors import Error, TrimmedError, logger, response_error
@@ -26,9 +27,13 @@ from ._runtime import AsyncFlag, Flag, T
 from ._shutdown import Shutdown
 from ._stage import Stage, is_stage_outage
 from ._steps import StepUses, strict_query
-from ._transport import Transport
+from ._transport import ItemTransport, Transport
 
 Position = Union[int, str, datetime.datetime]
+
+# A cursor that has caught up waits this many seconds on its connection, and then with a tail, whose heartbeats reveal a
+# frozen server.
+_ITEM_WAIT = 2.0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -131,13 +136,16 @@ class AsyncLog:
     ) -> Span:
         if isinstance(values, (str, bytes, Mapping)):
             raise TypeError(f"values must be a list of items, not a {type(values).__name__}")
+        items, path, headers = list(values), self._path + "/batch", trace_headers(trace)
+        has_identity = source or sequence is not None or previous or isinstance(self._transport, ItemTransport)
+        if not (has_identity or condition):
+            return Span(*await append_shared(self._transport, path, headers, encoded(items), len(items)))
         query = parameters(
             source=source, sequence="" if sequence is None else str(sequence), previous=str(previous or "")
         )
         delivery = Delivery.REPEATABLE if query else Delivery.REPLICATED
         query.update(condition)
-        request = Request("POST", self._path + "/batch", query, encoded(list(values)), trace_headers(trace), delivery)
-        span = await self._transport.ask(request)
+        span = await self._transport.ask(Request("POST", path, query, encoded(items), headers, delivery))
         return Span(span["first"], span["last"], span.get("duplicate", False))
 
     async def sequence(self, source: str) -> int | None:
@@ -317,8 +325,12 @@ class AsyncCursor(AsyncConsumer):
     async def _next_batch(self, size: int, stop: Flag, start: str = "") -> list[LogItem]:
         """Wait for the items at start or after the latest commit. Raise StoppedError when stop is set."""
         start = start or self._holding().position
-        request = Request("GET", self._log._path + "/items", {"from": start, "limit": size}, stop=stop, lane=Lane.NONE)
-        backoff = Backoff()
+        read = Request("GET", self._log._path + "/items", {"from": start, "limit": size}, stop=stop, lane=Lane.NONE)
+        timeout = _ITEM_WAIT + self._transport.timeout
+        poll = dataclasses.replace(
+            read, wait=_ITEM_WAIT, optional=parameters(wait=_ITEM_WAIT), timeout=timeout, extensible=True
+        )
+        request, backoff = read, Backoff()
         while not stop.is_set():
             try:
                 items = [_log_item(item) for item in (await self._transport.ask(request))["items"]]
@@ -331,8 +343,10 @@ class AsyncCursor(AsyncConsumer):
                 continue
             if items:
                 return _readable(items)
-            async with closing(self._log._tail(start, False, stop)) as tail:
-                await tail.__anext__()
+            request = poll if request is read and self._transport.cluster.waits_for_items else read
+            if request is read:
+                async with closing(self._log._tail(start, False, stop)) as tail:
+                    await tail.__anext__()
         raise StoppedError
 
     async def _confirm(self, holding: Holding | None = None) -> None:

@@ -19,7 +19,7 @@ import threading
 import time
 import types
 from collections.abc import AsyncGenerator, Awaitable, Coroutine, Iterator, Mapping
-from typing import Any, Callable, TypeVar
+from typing import Any, Callable, Protocol, TypeVar
 
 T = TypeVar("T")
 
@@ -136,6 +136,30 @@ class AsyncFlag:
         return await ASYNCIO.wait_flag(self._flag, math.inf if timeout is None else timeout)
 
 
+class Latch(Protocol):
+    """A one-time event for one waiter, which is cheaper than a Flag. With asyncio, it belongs to one event loop."""
+
+    def set(self) -> None:
+        """Wake the waiter. It must be called at most once."""
+
+    async def wait(self) -> bool:
+        """Return true once the latch is set. A thread also returns false after a second."""
+
+
+class _BlockingLatch:
+    """Unlike a threading.Event, a plain lock stays usable if a signal handler raises during the wait."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._lock.acquire()
+
+    def set(self) -> None:
+        self._lock.release()
+
+    async def wait(self) -> bool:
+        return self._lock.acquire(timeout=1)
+
+
 class Runtime(abc.ABC):
     """Waits and starts concurrent work. Timeouts are in seconds and may be infinite, except in wait_sockets."""
 
@@ -164,6 +188,18 @@ class Runtime(abc.ABC):
     @abc.abstractmethod
     def current_task(self) -> object:
         """Return an object that identifies the calling task or thread."""
+
+    @abc.abstractmethod
+    def detach(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
+        """Run work concurrently. Nothing can cancel it, so it must end by itself."""
+
+    @abc.abstractmethod
+    def latch(self) -> Latch:
+        """Return a latch that is not set."""
+
+    @abc.abstractmethod
+    async def let_others_run(self) -> None:
+        """Let the tasks or the threads that are ready run first."""
 
     def spawn_within(
         self, delay: float, work: Callable[[], Coroutine[Any, Any, None]], name: str
@@ -202,6 +238,15 @@ class BlockingRuntime(Runtime):
     async def shield(self, cleanup: Coroutine[Any, Any, T]) -> T:
         return await cleanup
 
+    def detach(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
+        threading.Thread(target=lambda: run_blocking(work()), name=name, daemon=True).start()
+
+    def latch(self) -> Latch:
+        return _BlockingLatch()
+
+    async def let_others_run(self) -> None:
+        time.sleep(0)  # noqa: ASYNC251
+
     def current_task(self) -> object:
         # A thread of a pool runs many tasks, to which web frameworks give separate contexts.
         if _blocking_task.get() is None:
@@ -222,6 +267,13 @@ class _Cleanup(asyncio.Task[Any]):
 _cleanups: set[asyncio.Task[Any]] = set()  # An event loop has only weak references to its tasks.
 
 
+def _start_cleanup(work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+    task: asyncio.Task[T] = _Cleanup(work, loop=asyncio.get_running_loop(), name=name)
+    _cleanups.add(task)
+    task.add_done_callback(_forget_cleanup)
+    return task
+
+
 def _forget_cleanup(task: asyncio.Task[Any]) -> None:
     _cleanups.discard(task)
     if not task.cancelled():
@@ -231,10 +283,17 @@ def _forget_cleanup(task: asyncio.Task[Any]) -> None:
 class AsyncioRuntime(Runtime):
     suspends = True
 
+    def detach(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
+        _start_cleanup(work(), name)
+
+    def latch(self) -> Latch:
+        return asyncio.Event()
+
+    async def let_others_run(self) -> None:
+        await asyncio.sleep(0)
+
     async def shield(self, cleanup: Coroutine[Any, Any, T]) -> T:
-        task: asyncio.Task[T] = _Cleanup(cleanup, loop=asyncio.get_running_loop(), name="mosaik cleanup")
-        _cleanups.add(task)
-        task.add_done_callback(_forget_cleanup)
+        task = _start_cleanup(cleanup, "mosaik cleanup")
         await asyncio.wait([task])
         return task.result()
 

@@ -128,6 +128,7 @@ class Transport:
         cluster.network.name = about.get("network", "")
         cluster.legacy = "replicated-idempotency" not in about.get("features", ())
         cluster.slots = "slots" in about.get("features", ())
+        cluster.waits_for_items = "wait-for-items" in about.get("features", ())
         cluster.probe_at = math.inf if cluster.slots else time.monotonic() + _PROBE_INTERVAL
         return cluster.servers.index(response.exchange.server)
 

@@ -1,0 +1,167 @@
+"""Sends the concurrent appends to one log in a shared request.
+
+An append to an idle log is sent at once. An append that finds another one in flight joins a batch, and lets the other
+tasks or threads run once. The first caller that continues closes the batch, and starts a task or a thread that sends
+it. So no append waits for a batch to fill, and the cancellation of a caller does not affect the others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import copy
+import enum
+import threading
+import time
+
+from ._attempts import Request
+from ._errors import Error, is_temporary
+from ._limits import blocks_event_loop
+from ._runtime import Flag, Latch, process_id
+from ._transport import Transport
+
+# These limits keep a batch far below the limit of an append, and its upload short on a slow link.
+_MAX_SHARED_BYTES = 64 << 10
+_MAX_SHARED_APPEND = 8 << 10  # bytes; a larger append gains little from sharing
+
+
+class _Append:
+    """The items of one caller."""
+
+    def __init__(self, body: bytes, count: int, done: Latch) -> None:
+        self.body, self.count, self.done = body, count, done  # body is a JSON array of count items
+        self.first = 0  # the offset of the first item, once the batch is applied
+
+
+class _BatchState(enum.Enum):
+    OPEN = enum.auto()
+    CLOSED = enum.auto()  # It accepts no further appends, and its sender is starting.
+    SENT = enum.auto()
+    DISSOLVED = enum.auto()  # It is never sent, so each caller sends its own request.
+
+
+class _AppendBatch:
+    def __init__(self) -> None:
+        self.state = _BatchState.OPEN
+        self.appends: dict[_Append, None] = {}  # of the callers that are still waiting, in their order
+        self.size = 0  # in bytes
+        self.abandoned = Flag()  # is set once it is sent and no caller is waiting
+        self.error: Exception | None = None
+
+
+class _SharedLog:
+    """The appends in progress that can share requests."""
+
+    def __init__(self, transport: Transport, path: str, headers: dict[str, str], lock: threading.RLock) -> None:
+        self._transport, self._path, self._headers, self._lock = transport, path, headers, lock
+        self.callers = 0
+        self._latest: _AppendBatch | None = None
+
+    async def share(self, body: bytes, count: int) -> int:
+        """Append with a batch, and return the first offset. Return 0 if the caller must send its own request."""
+        runtime = self._transport.runtime
+        append = _Append(body, count, runtime.latch())
+        batch = self._join(append)
+        try:
+            await runtime.let_others_run()
+            if self._advance(batch, _BatchState.OPEN, _BatchState.CLOSED):
+                self._start(batch)
+            # A signal can interrupt the thread that has closed the batch before it has started the sender.
+            while not await append.done.wait() and batch.state is not _BatchState.DISSOLVED:
+                self._dissolve(batch)
+        except BaseException:
+            self._leave(batch, append)
+            raise
+        if batch.error and not _may_succeed_alone(batch.error):
+            raise copy.copy(batch.error) from batch.error.__cause__  # Each caller adds its own traceback.
+        return append.first
+
+    def _join(self, append: _Append) -> _AppendBatch:
+        with self._lock:
+            batch = self._latest
+            if not batch or batch.state is not _BatchState.OPEN or batch.size + len(append.body) > _MAX_SHARED_BYTES:
+                batch = self._latest = _AppendBatch()
+            batch.appends[append] = None
+            batch.size += len(append.body)
+            return batch
+
+    def _leave(self, batch: _AppendBatch, own: _Append) -> None:
+        with self._lock:
+            del batch.appends[own]
+            if batch.state is _BatchState.SENT and not batch.appends:
+                batch.abandoned.set()
+        if not self._transport.runtime.suspends:
+            self._dissolve(batch)
+
+    def _advance(self, batch: _AppendBatch, old: _BatchState, new: _BatchState) -> list[_Append]:
+        """Change the state of a batch, and return its appends. Return none if it has another state than old."""
+        with self._lock:
+            if batch.state is not old:
+                return []
+            batch.state = new
+            return list(batch.appends)
+
+    def _start(self, batch: _AppendBatch) -> None:
+        if len(batch.appends) > 1:
+            with contextlib.suppress(RuntimeError):  # No thread can start, as while the interpreter exits.
+                return self._transport.runtime.detach(lambda: self._send(batch), "mosaik appends")
+        return self._dissolve(batch)
+
+    def _dissolve(self, batch: _AppendBatch) -> None:
+        """Let the callers of a closed batch send their own requests, unless its sender has started."""
+        for append in self._advance(batch, _BatchState.CLOSED, _BatchState.DISSOLVED):
+            append.done.set()
+
+    async def _send(self, batch: _AppendBatch) -> None:
+        """Send a batch until it has an outcome or all its callers have left."""
+        appends = self._advance(batch, _BatchState.CLOSED, _BatchState.SENT)
+        if not appends:
+            return
+        try:
+            body = b"[" + b",".join([append.body[1:-1] for append in appends]) + b"]"
+            request = Request("POST", self._path, body=body, headers=self._headers, stop=batch.abandoned)
+            offset = (await self._transport.ask(request))["first"]
+            for append in appends:
+                append.first, offset = offset, offset + append.count
+        except Exception as e:  # The callers raise it.
+            batch.error = e
+        for append in appends:
+            append.done.set()
+
+
+# The key has the client, the path, the trace and the event loop. It also has the process, because a forked child lacks
+# the threads of its parent's batches.
+_shared_logs: dict[tuple[object, ...], _SharedLog] = {}
+_append_locks: dict[tuple[int, int], threading.RLock] = {}  # by process; each guards its part of _shared_logs
+
+
+async def append_shared(
+    transport: Transport, path: str, headers: dict[str, str], body: bytes, count: int
+) -> tuple[int, int]:
+    """Append a JSON array of count items through the route at path, and return their first and last offsets."""
+    process, loop = process_id(), asyncio.get_running_loop() if transport.runtime.suspends else None
+    key = (transport, path, process, loop, *headers.items())
+    lock = _append_locks.get(process) or _append_locks.setdefault(process, threading.RLock())
+    with lock:
+        log = _shared_logs.get(key) or _shared_logs.setdefault(key, _SharedLog(transport, path, headers, lock))
+        log.callers += 1
+    try:
+        timeout = None
+        # The thread of a batch could be queued behind the calls of an event loop that this caller blocks.
+        if log.callers > 1 and count and len(body) <= _MAX_SHARED_APPEND and not blocks_event_loop(transport.runtime):
+            deadline = time.monotonic() + transport.timeout
+            if first := await log.share(body, count):
+                return first, first + count - 1
+            timeout = deadline - time.monotonic()
+        span = await transport.ask(Request("POST", path, body=body, headers=headers, timeout=timeout, extensible=True))
+        return span["first"], span["last"]
+    finally:
+        with lock:
+            log.callers -= 1
+            if not log.callers:
+                del _shared_logs[key]
+
+
+def _may_succeed_alone(error: Exception) -> bool:
+    """Report whether a server has rejected a batch, possibly because of its size or of another caller's item."""
+    return isinstance(error, Error) and error.effect == "none" and not is_temporary(error)
