@@ -107,14 +107,20 @@ async def own_cancellation() -> None:
     await log.append("first")
     tasks = [asyncio.create_task(log.append(i)) for i in range(10)]
     await asyncio.sleep(0)
-    tasks[1].cancel()  # It has opened the batch.
+    tasks[2].cancel()
     await asyncio.sleep(0)
-    tasks[2].cancel()  # It has closed the batch.
+    await asyncio.sleep(0)
+    tasks[1].cancel()  # It has opened the batch, which is in flight now.
     await asyncio.wait(tasks)
     equal([i for i, task in enumerate(tasks) if task.cancelled()], [1, 2])
+    later = [asyncio.create_task(log.append(i)) for i in range(10, 15)]
+    await asyncio.sleep(0)
+    later.pop(1).cancel()  # It has opened a batch, and has not started its sender.
+    tasks += later
+    await asyncio.wait(later)
     values = stored()
-    equal([values[task.result().first] for task in tasks if not task.cancelled()], [0, *range(3, 10)])
-    assert 1 not in values.values()
+    equal([values[task.result().first] for task in tasks if not task.cancelled()], [0, *range(3, 11), 12, 13, 14])
+    assert not {2, 11} & set(values.values())
 
 
 async def live_cursor() -> None:

@@ -1,8 +1,8 @@
 """Sends the concurrent appends to one log in a shared request.
 
-An append to an idle log is sent at once. An append that finds another one in flight joins a batch, and lets the other
-tasks or threads run once. The first caller that continues closes the batch, and starts a task or a thread that sends
-it. So no append waits for a batch to fill, and the cancellation of a caller does not affect the others.
+An append to an idle log is sent at once. An append that finds another one in flight opens a batch, and lets the tasks
+or threads that are ready join it. It then starts a task or a thread that sends the batch. So no append waits for a
+batch to fill, and the cancellation of a caller does not affect the others.
 """
 
 from __future__ import annotations
@@ -35,14 +35,13 @@ class _Append:
 
 class _BatchState(enum.Enum):
     OPEN = enum.auto()
-    CLOSED = enum.auto()  # It accepts no further appends, and its sender is starting.
     SENT = enum.auto()
     DISSOLVED = enum.auto()  # It is never sent, so each caller sends its own request.
 
 
 class _AppendBatch:
-    def __init__(self) -> None:
-        self.state = _BatchState.OPEN
+    def __init__(self, opener: _Append) -> None:
+        self.state, self.opener = _BatchState.OPEN, opener
         self.appends: dict[_Append, None] = {}  # of the callers that are still waiting, in their order
         self.size = 0  # in bytes
         self.abandoned = Flag()  # is set once it is sent and no caller is waiting
@@ -59,14 +58,12 @@ class _SharedLog:
 
     async def share(self, body: bytes, count: int) -> int:
         """Append with a batch, and return the first offset. Return 0 if the caller must send its own request."""
-        runtime = self._transport.runtime
-        append = _Append(body, count, runtime.latch())
+        append = _Append(body, count, self._transport.runtime.latch())
         batch = self._join(append)
         try:
-            await runtime.let_others_run()
-            if self._advance(batch, _BatchState.OPEN, _BatchState.CLOSED):
-                self._start(batch)
-            # A signal can interrupt the thread that has closed the batch before it has started the sender.
+            if batch.opener is append:
+                await self._start(batch)
+            # A signal handler can interrupt or block the opener's thread before it has started the sender.
             while not await append.done.wait() and batch.state is not _BatchState.DISSOLVED:
                 self._dissolve(batch)
         except BaseException:
@@ -80,7 +77,7 @@ class _SharedLog:
         with self._lock:
             batch = self._latest
             if not batch or batch.state is not _BatchState.OPEN or batch.size + len(append.body) > _MAX_SHARED_BYTES:
-                batch = self._latest = _AppendBatch()
+                batch = self._latest = _AppendBatch(append)
             batch.appends[append] = None
             batch.size += len(append.body)
             return batch
@@ -90,31 +87,38 @@ class _SharedLog:
             del batch.appends[own]
             if batch.state is _BatchState.SENT and not batch.appends:
                 batch.abandoned.set()
-        if not self._transport.runtime.suspends:
+        if batch.opener is own:
             self._dissolve(batch)
 
-    def _advance(self, batch: _AppendBatch, old: _BatchState, new: _BatchState) -> list[_Append]:
-        """Change the state of a batch, and return its appends. Return none if it has another state than old."""
-        with self._lock:
-            if batch.state is not old:
-                return []
-            batch.state = new
-            return list(batch.appends)
-
-    def _start(self, batch: _AppendBatch) -> None:
+    async def _start(self, batch: _AppendBatch) -> None:
+        """Let other appends join, and start the sender if any have."""
+        runtime, size = self._transport.runtime, 0
+        while size < batch.size:  # Only some of the threads that are ready run in each round.
+            size = batch.size
+            await runtime.let_others_run()
+            if runtime.suspends:
+                break
         if len(batch.appends) > 1:
             with contextlib.suppress(RuntimeError):  # No thread can start, as while the interpreter exits.
-                return self._transport.runtime.detach(lambda: self._send(batch), "mosaik appends")
+                return runtime.detach(lambda: self._send(batch), "mosaik appends")
         return self._dissolve(batch)
 
+    def _close(self, batch: _AppendBatch, state: _BatchState) -> list[_Append]:
+        """Give an open batch its final state, and return its appends. Return none if it is not open."""
+        with self._lock:
+            if batch.state is not _BatchState.OPEN:
+                return []
+            batch.state = state
+            return list(batch.appends)
+
     def _dissolve(self, batch: _AppendBatch) -> None:
-        """Let the callers of a closed batch send their own requests, unless its sender has started."""
-        for append in self._advance(batch, _BatchState.CLOSED, _BatchState.DISSOLVED):
+        """Let the callers send their own requests, unless the batch is sent."""
+        for append in self._close(batch, _BatchState.DISSOLVED):
             append.done.set()
 
     async def _send(self, batch: _AppendBatch) -> None:
         """Send a batch until it has an outcome or all its callers have left."""
-        appends = self._advance(batch, _BatchState.CLOSED, _BatchState.SENT)
+        appends = self._close(batch, _BatchState.SENT)
         if not appends:
             return
         try:

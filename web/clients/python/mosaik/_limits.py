@@ -166,10 +166,7 @@ def blocks_event_loop(runtime: Runtime) -> bool:
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:
-    try:
-        return asyncio.get_running_loop()
-    except RuntimeError:
-        return None
+    return asyncio.events._get_running_loop()  # It is exported, and unlike get_running_loop, it raises no exception.
 
 
 def _wake(permits: list[Permit]) -> None:
