@@ -6190,7 +6190,7 @@ class Log {
     const hasIdentity = transport instanceof ItemTransport || source || query.sequence || query.previous;
     try {
       if (!hasIdentity && !condition.if_next)
-        return await appendShared(transport, { ...request, json: encoded(values) }, values.length);
+        return await appendShared(transport, { ...request, json: encoded([...values]) }, values.length);
       return await transport.ask({ ...request, query, body: values, delivery: source ? "repeatable" : "replicated" });
     } catch (e) {
       throw e instanceof MosaikError && e._body.log_full ? new LogFullError(e) : e;

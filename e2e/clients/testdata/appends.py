@@ -89,6 +89,22 @@ async def canceled_sender() -> None:
     equal(stored(), {writer.result().first: i for i, writer in enumerate(writers)})
 
 
+async def token_timeout() -> None:
+    """The timeout of a token function also works in the sender of a batch, and each caller gets its error."""
+
+    async def token() -> str:
+        task = asyncio.current_task()
+        assert task
+        asyncio.get_running_loop().call_later(0.1, task.cancel)  # as asyncio.timeout does
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(3600)
+        raise TimeoutError
+
+    events = mosaik.connect_async(token=token).log(name)
+    results = await asyncio.gather(*map(events.append, range(4)), return_exceptions=True)
+    equal([type(result) for result in results], [TimeoutError] * 4)
+
+
 async def own_errors() -> None:
     """An oversized item and a log that is nearly full fail only the appends that would fail alone."""
     await log.set_retention(keep_bytes=10_000, keep_unread=True)

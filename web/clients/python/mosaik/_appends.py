@@ -17,12 +17,13 @@ import time
 from ._attempts import Request
 from ._errors import Error, is_temporary
 from ._limits import blocks_event_loop
-from ._runtime import Flag, Latch, process_id
+from ._runtime import Flag, Latch, Runtime, process_id
 from ._transport import Transport
 
 # These limits keep a batch far below the limit of an append, and its upload short on a slow link.
 _MAX_SHARED_BYTES = 64 << 10
 _MAX_SHARED_APPEND = 8 << 10  # bytes; a larger append gains little from sharing
+_MAX_OVERRUN = 15.0  # seconds after its timeout by which a batch has ended, even if a slow upload has extended it
 
 
 class _Append:
@@ -56,21 +57,26 @@ class _SharedLog:
         self.callers = 0
         self._latest: _AppendBatch | None = None
 
-    async def share(self, body: bytes, count: int) -> int:
+    async def share(self, body: bytes, count: int, deadline: float) -> int:
         """Append with a batch, and return the first offset. Return 0 if the caller must send its own request."""
         append = _Append(body, count, self._transport.runtime.latch())
         batch = self._join(append)
         try:
             if batch.opener is append:
                 await self._start(batch)
-            # A signal handler can interrupt or block the opener's thread before it has started the sender.
-            while not await append.done.wait() and batch.state is not _BatchState.DISSOLVED:
-                self._dissolve(batch)
+            while not await append.done.wait():
+                if time.monotonic() > deadline + _MAX_OVERRUN:  # The sender may need a lock that this thread holds.
+                    raise Error("unavailable", "the shared request of the append did not end in time", "unknown")
         except BaseException:
             self._leave(batch, append)
             raise
-        if batch.error and not _may_succeed_alone(batch.error):
+        if isinstance(batch.error, Error):
+            # A server may have rejected the batch because of its size or of another caller's item.
+            if batch.error.effect == "none" and not is_temporary(batch.error):
+                return 0
             raise copy.copy(batch.error) from batch.error.__cause__  # Each caller adds its own traceback.
+        if batch.error:
+            raise batch.error
         return append.first
 
     def _join(self, append: _Append) -> _AppendBatch:
@@ -123,12 +129,15 @@ class _SharedLog:
             return
         try:
             body = b"[" + b",".join([append.body[1:-1] for append in appends]) + b"]"
-            request = Request("POST", self._path, body=body, headers=self._headers, stop=batch.abandoned)
+            # The sender must not log, because a caller can be a logging handler, which holds its lock while it waits.
+            request = Request("POST", self._path, body=body, headers=self._headers, stop=batch.abandoned, quiet=True)
             offset = (await self._transport.ask(request))["first"]
             for append in appends:
                 append.first, offset = offset, offset + append.count
         except Exception as e:  # The callers raise it.
             batch.error = e
+        except BaseException as e:  # Only a token function can raise this, and it is not meant for the callers.
+            batch.error = Error("canceled", f"the shared request of the append was interrupted: {e!r}", "unknown")
         for append in appends:
             append.done.set()
 
@@ -151,10 +160,9 @@ async def append_shared(
         log.callers += 1
     try:
         timeout = None
-        # The thread of a batch could be queued behind the calls of an event loop that this caller blocks.
-        if log.callers > 1 and count and len(body) <= _MAX_SHARED_APPEND and not blocks_event_loop(transport.runtime):
+        if log.callers > 1 and count and len(body) <= _MAX_SHARED_APPEND and _may_wait_for_sender(transport.runtime):
             deadline = time.monotonic() + transport.timeout
-            if first := await log.share(body, count):
+            if first := await log.share(body, count, deadline):
                 return first, first + count - 1
             timeout = deadline - time.monotonic()
         span = await transport.ask(Request("POST", path, body=body, headers=headers, timeout=timeout, extensible=True))
@@ -166,6 +174,12 @@ async def append_shared(
                 del _shared_logs[key]
 
 
-def _may_succeed_alone(error: Exception) -> bool:
-    """Report whether a server has rejected a batch, possibly because of its size or of another caller's item."""
-    return isinstance(error, Error) and error.effect == "none" and not is_temporary(error)
+def _may_wait_for_sender(runtime: Runtime) -> bool:
+    """Report whether the caller can wait for another task or thread without blocking it.
+
+    A signal handler can append while the main thread holds a lock of the client. The sender can also be queued behind
+    the calls of an event loop that a blocking caller runs in.
+    """
+    if runtime.suspends:
+        return True
+    return threading.current_thread() is not threading.main_thread() and not blocks_event_loop(runtime)

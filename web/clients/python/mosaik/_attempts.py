@@ -82,6 +82,7 @@ class Request:
     wait: float = 0  # how long the server may take to respond
     hedge_after: float = 0  # the minimum hedge delay
     heartbeat: bool = False  # ask for heartbeats while the server waits; a pinned request always does
+    quiet: bool = False  # log no warning about retries
     stream: bool = False  # return as soon as a successful response has its headers
     key: WriteKey | None = None  # the replicated idempotency key, which the caller releases; a new one by default
     stop: Flag | None = None  # abandons the request with StoppedError
@@ -117,8 +118,8 @@ class MustPinError(Exception):
 class Backoff:
     """Exponential backoff with jitter. After about a second, it logs the reason for the retries once."""
 
-    def __init__(self, immediate: int = 0) -> None:
-        self._immediate, self._next, self._logged = immediate, 0.05, False
+    def __init__(self, immediate: int = 0, quiet: bool = False) -> None:
+        self._immediate, self._next, self._logged = immediate, 0.05, quiet
 
     def delay(self, reason: object) -> float:
         """Return the seconds until the next attempt."""
@@ -186,7 +187,7 @@ class Attempts:
             self._index = request.affinity.server
         self._pin = cluster.servers[self._index].id
         self._in_flight: list[_Attempt] = []
-        self._backoff = Backoff(immediate=len(cluster.servers))
+        self._backoff = Backoff(immediate=len(cluster.servers), quiet=request.quiet)
         self._started = self._active_at = self._next_at = time.monotonic()
         self._initial_deadline = deadline
         self._lag: LagMeter | None = None

@@ -16,6 +16,7 @@ from typing import Callable, Union
 
 from ._errors import logger
 from ._openssl import openssl_lock
+from ._runtime import cancelable
 
 TokenFunction = Callable[[], Union[str, Awaitable[str]]]
 
@@ -66,7 +67,7 @@ class Token:
         try:
             value = self._source()
             if may_await and isinstance(value, Awaitable):
-                value = await value
+                value = await cancelable(value)
             if not isinstance(value, str):
                 raise TypeError(f"the token function must return a str, not {type(value).__name__}")
             self.value, self._stale = _checked_token(value, "the result of the token function"), False

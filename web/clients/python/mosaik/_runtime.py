@@ -267,6 +267,11 @@ class _Cleanup(asyncio.Task[Any]):
 _cleanups: set[asyncio.Task[Any]] = set()  # An event loop has only weak references to its tasks.
 
 
+def cancelable(work: Awaitable[T]) -> Awaitable[T]:
+    """Move the user's code out of a task that cannot be canceled, because asyncio.timeout cancels the current task."""
+    return asyncio.ensure_future(work) if isinstance(asyncio.current_task(), _Cleanup) else work
+
+
 def _start_cleanup(work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
     task: asyncio.Task[T] = _Cleanup(work, loop=asyncio.get_running_loop(), name=name)
     _cleanups.add(task)
