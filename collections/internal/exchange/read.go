@@ -30,8 +30,8 @@ const (
 type ReadPage struct {
 	// From and To select the keys of a table, as in replica.Table.Range. For a queue, see SetPushedBy.
 	From, To string
-	// Order, Token and State select the rows of a queue. State is nil for all states. For a list, Token says to which
-	// version Skip refers; members of v0.13 and earlier ignore it.
+	// Order, Token and State select the rows of a queue. State is nil for all states. For a list, Token identifies the
+	// version to which Skip refers; members of v0.13 and earlier ignore it.
 	Order QueueOrder
 	Token string
 	State *replica.JobState

@@ -242,7 +242,7 @@ export class Attempts {
     }
   }
 
-  /** Postpone the request's time limits, and those of the releases that are queued behind it. @param {number} lag */
+  /** Postpone the time limits of the request and of the releases that are queued behind it. @param {number} lag */
   #exclude(lag) {
     if (lag === 0) return;
     this.#started += lag;

@@ -280,7 +280,7 @@ class Attempts:
             self._release_hedge_permits(0)
 
     def _exclude_lag(self) -> None:
-        """Postpone the request's time limits, and those of the releases that are queued behind it."""
+        """Postpone the time limits of the request and of the releases that are queued behind it."""
         self._lag = self._lag or LagMeter()
         if lag := self._lag.check():
             self._started += lag
