@@ -60,7 +60,8 @@ def threads() -> None:
 
 def interrupted_thread() -> None:
     """A thread is interrupted before it can start the sender of a batch. The other appends of that batch succeed."""
-    events, start, interrupts = blocking.log(name), threading.Thread.start, []
+    events, start = blocking.log(name), threading.Thread.start
+    interrupts: list[threading.Thread] = []
 
     def interrupt_some(thread: threading.Thread) -> None:
         if thread.name == "mosaik appends" and len(interrupts) < 5:

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// The deletion of a group removes its empty directories, and Open removes those of earlier deletions. Files are never removed.
+// The deletion of a group removes its empty directories, and Open removes the directories of earlier deletions. Files are never removed.
 func TestDeletedGroupLeavesNoDirectory(t *testing.T) {
 	t.Parallel()
 	check := func(err error) {
