@@ -38,7 +38,8 @@ func TestVecClientAllBesideRemovals(t *testing.T) {
 					if err != nil || e.Value != next {
 						t.Fatalf("got %v, %v, want the value %d", e, err, next)
 					}
-					if next++; next <= removed {
+					next++
+					if next <= removed {
 						if _, err := list.PopFront(t.Context()); err != nil {
 							t.Fatal(err)
 						}

@@ -39,7 +39,8 @@ func (l *listing) page(c *client, limit int, after string) (names []string, next
 		}
 		names = append(names, element.(string))
 	}
-	if next, _ = page["cursor"].(string); next == "" {
+	next, _ = page["cursor"].(string)
+	if next == "" {
 		next, _ = page["next"].(string)
 	}
 	return names, next
@@ -165,7 +166,8 @@ func TestListingEnds(t *testing.T) {
 		run := func(l *listing, afterPage func(names []string)) {
 			seen := 0
 			for names, after := l.page(c, 2, ""); seen <= count; names, after = l.page(c, 2, after) {
-				if seen += len(names); after == "" {
+				seen += len(names)
+				if after == "" {
 					break
 				}
 				afterPage(names)

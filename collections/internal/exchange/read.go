@@ -89,15 +89,12 @@ func (x *ReadPage) Advance(rows replica.Kind) {
 // earlier ignore that.
 func (x *ReadPage) SetPushedBy(resume uint64) { x.To = strconv.FormatUint(resume, 10) }
 
-// PushedBy returns the version up to which a page has the jobs of a replica. A merge gives the jobs of the losing history new
-// versions, so the Resume of another history sets no limit.
-func (x *ReadPage) PushedBy(r *replica.Replica) uint64 {
+// PushedBy returns the value from SetPushedBy, or replica.NoPosition.
+func (x *ReadPage) PushedBy() uint64 {
 	if resume, err := strconv.ParseUint(x.To, 10, 64); err == nil {
-		if version, ok := r.VersionAt(resume); ok {
-			return version
-		}
+		return resume
 	}
-	return math.MaxUint64
+	return replica.NoPosition
 }
 
 // ReadPages reads a page and all following pages, each as a chunk. The response has no rows.

@@ -135,7 +135,10 @@ func pageRows(x *exchange.ReadPage, rest replica.Unlisted, f *replica.Frozen, k 
 			for i := rest.From; i < rest.To && yield(rest.Token, replica.JobRow{Row: replica.Row{Value: f.List().Get(i)}}); i++ {
 			}
 		case replica.KindQueue:
-			q, skipped, pushedBy := f.Queue(), 0, x.PushedBy(&f.Replica)
+			q, skipped := f.Queue(), 0
+			// A merge gives the jobs of the losing history new versions, so a position of another history sets no limit.
+			pushedBy, isLimited := f.VersionAt(x.PushedBy())
+			isLimited = isLimited && x.Order != exchange.FailureOrder
 			rows := q.JobsAfter(x.Token)
 			switch x.Order {
 			case exchange.AscendingOrder:
@@ -144,7 +147,7 @@ func pageRows(x *exchange.ReadPage, rest replica.Unlisted, f *replica.Frozen, k 
 				rows = q.FailedJobsAfter(x.Token, now)
 			}
 			for token, row := range rows {
-				if x.Order != exchange.FailureOrder && replica.VersionOfCursor(token) > pushedBy {
+				if isLimited && replica.VersionOfCursor(token) > pushedBy {
 					continue
 				}
 				skipped++

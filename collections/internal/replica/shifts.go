@@ -85,7 +85,8 @@ func (r *Replica) shiftRange(from, to int, resume uint64) (_, _ int, ok bool) {
 	}
 	apply := func(s shift) {
 		if s.version > since {
-			from, to, ok = s.apply(from), s.apply(to), ok && s.kind != ChangeCleared
+			from, to = s.apply(from), s.apply(to)
+			ok = ok && s.kind != ChangeCleared
 		}
 	}
 	first := sort.Search(len(dropped.shifts), func(i int) bool { return dropped.shifts[i].version > since })
