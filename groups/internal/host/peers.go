@@ -2,7 +2,6 @@ package host
 
 import (
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -46,6 +45,7 @@ type incarnationID struct {
 
 // peerProcess describes the latest known incarnation of a peer.
 type peerProcess struct {
+	peer        id.PeerID
 	incarnation transport.Incarnation
 	nonces      []uint64 // boot nonces of its engines, one for each time it joined the group
 	exited      bool     // whether the process is known to have exited
@@ -58,18 +58,18 @@ const (
 
 // process returns the record of an incarnation, or nil if a later incarnation is known.
 func (l *loop) process(key incarnationID) *peerProcess {
-	x := l.processes[key.peer]
-	if x != nil && x.incarnation >= key.incarnation {
-		if x.incarnation > key.incarnation {
+	all := *l.processes
+	i := slices.IndexFunc(all, func(x *peerProcess) bool { return x.peer == key.peer })
+	if i >= 0 && all[i].incarnation >= key.incarnation {
+		if all[i].incarnation > key.incarnation {
 			return nil
 		}
-		return x
+		return all[i]
 	}
-	if len(l.processes) >= maxPeerProcesses {
-		maps.DeleteFunc(l.processes, func(p id.PeerID, _ *peerProcess) bool { return l.bonds[p] == nil })
-	}
-	x = &peerProcess{incarnation: key.incarnation}
-	l.processes[key.peer] = x
+	isFull := len(all) >= maxPeerProcesses
+	all = slices.DeleteFunc(all, func(x *peerProcess) bool { return x.peer == key.peer || isFull && l.bonds[x.peer] == nil })
+	x := &peerProcess{peer: key.peer, incarnation: key.incarnation}
+	*l.processes = append(all, x)
 	return x
 }
 

@@ -41,7 +41,7 @@ func TestProcessExitReportsNonces(t *testing.T) {
 	for i := range 2 * maxPeerProcesses {
 		g.loop.recordNonce(incarnationID{id.PeerID{3, byte(i), byte(i >> 8)}, 1}, 1)
 	}
-	if len(g.loop.processes) > maxPeerProcesses {
-		t.Errorf("%d processes are remembered", len(g.loop.processes))
+	if len(*g.loop.processes) > maxPeerProcesses {
+		t.Errorf("%d processes are remembered", len(*g.loop.processes))
 	}
 }
