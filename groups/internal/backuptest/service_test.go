@@ -1,4 +1,4 @@
-package backup_test
+package backuptest
 
 import (
 	"bytes"
@@ -228,4 +228,11 @@ func pauseBackup(t *testing.T, net *mosaik.Network, size int64) *pausedBackup {
 func (b *pausedBackup) finish() error {
 	_, err := io.Copy(&b.archive, b.pipe)
 	return err
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
 }
