@@ -244,6 +244,8 @@ func TestQueueListingByPosition(t *testing.T) {
 			}
 			after = next
 		}
+		c.want(200, `"next":"1",`, "GET", "api/queues/q?limit=1&strong=true", "")
+		c.want(200, `"next":"1.`, "GET", "api/queues/q?limit=1&strong=true", "", "User-Agent", "node")
 		for _, damaged := range []string{"x", "-1", "2.AA", after[:len(after)-1], "1" + after} {
 			c.want(400, `"field":"after"`, "GET", "api/queues/q?after="+damaged, "")
 		}

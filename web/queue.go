@@ -37,8 +37,10 @@ type queued struct {
 
 // jobs is one page of a queue.
 type jobs struct {
-	Entries []queued            `json:"entries"`
-	Next    string              `json:"next,omitempty"` // value for the after parameter; empty on the last page
+	Entries []queued `json:"entries"`
+	Next    string   `json:"next,omitempty"` // value for the after parameter; empty on the last page
+	// Cursor replaces Next. With it, the next page neither skips nor repeats entries if others were added or removed.
+	Cursor  string              `json:"cursor,omitempty"`
 	Version collections.Version `json:"version"`
 }
 
@@ -54,7 +56,7 @@ func queueRoutes() []*route {
 	return []*route{
 		queueKind.listRoute(),
 		{method: "GET", path: "api/queues/{name}", summary: "List entries in dequeue order", serve: listQueue, response: jobs{},
-			params: []param{{"after", cursorParam, "The next field of the previous page, or a number of entries to skip."}, {"state", stringParam, "Return only entries in this state: ready, delayed, taken or failed."}, limitParam, strongParam, timeoutParam}},
+			params: []param{{"after", cursorParam, "The cursor field of the previous page, or a number of entries to skip."}, {"state", stringParam, "Return only entries in this state: ready, delayed, taken or failed."}, limitParam, strongParam, timeoutParam}},
 		{method: "POST", path: "api/queues/{name}", summary: "Enqueue the request body under a random key; requires string keys", serve: pushNew, access: scope.Produce, request: anyValue{}, response: pushed{},
 			params: []param{priorityParam, delayParam, timeoutParam}},
 		{method: "GET", path: "api/queues/{name}/{key}", summary: "Read the value of a key", serve: getHandler[*jsonQueue], response: anyValue{}, params: []param{strongParam, timeoutParam}},
@@ -100,7 +102,11 @@ func listQueue(ctx context.Context, c *call) (response, error) {
 	}
 	if page.More {
 		token := fmt.Sprintf("%x-%s", cmp.Or(pushedBy, uint64(page.Resume)), page.Cursor)
-		out.Next = c.formatCursor(pageCursor{after.position - query.Skip + page.Next, token})
+		next := pageCursor{after.position - query.Skip + page.Next, token}
+		out.Next, out.Cursor = strconv.Itoa(next.position), c.formatCursor(next)
+		if c.passesNextUnchanged() {
+			out.Next = out.Cursor
+		}
 	}
 	return response{value: out}, err
 }

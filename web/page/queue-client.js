@@ -51,7 +51,7 @@ export class QueueClient extends ApiClient {
 
 	/**
 	 * @param {Stats} stats
-	 * @returns {Promise<{entries: Job[], next?: string} | undefined>}
+	 * @returns {Promise<{entries: Job[], next?: string, cursor?: string} | undefined>}
 	 */
 	async readJobs(stats) {
 		const page = { limit: pageSize, after: this.pager.after };
@@ -82,7 +82,7 @@ export class QueueClient extends ApiClient {
 		}
 		// A job that has changed its state is no longer what the user has selected.
 		this.selected = new Map(this.jobs.map((job) => [text(job.key), job.state]).filter(([id, state]) => this.selected.get(id) === state));
-		this.pager.next = page.next;
+		this.pager.next = page.cursor ?? page.next;
 		if (this.jobs.length === 0 && this.pager.before.length > 0) {
 			this.pager.back();
 			this.scheduleRead(0);
