@@ -42,7 +42,7 @@ func (c *call) afterCursor() (p pageCursor, given bool, err error) {
 
 // passesNextUnchanged reports whether a listing appears to come from the Python or the JavaScript client, whose earlier releases
 // know only the field next. Other programs may use that field as a number. Both clients always send the parameter strong. The
-// Python client sends no User-Agent, and the JavaScript client sends that of Node.js.
+// Python client sends no User-Agent, and the JavaScript client sends the User-Agent of Node.js.
 func (c *call) passesNextUnchanged() bool {
 	agent := c.http.UserAgent()
 	return c.params.hasAny(strongParam) && (agent == "" || agent == "node")
