@@ -22,7 +22,8 @@ type Pass struct {
 // meter estimates the backlog of a server from the results of the calls in flight. The zero value has none in flight.
 //
 // The spacing of results equals the cost of a call only if the server is the bottleneck, so it counts only if calls keep missing
-// their deadlines. The cost never rises without another miss: holding calls back also widens the spacing, which would hold back further calls.
+// their deadlines. The cost never rises above its value at the latest miss: holding calls back also widens the spacing, which would
+// hold back further calls.
 type meter struct {
 	inFlight      int
 	served        results
@@ -30,6 +31,7 @@ type meter struct {
 	fastest       time.Duration // lowest latency of a served call
 	firstMiss     time.Duration // start of the current series of missed deadlines, or zero
 	cost, latency time.Duration // zero unless there is an overload
+	maxCost       time.Duration // lowest spacing since the miss that has set the cost
 }
 
 // backlog reserves as much as is in flight, so under overload calls take half of their timeout.
@@ -52,11 +54,16 @@ func (m *meter) serve(now time.Duration, p Pass, queued int) {
 	}
 	m.spacing, m.latency, m.fastest = spacing, latency, min(cmp.Or(m.fastest, took), took)
 	// A call that has waited less than the cost refutes it, but may only have been lucky, so each such call halves the cost at most.
-	m.cost = min(m.cost, m.spacing, max(took-m.fastest, (m.cost+1)/2))
+	waited := took - m.fastest
+	m.maxCost = min(m.maxCost, m.spacing)
+	m.cost = min(m.cost, m.spacing, max(waited, (m.cost+1)/2))
+	if count > 1 && p.Timeout > 0 { // a call that has waited for others shows how much of that was luck
+		m.cost = max(m.cost, min(m.maxCost, waited/count))
+	}
 	if m.inFlight == 0 && (count == 1 || queued == 0) { // the call has met no backlog, or has left none
 		*m = meter{served: m.served}
 	} else if m.cost == 0 || queued == 0 {
-		m.cost, m.latency = 0, 0
+		m.cost, m.maxCost, m.latency = 0, 0, 0
 		if p.Timeout > 0 && p.before.last > m.firstMiss+p.Timeout { // the misses have not persisted
 			m.firstMiss = 0
 		}
@@ -70,6 +77,6 @@ func (m *meter) miss(now time.Duration, p Pass) {
 	case m.firstMiss == 0:
 		m.firstMiss = now
 	case p.started > m.firstMiss:
-		m.cost = m.spacing
+		m.cost, m.maxCost = m.spacing, m.spacing
 	}
 }

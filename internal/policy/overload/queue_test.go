@@ -122,6 +122,19 @@ func TestMeterDoesNotUnderestimateCost(t *testing.T) {
 	}
 }
 
+// The first call after an overload has drained waits for only a part of another call.
+func TestMeterCorrectsLuckyCall(t *testing.T) {
+	m := meter{inFlight: 1, spacing: 100 * ms, fastest: 50 * ms, firstMiss: 1, served: results{last: time.Second}}
+	call := Pass{Call: Call{Timeout: time.Second}, started: 1050 * ms, before: m.served}
+	m.miss(call.started, call)
+	for i, want := range []time.Duration{60 * ms, 90 * ms, 100 * ms} {
+		m.serve(1160*ms+time.Duration(i)*120*ms, call, 1)
+		if m.cost != want {
+			t.Errorf("after %d results, the cost is %v, want %v", i+1, m.cost, want)
+		}
+	}
+}
+
 // Calls without a deadline cannot raise an estimate.
 func TestMeterAfterLongPause(t *testing.T) {
 	m := meter{inFlight: 1, spacing: 100 * ms, cost: 100 * ms, latency: 500 * ms, fastest: 200 * ms}
