@@ -244,8 +244,12 @@ func TestQueueListingByPosition(t *testing.T) {
 			}
 			after = next
 		}
-		c.want(200, `"next":"1",`, "GET", "api/queues/q?limit=1&strong=true", "")
-		c.want(200, `"next":"1.`, "GET", "api/queues/q?limit=1&strong=true", "", "User-Agent", "node")
+		const first, position, cursor = "api/queues/q?limit=1&strong=true", `"next":"1",`, `"next":"1.`
+		c.want(200, position, "GET", first, "")
+		c.want(200, position, "GET", first, "", "User-Agent", "node")
+		c.want(200, position, "GET", first, "", "User-Agent", "", "Accept-Encoding", "identity")
+		c.want(200, cursor, "GET", first, "", "User-Agent", "node", "Cache-Control", "no-cache")
+		c.want(200, cursor, "GET", first, "", "User-Agent", "", "Accept-Encoding", "")
 		for _, damaged := range []string{"x", "-1", "2.AA", after[:len(after)-1], "1" + after} {
 			c.want(400, `"field":"after"`, "GET", "api/queues/q?after="+damaged, "")
 		}

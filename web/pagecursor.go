@@ -41,9 +41,11 @@ func (c *call) afterCursor() (p pageCursor, given bool, err error) {
 }
 
 // passesNextUnchanged reports whether a listing appears to come from the Python or the JavaScript client, whose earlier releases
-// know only the field next. Other programs may use that field as a number. Both clients always send the parameter strong. The
-// Python client sends no User-Agent, and the JavaScript client sends the User-Agent of Node.js.
+// know only the field next. Other programs may use that field as a number, so the test includes the headers that distinguish the
+// clients from http.client and from a plain fetch. Both clients always send the parameter strong.
 func (c *call) passesNextUnchanged() bool {
-	agent := c.http.UserAgent()
-	return c.params.hasAny(strongParam) && (agent == "" || agent == "node")
+	agent, header := c.http.UserAgent(), c.http.Header
+	isPython := agent == "" && header.Get("Accept-Encoding") == ""
+	isNode := agent == "node" && header.Get("Cache-Control") == "no-cache"
+	return c.params.hasAny(strongParam) && (isPython || isNode)
 }
