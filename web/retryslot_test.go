@@ -57,6 +57,17 @@ func TestSlotKeepsItsLatestOutcome(t *testing.T) {
 	})
 }
 
+func TestTakeInSlotReportsLoss(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		const take = "POST logs/c/workers/w/take"
+		c.want(0, 204, "", take, "")
+		c.trim()
+		c.want(0, 410, `"lost":`, take, "", slotted(1)...)
+		c.want(1, 410, `"lost":`, take, "", slotted(1)...)
+		c.onceInSlot(2, 200, `"attempt":1`, take, "")
+	})
+}
+
 func TestSlotOfPinnedRequests(t *testing.T) {
 	withCluster(t, []*kind{mapKind}, func(c *cluster) {
 		add := func(sequence, status int, part, amount string) {

@@ -7,6 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/exchange"
 	"github.com/mosaik-go/mosaik/collections/internal/fault"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/base/wirefmt"
 	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
 )
 
@@ -46,10 +47,16 @@ func (cl *Client) submitInCallerSlot(ctx context.Context, x *exchange.Write) err
 		return err
 	}
 	res := &x.Results[0].Result
-	if cmd.StartsWith(replica.ClaimItems) && res.Problem == replica.None && res.Token == 0 {
+	if cmd.StartsWith(replica.ClaimItems) && res.Problem == replica.None && isEmptyClaim(res) {
 		return fault.NotApplied(writeid.ErrSlotSpent)
 	}
 	return callerSlotError(res)
+}
+
+// isEmptyClaim reports whether the result of a ClaimItems has neither a job nor a loss. No other claim reports that loss again.
+func isEmptyClaim(res *replica.Result) bool {
+	var claims replica.Claims
+	return res.Token == 0 && (wirefmt.Decode([]byte(res.Key), &claims) != nil || claims.Lost == 0)
 }
 
 // callerSlotError returns the error for the result of a command with a caller's slot, or nil if the caller can use the result.
