@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/client"
 	"github.com/mosaik-go/mosaik/collections/internal/coding"
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/eventlog"
 	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/id"
@@ -108,6 +109,23 @@ func (a *clientAdmin) RunJobBatch(ctx context.Context, b clientopt.JobBatch) (ou
 		}
 		return ok
 	})
+	return out, err
+}
+
+// RunItemBatch implements clientopt.ItemBatcher.
+func (a *clientAdmin) RunItemBatch(ctx context.Context, w *Workers[JSON], b clientopt.JobBatch) (out clientopt.JobBatchResult[LeasedItem[JSON]], _ error) {
+	res, err := w.group.RunBatch(ctx, a.leases, b, func(token string, claimed *eventlog.JobItem) error {
+		var item Item[JSON]
+		err := itemOf(&claimed.Item, nil, &item)
+		if err == nil {
+			out.Jobs = append(out.Jobs, leasedItemOf(token, item, claimed))
+		}
+		return err
+	})
+	out.Done, out.Loss = res.Done, res.Loss
+	if res.More {
+		out.Ready = replica.MaxClaims
+	}
 	return out, err
 }
 

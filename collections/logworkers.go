@@ -170,10 +170,12 @@ func (w *Workers[T]) TakeLease(ctx context.Context, lease, wait time.Duration) (
 	if claimed == nil {
 		return LeasedItem[T]{}, false, err
 	}
-	out.Token, out.Attempt, out.Identity = LeaseToken(token), int(claimed.Job.Attempts), ItemIdentity(claimed.Identity)
+	return leasedItemOf(token, out.Item, claimed), true, nil
+}
+
+func leasedItemOf[T any](token string, item Item[T], claimed *eventlog.JobItem) LeasedItem[T] {
 	failure := names.ParseFailure(claimed.Job.LastError)
-	out.LastError, out.Traceback = failure.Message, failure.Traceback
-	return out, true, nil
+	return LeasedItem[T]{LeaseToken(token), item, int(claimed.Job.Attempts), failure.Message, failure.Traceback, ItemIdentity(claimed.Identity)}
 }
 
 // FailedItem is a dead letter of a worker group.

@@ -19,7 +19,7 @@ const (
 	maxBatchResult = 8 << 10 // bytes of a result
 )
 
-// largeBatch is the total size of the values, in bytes, above which a jobBatchResult has IDs.
+// largeBatch is the total size of the values, in bytes, above which the response to a jobBatch has IDs.
 const largeBatch = 64 << 10
 
 // jobBatch is the JSON form of a [clientopt.JobBatch].
@@ -35,15 +35,37 @@ type jobCompletion struct {
 	Result json.RawMessage `json:"result,omitempty"`
 }
 
-// jobBatchResult is the response to a jobBatch.
+// jobBatchResult is the response of a queue to a jobBatch.
 type jobBatchResult struct {
 	// IDs lists the IDs of Jobs if those are large. It comes first, so that a client can renew them during the download.
-	IDs   []string `json:"ids,omitempty"`
-	Jobs  []job    `json:"jobs"`
+	IDs  []string `json:"ids,omitempty"`
+	Jobs []job    `json:"jobs"`
+	batchOutcome
+}
+
+// itemBatchResult is the response of a worker group to a jobBatch.
+type itemBatchResult struct {
+	IDs  []string `json:"ids,omitempty"` // see jobBatchResult
+	Jobs []logJob `json:"jobs"`
+	batchOutcome
+	// Trimmed is the error that a take would have got because the group has lost items.
+	Trimmed *problem `json:"trimmed,omitempty"`
+}
+
+// batchOutcome has the fields that the responses to a jobBatch share.
+type batchOutcome struct {
 	Done  []string `json:"done"` // completed, lost or rejected
 	Ready int      `json:"ready"`
 	// Extended is false for each job in Extend that was lost, replaced or removed.
 	Extended []bool `json:"extended,omitempty"`
+}
+
+func batchOutcomeOf[J any](result clientopt.JobBatchResult[J], extended []bool) batchOutcome {
+	out := batchOutcome{Done: []string{}, Ready: result.Ready, Extended: extended}
+	for _, state := range result.Done {
+		out.Done = append(out.Done, string(state))
+	}
+	return out
 }
 
 type leasedJob = collections.LeasedJob[collections.JSON, collections.JSON, collections.JSON]
@@ -54,46 +76,73 @@ func jobBatchRoute() *route {
 }
 
 func runJobBatch(ctx context.Context, c *call) (response, error) {
-	var in jobBatch
-	if err := c.body.decodeObject(&in); err != nil {
-		return response{}, err
-	}
-	switch {
-	case in.Worker == "" || len(in.Worker) > maxIdempotencyKeyLen:
-		return response{}, invalidf("worker", "worker must be a random name of 1 to %d bytes", maxIdempotencyKeyLen)
-	case len(in.Take) > maxBatchJobs || len(in.Done) > maxBatchJobs || len(in.Extend) > maxBatchJobs:
-		return response{}, invalidf("", "a batch can claim, complete and extend at most %d jobs each", maxBatchJobs)
-	}
-	// The renewals come first, so that the claims do not take over a job whose lease has just expired.
-	extended, err := extendJobs(ctx, c, in.Extend)
+	batch, extended, err := startBatch(ctx, c)
 	if err != nil {
 		return response{}, err
 	}
-	batch := clientopt.JobBatch{Worker: in.Worker, Take: in.Take, Lease: c.params.lease()}
+	result, err := clientopt.Jobs[leasedJob](c.collection.Client).RunJobBatch(c.withWorker(ctx), batch)
+	out := jobBatchResult{Jobs: []job{}, batchOutcome: batchOutcomeOf(result, extended)}
+	for _, j := range result.Jobs {
+		out.Jobs = append(out.Jobs, jobOf(j, batch.Lease))
+	}
+	out.IDs = idsIfLarge(out.Jobs, func(j job) (string, int) { return j.ID, len(j.Value) })
+	return response{value: out}, c.managedError(err)
+}
+
+func runItemBatch(ctx context.Context, c *call) (response, error) {
+	w, err := c.startingWorkers()
+	if err != nil {
+		return response{}, err
+	}
+	batch, extended, err := startBatch(ctx, c)
+	if err != nil {
+		return response{}, err
+	}
+	result, err := clientopt.Items[*collections.Workers[collections.JSON], leasedItem](c.collection.Client).RunItemBatch(c.withWorker(ctx), w, batch)
+	out := itemBatchResult{Jobs: []logJob{}, batchOutcome: batchOutcomeOf(result, extended), Trimmed: logProblem(result.Loss)}
+	for _, j := range result.Jobs {
+		out.Jobs = append(out.Jobs, logJobOf(j, batch.Lease))
+	}
+	out.IDs = idsIfLarge(out.Jobs, func(j logJob) (string, int) { return j.ID, len(j.Value) })
+	return response{value: out}, err
+}
+
+// startBatch decodes the jobBatch of a request and executes its renewals. They come first, so that the claims do not take over a
+// job whose lease has just expired.
+func startBatch(ctx context.Context, c *call) (batch clientopt.JobBatch, extended []bool, err error) {
+	var in jobBatch
+	if err := c.body.decodeObject(&in); err != nil {
+		return batch, nil, err
+	}
+	switch {
+	case in.Worker == "" || len(in.Worker) > maxIdempotencyKeyLen:
+		return batch, nil, invalidf("worker", "worker must be a random name of 1 to %d bytes", maxIdempotencyKeyLen)
+	case len(in.Take) > maxBatchJobs || len(in.Done) > maxBatchJobs || len(in.Extend) > maxBatchJobs:
+		return batch, nil, invalidf("", "a batch can claim, complete and extend at most %d jobs each", maxBatchJobs)
+	}
+	batch = clientopt.JobBatch{Worker: in.Worker, Take: in.Take, Lease: c.params.lease()}
 	for _, done := range in.Done {
 		if len(done.Result) > maxBatchResult {
-			return response{}, invalidf("result", "a result in a batch has at most %d bytes; complete the job separately", maxBatchResult)
+			return batch, nil, invalidf("result", "a result in a batch has at most %d bytes; complete the job separately", maxBatchResult)
 		}
 		_, token, _ := strings.Cut(done.ID, ".")
 		batch.Done = append(batch.Done, clientopt.Completion{Token: token, Result: done.Result})
 	}
-	result, err := clientopt.Jobs[leasedJob](c.collection.Client).RunJobBatch(c.withWorker(ctx), batch)
-	out := jobBatchResult{Jobs: []job{}, Done: []string{}, Ready: result.Ready}
-	size := 0
-	for _, j := range result.Jobs {
-		out.Jobs = append(out.Jobs, jobOf(j, batch.Lease))
-		size += len(j.Entry.Value)
+	extended, err = extendJobs(ctx, c, in.Extend)
+	return batch, extended, err
+}
+
+// idsIfLarge returns the IDs of jobs whose values exceed largeBatch, and otherwise nil.
+func idsIfLarge[J any](jobs []J, describe func(J) (id string, size int)) []string {
+	ids, total := make([]string, len(jobs)), 0
+	for i, j := range jobs {
+		id, size := describe(j)
+		ids[i], total = id, total+size
 	}
-	if size > largeBatch {
-		for _, j := range out.Jobs {
-			out.IDs = append(out.IDs, j.ID)
-		}
+	if total <= largeBatch {
+		return nil
 	}
-	for _, state := range result.Done {
-		out.Done = append(out.Done, string(state))
-	}
-	out.Extended = extended
-	return response{value: out}, c.managedError(err)
+	return ids
 }
 
 // extendJobs extends the leases concurrently, so that they share commits.

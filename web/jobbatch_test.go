@@ -98,3 +98,70 @@ func TestItemClaimRecordsWorker(t *testing.T) {
 		c.want(0, 200, `"worker":"web1:7"`, "GET "+group+"/jobs/failed", "")
 	})
 }
+
+func TestItemBatch(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		const group = "logs/c/workers/w"
+		decode := func(text string, v any) {
+			if err := json.Unmarshal([]byte(text), v); err != nil {
+				c.t.Fatal(err)
+			}
+		}
+		send := func(node int, query, take string, done ...logJob) (r itemBatchResult) {
+			c.t.Helper()
+			in := jobBatch{Worker: "w"}
+			for _, j := range done {
+				in.Done = append(in.Done, jobCompletion{j.ID, json.RawMessage("1")})
+			}
+			decode(take, &in.Take)
+			reply := c.want(node, 200, "", "POST "+query, string(valueOf[[]byte](c.t)(json.Marshal(in))))
+			decode(reply.body, &r)
+			return r
+		}
+		expect := func(r itemBatchResult, want string) {
+			c.t.Helper()
+			got := fmt.Sprint(r.Done, " ready=", r.Ready > 0)
+			for _, j := range r.Jobs {
+				got += fmt.Sprintf(" %d/%d", j.Offset, j.Attempt)
+			}
+			if got != want {
+				c.t.Fatalf("got %s, want %s", got, want)
+			}
+		}
+		const path = group + "/jobs/batch?order_by=k"
+		expect(send(outsider, path, "[1]"), "[] ready=false") // The log has no types yet.
+		c.want(0, 200, "", "POST logs/c/batch", `[{"k":"a"}, {"k":"a"}, {"k":"b"}, {"k":"a"}, {"k":"b"}]`)
+		first := send(outsider, path, "[2,1,1]")
+		expect(first, "[] ready=true 1/1 3/1")
+
+		var foreign logJob
+		decode(c.want(0, 200, `"more":true`, "POST logs/c/workers/other/take", "").body, &foreign)
+		second := send(0, path, "[3,2,2]", first.Jobs[0], foreign)
+		expect(second, "[completed rejected] ready=true 2/1")
+		repeated := send(1, path, "[3,2,2]", first.Jobs[0], foreign)
+		expect(repeated, "[lost rejected] ready=true 2/1")
+		if repeated.Jobs[0].ID != second.Jobs[0].ID {
+			c.t.Errorf("the repetition has returned the job %s instead of %s", repeated.Jobs[0].ID, second.Jobs[0].ID)
+		}
+		expect(send(2, "logs/c/workers/other/jobs/batch", "[3,2,2,1,1]"), "[] ready=false 2/1 3/1 4/1 5/1")
+
+		c.want(0, 200, "", "POST "+group+"/jobs/"+first.Jobs[1].ID+"/return", "")
+		expect(send(2, path, "[2,1,1]"), "[] ready=false") // A late repetition claims nothing.
+		c.want(2, 400, "is ordered by", "POST "+group+"/jobs/batch?order_by=id", `{"worker":"w","take":[4]}`)
+		expect(send(2, path, "[4,3,3]", second.Jobs[0]), "[completed] ready=true 3/2 4/1")
+		c.want(1, 200, `"extended":[false]`, "POST "+path, fmt.Sprintf(`{"worker":"w","extend":[%q]}`, second.Jobs[0].ID))
+
+		// Each item has its own identity.
+		for i, want := range []string{`"first":6,`, `"first":7,`, `"duplicate":true`} {
+			c.want(0, 200, want, "POST logs/c?step=copy&item="+string(first.Jobs[i%2].Identity), `{"k":"c"}`)
+		}
+
+		c.trim()
+		if r := send(outsider, path, "[5]"); r.Trimmed == nil || r.Trimmed.Lost == 0 || len(r.Jobs) > 0 {
+			c.t.Errorf("after a loss, the batch has returned %+v", r)
+		}
+		if r := send(outsider, path, "[6]"); r.Trimmed != nil || len(r.Jobs) != 1 {
+			c.t.Errorf("the next batch has returned %+v", r)
+		}
+	})
+}

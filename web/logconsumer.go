@@ -74,6 +74,18 @@ type logJob struct {
 	Traceback string `json:"traceback,omitempty"`
 	// Identity is the item parameter of the writes that must take effect once for this item.
 	Identity collections.ItemIdentity `json:"identity,omitempty"`
+	// More reports that a jobBatch could claim further items. Only a take sets it. A field named ready would make the clients of
+	// v0.13 and earlier send batches, although they do not report the losses in the responses.
+	More bool `json:"more,omitempty"`
+}
+
+type leasedItem = collections.LeasedItem[collections.JSON]
+
+func logJobOf(j leasedItem, lease time.Duration) logJob {
+	return logJob{
+		ID: jobID(j.Attempt, j.Token), logItem: itemOf(j.Item, nil), Attempt: j.Attempt, Lease: lease.Milliseconds(),
+		LastError: j.LastError, Traceback: j.Traceback, Identity: j.Identity,
+	}
 }
 
 // failedItem is a dead letter of a worker group.
@@ -125,6 +137,8 @@ func workerRoutes() []*route {
 		{method: "POST", path: group + "/seek", summary: "Move or create a worker group; it loses its claimed items and dead letters", serve: seekConsumer, response: outcome{}, params: []param{seekParam, orderByParam, stopParam, timeoutParam}},
 		{method: "POST", path: group + "/take", summary: "Claim the oldest ready item as a job; responds with 204 if none is ready, and once with 410 if the group has lost items",
 			serve: takeItem, response: logJob{}, noContent: "No item is ready", claims: true, params: []param{leaseParam, waitParam, orderByParam, stopParam, startParam, timeoutParam}},
+		{method: "POST", path: group + "/jobs/batch", summary: "Extend, complete and claim several jobs without waiting", serve: runItemBatch, request: jobBatch{}, response: itemBatchResult{},
+			repeatable: true, params: []param{leaseParam, orderByParam, stopParam, startParam, timeoutParam}},
 		{method: "POST", path: group + "/jobs/{id}/done", summary: "Complete a job", serve: doneJob, response: outcome{}, params: wait},
 		{method: "POST", path: group + "/jobs/{id}/return", summary: "Release a job so that it can be claimed again", serve: returnJob, response: outcome{}, params: delay},
 		{method: "POST", path: group + "/jobs/{id}/fail", summary: "Report a failed attempt with the error message in the body, and apply the retry policy", serve: failItem, request: stringValue{}, response: outcome{},
@@ -295,12 +309,15 @@ func takeItem(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	j, ok, err := w.TakeLease(c.withWorker(ctx), c.params.lease(), c.params.wait())
+	more := false
+	j, ok, err := w.TakeLease(clientopt.WithMoreItems(c.withWorker(ctx), &more), c.params.lease(), c.params.wait())
 	if err != nil || !ok {
 		return response{}, err
 	}
 	err = c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return w.FailLease(ctx, j.Token, collections.Snooze(0)) })
-	return response{value: logJob{jobID(j.Attempt, j.Token), itemOf(j.Item, nil), j.Attempt, c.params.lease().Milliseconds(), j.LastError, j.Traceback, j.Identity}}, err
+	out := logJobOf(j, c.params.lease())
+	out.More = more
+	return response{value: out}, err
 }
 
 func failItem(ctx context.Context, c *call) (response, error) {

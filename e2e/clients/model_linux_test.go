@@ -40,7 +40,7 @@ const (
 // share only the map and the keyed lock, in which each step has its own keys.
 var modelCollections = []string{
 	"map data", "keyedlock keys", "lock contend", "lock abandon", "lock flood", "log appends", "log cursor", "log outage",
-	"queue claim", "queue pool", "queue flood0", "queue flood1", "queue idle", "queue busy",
+	"log workers", "queue claim", "queue pool", "queue flood0", "queue flood1", "queue idle", "queue busy",
 }
 
 // modelStep is one activity of a script. The functions with the names of the kinds document the fields.
@@ -100,6 +100,7 @@ func newModelPlan(c client, seed uint64) modelPlan {
 		step("claim", 6, "take", "take", "pool"),
 		step("pool", 10),
 		step("cursor", 6, "stop", "cancel"),
+		step("workers", 24, "ordered", "unordered"),
 	)
 
 	ending := pick("cancel", "cancel", "expire")

@@ -4230,7 +4230,7 @@ function renewOnProgress(transport, path, lease, waiting = () => []) {
 
 // ---- javascript/batches.mjs
 
-// Completes and claims the jobs of several workers in one request, while a queue has a backlog.
+// Completes and claims the jobs of several workers in one request, while a queue or a worker group has a backlog.
 
 
 const maxBatchedResult = 2048; // characters
@@ -4249,7 +4249,7 @@ class JobBatcher {
   backlog = 0; // the number of ready jobs that a server has reported last
   #transport;
   #path;
-  #lease;
+  #query;
   #draining;
   /** @type {Sender[]} */
   #senders = Array.from({ length: pipelineDepth }, () => ({ worker: "", sequences: Array(maxBatch).fill(0) }));
@@ -4261,17 +4261,21 @@ class JobBatcher {
   /** @type {Completion[]} */
   #finished = [];
 
-  /** @param {Transport} transport @param {string} path @param {number} lease @param {AbortSignal} draining */
-  constructor(transport, path, lease, draining) {
+  /** @param {Transport} transport @param {string} path @param {{lease: number}} query @param {AbortSignal} draining */
+  constructor(transport, path, query, draining) {
     this.#transport = transport;
     this.#path = path;
-    this.#lease = lease;
+    this.#query = query;
     this.#draining = draining;
   }
 
-  /** @param {number} ready */
-  noteBacklog(ready) {
-    if (performance.now() > this.#rejectedAt + batchRetryDelay) this.backlog = ready;
+  /**
+   * Start the batches if the response to a take reports further jobs. A worker group does not count them.
+   * @param {{ready?: number, more?: boolean}} grant
+   */
+  noteBacklog(grant) {
+    const ready = grant.more ? maxBatch : grant.ready;
+    if (ready && performance.now() > this.#rejectedAt + batchRetryDelay) this.backlog = ready;
   }
 
   /** Return a job, or undefined if the next batch has none for this worker. @returns {Promise<Claimed | undefined>} */
@@ -4346,13 +4350,13 @@ class JobBatcher {
     if (count + finished.length === 0) return { jobs: [], remaining: [] };
     const take = Array.from({ length: count }, (_, i) => ++sequences[i]);
     const waiting = () => this.#finished.map((completion) => completion.entry.id);
-    const onProgress = renewOnProgress(this.#transport, this.#path, this.#lease, waiting);
+    const onProgress = renewOnProgress(this.#transport, this.#path, this.#query.lease, waiting);
     for (let backoff = new Backoff(), retried = false; ; retried = true) {
       try {
         const { value, repeated } = await this.#transport.send({
           method: "POST",
           path: this.#path + "/jobs/batch",
-          query: { lease: this.#lease },
+          query: this.#query,
           headers: this.#transport.claimHeaders,
           body: { worker, take, done: finished.map((completion) => completion.entry) },
           delivery: "repeatable",
@@ -4361,6 +4365,7 @@ class JobBatcher {
           onProgress,
         });
         if (count > 0) this.backlog = value.ready;
+        if (value.trimmed) console.warn(`${this.#path}: ${value.trimmed.message}`); // A log has removed unread items.
         // After a repetition, a job that is not held has most likely been completed by the first attempt.
         const settled = retried || repeated ? ["completed", "lost"] : ["completed"];
         return { jobs: value.jobs, remaining: finished.filter((_, i) => !settled.includes(value.done[i])) };
@@ -5143,13 +5148,13 @@ async function runJobs(client, path, query, handler, options) {
       if (!(e instanceof MosaikError) || e.status !== 410) throw e;
       console.warn(`${path}: ${e.message}`); // A log has removed items before any worker took them.
     });
-    if (taken?.grant.ready) batches.noteBacklog(taken.grant.ready);
+    if (taken) batches.noteBacklog(taken.grant);
     return taken;
   };
 
   /** @param {AbortSignal} draining @returns {Promise<Task | undefined>} */
   const take = async (draining) => {
-    const batches = (batcher ??= new JobBatcher(transport, path, lease, draining));
+    const batches = (batcher ??= new JobBatcher(transport, path, { ...query, lease }, draining));
     const child = await runner?.acquire(draining); // first, so that a handler that cannot be loaded costs no attempts
     /** @type {Promise<void> | undefined} */
     let freed;

@@ -88,6 +88,7 @@ func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease tim
 	if len(claims.Jobs) == 0 {
 		return ref, nil, err
 	}
+	clientopt.SetMoreItems(ctx, claims.More)
 	ref = w.refOf(claims.Jobs[0])
 	items, err := w.fetchClaimed(ctx, claims.Jobs, []time.Duration{lease}, version, nil)
 	if err != nil {

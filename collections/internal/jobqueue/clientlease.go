@@ -14,7 +14,6 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 	"github.com/mosaik-go/mosaik/internal/bridge/writeid"
-	"github.com/mosaik-go/mosaik/internal/net/transport"
 )
 
 // This file takes jobs for the bearer of a lease token, in one command. Nothing in the process
@@ -130,77 +129,6 @@ func (c *clientClaims) claimCommand(ctx context.Context, lease time.Duration, id
 
 // claimGrace is how long claimFor waits for a response after its context is done.
 const claimGrace = 100 * time.Millisecond
-
-// ReadyCount implements Leaser. It returns zero for a member of an earlier release, which would omit the details
-// of the jobs that a batch claims after its completions.
-func (c *clientClaims) ReadyCount() int {
-	if !c.client.MemberSpeaks(transport.VersionFormat6) {
-		return 0
-	}
-	return int(c.readyAfterLease.Load())
-}
-
-// RunBatch implements Leaser. Each claim has a slot, so that a repetition returns the same jobs. A
-// completion needs none, because its repetition only finds that the claim is lost.
-func (c *clientClaims) RunBatch(ctx context.Context, b clientopt.JobBatch, accept AcceptFunc) (done []clientopt.CompletionState, ready int, err error) {
-	if err := c.client.Prepare(ctx); err != nil {
-		return done, ready, err
-	}
-	if err := c.client.EnsureDeclared(ctx); err != nil {
-		return done, ready, err
-	}
-	x := &exchange.Write{Commands: make([]replica.Command, 0, len(b.Done)+len(b.Take))}
-	done = make([]clientopt.CompletionState, len(b.Done))
-	var sent []int // the index in b.Done of each command before the claims
-	for i, completion := range b.Done {
-		done[i] = clientopt.Rejected
-		if op, ok := c.completionOp(ctx, completion); ok {
-			x.Commands, sent = append(x.Commands, c.client.Command(op)), append(sent, i)
-		}
-	}
-	// The claims come last. Otherwise they would take over the finished jobs whose leases have expired.
-	for i, sequence := range b.Take {
-		slot := &replica.Identity{Mode: replica.BySlot, ID: replica.NewRecordID(replica.BySlot, b.Worker, uint64(i)), Sequence: sequence}
-		x.Commands = append(x.Commands, c.claimCommand(ctx, min(b.Lease, engine.MaxLease), slot))
-	}
-	if len(x.Commands) == 0 {
-		return done, ready, nil
-	}
-	if err := c.client.Send(ctx, x, exchange.CallWrite); err != nil {
-		return done, ready, err
-	}
-	for i, at := range sent {
-		switch r := &x.Results[i]; {
-		case r.Problem == replica.None && r.OK:
-			done[at] = clientopt.Completed
-		case r.Problem == replica.None || r.Problem == replica.ClaimLost:
-			done[at] = clientopt.Lost
-		}
-	}
-	delivered := 0
-	for i := range b.Take {
-		if r := &x.Results[len(sent)+i]; r.OK && c.deliver(r, accept) {
-			delivered++
-		}
-	}
-	if delivered == len(b.Take) { // otherwise TakeLease must wait, or deal with what has stopped a claim
-		ready = x.ReadyJobs
-	}
-	return done, ready, nil
-}
-
-// completionOp returns false if the token or the result is invalid.
-func (c *clientClaims) completionOp(ctx context.Context, done clientopt.Completion) (replica.Op, bool) {
-	credential, err := engine.ParseLeaseToken(done.Token)
-	if err != nil || c.verifyJobLease(ctx, credential) != nil {
-		return replica.Op{}, false
-	}
-	var result string
-	if done.Result != nil {
-		result, err = encodeResult(done.Result)
-	}
-	return replica.CompleteWithResultOp(replica.JobRef{Key: credential.Key, Token: credential.Number}, result), err == nil
-}
 
 // deliver passes the job of a successful claim to accept. If accept returns false, deliver releases the job.
 func (c *clientClaims) deliver(r *exchange.WriteResult, accept AcceptFunc) bool {

@@ -72,7 +72,8 @@ type Leaser interface {
 	// RunBatch and ReadyCount implement clientopt.JobBatcher.
 	RunBatch(context.Context, clientopt.JobBatch, AcceptFunc) (done []clientopt.CompletionState, ready int, err error)
 	ReadyCount() int
-	// StepSource is the only part that also applies to a log.
+	// Only the following parts also apply to a log.
+	BatchSender
 	clientopt.StepSource
 }
 

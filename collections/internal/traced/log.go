@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/base/tracing"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
@@ -126,6 +127,11 @@ func (h *workers) RunPool(ctx context.Context, pool jobqueue.Pool, take jobqueue
 func (h *workers) TakeLease(ctx context.Context, lease, wait time.Duration, decode func(*eventlog.RawItem) error) (_ string, _ *eventlog.JobItem, err error) {
 	defer h.c.StartCall(&ctx, "take").End(&err)
 	return h.Workers.TakeLease(ctx, lease, wait, decode)
+}
+
+func (h *workers) RunBatch(ctx context.Context, sender jobqueue.BatchSender, b clientopt.JobBatch, accept eventlog.AcceptFunc) (_ eventlog.BatchResult, err error) {
+	defer h.c.StartCall(&ctx, "batch").End(&err)
+	return h.Workers.RunBatch(ctx, sender, b, accept)
 }
 
 func (h *workers) FailedJobs(ctx context.Context, yield func(*eventlog.JobItem) bool) (err error) {

@@ -19,6 +19,7 @@ import {
   until,
   untilAborted,
   within,
+  workersOf,
 } from "./model_support.mjs";
 
 // These probes are repeated at the end of the seed, because an abandoned request can obtain a grant late.
@@ -229,5 +230,38 @@ export const steps = {
     const finished = until(() => keys.every((key) => ledger.acknowledged.has(key)));
     await within(2 * callTime, "rule 2", "the second reader of a cursor", finished);
     await second.shutDown("a cursor");
+  },
+
+  /** Append one item for each delay, and replace the pool of a worker group, which takes that backlog in batches. */
+  async workers({ variant, delays }) {
+    const [log, keys, lanes] = [net.log("workers"), delays.map(() => ledger.newKey()), 6];
+    const [ordered, started, finished] = [variant === "ordered", new Set(), new Set()];
+    const group = log.workers(variant, ordered ? { orderBy: "lane" } : {});
+    const isIdle = async () => !(await group.info()).taken;
+    async function handle(job) {
+      const { n } = job.value;
+      check(job.attempt === 1 && !started.has(n), "exactly once", `item ${n} runs again, with attempt ${job.attempt}`);
+      check(!ordered || n < lanes || finished.has(n - lanes), "order", `item ${n} has passed an item of its key`);
+      started.add(n);
+      await ledger.write({ target: job.step(data, "write"), key: keys[n] });
+      await sleep(delays[n]);
+      finished.add(n);
+    }
+    await group.seek("next");
+    probes.set("an item of a worker group", isIdle);
+    await log.appendBatch(keys.map((_, n) => ({ n, lane: n % lanes })));
+    const first = new Consumer(workersOf(group, { workers: 8 }), handle);
+    await promptly(
+      "the first item",
+      until(() => started.size > 0),
+    );
+    await sleep(2 * delays[0]);
+    await first.shutDown("the pool of a worker group");
+    await released("an item of a stopped pool", driver.now, isIdle);
+    const second = new Consumer(workersOf(group, { workers: 8 }), handle);
+    const everything = until(() => finished.size === keys.length);
+    await within(callTime * keys.length, "rule 2", "the second pool of a worker group", everything);
+    await second.shutDown("the pool of a worker group");
+    check(!(await group.info()).lag, "exactly once", "a finished item was not completed");
   },
 };

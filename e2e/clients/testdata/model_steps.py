@@ -33,6 +33,8 @@ from model_support import (
     within,
 )
 
+_LANES = 6  # the number of keys in an ordered worker group
+
 # These probes are repeated at the end of the seed, because an abandoned request can obtain a grant late.
 probes: dict[str, Callable[[], Awaitable[bool]]] = {}
 
@@ -280,3 +282,40 @@ async def cursor(step: Step) -> None:
     finished = until(lambda: ledger.acknowledged.issuperset(keys) or actor.future.done())
     await within(2 * CALL_TIME, "rule 2", "the second reader of a cursor", finished)
     await second.shut_down("a cursor", actor)
+
+
+async def workers(step: Step) -> None:
+    """Append one item for each delay, and replace the pool of a worker group, which takes that backlog in batches."""
+    log, keys = observer.log("workers"), [ledger.new_key() for _ in step.delays]
+    group, ordered = (
+        log.workers(step.variant, order_by="lane" if step.variant == "ordered" else ""),
+        step.variant == "ordered",
+    )
+    started, finished = set[int](), set[int]()
+
+    async def is_idle() -> bool:
+        return not (await group.info())["taken"]
+
+    async def handle(job: Any) -> None:
+        n = job.value["n"]
+        check(job.attempt == 1 and n not in started, "exactly once", f"item {n} runs again, with attempt {job.attempt}")
+        check(not ordered or n < _LANES or n - _LANES in finished, "order", f"item {n} has passed an item of its key")
+        started.add(n)
+        await ledger.write(job.step(net.map("data"), "write"), keys[n])
+        await pause(step.delays[n])
+        finished.add(n)
+
+    await group.seek("next")
+    probes["an item of a worker group"] = is_idle
+    await log.append_batch([{"n": n, "lane": n % _LANES} for n in range(len(keys))])
+    first, second = Consumer(handle), Consumer(handle)
+    actor = Actor(lambda: first.run_workers("workers", step.variant, workers=8))
+    await promptly("the first item", until(lambda: bool(started) or actor.future.done()))
+    await asyncio.sleep(2 * step.delays[0])
+    await first.shut_down("the pool of a worker group", actor)
+    await released("an item of a stopped pool", driver.now, is_idle)
+    actor = Actor(lambda: second.run_workers("workers", step.variant, workers=8))
+    everything = until(lambda: len(finished) == len(keys) or actor.future.done())
+    await within(CALL_TIME * len(keys), "rule 2", "the second pool of a worker group", everything)
+    await second.shut_down("the pool of a worker group", actor)
+    check(not (await group.info())["lag"], "exactly once", "a finished item was not completed")

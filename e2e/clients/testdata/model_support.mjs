@@ -169,6 +169,8 @@ export class Consumer extends Actor {
 export const poolOf = (queue, settings) => (handler, options) =>
   net.queue(queue).runPool(handler, { ...options, ...settings });
 
+export const workersOf = (group, settings) => (handler, options) => group.runPool(handler, { ...options, ...settings });
+
 export const cursorOf = (log, name) => (handler, options) =>
   net
     .log(log)

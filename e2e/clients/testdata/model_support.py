@@ -334,6 +334,9 @@ class Consumer:
     async def run_pool(self, name: str, **options: Any) -> None:
         await call(net.queue(name).run_pool(self.handler, lease=HOUR, stop=self.stop, **options))
 
+    async def run_workers(self, log_name: str, name: str, **options: Any) -> None:
+        await call(net.log(log_name).workers(name).run_pool(self.handler, lease=HOUR, stop=self.stop, **options))
+
     async def run_cursor(self, log_name: str, name: str) -> None:
         await call(net.log(log_name).cursor(name, lease=HOUR).run(self.handler, batch_size=2, stop=self.stop))
 

@@ -8,11 +8,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/bridge/collectionadmin"
 )
 
-// JobBatch completes and claims jobs of a queue with one call of its group. It can be repeated at any member.
+// JobBatch completes and claims jobs of a queue or of a worker group with one write. It can be repeated at any member.
 type JobBatch struct {
 	// Worker names the sender, which has one batch in flight at a time.
 	Worker string
-	// Take has a sequence number for each claim. A claim takes effect once for its Worker, index and number.
+	// Take has a sequence number for each claim. A claim takes effect once for its Worker, index and number. The claims of a
+	// worker group take effect together, once for the first number.
 	Take  []uint64
 	Lease time.Duration
 	Done  []Completion
@@ -34,12 +35,15 @@ const (
 	Rejected  CompletionState = "rejected"
 )
 
-// JobBatchResult is the result of a [JobBatch]. J is a collections.LeasedJob with JSON values.
+// JobBatchResult is the result of a [JobBatch]. J is a collections.LeasedJob or LeasedItem with JSON values.
 type JobBatchResult[J any] struct {
 	Jobs []J
 	Done []CompletionState
-	// Ready is the number of jobs that a further batch can claim, up to a limit. It is zero if this batch had no claims.
+	// Ready is the number of jobs that a further batch can claim, up to a limit. It is zero if this batch had no claims. A worker
+	// group does not count its items, and reports the limit of a claim if it probably has more.
 	Ready int
+	// Loss is a collections.TrimmedError if a worker group has lost items, and nil otherwise.
+	Loss error
 }
 
 // JobBatcher is the backend of a queue's client.
@@ -52,9 +56,33 @@ type JobBatcher[J any] interface {
 // Jobs returns the backend of a queue's client with JSON values.
 func Jobs[J any](client any) JobBatcher[J] { return collectionadmin.Backend[JobBatcher[J]](client) }
 
+// ItemBatcher is the backend of a log's client. W is a collections.Workers of that client.
+type ItemBatcher[W, J any] interface {
+	RunItemBatch(context.Context, W, JobBatch) (JobBatchResult[J], error)
+}
+
+// Items returns the backend of a log's client with JSON values.
+func Items[W, J any](client any) ItemBatcher[W, J] {
+	return collectionadmin.Backend[ItemBatcher[W, J]](client)
+}
+
+type moreItemsKey struct{}
+
+// WithMoreItems returns a context whose successful call of a worker group's TakeLease sets *more if further items are ready.
+func WithMoreItems(ctx context.Context, more *bool) context.Context {
+	return context.WithValue(ctx, moreItemsKey{}, more)
+}
+
+// SetMoreItems sets the variable from [WithMoreItems], if ctx has one.
+func SetMoreItems(ctx context.Context, value bool) {
+	if more, ok := ctx.Value(moreItemsKey{}).(*bool); ok {
+		*more = value
+	}
+}
+
 type workerKey struct{}
 
-// WithWorker returns a context whose calls of TakeLease and RunJobBatch record name as the worker, unless name is empty.
+// WithWorker returns a context whose calls of TakeLease and whose batches record name as the worker, unless name is empty.
 func WithWorker(ctx context.Context, name string) context.Context {
 	if name == "" {
 		return ctx

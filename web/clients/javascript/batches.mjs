@@ -1,4 +1,4 @@
-// Completes and claims the jobs of several workers in one request, while a queue has a backlog.
+// Completes and claims the jobs of several workers in one request, while a queue or a worker group has a backlog.
 
 import { maxBatch, renewOnProgress } from "./downloads.mjs";
 import { encoded } from "./encoding.mjs";
@@ -23,7 +23,7 @@ export class JobBatcher {
   backlog = 0; // the number of ready jobs that a server has reported last
   #transport;
   #path;
-  #lease;
+  #query;
   #draining;
   /** @type {Sender[]} */
   #senders = Array.from({ length: pipelineDepth }, () => ({ worker: "", sequences: Array(maxBatch).fill(0) }));
@@ -35,17 +35,21 @@ export class JobBatcher {
   /** @type {Completion[]} */
   #finished = [];
 
-  /** @param {Transport} transport @param {string} path @param {number} lease @param {AbortSignal} draining */
-  constructor(transport, path, lease, draining) {
+  /** @param {Transport} transport @param {string} path @param {{lease: number}} query @param {AbortSignal} draining */
+  constructor(transport, path, query, draining) {
     this.#transport = transport;
     this.#path = path;
-    this.#lease = lease;
+    this.#query = query;
     this.#draining = draining;
   }
 
-  /** @param {number} ready */
-  noteBacklog(ready) {
-    if (performance.now() > this.#rejectedAt + batchRetryDelay) this.backlog = ready;
+  /**
+   * Start the batches if the response to a take reports further jobs. A worker group does not count them.
+   * @param {{ready?: number, more?: boolean}} grant
+   */
+  noteBacklog(grant) {
+    const ready = grant.more ? maxBatch : grant.ready;
+    if (ready && performance.now() > this.#rejectedAt + batchRetryDelay) this.backlog = ready;
   }
 
   /** Return a job, or undefined if the next batch has none for this worker. @returns {Promise<Claimed | undefined>} */
@@ -120,13 +124,13 @@ export class JobBatcher {
     if (count + finished.length === 0) return { jobs: [], remaining: [] };
     const take = Array.from({ length: count }, (_, i) => ++sequences[i]);
     const waiting = () => this.#finished.map((completion) => completion.entry.id);
-    const onProgress = renewOnProgress(this.#transport, this.#path, this.#lease, waiting);
+    const onProgress = renewOnProgress(this.#transport, this.#path, this.#query.lease, waiting);
     for (let backoff = new Backoff(), retried = false; ; retried = true) {
       try {
         const { value, repeated } = await this.#transport.send({
           method: "POST",
           path: this.#path + "/jobs/batch",
-          query: { lease: this.#lease },
+          query: this.#query,
           headers: this.#transport.claimHeaders,
           body: { worker, take, done: finished.map((completion) => completion.entry) },
           delivery: "repeatable",
@@ -135,6 +139,7 @@ export class JobBatcher {
           onProgress,
         });
         if (count > 0) this.backlog = value.ready;
+        if (value.trimmed) console.warn(`${this.#path}: ${value.trimmed.message}`); // A log has removed unread items.
         // After a repetition, a job that is not held has most likely been completed by the first attempt.
         const settled = retried || repeated ? ["completed", "lost"] : ["completed"];
         return { jobs: value.jobs, remaining: finished.filter((_, i) => !settled.includes(value.done[i])) };

@@ -67,13 +67,13 @@ export async function runJobs(client, path, query, handler, options) {
       if (!(e instanceof MosaikError) || e.status !== 410) throw e;
       console.warn(`${path}: ${e.message}`); // A log has removed items before any worker took them.
     });
-    if (taken?.grant.ready) batches.noteBacklog(taken.grant.ready);
+    if (taken) batches.noteBacklog(taken.grant);
     return taken;
   };
 
   /** @param {AbortSignal} draining @returns {Promise<Task | undefined>} */
   const take = async (draining) => {
-    const batches = (batcher ??= new JobBatcher(transport, path, lease, draining));
+    const batches = (batcher ??= new JobBatcher(transport, path, { ...query, lease }, draining));
     const child = await runner?.acquire(draining); // first, so that a handler that cannot be loaded costs no attempts
     /** @type {Promise<void> | undefined} */
     let freed;

@@ -1,4 +1,4 @@
-"""Completes and claims the jobs of several workers in one request, while a queue has a backlog."""
+"""Completes and claims the jobs of several workers in one request, while a queue or a worker group has a backlog."""
 
 from __future__ import annotations
 
@@ -8,18 +8,17 @@ import json
 import math
 import time
 import uuid
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Mapping
 from typing import Any, Callable
 
 from ._attempts import Backoff, Delivery, Request, StoppedError
-from ._claimed_job import AsyncJob
+from ._claimed_job import AsyncJob, JobClaimer
 from ._downloads import MAX_BATCH, JobDownload
 from ._encoding import encoded, parameters
-from ._errors import Error, is_temporary, logger
+from ._errors import Error, is_temporary, logger, response_error
 from ._failures import worker_header
 from ._handlers import complete_job
 from ._runtime import Flag, Stopwatch
-from ._transport import Transport
 
 _MAX_BATCHED_RESULT = 4096  # bytes
 _MAX_BATCHED_CONTAINERS = 256  # lists and dicts of a result, so that a batch stays below the recursion limit
@@ -51,8 +50,10 @@ class _Sender:
 class JobBatcher:
     """Claims jobs only for idle workers. Batches overlap only if the server is distant. Safe for concurrent use."""
 
-    def __init__(self, transport: Transport, path: str, lease: float, draining: Flag) -> None:
-        self._transport, self._path, self._lease, self._draining = transport, path, lease, draining
+    def __init__(self, source: JobClaimer, lease: float, draining: Flag) -> None:
+        transport = source._transport
+        self._transport, self._path, self._lease, self._draining = transport, source._path, lease, draining
+        self._query = {**source._take_query, **parameters(lease=lease)}
         self.backlog = 0  # the number of ready jobs that a server has reported last
         self._senders = collections.deque(_Sender() for _ in range(_PIPELINE_DEPTH))  # least recently used first
         self._waiters: collections.deque[_Waiter] = collections.deque()
@@ -61,8 +62,10 @@ class JobBatcher:
         self._closed, self._rejected_at = False, -math.inf
         self._join: Callable[[], Awaitable[None]] = transport.runtime.spawn(self._send_all(), "mosaik batches")
 
-    def note_backlog(self, ready: int) -> None:
-        if ready != self.backlog and time.monotonic() > self._rejected_at + _BATCH_RETRY_DELAY:
+    def note_backlog(self, grant: Mapping[str, Any]) -> None:
+        """Start the batches if the response to a take reports further jobs. A worker group does not count them."""
+        ready = MAX_BATCH if grant.get("more") else grant.get("ready", 0)
+        if ready and ready != self.backlog and time.monotonic() > self._rejected_at + _BATCH_RETRY_DELAY:
             self.backlog = ready
             self._wake.set()
 
@@ -162,7 +165,7 @@ class JobBatcher:
         request = Request(
             "POST",
             self._path + "/jobs/batch",
-            parameters(lease=self._lease),
+            self._query,
             encoded(body),
             worker_header(),
             delivery=Delivery.REPEATABLE,
@@ -189,6 +192,8 @@ class JobBatcher:
                 await self._transport.runtime.wait_flag(self._draining, backoff.delay(e))
         if count:
             self.backlog = response.value["ready"]
+        if "trimmed" in response.value:  # A log has removed items before any worker took them.
+            logger.warning("%s: %s", self._path, response_error(410, response.value["trimmed"]))
         for waiter, grant in zip(waiters, response.value["jobs"]):
             waiter.claimed = grant, age
         # After a repetition, a job that is not held has most likely been completed by the first attempt.

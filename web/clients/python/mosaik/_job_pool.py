@@ -94,7 +94,7 @@ class JobPool:
                 self._children = ProcessRunner(program, options.max_jobs_per_child, self._shutdown.is_over)
                 cleanup.push_async_callback(self._children.close)
                 await self._children.start()
-            self._batcher = JobBatcher(source._transport, source._path, options.lease, self._pool.draining)
+            self._batcher = JobBatcher(source, options.lease, self._pool.draining)
             cleanup.push_async_callback(self._batcher.close)
             await self._pool.run(options.processes or options.workers, options.grace_period, stop)
 
@@ -106,8 +106,8 @@ class JobPool:
             if self._batcher.backlog or draining.is_set():
                 return None
             job = await self._source._take(math.inf, self._options.lease, draining)
-            if job and "ready" in job._claim.grant:
-                self._batcher.note_backlog(job._claim.grant["ready"])
+            if job:
+                self._batcher.note_backlog(job._claim.grant)
             return job
 
     async def _process(self, job: AsyncJob, aborted: Flag) -> None:

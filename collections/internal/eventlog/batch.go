@@ -1,0 +1,103 @@
+package eventlog
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/engine"
+	"github.com/mosaik-go/mosaik/collections/internal/exchange"
+	"github.com/mosaik-go/mosaik/collections/internal/fault"
+	"github.com/mosaik-go/mosaik/collections/internal/jobqueue"
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/bridge/clientopt"
+)
+
+// AcceptFunc receives an item that was claimed for the bearer of a token. It fails if it cannot decode the item.
+type AcceptFunc func(token string, item *JobItem) error
+
+// BatchResult is the result of Workers.RunBatch, without the items.
+type BatchResult struct {
+	Done []clientopt.CompletionState
+	// More reports that a further batch will probably get items.
+	More bool
+	// Loss describes the items that the group has lost to retention, or is nil. A batch with a loss claims no items.
+	Loss error
+}
+
+// RunBatch implements Workers.
+func (w *workers) RunBatch(ctx context.Context, sender jobqueue.BatchSender, b clientopt.JobBatch, accept AcceptFunc) (out BatchResult, err error) {
+	if w.invalid != nil {
+		return out, w.invalid
+	}
+	lease := min(b.Lease, engine.MaxLease)
+	poll := &exchange.LogAwaitJobs{Name: w.name, Demand: len(b.Take)}
+	var claim []replica.Command
+	if len(b.Take) > 0 {
+		// The claim follows even if no item is ready, because the completions can free the keys of further items.
+		if err := w.log.awaitOrCreate(ctx, w, poll); err != nil {
+			return out, fault.AsNotApplied(err)
+		}
+		cmd := w.claimCommand(clientopt.Worker(ctx, w.log.nodeName), poll.Ahead, slices.Repeat([]time.Duration{lease}, len(b.Take)))
+		// One command claims all items, so the slot of the first claim identifies it. The key separates the groups of a log.
+		cmd.Identity = jobqueue.BatchSlot(replica.JobKey(w.name, 0)+b.Worker, 0, b.Take[0])
+		claim = append(claim, cmd)
+	}
+	sent, err := sender.SendBatch(ctx, b.Done, w.completeOp, claim)
+	out.Done = sent.Done
+	if err != nil || len(claim) == 0 || sent.Claims[0].Problem != replica.None { // TakeLease deals with what has stopped the claim
+		return out, err
+	}
+	res := &sent.Claims[0]
+	claims, err := w.claimsOf(&res.Reply)
+	if claims.Lost > 0 {
+		out.Loss = w.log.trimmed(claims.Lost, claims.Oldest, res.Estimated())
+	}
+	if len(claims.Jobs) == 0 {
+		return out, err
+	}
+	items, err := w.fetchClaimed(ctx, claims.Jobs, slices.Repeat([]time.Duration{lease}, len(claims.Jobs)), res.Version, nil)
+	if err != nil { // a repetition of the batch receives the items
+		return out, claimedBefore(err)
+	}
+	complete := w.deliver(ctx, claims.Jobs, items, poll.Ahead.History, accept)
+	// In an ordered group, the completion of each item usually frees another one.
+	out.More = complete && (claims.More || poll.Ahead.OrderBy != "")
+	return out, nil
+}
+
+// completeOp implements jobqueue.CompletionFunc. A worker group keeps no results.
+func (w *workers) completeOp(job replica.JobRef, _ clientopt.Completion) (replica.Op, bool) {
+	group, _ := replica.SplitJobKey(job.Key)
+	return replica.CompleteOp(job), group == w.name
+}
+
+// deliver passes the items of claims to accept, and settles the claims that have no readable item. It reports whether accept has
+// taken all of them.
+func (w *workers) deliver(ctx context.Context, claims []replica.ItemClaim, items []JobItem, history uint64, accept AcceptFunc) (complete bool) {
+	log := w.log.coll
+	// The items share one mark, which saves an exchange for each. After an error, they have no identity, as in TakeLease.
+	claimed, _ := identifyItem(ctx, log, w.refOf(claims[0]), history, 0)
+	complete = true
+	for i, c := range claims {
+		ref := w.refOf(c)
+		if i >= len(items) || items[i].Item.Decode == nil { // the next claim counts a trimmed item as lost
+			w.log.claimer.ReleaseUntried(ref, 0)
+			complete = false
+			continue
+		}
+		item := &items[i]
+		item.Job.Attempts = c.Attempt // for a repeated batch, the job may have changed since
+		if claimed != nil {
+			claimed.offset, claimed.mark.Time = c.Offset, item.Item.Time.UnixNano()
+			item.Identity = claimed.identity()
+		}
+		if err := accept(leasing.ForClaim(log.Local.Access.Group, ref).Token(), item); err != nil {
+			w.WarnUndecodable(err)
+			_, _ = w.log.execute(ctx, jobqueue.FailureOp(ref, err)) // otherwise the lease expires
+			complete = false
+		}
+	}
+	return complete
+}

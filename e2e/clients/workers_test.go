@@ -1,0 +1,69 @@
+package clients
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/testnet"
+	"github.com/mosaik-go/mosaik/web"
+)
+
+// A pool takes the backlog of an ordered worker group in batches, and runs each item once, except for the 10 that fail first.
+func TestWorkerBatches(t *testing.T) {
+	const items = 1000
+	type item struct{ Key int }
+	eachClient(t, func(t *testing.T, c client) {
+		for _, fault := range []string{"none", "lost responses", "no route", "trim"} {
+			t.Run(fault, func(t *testing.T) {
+				t.Parallel()
+				gateway := testnet.Loopback(t, 1).Node(0)
+				log := must[*collections.Log[item]](t)(collections.NewLog[item](gateway, "items"))
+				values := make([]item, items)
+				for i := range values {
+					values[i].Key = i % 100
+				}
+				_, err := log.Append(t.Context(), values...)
+				check(t, err)
+				var batches, requests atomic.Int32
+				handler := web.Handler(gateway)
+				url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if r.Method == http.MethodPost {
+						requests.Add(1)
+					}
+					if strings.HasSuffix(r.URL.Path, "/jobs/batch") {
+						switch n := batches.Add(1); {
+						case fault == "lost responses" && n%10 == 3:
+							handler.ServeHTTP(httptest.NewRecorder(), r)
+							panic(http.ErrAbortHandler)
+						case fault == "no route": // as at a server of an earlier release
+							r.URL.Path += "es"
+						case fault == "trim" && n == 3:
+							if err := log.Trim(r.Context(), collections.AtOffset(701)); err != nil {
+								t.Error(err)
+							}
+						}
+					}
+					handler.ServeHTTP(w, r)
+				}))
+				script := proctest.Start(t, c.command(t, url, "workers"))
+				var failed, finished, lost int
+				_, err = fmt.Sscan(script.Next(), &failed, &finished, &lost)
+				check(t, err)
+				script.Finish()
+				if trims := fault == "trim"; finished+lost != items || trims != (lost > 0) || !trims && failed != 10 {
+					t.Errorf("%d attempts have failed and %d have succeeded, and %d items were reported as lost", failed, finished, lost)
+				}
+				t.Logf("%d requests, of which %d were batches", requests.Load(), batches.Load())
+				if fault == "none" && requests.Load() > items/2 || fault == "no route" && batches.Load() > 4 {
+					t.Error("the pool has sent too many requests")
+				}
+			})
+		}
+	})
+}
