@@ -59,6 +59,17 @@ func Start(ctx context.Context, cmd *exec.Cmd, user *syscall.Credential, onStop 
 	return nil
 }
 
+// Listens returns a ping for [Start] that succeeds if the TCP address accepts a connection.
+func Listens(address string) func(context.Context) error {
+	return func(context.Context) error {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	}
+}
+
 // Poll calls check until it returns nil. If ctx is done first, the error includes the last error of check.
 func Poll(ctx context.Context, check func() error) error {
 	for {

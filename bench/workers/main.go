@@ -31,8 +31,6 @@ import (
 	"flag"
 	"fmt"
 	"log"
-	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -42,6 +40,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/bench/harness"
+	"github.com/mosaik-go/mosaik/bench/mosaikcluster"
 	"github.com/mosaik-go/mosaik/bench/report"
 	"github.com/mosaik-go/mosaik/bench/server"
 )
@@ -150,53 +149,24 @@ func install(ctx context.Context, dir string) error {
 
 // startServers starts the nodes and optionally Redis, and returns the environment with which a driver finds them.
 func startServers(ctx context.Context, dir string, withRedis bool, onStop func(func())) ([]string, error) {
-	var ports [4]int
-	for i := range ports {
-		var err error
-		if ports[i], err = server.FreePort(); err != nil {
-			return nil, err
-		}
+	urls, err := mosaikcluster.Start(ctx, *command, dir, onStop)
+	if err != nil {
+		return nil, err
 	}
-	env := append(os.Environ(), "MOSAIK_WEB_TOKEN=the-token-of-this-benchmark", "MOSAIK_REGISTRY="+filepath.Join(dir, "registry"), "MOSAIK_REACH=host", "PYTHONDONTWRITEBYTECODE=1")
-	var urls []string
-	for i, port := range ports {
-		if i == 0 && !withRedis {
-			continue
-		}
-		address := fmt.Sprint("127.0.0.1:", port)
+	port, err := server.FreePort()
+	if err != nil {
+		return nil, err
+	}
+	if withRedis {
 		cmd := exec.Command("redis-server", "--bind", "127.0.0.1", "--port", fmt.Sprint(port), "--dir", dir, "--save", "",
 			"--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0")
-		if i > 0 {
-			cmd = exec.Command(*command, "node", "bench", "--members", "3", "--data", filepath.Join(dir, fmt.Sprint(i)), "--http", address,
-				"--tag", fmt.Sprint("node", i), "--prefer-leader", "node1")
-			cmd.Env, urls = env, append(urls, "http://"+address)
-		}
-		err := server.Start(ctx, cmd, nil, onStop, func(context.Context) error {
-			conn, err := net.Dial("tcp", address)
-			if err != nil {
-				return err
-			}
-			return conn.Close()
-		})
-		if err != nil {
+		if err := server.Start(ctx, cmd, nil, onStop, server.Listens(fmt.Sprint("127.0.0.1:", port))); err != nil {
 			return nil, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
 	// A client with several URLs would move to any node that wins a hedged request.
-	env = append(slices.Clip(env), "LEADER_URL="+urls[0], "MOSAIK_WEB_URL="+urls[1], "OTHER_FOLLOWER_URL="+urls[2], fmt.Sprint("REDIS_PORT=", ports[0]))
-	return env, server.Poll(ctx, func() error {
-		response, err := (&http.Client{Timeout: 5 * time.Second}).Get(urls[0] + "/ready")
-		if err != nil {
-			return err
-		}
-		response.Body.Close()
-		if response.StatusCode != http.StatusOK {
-			return errors.New(response.Status)
-		}
-		return nil
-	})
+	return append(os.Environ(), "LEADER_URL="+urls[0], "MOSAIK_WEB_URL="+urls[1], "OTHER_FOLLOWER_URL="+urls[2],
+		"MOSAIK_WEB_TOKEN="+mosaikcluster.Token, fmt.Sprint("REDIS_PORT=", port), "PYTHONDONTWRITEBYTECODE=1"), nil
 }
 
 // measure runs a driver, which prints the jobs per second and the median latency of each situation in milliseconds.
