@@ -77,8 +77,11 @@ func CPUTime() time.Duration {
 }
 
 // BuildMosaik builds the mosaik command at path. The working directory must be the root of this module.
-func BuildMosaik(ctx context.Context, path string) error {
-	if output, err := exec.CommandContext(ctx, "go", "build", "-C", "..", "-o", path, "./cmd/mosaik").CombinedOutput(); err != nil {
+func BuildMosaik(ctx context.Context, path string) error { return BuildMosaikFrom(ctx, "..", path) }
+
+// BuildMosaikFrom builds the mosaik command of the source tree at root. The path of the result must be absolute.
+func BuildMosaikFrom(ctx context.Context, root, path string) error {
+	if output, err := exec.CommandContext(ctx, "go", "build", "-C", root, "-o", path, "./cmd/mosaik").CombinedOutput(); err != nil {
 		return fmt.Errorf("build mosaik: %w\n%s", err, output)
 	}
 	return nil
