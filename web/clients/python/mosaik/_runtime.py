@@ -285,6 +285,11 @@ def _forget_cleanup(task: asyncio.Task[Any]) -> None:
         task.exception()  # The caller may be gone, and asyncio would log the exception.
 
 
+def _resolve(future: asyncio.Future[T], result: T) -> None:
+    if not future.done():
+        future.set_result(result)
+
+
 class AsyncioRuntime(Runtime):
     suspends = True
 
@@ -309,22 +314,26 @@ class AsyncioRuntime(Runtime):
             return None
 
     async def wait_sockets(self, wanted: Mapping[int, int], timeout: float) -> set[int]:
-        loop, woken = asyncio.get_running_loop(), asyncio.Event()
-        timer, watched = loop.call_later(timeout, woken.set), []
+        loop = asyncio.get_running_loop()
+        woken: asyncio.Future[int | None] = (
+            loop.create_future()
+        )  # has the first ready descriptor, or None at the timeout
+        timer, watched = loop.call_later(timeout, _resolve, woken, None), []
         try:
             for fd, events in wanted.items():
-                (loop.add_reader if events == selectors.EVENT_READ else loop.add_writer)(fd, woken.set)
+                (loop.add_reader if events == selectors.EVENT_READ else loop.add_writer)(fd, _resolve, woken, fd)
                 watched.append(fd)
         except NotImplementedError:  # The default event loop of Windows cannot watch sockets.
-            while not woken.is_set() and not select_sockets(wanted, 0):  # noqa: ASYNC110
+            while not woken.done() and not select_sockets(wanted, 0):  # noqa: ASYNC110
                 await asyncio.sleep(0.002)
         else:
-            await woken.wait()
+            if (ready := await woken) is not None and len(watched) == 1:
+                return {ready}
         finally:
             timer.cancel()
             for fd in watched:
                 (loop.remove_reader if wanted[fd] == selectors.EVENT_READ else loop.remove_writer)(fd)
-        return select_sockets(wanted, 0)
+        return select_sockets(wanted, 0)  # Sockets can become ready while other tasks delay this one.
 
     async def wait_flag(self, flag: Flag, timeout: float) -> bool:
         loop, woken, until = asyncio.get_running_loop(), asyncio.Event(), time.monotonic() + timeout
@@ -439,6 +448,15 @@ def select_sockets(wanted: Mapping[int, int], timeout: float) -> set[int]:
         for fd, events in wanted.items():
             selector.register(fd, events)
         return {key.fd for key, _ in selector.select(timeout)}
+
+
+def is_readable(fd: int) -> bool:
+    """Report whether a file descriptor can be read without blocking."""
+    if not hasattr(select, "poll"):
+        return bool(select_sockets({fd: selectors.EVENT_READ}, 0))
+    poller = select.poll()
+    poller.register(fd, select.POLLIN)
+    return bool(poller.poll(0))
 
 
 _forks = 0  # number of forks since this module was imported
