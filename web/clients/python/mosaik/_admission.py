@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 import time
 
+from ._encoding import path_target
 from ._http import close_unused_pools
 from ._limits import Limits, Permit, blocks_event_loop, overload_error
 from ._runtime import Flag, Runtime
@@ -40,11 +41,9 @@ class Admission:
 
     def __init__(self, limits: Limits, runtime: Runtime, lane: Lane, path: str, stop: Flag | None) -> None:
         self.limits, self._runtime, self._lane, self._stop = limits, runtime, lane, stop
-        self._target = "/".join(path.split("/", 2)[:2])
-        self._margin = 0.0  # before the deadline, in which the request does not leave a queue
+        self._target = path_target(path)
+        self._timeout = 0.0  # of the request
         self.was_queued = self.has_yielded = False
-        self.may_yield = lane is not Lane.PINNED and lane is not Lane.POLL
-        self.free_attempts = 1 if lane in _SINGLE_ATTEMPT_LANES else 2  # in flight without a hedge permit
         if lane is Lane.CALL or lane is Lane.CHECK:
             self._permits = [Permit("calls to " + self._target, _MAX_COLLECTION_CALLS), Permit("calls", MAX_CALLS)]
         elif lane is Lane.STALE:
@@ -58,6 +57,15 @@ class Admission:
         else:
             self._permits = []
 
+    @property
+    def may_yield(self) -> bool:
+        return self._lane is not Lane.PINNED and self._lane is not Lane.POLL
+
+    @property
+    def free_attempts(self) -> int:
+        """The number of attempts that can be in flight without a hedge permit."""
+        return 1 if self._lane in _SINGLE_ATTEMPT_LANES else 2
+
     async def enter(self, start: float, timeout: float) -> float:
         """Wait for the permits or the stop flag, and return the deadline. Raise an Error if that takes too long.
 
@@ -65,9 +73,11 @@ class Admission:
         requests ahead of it get responses or the program delays them. Otherwise a program that cancels many holders
         would leave locks held.
         """
-        deadline, is_release = start + timeout, self._lane is Lane.RELEASE
-        self._margin = 0 if is_release else min(_MIN_CALL_TIME, timeout / 2)
-        while missing := await self._acquire(deadline - self._margin):
+        deadline, self._timeout = start + timeout, timeout
+        if self.limits.request(self._runtime, *self._permits):
+            return deadline
+        is_release = self._lane is Lane.RELEASE
+        while missing := await self._acquire(deadline):
             if not is_release or self.limits.releases_restarted_at + timeout <= time.monotonic():
                 raise overload_error(missing, "it timed out in the client's queue")
             deadline = self.limits.releases_restarted_at + timeout
@@ -97,14 +107,14 @@ class Admission:
     async def resume(self, deadline: float) -> bool:
         """Wait for the permits of the next attempt or for the stop flag. Return false if that takes too long."""
         self.has_yielded = False
-        return not await self._acquire(deadline - self._margin)
+        return not await self._acquire(deadline)
 
     def release(self) -> None:
-        for permit in self._permits:
-            self.limits.release(permit)
+        self.limits.release(*self._permits)
 
-    async def _acquire(self, until: float) -> Permit | None:
+    async def _acquire(self, deadline: float) -> Permit | None:
         """Wait for the permits in their order, and return the first one that was not granted in time."""
+        until = deadline if self._lane is Lane.RELEASE else deadline - min(_MIN_CALL_TIME, self._timeout / 2)
         for permit in self._permits:
             if not (permit.granted or permit.wakeup):
                 self.limits.request(self._runtime, permit)

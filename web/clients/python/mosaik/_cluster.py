@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from ._admission import MAX_CALLS
 from ._credentials import Token, TokenFunction, Trust
+from ._encoding import path_target
 from ._http import MAX_IDLE_CONNECTIONS, Exchange, Server
 from ._limits import Limits, shared_limits
 from ._link import Link
@@ -35,8 +36,9 @@ class ReachedCollections:
         self._paths: set[str] = set()
 
     def add(self, paths: Iterable[str]) -> None:
-        if len(self._paths) < _MAX_REACHED:
-            self._paths.update(_collections_of(paths))
+        for path in paths:
+            if path_target(path) not in self._paths and len(self._paths) < _MAX_REACHED:
+                self._paths.update(_collections_of([path]))
 
     def has(self, paths: Iterable[str]) -> bool:
         """Report whether the paths address collections, and all of them were found before."""
@@ -112,7 +114,9 @@ class Cluster:
     def server_with_space(self) -> int:
         """Return the index of the first server, from the current one on, that was not full recently."""
         now, first, count = time.monotonic(), self.current, len(self.servers)
-        for i in range(first, first + count):
+        if self.servers[first].full_until <= now:
+            return first
+        for i in range(first + 1, first + count):
             if self.servers[i % count].full_until <= now:
                 return i % count
         return first
@@ -125,7 +129,7 @@ class Cluster:
         """Return what the writes that can share a slot have in common, or "" if a write must not use a slot."""
         if self.legacy or not (pinned or self.slots):
             return ""
-        return " ".join([self.servers[0].url, str(pinned), *path.split("/")[:2]])
+        return f"{self.servers[0].url} {pinned} {path_target(path)}"
 
     def exchange(self, server: Server, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Exchange:
         """Prepare an exchange on an idle or a new connection. Raise OSError if no socket can be created."""
@@ -135,7 +139,9 @@ class Cluster:
                 if other is not server:
                     other.resolver.lookup()
         authorization = {"Authorization": "Bearer " + self.token.value} if self.token.value else {}
-        request = server.format_request(method, target, {**authorization, **headers}, body)
+        request = server.format_request(
+            method, target, {**authorization, **headers} if authorization else headers, body
+        )
         return Exchange(server, request, self.trust.context if self.trust and server.secure else None, authorization)
 
     def close(self) -> None:

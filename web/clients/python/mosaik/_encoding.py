@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import math
 import re
@@ -10,22 +11,33 @@ from typing import Any
 
 from ._errors import Error
 
+MAX_CACHED_PATHS = 256  # for each function of a path; most calls repeat a recent path
 _TEXT_PARAMETERS = ("source", "prefix", "order_by")
 _UNRESERVED = re.compile(r"[A-Za-z0-9_.~-]*")
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+_DECODER = json.JSONDecoder()
 _CONVERTED_NAME = re.compile(r'[{,]"(?:-?[0-9][0-9.e+-]*|true|false|null)":')  # may come from a key that is not a str
 
 
 def query_string(query: dict[str, Any]) -> str:
     """Encode the parameters of a request, whose names need no quoting. Most values need none either."""
-    if all(type(value) is str and _UNRESERVED.fullmatch(value) for value in query.values()):
-        return "&".join([f"{name}={value}" for name, value in query.items()])
-    return urllib.parse.urlencode(query, doseq=True)
+    pairs = []
+    for name, value in query.items():
+        if type(value) is not str or not _UNRESERVED.fullmatch(value):
+            return urllib.parse.urlencode(query, doseq=True)
+        pairs.append(f"{name}={value}")
+    return "&".join(pairs)
 
 
 def quoted(name: str) -> str:
     """Return a name as a path segment."""
     return urllib.parse.quote(name, safe="")
+
+
+@functools.lru_cache(MAX_CACHED_PATHS)
+def path_target(path: str) -> str:
+    """Return the part of a path that names the collection, the function or the stream."""
+    return "/".join(path.split("/", 2)[:2])
 
 
 def position_path(position: int) -> str:
@@ -53,6 +65,15 @@ def encoded(value: Any) -> bytes:
     if _CONVERTED_NAME.search(text):
         json.loads(text, object_pairs_hook=_check_names)
     return text.encode()
+
+
+def decoded(data: bytearray) -> Any:
+    """Return the value of a JSON text in UTF-8. Raise ValueError if it is invalid."""
+    text = data.decode("utf-8", "surrogatepass").strip(" \t\r\n")
+    value, end = _DECODER.raw_decode(text)  # json.loads takes twice as long for a small response.
+    if end < len(text):
+        raise json.JSONDecodeError("Extra data", text, end)
+    return value
 
 
 def _check_names(members: list[tuple[str, object]]) -> None:

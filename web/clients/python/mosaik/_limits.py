@@ -18,6 +18,7 @@ from ._runtime import Flag, Runtime, process_id
 
 _MAX_HEDGES = 64  # beyond the free attempts of each request
 _MAX_QUEUED = 1 << 17  # calls that wait for any limit
+_MAX_KEPT_LIMITS = 32  # Up to this number, unused limits are kept, so that the next call need not create them again.
 
 
 class Permit:
@@ -61,7 +62,7 @@ class Limits:
     def __init__(self) -> None:
         self._owner = process_id()
         self._lock = threading.RLock()  # A signal handler or a finalizer may start or end a call while it is held.
-        self._limits: dict[str, _Limit] = {}  # by name; only those in use
+        self._limits: dict[str, _Limit] = {}  # by name
         self._waiting: set[Permit] = set()  # that a call or a waiter is queued for
         self._waiting_calls: set[Permit] = set()  # the part that calls are queued for
         self.releases_restarted_at = 0.0  # when the timeouts of the queued releases last restarted
@@ -107,20 +108,26 @@ class Limits:
         self.release(permit)
         return False
 
-    def request(self, runtime: Runtime, permit: Permit) -> None:
-        """Grant a permit or add it to its queue, without waiting."""
+    def request(self, runtime: Runtime, *permits: Permit) -> bool:
+        """Grant permits in their order until one has to be queued, without waiting. Return true if none had to."""
         if self._owner != process_id():  # A fork may have copied the lock in the locked state.
-            permit.granted = True
-            return
-        permit.loop = _running_loop() if runtime.suspends else None
+            for permit in permits:
+                permit.granted = True
+            return True
+        loop = _running_loop() if runtime.suspends else None
         with self._lock:
-            limit = self._limits.get(permit.name) or self._limits.setdefault(permit.name, _Limit())
-            if len(limit.holders) < permit.size and not limit.queue:
+            for permit in permits:
+                permit.loop = loop
+                limit = self._limits.get(permit.name) or self._limits.setdefault(permit.name, _Limit())
+                if limit.queue or len(limit.holders) >= permit.size:
+                    permit.wakeup, limit.queue[permit] = Flag(), None
+                    admitted = limit.admit(permit.size)
+                    break
                 limit.holders[permit], permit.granted = None, True
-                return
-            permit.wakeup, limit.queue[permit] = Flag(), None
-            admitted = limit.admit(permit.size)
+            else:
+                return True
         _wake(admitted)
+        return False
 
     def dismiss(self, name: str, count: int) -> None:
         """Remove the first permits from the queue of a limit, and wake their waiters without a grant."""
@@ -130,19 +137,20 @@ class Limits:
             queue = self._limits[name].queue
             _wake([queue.popitem(last=False)[0] for _ in range(min(count, len(queue)))])
 
-    def release(self, permit: Permit) -> None:
-        """Pass a permit on to the next call, or remove it from its queue. A repetition is harmless."""
+    def release(self, *permits: Permit) -> None:
+        """Pass permits on to the next calls, or remove them from their queues. A repetition is harmless."""
         if self._owner != process_id():
             return
+        admitted: list[Permit] = []
         with self._lock:
-            limit = self._limits.get(permit.name)
-            if limit is None:
-                return
-            limit.holders.pop(permit, None)
-            limit.queue.pop(permit, None)
-            admitted = limit.admit(permit.size) if limit.queue else None
-            if not limit.holders:
-                self._limits.pop(permit.name, None)
+            for permit in permits:
+                if limit := self._limits.get(permit.name):
+                    limit.holders.pop(permit, None)
+                    if limit.queue:
+                        limit.queue.pop(permit, None)
+                        admitted += limit.admit(permit.size)
+                    if not limit.holders and len(self._limits) > _MAX_KEPT_LIMITS:
+                        self._limits.pop(permit.name, None)
         if admitted:
             _wake(admitted)
 

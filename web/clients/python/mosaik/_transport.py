@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import dataclasses
+import functools
 import math
 import time
 from collections.abc import Awaitable
@@ -13,7 +14,7 @@ from typing import Any, Callable
 from ._admission import Admission, Lane
 from ._attempts import Affinity, Attempts, Backoff, Delivery, MustPinError, Request, Response
 from ._cluster import FRESH_RESPONSE, Cluster
-from ._encoding import parameters
+from ._encoding import MAX_CACHED_PATHS, parameters
 from ._errors import Error, is_missing, is_temporary
 from ._keys import WriteKey
 from ._runtime import Flag, Stopwatch
@@ -98,18 +99,21 @@ class Transport:
     async def _send(self, request: Request, deadline: float, admission: Admission | None) -> Response:
         cluster, now = self.cluster, time.monotonic()
         probe_deadline = min(deadline, now + self.timeout)
-        await self._check_path(request, probe_deadline, admission)
+        if not cluster.keeps_paths and _may_be_rewritten(request.path):
+            await self._check_path(request, probe_deadline, admission)
         repeatable = request.method == "GET" or request.delivery is Delivery.REPEATABLE
         if now >= cluster.probe_at and (request.heartbeat or not repeatable):
             await self._probe(request, probe_deadline, admission)
-        if cluster.needs_network_name() and request.method == "GET" and not request.stream:
+        if request.method == "GET" and not request.stream and cluster.needs_network_name():
             return await self._read_and_learn(request, deadline, admission)
         if repeatable:
             return await Attempts(cluster, request, deadline, self.shutdown, admission).run()
         if request.delivery is Delivery.REPLICATED:
             if not cluster.legacy:
-                with contextlib.suppress(MustPinError):
+                try:
                     return await Attempts(cluster, request, deadline, self.shutdown, admission).run()
+                except MustPinError:
+                    pass
             request = dataclasses.replace(request, delivery=Delivery.PINNED)
         # This request cannot fail over once it is sent, so it must start at a server that is alive.
         has_others = len(cluster.servers) > 1 or cluster.servers[0].balanced
@@ -155,8 +159,6 @@ class Transport:
     async def _check_path(self, request: Request, deadline: float, admission: Admission | None) -> None:
         """Raise an Error if a proxy would change which collection or function the path addresses."""
         cluster, path = self.cluster, request.path
-        if cluster.keeps_paths or not ("%2F" in path or {"", ".", ".."} & set(path.split("/"))):
-            return
         try:  # This path does not exist. If a proxy decodes it, the server finds a route and rejects the request.
             probe = Request("GET", "maps%2Fprobe", {"limit": "0"}, stop=request.stop)
             await Attempts(cluster, probe, deadline, self.shutdown, admission, is_probe=True).run()
@@ -272,6 +274,12 @@ class Transport:
             raise
         key.release()
         return grant, age
+
+
+@functools.lru_cache(MAX_CACHED_PATHS)
+def _may_be_rewritten(path: str) -> bool:
+    """Report whether a proxy that decodes and normalizes paths would change the segments of this one."""
+    return "%2F" in path or not {"", ".", ".."}.isdisjoint(path.split("/"))
 
 
 class ItemTransport(Transport):
