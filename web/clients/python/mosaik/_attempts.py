@@ -13,7 +13,6 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import enum
-import json
 import math
 import random
 import ssl
@@ -23,7 +22,7 @@ from typing import Any, Callable
 
 from ._admission import Admission, Lane
 from ._cluster import Cluster
-from ._encoding import duration_string, query_string
+from ._encoding import decoded, duration_string, query_string
 from ._errors import Error, is_full, is_missing, is_temporary, logger, may_be_outage, response_error
 from ._http import Exchange, Server, UnverifiedAddressError
 from ._keys import WriteKey
@@ -36,6 +35,7 @@ HEARTBEAT = 0.4  # seconds between the heartbeats that the client requests
 MAX_SILENCE = 2.0  # seconds without a heartbeat after which a connection that cannot be hedged is given up
 _FAST_HEDGES = 8  # attempts that start at the hedge delay; later ones start at doubling intervals
 _MAX_HEDGE_INTERVAL = 2.0  # seconds
+_MAX_SOCKET_WAIT = 3600.0  # seconds; wait_sockets needs a finite timeout
 _CERT_HAS_EXPIRED = 10  # a verification error of OpenSSL
 _MAX_IN_FLIGHT = 10  # attempts of one request
 _MAX_REJECTIONS = 20  # by other servers, after which a write concludes that the server it is pinned to is gone
@@ -138,7 +138,7 @@ class _Attempt:
     exchange: Exchange
     started: float
     pin: str  # the Mosaik-Server header
-    optional: set[str]  # the optional parameters that it has
+    optional: dict[str, str]  # the optional parameters that it has
     token: str
     tls: ssl.SSLContext | None
     first: bool
@@ -152,6 +152,27 @@ class _Attempt:
 
 class Attempts:
     """Sends attempts of a request until one gets a final response or the deadline passes."""
+
+    _key_age: Stopwatch  # since the first attempt that may have been applied; the first attempt with a key sets it
+
+    # Most requests succeed at their first attempt and never change this state, so the class has its initial values.
+    _backoff: Backoff | None = None
+    _lag: LagMeter | None = None
+    _replace_after = _MAX_HEDGE_INTERVAL  # the age at which a silent attempt ends if permits are scarce
+    _retry_until = math.inf  # no attempt starts later
+    _stop_probes: Flag | None = None  # None until an upload is probed
+    _active_at = 0.0  # when an attempt last received a heartbeat or a part of a successful response
+    _hedges = _rejections = _slot_rejections = 0
+    _hedge_permits: tuple[Permit, ...] = ()
+    _untrusted: frozenset[Server] = frozenset()  # servers whose certificates are invalid
+    _full: tuple[Server, ...] = ()  # the server of each attempt that was rejected for lack of space
+    _full_deadline = math.inf  # after which such a rejection is final, unless the write is uncertain
+    _uncertain = False  # an attempt without a response may have been applied
+    _error: Error | None = None  # of the latest attempt
+    _final = False  # no further attempt can change the error
+    _must_pin = _reauthenticated = False
+    _rejected_token = ""  # since the latest attempt has started
+    _duplicate: Response | None = None  # the result, unless an attempt in flight has applied the write
 
     def __init__(
         self,
@@ -167,117 +188,114 @@ class Attempts:
         A probe uses the admission of another request, so it never yields those permits.
         """
         self._shutdown, self._admission, self._is_probe = shutdown, admission, is_probe
-        self._hedge_permits: list[Permit] = []
-        self._replace_after = _MAX_HEDGE_INTERVAL  # the age at which a silent attempt ends if permits are scarce
-        self._cluster, self._request, self._deadline = cluster, request, deadline
+        self._cluster, self._request = cluster, request
+        self._deadline = self._initial_deadline = deadline
         self._write = request.method != "GET"
-        self._delivery = request.delivery if self._write else Delivery.REPEATABLE
-        self._pinned = self._delivery is Delivery.PINNED
-        self._key = request.key if request.key and not self._pinned else WriteKey()
-        if self._delivery in (Delivery.REPLICATED, Delivery.PINNED):
-            self._key.assign(cluster.slot_scope(request.path, self._pinned))
-        self._optional = {} if cluster.legacy else dict(request.optional)
-        self._heartbeat = (request.heartbeat or self._pinned) and not cluster.legacy
-        self._is_poll = bool(self._heartbeat and request.wait and not self._pinned)
-        self._interval = HEARTBEAT * (cluster.poll_stretch() if self._is_poll else 1)  # between heartbeats
-        self._index = cluster.current  # of the server for the next attempt
-        if self._write and self._delivery in (Delivery.REPLICATED, Delivery.REPEATABLE):  # Others need a live server.
-            self._index = cluster.server_with_space()
+        self._delivery = delivery = request.delivery if self._write else Delivery.REPEATABLE
+        self._pinned = pinned = delivery is Delivery.PINNED
+        self._keyed = pinned or delivery is Delivery.REPLICATED
+        self._hedgeable = not pinned and delivery is not Delivery.ONCE  # any server can handle an attempt
+        self._key = request.key if request.key and not pinned else WriteKey()
+        if self._keyed:
+            self._key.assign(cluster.slot_scope(request.path, pinned))
+        self._optional = {} if cluster.legacy else request.optional  # It is replaced, never changed.
+        self._heartbeat = (request.heartbeat or pinned) and not cluster.legacy
+        self._is_poll = self._heartbeat and request.wait != 0 and not pinned
+        self._interval = HEARTBEAT * cluster.poll_stretch() if self._is_poll else HEARTBEAT  # between heartbeats
+        # This is the server for the next attempt. A write that cannot be hedged must start at a live one.
+        self._index = cluster.server_with_space() if self._write and self._hedgeable else cluster.current
         if request.affinity and request.affinity.server is not None:
             self._index = request.affinity.server
         self._pin = cluster.servers[self._index].id
         self._in_flight: list[_Attempt] = []
-        self._backoff = Backoff(immediate=len(cluster.servers), quiet=request.quiet)
-        self._started = self._active_at = self._next_at = time.monotonic()
-        self._initial_deadline = deadline
-        self._lag: LagMeter | None = None
-        self._retry_until = math.inf  # no attempt starts later
-        self._stop_probes: Flag | None = None  # None until an upload is probed
-        self._key_window = _PINNED_WINDOW if self._pinned else _REPLICATED_WINDOW
-        self._key_age = Stopwatch()  # since the first attempt that may have been applied
-        self._count = self._hedges = self._rejections = self._slot_rejections = 0
-        self._untrusted: set[Server] = set()  # servers whose certificates are invalid
-        self._full: list[Server] = []  # the server of each attempt that was rejected for lack of space
-        self._full_deadline = math.inf  # after which such a rejection is final, unless the write is uncertain
-        self._uncertain = False  # an attempt without a response may have been applied
-        self._error: Error | None = None  # of the latest attempt
-        self._final = False  # no further attempt can change the error
-        self._must_pin = self._reauthenticated = False
-        self._rejected_token = ""  # since the latest attempt has started
-        self._duplicate: Response | None = None  # the result, unless an attempt in flight has applied the write
+        self._started = self._next_at = time.monotonic()
+        self._count = 0
 
     async def run(self) -> Response:
-        if self._is_poll:
-            self._cluster.polls.add(self)
+        cluster, request, in_flight = self._cluster, self._request, self._in_flight
+        has_checks = request.stop or request.excludes_lag or self._shutdown  # They cannot interrupt a wait.
         try:
-            return await self._run()
+            if self._is_poll:
+                cluster.polls.add(self)
+            while True:
+                if has_checks:
+                    self._check_stop()
+                if self._hedge_permits:
+                    self._release_hedge_permits(len(in_flight))
+                now = time.monotonic()
+                upload_until = self._watch_upload(now) if in_flight and in_flight[-1].upload_until else 0
+                next_at = upload_until if upload_until > self._next_at else self._next_at
+                if self._final or next_at > self._retry_until or next_at > self._deadline:
+                    next_at = math.inf
+                if request.server_timeout and max(now, next_at) >= self._server_deadline():
+                    next_at = math.inf
+                if now >= next_at:
+                    if not self._count or await self._prepare_retry(now):
+                        if cluster.token.needs_read(self._rejected_token):
+                            await cluster.token.read(cluster.runtime.suspends)
+                        self._start()
+                    continue
+                until = self._deadline
+                if self._pinned:
+                    until = min(until, max(self._silence_limit(), upload_until))
+                if now >= until or (next_at == math.inf and not in_flight):
+                    raise self._failure()
+                interval = self._check_interval() if has_checks else _MAX_SOCKET_WAIT
+                timeout = min(until - now, next_at - now, POLL_INTERVAL if upload_until else interval)
+                waiting, wanted = {}, {}
+                for attempt in in_flight:
+                    fd = attempt.exchange.fileno()
+                    waiting[fd], wanted[fd] = attempt, attempt.exchange.want
+                ready = await cluster.runtime.wait_sockets(wanted, timeout)
+                # A complete response takes precedence over a heartbeat of another attempt.
+                for fd in ready:
+                    if waiting[fd] in in_flight and (response := self._advance(waiting[fd])):
+                        return response
+                self._keep_responsive([waiting[fd] for fd in ready])
+                self._postpone_hedge([waiting[fd] for fd in ready])
         except Error:
             if self._duplicate:
                 return self._duplicate
             raise
-        finally:
-            self._cluster.polls.discard(self)
-            if self._key is not self._request.key:
-                self._key.release()
-
-    async def _run(self) -> Response:
-        request, runtime = self._request, self._cluster.runtime
-        try:
-            while True:
-                if request.excludes_lag or (self._shutdown and self._shutdown.started):
-                    self._exclude_lag()
-                now = time.monotonic()
-                if (
-                    request.stop
-                    and request.stop.is_set()
-                    and (now >= self._started + request.linger or not self._in_flight)
-                ):
-                    raise StoppedError
-                if self._shutdown and self._shutdown.expired():
-                    raise self._failure()
-                upload_until = self._watch_upload(now)
-                next_at = max(self._next_at, upload_until)
-                if self._final or next_at > min(self._retry_until, self._deadline):
-                    next_at = math.inf
-                if request.server_timeout and max(now, next_at) >= self._server_deadline():
-                    next_at = math.inf
-                self._release_hedge_permits(len(self._in_flight))
-                if now >= next_at:
-                    if self._may_have_lost_key():
-                        self._final = True
-                    elif self._admission and self._admission.has_yielded and not self._is_probe:
-                        if not await self._admission.resume(self._deadline):
-                            raise self._failure()
-                        if self._lag:
-                            self._lag.skip()
-                    elif self._make_room(now):
-                        await self._cluster.token.refresh(runtime.suspends, self._rejected_token)
-                        self._rejected_token = ""
-                        self._start()
-                    continue
-                until = min(self._deadline, max(self._silence_limit(), upload_until))
-                if now >= until or (next_at == math.inf and not self._in_flight):
-                    raise self._failure()
-                timeout = min(min(until, next_at) - now, POLL_INTERVAL if upload_until else self._check_interval())
-                waiting = {attempt.exchange.fileno(): attempt for attempt in self._in_flight}
-                ready = await runtime.wait_sockets({fd: a.exchange.want for fd, a in waiting.items()}, timeout)
-                # A complete response takes precedence over a heartbeat of another attempt.
-                for fd in ready:
-                    response = self._advance(waiting[fd]) if waiting[fd] in self._in_flight else None
-                    if response:
-                        return response
-                self._keep_responsive([waiting[fd] for fd in ready])
-                self._postpone_hedge([waiting[fd] for fd in ready])
-        except BaseException as e:
-            if request.affinity and self._in_flight and not isinstance(e, Error):
-                request.affinity.server = self._cluster.servers.index(self._in_flight[0].exchange.server)
+        except BaseException:
+            if request.affinity and in_flight:
+                request.affinity.server = cluster.servers.index(in_flight[0].exchange.server)
             raise
         finally:
+            if self._is_poll:
+                cluster.polls.discard(self)
             if self._stop_probes:
                 self._stop_probes.set()
-            for attempt in self._in_flight:
+            for attempt in in_flight:
                 attempt.exchange.close()
-            self._release_hedge_permits(0)
+            if self._hedge_permits:
+                self._release_hedge_permits(0)
+            if self._key is not request.key:
+                self._key.release()
+
+    def _check_stop(self) -> None:
+        """Raise an exception if the stop flag or the shutdown ends the request."""
+        request, shutdown = self._request, self._shutdown
+        if request.excludes_lag or (shutdown and shutdown.started):
+            self._exclude_lag()
+        stopped = request.stop and request.stop.is_set()
+        if stopped and (not self._in_flight or time.monotonic() >= self._started + request.linger):
+            raise StoppedError
+        if shutdown and shutdown.expired():
+            raise self._failure()
+
+    async def _prepare_retry(self, now: float) -> bool:
+        """Get the permits for a retry or a hedge that is due, and return whether it can start at once."""
+        if self._may_have_lost_key():
+            self._final = True
+            return False
+        if self._admission and self._admission.has_yielded and not self._is_probe:
+            if not await self._admission.resume(self._deadline):
+                raise self._failure()
+            if self._lag:
+                self._lag.skip()
+            return False
+        return self._make_room(now)
 
     def _exclude_lag(self) -> None:
         """Postpone the time limits of the request and of the releases that are queued behind it."""
@@ -296,10 +314,10 @@ class Attempts:
         admission = self._admission
         if not admission or not admission.free_attempts <= len(self._in_flight) < _MAX_IN_FLIGHT:
             return True
-        self._hedge_permits.append(hedge_permit())
+        self._hedge_permits += (hedge_permit(),)
         if admission.limits.try_acquire(self._cluster.runtime, self._hedge_permits[-1]):
             return True
-        self._hedge_permits.pop()
+        self._hedge_permits = self._hedge_permits[:-1]
         replaced = self._in_flight[admission.free_attempts - 1]
         if now < replaced.started + self._replace_after:
             self._next_at = now + self._cluster.link.hedge_delay()
@@ -310,9 +328,10 @@ class Attempts:
 
     def _release_hedge_permits(self, in_flight: int) -> None:
         """Keep only the permits that this number of attempts needs."""
-        admission = self._admission
-        while admission and self._hedge_permits and len(self._hedge_permits) > in_flight - admission.free_attempts:
-            admission.limits.release(self._hedge_permits.pop())
+        if admission := self._admission:
+            needed = max(in_flight - admission.free_attempts, 0)
+            admission.limits.release(*self._hedge_permits[needed:])
+            self._hedge_permits = self._hedge_permits[:needed]
 
     def _let_others_pass(self, error: Error) -> None:
         """Yield the permits, because a server has responded that the request must wait for room or for a quorum.
@@ -343,8 +362,6 @@ class Attempts:
         stop = self._request.stop
         if self._lag:
             return POLL_INTERVAL
-        if not stop and not self._shutdown:
-            return 3600
         idle = self._heartbeat and self._in_flight and time.monotonic() > self._started + HEARTBEAT
         if self._request.wait and idle and not (stop and stop.is_set()):
             # An idle long poll wakes up only for its heartbeats, but a pool's grace period may be shorter than those.
@@ -356,42 +373,38 @@ class Attempts:
         server = cluster.servers[self._index]
         if not self._pinned:
             self._index = (self._index + 1) % len(cluster.servers)
-        if len(self._in_flight) >= _MAX_IN_FLIGHT:
-            self._abandon(self._in_flight[1])  # The first attempt has had the most time to make progress.
-        if not self._may_be_applied():
-            self._key_age = Stopwatch()
         if self._in_flight:
+            if len(self._in_flight) >= _MAX_IN_FLIGHT:
+                self._abandon(self._in_flight[1])  # The first attempt has had the most time to make progress.
             self._hedges += 1
             cluster.link.quick_body = SMALL_BODY
+        elif self._keyed and not self._uncertain:
+            self._key_age = Stopwatch()
         self._count += 1
-        self._key.sent = True
+        self._key.sent, self._rejected_token = True, ""
         self._next_at = time.monotonic() + self._allowed_silence(server)
         query = {**request.query, **self._optional}
         if request.server_timeout:
             remaining = max(self._server_deadline() - time.monotonic(), 0.001)
             query["timeout"] = duration_string(min(request.server_timeout, remaining))
-        target = request.path + ("?" + query_string(query) if query else "")
+        target = f"{request.path}?{query_string(query)}" if query else request.path
         headers, token = self._headers(), cluster.token.value
         try:
             exchange = cluster.exchange(server, request.method, target, headers, request.body)
         except OSError as e:
             self._retry(_no_response(server, e))
             return
-        if not self._in_flight:
-            self._active_at = time.monotonic()
         pin, tls = headers.get("Mosaik-Server", ""), cluster.trust.context if cluster.trust else None
-        attempt = _Attempt(exchange, time.monotonic(), pin, set(self._optional), token, tls, self._count == 1)
+        attempt = _Attempt(exchange, time.monotonic(), pin, self._optional, token, tls, self._count == 1)
         if len(request.body) > (SMALL_BODY if self._pinned else cluster.link.quick_body):
             attempt.upload_until = attempt.started + cluster.link.allowance() + len(request.body) / MIN_RATE
         self._in_flight.append(attempt)
         self._advance(attempt)
 
     def _watch_upload(self, now: float) -> float:
-        """Return until when the latest attempt may still be uploading, or 0. Start its probes when they are due."""
-        if not self._in_flight:
-            return 0
+        """Return until when the latest attempt may still be uploading. Start its probes when they are due."""
         attempt, cluster = self._in_flight[-1], self._cluster
-        if attempt.upload_until and not attempt.probed and now >= attempt.started + cluster.link.hedge_delay():
+        if not attempt.probed and now >= attempt.started + cluster.link.hedge_delay():
             attempt.probed, self._stop_probes = True, self._stop_probes or Flag()
             cluster.runtime.spawn(self._probe_upload(attempt, self._stop_probes), "mosaik probes")
         return attempt.upload_until
@@ -435,11 +448,14 @@ class Attempts:
 
     def _may_have_lost_key(self) -> bool:
         """Report whether another attempt could apply the write twice, as after this process was frozen or suspended."""
-        keyed = self._delivery in (Delivery.REPLICATED, Delivery.PINNED)
-        return keyed and self._may_be_applied() and self._key_age.elapsed() > self._key_window + self._request.wait
+        window = self._key_window() + self._request.wait
+        return self._keyed and self._may_be_applied() and self._key_age.elapsed() > window
+
+    def _key_window(self) -> float:
+        return _PINNED_WINDOW if self._pinned else _REPLICATED_WINDOW
 
     def _headers(self) -> dict[str, str]:
-        headers = dict(self._request.headers)
+        headers = {**self._request.headers}
         if self._heartbeat:
             headers["Mosaik-Heartbeat"] = duration_string(self._interval)
         if self._request.body:
@@ -447,19 +463,20 @@ class Attempts:
             if not self._cluster.legacy:
                 headers["Mosaik-Values"] = "json"
         if self._pinned:  # If the server is not known yet, its rejection identifies it.
-            headers.update({"Idempotency-Key": self._key.text, "Mosaik-Server": self._pin or "unknown"})
-        elif self._delivery is Delivery.REPLICATED:  # An earlier release rejects "any" as the name of another server.
-            where = "slot" if self._key.in_slot else "replicated"
-            headers.update({"Idempotency-Key": self._key.text, "Mosaik-Server": "any", "Mosaik-Idempotency": where})
+            headers["Idempotency-Key"], headers["Mosaik-Server"] = self._key.text, self._pin or "unknown"
+        elif self._keyed:  # An earlier release rejects "any" as the name of another server.
+            headers["Idempotency-Key"], headers["Mosaik-Server"] = self._key.text, "any"
+            headers["Mosaik-Idempotency"] = "slot" if self._key.in_slot else "replicated"
         return headers
 
     def _allowed_silence(self, server: Server) -> float:
         """Return how long the attempts in flight may be silent before another one starts."""
-        if self._delivery is Delivery.ONCE or (self._pinned and not server.balanced):
+        if not (self._hedgeable or (self._pinned and server.balanced)):
             return math.inf
-        doublings = self._hedges if self._pinned else max(self._hedges - _FAST_HEDGES, 0)
-        base = max(self._cluster.link.hedge_delay(), self._request.hedge_after)
-        delay: float = max(min(base * 2 ** min(doublings, 8), _MAX_HEDGE_INTERVAL), base)
+        delay = max(self._cluster.link.hedge_delay(), self._request.hedge_after)
+        doublings = self._hedges if self._pinned else self._hedges - _FAST_HEDGES
+        if doublings > 0:
+            delay = max(min(delay * 2 ** min(doublings, 8), _MAX_HEDGE_INTERVAL), delay)
         expected = self._interval if self._heartbeat else self._request.wait
         return delay + expected + len(self._request.body) / 1e6
 
@@ -467,7 +484,7 @@ class Attempts:
         """Return when a pinned request gives up its silent server, so that the program can continue at another."""
         cluster = self._cluster
         has_others = len(cluster.servers) > 1 or cluster.servers[0].balanced
-        if self._pinned and has_others and self._in_flight and self._heartbeat:
+        if has_others and self._in_flight and self._heartbeat:
             return (
                 max(self._active_at, self._in_flight[0].started)
                 + MAX_SILENCE
@@ -520,7 +537,7 @@ class Attempts:
             if isinstance(e, UnverifiedAddressError) and e.status == 401 and self._cluster.token.reject(attempt.token):
                 self._rejected_token = attempt.token
             if isinstance(e, ssl.SSLCertVerificationError) and not self._trust_has_changed(attempt):
-                self._untrusted.add(exchange.server)
+                self._untrusted |= {exchange.server}
                 self._final = self._final or len(self._untrusted) == len(self._cluster.servers)
             self._retry(_no_response(exchange.server, e))
             return None
@@ -569,7 +586,7 @@ class Attempts:
             self._misdirected(server, responder, error)
             return
         if error.status == 400 and error.field in attempt.optional:
-            self._optional.pop(error.field, None)
+            self._optional = {name: value for name, value in self._optional.items() if name != error.field}
             self._index, self._next_at = self._cluster.servers.index(server), time.monotonic()
             return
         if error.effect == "unknown":
@@ -605,7 +622,7 @@ class Attempts:
     def _record_full(self, server: Server) -> None:
         now = time.monotonic()
         server.full_until = now + _FULL_AVOIDANCE
-        self._full.append(server)
+        self._full += (server,)
         self._full_deadline = min(self._full_deadline, now + _FULL_WAIT + self._cluster.link.allowance())
 
     def _may_find_space(self) -> bool:
@@ -678,6 +695,7 @@ class Attempts:
         if self._pinned and not self._may_be_applied():
             self._index = (self._index + 1) % len(self._cluster.servers)
             self._pin = self._cluster.servers[self._index].id
+        self._backoff = self._backoff or Backoff(immediate=len(self._cluster.servers), quiet=self._request.quiet)
         self._next_at = min(self._next_at, time.monotonic() + self._backoff.delay(error))
 
     def _finish(self, error: Error) -> None:
@@ -694,7 +712,7 @@ class Attempts:
     def _response_lost(self) -> None:
         if self._write and not self._uncertain:
             self._uncertain = self._key.uncertain = True
-            self._retry_until = time.monotonic() + self._key_window
+            self._retry_until = time.monotonic() + self._key_window()
 
     def _failure(self) -> Exception:
         """Abandon all attempts, and return the exception for the request."""
@@ -725,18 +743,18 @@ def _no_response(server: Server, cause: OSError) -> Error:
 
 def _parse_response(exchange: Exchange) -> tuple[int, Any]:
     """Return the status and the decoded body of a complete response."""
-    status, text = exchange.status, bytes(exchange.body)
+    status, text = exchange.status, exchange.body
     if 300 <= status < 400:
         location = exchange.headers.get("location", "another URL")
         return status, {"message": f"the request was redirected to {location}; connect to that server"}
     try:
         if "mosaik-deferred" in exchange.headers:  # The status follows the heartbeats.
-            result = json.loads(text)
+            result = decoded(text)
             if result.get("replicated"):
-                exchange.headers["mosaik-idempotency"] = "replicated"
+                exchange.headers = {**exchange.headers, "mosaik-idempotency": "replicated"}
             return result["status"], result.get("body")
-        return status, None if status == 204 else json.loads(text)
+        return status, None if status == 204 else decoded(text)
     except ValueError as e:
         if status < 300:
-            raise ConnectionError(f"the response is incomplete or is not JSON: {text[:80]!r}") from e
+            raise ConnectionError(f"the response is incomplete or is not JSON: {bytes(text[:80])!r}") from e
         return status, {"message": text.decode(errors="replace")[:500]}  # an error page from a proxy

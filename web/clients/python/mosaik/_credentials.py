@@ -56,13 +56,13 @@ class Token:
         if time.time() >= (self._read_at + _expiry(self.value)) / 2:
             self.reject(self.value)
 
-    async def refresh(self, may_await: bool, rejected: str) -> None:
-        """Read the token if it is unknown or was rejected. Only a failure of the first read is raised.
+    def needs_read(self, rejected: str) -> bool:
+        """Report whether the token is unknown or was rejected. rejected is the value that has just failed, if any."""
+        return self._source is not None and (self._stale or self.value == rejected)
 
-        rejected is the value with which the caller has just failed, if any.
-        """
-        if not (self._source and (self._stale or self.value == rejected)):
-            return
+    async def read(self, may_await: bool) -> None:
+        """Read the token from its function or its file. Only a failure of the first read is raised."""
+        assert self._source
         self._stale = not self.value  # Once there is a token, concurrent requests do not read it as well.
         try:
             value = self._source()

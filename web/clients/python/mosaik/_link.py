@@ -18,16 +18,17 @@ class Link:
         self.quick_body = SMALL_BODY  # size up to which a request is expected to arrive within the hedge delay
         self._latency = 0.0  # moving average, in seconds
         self._round_trips: list[float] = []  # the latest three that did not overlap, so that one outage counts once
+        self._round_trip = 0.0  # the shortest of them
         self._sampled_at = 0.0
         self._was_near = False
 
     def round_trip(self) -> float:
         """Return the round-trip time in seconds, or zero if it is unknown."""
-        return min(self._round_trips, default=0.0)
+        return self._round_trip
 
     def allowance(self) -> float:
         """Return the seconds to add to a fixed wait: four round trips, which include a new TLS connection."""
-        return min(4 * self.round_trip(), _MAX_ALLOWANCE)
+        return min(4 * self._round_trip, _MAX_ALLOWANCE)
 
     def is_distant(self) -> bool:
         """Report whether the round trip is too long for a local network."""
@@ -46,11 +47,12 @@ class Link:
         now = time.monotonic()
         elapsed = now - started
         self._latency += (min(elapsed, _MAX_HEDGE_DELAY) - self._latency) / 8
-        if elapsed < _MIN_HEDGE_DELAY / 2:
-            self.quick_body = max(self.quick_body, 2 * sent)
+        if 2 * sent > self.quick_body and elapsed < _MIN_HEDGE_DELAY / 2:
+            self.quick_body = 2 * sent
         if started >= self._sampled_at and sent + received <= SMALL_BODY:
             sample = elapsed if self._round_trips else elapsed / 2  # The first exchange also had to connect.
             self._round_trips, self._sampled_at = [*self._round_trips[-2:], sample], now
+            self._round_trip = min(self._round_trips)
             self._was_near = self._was_near or elapsed <= _DISTANT_ROUND_TRIP
 
     def record_wait(self, started: float) -> None:
