@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import collections
 import contextlib
+import functools
 import json
 import os
 import re
@@ -21,12 +22,15 @@ from typing import Any
 
 from ._openssl import openssl_lock
 from ._resolver import KnownNetwork, Lookup, Resolver
-from ._runtime import process_id, select_sockets
+from ._runtime import is_readable, process_id
 
 _MAX_HEADER_BYTES = 1 << 16
 _MAX_BODY_BYTES = 1 << 28  # of a response, or of the unread part of an event stream
 MAX_IDLE_CONNECTIONS = 64  # per server, except for the current one
 _MAX_IDLE_POOLS = 100  # servers of all clients that keep idle connections while calls wait
+# The responses to similar calls have the same headers, except for a date and sometimes a length or an ETag. The caches
+# are small, because an entry can have up to _MAX_HEADER_BYTES.
+_MAX_CACHED_HEADS, _MAX_CACHED_LINES = 16, 64
 _STATUS_LINE = re.compile(r"HTTP/1\.[01] [0-9]{3}")
 
 Steps = Generator[int, None, None]  # yields the selectors event that it waits for
@@ -66,22 +70,23 @@ class Server:
         self._reference = weakref.ref(self, _forget_pool)
         hash(self._reference)  # The callback needs the hash, which cannot be computed once this object is gone.
 
-    def take_connection(self) -> socket.socket | None:
-        """Return the most recently used connection that is still open, if there is one."""
-        with contextlib.suppress(IndexError):
-            while True:
+    def take_connection(self, process: tuple[int, int]) -> socket.socket | None:
+        """Return the most recently used connection of a process that is still open, if there is one."""
+        while True:
+            try:
                 owner, connection = self._idle.pop()
-                # Processes that share a connection would read each other's responses. An idle connection becomes
-                # readable only when the server closes it.
-                if owner == process_id() and not select_sockets({connection.fileno(): selectors.EVENT_READ}, 0):
-                    return connection
-                connection.close()
-        return None
+            except IndexError:
+                return None
+            # Processes that share a connection would read each other's responses. An idle connection becomes readable
+            # only when the server closes it.
+            if owner == process and not is_readable(connection.fileno()):
+                return connection
+            connection.close()
 
-    def keep_connection(self, connection: socket.socket) -> None:
+    def keep_connection(self, process: tuple[int, int], connection: socket.socket) -> None:
         if len(self._idle) < self._max_idle:
-            self._idle.append((process_id(), connection))
-            _forget_pool(self._reference)
+            self._idle.append((process, connection))
+            _idle_pools.pop(self._reference, None)
             _idle_pools[self._reference] = None
         else:
             connection.close()
@@ -100,14 +105,13 @@ class Server:
 
     def format_request(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> bytes:
         """Return the bytes of a request. target is relative to the API's root."""
-        lines = [f"{method} {self.path}{target} HTTP/1.1", f"Host: {self.authority}"]
+        head = f"{method} {self.path}{target} HTTP/1.1\r\nHost: {self.authority}\r\n"
         for name, value in headers.items():
             if "\r" in value or "\n" in value or "\0" in value:
                 raise ValueError(f"the header {name} contains a line break")
-            lines.append(f"{name}: {value}")
-        if method != "GET":
-            lines.append(f"Content-Length: {len(body)}")
-        return "\r\n".join([*lines, "", ""]).encode() + body
+            head += f"{name}: {value}\r\n"
+        head += "\r\n" if method == "GET" else f"Content-Length: {len(body)}\r\n\r\n"
+        return head.encode() + body
 
 
 # The servers that may have idle connections, least recently used first. Each operation on it is atomic.
@@ -141,14 +145,14 @@ class Exchange:
         self.server = server
         self.sent = False  # the server may have received the request
         self.status = 0  # 0 until the headers have arrived
-        self.headers: dict[str, str] = {}  # by lower-case name
+        self.headers: Mapping[str, str] = {}  # by lower-case name; other exchanges may share it
         self.body = bytearray()  # the reader of an event stream removes what it has parsed
         self.done = False
         self.want = selectors.EVENT_WRITE
         self.owner = process_id()
         self._authorization, self._borrowed = authorization, borrowed is not None
         self._reusable = False  # the connection can serve another exchange
-        self._socket = borrowed or server.take_connection()
+        self._socket = borrowed or server.take_connection(self.owner)
         self.starts_tls = tls is not None and self._socket is None
         self._resolved: socket.socket | None = None  # what the exchange waits for while the host is being resolved
         self._buffer = bytearray()
@@ -162,15 +166,17 @@ class Exchange:
         try:
             if self.starts_tls and not self.status:  # Session tickets arrive before the first response.
                 with openssl_lock():
-                    self.want = next(self._steps)
+                    want = next(self._steps, None)
             else:
-                self.want = next(self._steps)
-        except StopIteration:
-            self.done = True
+                want = next(self._steps, None)
         except OSError:  # A certificate error is also a ValueError.
             raise
         except ValueError as e:
             raise ConnectionError(f"the response is not valid HTTP: {e}") from e
+        if want is None:
+            self.done = True
+        else:
+            self.want = want
 
     def close(self) -> None:
         """Close the connection so that the server notices, even if a forked child has inherited the socket."""
@@ -204,22 +210,23 @@ class Exchange:
         except OSError:  # The server may have rejected a large body without reading it, so look for a response.
             reusable = False
         yield selectors.EVENT_READ
-        version = yield from self._read_headers()
-        if self.status in (204, 304):
+        status = 0
+        while status < 200:  # Interim responses can precede the final one.
+            version, status, headers = _parse_head((yield from self._read_until(b"\r\n\r\n")))
+        self.status, self.headers = status, headers
+        if status in (204, 304):
             pass
-        elif self.headers.get("transfer-encoding", "").lower() == "chunked":
+        elif "transfer-encoding" in headers and headers["transfer-encoding"].lower() == "chunked":
             yield from self._read_chunks()
-        elif "content-length" in self.headers:
-            yield from self._read_body(int(self.headers["content-length"]))
+        elif "content-length" in headers:
+            yield from self._read_body(int(headers["content-length"]))
         else:
             reusable = False
             yield from self._read_until_closed()
-        self._reusable = (
-            reusable and version == "HTTP/1.1" and "close" not in self.headers.get("connection", "").lower()
-        )
+        self._reusable = reusable and version == "HTTP/1.1" and "close" not in headers.get("connection", "").lower()
         if self._reusable and not self._borrowed:
             connection, self._socket = self._connection(), None
-            self.server.keep_connection(connection)
+            self.server.keep_connection(self.owner, connection)
 
     def _verify_network(self) -> Generator[int, None, bool]:
         """Raise an OSError unless the server names the known network. Return whether the connection is still usable."""
@@ -285,17 +292,17 @@ class Exchange:
                 yield selectors.EVENT_WRITE
 
     def _send(self, request: bytes) -> Steps:
-        self.sent, rest = True, memoryview(request)
-        while rest:
+        self.sent, offset = True, 0
+        while offset < len(request):
             try:
-                rest = rest[self._connection().send(rest[: 1 << 16]) :]
+                offset += self._connection().send(request[offset : offset + (1 << 16)])
             except (BlockingIOError, ssl.SSLWantWriteError):
                 yield selectors.EVENT_WRITE
             except ssl.SSLWantReadError:
                 yield selectors.EVENT_READ
 
-    def _receive(self) -> Generator[int, None, bool]:
-        """Add data to the buffer, and return false at the end of the connection."""
+    def _receive(self, may_end: bool = False) -> Generator[int, None, bool]:
+        """Add data to the buffer. At the end of the connection, return false if may_end is set, and fail otherwise."""
         if len(self.body) > _MAX_BODY_BYTES:
             raise ValueError(f"it exceeds {_MAX_BODY_BYTES} bytes")
         if self.body:
@@ -308,41 +315,26 @@ class Exchange:
             except ssl.SSLWantWriteError:
                 yield selectors.EVENT_WRITE
             else:
+                if not (data or may_end):
+                    raise ConnectionError("the server closed the connection")
                 self._buffer += data
                 return bool(data)
-
-    def _receive_more(self) -> Steps:
-        if not (yield from self._receive()):
-            raise ConnectionError("the server closed the connection")
 
     def _read_until(self, delimiter: bytes) -> Generator[int, None, str]:
         while (end := self._buffer.find(delimiter)) < 0:
             if len(self._buffer) > _MAX_HEADER_BYTES:
                 raise ValueError(f"its headers exceed {_MAX_HEADER_BYTES} bytes")
-            yield from self._receive_more()
+            yield from self._receive()
         text = self._buffer[:end].decode("latin-1")
         del self._buffer[: end + len(delimiter)]
         return text
-
-    def _read_headers(self) -> Generator[int, None, str]:
-        """Read the status and the headers, and return the HTTP version."""
-        while True:
-            first, *lines = (yield from self._read_until(b"\r\n\r\n")).split("\r\n")
-            if not _STATUS_LINE.match(first):
-                raise ValueError(f"it starts with {first[:40]!r}")
-            if (status := int(first[9:12])) >= 200:
-                self.status = status
-                for line in lines:
-                    name, _, value = line.partition(":")
-                    self.headers[name.lower()] = value.strip()
-                return first[:8]
 
     def _read_body(self, size: int) -> Steps:
         if size < 0:
             raise ValueError("it has a negative length")
         while size:
             if not self._buffer:
-                yield from self._receive_more()
+                yield from self._receive()
             part = self._buffer[:size]
             del self._buffer[:size]
             self.body += part
@@ -358,5 +350,21 @@ class Exchange:
     def _read_until_closed(self) -> Steps:
         while True:
             yield from self._read_body(len(self._buffer))
-            if not (yield from self._receive()):
+            if not (yield from self._receive(may_end=True)):
                 return
+
+
+@functools.lru_cache(_MAX_CACHED_HEADS)
+def _parse_head(head: str) -> tuple[str, int, Mapping[str, str]]:
+    """Return the HTTP version, the status and the headers of a response."""
+    first, *lines = head.split("\r\n")
+    if not _STATUS_LINE.match(first):
+        raise ValueError(f"it starts with {first[:40]!r}")
+    return first[:8], int(first[9:12]), dict(map(_parse_header_line, lines))
+
+
+@functools.lru_cache(_MAX_CACHED_LINES)
+def _parse_header_line(line: str) -> tuple[str, str]:
+    """Return the lower-case name and the value."""
+    name, _, value = line.partition(":")
+    return name.lower(), value.strip()
