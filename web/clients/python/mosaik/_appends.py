@@ -52,9 +52,10 @@ class _AppendBatch:
 class _SharedLog:
     """The appends in progress that can share requests."""
 
-    def __init__(self, transport: Transport, path: str, headers: dict[str, str], lock: threading.RLock) -> None:
-        self._transport, self._path, self._headers, self._lock = transport, path, headers, lock
-        self.callers = 0
+    def __init__(self, transport: Transport, path: str, headers: dict[str, str]) -> None:
+        self._transport, self._path, self._headers = transport, path, headers
+        self.callers: set[object] = set()  # Unlike a counter, a set needs no lock.
+        self._lock = threading.RLock()  # guards _latest and the batches
         self._latest: _AppendBatch | None = None
 
     async def share(self, body: bytes, count: int, deadline: float) -> int:
@@ -143,24 +144,22 @@ class _SharedLog:
 
 
 # The key has the client, the path, the trace and the event loop. It also has the process, because a forked child lacks
-# the threads of its parent's batches.
+# the threads of its parent's batches. There is no lock, because an entry that is removed while a caller joins it only
+# costs an extra request.
 _shared_logs: dict[tuple[object, ...], _SharedLog] = {}
-_append_locks: dict[tuple[int, int], threading.RLock] = {}  # by process; each guards its part of _shared_logs
 
 
 async def append_shared(
     transport: Transport, path: str, headers: dict[str, str], body: bytes, count: int
 ) -> tuple[int, int]:
     """Append a JSON array of count items through the route at path, and return their first and last offsets."""
-    process, loop = process_id(), asyncio.get_running_loop() if transport.runtime.suspends else None
-    key = (transport, path, process, loop, *headers.items())
-    lock = _append_locks.get(process) or _append_locks.setdefault(process, threading.RLock())
-    with lock:
-        log = _shared_logs.get(key) or _shared_logs.setdefault(key, _SharedLog(transport, path, headers, lock))
-        log.callers += 1
+    runtime, caller = transport.runtime, object()
+    key = (transport, path, process_id(), asyncio.get_running_loop() if runtime.suspends else None, *headers.items())
+    log = _shared_logs.get(key) or _shared_logs.setdefault(key, _SharedLog(transport, path, headers))
     try:
+        log.callers.add(caller)
         timeout = None
-        if log.callers > 1 and count and len(body) <= _MAX_SHARED_APPEND and _may_wait_for_sender(transport.runtime):
+        if len(log.callers) > 1 and count and len(body) <= _MAX_SHARED_APPEND and _may_wait_for_sender(runtime):
             deadline = time.monotonic() + transport.timeout
             if first := await log.share(body, count, deadline):
                 return first, first + count - 1
@@ -168,10 +167,9 @@ async def append_shared(
         span = await transport.ask(Request("POST", path, body=body, headers=headers, timeout=timeout, extensible=True))
         return span["first"], span["last"]
     finally:
-        with lock:
-            log.callers -= 1
-            if not log.callers:
-                del _shared_logs[key]
+        log.callers.discard(caller)
+        if not log.callers:
+            _shared_logs.pop(key, None)
 
 
 def _may_wait_for_sender(runtime: Runtime) -> bool:

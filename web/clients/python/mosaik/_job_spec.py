@@ -33,4 +33,6 @@ def job_body(job: JobSpec) -> dict[str, Any]:
 
 
 def trace_headers(trace: Mapping[str, str] | None) -> dict[str, str]:
-    return {name: trace[name] for name in ("traceparent", "tracestate", "baggage") if trace and name in trace}
+    if not trace:
+        return {}
+    return {name: trace[name] for name in ("traceparent", "tracestate", "baggage") if name in trace}

@@ -95,7 +95,7 @@ class AsyncLog:
         previous: int = 0,
         trace: Mapping[str, str] | None = None,
     ) -> Span:
-        return await self.append_batch([value], source=source, sequence=sequence, previous=previous, trace=trace)
+        return await self._append([value], {}, source, sequence, previous, trace)
 
     async def append_batch(
         self,
@@ -134,7 +134,7 @@ class AsyncLog:
         previous: int,
         trace: Mapping[str, str] | None,
     ) -> Span:
-        if isinstance(values, (str, bytes, Mapping)):
+        if type(values) is not list and isinstance(values, (str, bytes, Mapping)):  # The test for Mapping is slow.
             raise TypeError(f"values must be a list of items, not a {type(values).__name__}")
         items, path, headers = list(values), self._path + "/batch", trace_headers(trace)
         has_identity = source or sequence is not None or previous or isinstance(self._transport, ItemTransport)
