@@ -382,6 +382,8 @@ function queryText(query) {
  * @property {string | undefined} body
  * @property {AbortSignal} signal
  * @property {string} [address] an IP address to connect to instead of resolving the URL's host, unless a proxy may be used
+ * @property {() => void} [onHandshake] is called when a new TLS connection advances. Only the client for a private CA
+ *   calls it, because fetch and its dispatchers do not reveal a handshake in progress.
  *
  * @typedef {object} HTTPResponse
  * @property {number} status
@@ -583,7 +585,7 @@ async function privateCAClient(ca) {
   const https = await importBuiltin("https");
   if (!ca.includes("-----BEGIN ")) throw new Error("the file has no certificate in PEM format");
   const agent = new https.Agent({ ca, keepAlive: true });
-  return (url, { body, ...options }) => {
+  return (url, { body, onHandshake, ...options }) => {
     if (!url.startsWith("https:")) return defaultClient(url, { body, ...options });
     return new Promise((resolve, reject) => {
       const receive = (/** @type {any} */ response) => {
@@ -598,6 +600,10 @@ async function privateCAClient(ca) {
       const length = body === undefined ? {} : { "Content-Length": new TextEncoder().encode(body).length };
       const { target, headers } = atAddress(url, options);
       const request = https.request(target, { ...options, headers: { ...headers, ...length }, agent }, receive);
+      request.once("socket", (/** @type {any} */ socket) => {
+        if (onHandshake && !request.reusedSocket)
+          socket.once("connect", onHandshake).once("secureConnect", onHandshake);
+      });
       request.on("error", reject).end(body);
     });
   };
@@ -1599,6 +1605,15 @@ class Attempts {
     return delay + (this.#heartbeat ? this.#interval : (this.#request.wait ?? 0)) + this.#uploadTime();
   }
 
+  /**
+   * Restart the allowed silence, because a TLS handshake has advanced. A second handshake would only slow it down.
+   * @param {Attempt} attempt
+   */
+  #postponeHedge(attempt) {
+    if (!this.#inFlight.includes(attempt)) return;
+    this.#nextAt = Math.max(this.#nextAt, performance.now() + this.#allowedSilence(attempt.server));
+  }
+
   #uploadTime() {
     return this.#size / 1000;
   }
@@ -1627,6 +1642,7 @@ class Attempts {
         headers,
         body: attempt.body,
         signal: controller.signal,
+        onHandshake: () => this.#postponeHedge(attempt),
       });
       result = stream && http.status === 200 ? { status: 200 } : parseResponse(http, await this.#read(attempt, http));
     } catch (e) {

@@ -225,6 +225,11 @@ export type HTTPRequest = {
      * an IP address to connect to instead of resolving the URL's host, unless a proxy may be used
      */
     address?: string | undefined;
+    /**
+     * is called when a new TLS connection advances. Only the client for a private CA
+     * calls it, because fetch and its dispatchers do not reveal a handshake in progress.
+     */
+    onHandshake?: (() => void) | undefined;
 };
 export type HTTPResponse = {
     status: number;

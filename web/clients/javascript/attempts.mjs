@@ -445,6 +445,15 @@ export class Attempts {
     return delay + (this.#heartbeat ? this.#interval : (this.#request.wait ?? 0)) + this.#uploadTime();
   }
 
+  /**
+   * Restart the allowed silence, because a TLS handshake has advanced. A second handshake would only slow it down.
+   * @param {Attempt} attempt
+   */
+  #postponeHedge(attempt) {
+    if (!this.#inFlight.includes(attempt)) return;
+    this.#nextAt = Math.max(this.#nextAt, performance.now() + this.#allowedSilence(attempt.server));
+  }
+
   #uploadTime() {
     return this.#size / 1000;
   }
@@ -473,6 +482,7 @@ export class Attempts {
         headers,
         body: attempt.body,
         signal: controller.signal,
+        onHandshake: () => this.#postponeHedge(attempt),
       });
       result = stream && http.status === 200 ? { status: 200 } : parseResponse(http, await this.#read(attempt, http));
     } catch (e) {

@@ -7,6 +7,8 @@
  * @property {string | undefined} body
  * @property {AbortSignal} signal
  * @property {string} [address] an IP address to connect to instead of resolving the URL's host, unless a proxy may be used
+ * @property {() => void} [onHandshake] is called when a new TLS connection advances. Only the client for a private CA
+ *   calls it, because fetch and its dispatchers do not reveal a handshake in progress.
  *
  * @typedef {object} HTTPResponse
  * @property {number} status
@@ -208,7 +210,7 @@ export async function privateCAClient(ca) {
   const https = await importBuiltin("https");
   if (!ca.includes("-----BEGIN ")) throw new Error("the file has no certificate in PEM format");
   const agent = new https.Agent({ ca, keepAlive: true });
-  return (url, { body, ...options }) => {
+  return (url, { body, onHandshake, ...options }) => {
     if (!url.startsWith("https:")) return defaultClient(url, { body, ...options });
     return new Promise((resolve, reject) => {
       const receive = (/** @type {any} */ response) => {
@@ -223,6 +225,10 @@ export async function privateCAClient(ca) {
       const length = body === undefined ? {} : { "Content-Length": new TextEncoder().encode(body).length };
       const { target, headers } = atAddress(url, options);
       const request = https.request(target, { ...options, headers: { ...headers, ...length }, agent }, receive);
+      request.once("socket", (/** @type {any} */ socket) => {
+        if (onHandshake && !request.reusedSocket)
+          socket.once("connect", onHandshake).once("secureConnect", onHandshake);
+      });
       request.on("error", reject).end(body);
     });
   };
