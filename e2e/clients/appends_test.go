@@ -11,7 +11,7 @@ func TestAppends(t *testing.T) {
 		s := newStore(t, 1, "")
 		names := []string{"shared", "own_errors", "own_cancellation", "live_cursor"}
 		if c == python {
-			names = append(names, "threads", "interrupted_thread", "canceled_sender", "token_timeout")
+			names = append(names, "threads", "interrupted_thread", "canceled_sender", "token_timeout", "exit_in_sender", "quiet_sender")
 		} else {
 			names = append(names, "fake_timers")
 		}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextlib
+import logging
 import sys
 import threading
 from typing import Any
@@ -88,6 +89,41 @@ async def canceled_sender() -> None:
             task.cancel()
         await asyncio.sleep(0)
     equal(stored(), {writer.result().first: i for i, writer in enumerate(writers)})
+
+
+def exit_in_sender() -> None:
+    """A signal handler that exits while the sender of a batch is running ends the event loop."""
+    exchange = spy(net)
+
+    def exit_in_batch(*args: Any) -> object:
+        if args[-1] == b"[1,2]":
+            sys.exit(3)
+        return mock.DEFAULT
+
+    async def append() -> None:
+        await asyncio.gather(*map(log.append, range(3)), return_exceptions=True)
+
+    exchange.side_effect = exit_in_batch
+    with contextlib.suppress(SystemExit):
+        asyncio.run(append())
+        raise AssertionError("the program has continued")
+
+
+async def quiet_sender() -> None:
+    """The probe before a client's first batch logs nothing, because a caller may hold the lock of a logging handler."""
+    client = mosaik.connect_async(timeout=3)
+    spy(client).side_effect = ConnectionRefusedError
+    tasks: list[str] = []
+
+    def record_task(_: logging.LogRecord) -> bool:
+        task = asyncio.current_task()
+        assert task
+        tasks.append(task.get_name())
+        return False
+
+    logging.getLogger("mosaik").addFilter(record_task)
+    await asyncio.gather(*map(client.log(name).append, range(3)), return_exceptions=True)
+    assert tasks and "mosaik appends" not in tasks, tasks
 
 
 async def token_timeout() -> None:

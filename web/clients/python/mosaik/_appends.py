@@ -137,10 +137,12 @@ class _SharedLog:
                 append.first, offset = offset, offset + append.count
         except Exception as e:  # The callers raise it.
             batch.error = e
-        except BaseException as e:  # Only a token function can raise this, and it is not meant for the callers.
+        except BaseException as e:
             batch.error = Error("canceled", f"the shared request of the append was interrupted: {e!r}", "unknown")
-        for append in appends:
-            append.done.set()
+            raise  # A signal handler can raise KeyboardInterrupt or SystemExit in any task, to end the event loop.
+        finally:
+            for append in appends:
+                append.done.set()
 
 
 # The key has the client, the path, the trace and the event loop. It also has the process, because a forked child lacks

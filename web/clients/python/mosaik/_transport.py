@@ -126,7 +126,7 @@ class Transport:
 
     async def _probe(self, request: Request, deadline: float, admission: Admission | None) -> int:
         """Find a server that responds, learn its features, and return its index, which a burst may not make current."""
-        cluster, probe = self.cluster, Request("GET", "about", stop=request.stop)
+        cluster, probe = self.cluster, Request("GET", "about", stop=request.stop, quiet=request.quiet)
         response = await Attempts(cluster, probe, deadline, self.shutdown, admission, is_probe=True).run()
         about = response.value
         cluster.network.name = about.get("network", "")
@@ -160,7 +160,7 @@ class Transport:
         """Raise an Error if a proxy would change which collection or function the path addresses."""
         cluster, path = self.cluster, request.path
         try:  # This path does not exist. If a proxy decodes it, the server finds a route and rejects the request.
-            probe = Request("GET", "maps%2Fprobe", {"limit": "0"}, stop=request.stop)
+            probe = Request("GET", "maps%2Fprobe", {"limit": "0"}, stop=request.stop, quiet=request.quiet)
             await Attempts(cluster, probe, deadline, self.shutdown, admission, is_probe=True).run()
         except Error as e:
             if e.status == 404:
