@@ -19,7 +19,7 @@ func TestWorkerBatches(t *testing.T) {
 	const items = 1000
 	type item struct{ Key int }
 	eachClient(t, func(t *testing.T, c client) {
-		for _, fault := range []string{"none", "lost responses", "no route", "trim"} {
+		for _, fault := range []string{"none", "lost responses", "no route", "roll-out", "trim"} {
 			t.Run(fault, func(t *testing.T) {
 				t.Parallel()
 				gateway := testnet.Loopback(t, 1).Node(0)
@@ -38,10 +38,10 @@ func TestWorkerBatches(t *testing.T) {
 					}
 					if strings.HasSuffix(r.URL.Path, "/jobs/batch") {
 						switch n := batches.Add(1); {
-						case fault == "lost responses" && n%10 == 3:
+						case fault == "lost responses" && n%10 == 3, fault == "roll-out" && n == 5:
 							handler.ServeHTTP(httptest.NewRecorder(), r)
 							panic(http.ErrAbortHandler)
-						case fault == "no route": // as at a server of an earlier release
+						case fault == "no route", fault == "roll-out" && n > 5 && n < 9: // as at a server of an earlier release
 							r.URL.Path += "es"
 						case fault == "trim" && n == 3:
 							if err := log.Trim(r.Context(), collections.AtOffset(701)); err != nil {
@@ -62,6 +62,9 @@ func TestWorkerBatches(t *testing.T) {
 				t.Logf("%d requests, of which %d were batches", requests.Load(), batches.Load())
 				if fault == "none" && requests.Load() > items/2 || fault == "no route" && batches.Load() > 4 {
 					t.Error("the pool has sent too many requests")
+				}
+				if batches.Load() == 0 || fault != "no route" && batches.Load() < 7 {
+					t.Error("the pool has sent too few batches to meet the fault")
 				}
 			})
 		}

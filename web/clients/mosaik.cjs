@@ -4251,6 +4251,7 @@ function renewOnProgress(transport, path, lease, waiting = () => []) {
 
 const maxBatchedResult = 2048; // characters
 const batchRetryDelay = 60_000; // without batches after a server has rejected one
+const maxBatchRejections = 8; // after which the claims of a batch that may have been applied are left to expire
 const pipelineDepth = 8; // batches in flight to a distant server
 
 /**
@@ -4367,6 +4368,7 @@ class JobBatcher {
     const take = Array.from({ length: count }, (_, i) => ++sequences[i]);
     const waiting = () => this.#finished.map((completion) => completion.entry.id);
     const onProgress = renewOnProgress(this.#transport, this.#path, this.#query.lease, waiting);
+    let [mayHaveClaims, rejections] = [false, 0];
     for (let backoff = new Backoff(), retried = false; ; retried = true) {
       try {
         const { value, repeated } = await this.#transport.send({
@@ -4379,6 +4381,8 @@ class JobBatcher {
           signal: finished.length > 0 ? undefined : this.#draining,
           linger: this.#transport.withdrawTimeout(),
           onProgress,
+          // Another server may return the claims, for example if this one runs an earlier release.
+          affinity: rejections > 0 ? { server: rejections % this.#transport.cluster.servers.length } : undefined,
         });
         if (count > 0) this.backlog = value.ready;
         if (value.trimmed) console.warn(`${this.#path}: ${value.trimmed.message}`); // A log has removed unread items.
@@ -4386,7 +4390,8 @@ class JobBatcher {
         const settled = retried || repeated ? ["completed", "lost"] : ["completed"];
         return { jobs: value.jobs, remaining: finished.filter((_, i) => !settled.includes(value.done[i])) };
       } catch (e) {
-        if (!isTemporary(e)) {
+        mayHaveClaims ||= count > 0 && /** @type {{effect?: string}} */ (e).effect === "unknown";
+        if (!isTemporary(e) && (!mayHaveClaims || ++rejections > maxBatchRejections)) {
           [this.backlog, this.#rejectedAt] = [0, performance.now()];
           return { jobs: [], remaining: finished }; // They report the error, unless only batches are affected.
         }

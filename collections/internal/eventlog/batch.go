@@ -2,7 +2,9 @@ package eventlog
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/engine"
@@ -25,6 +27,8 @@ type BatchResult struct {
 	// Loss describes the items that the group has lost to retention, or is nil. A batch with a loss claims no items.
 	Loss error
 }
+
+var errMemberBehind = errors.New("the member has not applied the claim yet")
 
 // RunBatch implements Workers.
 func (w *workers) RunBatch(ctx context.Context, sender jobqueue.BatchSender, b clientopt.JobBatch, accept AcceptFunc) (out BatchResult, err error) {
@@ -58,7 +62,10 @@ func (w *workers) RunBatch(ctx context.Context, sender jobqueue.BatchSender, b c
 		return out, err
 	}
 	items, err := w.fetchClaimed(ctx, claims.Jobs, slices.Repeat([]time.Duration{lease}, len(claims.Jobs)), res.Version, nil)
-	if err != nil { // a repetition of the batch receives the items
+	if err == nil && len(items) < len(claims.Jobs) {
+		err = errMemberBehind
+	}
+	if err != nil { // the claims must stay, because a repetition of the batch delivers them
 		return out, claimedBefore(err)
 	}
 	complete := w.deliver(ctx, claims.Jobs, items, poll.Ahead.History, accept)
@@ -79,10 +86,12 @@ func (w *workers) deliver(ctx context.Context, claims []replica.ItemClaim, items
 	log := w.log.coll
 	// The items share one mark, which saves an exchange for each. After an error, they have no identity, as in TakeLease.
 	claimed, _ := identifyItem(ctx, log, w.refOf(claims[0]), history, 0)
+	var failing sync.WaitGroup // the failures share commits, so that the leases of the other items do not run out
+	defer failing.Wait()
 	complete = true
 	for i, c := range claims {
 		ref := w.refOf(c)
-		if i >= len(items) || items[i].Item.Decode == nil { // the next claim counts a trimmed item as lost
+		if items[i].Item.Decode == nil { // the next claim counts a trimmed item as lost
 			w.log.claimer.ReleaseUntried(ref, 0)
 			complete = false
 			continue
@@ -95,7 +104,7 @@ func (w *workers) deliver(ctx context.Context, claims []replica.ItemClaim, items
 		}
 		if err := accept(leasing.ForClaim(log.Local.Access.Group, ref).Token(), item); err != nil {
 			w.WarnUndecodable(err)
-			_, _ = w.log.execute(ctx, jobqueue.FailureOp(ref, err)) // otherwise the lease expires
+			failing.Go(func() { _, _ = w.log.execute(ctx, jobqueue.FailureOp(ref, err)) }) // otherwise the lease expires
 			complete = false
 		}
 	}

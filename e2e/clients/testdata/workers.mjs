@@ -18,7 +18,7 @@ async function handle(job) {
 }
 
 await group.setPolicy({ backoff: 1 });
-const pool = group.runPool(handle, { workers: 50, signal: stop.signal });
+const pool = group.runPool(handle, { workers: 50, lease: 3_600_000, signal: stop.signal });
 while ((await group.info()).lag) await sleep(50);
 stop.abort();
 await pool;

@@ -31,7 +31,7 @@ async def main() -> None:
     logging.getLogger("mosaik").addHandler(Losses())
     group, stop = mosaik.connect_async().log("items").workers("w", order_by="Key"), asyncio.Event()
     await group.set_policy(mosaik.JobPolicy(backoff=0.001))
-    pool = asyncio.create_task(group.run_pool(handle, workers=50, stop=stop))
+    pool = asyncio.create_task(group.run_pool(handle, workers=50, lease=3600, stop=stop))
     while (await group.info())["lag"] and not pool.done():
         await asyncio.wait([pool], timeout=0.05)
     stop.set()

@@ -11,7 +11,7 @@ import uuid
 from collections.abc import Awaitable, Mapping
 from typing import Any, Callable
 
-from ._attempts import Backoff, Delivery, Request, StoppedError
+from ._attempts import Affinity, Backoff, Delivery, Request, StoppedError
 from ._claimed_job import AsyncJob, JobClaimer
 from ._downloads import MAX_BATCH, JobDownload
 from ._encoding import encoded, parameters
@@ -24,6 +24,7 @@ _MAX_BATCHED_RESULT = 4096  # bytes
 _MAX_BATCHED_CONTAINERS = 256  # lists and dicts of a result, so that a batch stays below the recursion limit
 _BATCH_LINGER = 0.002  # seconds for which a batch waits for the workers that the previous batch has served
 _BATCH_RETRY_DELAY = 60.0  # seconds without batches after a server has rejected one
+_MAX_BATCH_REJECTIONS = 8  # after which the claims of a batch that may have been applied are left to expire
 _PIPELINE_DEPTH = 8  # batches per round trip to a distant server, and also the limit for those in flight
 
 
@@ -174,6 +175,7 @@ class JobBatcher:
             on_progress=JobDownload(self._transport, self._path, self._lease, self._finished_ids).on_progress,
         )
         age, backoff, repeated = Stopwatch(), Backoff(), False
+        may_have_claims, rejections = False, 0
         while True:
             try:
                 response = await self._transport.send(request)
@@ -181,9 +183,14 @@ class JobBatcher:
             except StoppedError:
                 return []
             except Error as e:
-                if not is_temporary(e):  # The separate requests report the error, unless only batches are affected.
-                    self.backlog, self._rejected_at = 0, time.monotonic()
-                    return finished
+                may_have_claims = may_have_claims or (count > 0 and e.effect == "unknown")
+                if not is_temporary(e):
+                    rejections += 1
+                    if not may_have_claims or rejections > _MAX_BATCH_REJECTIONS:
+                        self.backlog, self._rejected_at = 0, time.monotonic()
+                        return finished  # The separate requests report the error, unless only batches are affected.
+                    # Another server may return the claims, for example if this one runs an earlier release.
+                    request.affinity = Affinity(rejections % len(self._transport.cluster.servers))
                 if self._draining.is_set():
                     for job, _ in finished:
                         logger.warning("job %s may run again: %s", job.key, e)
