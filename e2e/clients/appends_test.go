@@ -13,7 +13,7 @@ func TestAppends(t *testing.T) {
 		if c == python {
 			names = append(names, "threads", "interrupted_thread", "canceled_sender", "token_timeout", "exit_in_sender", "quiet_sender")
 		} else {
-			names = append(names, "fake_timers")
+			names = append(names, "rounds", "fake_timers")
 		}
 		for _, name := range names {
 			t.Run(name, func(t *testing.T) {

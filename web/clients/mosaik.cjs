@@ -5023,7 +5023,8 @@ function jobBody({ value, key, priority, delay = 0, unique, uniqueFor = 0, ...un
 }
 
 /** @param {Trace} [trace] @returns {Record<string, string>} */
-function traceHeaders(trace = {}) {
+function traceHeaders(trace) {
+  if (trace === undefined) return {};
   const names = ["traceparent", "tracestate", "baggage"];
   return Object.fromEntries(Object.entries(trace).filter(([name, value]) => value && names.includes(name)));
 }
@@ -5769,8 +5770,8 @@ const schedulePath = (name) => "/jobs/schedules/" + quoted(name);
 
 // Sends the concurrent appends to one log in a shared request.
 //
-// An append to an idle log is sent at once. An append that finds another one in flight opens a batch, which is sent at the
-// end of this turn of the event loop. So no append waits for a batch to fill.
+// The appends to an idle log are sent in the next microtask. An append that finds a request in flight opens a batch, which
+// is sent at the end of this turn of the event loop. So no append waits for a batch to fill.
 
 
 // These limits keep a batch far below the limit of an append, and its upload short on a slow link.
@@ -5855,17 +5856,17 @@ async function appendShared(transport, request, count) {
   if (count === 0 || json.length > maxSharedAppend) return transport.ask(request);
   let logs = sharedLogs.get(transport);
   if (!logs) sharedLogs.set(transport, (logs = new Map()));
-  const key = path + JSON.stringify(headers);
+  const key = headers && Object.keys(headers).length > 0 ? path + JSON.stringify(headers) : path;
   const log = logs.get(key) ?? { callers: 0 };
   logs.set(key, log);
   try {
-    if (++log.callers === 1) return await transport.ask(request);
+    const wasIdle = ++log.callers === 1;
     let batch = log.latest;
     if (!batch || batch.isClosed || batch.length + json.length > maxSharedLength) {
       batch?.send(transport, request);
       const opened = (batch = log.latest = new AppendBatch());
-      // In Node.js, this is the end of the turn. A browser has no such event, and a timer would delay the batch.
-      Promise.resolve(connectionReusable()).then(() => opened.send(transport, request));
+      // In Node.js, connectionReusable is the end of the turn. A browser has no such event, and a timer would delay the batch.
+      Promise.resolve(wasIdle || connectionReusable()).then(() => opened.send(transport, request));
     }
     const deadline = performance.now() + transport.timeout;
     const first = await batch.join(json, count, signal);
@@ -6206,18 +6207,18 @@ class Log {
     warnUnknownOptions("append", unknown);
     if (!Array.isArray(values)) throw invalid("values", "values must be an array of items");
     const transport = this.#transport;
-    const query = {
-      ...condition,
-      source,
-      sequence: identifier("sequence", sequence ?? "").toString(),
-      previous: identifier("previous", previous || "").toString(),
-    };
-    const request = { method: "POST", path: this.#path + "/batch", headers: traceHeaders(trace), signal };
-    const hasIdentity = transport instanceof ItemTransport || source || query.sequence || query.previous;
+    const [method, path, headers] = ["POST", this.#path + "/batch", traceHeaders(trace)];
+    const own = identifier("sequence", sequence ?? "").toString();
+    const earlier = identifier("previous", previous || "").toString();
+    const hasIdentity = transport instanceof ItemTransport || source || own || earlier;
     try {
-      if (!hasIdentity && !condition.if_next)
-        return await appendShared(transport, { ...request, json: encoded([...values]) }, values.length);
-      return await transport.ask({ ...request, query, body: values, delivery: source ? "repeatable" : "replicated" });
+      if (!hasIdentity && !condition.if_next) {
+        const json = encoded([...values]);
+        return await appendShared(transport, { method, path, headers, signal, json }, values.length);
+      }
+      const query = { ...condition, source, sequence: own, previous: earlier };
+      const delivery = source ? "repeatable" : "replicated";
+      return await transport.ask({ method, path, headers, signal, query, body: values, delivery });
     } catch (e) {
       throw e instanceof MosaikError && e._body.log_full ? new LogFullError(e) : e;
     }

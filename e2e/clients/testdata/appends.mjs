@@ -31,12 +31,22 @@ const cases = {
     }
   },
 
+  // Tasks that append in a loop send one request in each round.
+  async rounds() {
+    await log.append("first");
+    const before = count("/batch");
+    await Promise.all(times(10, async (i) => [await log.append(i), await log.append(i), await log.append(i)]));
+    equal(count("/batch") - before, 3);
+  },
+
   // An oversized item and a log that is nearly full fail only the appends that would fail alone.
   async own_errors() {
     await log.setRetention({ keepBytes: 10_000, keepUnread: true });
     await log.cursor("slow").seek("oldest");
     const values = [...times(20, (i) => String(i).padStart(1000)), "x".repeat(2_000_000)];
-    const results = await Promise.all(values.map((value) => log.append(value).catch((e) => e)));
+    const append = (value) => log.append(value).catch((e) => e);
+    // The first item goes alone, because a log without unread items accepts an append of any size.
+    const results = [await append(values[0]), ...(await Promise.all(values.slice(1).map(append)))];
     equal(results.pop().status, 413);
     const items = await stored();
     assert(items.size >= 8 && items.size <= 10, `${items.size} items`);
@@ -64,9 +74,10 @@ const cases = {
   // Concurrent appends end while a test has replaced the timers, and an aborted one does not claim to have had no effect.
   async fake_timers() {
     await log.append("first");
-    const [controller, realImmediate] = [new AbortController(), setImmediate];
+    const [controller, realImmediate, first] = [new AbortController(), setImmediate, log.append(1)];
+    await null; // The next appends find that one in flight.
     globalThis.setImmediate = () => {};
-    const [first, second, aborted] = [{}, {}, { signal: controller.signal }].map((options) => log.append(1, options));
+    const [second, aborted] = [{}, { signal: controller.signal }].map((options) => log.append(1, options));
     globalThis.setImmediate = realImmediate;
     await first;
     controller.abort(new MosaikError(404, {}));

@@ -1,7 +1,7 @@
 // Sends the concurrent appends to one log in a shared request.
 //
-// An append to an idle log is sent at once. An append that finds another one in flight opens a batch, which is sent at the
-// end of this turn of the event loop. So no append waits for a batch to fill.
+// The appends to an idle log are sent in the next microtask. An append that finds a request in flight opens a batch, which
+// is sent at the end of this turn of the event loop. So no append waits for a batch to fill.
 
 import { isTemporary, MosaikError, withUnknownEffect } from "./errors.mjs";
 import { connectionReusable } from "./platform.mjs";
@@ -91,17 +91,17 @@ export async function appendShared(transport, request, count) {
   if (count === 0 || json.length > maxSharedAppend) return transport.ask(request);
   let logs = sharedLogs.get(transport);
   if (!logs) sharedLogs.set(transport, (logs = new Map()));
-  const key = path + JSON.stringify(headers);
+  const key = headers && Object.keys(headers).length > 0 ? path + JSON.stringify(headers) : path;
   const log = logs.get(key) ?? { callers: 0 };
   logs.set(key, log);
   try {
-    if (++log.callers === 1) return await transport.ask(request);
+    const wasIdle = ++log.callers === 1;
     let batch = log.latest;
     if (!batch || batch.isClosed || batch.length + json.length > maxSharedLength) {
       batch?.send(transport, request);
       const opened = (batch = log.latest = new AppendBatch());
-      // In Node.js, this is the end of the turn. A browser has no such event, and a timer would delay the batch.
-      Promise.resolve(connectionReusable()).then(() => opened.send(transport, request));
+      // In Node.js, connectionReusable is the end of the turn. A browser has no such event, and a timer would delay the batch.
+      Promise.resolve(wasIdle || connectionReusable()).then(() => opened.send(transport, request));
     }
     const deadline = performance.now() + transport.timeout;
     const first = await batch.join(json, count, signal);

@@ -33,7 +33,8 @@ export function jobBody({ value, key, priority, delay = 0, unique, uniqueFor = 0
 }
 
 /** @param {Trace} [trace] @returns {Record<string, string>} */
-export function traceHeaders(trace = {}) {
+export function traceHeaders(trace) {
+  if (trace === undefined) return {};
   const names = ["traceparent", "tracestate", "baggage"];
   return Object.fromEntries(Object.entries(trace).filter(([name, value]) => value && names.includes(name)));
 }

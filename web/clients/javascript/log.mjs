@@ -127,18 +127,18 @@ export class Log {
     warnUnknownOptions("append", unknown);
     if (!Array.isArray(values)) throw invalid("values", "values must be an array of items");
     const transport = this.#transport;
-    const query = {
-      ...condition,
-      source,
-      sequence: identifier("sequence", sequence ?? "").toString(),
-      previous: identifier("previous", previous || "").toString(),
-    };
-    const request = { method: "POST", path: this.#path + "/batch", headers: traceHeaders(trace), signal };
-    const hasIdentity = transport instanceof ItemTransport || source || query.sequence || query.previous;
+    const [method, path, headers] = ["POST", this.#path + "/batch", traceHeaders(trace)];
+    const own = identifier("sequence", sequence ?? "").toString();
+    const earlier = identifier("previous", previous || "").toString();
+    const hasIdentity = transport instanceof ItemTransport || source || own || earlier;
     try {
-      if (!hasIdentity && !condition.if_next)
-        return await appendShared(transport, { ...request, json: encoded([...values]) }, values.length);
-      return await transport.ask({ ...request, query, body: values, delivery: source ? "repeatable" : "replicated" });
+      if (!hasIdentity && !condition.if_next) {
+        const json = encoded([...values]);
+        return await appendShared(transport, { method, path, headers, signal, json }, values.length);
+      }
+      const query = { ...condition, source, sequence: own, previous: earlier };
+      const delivery = source ? "repeatable" : "replicated";
+      return await transport.ask({ method, path, headers, signal, query, body: values, delivery });
     } catch (e) {
       throw e instanceof MosaikError && e._body.log_full ? new LogFullError(e) : e;
     }
