@@ -20,26 +20,8 @@ const (
 	dbBatchSize  = attribute.Key("db.operation.batch.size")
 )
 
-var operationNames = map[replica.Action]string{
-	replica.Declare: "declare", replica.Put: "put", replica.Delete: "delete", replica.DeleteRange: "delete range", replica.Clear: "clear",
-	replica.Grant: "lock", replica.Insert: "insert", replica.Replace: "replace", replica.Remove: "remove", replica.Swap: "swap",
-	replica.Truncate: "truncate", replica.Push: "push", replica.PopMin: "pop min", replica.PopMax: "pop max", replica.SetPriority: "rank",
-	replica.SetValue: "revalue", replica.Schedule: "schedule", replica.Claim: "take", replica.Complete: "finish", replica.Extend: "extend",
-	replica.Release: "return", replica.Retry: "retry", replica.Add: "add", replica.Edit: "put",
-	replica.Activate: "activate", replica.Enqueue: "enqueue", replica.Fail: "fail", replica.Detach: "detach", replica.SetPolicy: "set policy",
-	replica.RetryFailed: "retry failed", replica.PurgeFailed: "purge failed", replica.RegisterSchedule: "register schedule", replica.Tick: "tick",
-	replica.Pause: "pause", replica.PurgeJobs: "purge", replica.PurgeCompleted: "purge completed", replica.RetryJob: "retry", replica.RetryDelayed: "retry delayed",
-	replica.SetSchedule: "set schedule", replica.PauseSchedule: "pause schedule", replica.DeleteSchedule: "delete schedule",
-	replica.Append: "append", replica.SetRetention: "set retention", replica.AcquireCursor: "acquire cursor", replica.CommitCursor: "commit cursor",
-	replica.ReleaseCursor: "release cursor", replica.SeekCursor: "seek cursor", replica.DeleteCursor: "delete cursor",
-	replica.OpenWorkers: "open workers", replica.ClaimItems: "take", replica.SeekWorkers: "seek workers", replica.DeleteWorkers: "delete workers",
-	replica.AppendIf: "append", replica.Trim: "trim", replica.SetKeepUnread: "set retention",
-	replica.PutEphemeral: "put ephemeral", replica.RenewEntries: "update leases", replica.ExtendEntry: "update lease",
-	replica.UpdateEntry: "update ephemeral",
-}
-
 // OperationName returns the name of an action in spans.
-func OperationName(act replica.Action) string { return operationNames[act] }
+func OperationName(act replica.Action) string { return act.SpanName() }
 
 // commandName returns the name of a command in spans.
 func commandName(cmd *replica.Command) string {
@@ -49,9 +31,9 @@ func commandName(cmd *replica.Command) string {
 	if len(cmd.Do) == 0 {
 		return "leave line"
 	}
-	name := operationNames[cmd.Do[0].Act]
+	name := cmd.Do[0].Act.SpanName()
 	for i := range cmd.Do {
-		if operationNames[cmd.Do[i].Act] != name {
+		if cmd.Do[i].Act.SpanName() != name {
 			return "batch"
 		}
 	}

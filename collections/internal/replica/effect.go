@@ -30,7 +30,7 @@ func (c *Command) Effect(res *Result, lock bool) grouphistory.Effect {
 // mainOps returns the operations without those that only accompany them.
 func (c *Command) mainOps() []Op {
 	ops := c.Do
-	for len(ops) > 0 && ops[0].Act.prepares() {
+	for len(ops) > 0 && ops[0].Act.has(prepares) {
 		ops = ops[1:]
 	}
 	return ops
@@ -42,24 +42,10 @@ func (c *Command) isWrite(lock bool) bool {
 	return len(ops) > 0 && !ops[0].isBackground(lock)
 }
 
-// prepares reports whether an action only accompanies the operations that follow it.
-func (a Action) prepares() bool {
-	switch a {
-	case Declare, Activate, SetTrace, CheckAdds, NumberJobs, PinBatch, Peek:
-		return true
-	default:
-		return false
-	}
-}
-
-// isBackground reports whether a command that starts with the operation is not a user's write: it manages a lease, runs a
-// schedule, cleans up, or stores the options of a handle.
+// isBackground reports whether a command that starts with the operation is not a user's write. For some actions, that depends on
+// the arguments.
 func (o *Op) isBackground(lock bool) bool {
 	switch o.Act {
-	case Claim, ClaimItems, Extend, Detach, AcquireCursor, ReleaseCursor, RenewEntries, ExtendEntry,
-		RegisterSchedule, Tick, TickSchedule, RewritePart,
-		Configure, SetQuota, SetCapacity, OpenWorkers:
-		return true
 	case SetRetention, SetKeepUnread:
 		return o.TTL == 0 // without an override, it comes from the options of a handle
 	case Put, Edit:
@@ -69,20 +55,16 @@ func (o *Op) isBackground(lock bool) bool {
 	case Release:
 		return new(o.plain()).untried()
 	default:
-		return false
+		return o.Act.has(background)
 	}
 }
 
 // needsTarget reports whether the operation does nothing, and leaves Result.OK unset, if its row, index or claim is missing.
 // A Delete has no such target, because a missing row is what its caller wants.
 func (o *Op) needsTarget() bool {
-	switch o.Act {
-	case Replace, Remove, Swap, PopMin, PopMax, SetPriority, SetValue, Retry, RetryJob, Complete, Release, Fail:
-		return true
-	case Insert:
+	if o.Act == Insert {
 		index := new(o.plain()).index()
-		return index != 0 && index != Last
-	default:
-		return false
+		return index != 0 && index != Last // every list has these two positions
 	}
+	return o.Act.has(needsTarget)
 }

@@ -10,14 +10,7 @@ import (
 // before it proposes them.
 
 // ReplacesValue reports whether an action may replace a value and then preserves its unknown fields.
-func (a Action) ReplacesValue() bool {
-	switch a {
-	case Put, Edit, PutEphemeral, UpdateEntry, Replace, Push, Schedule, Enqueue, SetValue:
-		return true
-	default:
-		return false
-	}
-}
+func (a Action) ReplacesValue() bool { return a.has(replacesValue) }
 
 // FieldLoss returns an error if a command would now lose fields; see [Versions.NeedsCheck]. It does not change the replica. It
 // checks the operations up to the first that makes the keys or indexes of the later ones depend on the state.

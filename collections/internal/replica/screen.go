@@ -78,7 +78,7 @@ func (s *Screen) Observe(c *Command) {
 				s.named = make(map[setting]operation)
 			}
 			s.named[key] = op
-		case op.act.changesRow():
+		case op.act.has(changesRow):
 			onlyAdded, known := s.rows.Get(op.key)
 			s.rows.Set(strings.Clone(op.key), op.act == Add && (onlyAdded || !known))
 			s.wrote = true // also for a tick of a schedule, which adds a job
@@ -86,7 +86,7 @@ func (s *Screen) Observe(c *Command) {
 			s.addRange(strings.Clone(op.key), strings.Clone(op.to))
 		case op.act == Configure && op.resets():
 			s.reset = true
-		case op.act == Clear, op.act == DeleteRange, op.act == PurgeJobs:
+		case op.act.has(clearsRows):
 			s.cleared = true // a command does not show which jobs have a priority or a state
 		}
 	}
@@ -130,7 +130,7 @@ func (s *Screen) Filter(c *Command) (replaced, write bool) {
 	write = c.isWrite(s.Lock)
 	for i := range c.Do {
 		op := c.Do[i].plain()
-		missesItem := op.takesItem() || (op.act.editsByPosition() && s.unaligned)
+		missesItem := op.takesItem() || (op.act.has(editsByPosition) && s.unaligned)
 		if missesItem || (s.AfterRecovery && (s.conflicts(&op) || s.changesDefinition(c, &op))) {
 			*c, s.unaligned = droppedCommand, true
 			return true, write
@@ -161,9 +161,9 @@ func (s *Screen) conflicts(op *operation) bool {
 		return true // it applies a change of the collection's definition, which is dropped too
 	case changed && latest == *op && !s.unknown:
 		return false // programs on both sides set the same policies and schedules when they start
-	case op.act.sweeps() && s.wrote, isSetting && (s.unknown || changed):
+	case op.act.has(sweeps) && s.wrote, isSetting && (s.unknown || changed):
 		return true
-	case op.act.changesRow():
+	case op.act.has(changesRow):
 		onlyAdded, written := s.rows.Get(op.key)
 		_, _, deleted := s.overlap(op.key, op.key+"\x00")
 		bothAdd := onlyAdded && op.act == Add // the order of additions does not matter
@@ -192,54 +192,22 @@ func (s *Screen) changesDefinition(c *Command, op *operation) bool {
 	return s.isDefinition(op.key) && !s.created[op.key] && !slices.ContainsFunc(c.If, creates)
 }
 
-// editsByPosition reports whether an action overwrites, moves or truncates the elements of a list by their indices.
-func (a Action) editsByPosition() bool { return a == Replace || a == Swap || a == Truncate }
-
-// takesItem reports whether the operation hands its caller an item that the state selects.
+// takesItem reports whether the operation hands its caller an item that the state selects. A Claim without a worker does not, because
+// it is a part of the import of a failed job; see TopPriority.
 func (o *operation) takesItem() bool {
-	switch o.act {
-	case Remove, PopMin, PopMax, ClaimItems:
-		return true
-	case Claim:
-		return o.worker() != "" // otherwise it is a part of the import of a failed job; see TopPriority
-	default:
-		return false
-	}
-}
-
-// changesRow reports whether an action writes or deletes the row with its key.
-func (a Action) changesRow() bool {
-	switch a {
-	case Put, Edit, Add, Delete, Grant, PutEphemeral, UpdateEntry,
-		Push, Schedule, Enqueue, SetPriority, SetValue, Retry, RetryJob, Complete:
-		return true
-	default:
-		return false
-	}
-}
-
-// sweeps reports whether an action can remove, skip or revive items that it does not name.
-func (a Action) sweeps() bool {
-	switch a {
-	case Clear, SetCapacity, DeleteSource,
-		PurgeJobs, PurgeFailed, PurgeCompleted, RetryFailed, RetryDelayed,
-		SetRetention, SetKeepUnread, SeekCursor, SeekWorkers:
-		return true
-	default:
-		return false
-	}
+	return o.act.has(takesItem) && (o.act != Claim || o.worker() != "")
 }
 
 // setting returns the setting, schedule or consumer that an operation changes.
 func (o *operation) setting() (_ setting, ok bool) {
-	switch o.act {
-	case SetQuota, SetCapacity, SetPolicy, Pause, SetRetention, SetKeepUnread:
+	switch {
+	case o.act.has(changesSetting):
 		return setting{o.act, o.key}, true
-	case SetSchedule, PauseSchedule, DeleteSchedule:
+	case o.act.has(changesSchedule):
 		return setting{SetSchedule, o.key}, true
-	case AcquireCursor, CommitCursor, SeekCursor, DeleteCursor:
+	case o.act.has(changesCursor):
 		return setting{AcquireCursor, o.key}, true
-	case OpenWorkers, ClaimItems, SeekWorkers, DeleteWorkers:
+	case o.act.has(changesWorkers):
 		return setting{OpenWorkers, o.key}, true
 	default:
 		return setting{}, false
