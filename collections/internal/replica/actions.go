@@ -22,7 +22,7 @@ const (
 
 	prepares    // only accompanies the operations that follow it
 	background  // manages a lease, runs a schedule, cleans up, or stores the options of a handle; see Op.isBackground
-	needsTarget // does nothing, and leaves Result.OK unset, if its row, index or claim is missing; see Op.needsTarget
+	needsTarget // does nothing, and leaves its result empty, if its row, index or claim is missing; see Op.needsTarget
 
 	replacesValue // see Action.ReplacesValue
 )

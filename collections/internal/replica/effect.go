@@ -14,8 +14,8 @@ func (c *Command) Effect(res *Result, lock bool) grouphistory.Effect {
 	ops := c.mainOps()
 	op := &ops[0]
 	repeated := res.Problem == Duplicate || res.Problem == ResultDropped || (res.Replayed && res.Problem == None)
-	// With several operations, Result.OK may describe any of them.
-	missedTarget := len(ops) == 1 && op.needsTarget() && !res.OK
+	// With several operations, Result.OK may describe any of them. A RetryJob sets only Result.Count.
+	missedTarget := len(ops) == 1 && op.needsTarget() && !res.OK && res.Count == 0
 	notGranted := op.Act == Grant && res.Token == 0
 	switch {
 	case repeated:
@@ -59,7 +59,7 @@ func (o *Op) isBackground(lock bool) bool {
 	}
 }
 
-// needsTarget reports whether the operation does nothing, and leaves Result.OK unset, if its row, index or claim is missing.
+// needsTarget reports whether the operation does nothing, and leaves its result empty, if its row, index or claim is missing.
 // A Delete has no such target, because a missing row is what its caller wants.
 func (o *Op) needsTarget() bool {
 	if o.Act == Insert {
