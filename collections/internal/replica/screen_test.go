@@ -160,3 +160,64 @@ func TestScreenKeepsEditsOfEqualLists(t *testing.T) {
 		}
 	}
 }
+
+// For all triples of ranges, the screen protects exactly the keys in them. A range of the loser is dropped exactly if it has a
+// key that the winner has written.
+func TestScreenRangeBounds(t *testing.T) {
+	keys := []Text{"", "a", "a\x00", "b"}
+	var ranges []Op
+	for _, from := range keys {
+		for _, to := range keys {
+			ranges = append(ranges, Op{Act: DeleteRange, Key: from, To: to})
+		}
+	}
+	for _, key := range keys {
+		put, n := Op{Act: Put, Key: key}, len(ranges)
+		hasKey := func(r Op) bool { return r.Key <= key && (r.To == "" || key < r.To) }
+		for i := range n * n * n {
+			winner := []Op{ranges[i%n], ranges[i/n%n], ranges[i/n/n]}
+			if got := dropsAfter(&Screen{Kind: KindTable, AfterRecovery: true}, winner, put); got != slices.ContainsFunc(winner, hasKey) {
+				t.Fatalf("%q is dropped after %+v: %v", key, winner, got)
+			}
+		}
+		for _, r := range ranges {
+			if got := dropsAfter(&Screen{Kind: KindTable, AfterRecovery: true}, []Op{put}, r); got != hasKey(r) {
+				t.Errorf("%+v is dropped after a write to %q: %v", r, key, got)
+			}
+		}
+	}
+}
+
+// The job of a tick is protected like any other, although the tick is not a user's write.
+func TestScreenProtectsJobsOfTicks(t *testing.T) {
+	s := &Screen{Kind: KindQueue, AfterRecovery: true}
+	s.Observe(new(NewCommand(0, TickOp("s", 1), Op{Act: Enqueue, Key: "a"})))
+	if !dropsAfter(s, nil, Op{Act: Clear}) {
+		t.Error("a Clear is not dropped")
+	}
+}
+
+// Only a check that the definition itself is missing shows that the loser has created it.
+func TestScreenIgnoresChecksOfOtherDefinitions(t *testing.T) {
+	s := Screen{Kind: KindTable, AfterRecovery: true, Definitions: "collection/"}
+	if replaced, _ := s.Filter(&Command{If: []Check{{Key: "collection/new"}}, Do: []Op{{Act: Put, Key: "collection/old"}}}); !replaced {
+		t.Error("the write is not dropped")
+	}
+}
+
+// Without a recovery, the winner's log matters only while two lists may be equal.
+func TestScreenObserves(t *testing.T) {
+	for name, c := range map[string]struct {
+		screen *Screen
+		want   bool
+	}{
+		"a table":                  {&Screen{Kind: KindTable}, false},
+		"a table after a recovery": {&Screen{Kind: KindTable, AfterRecovery: true}, true},
+		"equal lists":              {&Screen{Kind: KindList}, true},
+		"different lists":          {&Screen{Kind: KindList, unaligned: true}, false},
+	} {
+		if got := c.screen.Observes(); got != c.want {
+			t.Errorf("%s: Observes is %v", name, got)
+		}
+	}
+}
