@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"math"
 	"reflect"
 	"strings"
 	"testing"
@@ -109,6 +110,10 @@ func TestLargeResultsAreDroppedButNotRepeated(t *testing.T) {
 	if res := d.put(ByKey, "2", 0, "again"); res.Problem != None || res.Value.Data != large {
 		t.Errorf("the next result has the problem %d and %d bytes", res.Problem, len(res.Value.Data))
 	}
+	d.put(ByKey, "last", 0, "")
+	if cap(d.dedup.buffer) > maxBufferSize || d.dedup.scratch != (record{}) {
+		t.Error("the scratch space keeps a large result")
+	}
 }
 
 func TestDeduplicationLimits(t *testing.T) {
@@ -156,5 +161,33 @@ func TestIdentityEncoding(t *testing.T) {
 		if generic.Decode(b, &got) == nil {
 			t.Errorf("the generic codec accepts %+v", want)
 		}
+	}
+}
+
+// Replicas must agree on the command that removes a record.
+func TestRecordExpiry(t *testing.T) {
+	for delay, kept := range map[time.Duration]bool{slotTimeStep - 1: false, slotTimeStep: true} {
+		d := newDedupTest()
+		d.put(BySlot, "s", 1, "")
+		d.now += delay
+		d.put(BySlot, "s", 2, "")
+		d.now += RecordTTL - delay
+		if res := d.put(BySlot, "s", 2, ""); res.Replayed != kept {
+			t.Errorf("a slot's second command after %v: got %+v", delay, res)
+		}
+	}
+
+	d := newDedupTest()
+	for i := range maxExpiriesPerCommand + 1 {
+		d.put(ByKey, fmt.Sprint(i), 0, "")
+	}
+	d.Apply(LogPosition{d.Applied().Version + 1, d.NextCleanup()}, &Command{})
+	if n := d.dedup.records.Len(); n != 1 {
+		t.Errorf("one command leaves %d records, want 1", n)
+	}
+	d.now = math.MaxInt64
+	d.put(ByKey, "last", 0, "")
+	if due := d.NextCleanup(); due != 0 {
+		t.Errorf("a record at the end of time is due at %d", due)
 	}
 }

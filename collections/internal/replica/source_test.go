@@ -94,6 +94,9 @@ func TestSourceRejectsForgottenNumbers(t *testing.T) {
 		if got := verdict(d.put(BySource, "s", 3, "")); got != "forgotten" {
 			t.Errorf("early %v: the lowest gap is %s", early, got)
 		}
+		if _, rejected := d.Recorded(&Identity{Mode: BySource, ID: NewRecordID(BySource, "s", 0), Sequence: 1}); rejected == early {
+			t.Errorf("early %v: the number below the first one is rejected: %v", early, rejected)
+		}
 		for n := uint64(3); n <= MaxGaps+1; n++ { // closes the other gaps
 			if got := verdict(d.write(t, Identity{Name: "s", Sequence: 2*n + 1})); got != "applied" {
 				t.Fatalf("early %v: number %d is %s", early, 2*n+1, got)
@@ -234,6 +237,75 @@ func TestEncodingOfFormat5(t *testing.T) {
 		}
 		if Codec().(commandCodec).Codec.Decode(encoded, new(Command)) == nil {
 			t.Errorf("the generic codec accepts %x", encoded)
+		}
+	}
+}
+
+// A number counts as accepted for Identity.After if it was or may have been applied. A deletion leaves nothing of the source.
+func TestSourceWithForgottenNumbers(t *testing.T) {
+	d := newDedupTest()
+	d.write(t, Identity{Name: "s", Sequence: 5})
+	d.write(t, Identity{Name: "s", Sequence: 6})
+	d.write(t, Identity{Name: "s", Sequence: 7})
+	d.dedup.forget(sequenceRange{NewRecordID(BySource, "s", 0), 2, 5})
+	for _, c := range []struct {
+		sequence, after uint64
+		want            string
+	}{{4, 0, "forgotten"}, {5, 0, "duplicate"}, {10, 9, "missing"}, {10, 7, "applied"}, {11, 4, "applied"}} {
+		if got := verdict(d.write(t, Identity{Name: "s", Sequence: c.sequence, After: c.after})); got != c.want {
+			t.Errorf("number %d after %d is %s, want %s", c.sequence, c.after, got, c.want)
+		}
+	}
+	d.applyStep(jobMark(1), "")
+	d.applyStep(jobMark(2, Range{1, 1}), "")
+	d.Apply(LogPosition{Version: d.Applied().Version + 1}, new(NewCommand(0, DeleteSourceOp("s", nil), DeleteSourceOp("c", nil))))
+	d.Apply(LogPosition{Version: d.Applied().Version + 1}, &Command{Format: Format5, Identity: &Identity{Mode: ByKey}})
+	if n := d.dedup.entryCount() + d.dedup.sources.Len() + d.dedup.steps.byKey.Len() + d.SourceCount(); n != 0 {
+		t.Errorf("%d entries are left", n)
+	}
+}
+
+// The list has each source of a user once, and can be continued after any of them.
+func TestSources(t *testing.T) {
+	d := newDedupTest()
+	if _, ok := d.LastSequence(RecordID{}); ok {
+		t.Error("a collection without deduplication has a source")
+	}
+	item := func(name string, offset uint64) Identity {
+		return Identity{Name: name, Sequence: offset, Item: &ItemMark{History: 1}}
+	}
+	d.write(t, Identity{Name: "plain", Sequence: 3})
+	d.write(t, item("items", 4))
+	d.put(ByKey, "key", 0, "")
+	for _, cmd := range slices.Concat(DeclineCommands(new(item("items", 5))), DeclineCommands(new(item("declined", 6)))) {
+		cmd.Format = Format5
+		d.Apply(LogPosition{Version: d.Applied().Version + 1}, &cmd)
+	}
+	d.Apply(LogPosition{Version: d.Applied().Version + 1}, &Command{Identity: &Identity{Mode: BySource, ID: ConfigurationSource}})
+	all, last := slices.Collect(d.Sources(nil)), make(map[string]uint64)
+	for i, s := range all {
+		last[s.Name] = s.Last
+		if rest := slices.Collect(d.Sources(s.ID[:])); !slices.Equal(rest, all[i+1:]) {
+			t.Errorf("%v follow %v, want %v", rest, s, all[i+1:])
+		}
+	}
+	if want := map[string]uint64{"plain": 3, "items": 4, "declined": 0}; len(all) != len(want) || !reflect.DeepEqual(last, want) {
+		t.Errorf("got %v, want %v", all, want)
+	}
+}
+
+// A source with few gaps forgets its finished items exactly when the collection reaches its limit.
+func TestItemsAreForgottenAtTheLimit(t *testing.T) {
+	tier.Need(t, tier.CI, "it needs a million entries")
+	d := newDedupTest()
+	d.write(t, Identity{Name: "s", Sequence: 1, Item: new(ItemMark)})
+	for n := uint64(0); d.dedup.entryCount() < maxRanges-1; n++ {
+		d.dedup.itemTimes.Load(itemKey(RecordID{0: 0xff, 1: 0xff}, n), 0)
+	}
+	for i, want := range []bool{false, true} { // each write adds one time
+		d.write(t, Identity{Name: "s", Sequence: uint64(2 + i), Item: &ItemMark{Finished: []Range{{10, 20}}}})
+		if _, rejected := d.Recorded(&Identity{Mode: BySource, Name: "s", Sequence: 15, Item: new(ItemMark)}); rejected != want {
+			t.Errorf("after write %d, a finished item is rejected: %v", i, rejected)
 		}
 	}
 }

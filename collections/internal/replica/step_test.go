@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -55,6 +56,7 @@ func TestStepVerdicts(t *testing.T) {
 	}{
 		"unfinished":                   {mark(5, 8, 20, 0), "duplicate"},
 		"new":                          {mark(9, 9, 20, 0), "applied"},
+		"before the first batch":       {mark(0, 0, 10, 0), "applied"},
 		"finished":                     {mark(1, 4, 10, 0), "finished"},
 		"part of a finished batch":     {mark(2, 2, 10, 0), "finished"},
 		"part of the latest batch":     {mark(6, 7, 20, 0), "finished"},
@@ -256,6 +258,92 @@ func TestPinnedBatches(t *testing.T) {
 		_, problem := MarkOf(l.replicas[1], &d, 0)
 		if res.Problem != c.problem || grant.PinnedBatches() != c.want || (problem == None) != (c.problem == None) {
 			t.Errorf("%+v: got the problems %d and %d, and %v", c, res.Problem, problem, grant.PinnedBatches())
+		}
+	}
+}
+
+// Each step is applied once and keeps its outcome until its job is reported as finished. A report rejects the jobs in its range
+// from the first one that has had a step, and never a job that no report has named.
+func TestStepsMatchModel(t *testing.T) {
+	const jobs = 10
+	type step struct {
+		job  uint64
+		name string
+	}
+	for seed := range uint64(200) {
+		rng, d := rand.New(rand.NewPCG(seed, 0)), newDedupTest()
+		outcomes := make(map[step]bool)
+		var started, reported, rejected [jobs]bool
+		for range 20 {
+			s, first := step{rng.Uint64N(jobs), fmt.Sprint(rng.IntN(2))}, rng.Uint64N(jobs)
+			m := jobMark(s.job)
+			if r := (Range{first, min(first+rng.Uint64N(5), jobs-1)}); s.job < r.First || s.job > r.Last {
+				m.Finished = []Range{r}
+			}
+			res := d.Apply(LogPosition{d.Applied().Version + 1, int64(d.now)}, stepCommand(d.typ, m, s.name, ""))
+			finished := res.Problem == UnitFinished
+			if res.Replayed != outcomes[s] || (rejected[s.job] && !finished) || (finished && !reported[s.job]) {
+				t.Fatalf("seed %d: %+v has the result %+v", seed, s, res)
+			}
+			if verdict(res) != "applied" {
+				continue
+			}
+			outcomes[s], started[s.job] = true, true
+			for _, r := range m.Finished {
+				for job := r.First; job <= r.Last; job++ {
+					reported[job], rejected[job] = true, rejected[job] || slices.Contains(started[r.First:job+1], true)
+					delete(outcomes, step{job, "0"})
+					delete(outcomes, step{job, "1"})
+				}
+			}
+			if n := d.dedup.steps.byKey.Len(); n != len(outcomes) {
+				t.Fatalf("seed %d: the target has %d outcomes, want %d", seed, n, len(outcomes))
+			}
+		}
+	}
+}
+
+// A cursor that is moved back may deliver a batch before one that has outcomes.
+func TestEarlierBatchIsNew(t *testing.T) {
+	d := newDedupTest()
+	for _, r := range []Range{{5, 8}, {1, 4}} {
+		if got := verdict(d.applyStep(StepMark{Unit: Unit{Range: r}, Batch: true}, "")); got != "applied" {
+			t.Errorf("batch %v is %s", r, got)
+		}
+	}
+}
+
+// A step is rejected exactly at each limit. The test fills the tables directly, which is faster than commands.
+func TestStepsAtTheLimits(t *testing.T) {
+	tier.Need(t, tier.CI, "it needs a million entries")
+	fill := func(set func(key string), n uint64) {
+		for i := range n {
+			set(itemKey(RecordID{}, i))
+		}
+	}
+	for name, c := range map[string]struct {
+		leaveOne func(d *dedupTable)
+		want     Problem
+	}{
+		"sources": {func(d *dedupTable) { fill(func(key string) { d.records.Load(key, "") }, MaxSources-1) }, TooManySources},
+		"outcomes": {func(d *dedupTable) {
+			fill(func(key string) { d.steps.byKey.tree.Load(key, stepOutcome{}) }, MaxStepOutcomes-1)
+		}, TooManySteps},
+		"bytes": {func(d *dedupTable) {
+			other := newDedupTest()
+			other.applyStep(jobMark(1), "")
+			d.steps.bytes = MaxStepBytes - other.dedup.steps.bytes
+		}, TooManySteps},
+	} {
+		d := newDedupTest()
+		d.raiseFormat(Format7)
+		c.leaveOne(d.dedup)
+		for i, want := range []Problem{None, c.want} {
+			m := jobMark(1)
+			m.Created = int64(i) // another queue, and therefore another source
+			if res := d.applyStep(m, ""); res.Problem != want {
+				t.Errorf("%s: step %d has the problem %d, want %d", name, i, res.Problem, want)
+			}
 		}
 	}
 }
