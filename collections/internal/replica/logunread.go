@@ -4,6 +4,8 @@ import "math"
 
 // With LogView.KeepUnread, the limits of a log remove only the items that all consumers have processed. The age limit then hides no
 // items, and takes effect when a whole part has expired. A consumer that is moved back can therefore never reveal a removed item.
+//
+// For example, with an age limit of one hour, an item from yesterday stays readable while a cursor has not committed it.
 
 // setKeepUnread executes a SetKeepUnread.
 func (l *Log) setKeepUnread(r *Replica, op *operation) {

@@ -8,6 +8,9 @@ import (
 
 // A replica applies a write even if it cannot preserve the fields that the writer's type lacks. A member therefore checks such writes
 // before it proposes them.
+//
+// For example, a row has a Phone, and a program whose type has an Email instead puts a value with one. If no declared type has both
+// fields, a replica would drop the Phone, so the member rejects the write.
 
 // ReplacesValue reports whether an action may replace a value and then preserves its unknown fields.
 func (a Action) ReplacesValue() bool { return a.has(replacesValue) }

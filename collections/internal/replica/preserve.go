@@ -10,6 +10,8 @@ import (
 // During a rolling upgrade, programs with different versions of the value type write the same rows. A write must not
 // drop fields that the writer's type lacks. A command with V3 therefore copies those fields from the value that it
 // replaces: the value at the same key or index, or a value that the same command removed earlier.
+//
+// For example, if a row holds {Name: "a", Phone: "1"} and a program without Phone puts {Name: "b"}, it becomes {Name: "b", Phone: "1"}.
 
 // removedValue is a value that the current command has removed.
 type removedValue struct {

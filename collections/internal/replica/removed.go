@@ -9,6 +9,9 @@ import (
 
 // A type has removed the fields that it lacks and an earlier type has. Replicas preserve them and reads show them, because an earlier
 // program may still run, or run again after a rollback. However, they cause no rejection of that type's writes.
+//
+// For example, if {Name, Fax} was declared before {Name}, the second type has removed Fax. Its writes keep the stored Fax where they
+// can, and succeed where they cannot. If {Name} was declared first, Fax is an added field, and a write that would lose it is rejected.
 
 // WithoutRemoved returns a stored value without the fields that the type own has removed.
 func (v *Versions) WithoutRemoved(own, typ, data string) (_, _ string) {

@@ -4,6 +4,23 @@
 // The package is deterministic: it has no clock, goroutines or I/O. Replicas that apply the same commands in the same
 // order are equal. Keys, priorities and values are stored encoded. Keys and priorities use codec.Ordering, so their
 // byte order matches the order of the values.
+//
+// # How a command travels
+//
+// A call such as Map.Put takes these steps:
+//
+//  1. Package engine encodes the key and the value, and builds a [Command] with one [Op] whose [Action] is [Put]. A command may
+//     also have conditions, and an [Identity] that makes it safe to repeat.
+//  2. Package member checks the command against the members' releases ([Format]), the versions of the value type
+//     ([Replica.FieldLoss]) and the quota. It then proposes the command to the group, whose log stores it in the encoding of [Codec].
+//  3. Each member passes the committed command to [Replica.Apply], which first removes expired state. A repetition gets its
+//     recorded result (identity.go), and a command with a Turn may be rejected until it is next (waitqueue.go).
+//  4. If the conditions hold, the [Table], [List], [Queue] or [Log] executes the operations. Changes of rows go to watchers through
+//     Replica.Sink, and the [Result] goes to the caller.
+//
+// If the group has split into two histories and they merge, the commands of the losing history are proposed again in the winning
+// one. A [Screen] drops those that could damage the winner's data, and [Command.Effect] tells which of them were successful writes.
+// Both read the table in actions.go, which has a row for each action.
 package replica
 
 import (

@@ -15,6 +15,9 @@ import (
 //   - After a recovery, a command is dropped if it could change what the winning history has written or deleted since. A service on
 //     disk treats a node that ran alone in the same way, and then protects all that it has written.
 //
+// For example, if the winner has put the key "a" since a recovery, the screen drops the loser's Put of "a" and its Clear, but keeps
+// its Put of "b". The classes in actionTable tell which rule applies to an action.
+//
 // The screen sees commands but not their results, so a write of the winner that has failed protects its key too. Its memory is
 // bounded by the winner's log.
 type Screen struct {

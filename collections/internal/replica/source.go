@@ -16,6 +16,9 @@ import (
 //
 //   - A plain source forgets its lowest numbers.
 //   - The source of a worker group forgets only offsets that the group has finished, which each write carries.
+//
+// For example, a plain source that has accepted 2, 4, 6 and so on forgets 0 to 3 when it exceeds MaxGaps. It then rejects 2 and 3 as
+// Forgotten, recognizes 4 as a repetition, and applies 5.
 
 // DeleteSource removes sources from a collection of any kind; see [DeleteSourceOp]. The number is stored in logs and must not
 // change.

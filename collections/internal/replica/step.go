@@ -13,6 +13,9 @@ import (
 // A unit is a job, an item of a worker group, or a batch of a cursor. The target keeps the outcome of each step until a later step
 // reports that the unit is finished. It then moves the unit's numbers to the forgotten set of the source, and rejects them.
 //
+// For example, the handler of job 5 writes the step "charge" to a map, and crashes. Its retry gets the stored outcome. After job 5 is
+// completed, a step of job 6 reports that. The map then removes the outcome, and rejects a delayed step of job 5 as UnitFinished.
+//
 // A restored queue or log gives the numbers that it has lost to new units, which have later times. Each history therefore has its
 // own source, whose forgotten set applies only up to the source's latest time. The outcomes are shared by all histories.
 

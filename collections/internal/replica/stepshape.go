@@ -10,6 +10,8 @@ import (
 // The [Identity.Digest] of a step is its shape, which describes the method and the keys of the write, but not its values. A target
 // compares the shape of a repetition with that of the first write. Zero matches every shape, and v0.8 sends and stores only zero.
 //
+// For example, if a step has put the key "a" and its retry puts "b", the retry gets the first outcome with the change OtherKeys.
+//
 // The bits are stored in logs and snapshots, and must not change.
 const (
 	shapeKeys        = 1<<32 - 1 // a hash of the keys; zero matches all keys

@@ -13,6 +13,9 @@ import (
 // puts its caller into the collection's wait queue. Commands with a Turn that depend on the same rows are executed in
 // the order of their turns, so a caller does not starve because its node is far from the leader.
 //
+// For example, if A waits with turn 1 for a key, a command of B with turn 2 for that key fails with MustWait, even if it arrives before
+// the retry of A. A command for another key is executed.
+//
 // Commands without a Turn bypass the wait queue. Callers therefore check the wait queue first, and join it if another
 // caller is waiting for the same rows.
 
