@@ -50,7 +50,7 @@ var actionTable = [256]actionInfo{
 	Add:          {"add", changesRow},
 	CheckAdds:    {"", prepares},
 	Delete:       {"delete", changesRow},
-	DeleteRange:  {"delete range", clearsRows},
+	DeleteRange:  {"delete range", clearsRows}, // only in a queue; in a table, the screen protects the range
 	Grant:        {"lock", changesRow},
 	PutEphemeral: {"put ephemeral", changesRow | replacesValue},
 	UpdateEntry:  {"update ephemeral", changesRow | replacesValue},
