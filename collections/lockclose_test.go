@@ -49,7 +49,7 @@ func TestNodeClosesDuringCriticalSection(t *testing.T) {
 			go q.Run(t.Context(), jobs.Pool{}, func(ctx context.Context, _ *jobs.Job[string]) error { work(ctx); return nil })
 			return func() {}
 		}},
-		// The upgrade notes recommend this to programs that need Close to wait for their functions.
+		// The changelog recommends this to programs that need Close to wait for their functions.
 		"CloseWithin first": {released: true, start: func(t *testing.T, node *mosaik.Network, work func(context.Context)) func() {
 			h := serve(t, node, work)
 			return func() {
