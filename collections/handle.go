@@ -141,8 +141,8 @@ func (h *handle) Recover(ctx context.Context, p groups.Plan) error {
 	return h.local.Admin().Recover(ctx, p)
 }
 
-// Merge merges the collection with a conflicting history that was bootstrapped separately. history is one of the names
-// in Status().Group.Conflicts. See Merge of [groups.Group].
+// Merge merges the collection with a conflicting history, which must be one of the names in Status().Group.Conflicts.
+// Merge of [groups.Group] describes when histories are in conflict.
 //
 //go:noinline
 func (h *handle) Merge(ctx context.Context, history string) error {

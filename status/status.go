@@ -122,7 +122,8 @@ type Group struct {
 	// History is the short name of the history, or empty if the member has none yet. Different histories of one group
 	// merge unless they are in conflict.
 	History string `json:"history,omitempty"`
-	// Conflicts lists connected histories of the group that were bootstrapped separately and merge only on request.
+	// Conflicts lists connected histories of the group that merge only on request, because the merge would mix two
+	// installations or discard a history on disk.
 	Conflicts []string `json:"conflicts,omitempty"`
 	// Role is the role of the reporting member: joining, learner (about to vote), spare, observer, follower, candidate
 	// or leader. It is empty in a [Network].

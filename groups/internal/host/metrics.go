@@ -248,7 +248,7 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	s.MaxGauge("lagging", "1 while this member is online but not ready, because it stays behind its peers.", func(m *groupMetrics) *metric.Number { return &m.lagging })
 	s.MaxGauge("own_ticket_refused", "1 while the group's validators reject this node's ticket.", func(m *groupMetrics) *metric.Number { return &m.ownTicketRejected })
 	s.MaxGauge("upgrade_unfinished", "1 while members with an older program prevent the group from accepting all commands of the newest program.", func(m *groupMetrics) *metric.Number { return &m.upgradeBlocked })
-	s.MaxGauge("history_conflicts", "Connected histories of the group that were bootstrapped separately on disk and do not merge.", func(m *groupMetrics) *metric.Number { return &m.conflicts })
+	s.MaxGauge("history_conflicts", "Connected histories of the group that merge only on request.", func(m *groupMetrics) *metric.Number { return &m.conflicts })
 	s.Counter("messages_sent_total", "Group messages sent.", func(m *groupMetrics) *metric.Number { return &m.sent })
 	s.Counter("messages_received_total", "Group messages received.", func(m *groupMetrics) *metric.Number { return &m.received })
 	s.Counter("sent_bytes_total", "Bytes of group messages sent.", func(m *groupMetrics) *metric.Number { return &m.sentBytes })

@@ -24,11 +24,12 @@ func MergeCommand() *cobra.Command {
 		Long: `Merges the history of a group on this host with the conflicting history HISTORY, whose id appears in
 the log and in "mosaik groups". Run it as the user of the service, on a host with a running member.
 
-Histories that are on disk and were bootstrapped separately usually belong to different
-installations, so they merge only on request. By default the commands of the losing history are
-applied after the winner's commands. If the loser's log is compacted, its state is discarded.
-On disk, such a merge by default needs a request too, and the loser's members save a copy first,
-except for locks.
+Histories on disk wait for this command if they appear to belong to different installations,
+or if the merge would discard one of them, as when old hosts return after a recovery.
+
+By default the commands of the losing history are applied after the winner's commands. If the
+loser's log is compacted, its state is discarded instead, and its members on disk save a copy
+first, except for locks.
 A merge cannot be undone: run "mosaik backup" in both installations first.
 
 Without --yes the command only prints what it would merge.`,
