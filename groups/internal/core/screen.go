@@ -15,13 +15,21 @@ import (
 // replayScreen passes the calls of a losing history through the state machine's [Screen], on the leader of the winning history.
 // That leader knows every call that precedes them in the log, and it decides before it proposes them, so replicas of all releases
 // apply the result identically.
+//
+// A call passes through these types, from the engine to the state machine:
+//
+//	replayScreen         selects the calls of the winner to observe, and those of the loser to filter
+//	Screen               is the engine's interface, for encoded calls
+//	groups.callScreen    implements it by decoding the commands of a call
+//	grouphistory.Screen  is the state machine's interface, for single commands
+//	replica.Screen       implements it with the rules of the collections
 type replayScreen struct {
 	Screen
 	protects bool   // see merger.protectsWrites
 	attempt  uint64 // the last attempt of the merge that has used it
 	observed uint64 // raft index up to which it has observed the log
-	// replayed holds the calls that this leader has queued for the loser, by session. It takes the calls that an earlier leader has
-	// replayed for the winner's own, which can only drop more.
+	// replayed holds the loser's calls that this leader has queued, by session, so that catchUp does not observe them as writes of
+	// the winner. The calls that an earlier leader has replayed are missing here. That is safe: the screen then only drops more.
 	replayed map[uint64]wire.CallRange
 	dropped  uint64 // number of dropped writes, including those that had failed in the losing history
 	// senderCounts is set if the losing leader counts the dropped writes itself. It may have disconnected when the merge is finalized.
