@@ -30,6 +30,8 @@ import (
 //	a                  finds the result of the push in its replica
 //
 // If the result is missing after handoffTimeout, a proposes the push too. The slot of the push makes the second command a repetition.
+//
+// docs/decisions/0056-handoff.md has the reasons for this design, and web/handoff_test.go has its tests.
 
 const (
 	// handoffTimeout is how long a failed member can delay one push. It equals the time for which an offer withholds a job.
@@ -135,7 +137,9 @@ func (c *member) awaitRecorded(ctx context.Context, o *replica.Identity) *exchan
 
 // requestPushes asks the nearby voters for their next push. The caller has registered an early claim.
 func (c *member) requestPushes() {
-	if d := c.Delay(); d.RoundTrip+3*d.Sync >= handoffTimeout { // The other member would stop waiting, and commit the push again.
+	// A command can wait for disks three times as long as the estimate; see grouphealth.Delay. If the commit takes longer than
+	// handoffTimeout, the other member stops waiting, and commits the push again.
+	if d := c.Delay(); d.RoundTrip+3*d.Sync >= handoffTimeout {
 		return
 	}
 	n, h := c.instance.Node, c.handoffs
