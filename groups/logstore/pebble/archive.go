@@ -67,15 +67,18 @@ func (s *store) addToArchive(group id.ID, name string, allowance int, write func
 	dir := s.archiveOf(group)
 	path = s.fs.PathJoin(dir, name)
 	temp := path + "." + strconv.FormatUint(s.tempFiles.Add(1), 10) + tempSuffix
-	err = makeDir(s.fs, dir)
+	err = s.fs.MkdirAll(dir, 0o700)
 	if err == nil {
 		err = s.writeArchiveFile(temp, allowance, write)
 	}
 	if err == nil {
 		err = s.fs.Rename(temp, path)
 	}
-	if err == nil {
-		err = syncDir(s.fs, dir)
+	// A failed or a concurrent call may have created the directories without syncing their parents.
+	for _, d := range []string{dir, s.fs.PathDir(dir), s.dir} {
+		if err == nil {
+			err = syncDir(s.fs, d)
+		}
 	}
 	if err != nil {
 		_ = s.fs.Remove(temp) // it may not exist, and the next Open tries again
