@@ -88,7 +88,7 @@ var restrictions = []restriction{
 	{"golang.org/x/net", nil, []string{"internal/net/rendezvous/mdns"}, "only Multicast DNS parses DNS messages"},
 	{"github.com/insomniacslk/dhcp", nil, []string{"cmd/mosaik/internal/guest/init"}, "only the init process of a guest image needs DHCP"},
 	{"github.com/google/nftables", nil, []string{"internal/testutil/netlab"}, "it changes the kernel's packet forwarding, which only tests may do"},
-	{"testing", nil, []string{"testnet", "internal/net/transport/transporttest", "internal/testutil/tickettest", "internal/testutil/spantest", "internal/testutil/ostest", "internal/testutil/proctest", "internal/testutil/tier", "internal/testutil/vtime", "groups/internal/benchload"},
+	{"testing", nil, []string{"testnet", "internal/net/transport/transporttest", "internal/testutil/tickettest", "internal/testutil/spantest", "internal/testutil/filecalls", "internal/testutil/ostest", "internal/testutil/proctest", "internal/testutil/tier", "internal/testutil/vtime", "groups/internal/benchload"},
 		"package testing registers flags and is only for tests and their support packages"},
 	{"go.uber.org/goleak", nil, []string{"internal/testutil/leak"}, "for tests and their support packages"},
 	{"github.com/anishathalye/porcupine", nil, []string{"groups/internal/sim"}, "for tests and the simulator"},

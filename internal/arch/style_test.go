@@ -119,6 +119,21 @@ func TestCollectionsProposeInOneFile(t *testing.T) {
 	}
 }
 
+// A file that is written without a sync may be empty after a power loss. That is harmless only for these packages, whose files a
+// restart replaces.
+func TestFilesAreSynced(t *testing.T) {
+	t.Parallel()
+	exempt := []string{"examples/database", "internal/net/rendezvous/local"}
+	skipsSync := regexp.MustCompile(`[^.]NoSync:|\.NoSync = |\bpebble\.NoSync\b`)
+	walk(t, ".go", func(path, text string) {
+		dir := strings.TrimPrefix(filepath.ToSlash(filepath.Dir(path)), root+"/")
+		isExempt := strings.HasSuffix(path, "_test.go") || slices.Contains(exempt, dir)
+		if !isExempt && strings.Contains(text, "NoSync") && skipsSync.MatchString(text) {
+			t.Errorf("%s writes without a sync", path)
+		}
+	})
+}
+
 // walkSources calls fn with the Go files of one package, except for its tests.
 func walkSources(t *testing.T, dir string, fn func(path, text string)) {
 	t.Helper()

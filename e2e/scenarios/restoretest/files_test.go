@@ -9,7 +9,9 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -21,6 +23,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/testutil/filecalls"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -42,6 +45,8 @@ func (f *filesFault) next() error {
 	}
 	return nil
 }
+
+func (f *filesFault) before(filecalls.Call) error { return f.next() }
 
 func (f *filesFault) do(op func() error) error {
 	if err := f.next(); err != nil {
@@ -152,7 +157,7 @@ func filesRead(t *testing.T, path string) string {
 // interruptBackups interrupts each kind of backup, and the copy of a backup, at each system call that opens or changes a file.
 // The result is the whole new backup, or an error. An error leaves the earlier backup, or output that is rejected.
 func interruptBackups(t *testing.T, seed uint64) {
-	intercept := filesInterceptor(t)
+	intercept := filecalls.New(t)
 	for _, kind := range []string{"directory", "first increment", "increment", "archive", "copy"} {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { filesInterruptBackup(filesStart(t, seed), kind, intercept) })
@@ -160,7 +165,7 @@ func interruptBackups(t *testing.T, seed uint64) {
 	}
 }
 
-func filesInterruptBackup(s *filesService, kind string, intercept func(*filesFault, func() error) error) {
+func filesInterruptBackup(s *filesService, kind string, intercept filecalls.Interceptor) {
 	const whole = "[2 2]"
 	t, ctx, net := s.t, s.t.Context(), s.sim.Node(0)
 	earlier, latest, path := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "backup")
@@ -191,22 +196,62 @@ func filesInterruptBackup(s *filesService, kind string, intercept func(*filesFau
 		if kind == "increment" {
 			before = filesMust("[1 1]", os.CopyFS(path, os.DirFS(earlier)))
 		}
-		err := intercept(f, save)
+		err := intercept(f.before, save)
 		if got := filesRead(t, path); got != whole && (err == nil || got != before) {
 			t.Fatalf("%v: the backup has %q after the error %v", f, got, err)
 		}
 		if kind == "copy" {
 			return
 		}
-		err = intercept(new(filesFault), save)
+		err = intercept(new(filesFault).before, save)
 		if err != nil && kind == "directory" { // it does not overwrite files, and asks for a new directory or an increment
-			err = intercept(new(filesFault), func() error {
+			err = intercept(new(filesFault).before, func() error {
 				_, err := backup.WriteDir(ctx, net, path, backup.Incremental())
 				return err
 			})
 		}
 		if got := filesRead(t, path); err != nil || got != whole {
 			t.Fatalf("%v: the repeated backup has %q: %v", f, got, err)
+		}
+	})
+}
+
+// A backup survives a power loss as soon as it is reported as complete.
+func TestBackupsAreDurable(t *testing.T) {
+	intercept := filecalls.New(t)
+	synctest.Test(t, func(t *testing.T) {
+		s, root := filesStart(t, 1), t.TempDir()
+		for i, opts := range [][]backup.Option{nil, {backup.Incremental()}} {
+			s.write()
+			err := intercept.Durably(root, func() error {
+				_, err := backup.WriteDir(t.Context(), s.sim.Node(0), filepath.Join(root, "new", "backup"), opts...)
+				return err
+			})
+			if err != nil {
+				t.Errorf("backup %d: %v", i, err)
+			}
+		}
+
+		// The manifest ends an archive, so it must not reach the disk before the groups.
+		archive := filesMust(os.Create(filepath.Join(root, "archive")))
+		defer archive.Close()
+		var mu sync.Mutex
+		var ops []filecalls.Op
+		filesMust(0, intercept(func(c filecalls.Call) error {
+			mu.Lock()
+			defer mu.Unlock()
+			if filepath.Base(c.Path) == "archive" {
+				ops = slices.Compact(append(ops, c.Op))
+			}
+			return nil
+		}, func() error {
+			_, err := backup.Write(t.Context(), s.sim.Node(0), archive)
+			return err
+		}))
+		mu.Lock()
+		defer mu.Unlock()
+		if want := []filecalls.Op{filecalls.Write, filecalls.Sync, filecalls.Write, filecalls.Sync}; !slices.Equal(ops, want) {
+			t.Errorf("the calls on the archive are %v, want %v", ops, want)
 		}
 	})
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/filecalls"
 )
 
 // checkOnlyFile checks that path has the given content and is the only file in its directory.
@@ -18,6 +20,18 @@ func checkOnlyFile(t *testing.T, path, want string) {
 	}
 	if entries, err := os.ReadDir(filepath.Dir(path)); err != nil || len(entries) != 1 {
 		t.Errorf("directory = %v, %v; want one file", entries, err)
+	}
+}
+
+func TestAtomicFileIsDurable(t *testing.T) {
+	t.Parallel()
+	intercept := filecalls.New(t)
+	for _, noReplace := range []bool{false, true} {
+		dir := t.TempDir()
+		a := AtomicFile{Path: filepath.Join(dir, "f"), TempPattern: ".f-*", NoReplace: noReplace}
+		if err := intercept.Durably(dir, func() error { return a.WriteBytes([]byte("new")) }); err != nil {
+			t.Errorf("NoReplace %v: %v", noReplace, err)
+		}
 	}
 }
 

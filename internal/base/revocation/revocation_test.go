@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/filecalls"
 )
 
 var node = id.PeerID(id.Of("node"))
@@ -31,6 +32,22 @@ func TestNodeIDs(t *testing.T) {
 		if err != nil || ids[full] != (want == full) || ids[node.Short()] != (want == node.Short()) {
 			t.Errorf("%q: got %v, %v, want %q", text, ids, err, want)
 		}
+	}
+}
+
+// A power loss does not undo a revocation.
+func TestAddIsDurable(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "revoked")
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	err := filecalls.New(t).Durably(filepath.Dir(path), func() error {
+		_, err := Add(path, node.Short())
+		return err
+	})
+	if err != nil {
+		t.Error(err)
 	}
 }
 
