@@ -33,6 +33,8 @@ type fakeEngine struct {
 	gate func(waiting int) int
 	// before, if set, runs at the start of each Flush.
 	before func(*core.Output)
+	// onRequest, if set, observes each request.
+	onRequest func(*core.Request)
 
 	calls         []*core.Call
 	reads         []*core.Read
@@ -109,7 +111,12 @@ func (e *fakeEngine) RequestLeave(time.Duration) { defer e.enter()(); e.left = t
 func (e *fakeEngine) CancelLeave(time.Duration)  { e.enter()() }
 func (e *fakeEngine) HandleRequest(_ time.Duration, q *core.Request) {
 	defer e.enter()()
-	e.responses = append(e.responses, core.Response{Request: q, Failure: "no"})
+	if e.onRequest != nil {
+		e.onRequest(q)
+	}
+	if q.Kind != core.RequestCopySaved { // It has no response.
+		e.responses = append(e.responses, core.Response{Request: q, Failure: "no"})
+	}
 }
 
 // Cancel cancels an uncommitted call. A call with the payload "sent" counts as sent and is not canceled.
