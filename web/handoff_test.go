@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http/httptest"
+	"regexp"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -203,6 +205,58 @@ func TestHandoffToFailedMember(t *testing.T) {
 	}
 }
 
+// pushBriefly sends a push whose timeout ends during the handoff, so that only the worker's member can propose it.
+func (p *jobPath) pushBriefly(at int) {
+	p.t.Helper()
+	if r := p.do(at, "PUT queues/c?key=a&timeout=50ms", `"job"`, p.slot()...); !strings.Contains(r.body, `"effect":"unknown"`) {
+		p.t.Errorf("a push that another member may still propose has the response %d %s", r.status, r.body)
+	}
+}
+
+// A push that times out during its handoff has an unknown effect, because the worker's member still proposes it. That member
+// discards the push 25 seconds after it has requested it, while the slot's record would still prevent a second job.
+func TestDelayedHandoff(t *testing.T) {
+	t.Parallel()
+	// A request for a push waits for 20 seconds. It is delayed too, because one long delay would break the connection.
+	const requestDelay, pushAt, failureTime = 3 * time.Second, 22800 * time.Millisecond, 4 * time.Second
+	for name, fail := range map[string]func(p *jobPath){
+		"frozen": func(p *jobPath) {
+			time.Sleep(failureTime)
+			p.Pause(p.nodes[atFollower])
+		},
+		"without leader": func(p *jobPath) {
+			p.CutOneWay(p.nodes[atLeader], p.nodes[atFollower])
+			time.Sleep(failureTime)
+		},
+	} {
+		for age, jobs := range map[time.Duration]int{23 * time.Second: 1, 25100 * time.Millisecond: 0} {
+			t.Run(fmt.Sprintf("%s until %v", name, age), func(t *testing.T) {
+				withJobPath(t, func(t *testing.T, p *jobPath) {
+					taken := p.wait(t.Context(), atFollower) // The first handoff opens the session.
+					p.push(atOtherFollower)
+					p.done(atFollower, <-taken)
+
+					p.Cut(p.nodes[atFollower], p.nodes[atOtherFollower])
+					ctx, leave := context.WithCancel(t.Context())
+					taken, requested := p.take(ctx, atFollower), time.Now()
+					time.Sleep(requestDelay)
+					p.Heal()
+					time.Sleep(pushAt - requestDelay - failureTime)
+					leave()
+					<-taken
+					fail(p)
+					p.pushBriefly(atOtherFollower)
+					time.Sleep(age - time.Since(requested))
+					p.Resume(p.nodes[atFollower])
+					p.Heal()
+					time.Sleep(time.Minute)
+					p.want(atLeader, 200, fmt.Sprintf(`"ready":%d,"delayed":0,"taken":0`, jobs), "GET queues/c/jobs/stats?strong", "")
+				})
+			})
+		}
+	}
+}
+
 // While a worker waits at another member, full disks reject a push at once and without effect.
 func TestNoHandoffWithFullDisks(t *testing.T) {
 	withJobPath(t, func(t *testing.T, p *jobPath) {
@@ -260,6 +314,83 @@ func TestNoHandoffToDistantMember(t *testing.T) {
 			t.Errorf("the push took %v", r.took)
 		}
 		p.done(atFollower, <-taken)
+	})
+}
+
+// requests returns the number of requests that the members receive from each other during f.
+func (p *jobPath) requests(f func()) int {
+	const requests = "mosaik_collections_client_requests_total"
+	before := p.sum(requests)
+	f()
+	return int(p.sum(requests) - before)
+}
+
+// A member has one request for a push in flight at each nearby voter, and none if its commits are too slow for a handoff.
+func TestHandoffRequests(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		toLeader, toFollower time.Duration
+		want                 int
+	}{
+		"nearby members":   {time.Millisecond, time.Millisecond, 2},
+		"distant follower": {time.Millisecond, 15 * time.Millisecond, 1},
+		"distant leader":   {60 * time.Millisecond, time.Millisecond, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withJobPath(t, func(t *testing.T, p *jobPath) {
+				p.SetLink(p.nodes[atFollower], p.nodes[atLeader], testnet.Link{Delay: c.toLeader})
+				p.SetLink(p.nodes[atFollower], p.nodes[atOtherFollower], testnet.Link{Delay: c.toFollower})
+				for range 2 {
+					time.Sleep(5 * time.Minute) // The members measure the links, and the earlier requests end.
+					n := p.requests(func() {
+						for range 3 {
+							p.want(atFollower, 204, "", "POST queues/c/take?wait=1s", "", p.slot()...)
+						}
+					})
+					if n != c.want {
+						t.Errorf("the member has sent %d requests, want %d", n, c.want)
+					}
+				}
+			})
+		})
+	}
+}
+
+// After a handoff that was too slow, the worker's member stops requesting pushes from that peer for some seconds.
+func TestHandoffBacksOff(t *testing.T) {
+	withJobPath(t, func(t *testing.T, p *jobPath) {
+		taken := p.wait(t.Context(), atFollower)
+		p.Cut(p.nodes[atLeader], p.nodes[atFollower])
+		if r := p.push(atOtherFollower); !regexp.MustCompile(`"version":"?[1-9]`).MatchString(r.body) {
+			t.Errorf("the push that its own member has proposed has no version: %s", r.body)
+		}
+		p.Heal()
+		p.done(atFollower, <-taken)
+		for _, want := range []int{0, 1} {
+			if n := p.requests(func() { taken = p.wait(t.Context(), atFollower) }); n != want {
+				t.Errorf("the member has sent %d requests, want %d", n, want)
+			}
+			p.push(atFollower)
+			p.done(atFollower, <-taken)
+			time.Sleep(10 * time.Second)
+		}
+	})
+}
+
+// The worker's member reports that a push has replaced an attempted job, because the producer's member does not learn that.
+func TestHandoffReportsReplacedJob(t *testing.T) {
+	withJobPath(t, func(t *testing.T, p *jobPath) {
+		push := func() { p.want(atLeader, 200, "", "PUT queues/c?key=a", `"job"`, p.slot()...) }
+		push()
+		job := "POST queues/c/jobs/" + (<-p.take(t.Context(), atLeader)).id()
+		p.want(atLeader, 200, "", job+"/stable-id", "") // Only the jobs of handlers that use steps are reported.
+		p.want(atLeader, 200, "", job+"/snooze?delay=1h", "")
+		taken := p.wait(t.Context(), atFollower)
+		push()
+		p.done(atFollower, <-taken)
+		if n := p.sum("mosaik_collections_attempted_jobs_discarded_total"); n != 1 {
+			t.Errorf("%v replaced jobs are counted, want 1", n)
+		}
 	})
 }
 
