@@ -19,7 +19,7 @@ func TestWorkerBatches(t *testing.T) {
 	const items = 1000
 	type item struct{ Key int }
 	eachClient(t, func(t *testing.T, c client) {
-		for _, fault := range []string{"none", "lost responses", "no route", "roll-out", "trim"} {
+		for _, fault := range []string{"none", "lost responses", "no route", "roll-out", "rollback", "trim"} {
 			t.Run(fault, func(t *testing.T) {
 				t.Parallel()
 				gateway := testnet.Loopback(t, 1).Node(0)
@@ -41,8 +41,10 @@ func TestWorkerBatches(t *testing.T) {
 						case fault == "lost responses" && n%10 == 3, fault == "roll-out" && n == 5:
 							handler.ServeHTTP(httptest.NewRecorder(), r)
 							panic(http.ErrAbortHandler)
-						case fault == "no route", fault == "roll-out" && n > 5 && n < 9: // as at a server of an earlier release
-							r.URL.Path += "es"
+						case fault == "rollback" && n == 5:
+							panic(http.ErrAbortHandler)
+						case fault == "no route", fault == "roll-out" && n > 5 && n < 9, fault == "rollback" && n > 5:
+							r.URL.Path += "es" // A server of an earlier release does not know the route.
 						case fault == "trim" && n == 3:
 							if err := log.Trim(r.Context(), collections.AtOffset(701)); err != nil {
 								t.Error(err)

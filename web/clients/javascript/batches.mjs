@@ -126,6 +126,7 @@ export class JobBatcher {
     const take = Array.from({ length: count }, (_, i) => ++sequences[i]);
     const waiting = () => this.#finished.map((completion) => completion.entry.id);
     const onProgress = renewOnProgress(this.#transport, this.#path, this.#query.lease, waiting);
+    const age = stopwatch();
     let [mayHaveClaims, rejections] = [false, 0];
     for (let backoff = new Backoff(), retried = false; ; retried = true) {
       try {
@@ -149,7 +150,8 @@ export class JobBatcher {
         return { jobs: value.jobs, remaining: finished.filter((_, i) => !settled.includes(value.done[i])) };
       } catch (e) {
         mayHaveClaims ||= count > 0 && /** @type {{effect?: string}} */ (e).effect === "unknown";
-        if (!isTemporary(e) && (!mayHaveClaims || ++rejections > maxBatchRejections)) {
+        const mustComplete = this.#draining.aborted || age() > this.#query.lease / 4; // Nothing renews the finished jobs.
+        if (!isTemporary(e) && (!mayHaveClaims || mustComplete || ++rejections > maxBatchRejections)) {
           [this.backlog, this.#rejectedAt] = [0, performance.now()];
           return { jobs: [], remaining: finished }; // They report the error, unless only batches are affected.
         }

@@ -170,7 +170,7 @@ async def append_shared(
         return span["first"], span["last"]
     finally:
         log.callers.discard(caller)
-        if not log.callers:
+        if not log.callers and _shared_logs.get(key) is log:  # A successor of a removed entry must stay.
             _shared_logs.pop(key, None)
 
 

@@ -186,12 +186,14 @@ class JobBatcher:
                 may_have_claims = may_have_claims or (count > 0 and e.effect == "unknown")
                 if not is_temporary(e):
                     rejections += 1
-                    if not may_have_claims or rejections > _MAX_BATCH_REJECTIONS:
+                    # Meanwhile, nothing renews the leases of the finished jobs.
+                    must_complete = self._draining.is_set() or age.elapsed() > self._lease / 4
+                    if not may_have_claims or must_complete or rejections > _MAX_BATCH_REJECTIONS:
                         self.backlog, self._rejected_at = 0, time.monotonic()
                         return finished  # The separate requests report the error, unless only batches are affected.
                     # Another server may return the claims, for example if this one runs an earlier release.
                     request.affinity = Affinity(rejections % len(self._transport.cluster.servers))
-                if self._draining.is_set():
+                elif self._draining.is_set():
                     for job, _ in finished:
                         logger.warning("job %s may run again: %s", job.key, e)
                     return []
