@@ -49,7 +49,7 @@ func (le *localEntry) timestamp(now int64) int64 { return le.start + now - le.si
 
 func (le *localEntry) announce() { chans.Signal(le.changed) }
 
-// Me returns this node's entry.
+// Me returns this node's entry. On a node with more than 64 groups, it lists a group up to 0.4 s after the node has joined it.
 func (d *Discovery) Me() PeerEntry { return d.Catalog().Local().PeerEntry }
 
 // MeSigned returns the local entry with its signature.

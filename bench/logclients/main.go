@@ -14,7 +14,7 @@
 // Each system has one driver process for each language. A driver connects, warms up, and then measures its rate and the CPU
 // time of its process. The table omits round 0, because Node.js takes several seconds to optimize a client's code.
 //
-// The items are JSON objects of about 150 bytes, which the drivers encode and decode. The workloads are:
+// The items are JSON objects of about 140 bytes, which the drivers encode and decode. The workloads are:
 //   - Append: each task appends one item and waits for the acknowledgment.
 //   - Ordered reader: a cursor reads a backlog, and commits after each batch of 1,000 items. JetStream has a durable pull
 //     consumer with AckAll, whose client waits for the confirmation of each batch. An ordered consumer of JetStream would

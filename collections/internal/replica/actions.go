@@ -5,8 +5,9 @@ package replica
 type actionClass uint16
 
 const (
-	// These classes decide what a [Screen] drops. It replays an action that has none of them, which is safe only if the action adds
-	// items, or needs a token or an offset that is valid only in its own history.
+	// These classes decide what a [Screen] drops; it has separate rules for Declare, Configure and DeleteRange. It replays any other
+	// action without these classes, which is safe only if the action adds items, or needs a token or an offset that is valid only
+	// in its own history.
 
 	changesRow      actionClass = 1 << iota // writes or deletes the row with its key
 	editsByPosition                         // overwrites, moves or truncates the elements of a list by their indices

@@ -24,8 +24,9 @@ func MergeCommand() *cobra.Command {
 		Long: `Merges the history of a group on this host with the conflicting history HISTORY, whose id appears in
 the log and in "mosaik groups". Run it as the user of the service, on a host with a running member.
 
-Histories on disk wait for this command if they appear to belong to different installations,
-or if the merge would discard one of them, as when old hosts return after a recovery.
+Histories on disk wait for this command if they appear to belong to different installations.
+By default they also wait if the merge would discard one of them, as when old hosts return
+after a recovery.
 
 By default the commands of the losing history are applied after the winner's commands. If the
 loser's log is compacted, its state is discarded instead, and its members on disk save a copy
