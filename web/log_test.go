@@ -244,6 +244,23 @@ func TestLogWorkers(t *testing.T) {
 	})
 }
 
+// A take adds stop_at_dead_letter to an existing group, unless the keys of its dead letters have already continued.
+func TestTakeAddsStopAtDeadLetter(t *testing.T) {
+	withCluster(t, []*kind{logKind}, func(c *cluster) {
+		const stop = "?order_by=k&stop_at_dead_letter"
+		fail := func(group, query string) {
+			job := c.want(0, 200, `"offset":1,`, "POST logs/c/workers/"+group+"/take"+query, "").id()
+			c.want(0, 200, "", "POST logs/c/workers/"+group+"/jobs/"+job+"/fail?permanent", `"bad"`)
+		}
+		c.want(0, 200, "", "POST logs/c/batch", `[{"k":1}, {"k":1}]`)
+		c.want(0, 200, "", "POST logs/c/workers/early/seek?order_by=k&to=oldest", "")
+		fail("early", stop)
+		c.want(0, 204, "", "POST logs/c/workers/early/take"+stop, "")
+		fail("late", "?order_by=k")
+		c.want(0, 200, `"offset":2,`, "POST logs/c/workers/late/take"+stop, "")
+	})
+}
+
 // A token in the query authenticates a tail, and no other request. A reader cannot acquire a cursor.
 func TestLogScopes(t *testing.T) {
 	t.Parallel()

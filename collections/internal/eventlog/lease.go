@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/claiming"
@@ -54,18 +55,47 @@ func (w *workers) TakeLease(ctx context.Context, lease, wait time.Duration, deco
 	}
 }
 
-// awaitOrCreate is like awaitJobs. It writes to the log only if the group does not exist or is ordered in another way, because
-// callers of TakeLease may use a new handle for each call.
+// awaitOrCreate is like awaitJobs. It opens the group only if that does not exist or may have other options, because callers of
+// TakeLease may use a new handle for each call.
 func (l *Log) awaitOrCreate(ctx context.Context, w *workers, x *exchange.LogAwaitJobs) error {
 	x.OrderBy = w.options.OrderBy
-	if err := l.call(ctx, x, exchange.CallPoll); err != nil || !x.Missing {
+	if err := l.call(ctx, x, exchange.CallPoll); err != nil {
 		return err
+	}
+	if !x.Missing {
+		return w.addStopsKeys(ctx)
 	}
 	w.forget()
 	if err := w.open(ctx); err != nil {
 		return err
 	}
 	return l.awaitJobs(ctx, w, x)
+}
+
+// addStopsKeys stores the option StopsKeys in an existing group. A poll does not report that option, so each handle of the log
+// stores it once for each group. A rejection is only logged, because the workers of earlier releases ran on such a group.
+func (w *workers) addStopsKeys(ctx context.Context) error {
+	l := w.log
+	if !w.options.StopsKeys {
+		return nil
+	}
+	l.mu.Lock()
+	added := slices.Contains(l.stoppingGroups, w.name)
+	l.mu.Unlock()
+	if added {
+		return nil
+	}
+	switch err := w.open(ctx); {
+	case err == nil:
+	case fault.IsTransient(err) || ctx.Err() != nil:
+		return err
+	default:
+		l.logger.Warn("a worker group does not stop at dead letters, although its workers ask for that", "workers", w.name, "err", err)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.stoppingGroups = append(l.stoppingGroups[max(len(l.stoppingGroups)-replica.MaxConsumers, 0):], w.name)
+	return nil
 }
 
 // errKeyUsedUp reports that an idempotency key belongs to a claim that has ended, so that it cannot claim another item.

@@ -55,8 +55,10 @@ type Log struct {
 	// unregister removes the shutdown hook.
 	unregister func()
 	closeOnce  chans.Once
-	// mu guards readers.
+	// mu guards the following fields.
 	mu sync.Mutex
+	// stoppingGroups holds the names of the latest worker groups for which addStopsKeys has run.
+	stoppingGroups []string
 	// readers holds the active readers of cursors. It is nil once the handle is closed.
 	readers map[*cursorReader]struct{}
 }
