@@ -138,6 +138,7 @@ func (c *checker) testRepeats() *failure {
 	switch {
 	case f == nil:
 	case c.showsClock(f.want) && c.showsClock(f.got):
+		f = cmp.Or(c.earliest(causeClock, plan{}), f) // the clock may have advanced only in the middle of the last run
 		f.cause = causeClock
 	case f.kind == snapshotOutput && !f.instance.stable():
 		f.cause = causeNotCanonical
