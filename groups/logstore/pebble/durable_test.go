@@ -73,7 +73,8 @@ func TestSavedCopyIsDurable(t *testing.T) {
 			mem, step := vfs.NewCrashableMem(), 0
 			var adding atomic.Bool
 			s := openSmall(t, errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
-				if !adding.Load() || op.Kind == errorfs.OpFileClose || op.Path != "store" && !strings.Contains(op.Path, "dropped") {
+				exempt := op.Kind == errorfs.OpFileClose || op.Kind == errorfs.OpGetDiskUsage // The latter runs in the background.
+				if !adding.Load() || exempt || op.Path != "store" && !strings.Contains(op.Path, "dropped") {
 					return nil
 				}
 				left := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rng})
@@ -81,7 +82,7 @@ func TestSavedCopyIsDurable(t *testing.T) {
 					t.Errorf("a power loss at step %d leaves a partial copy", step)
 				}
 				step++
-				if step == failing && op.Kind != errorfs.OpGetDiskUsage {
+				if step == failing {
 					return syscall.EIO
 				}
 				return nil
