@@ -256,8 +256,17 @@ func TestTakeAddsStopAtDeadLetter(t *testing.T) {
 		c.want(0, 200, "", "POST logs/c/workers/early/seek?order_by=k&to=oldest", "")
 		fail("early", stop)
 		c.want(0, 204, "", "POST logs/c/workers/early/take"+stop, "")
+		c.want(0, 200, "", "DELETE logs/c/workers/early", "")
+		c.want(0, 200, "", "POST logs/c/workers/early/seek?order_by=k&to=oldest", "")
+		fail("early", stop)
+		c.want(0, 204, "", "POST logs/c/workers/early/take"+stop, "")
+
 		fail("late", "?order_by=k")
 		c.want(0, 200, `"offset":2,`, "POST logs/c/workers/late/take"+stop, "")
+		c.want(1, 200, "", "POST logs/c/workers/late/seek?to=oldest", "") // It forgets the dead letter.
+		time.Sleep(10 * time.Second)
+		fail("late", stop)
+		c.want(0, 204, "", "POST logs/c/workers/late/take"+stop, "")
 	})
 }
 

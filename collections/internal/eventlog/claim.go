@@ -142,6 +142,9 @@ func (w *workers) open(ctx context.Context) error {
 
 // forget records that the group was deleted. While calls are waiting, it leaves that to the claim loop.
 func (w *workers) forget() {
+	w.log.mu.Lock()
+	delete(w.log.stopsKeysAddedAt, w.name)
+	w.log.mu.Unlock()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.opened = w.opened && w.calls.Len() > 0

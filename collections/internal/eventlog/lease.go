@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/claiming"
@@ -63,7 +62,7 @@ func (l *Log) awaitOrCreate(ctx context.Context, w *workers, x *exchange.LogAwai
 		return err
 	}
 	if !x.Missing {
-		return w.addStopsKeys(ctx)
+		return w.addStopsKeys(ctx, x.Ready)
 	}
 	w.forget()
 	if err := w.open(ctx); err != nil {
@@ -72,17 +71,20 @@ func (l *Log) awaitOrCreate(ctx context.Context, w *workers, x *exchange.LogAwai
 	return l.awaitJobs(ctx, w, x)
 }
 
-// addStopsKeys stores the option StopsKeys in an existing group. A poll does not report that option, so each handle of the log
-// stores it once for each group. A rejection is only logged, because the workers of earlier releases ran on such a group.
-func (w *workers) addStopsKeys(ctx context.Context) error {
+// stopsKeysInterval is the time after which addStopsKeys stores the option again. The group may have been replaced or purged meanwhile.
+const stopsKeysInterval = 10 * time.Second
+
+// addStopsKeys stores the option StopsKeys in an existing group before a claim, because a poll does not report whether the group
+// has it. An idle group gets no writes. A rejection is only logged, because the workers of earlier releases ran on such a group.
+func (w *workers) addStopsKeys(ctx context.Context, hasWork bool) error {
 	l := w.log
-	if !w.options.StopsKeys {
+	if !w.options.StopsKeys || !hasWork {
 		return nil
 	}
 	l.mu.Lock()
-	added := slices.Contains(l.stoppingGroups, w.name)
+	addedAt, added := l.stopsKeysAddedAt[w.name]
 	l.mu.Unlock()
-	if added {
+	if added && time.Since(addedAt) < stopsKeysInterval {
 		return nil
 	}
 	switch err := w.open(ctx); {
@@ -94,7 +96,10 @@ func (w *workers) addStopsKeys(ctx context.Context) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.stoppingGroups = append(l.stoppingGroups[max(len(l.stoppingGroups)-replica.MaxConsumers, 0):], w.name)
+	if l.stopsKeysAddedAt == nil || len(l.stopsKeysAddedAt) >= replica.MaxConsumers {
+		l.stopsKeysAddedAt = make(map[string]time.Time)
+	}
+	l.stopsKeysAddedAt[w.name] = time.Now()
 	return nil
 }
 

@@ -57,8 +57,8 @@ type Log struct {
 	closeOnce  chans.Once
 	// mu guards the following fields.
 	mu sync.Mutex
-	// stoppingGroups holds the names of the latest worker groups for which addStopsKeys has run.
-	stoppingGroups []string
+	// stopsKeysAddedAt holds the time of the latest write of addStopsKeys, by the name of the worker group. It may be nil.
+	stopsKeysAddedAt map[string]time.Time
 	// readers holds the active readers of cursors. It is nil once the handle is closed.
 	readers map[*cursorReader]struct{}
 }
