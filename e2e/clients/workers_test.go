@@ -1,7 +1,9 @@
 package clients
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -37,6 +39,10 @@ func TestWorkerBatches(t *testing.T) {
 						requests.Add(1)
 					}
 					if strings.HasSuffix(r.URL.Path, "/jobs/batch") {
+						if !claims(r) && batches.Load() == 4 { // The fifth batch meets the faults, and must have claims to lose.
+							handler.ServeHTTP(w, r)
+							return
+						}
 						switch n := batches.Add(1); {
 						case fault == "lost responses" && n%10 == 3, fault == "roll-out" && n == 5:
 							handler.ServeHTTP(httptest.NewRecorder(), r)
@@ -71,4 +77,11 @@ func TestWorkerBatches(t *testing.T) {
 			})
 		}
 	})
+}
+
+// claims reports whether a request is a batch that claims jobs. The body remains readable.
+func claims(r *http.Request) bool {
+	body, _ := io.ReadAll(r.Body)
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	return !bytes.Contains(body, []byte(`"take":[]`))
 }

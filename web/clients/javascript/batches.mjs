@@ -150,7 +150,8 @@ export class JobBatcher {
         return { jobs: value.jobs, remaining: finished.filter((_, i) => !settled.includes(value.done[i])) };
       } catch (e) {
         mayHaveClaims ||= count > 0 && /** @type {{effect?: string}} */ (e).effect === "unknown";
-        const mustComplete = this.#draining.aborted || age() > this.#query.lease / 4; // Nothing renews the finished jobs.
+        const hasFinished = finished.length + this.#finished.length > 0; // Meanwhile, nothing renews their leases.
+        const mustComplete = this.#draining.aborted || (hasFinished && age() > this.#query.lease / 4);
         if (!isTemporary(e) && (!mayHaveClaims || mustComplete || ++rejections > maxBatchRejections)) {
           [this.backlog, this.#rejectedAt] = [0, performance.now()];
           return { jobs: [], remaining: finished }; // They report the error, unless only batches are affected.

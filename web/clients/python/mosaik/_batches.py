@@ -187,7 +187,8 @@ class JobBatcher:
                 if not is_temporary(e):
                     rejections += 1
                     # Meanwhile, nothing renews the leases of the finished jobs.
-                    must_complete = self._draining.is_set() or age.elapsed() > self._lease / 4
+                    is_late = bool(finished or self._finished) and age.elapsed() > self._lease / 4
+                    must_complete = is_late or self._draining.is_set()
                     if not may_have_claims or must_complete or rejections > _MAX_BATCH_REJECTIONS:
                         self.backlog, self._rejected_at = 0, time.monotonic()
                         return finished  # The separate requests report the error, unless only batches are affected.
