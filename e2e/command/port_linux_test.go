@@ -2,6 +2,7 @@ package command
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -63,7 +64,9 @@ func TestPortMapping(t *testing.T) {
 				}
 				out, _ = private.run("status", "mapping", "--json")
 			}
-			requested := func() bool { return strings.Contains(strings.Join(packets.Seen(), "\n"), ":5351") }
+			requested := func() bool {
+				return slices.ContainsFunc(packets.Seen(), func(packet string) bool { return strings.HasSuffix(packet, ":5351") })
+			}
 			if flags == nil && !eventually(requested) {
 				t.Errorf("the node requested no port mapping; packets: %q", packets.Seen())
 			}
