@@ -169,6 +169,26 @@ func TestKeyStopsAtDeadLetter(t *testing.T) {
 	})
 }
 
+func TestTakeLeaseAddsStopAtDeadLetterToReplacedGroup(t *testing.T) {
+	withLog(t, func(t *testing.T, c *logCluster) {
+		ctx, l := t.Context(), c.add()
+		appendAccounts(t, l, "a")
+		w := l.Workers("w", collections.OrderBy("Account"), collections.StopAtDeadLetter())
+		other := c.voters[0].Workers("w", collections.OrderBy("Account"))
+		for round := range 2 {
+			if _, ok, err := w.TakeLease(ctx, time.Minute, 0); !ok {
+				t.Fatalf("round %d: TakeLease returned no item: %v", round, err)
+			}
+			if !workersInfo(t, l).StopAtDeadLetter {
+				t.Errorf("round %d: the group lacks the option", round)
+			}
+			must(other.Delete(ctx))
+			checkNoError(t, other.Seek(ctx, collections.Oldest()))
+			time.Sleep(10 * time.Second)
+		}
+	})
+}
+
 func TestLogFeaturesWaitForTheUpgrade(t *testing.T) {
 	t.Parallel()
 	withNet(t, 1, func(t *testing.T, net *testnet.Net) {

@@ -267,6 +267,11 @@ func TestTakeAddsStopAtDeadLetter(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		fail("late", stop)
 		c.want(0, 204, "", "POST logs/c/workers/late/take"+stop, "")
+
+		// A batch claims although no item is ready before its completions.
+		c.want(0, 200, "", "POST logs/c/workers/busy/jobs/batch?order_by=k", `{"worker":"w","take":[1,1]}`)
+		c.want(0, 200, "", "POST logs/c/workers/busy/jobs/batch"+stop, `{"worker":"w","take":[2]}`)
+		c.want(0, 200, `"stop_at_dead_letter":true`, "GET logs/c/workers/busy", "")
 	})
 }
 

@@ -43,6 +43,9 @@ func (w *workers) RunBatch(ctx context.Context, sender jobqueue.BatchSender, b c
 		if err := w.log.awaitOrCreate(ctx, w, poll); err != nil {
 			return out, fault.AsNotApplied(err)
 		}
+		if err := w.addStopsKeys(ctx); err != nil {
+			return out, err
+		}
 		cmd := w.claimCommand(clientopt.Worker(ctx, w.log.nodeName), poll.Ahead, slices.Repeat([]time.Duration{lease}, len(b.Take)))
 		// One command claims all items, so the slot of the first claim identifies it. The key separates the groups of a log.
 		cmd.Identity = jobqueue.BatchSlot(replica.JobKey(w.name, 0)+b.Worker, 0, b.Take[0])

@@ -143,7 +143,7 @@ func (w *workers) open(ctx context.Context) error {
 // forget records that the group was deleted. While calls are waiting, it leaves that to the claim loop.
 func (w *workers) forget() {
 	w.log.mu.Lock()
-	delete(w.log.stopsKeysAddedAt, w.name)
+	delete(w.log.stopsKeysWrites, w.name)
 	w.log.mu.Unlock()
 	w.mu.Lock()
 	defer w.mu.Unlock()

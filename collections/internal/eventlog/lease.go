@@ -36,6 +36,9 @@ func (w *workers) TakeLease(ctx context.Context, lease, wait time.Duration, deco
 		if !x.Ready {
 			continue
 		}
+		if err := w.addStopsKeys(ctx); err != nil {
+			return "", nil, err
+		}
 		cmd := w.claimCommand(clientopt.Worker(ctx, w.log.nodeName), x.Ahead, []time.Duration{lease})
 		cmd.Identity = identity
 		ref, item, err := w.claimLease(ctx, cmd, lease, decode)
@@ -54,15 +57,12 @@ func (w *workers) TakeLease(ctx context.Context, lease, wait time.Duration, deco
 	}
 }
 
-// awaitOrCreate is like awaitJobs. It opens the group only if that does not exist or may have other options, because callers of
-// TakeLease may use a new handle for each call.
+// awaitOrCreate is like awaitJobs. It opens the group only if that does not exist, because callers of TakeLease may use a new
+// handle for each call.
 func (l *Log) awaitOrCreate(ctx context.Context, w *workers, x *exchange.LogAwaitJobs) error {
 	x.OrderBy = w.options.OrderBy
-	if err := l.call(ctx, x, exchange.CallPoll); err != nil {
+	if err := l.call(ctx, x, exchange.CallPoll); err != nil || !x.Missing {
 		return err
-	}
-	if !x.Missing {
-		return w.addStopsKeys(ctx, x.Ready)
 	}
 	w.forget()
 	if err := w.open(ctx); err != nil {
@@ -74,32 +74,39 @@ func (l *Log) awaitOrCreate(ctx context.Context, w *workers, x *exchange.LogAwai
 // stopsKeysInterval is the time after which addStopsKeys stores the option again. The group may have been replaced or purged meanwhile.
 const stopsKeysInterval = 10 * time.Second
 
+// stopsKeysWrite is the outcome of a write of addStopsKeys.
+type stopsKeysWrite struct {
+	at       time.Time
+	rejected bool
+}
+
 // addStopsKeys stores the option StopsKeys in an existing group before a claim, because a poll does not report whether the group
-// has it. An idle group gets no writes. A rejection is only logged, because the workers of earlier releases ran on such a group.
-func (w *workers) addStopsKeys(ctx context.Context, hasWork bool) error {
+// has it. A rejection is only logged, because the workers of earlier releases ran on such a group.
+func (w *workers) addStopsKeys(ctx context.Context) error {
 	l := w.log
-	if !w.options.StopsKeys || !hasWork {
+	if !w.options.StopsKeys {
 		return nil
 	}
 	l.mu.Lock()
-	addedAt, added := l.stopsKeysAddedAt[w.name]
+	last := l.stopsKeysWrites[w.name]
 	l.mu.Unlock()
-	if added && time.Since(addedAt) < stopsKeysInterval {
+	if time.Since(last.at) < stopsKeysInterval {
 		return nil
 	}
-	switch err := w.open(ctx); {
+	_, err := w.create(ctx, w.options.Start)
+	switch {
 	case err == nil:
 	case fault.IsTransient(err) || ctx.Err() != nil:
-		return err
-	default:
+		return fault.AsNotApplied(err)
+	case !last.rejected:
 		l.logger.Warn("a worker group does not stop at dead letters, although its workers ask for that", "workers", w.name, "err", err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.stopsKeysAddedAt == nil || len(l.stopsKeysAddedAt) >= replica.MaxConsumers {
-		l.stopsKeysAddedAt = make(map[string]time.Time)
+	if l.stopsKeysWrites == nil || len(l.stopsKeysWrites) >= replica.MaxConsumers {
+		l.stopsKeysWrites = make(map[string]stopsKeysWrite)
 	}
-	l.stopsKeysAddedAt[w.name] = time.Now()
+	l.stopsKeysWrites[w.name] = stopsKeysWrite{at: time.Now(), rejected: err != nil}
 	return nil
 }
 

@@ -57,8 +57,8 @@ type Log struct {
 	closeOnce  chans.Once
 	// mu guards the following fields.
 	mu sync.Mutex
-	// stopsKeysAddedAt holds the time of the latest write of addStopsKeys, by the name of the worker group. It may be nil.
-	stopsKeysAddedAt map[string]time.Time
+	// stopsKeysWrites holds the latest write of addStopsKeys, by the name of the worker group. It may be nil.
+	stopsKeysWrites map[string]stopsKeysWrite
 	// readers holds the active readers of cursors. It is nil once the handle is closed.
 	readers map[*cursorReader]struct{}
 }
