@@ -138,7 +138,10 @@ func (c *checker) testRepeats() *failure {
 	switch {
 	case f == nil:
 	case c.showsClock(f.want) && c.showsClock(f.got):
-		f = cmp.Or(c.earliest(causeClock, plan{}), f) // the clock may have advanced only in the middle of the last run
+		// The clock may have advanced only in the middle of the last run.
+		if again := c.earliest(causeClock, plan{}); again != nil && again.before(f.output) {
+			f = again
+		}
 		f.cause = causeClock
 	case f.kind == snapshotOutput && !f.instance.stable():
 		f.cause = causeNotCanonical
