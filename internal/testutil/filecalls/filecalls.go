@@ -15,7 +15,7 @@ import (
 // Op is a kind of system call.
 type Op int
 
-// These are the intercepted calls.
+// These are the intercepted calls. They do not include pwrite, fdatasync, or a write of exactly 8 bytes.
 const (
 	Read   Op = iota // reads a file at an offset, or opens a file without creating it
 	Create           // makes a directory, or opens a file that is created if it is missing
