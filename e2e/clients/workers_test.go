@@ -7,8 +7,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
@@ -75,6 +77,49 @@ func TestWorkerBatches(t *testing.T) {
 					t.Error("the pool has sent too few batches to meet the fault")
 				}
 			})
+		}
+	})
+}
+
+// A pool without finished jobs repeats a batch with an unknown outcome also after a slow failover, so that its claims do not expire.
+func TestBatchOutlastsSlowFailover(t *testing.T) {
+	const outage = 1100 * time.Millisecond // over a quarter of the script's lease
+	eachClient(t, func(t *testing.T, c client) {
+		gateway := testnet.Loopback(t, 1).Node(0)
+		log := must[*collections.Log[int]](t)(collections.NewLog[int](gateway, "items"))
+		_, err := log.Append(t.Context(), make([]int, 20)...)
+		check(t, err)
+		var mu sync.Mutex
+		var lostAt time.Time
+		var rejected, repeated bool
+		handler := web.Handler(gateway)
+		url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if !strings.HasSuffix(r.URL.Path, "/jobs/batch") || !claims(r) {
+				handler.ServeHTTP(w, r)
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case lostAt.IsZero():
+				handler.ServeHTTP(httptest.NewRecorder(), r)
+				lostAt = time.Now()
+				panic(http.ErrAbortHandler)
+			case time.Since(lostAt) < outage:
+				panic(http.ErrAbortHandler)
+			case !rejected:
+				rejected = true
+				r.URL.Path += "es" // A server of an earlier release does not know the route.
+			default:
+				repeated = true // After giving up, a pool sends no batch for a minute.
+			}
+			handler.ServeHTTP(w, r)
+		}))
+		proctest.Start(t, c.command(t, url, "busy_workers")).Finish()
+		mu.Lock()
+		defer mu.Unlock()
+		if !repeated {
+			t.Errorf("the pool has not repeated the batch; it was rejected: %t", rejected)
 		}
 	})
 }
