@@ -76,8 +76,8 @@ const stopsKeysInterval = 10 * time.Second
 
 // stopsKeysWrite is the outcome of a write of addStopsKeys.
 type stopsKeysWrite struct {
-	at       time.Time
-	rejected bool
+	at        time.Time
+	rejection string // empty after a success
 }
 
 // addStopsKeys stores the option StopsKeys in an existing group before a claim, because a poll does not report whether the group
@@ -93,20 +93,21 @@ func (w *workers) addStopsKeys(ctx context.Context) error {
 	if time.Since(last.at) < stopsKeysInterval {
 		return nil
 	}
-	_, err := w.create(ctx, w.options.Start)
-	switch {
-	case err == nil:
-	case fault.IsTransient(err) || ctx.Err() != nil:
-		return fault.AsNotApplied(err)
-	case !last.rejected:
-		l.logger.Warn("a worker group does not stop at dead letters, although its workers ask for that", "workers", w.name, "err", err)
+	var rejection string
+	if _, err := w.create(ctx, w.options.Start); err != nil {
+		if fault.IsTransient(err) || ctx.Err() != nil {
+			return fault.AsNotApplied(err)
+		}
+		if rejection = err.Error(); rejection != last.rejection {
+			l.logger.Warn("a worker group does not stop at dead letters, although its workers ask for that", "workers", w.name, "err", err)
+		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.stopsKeysWrites == nil || len(l.stopsKeysWrites) >= replica.MaxConsumers {
 		l.stopsKeysWrites = make(map[string]stopsKeysWrite)
 	}
-	l.stopsKeysWrites[w.name] = stopsKeysWrite{at: time.Now(), rejected: err != nil}
+	l.stopsKeysWrites[w.name] = stopsKeysWrite{at: time.Now(), rejection: rejection}
 	return nil
 }
 
