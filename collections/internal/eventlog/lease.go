@@ -98,7 +98,8 @@ func (w *workers) addStopsKeys(ctx context.Context) error {
 		if fault.IsTransient(err) || ctx.Err() != nil {
 			return fault.AsNotApplied(err)
 		}
-		if rejection = err.Error(); rejection != last.rejection {
+		rejection = err.Error()
+		if rejection != last.rejection {
 			l.logger.Warn("a worker group does not stop at dead letters, although its workers ask for that", "workers", w.name, "err", err)
 		}
 	}
