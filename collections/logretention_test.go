@@ -2,10 +2,13 @@ package collections_test
 
 import (
 	"errors"
+	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/net/transport"
@@ -184,6 +187,37 @@ func TestTakeLeaseAddsStopAtDeadLetterToReplacedGroup(t *testing.T) {
 			}
 			must(other.Delete(ctx))
 			checkNoError(t, other.Seek(ctx, collections.Oldest()))
+			time.Sleep(10 * time.Second)
+		}
+	})
+}
+
+// Concurrent calls and later attempts share one warning.
+func TestRejectedStopAtDeadLetterWarnsOnce(t *testing.T) {
+	t.Parallel()
+	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
+		var log syncBuffer
+		ctx, node := t.Context(), net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		net.DiscoverAll(ctx)
+		openPayments(t, net.Node(0))
+		l := openPayments(t, node, collections.Observer())
+		appendAccounts(t, l, "x")
+		checkNoError(t, takeOffset(t, l.Workers("w", collections.OrderBy("Account")), 1).Fail(ctx, collections.Permanent(errors.New("invalid"))))
+		for round, accounts := range []string{"abcdefgh", "ijklmnop"} {
+			appendAccounts(t, l, accounts)
+			var takes sync.WaitGroup
+			for range accounts {
+				takes.Go(func() {
+					w := l.Workers("w", collections.OrderBy("Account"), collections.StopAtDeadLetter())
+					if _, ok, err := w.TakeLease(ctx, time.Hour, time.Minute); !ok {
+						t.Errorf("round %d: TakeLease returned no item: %v", round, err)
+					}
+				})
+			}
+			takes.Wait()
+			if n := strings.Count(log.String(), "failed to enable StopAtDeadLetter"); n != 1 {
+				t.Fatalf("round %d: the node has logged %d warnings, want 1", round, n)
+			}
 			time.Sleep(10 * time.Second)
 		}
 	})

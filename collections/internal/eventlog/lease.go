@@ -77,7 +77,7 @@ const stopsKeysInterval = 10 * time.Second
 // stopsKeysWrite is the outcome of a write of addStopsKeys.
 type stopsKeysWrite struct {
 	at        time.Time
-	rejection string // empty after a success
+	rejection string // the text of the error, or empty if the write has succeeded
 }
 
 // addStopsKeys stores the option StopsKeys in an existing group before a claim, because a poll does not report whether the group
@@ -93,23 +93,30 @@ func (w *workers) addStopsKeys(ctx context.Context) error {
 	if time.Since(last.at) < stopsKeysInterval {
 		return nil
 	}
-	var rejection string
-	if _, err := w.create(ctx, w.options.Start); err != nil {
-		if fault.IsTransient(err) || ctx.Err() != nil {
-			return fault.AsNotApplied(err)
-		}
-		rejection = err.Error()
-		if rejection != last.rejection {
-			l.logger.Warn("a worker group does not stop at dead letters, although its workers ask for that", "workers", w.name, "err", err)
-		}
+	_, err := w.create(ctx, w.options.Start)
+	if err != nil && (fault.IsTransient(err) || ctx.Err() != nil) {
+		return fault.AsNotApplied(err)
+	}
+	if l.recordStopsKeys(w.name, err) {
+		l.logger.Warn("failed to enable StopAtDeadLetter for a worker group", "workers", w.name, "err", err)
+	}
+	return nil
+}
+
+// recordStopsKeys records the outcome of a write of addStopsKeys, and reports whether it is a rejection for a new reason.
+func (l *Log) recordStopsKeys(name string, err error) bool {
+	write := stopsKeysWrite{at: time.Now()}
+	if err != nil {
+		write.rejection = err.Error()
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	previous := l.stopsKeysWrites[name]
 	if l.stopsKeysWrites == nil || len(l.stopsKeysWrites) >= replica.MaxConsumers {
 		l.stopsKeysWrites = make(map[string]stopsKeysWrite)
 	}
-	l.stopsKeysWrites[w.name] = stopsKeysWrite{at: time.Now(), rejection: rejection}
-	return nil
+	l.stopsKeysWrites[name] = write
+	return err != nil && write.rejection != previous.rejection
 }
 
 // errKeyUsedUp reports that an idempotency key belongs to a claim that has ended, so that it cannot claim another item.
